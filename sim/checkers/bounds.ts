@@ -36,19 +36,13 @@ export function checkBounds (
     within(machine, `${cache}: kept bytes`, keptBytes, limits.maxResendBytes + limits.maxDeltaBytes)
     within(machine, `${cache}: writers waiting for replicas`, ackWaiters, limits.maxAckWaiters)
     for (const shard of replicator.shards.residents()) {
-      within(
-        machine,
-        `${cache}: pending entries of shard ${shard.shard}`,
-        shard.pendingEntries,
-        limits.maxPendingEntries
-      )
-      // SPEC E12
-      within(
-        machine,
-        `${cache}: dead entries of shard ${shard.shard}`,
-        shard.deadEntries,
-        (limits.minHolesToPack + 1) * shard.liveEntries
-      )
+      const { pendingEntries, deadEntries } = shard
+      const maxDead = (limits.minHolesToPack + 1) * shard.liveEntries // SPEC E12
+      // Naming each shard takes longer than looking at it.
+      if (pendingEntries <= limits.maxPendingEntries && deadEntries <= maxDead) continue
+      const where = `shard ${shard.shard} of ${cache}`
+      within(machine, `pending entries in ${where}`, pendingEntries, limits.maxPendingEntries)
+      within(machine, `dead entries in ${where}`, deadEntries, maxDead)
     }
   }
 }

@@ -21,24 +21,44 @@ export const judgeSets: Judge<'set'> = (fields, { ops, sure, final, forgets }) =
   const held = fields[FIELD] ?? []
   if (!Array.isArray(held) || held.length === 0 && FIELD in fields) return 'is no set'
   if (new Set(held).size !== held.length) return 'holds an element twice'
-  const byElement = new Map<Element, Array<FieldOp<'set'>>>()
-  for (const op of ops) {
-    if (op.outcome === 'unchanged') continue
-    for (const element of op.body.elements) {
-      byElement.set(element, [...byElement.get(element) ?? [], op])
-    }
-  }
+  const byElement = operationsByElement(ops)
   const stranger = (held as Element[]).find(element =>
-    byElement.get(element)?.some(({ body }) => body.add) !== true
+    byElement.get(element)?.some(op => op.body.add && mayCount(op)) !== true
   )
   if (stranger !== undefined) return `holds ${String(stranger)}, which was never added`
   if (final) {
     for (const [element, changes] of byElement) {
-      const problem = judgeElement(held.includes(element), changes, sure, forgets)
+      const problem = judgeElement(held.includes(element), changes.filter(mayCount), sure, forgets)
       if (problem !== null) return `element ${String(element)} ${problem}`
     }
   }
   return strangers(fields, [FIELD])
+}
+
+interface ElementIndex {
+  readonly byElement: Map<Element, Array<FieldOp<'set'>>>
+  /** How many of the operations are in it. */
+  count: number
+}
+
+/** By the operations of a record, which only grow: a set is judged each time that it is seen. */
+const INDEXES = new WeakMap<object, ElementIndex>()
+
+function operationsByElement (ops: ReadonlyArray<FieldOp<'set'>>): ElementIndex['byElement'] {
+  const index: ElementIndex = INDEXES.get(ops) ?? { byElement: new Map(), count: 0 }
+  INDEXES.set(ops, index)
+  const { byElement } = index
+  for (const op of ops.slice(index.count)) {
+    for (const element of op.body.elements) {
+      byElement.set(element, [...byElement.get(element) ?? [], op])
+    }
+  }
+  index.count = ops.length
+  return byElement
+}
+
+function mayCount ({ outcome }: FieldOp<'set'>): boolean {
+  return outcome !== 'unchanged'
 }
 
 function judgeElement (

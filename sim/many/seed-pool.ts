@@ -6,6 +6,13 @@ import { fork, type ChildProcess } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import type { SeedOutcome, SeedTask } from './seed-task.js'
 
+/**
+ * Each process has one processor, which the helper threads of a collector would only take from the
+ * others. A seed makes much garbage that dies young, and runs code that rested for several seeds.
+ */
+const V8_FLAGS = ['--single-threaded-gc', '--min-semi-space-size=128', '--max-semi-space-size=128',
+  '--no-flush-bytecode', '--always-sparkplug']
+
 export class SeedPool {
   readonly #idle: ChildProcess[]
   readonly #all: readonly ChildProcess[]
@@ -14,7 +21,8 @@ export class SeedPool {
   constructor (readonly size: number) {
     // Source or compiled, as this file is.
     const file = fileURLToPath(import.meta.url.replace('seed-pool', 'seed-process'))
-    this.#all = Array.from({ length: size }, () => fork(file))
+    const execArgv = [...process.execArgv, ...V8_FLAGS]
+    this.#all = Array.from({ length: size }, () => fork(file, { execArgv }))
     this.#idle = [...this.#all]
   }
 

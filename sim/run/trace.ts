@@ -4,7 +4,8 @@
  */
 
 export class Trace {
-  readonly #ring: string[] = []
+  /** Put in words only when they are asked for: nearly all are overwritten before that. */
+  readonly #ring: Array<readonly [atMs: number, label: string]> = []
   readonly #size: number
   readonly #print: ((line: string) => void) | undefined
   #count = 0
@@ -19,8 +20,8 @@ export class Trace {
     let hash = this.#hash ^ Math.floor(atMs * 1000)
     for (let i = 0; i < label.length; i++) hash = Math.imul(hash ^ label.charCodeAt(i), 0x01000193)
     this.#hash = hash
-    this.#ring[this.#count++ % this.#size] = `${atMs.toFixed(2)} ${label}`
-    this.#print?.(`${atMs.toFixed(2)} ${label}`)
+    this.#ring[this.#count++ % this.#size] = [atMs, label]
+    this.#print?.(lineOf(atMs, label))
   }
 
   get hash (): string {
@@ -29,10 +30,12 @@ export class Trace {
 
   /** The last events, oldest first. */
   get last (): string[] {
-    const from = Math.max(0, this.#count - this.#size)
-    return Array.from(
-      { length: this.#count - from },
-      (_, i) => this.#ring[(from + i) % this.#size] ?? ''
-    )
+    const oldest = this.#count % this.#size
+    return [...this.#ring.slice(oldest), ...this.#ring.slice(0, oldest)]
+      .map(([atMs, label]) => lineOf(atMs, label))
   }
+}
+
+function lineOf (atMs: number, label: string): string {
+  return `${atMs.toFixed(2)} ${label}`
 }
