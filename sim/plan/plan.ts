@@ -175,7 +175,8 @@ export type Fault =
      * disk.
      */
     | { readonly kind: 'crash-at-ack', readonly cluster: string, readonly wiped?: string }
-    | { readonly kind: 'pause', readonly machine: string }
+    /** In a suspension the monotonic clock and the timers of the machine stand still as well. */
+    | { readonly kind: 'pause', readonly machine: string, readonly isSuspension?: boolean }
     | { readonly kind: 'stall', readonly machine: string }
     /** Work takes time: each look at the clock finds it so much later. */
     | { readonly kind: 'busy', readonly machine: string, readonly lookMs: number }

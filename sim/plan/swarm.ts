@@ -50,12 +50,19 @@ export function planOf (seed: number, safetyMs: number): Plan {
     ], ['durable', 'majority', 'all'], ['majority'], ['buffered', 'durable', 'majority', 'all']]),
     consumers: [...clusters.flatMap(cluster => consumersOf(random, cluster)), ...mix.consumers],
     faults: spared(
-      [...faultsOf(random, clusters[0] as ClusterPlan, safetyMs), ...mix.faults],
+      withSuspensions(seed, [...faultsOf(random, clusters[0] as ClusterPlan, safetyMs),
+        ...mix.faults]),
       mix.inMemory
     ).filter(({ kind }) => !mix.isCalm || CALM.includes(kind)).toSorted((a, b) => a.atMs - b.atMs),
     losesHints: true,
     slowStarts: slowStarts(new SimRandom(seed).fork('slow starts'), clusters[0] as ClusterPlan)
   }
+}
+
+/** In one seed of three the processes that stand still do so because their machine is suspended. */
+function withSuspensions (seed: number, faults: Fault[]): Fault[] {
+  if (!new SimRandom(seed).fork('suspensions').chance(1 / 3)) return faults
+  return faults.map(fault => fault.kind === 'pause' ? { ...fault, isSuspension: true } : fault)
 }
 
 /** Where no node has a disk, those that join later have none either. */

@@ -38,6 +38,7 @@ export const REPAIR_PATHS = [
   'gave-way',
   'successor in memory',
   'rolled',
+  'suspended',
   'forged d',
   'forged hb',
   'forged ack',

@@ -53,7 +53,7 @@ export function applyFault (
       }
     }
     case 'pause':
-      pause(stage, fault.machine, fault.forMs)
+      pause(stage, fault)
       return undefined
     case 'stall': {
       for (let atMs = 0; atMs < fault.forMs; atMs += random.between(50, 400)) {
@@ -156,8 +156,15 @@ function cut (
   }
 }
 
-function pause (stage: Stage, machine: string, forMs: number): void {
-  machineOf(stage, machine).process?.pause(forMs)
+function pause (
+  stage: Stage,
+  { machine, forMs, isSuspension }: Omit<Extract<Fault, { kind: 'pause' }>, 'kind' | 'atMs'>
+): void {
+  const { process } = machineOf(stage, machine)
+  if (isSuspension === true) {
+    process?.suspend(forMs)
+    stage.coverage.hit('suspended')
+  } else process?.pause(forMs)
   if (forMs <= SLOW_CONSUMER_MS) return
   later(
     stage,
@@ -178,7 +185,7 @@ function replace (
   if (twin === undefined) return undefined
   const others = [...machines.byName.keys()].filter(other => other !== name)
   const mend = isCut ? cut(stage, { from: [name], to: others, oneWay: false }) : undefined
-  if (!isCut) pause(stage, name, forMs)
+  if (!isCut) pause(stage, { machine: name, forMs })
   later(stage, random.between(0, forMs / 3), `start ${twin.name}`, () => twin.start())
   return () => {
     mend?.()

@@ -1,15 +1,16 @@
 /**
  * A simulated process: one life of a program on a machine. The program sees time, timers and chance
  * only through the ports made here. So in a crash its timers and messages simply never arrive
- * again, and after a pause they arrive late, all at once.
+ * again, and after a pause they arrive late, all at once. A suspension is a pause in which the
+ * monotonic clock and the timers stand still too: only the wall clock shows it.
  *
  *   running --pause--> paused --resume--> running
  *      |                  |
  *      +------crash-------+--> dead, for good: a restart is a new process on the same machine
  */
-import type { Clock, Ports } from '../../engine/ports.js'
+import type { Clock, Ports, Timer } from '../../engine/ports.js'
 import type { SimRandom } from '../random.js'
-import type { Scheduler } from './scheduler.js'
+import { dueMs, type Scheduler, type Task } from './scheduler.js'
 
 /** The date at which simulations begin, 2026-01-01: any will do, as long as it stays the same. */
 export const START_MS = 1_767_225_600_000
@@ -84,6 +85,10 @@ export class SimProcess {
   #workedMs = 0
   /** By the monotonic clock, which checkers look at while the process stands still. */
   #shownMs = 0
+  /** Of the suspensions that are over ... */
+  #suspendedMs = 0
+  /** ... and when the present one began. */
+  #suspendedSinceMs: number | undefined
 
   constructor (
     options: {
@@ -107,37 +112,47 @@ export class SimProcess {
         wallMs: () => clock.wallMs(),
         monotonicMs: () => {
           this.#shownMs = Math.max(this.#shownMs, clock.monotonicMs() + this.#worked(lookMs()))
-          return this.#shownMs
-        }
+          return this.#shownMs - this.#stoodStillMs
+        },
+        suspendedMs: () => this.#stoodStillMs
       },
       random,
-      timers: {
-        after: (delayMs, fn) => {
-          let wanted = true
-          this.timers++
-          const over = (): boolean => {
-            if (!wanted) return false
-            wanted = false
-            this.timers--
-            return true
-          }
-          const task = scheduler.after(
-            this.#aheadMs + Math.max(0, delayMs),
-            label,
-            () =>
-              this.enter(() => {
-                if (over()) fn()
-              })
-          )
-          return {
-            cancel: () => {
-              over()
-              task.cancel()
-            }
-          }
-        }
+      timers: { after: (delayMs, fn) => this.#after(delayMs, label, fn) }
+    }
+  }
+
+  #after (delayMs: number, label: string, fn: () => void): Timer {
+    const scheduler = this.#scheduler
+    const dueAtMs = dueMs(scheduler.nowMs, this.#aheadMs + Math.max(0, delayMs))
+    const stoodStillMs = this.#stoodStillMs
+    let wanted = true
+    this.timers++
+    const over = (): boolean => {
+      if (!wanted) return false
+      wanted = false
+      this.timers--
+      return true
+    }
+    const plan = (atMs: number): Task =>
+      scheduler.at(atMs, label, () =>
+        this.enter(() => {
+          const putOffToMs = dueAtMs + (this.#stoodStillMs - stoodStillMs)
+          if (wanted && putOffToMs > scheduler.nowMs) task = plan(putOffToMs)
+          else if (over()) fn()
+        }))
+    let task = plan(dueAtMs)
+    return {
+      cancel: () => {
+        over()
+        task.cancel()
       }
     }
+  }
+
+  /** For how long the monotonic clock has stood still. */
+  get #stoodStillMs (): number {
+    const { nowMs } = this.#scheduler
+    return this.#suspendedMs + (nowMs - (this.#suspendedSinceMs ?? nowMs))
   }
 
   readonly #onRun: (process: SimProcess) => void
@@ -198,8 +213,16 @@ export class SimProcess {
     this.#scheduler.at(this.#pauseEndMs, `resume ${this.label}`, () => this.#resume())
   }
 
+  /** Suspends the machine of the process, until its pause is over. */
+  suspend (forMs: number): void {
+    this.#suspendedSinceMs ??= this.#scheduler.nowMs
+    this.pause(forMs)
+  }
+
   #resume (): void {
     if (this.#state !== 'paused' || this.#scheduler.nowMs < this.#pauseEndMs) return
+    this.#suspendedMs = this.#stoodStillMs
+    this.#suspendedSinceMs = undefined
     this.#state = 'running'
     // Each is an event of its own, as each would be a turn of the event loop.
     for (const run of this.#backlog.splice(0)) {

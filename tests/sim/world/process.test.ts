@@ -1,0 +1,36 @@
+/** What a simulated process sees of a time in which it stood still. */
+import test from 'ava'
+import { SimRandom } from '../../../sim/random.js'
+import { MachineClock, SimProcess, START_MS } from '../../../sim/world/process.js'
+import { Scheduler } from '../../../sim/world/scheduler.js'
+
+/** The clocks when a timer of 100 ms fires whose process stood still from 40 ms to 1,040 ms. */
+async function clocksAfter (how: 'pause' | 'suspend') {
+  const scheduler = new Scheduler({ onEvent: () => {}, afterEvent: () => {} })
+  const process = new SimProcess({
+    machine: 'n1',
+    life: 1,
+    scheduler,
+    clock: new MachineClock(scheduler),
+    random: new SimRandom(1),
+    lookMs: () => 0,
+    onRun: () => {}
+  })
+  const { clock } = process.ports
+  const seen = process.sleep(100).then(() => ({
+    wallMs: clock.wallMs() - START_MS,
+    monotonicMs: clock.monotonicMs(),
+    suspendedMs: clock.suspendedMs?.()
+  }))
+  scheduler.at(40, how, () => process[how](1000))
+  await scheduler.run(() => false)
+  return await seen
+}
+
+test('after a pause the timers that were due fire at once, and both clocks went on', async t => {
+  t.deepEqual(await clocksAfter('pause'), { wallMs: 1040, monotonicMs: 1040, suspendedMs: 0 })
+})
+
+test('after a suspension a timer has the rest of its time: the wall clock went on', async t => {
+  t.deepEqual(await clocksAfter('suspend'), { wallMs: 1100, monotonicMs: 100, suspendedMs: 1000 })
+})
