@@ -1,6 +1,6 @@
 /** Events between nodes, for metrics, logs and programs that act on them. */
 import type { ShardSetEvent } from '../storage/shard-set-context.js'
-import type { Phase } from './membership/phase.js'
+import type { Phase } from './membership/phase-names.js'
 
 /** Nodes with the same timing. */
 export interface TimingOfNodes {

@@ -30,7 +30,7 @@ import { ShardTable } from './residency/shard-table.js'
 import { ShardIndexes } from './shard-indexes.js'
 import type { ShardSetContext, ShardSetListener } from './shard-set-context.js'
 import type { Store } from './store.js'
-import { FlushQueue } from './write-behind/flush-queue.js'
+import { FlushQueue } from './flush-queue.js'
 
 export class ShardSet extends ShardTable {
   readonly topology: Topology

@@ -22,7 +22,7 @@ import { intervals } from '../../engine/timing.js'
 import { checkConcern, demandOf,
   type WriteConcern } from '../../replication/deltas/write-concern.js'
 import { isTakenIn } from '../../replication/writes/local-writes.js'
-import { isReadHere } from '../../replication/membership/phase.js'
+import { isReadHere } from '../../replication/membership/phase-names.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { Router } from '../../replication/membership/router.js'
 import { datedAbove } from '../../replication/writes/overtaking.js'

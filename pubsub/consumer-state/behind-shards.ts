@@ -9,7 +9,7 @@
  */
 import { behindPatienceMs } from '../../engine/timing.js'
 import type { ConsumerContext } from '../context.js'
-import type { ConsumerLog } from './consumer-log.js'
+import type { ConsumerLog } from './consumer-report.js'
 
 interface Behind {
   readonly sinceMs: number

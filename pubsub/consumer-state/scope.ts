@@ -1,7 +1,7 @@
 /** The parts and figures of one consumer that its other parts work on together. */
 import type { ConsumerContext } from '../context.js'
 import { BehindShards } from './behind-shards.js'
-import { ConsumerLog } from './consumer-log.js'
+import { ConsumerLog } from './consumer-report.js'
 import { HolderChoice } from './holder-choice.js'
 import { Positions } from './positions.js'
 import { UnheldGroups } from './unheld-groups.js'

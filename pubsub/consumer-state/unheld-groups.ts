@@ -3,7 +3,7 @@
  * everything sends no request. Without this list its status would not show that all nodes are gone.
  */
 import type { Router } from '../../replication/membership/router.js'
-import type { ConsumerLog } from './consumer-log.js'
+import type { ConsumerLog } from './consumer-report.js'
 
 export class UnheldGroups {
   readonly #router: Router

@@ -8,7 +8,7 @@ import type { Member } from '../membership/heartbeat.js'
 import { Placement } from '../membership/placement.js'
 import type { CachePeers } from './cache-peers.js'
 import type { Roster } from '../roster/roster.js'
-import { isGoing, isProven, type Phase } from '../membership/phase.js'
+import { isGoing, isProven, type Phase } from '../membership/phase-names.js'
 import { lackOf } from './lack.js'
 import { after, type GroupEvent, type HeldState } from './phases.js'
 

@@ -30,7 +30,7 @@
  * The table names every event in every phase. A phase or an event that is added does not compile
  * before each of its cells says what happens.
  */
-import type { Phase } from '../membership/phase.js'
+import type { Phase } from '../membership/phase-names.js'
 
 /** A group at this node, with what its phase has to remember. */
 export type GroupState =

@@ -7,7 +7,7 @@
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 import { boundedPace, type Pace } from '../../engine/timing.js'
-import { PHASES, type Phase } from './phase.js'
+import { PHASES, type Phase } from './phase-names.js'
 
 /** The phases that every release knows: a heartbeat with another one in their place is refused. */
 const FIRST_PHASES = ['syncing', 'ready', 'leaving'] as const

@@ -6,7 +6,7 @@ import { UnavailableError } from '../../engine/errors.js'
 import { Topology } from '../../engine/topology/topology.js'
 import type { CacheShape } from './cache-shape.js'
 import { cachesRunBy } from './heartbeat.js'
-import { isProven, type Phase } from './phase.js'
+import { isProven, type Phase } from './phase-names.js'
 import type { Membership } from './membership.js'
 import { rank } from './placement.js'
 

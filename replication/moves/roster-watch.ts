@@ -13,7 +13,7 @@ import { Remembered } from '../peers/remembered.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Subscription } from '../transport/transport.js'
-import { isProven, type Phase } from '../membership/phase.js'
+import { isProven, type Phase } from '../membership/phase-names.js'
 import type { NodeStore } from '../roster/node-stores.js'
 import type { Roster, RosterHas, RosterNode } from '../roster/roster.js'
 

@@ -18,7 +18,7 @@ import type { CacheContext } from '../contexts.js'
 import type { Outbox } from '../deltas/outbox.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Roster } from '../roster/roster.js'
-import { isProven } from '../membership/phase.js'
+import { isProven } from '../membership/phase-names.js'
 import type { NamedShards } from './named-shards.js'
 import { NO_ANSWER } from '../messages/request-reply.js'
 import { peerQuestionWithin, type PeerAnswer, type PeerOp, type PeerQuestion,

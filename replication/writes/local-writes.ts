@@ -18,7 +18,7 @@ import type { Outbox } from '../deltas/outbox.js'
 import { demandOf, type WriteConcern } from '../deltas/write-concern.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Remembered } from '../peers/remembered.js'
-import { isProven, type Phase } from '../membership/phase.js'
+import { isProven, type Phase } from '../membership/phase-names.js'
 import { Deadlines } from '../../engine/calls/deadlines.js'
 
 export interface LocalWritesParts {

@@ -5,7 +5,7 @@
  */
 import { isEverywhere, replicasOf, type HeldRecord } from './replicas.js'
 import { NO_FLOOR } from '../../engine/garbage/floor.js'
-import { isProven } from '../../replication/membership/phase.js'
+import { isProven } from '../../replication/membership/phase-names.js'
 import { describe } from '../model.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import type { Host, Surroundings } from '../world/surroundings.js'

@@ -8,7 +8,7 @@
 import type { Fields } from '../../engine/base/values.js'
 import { heldShard } from './shard-contents.js'
 import type { Inside } from '../../node/inside.js'
-import { isProven } from '../../replication/membership/phase.js'
+import { isProven } from '../../replication/membership/phase-names.js'
 
 export interface HeldRecord {
   /** Undefined: it has none. */

@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava'
 import { decodeStateVector, digestOf, encodeStateVector } from '../../engine/base/state-vector.js'
 import { limits } from '../../engine/limits.js'
-import { isGoing } from '../../replication/membership/phase.js'
+import { isGoing } from '../../replication/membership/phase-names.js'
 import { InProcessNetwork } from '../../replication/transport/in-process/network.js'
 import { ColdShardError } from '../../storage/residency/residency.js'
 import { coldRow, cool } from '../support/cold-shard.js'

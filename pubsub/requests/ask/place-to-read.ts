@@ -2,7 +2,7 @@
  * Where a record is read: on this node, at the holder that took the last write of this process to
  * it, or at any holder. So a program reads what it wrote.
  */
-import { isProven, isReadHere, type Phase } from '../../../replication/membership/phase.js'
+import { isProven, isReadHere, type Phase } from '../../../replication/membership/phase-names.js'
 import type { Router } from '../../../replication/membership/router.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import type { ReadContext } from '../../context.js'

@@ -6,7 +6,7 @@ import { KindError, OutcomeUnknownError, StoreError, TimeoutError,
 import { HybridClock } from '../../../engine/base/hlc.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { Write } from '../../../engine/write/write.js'
-import type { Phase } from '../../../replication/membership/phase.js'
+import type { Phase } from '../../../replication/membership/phase-names.js'
 import type { SubmitOptions } from '../../../replication/writes/write-forwarder.js'
 import { WriteDispatcher,
   type WriteDispatcherOptions } from '../../../node/cache/write-dispatcher.js'

@@ -1,6 +1,6 @@
 /** The table of phases: the ways a group can go, and that no other leads out of a phase. */
 import test from 'ava'
-import { isGoing, isProven, PHASES } from '../../../replication/membership/phase.js'
+import { isGoing, isProven, PHASES } from '../../../replication/membership/phase-names.js'
 import { after, type GroupEvent, type GroupState } from '../../../replication/groups/phases.js'
 
 const EVENTS: readonly GroupEvent[] = ['restored', 'owned', 'disowned', 'proven', 'cut-off',

@@ -2,7 +2,7 @@
 import test from 'ava'
 import type { Member } from '../../../replication/membership/heartbeat.js'
 import type { Membership } from '../../../replication/membership/membership.js'
-import { PHASES, type Phase } from '../../../replication/membership/phase.js'
+import { PHASES, type Phase } from '../../../replication/membership/phase-names.js'
 import { Router, type Self } from '../../../replication/membership/router.js'
 
 const shape = { shards: 1, groups: 1, replicas: 1 }

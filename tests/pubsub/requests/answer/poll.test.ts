@@ -2,7 +2,7 @@
 import test from 'ava'
 import { limits } from '../../../../engine/limits.js'
 import { poll } from '../../../../pubsub/requests/answer/poll.js'
-import type { Phase } from '../../../../replication/membership/phase.js'
+import type { Phase } from '../../../../replication/membership/phase-names.js'
 import type { Replicator } from '../../../../replication/replicator.js'
 import { openShardSet } from '../../../support/open-shard-set.js'
 import { decodeChanges } from '../../../../pubsub/requests/change-bytes.js'

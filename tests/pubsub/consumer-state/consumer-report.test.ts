@@ -2,7 +2,7 @@
 import test from 'ava'
 import { UnavailableError } from '../../../engine/errors.js'
 import { limitsWith } from '../../../engine/limits.js'
-import { ConsumerLog } from '../../../pubsub/consumer-state/consumer-log.js'
+import { ConsumerLog } from '../../../pubsub/consumer-state/consumer-report.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
 import type { PubsubEvent } from '../../../pubsub/events.js'
 

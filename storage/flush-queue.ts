@@ -6,12 +6,12 @@
  * A shard becomes cold only with nothing buffered and nothing to fold, so shards that are not in
  * memory are passed over here.
  */
-import { LogError } from '../../engine/errors.js'
-import type { Limits } from '../../engine/limits.js'
-import { encodeSnapshot } from '../../engine/snapshot.js'
-import { onlyIfResident } from '../residency/residency.js'
-import type { ShardTable } from '../residency/shard-table.js'
-import type { Persister } from './persister.js'
+import { LogError } from '../engine/errors.js'
+import type { Limits } from '../engine/limits.js'
+import { encodeSnapshot } from '../engine/snapshot.js'
+import { onlyIfResident } from './residency/residency.js'
+import type { ShardTable } from './residency/shard-table.js'
+import type { Persister } from './write-behind/persister.js'
 
 export interface FlushQueueOptions {
   readonly table: ShardTable
