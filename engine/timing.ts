@@ -45,8 +45,11 @@ const MAX_BEAT_SOON_MS = 50
 /** However many say hello, each node answers them with four heartbeats in a second. */
 const MAX_ANSWER_REST_MS = 250
 
-/** A holder has published a write, and the others have merged it, by intervals.followMs. */
+/** Each of these three makes intervals.followMs longer, for all timings. */
 const MAX_FLUSH_INTERVAL_MS = 200
+const MAX_FLUSH_REST_MS = 50
+/** From the flush of a holder until the others have merged it, where nothing is lost. */
+const MERGED_WITHIN_MS = 50
 
 /** The `timing` of a node's or client's configuration. All values are milliseconds. */
 export const TimingConfig = v.strictObject({
@@ -76,8 +79,9 @@ export const TimingConfig = v.strictObject({
   heartbeatMs: v.optional(interval(...RANGES.heartbeatMs)),
   /**
    * Silence after which a node counts as gone, 30 to 600,000 and at least three heartbeats. Shorter
-   * moves its data and its writers elsewhere sooner, longer forgives pauses and lost heartbeats. On
-   * a client only the least, as heartbeatMs. Default: six heartbeats.
+   * moves its data and its writers elsewhere sooner, longer forgives pauses and lost heartbeats; 4
+   * to 20 heartbeats are sensible. On a client only the least, as heartbeatMs. Default: six
+   * heartbeats.
    */
   failureTimeoutMs: v.optional(interval(...RANGES.failureTimeoutMs)),
   /**
@@ -91,17 +95,21 @@ export const TimingConfig = v.strictObject({
    * The pause between the two times that a node asks whether another one is there, 0 to 3,600,000:
    * only after both it takes itself for the first holder of its placement groups. It must be longer
    * than clients take to find another NATS server when theirs has died. Shorter has a first node
-   * ready sooner. Within one process the node asks once. Default 1500.
+   * ready sooner; 1,200 to 10,000 is sensible. Within one process the node asks once. Default 1500.
    */
   settleMs: v.optional(interval(0), 1500),
   /**
    * How long a placement group that no node in view holds waits for a store in memory that may have
    * something of it, 0 to 366 days: then that is declared lost, and the group begins without it.
-   * Longer forgives longer outages of the network, shorter serves again sooner. Default one
-   * minute.
+   * Longer forgives longer outages of the network, shorter serves again sooner; 10 seconds to 10
+   * minutes are sensible. Default one minute.
    */
   memoryLostAfterMs: v.optional(interval(0, 366 * DAY_MS), 60_000),
-  /** The same for a store on disk, whose node can be started again. Default 10 minutes. */
+  /**
+   * The same for a store on disk, whose node can be started again, and for a process that is
+   * connected and never answers. Sensible is more than a machine takes to be repaired or replaced:
+   * 5 minutes to a day. Default 10 minutes.
+   */
   diskLostAfterMs: v.optional(interval(0, 366 * DAY_MS), 600_000),
   /**
    * How long a node that is closed waits for others to take over its placement groups, 0 to
@@ -128,10 +136,10 @@ export const TimingConfig = v.strictObject({
   tombstoneMaxAgeMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
   /**
    * How long another node may take to answer one question, or to take a write that others could
-   * take too, 10 to 3,600,000: then the next one is asked, or the same one again with twice the
-   * time. Also the time of a read, commit or status whose caller gives no
+   * take too, 10 to 3,600,000: then the next one is asked. A read that asks the same one again
+   * gives it twice the time. Also the time of a read, commit or status whose caller gives no
    * `timeoutMs`, with all its attempts. Shorter tries the next node sooner, longer gets large
-   * answers over slow links. Default 3000.
+   * answers over slow links; 500 to 30,000 is sensible. Default 3000.
    */
   requestTimeoutMs: v.optional(interval(10), 3000)
 })
@@ -321,7 +329,7 @@ export function flushedMs ({ flushIntervalMs }: Pick<Timing, 'flushIntervalMs'>)
  * event loop waits, is asked less often.
  */
 export function rosterSaveMs (lastTookMs: number): number {
-  return intervals.minRosterSaveMs + lastTookMs * intervals.flushRestFactor
+  return intervals.minRosterSaveMs + lastTookMs * intervals.rosterRestFactor
 }
 
 /**
@@ -407,7 +415,7 @@ export const intervals = Object.freeze({
    * How long the calls of a process follow its last write to a record: by then its holder has
    * published it, which takes a flush and its rest, and the others have merged it.
    */
-  followMs: 250,
+  followMs: MAX_FLUSH_INTERVAL_MS + MAX_FLUSH_REST_MS + MERGED_WITHIN_MS,
   /** A node that is back for longer has not crashed again: its next absence is a new one. */
   backForGoodMs: 30_000,
   /**
@@ -417,6 +425,10 @@ export const intervals = Object.freeze({
   drainLookMs: 50,
   /** Changes of the roster gather at least so long before they are written down (rosterSaveMs). */
   minRosterSaveMs: 100,
+  /** A save of the roster is put off by this many times what the last one took. */
+  rosterRestFactor: 10,
+  /** Pause before a peer is asked again whether it has written down that this node is there. */
+  rememberedRetryMs: 100,
   /**
    * Heartbeats in a row with the same difference between two replicas before it is repaired. Under
    * load replicas differ in most heartbeats, because something is on its way; that is not the same
@@ -428,7 +440,7 @@ export const intervals = Object.freeze({
   /** A flush is put off by this many times what the last one took ... */
   flushRestFactor: 10,
   /** ... but never by more than this (flushRestMs). */
-  maxFlushRestMs: 50,
+  maxFlushRestMs: MAX_FLUSH_REST_MS,
   /**
    * How long work may keep a turn of the event loop before timers and messages get theirs
    * (turns.ts). Small beside a heartbeat and the 50 ms that a turn may take, with the piece that

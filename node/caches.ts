@@ -141,12 +141,8 @@ export class Caches {
     )
     const kinds = new FieldKinds(name, limits)
     const cache = new Cache({
-      name,
       kinds,
       clock: this.#clock,
-      monotonic: ports.clock,
-      limits,
-      router,
       forwarder,
       writer: this.#writer,
       readers: {

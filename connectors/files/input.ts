@@ -6,7 +6,7 @@
  * surprise. Reading is pulled by the consumer: nothing is read ahead but one chunk, and leaving the
  * loop closes the file.
  */
-import { messageOf } from '../../engine/base/thrown.js'
+import { errorCodeOf, messageOf } from '../../engine/base/thrown.js'
 import { createReadStream } from 'node:fs'
 import { pipeline } from 'node:stream'
 import { createGunzip } from 'node:zlib'
@@ -92,7 +92,7 @@ async function pull (
   } catch (error) {
     const reason = messageOf(error)
     // Only opening has these: the mistake is in the argument, and nothing was read yet.
-    if (/^E(NOENT|ACCES|PERM|ISDIR|NOTDIR|LOOP|NAMETOOLONG)$/.test(codeOf(error))) {
+    if (/^E(NOENT|ACCES|PERM|ISDIR|NOTDIR|LOOP|NAMETOOLONG)$/.test(errorCodeOf(error))) {
       throw new ConfigError(`cannot read ${inputName(file)}: ${reason}`, error)
     }
     throw new InputError(`reading ${inputName(file)} failed: ${reason}`, error)
@@ -110,7 +110,7 @@ async function* gunzipped (chunks: AsyncIterable<Buffer>, file: string): AsyncGe
       yield chunk
     }
   } catch (error) {
-    if (codeOf(error) === 'Z_BUF_ERROR') {
+    if (errorCodeOf(error) === 'Z_BUF_ERROR') {
       throw new InputError(
         `the gzip data of ${
           inputName(file)
@@ -118,7 +118,7 @@ async function* gunzipped (chunks: AsyncIterable<Buffer>, file: string): AsyncGe
         error
       )
     }
-    if (codeOf(error).startsWith('Z_')) {
+    if (errorCodeOf(error).startsWith('Z_')) {
       throw new InputError(
         `the gzip data of ${inputName(file)} is damaged after ${bytes} uncompressed bytes: ${
           (error as Error).message
@@ -130,10 +130,4 @@ async function* gunzipped (chunks: AsyncIterable<Buffer>, file: string): AsyncGe
   } finally {
     gunzip.destroy()
   }
-}
-
-function codeOf (error: unknown): string {
-  return error instanceof Error && 'code' in error && typeof error.code === 'string'
-    ? error.code
-    : ''
 }

@@ -25,6 +25,11 @@ export function asError (thrown: unknown): Error {
   return isError(thrown) ? thrown : new Error(messageOf(thrown), { cause: thrown })
 }
 
+/** The `code` of an error of Node or of a library; empty where it has none. */
+export function errorCodeOf (thrown: unknown): string {
+  return isError(thrown) && 'code' in thrown && typeof thrown.code === 'string' ? thrown.code : ''
+}
+
 function isError (thrown: unknown): thrown is Error {
   try {
     return thrown instanceof Error

@@ -18,7 +18,7 @@ import { forgetGroup } from '../../pubsub/consumer/forget-group.js'
 import { checkGroup, type ConsumedBatch,
   type ConsumeOptions } from '../../pubsub/consumer/options.js'
 import type { ConsumerContext } from '../../pubsub/context.js'
-import { checkLimit, findRecords } from '../../pubsub/requests/ask/query-records.js'
+import { checkLimit, queryRecords } from '../../pubsub/requests/ask/query-records.js'
 import { assertNodeName } from '../../pubsub/requests/ask/request-client.js'
 import { scanRecords } from '../../pubsub/requests/ask/scan-records.js'
 import { decodeRows } from '../../pubsub/requests/record-bytes.js'
@@ -55,8 +55,10 @@ const READ_OPTIONS = [...CALL_OPTIONS, 'node'] as const satisfies ReadonlyArray<
 const READ: ReadonlySet<string> = new Set(READ_OPTIONS)
 const QUERY: ReadonlySet<string> = new Set<keyof QueryOptions>([...READ_OPTIONS, 'limit'])
 
-export interface CacheOptions extends WritesOptions {
-  /** Shared by the cache's reads and its consumers. */
+export interface CacheOptions
+  extends Omit<WritesOptions, 'name' | 'limits' | 'router' | 'monotonic'>
+{
+  /** Shared by the cache's reads and its consumers; its writes take their surroundings from it. */
   readonly readers: ConsumerContext
 }
 
@@ -66,7 +68,8 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
   readonly #closing = new AbortController()
 
   constructor (options: CacheOptions) {
-    super(options)
+    const { router, limits, ports } = options.readers
+    super({ ...options, name: router.cache, limits, router, monotonic: ports.clock })
     this.#options = options
     this.#turns = turnsOf(options.readers.ports)
   }
@@ -84,7 +87,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
   get (key: string, options: CallOptions = NONE): Promise<RecordOf<S> | undefined> {
     this.#assertOpen()
     checkCallOptions(options, 'get')
-    const checked = checkKey(key, this.#options.limits)
+    const checked = checkKey(key, this.#options.readers.limits)
     return this.#turns.isOverAtLast()
       ? this.#getLater(checked, options)
       : this.#get(checked, options)
@@ -96,8 +99,8 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
   }
 
   async #get (key: string, options: CallOptions): Promise<RecordOf<S> | undefined> {
-    const { readers, local, limits } = this.#options
-    const { router, requests } = readers
+    const { readers, local } = this.#options
+    const { router, requests, limits } = readers
     if (options.signal?.aborted === true) throw abortedBy(options.signal, 'no')
     // A read from memory has no use for the clock: it begins no call.
     const waited = router.isUnheard ? requests.begin(options) : undefined
@@ -130,8 +133,8 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
   ): Promise<Array<RecordOf<S> | undefined>> {
     this.#assertOpen()
     checkCallOptions(options, 'getMany')
-    const { readers, local, limits } = this.#options
-    const records = getMany(readers, local, checkKeys(keys, limits), options)
+    const { readers, local } = this.#options
+    const records = getMany(readers, local, checkKeys(keys, readers.limits), options)
     return records as Promise<Array<RecordOf<S> | undefined>>
   }
 
@@ -153,7 +156,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
     options: CallOptions = NONE
   ): Promise<boolean> {
     checkCallOptions(options, 'hasElement')
-    checkBody({ operations: [{ kind: 'add', field, element }] }, this.#options.limits)
+    checkBody({ operations: [{ kind: 'add', field, element }] }, this.#options.readers.limits)
     this.#options.kinds.assert(field, 'set')
     return this.get(key, options).then(fields => isIn(fields as Fields | undefined, field, element))
   }
@@ -248,8 +251,12 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
     if (options.limit !== undefined) checkLimit(options.limit)
     // Asked for page by page, while the caller may change what it gave.
     const asked = structuredClone(where)
-    parseWhere(asked, this.#options.limits)
-    return findRecords(this.#options.readers, asked, readOptions(options, QUERY)) as AsyncGenerator<
+    parseWhere(asked, this.#options.readers.limits)
+    return queryRecords(
+      this.#options.readers,
+      asked,
+      readOptions(options, QUERY)
+    ) as AsyncGenerator<
       CacheRecord<RecordOf<S>>,
       void,
       undefined
@@ -286,7 +293,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
    */
   forgetGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
     this.#assertOpen()
-    const { readers, limits } = this.#options
+    const { readers, readers: { limits } } = this.#options
     checkGroup(group, limits)
     checkCallOptions(options, 'forgetGroup')
     return forgetGroup(readers, group, this.dispatcher.stamp(undefined).version, options)

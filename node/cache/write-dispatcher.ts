@@ -337,7 +337,7 @@ export class WriteDispatcher {
 
 /**
  * "It may have taken effect, and trying again does no harm" is true of every write but an
- * increment.
+ * increment without an id.
  */
 function plainly (write: Write, error: unknown): Error {
   if (

@@ -92,7 +92,8 @@ export const COUNTERS = {
   ],
   millpond_consumer_reset_shards_total: [
     'times a consumer of this process began a shard again: floor (tombstones it had not come to ' +
-    'were dropped) or patience (no replica could continue it for too long)',
+    'were dropped), patience (no replica could continue it for too long) or group (another ' +
+    'consumer of its group had begun it again)',
     ['cache', 'why']
   ],
   millpond_commit_failures_total: [

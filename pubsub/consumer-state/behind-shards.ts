@@ -9,7 +9,7 @@
  */
 import { behindPatienceMs } from '../../engine/timing.js'
 import type { ConsumerContext } from '../context.js'
-import type { ConsumerLog } from './consumer-report.js'
+import type { ConsumerReport } from './consumer-report.js'
 
 interface Behind {
   readonly sinceMs: number
@@ -24,12 +24,12 @@ interface Behind {
 
 export class BehindShards {
   readonly #context: ConsumerContext
-  readonly #log: ConsumerLog
+  readonly #report: ConsumerReport
   readonly #shards = new Map<number, Behind>()
 
-  constructor (context: ConsumerContext, log: ConsumerLog) {
+  constructor (context: ConsumerContext, report: ConsumerReport) {
     this.#context = context
-    this.#log = log
+    this.#report = report
   }
 
   get size (): number {
@@ -83,7 +83,7 @@ export class BehindShards {
       shards.push(shard)
       sinceMs = Math.min(sinceMs, behind.sinceMs)
     }
-    this.#log.behind(shards, Math.floor(ports.clock.monotonicMs() - sinceMs))
+    this.#report.behind(shards, Math.floor(ports.clock.monotonicMs() - sinceMs))
   }
 
   /** Takes out and reports those of these shards for which patience is over. */
@@ -98,7 +98,7 @@ export class BehindShards {
         behind.answeredMs - behind.provenSinceMs >= behindPatienceMs(pace())
     })
     for (const shard of over) this.#shards.delete(shard)
-    this.#log.reset(over, 'patience')
+    this.#report.reset(over, 'patience')
     return over
   }
 }

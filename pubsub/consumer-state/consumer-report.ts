@@ -14,7 +14,7 @@ import type { ConsumerEvent, EndReason, ResetReason, ShardList } from '../events
 import type { ConsumerStatus } from '../requests/status-protocol.js'
 
 /** Figures that are counted here; the others are counted where they change. */
-export type LoggedStatus = Pick<
+export type ReportedStatus = Pick<
   ConsumerStatus,
   | 'cache'
   | 'consumerGroup'
@@ -27,7 +27,7 @@ export type LoggedStatus = Pick<
   | 'lastError'
 >
 
-export class ConsumerLog {
+export class ConsumerReport {
   readonly #cache: string
   readonly #consumerGroup: string
   readonly #clock: Clock
@@ -144,7 +144,7 @@ export class ConsumerLog {
     return [all.slice(0, this.#maxItems), Math.max(0, all.length - this.#maxItems)]
   }
 
-  status (): LoggedStatus {
+  status (): ReportedStatus {
     const error = this.#error
     return {
       cache: this.#cache,

@@ -1,7 +1,7 @@
 /** The parts and figures of one consumer that its other parts work on together. */
 import type { ConsumerContext } from '../context.js'
 import { BehindShards } from './behind-shards.js'
-import { ConsumerLog } from './consumer-report.js'
+import { ConsumerReport } from './consumer-report.js'
 import { HolderChoice } from './holder-choice.js'
 import { Positions } from './positions.js'
 import { UnheldGroups } from './unheld-groups.js'
@@ -14,7 +14,7 @@ export interface ConsumerScope {
   readonly holders: HolderChoice
   readonly unheld: UnheldGroups
   readonly behindShards: BehindShards
-  readonly log: ConsumerLog
+  readonly report: ConsumerReport
   /** Aborted when the consumer ends: it waits for no answer any more. */
   readonly ending: AbortSignal
 }
@@ -24,7 +24,7 @@ export function scopeOf (
   consumerGroup: string,
   ending: AbortSignal
 ): ConsumerScope {
-  const log = new ConsumerLog(context, consumerGroup)
+  const report = new ConsumerReport(context, consumerGroup)
   let positions: Positions | undefined
   return {
     context,
@@ -33,9 +33,9 @@ export function scopeOf (
       return positions ??= new Positions(context.router.topology, context.limits)
     },
     holders: new HolderChoice(context.router),
-    unheld: new UnheldGroups(context.router, log),
-    behindShards: new BehindShards(context, log),
-    log,
+    unheld: new UnheldGroups(context.router, report),
+    behindShards: new BehindShards(context, report),
+    report,
     ending
   }
 }

@@ -3,17 +3,17 @@
  * everything sends no request. Without this list its status would not show that all nodes are gone.
  */
 import type { Router } from '../../replication/membership/router.js'
-import type { ConsumerLog } from './consumer-report.js'
+import type { ConsumerReport } from './consumer-report.js'
 
 export class UnheldGroups {
   readonly #router: Router
-  readonly #log: ConsumerLog
+  readonly #report: ConsumerReport
   /** The placement groups that were told to have no holder, and have had none since. */
   #told: ReadonlySet<number> = new Set()
 
-  constructor (router: Router, log: ConsumerLog) {
+  constructor (router: Router, report: ConsumerReport) {
     this.#router = router
-    this.#log = log
+    this.#report = report
   }
 
   /** How many there are right now. */
@@ -27,7 +27,7 @@ export class UnheldGroups {
     const fresh = unheld.filter(group => !this.#told.has(group))
     const wasUnheld = this.#told.size > 0
     this.#told = new Set(unheld)
-    if (fresh.length > 0) this.#log.unheld(fresh)
-    else if (wasUnheld && unheld.length === 0) this.#log.held()
+    if (fresh.length > 0) this.#report.unheld(fresh)
+    else if (wasUnheld && unheld.length === 0) this.#report.held()
   }
 }

@@ -35,13 +35,13 @@ export class Commits {
     groups: readonly number[],
     call?: Call
   ): Promise<{ readonly cursors: ShardCursor[], readonly left: number[] }> {
-    const { context: { router, requests, limits }, holders, consumerGroup, log, ending } =
+    const { context: { router, requests, limits }, holders, consumerGroup, report, ending } =
       this.#scope
     const cursors: ShardCursor[] = []
     const shardsOf = (some: readonly number[]) =>
       some.flatMap(group => router.topology.shardsOf(group))
     const left = groups.filter(group => holders.of(group) === undefined)
-    if (left.length > 0) log.goesOnAfter(noHolder(router, left), shardsOf(left))
+    if (left.length > 0) report.goesOnAfter(noHolder(router, left), shardsOf(left))
     for (const [holder, ofHolder] of holders.byHolder(groups, group => group)) {
       for (const asked of piecesOf(ofHolder, limits.maxItemsPerRequest)) {
         try {
@@ -59,7 +59,7 @@ export class Commits {
           for (const cursor of found) cursors.push(cursor)
         } catch (error) {
           if (ending.aborted || !mayBeAnswered(error)) throw error
-          log.goesOnAfter(error, shardsOf(asked))
+          report.goesOnAfter(error, shardsOf(asked))
           left.push(...asked)
           for (const group of asked) holders.moveOn(group, holder)
         }

@@ -76,12 +76,12 @@ export class Consumer implements LiveConsumer {
     if (this.#options.signal !== undefined) this.#endWith(this.#options.signal)
     await this.#heard()
     if (this.#closed) return
-    const { context: { ports, router: { shape, topology } }, positions, log } = this.#scope
+    const { context: { ports, router: { shape, topology } }, positions, report } = this.#scope
     this.#watch.listen()
     const committedShards = await this.#restore()
     if (this.#closed) return
     this.#idleSinceMs = ports.clock.monotonicMs() // to wait for a holder is not to see nothing new
-    log.started(shape.shards, committedShards)
+    report.started(shape.shards, committedShards)
     for (const shard of topology.allShards()) positions.markDirty(shard)
     this.#watch.lookSoon()
   }
@@ -97,9 +97,9 @@ export class Consumer implements LiveConsumer {
 
   /** Waits for a node that runs the cache: it may be about to be added. */
   async #heard (): Promise<void> {
-    const { context: { router }, log } = this.#scope
+    const { context: { router }, report } = this.#scope
     while (!this.#closed && router.isUnheard) {
-      log.goesOnAfter(router.unheard(), [])
+      report.goesOnAfter(router.unheard(), [])
       await this.#wake.sleep(intervals.consumerRetryMs)
     }
   }
@@ -167,7 +167,7 @@ export class Consumer implements LiveConsumer {
   }
 
   async #read (): Promise<ConsumedBatch | null> {
-    const { context: { ports: { clock } }, log } = this.#scope
+    const { context: { ports: { clock } }, report } = this.#scope
     const { changes, resets, isStalled } = await this.#reader.read(
       Math.min(this.#options.batchSize, this.#rate.allowed)
     ).catch((error: unknown) => {
@@ -180,7 +180,7 @@ export class Consumer implements LiveConsumer {
     if (isStalled) await this.#wake.sleep(intervals.consumerRetryMs)
     if (changes.length === 0 && resets.length === 0) return null
     const cursors = this.#reader.readSoFar()
-    const delivered = log.handOut(changes.length)
+    const delivered = report.handOut(changes.length)
     return { changes, resets, commit: options => this.#commit(cursors, delivered, options) }
   }
 
@@ -190,25 +190,25 @@ export class Consumer implements LiveConsumer {
     options: CallOptions = {}
   ): Promise<void> {
     checkCallOptions(options, 'commit')
-    const { context: { requests }, log } = this.#scope
+    const { context: { requests }, report } = this.#scope
     let others: readonly Standing[]
     try {
       others = await this.#commits.write(cursors, requests.begin(options))
     } catch (error) {
-      log.commitFailed(cursors.map(([shard]) => shard), error)
+      report.commitFailed(cursors.map(([shard]) => shard), error)
       throw error
     }
-    log.committed(delivered)
+    report.committed(delivered)
     this.#reader.committed(cursors, others)
     if (others.length > 0) this.#wake.now()
   }
 
   status (): ConsumerStatus {
-    const { context: { router }, unheld, behindShards, log } = this.#scope
-    if (router.isUnheard) return { ...log.status(), ...NOTHING_KNOWN }
+    const { context: { router }, unheld, behindShards, report } = this.#scope
+    if (router.isUnheard) return { ...report.status(), ...NOTHING_KNOWN }
     const { positions } = this.#scope
     return {
-      ...log.status(),
+      ...report.status(),
       shards: router.shape.shards,
       cursors: positions.cursorCount,
       dirtyShards: positions.dirtyCount,
@@ -223,7 +223,7 @@ export class Consumer implements LiveConsumer {
     everyStep([
       () => this.#watch.close(),
       ...this.#closers,
-      () => this.#scope.log.ended(why, error)
+      () => this.#scope.report.ended(why, error)
     ])
   }
 }

@@ -65,14 +65,14 @@ export class ShardReader {
    * @throws errors that are not mended by trying again
    */
   async read (limit: number): Promise<Reading> {
-    const { context: { router, requests, limits }, positions, behindShards, log, ending } =
+    const { context: { router, requests, limits }, positions, behindShards, report, ending } =
       this.#scope
     this.#followOthers()
     const [holder, shards] = this.#pick()
     if (holder === undefined) {
       const dirty = [...positions.dirty()]
       const groups = new Set(dirty.map(shard => router.topology.groupOf(shard)))
-      log.goesOnAfter(noHolder(router, [...groups]), dirty)
+      report.goesOnAfter(noHolder(router, [...groups]), dirty)
       return NOTHING_READ
     }
     this.#startOver(behindShards.takeOutOfPatience(shards))
@@ -95,7 +95,7 @@ export class ShardReader {
       changes = pages.flatMap(page => decodeChanges(page.changes, page.shard, limits))
     } catch (error) {
       if (ending.aborted || !mayBeAnswered(error)) throw error
-      log.goesOnAfter(error, shards)
+      report.goesOnAfter(error, shards)
       for (const shard of shards) this.#avoid(holder, shard)
       return NOTHING_READ
     }
@@ -131,7 +131,7 @@ export class ShardReader {
 
   /** Moves positions on as the pages say. Shards asked for that have no page stay dirty. */
   #take (pages: readonly PollPage[], asked: readonly number[], holder: string): void {
-    const { positions, behindShards, log } = this.#scope
+    const { positions, behindShards, report } = this.#scope
     const answered = new Set(pages.map(({ shard }) => shard))
     // Hints that came meanwhile have marked some again. Those that were not answered come first.
     const changedSince = asked.filter(shard => answered.has(shard) && positions.isDirty(shard))
@@ -169,7 +169,7 @@ export class ShardReader {
     if (behindShards.size === 0) this.#answered.clear()
     behindShards.tell()
     this.#startOver(reset)
-    log.reset(reset, 'floor')
+    report.reset(reset, 'floor')
   }
 
   #startOver (shards: readonly number[]): void {
@@ -193,7 +193,7 @@ export class ShardReader {
 
   /** Commits the starts of shards that start over. @returns whether none is left */
   async #saveResets (): Promise<boolean> {
-    const { context: { requests }, positions, log, ending } = this.#scope
+    const { context: { requests }, positions, report, ending } = this.#scope
     const shards = [...this.#unsavedResets]
     if (shards.length === 0) return true
     let others: readonly Standing[]
@@ -202,7 +202,7 @@ export class ShardReader {
       others = await this.#commits.write(this.#cursorsOf(shards), call)
     } catch (error) {
       if (ending.aborted || !mayBeAnswered(error)) throw error
-      log.goesOnAfter(error, shards)
+      report.goesOnAfter(error, shards)
       return false
     }
     // Another consumer of the group has started over too. This start has to count, or a consumer
@@ -293,7 +293,7 @@ export class ShardReader {
    * @param others shards where the commit did not count
    */
   committed (cursors: readonly ShardCursor[], others: readonly Standing[]): void {
-    const { positions, log } = this.#scope
+    const { positions, report } = this.#scope
     const begun = others.filter(other => this.#isBegun(other))
     const waiting = new Set(others.filter(other => !begun.includes(other)).map(([shard]) => shard))
     for (const [shard, cursor] of cursors) {
@@ -308,6 +308,6 @@ export class ShardReader {
       this.#startedByOthers.set(shard, generation)
       positions.markDirty(shard)
     }
-    log.reset(news.map(([shard]) => shard), 'group')
+    report.reset(news.map(([shard]) => shard), 'group')
   }
 }

@@ -47,12 +47,12 @@ export class ChangeWatch {
 
   /** Looks for lost hints from now on, and again and again. */
   lookSoon (): void {
-    const { context: { ports, pace }, unheld, log, ending } = this.#scope
+    const { context: { ports, pace }, unheld, report, ending } = this.#scope
     this.#timer = ports.timers.after(hintCheckIntervalMs(pace()), () => {
       unheld.look()
       this.lookSoon() // a holder that is silent holds up no look at the others
       void this.#lostHints.look().catch((error: unknown) => {
-        if (!ending.aborted) log.goesOnAfter(error, [])
+        if (!ending.aborted) report.goesOnAfter(error, [])
       }).finally(() => {
         if (!this.#closed) this.#wake()
       })

@@ -11,10 +11,10 @@
  *        +---------> dropped                  stale <-----------+ cut-off
  *
  *   dropped   the node holds nothing of the group, or no longer does
- *   syncing   an owner that may lack something. Deltas, polls, commits and writes of whole values
- *             are taken. Gets, scans and queries are refused, for a record that is lacking here may
- *             exist. Operations are refused and passed on: their meaning depends on entries that
- *             may be lacking
+ *   syncing   an owner that may lack something. Deltas, commits and writes of whole values are
+ *             taken, and polls but for those of SPEC T3 and C12. Gets, scans and queries are
+ *             refused, for a record that is lacking here may exist. Operations are refused and
+ *             passed on: their meaning depends on entries that may be lacking
  *   ready     proven: the node has all that was acknowledged before; everything works
  *   stale     was proven, and met a holder again of which it had not heard for longer than the
  *             failure timeout: each may have taken what the other lacks. As syncing, until the

@@ -60,7 +60,7 @@ export class Remembered {
         // A node of an older release does not know the question.
         if (error instanceof RemoteError && error.code === 'ENVELOPE_REFUSED') return
       }
-      await pause(timers, intervals.minRosterSaveMs)
+      await pause(timers, intervals.rememberedRetryMs)
     }
   }
 

@@ -9,8 +9,8 @@
  *
  * A write keeps its version through every attempt, so trying again after a lost answer changes
  * nothing; one that was refused because something newer stands there is dated anew (overtaking.ts).
- * Only an operation that is not repeatable (an increment) would count twice: its writer is told at
- * once that the outcome is unknown.
+ * Only an increment without an id would count twice: its writer is told at once that the outcome is
+ * unknown.
  *
  * A holder that refuses a write as one of the future may hear other clocks than the next one does,
  * so each holder is asked. A holder whose store failed, or is slow, may have the write in memory

@@ -205,8 +205,7 @@ export class WriteForwarder {
   }
 
   #groupOf (outgoing: OutgoingWrite): number {
-    const { topology } = this.#router
-    return outgoing.group ??= topology.groupOf(topology.shardOf(outgoing.write.key))
+    return outgoing.group ??= this.#router.topology.groupOfKey(outgoing.write.key)
   }
 
   /** How long the holder may take, in steps: writes of nearly the same time share a batch. */

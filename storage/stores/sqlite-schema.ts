@@ -10,7 +10,7 @@
  * read.
  */
 
-import { messageOf } from '../../engine/base/thrown.js'
+import { errorCodeOf, messageOf } from '../../engine/base/thrown.js'
 import { StoreError } from '../../engine/errors.js'
 
 /** Raised with every change of the tables. */
@@ -115,8 +115,6 @@ export function openingError (doing: string, path: string, cause: unknown): Stor
  * SQLITE_IOERR_WRITE, unless there is advice on these.
  */
 function codeOf (cause: unknown): string {
-  const code = cause instanceof Error && 'code' in cause && typeof cause.code === 'string'
-    ? cause.code
-    : ''
+  const code = errorCodeOf(cause)
   return code in ADVICE ? code : /^SQLITE_[A-Z]+/.exec(code)?.[0] ?? code
 }

@@ -19,12 +19,10 @@ import { TailSizes } from './tail-sizes.js'
 
 export type { PersisterEvent } from './commit-loop.js'
 
-export type PersisterOptions = CommitLoopOptions
-
 export class Persister extends CommitLoop {
   readonly #tails: TailSizes
 
-  constructor (options: PersisterOptions) {
+  constructor (options: CommitLoopOptions) {
     super(options)
     this.#tails = new TailSizes(options.limits)
   }

@@ -11,7 +11,7 @@ import type { Asked, ReadReply } from '../request-protocol.js'
  * Goes through the shards until the page is full, or has cost so much that other readers should
  * have a turn.
  */
-export function find (
+export function queryPage (
   replicator: Replicator,
   { where, shards, after, limit }: Asked<'find'>,
   limits: Limits

@@ -7,7 +7,7 @@ import { EnvelopeError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
 import * as v from '../../../engine/checks/schema.js'
 import type { Replicator } from '../../../replication/replicator.js'
-import { find } from './query-page.js'
+import { queryPage } from './query-page.js'
 import { getRecords, scanShard } from './get-and-scan.js'
 import { commitCursors, committedCursors } from './committed.js'
 import { digests } from './digests.js'
@@ -57,7 +57,7 @@ export class RequestServer {
       case 'scan':
         return scanShard(replicator, request, limits)
       case 'find':
-        return find(replicator, request, limits)
+        return queryPage(replicator, request, limits)
       case 'forget':
         return replicator.forget(request.store)
     }

@@ -22,7 +22,7 @@ import { assertRuns } from './request-client.js'
  * The place where a query goes on: with this shard, above this key. Plain data, good on every node
  * and for any time.
  */
-export interface FindPosition {
+export interface QueryPosition {
   readonly shard: number
   readonly after: string | null
 }
@@ -31,17 +31,17 @@ export interface FindPageOptions extends CallOptions {
   /** Most records of the page. Default and maximum: limits.maxQueryPage. */
   readonly limit?: number
   /** The `next` of the page before. */
-  readonly after?: FindPosition | null
+  readonly after?: QueryPosition | null
   /** Read this node's replica, and only the shards it holds; default: any holder of each shard. */
   readonly node?: string
 }
 
-export interface FindPage {
+export interface QueryPage {
   readonly records: readonly FoundRecord[]
   /**
    * Where the next page begins; null at the end. A page may be short, or empty, and not the last.
    */
-  readonly next: FindPosition | null
+  readonly next: QueryPosition | null
 }
 
 /**
@@ -50,11 +50,11 @@ export interface FindPage {
  * @throws TypeError, QueryError, LimitError on wrong arguments; NotIndexedError (or a
  *   RemoteError of its code); UnavailableError or TimeoutError when no holder answers
  */
-export async function findPage (
+export async function readQueryPage (
   { router, requests, ports, limits }: ReadContext,
   where: Where,
   { limit = limits.maxQueryPage, after = null, node, ...bounds }: FindPageOptions = {}
-): Promise<FindPage> {
+): Promise<QueryPage> {
   parseWhere(where, limits)
   checkLimit(limit)
   if (limit > limits.maxQueryPage) {
@@ -71,9 +71,9 @@ export async function findPage (
   const records: FoundRecord[] = []
   let bytes = 0
   let looked = 0
-  let position: FindPosition | null = after ?? firstOf(0, topology)
+  let position: QueryPosition | null = after ?? firstOf(0, topology)
   while (position !== null && records.length < limit && bytes < limits.maxPollReplyBytes) {
-    const { shard: from, after: above }: FindPosition = position
+    const { shard: from, after: above }: QueryPosition = position
     const group = topology.groupOf(from)
     if (node !== undefined && !router.isHeldAt(node, group)) {
       position = firstOf(group + 1, topology)
@@ -112,18 +112,18 @@ export async function findPage (
 
 /**
  * All records that meet all conditions, or the first `limit` of them, a page at a time.
- * @throws what findPage throws
+ * @throws what readQueryPage throws
  */
-export async function* findRecords (
+export async function* queryRecords (
   context: ReadContext,
   where: Where,
   { limit, ...options }: Omit<FindPageOptions, 'after'> = {}
-): AsyncGenerator<FindPage['records'][number], void, undefined> {
+): AsyncGenerator<QueryPage['records'][number], void, undefined> {
   if (limit !== undefined) checkLimit(limit)
   let left = limit ?? Infinity
-  let after: FindPosition | null = null
+  let after: QueryPosition | null = null
   do {
-    const { records, next }: FindPage = await findPage(context, where, {
+    const { records, next }: QueryPage = await readQueryPage(context, where, {
       limit: Math.min(left, context.limits.maxQueryPage),
       after,
       ...options
@@ -139,22 +139,22 @@ function following (
   next: number | undefined,
   group: number,
   topology: Topology
-): FindPosition | null {
+): QueryPosition | null {
   return next === undefined ? firstOf(group + 1, topology) : { shard: next, after: null }
 }
 
 /** The start of a placement group, or null behind the last one. */
-function firstOf (group: number, topology: Topology): FindPosition | null {
+function firstOf (group: number, topology: Topology): QueryPosition | null {
   const [shard] = topology.shardsOf(group)
   return shard === undefined ? null : { shard, after: null }
 }
 
 /** A holder that answers with a position that is not ahead would have us ask for ever. */
 function checkProgress (
-  next: FindPosition,
+  next: QueryPosition,
   shards: readonly number[],
   above: string | null
-): FindPosition {
+): QueryPosition {
   const at = shards.indexOf(next.shard)
   const ahead = at > 0 ||
     (at === 0 && next.after !== null && (above === null || next.after > above))
@@ -173,7 +173,7 @@ export function checkLimit (limit: number): void {
 
 function checkPosition (after: unknown, topology: Topology): void {
   if (after === null) return
-  const { shard, after: key } = after as Partial<FindPosition>
+  const { shard, after: key } = after as Partial<QueryPosition>
   if (
     typeof shard !== 'number' || !topology.includes(shard) ||
     (key !== null && typeof key !== 'string')

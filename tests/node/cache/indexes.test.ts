@@ -4,7 +4,7 @@ import { connect, createNetwork } from '../../../index.js'
 import { limits } from '../../../engine/limits.js'
 import type { Inside } from '../../../node/inside.js'
 import { systemPorts } from '../../../node/system-ports.js'
-import { findRecords } from '../../../pubsub/requests/ask/query-records.js'
+import { queryRecords } from '../../../pubsub/requests/ask/query-records.js'
 import { Router } from '../../../replication/membership/router.js'
 import { setting, settled, TIMING } from '../../contracts/cluster-contract.js'
 
@@ -46,11 +46,11 @@ test('a node indexes what its settings declare, and answers a client holding not
     limits
   }
   const keys: string[] = []
-  for await (const { key } of findRecords(source, { country: 'France', price: { lt: 0.5 } })) {
+  for await (const { key } of queryRecords(source, { country: 'France', price: { lt: 0.5 } })) {
     keys.push(key)
   }
   t.deepEqual(keys.sort(), ['k0', 'k20', 'k30', 'k40'])
-  await t.throwsAsync(findRecords(source, { stock: 1 }).next(), {
+  await t.throwsAsync(queryRecords(source, { stock: 1 }).next(), {
     code: 'NOT_INDEXED',
     message: /indexed are country \(equality\), price \(range\)/
   })

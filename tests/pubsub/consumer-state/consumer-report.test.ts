@@ -2,13 +2,13 @@
 import test from 'ava'
 import { UnavailableError } from '../../../engine/errors.js'
 import { limitsWith } from '../../../engine/limits.js'
-import { ConsumerLog } from '../../../pubsub/consumer-state/consumer-report.js'
+import { ConsumerReport } from '../../../pubsub/consumer-state/consumer-report.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
 import type { PubsubEvent } from '../../../pubsub/events.js'
 
 test('each event names as many shards as its bound allows, and counts the others (SPEC C13)', t => {
   const events: PubsubEvent[] = []
-  const log = new ConsumerLog({
+  const report = new ConsumerReport({
     router: { cache: 'prices' },
     ports: { clock: { wallMs: () => 0, monotonicMs: () => 0 } },
     limits: limitsWith({ maxStatusItems: 2 }),
@@ -18,11 +18,11 @@ test('each event names as many shards as its bound allows, and counts the others
   } as ConsumerContext, 'g')
   const shards = [3, 1, 4, 0, 2]
   const error = new UnavailableError('nobody holds them')
-  log.goesOnAfter(error, shards)
-  log.commitFailed(shards, error)
-  log.behind(shards, 7)
-  log.reset(shards, 'patience')
-  log.unheld(shards)
+  report.goesOnAfter(error, shards)
+  report.commitFailed(shards, error)
+  report.behind(shards, 7)
+  report.reset(shards, 'patience')
+  report.unheld(shards)
   const of = { cache: 'prices', consumerGroup: 'g' }
   const listed = { shards: [3, 1], unlistedShards: 3 }
   t.deepEqual(events, [
@@ -32,6 +32,6 @@ test('each event names as many shards as its bound allows, and counts the others
     { ...of, type: 'consumer-reset', ...listed, why: 'patience' },
     { ...of, type: 'consumer-unheld', groups: [3, 1], unlistedGroups: 3 }
   ])
-  log.reset(shards.slice(0, 2), 'floor')
+  report.reset(shards.slice(0, 2), 'floor')
   t.like(events.at(-1), { shards: [3, 1], unlistedShards: 0 })
 })

@@ -259,10 +259,10 @@ test('a consumer says which shards it reads again for dropped tombstones (SPEC C
 
 test('errors that trying again mends are kept for the status (SPEC C13)', async t => {
   const { reader, scope, wait } = reading([new UnavailableError('not here'), whole()])
-  t.is(scope.log.status().lastError, null)
+  t.is(scope.report.status().lastError, null)
   await reader.read(10)
   wait(30)
-  t.deepEqual(scope.log.status().lastError, {
+  t.deepEqual(scope.report.status().lastError, {
     code: 'UNAVAILABLE',
     message: 'not here',
     agoMs: 30

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { limits } from '../../../../engine/limits.js'
 import { decodeCursor, encodeCursor } from '../../../../engine/cursor.js'
-import { find } from '../../../../pubsub/requests/answer/query-page.js'
+import { queryPage } from '../../../../pubsub/requests/answer/query-page.js'
 import { getRecords, scanShard } from '../../../../pubsub/requests/answer/get-and-scan.js'
 import { poll } from '../../../../pubsub/requests/answer/poll.js'
 import type { Replicator } from '../../../../replication/replicator.js'
@@ -54,7 +54,8 @@ test('reading records of a cold shard reads it back or fails by name (SPEC S5)',
     () => pollFrom(null),
     () => getRecords(replicator, { cache, keys: ['k1'] }, limits),
     () => scanShard(replicator, { cache, shard: 0, after: null, limit: 10 }, limits),
-    () => find(replicator, { cache, where: { n: 1 }, shards: [0], after: null, limit: 10 }, limits)
+    () =>
+      queryPage(replicator, { cache, where: { n: 1 }, shards: [0], after: null, limit: 10 }, limits)
   ]
   for (const read of reads) t.throws(read, { instanceOf: ColdShardError }, String(read))
 })

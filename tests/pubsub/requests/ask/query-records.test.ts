@@ -9,8 +9,8 @@ import { Topology } from '../../../../engine/topology/topology.js'
 import { SecondaryIndexes } from '../../../../engine/query/secondary-index.js'
 import type { Fields } from '../../../../engine/base/values.js'
 import type { ReadContext } from '../../../../pubsub/context.js'
-import { findPage, findRecords,
-  type FindPosition } from '../../../../pubsub/requests/ask/query-records.js'
+import { readQueryPage, queryRecords,
+  type QueryPosition } from '../../../../pubsub/requests/ask/query-records.js'
 import { RequestClient } from '../../../../pubsub/requests/ask/request-client.js'
 import { encodeRecords } from '../../../../pubsub/requests/record-bytes.js'
 import { RequestServer } from '../../../../pubsub/requests/answer/request-server.js'
@@ -106,11 +106,11 @@ async function open (
     time.until(() => [0, 1, 2, 3].every(settled), 'replicas that agree')
   const all = async (
     where: Where,
-    options?: Parameters<typeof findRecords>[2]
+    options?: Parameters<typeof queryRecords>[2]
   ): Promise<Array<[string, Fields]>> => {
     const collect = async (): Promise<Array<[string, Fields]>> => {
       const found: Array<[string, Fields]> = []
-      for await (const { key, fields } of findRecords(reader, where, options)) {
+      for await (const { key, fields } of queryRecords(reader, where, options)) {
         found.push([key, fields])
       }
       return found
@@ -203,11 +203,11 @@ test('pages of any size join without a gap, whoever answers the next one (SPEC C
   const expected = byKey(records)
   for (const limit of [1, 7, 50]) {
     const found: Array<[string, Fields]> = []
-    let after: FindPosition | null = null
+    let after: QueryPosition | null = null
     let killed = limit !== 50
     do {
-      const page: Awaited<ReturnType<typeof findPage>> = await time.wait(
-        findPage(reader, { price: { gte: 0 } }, { limit, after })
+      const page: Awaited<ReturnType<typeof readQueryPage>> = await time.wait(
+        readQueryPage(reader, { price: { gte: 0 } }, { limit, after })
       )
       t.true(page.records.length <= limit)
       found.push(...page.records.map(({ key, fields }): [string, Fields] => [key, fields]))
@@ -227,7 +227,7 @@ test('pages of any size join without a gap, whoever answers the next one (SPEC C
 test('records come by key within a shard, with their version', async t => {
   const { write, reader, time } = await open(t)
   for (const key of ['{x}c', '{x}a', '{x}d', '{x}b']) await write(key, { country: 'France' })
-  const { records, next } = await time.wait(findPage(reader, { country: 'France' }))
+  const { records, next } = await time.wait(readQueryPage(reader, { country: 'France' }))
   t.deepEqual(records.map(({ key, version }) => [key, version]), [['{x}a', 2], ['{x}b', 4], ['{x}c',
     1], ['{x}d', 3]])
   t.is(next, null)
@@ -262,14 +262,14 @@ test('a query that cannot be asked is refused before any node is asked', async t
       message: /limit must be a whole number/
     })
   }
-  await t.throwsAsync(findPage(reader, { price: 1 }, { limit: limits.maxQueryPage + 1 }), {
+  await t.throwsAsync(readQueryPage(reader, { price: 1 }, { limit: limits.maxQueryPage + 1 }), {
     code: 'LIMIT_EXCEEDED',
     message: /limit 10001 is more than the 10000/
   })
   for (
     const after of [{ shard: 12, after: null }, { shard: -1, after: null }, { shard: 0 }, 'page 2']
   ) {
-    await t.throwsAsync(findPage(reader, { price: 1 }, { after: after as FindPosition }), {
+    await t.throwsAsync(readQueryPage(reader, { price: 1 }, { after: after as QueryPosition }), {
       instanceOf: TypeError,
       message: /after must be the `next`/
     })
@@ -378,7 +378,7 @@ test('a reply ends after the shard that cost enough, and the query goes on from 
   await write('elsewhere', { country: 'France' })
   await settle()
   t.deepEqual(
-    (await time.wait(findPage(reader, { price: 1, n: -1 }))).records.map(({ key }) => key),
+    (await time.wait(readQueryPage(reader, { price: 1, n: -1 }))).records.map(({ key }) => key),
     ['last']
   )
 })
@@ -397,7 +397,7 @@ test('a holder that leads a query back is not followed for ever', async t => {
       })
     } as unknown as RequestClient
   }
-  await t.throwsAsync(time.wait(findPage(lying, { price: 1 })), {
+  await t.throwsAsync(time.wait(readQueryPage(lying, { price: 1 })), {
     code: 'ENVELOPE_REFUSED',
     message: /leads back/
   })
@@ -424,7 +424,7 @@ test('a group of more shards than one request may name is asked in parts (SPEC B
     ports: new VirtualTime(1).ports('reader'),
     limits
   }
-  t.deepEqual(await findPage(source, { price: 1 }), { records: [], next: null })
+  t.deepEqual(await readQueryPage(source, { price: 1 }), { records: [], next: null })
   t.deepEqual(asked.map(shards => shards.length), [limits.maxItemsPerRequest, 2,
     limits.maxItemsPerRequest, 1])
   t.deepEqual(
@@ -448,7 +448,7 @@ test('the time of a page is one time, over however many placement groups (SPEC K
       }
     }
   }
-  const page = await findPage(context as unknown as ReadContext, { country: 'Chad' })
+  const page = await readQueryPage(context as unknown as ReadContext, { country: 'Chad' })
   t.deepEqual(page, { records: [], next: null })
   t.deepEqual(asked, [1, 1, 1, 1])
 })
@@ -474,7 +474,7 @@ test('a query that looks long for little ends its page in time, and goes on (SPE
   }
   const all = async (): Promise<number> => {
     let found = 0
-    for await (const _ of findRecords(context as unknown as ReadContext, { country: 'Chad' })) {
+    for await (const _ of queryRecords(context as unknown as ReadContext, { country: 'Chad' })) {
       found++
     }
     return found
