@@ -8,7 +8,7 @@ import { Latencies, type LatencySummary } from './latencies.js'
 import type { Model, WaitingView } from './model.js'
 import { DeliveryWatch, type Sample } from './samples.js'
 
-export interface ConsumerReport {
+export interface DemoConsumerReport {
   /** Changes per second it takes; null when it takes all it can get. */
   readonly ratePerSecond: number | null
   readonly changes: number
@@ -61,7 +61,7 @@ export class DemoConsumer {
     }
   }
 
-  report (events: number): ConsumerReport {
+  report (events: number): DemoConsumerReport {
     return {
       ratePerSecond: this.#ratePerSecond,
       changes: this.#changes,

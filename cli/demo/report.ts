@@ -1,7 +1,7 @@
 /** The demo's final report, as an object for programs and as text for people. */
 import type { LatencySummary } from './latencies.js'
 import { table } from '../table.js'
-import type { ConsumerReport } from './demo-consumer.js'
+import type { DemoConsumerReport } from './demo-consumer.js'
 
 export interface DemoReport {
   readonly events: number
@@ -22,7 +22,7 @@ export interface DemoReport {
     /** Records that are not what the events say, by a plain model of them. */
     readonly wrongRecords: number
   }
-  readonly consumers: { readonly fast: ConsumerReport, readonly slow: ConsumerReport }
+  readonly consumers: { readonly fast: DemoConsumerReport, readonly slow: DemoConsumerReport }
   readonly writeMs: LatencySummary
   readonly replicationMs: LatencySummary
 }
@@ -59,7 +59,7 @@ export function describeReport (report: DemoReport): string {
 
 function consumerRow (
   name: string,
-  { ratePerSecond, changes, coalescingRatio, largestBacklog, backlog }: ConsumerReport
+  { ratePerSecond, changes, coalescingRatio, largestBacklog, backlog }: DemoConsumerReport
 ): string[] {
   return [name, ratePerSecond === null ? 'no limit' : `${count(ratePerSecond)}/s`, count(changes),
     coalescingRatio.toFixed(2), count(largestBacklog), count(backlog)]

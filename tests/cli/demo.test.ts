@@ -2,7 +2,7 @@
 import test from 'ava'
 import { millpond, output } from '../support/millpond-process.js'
 
-interface ConsumerReport {
+interface DemoConsumerReport {
   changes: number
   coalescingRatio: number
   largestBacklog: number
@@ -22,7 +22,7 @@ interface Report {
   writeMs: Latencies
   replicationMs: Latencies
   replicas: { nodes: number, identical: boolean, differingGroups: number, wrongRecords: number }
-  consumers: { fast: ConsumerReport, slow: ConsumerReport }
+  consumers: { fast: DemoConsumerReport, slow: DemoConsumerReport }
 }
 
 test('the demo ends with identical replicas and a backlog within the live records', async t => {

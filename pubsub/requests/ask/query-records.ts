@@ -36,7 +36,7 @@ export interface FindPageOptions extends CallOptions {
   readonly node?: string
 }
 
-export interface QueryPage {
+export interface FoundRecords {
   readonly records: readonly FoundRecord[]
   /**
    * Where the next page begins; null at the end. A page may be short, or empty, and not the last.
@@ -54,7 +54,7 @@ export async function readQueryPage (
   { router, requests, ports, limits }: ReadContext,
   where: Where,
   { limit = limits.maxQueryPage, after = null, node, ...bounds }: FindPageOptions = {}
-): Promise<QueryPage> {
+): Promise<FoundRecords> {
   parseWhere(where, limits)
   checkLimit(limit)
   if (limit > limits.maxQueryPage) {
@@ -118,12 +118,12 @@ export async function* queryRecords (
   context: ReadContext,
   where: Where,
   { limit, ...options }: Omit<FindPageOptions, 'after'> = {}
-): AsyncGenerator<QueryPage['records'][number], void, undefined> {
+): AsyncGenerator<FoundRecords['records'][number], void, undefined> {
   if (limit !== undefined) checkLimit(limit)
   let left = limit ?? Infinity
   let after: QueryPosition | null = null
   do {
-    const { records, next }: QueryPage = await readQueryPage(context, where, {
+    const { records, next }: FoundRecords = await readQueryPage(context, where, {
       limit: Math.min(left, context.limits.maxQueryPage),
       after,
       ...options

@@ -1,4 +1,4 @@
-/** What a simulated process sees of a time in which it stood still. */
+/** The clocks and timers of a simulated process after a time in which it stood still. */
 import test from 'ava'
 import { SimRandom } from '../../../sim/random.js'
 import { MachineClock, SimProcess, START_MS } from '../../../sim/world/process.js'
