@@ -45,9 +45,9 @@ export interface AckOptions {
    * How long the call may take, in milliseconds from 0 to 3,600,000, with all its attempts. Shorter
    * tells of trouble sooner; longer lets the write reach another holder when one is lost. A silent
    * holder is left after its share: the time divided by the holders, at most
-   * `timing.requestTimeoutMs`. Writes that wait for replicas, increments without an `id` and
-   * durable operations stay with it until the failure timeout. With 0 only this process can take
-   * the write, where it holds the record ready. Default 5000.
+   * `timing.requestTimeoutMs`, and twice that in each next round. Writes that wait for replicas,
+   * increments without an `id` and durable operations stay with it until the failure timeout. With
+   * 0 only this process can take the write, where it holds the record ready. Default 5000.
    */
   readonly timeoutMs?: number
   /**
@@ -317,7 +317,9 @@ export class WriteDispatcher {
     // An error that a getter throws must come before any is sent.
     const readOnce = readOptions(options, ACK)
     const sent = writes.map(write => this.send(write, readOnce))
-    return allOf(sent, 'other fields of the patch were written').then(() => {})
+    const done = allOf(sent, 'other fields of the patch were written').then(() => {})
+    done.catch(() => {}) // each part has told its own failure
+    return done
   }
 
   /** Resolves when every write so far has ended. @throws WritesFailedError */

@@ -35,6 +35,8 @@ export class Leaving {
   /** Why this node closes by itself, and what failed while it did. */
   #nameTaken: ((cause?: unknown) => NameTakenError) | undefined
   #closing: Promise<void> | undefined
+  /** Whether a drain has ended in which others took over everything. */
+  #handedOver = false
 
   constructor (context: NodeContext, parts: LeavingParts) {
     this.#context = context
@@ -85,8 +87,8 @@ export class Leaving {
     if (this.#nameTaken !== undefined || this.hasBegun) return
     this.#nameTaken = cause =>
       new NameTakenError(
-        `another process began later under the name ${name}, so this one handed over what it had ` +
-          'and closed; end one of the two, or give it another name',
+        `another process began later under the name ${name}, so this one closed${this.#left()}; ` +
+          'end one of the two, or give it another name',
         cause
       )
     this.#context.onEvent({ type: 'name-lost', node: name, incarnation })
@@ -98,6 +100,12 @@ export class Leaving {
     void this.close().catch(() => {}) // told by `ended`, and to a program that calls close
   }
 
+  /** How much of what this node had is with others, as the end of a sentence. */
+  #left (): string {
+    if (this.#handedOver) return ' after it had handed over what it had'
+    return ', and others may lack some of what it had: that is in its data directory, or lost'
+  }
+
   /** Lets the others take over what this node holds (SPEC R23). */
   async #drain (): Promise<void> {
     const { timing: { drainTimeoutMs }, onEvent } = this.#context
@@ -105,12 +113,16 @@ export class Leaving {
     if (drainTimeoutMs === 0) return
     self.takeNoMore()
     membership.beatSoon()
+    let handedOver = true
     await everyStepAtOnce(
       [...replicas].map(([cache, { replicator }]) => async () => {
         const groups = await replicator.drain(drainTimeoutMs, this.#nameTaken !== undefined)
-        if (groups.length > 0) onEvent({ type: 'drain-ended', cache, groups })
+        if (groups.length === 0) return
+        handedOver = false
+        onEvent({ type: 'drain-ended', cache, groups })
       })
     )
+    this.#handedOver = handedOver
     membership.beatNow()
   }
 

@@ -40,6 +40,28 @@ test('flush tells of 100 lost writes that nobody awaited, once (SPEC B5)', async
   t.is(await cluster.time.wait(failureOf(client.flush())), undefined, 'a new account')
 })
 
+// A patch of several parts had been a rejection that nobody handled, which ends a process.
+test('no call that writes needs to be awaited, whichever fails (SPEC B5)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  const client = await cluster.client('far')
+  cluster.network.disconnect('far')
+  const options = { timeoutMs: 200 }
+  void client.put('k', { n: 1 }, options)
+  void client.replace('k', { n: 1 }, options)
+  void client.patch('k', { a: { value: 1, at: 1000 }, b: { value: 1, at: 2000 } }, options)
+  void client.unset('k', ['n'], options)
+  void client.delete('k', options)
+  void client.increment('k', 'count', 1, options)
+  void client.addToSet('k', 'tags', ['x', 'y'], options)
+  void client.removeFromSet('k', 'tags', ['x', 'y'], options)
+  void client.raiseTo('k', 'most', 1, options)
+  void client.lowerTo('k', 'least', 1, options)
+  void client.update('k', () => null, options)
+  t.like(await cluster.time.wait(failureOf(client.flush())), { failed: 12 })
+  await cluster.time.advance(10) // a rejection that nobody handled fails the file
+  cluster.network.reconnect('far')
+})
+
 test('flush counts a failure that was awaited, and one of a write taken here (B5)', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
   const cache = cluster.cache('a')
