@@ -136,8 +136,8 @@ export const TimingConfig = v.strictObject({
   tombstoneMaxAgeMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
   /**
    * How long another node may take to answer one question, or to take a write that others could
-   * take too, 10 to 3,600,000: then the next one is asked. A read that asks the same one again
-   * gives it twice the time. Also the time of a read, commit or status whose caller gives no
+   * take too, 10 to 3,600,000: then the next one is asked, or the same one again with twice the
+   * time. Also the time of a read, commit or status whose caller gives no
    * `timeoutMs`, with all its attempts. Shorter tries the next node sooner, longer gets large
    * answers over slow links; 500 to 30,000 is sensible. Default 3000.
    */

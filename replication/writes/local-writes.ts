@@ -27,7 +27,7 @@ export interface LocalWritesParts {
   readonly outbox: Outbox
   readonly acks: Acks
   readonly flushes: FlushSchedule
-  readonly persister: Pick<Persister, 'synced' | 'backlogged'>
+  readonly persister: Pick<Persister, 'synced' | 'backlogged' | 'failure'>
   readonly remembered: Pick<Remembered, 'waiting'>
 }
 
@@ -78,8 +78,11 @@ export class LocalWrites {
     onTaken()
     if (isDurable) {
       this.#log(shard)
+      // Another holder stores it sooner than the next attempt here would (SPEC K4).
+      const canGoElsewhere = write.operations === undefined && held.owners(group).length > 1
+      if (canGoElsewhere && persister.failure !== undefined) throw persister.failure
       await Promise.all([
-        this.#synced(timeoutMs),
+        this.#within(timeoutMs, persister.synced(), 'the store, which was to make a write durable'),
         remembered.waiting === undefined ? undefined : this.#within(
           timeoutMs,
           remembered.waiting,
@@ -105,16 +108,6 @@ export class LocalWrites {
   async #brake (timeoutMs: number): Promise<void> {
     const mostMs = Math.min(timeoutMs / 2, intervals.maxStoreRetryMs)
     await settledWithin(this.#parts.persister.synced(), this.#context.ports.timers, mostMs)
-  }
-
-  /** @throws StoreError; TimeoutError when the store takes longer: the write stays buffered */
-  async #synced (timeoutMs: number): Promise<void> {
-    const { persister } = this.#parts
-    await this.#within(
-      timeoutMs,
-      persister.synced(),
-      'the store, which was to make a write durable'
-    )
   }
 
   /** @throws what the promise throws; TimeoutError when it takes longer, which names `what` */

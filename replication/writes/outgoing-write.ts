@@ -74,6 +74,7 @@ export class OutgoingWrite {
   #restamps = true
   #isSettled = false
   #attempts = 0
+  #silences = 0
   #storesFailed = 0
   #refusals = 0
   /** An attempt got no answer so far, or one that does not rule out a change. */
@@ -143,6 +144,11 @@ export class OutgoingWrite {
     return this.#attempts
   }
 
+  /** Those of them that got no answer in their time. */
+  get silences (): number {
+    return this.#silences
+  }
+
   /** The writer was told: what comes later changes nothing. */
   get isSettled (): boolean {
     return this.#isSettled
@@ -198,6 +204,7 @@ export class OutgoingWrite {
   ): number | null {
     if (this.#isSettled) return null
     this.#attempts++
+    if (error instanceof TimeoutError) this.#silences++
     this.#mayStand ||= mayHaveChanged(error)
     this.#last = error
     if (this.#mayStand && countsTwice(this.write)) {

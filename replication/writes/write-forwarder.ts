@@ -218,9 +218,9 @@ export class WriteForwarder {
     // time.
     const isLastHope = concern === 'durable' &&
       holders.filter(holder => !failedAt.has(holder)).length <= 1
-    return outgoing.needsAllTime || isLastHope
-      ? leftMs
-      : attemptMs(this.#context.timing, leftMs, holders.length - attempts)
+    if (outgoing.needsAllTime || isLastHope) return leftMs
+    const silentRounds = Math.floor(outgoing.silences / Math.max(1, holders.length))
+    return attemptMs(this.#context.timing, leftMs, holders.length - attempts, silentRounds)
   }
 
   /** Each attempt goes to the next holder, in rounds: meanwhile their order may have changed. */

@@ -76,6 +76,7 @@ export class CommitLoop {
   #commits = 0
   /** Commits that failed since the last one that did not. */
   #failures = 0
+  #lastError: StoreError | undefined
   #closed = false
   #closing: Promise<void> | undefined
 
@@ -93,6 +94,11 @@ export class CommitLoop {
   /** Bytes that are not durable yet, those of a running commit included. */
   get unstoredBytes (): number {
     return this.#queue.bytes + (this.#running?.bytes ?? 0)
+  }
+
+  /** The error of the last commit while the next one has to wait, for seconds maybe. */
+  get failure (): StoreError | undefined {
+    return this.#running === undefined ? this.#lastError : undefined
   }
 
   /** The number of the commit that brings all that is queued now to disk: for isDurable. */
@@ -206,6 +212,7 @@ export class CommitLoop {
     this.#running = undefined
     const failuresBefore = this.#failures
     this.#failures = error === undefined ? 0 : failuresBefore + 1
+    this.#lastError = error
     if (error === undefined) this.#commits++
     else {
       const again = Unstored.fromBatches(batches.slice(stored))

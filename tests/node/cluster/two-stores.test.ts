@@ -49,6 +49,27 @@ test('a replica that confirms from memory is not enough, and its heartbeats will
   t.deepEqual(await cluster.time.wait(cluster.cache('b').get('k')), { n: 1 })
 })
 
+// The put waited for the next attempt of the full store, which comes after up to 5 s.
+test('a disk that has long been full delays no put that others can store (SPEC K4)', async t => {
+  const options = { replicas: 3, expect: ['store-commit-failed'] } as const
+  const cluster = await startCluster(t, ['a', 'b'], options)
+  const { time } = cluster
+  const disk = await failingDisk(cluster, 'full')
+  await cluster.untilSettled()
+  const client = await cluster.client('c')
+  disk.isFull = true
+  await time.wait(client.put('first', { n: 1 }, { ack: 'all' }))
+  await time.advance(20_000)
+  const puts = [client, cluster.cache('full')].flatMap((cache, from) =>
+    Array.from(
+      { length: 20 },
+      (_, i) => cache.put(`k${i} from ${from}`, { n: 1 }, { ack: { durable: 2 }, timeoutMs: 500 })
+    )
+  )
+  await t.notThrowsAsync(time.wait(Promise.all(puts)))
+  disk.isFull = false
+})
+
 test('while the store of a replica fails, the error says how many have it', async t => {
   const cluster = await startCluster(t, ['a'], { expect: ['store-commit-failed'] })
   const disk = await failingDisk(cluster, 'b')

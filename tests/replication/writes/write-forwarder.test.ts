@@ -105,6 +105,13 @@ test('an increment its holder could not take yet is taken by the same holder lat
   t.is(attempts, 3)
 })
 
+// Each attempt had the time of one request, however much the call had.
+test('a put with time enough gets over a link that is slower than a request (SPEC K1)', async t => {
+  const { time, network, forwarder } = forwarding(() => Promise.resolve())
+  network.setFaults({ delayMs: [700, 700] })
+  await t.notThrowsAsync(time.wait(forwarder.submit(0, put, 'buffered', 20_000)))
+})
+
 test('a batch that arrives twice is taken once, refused or not (SPEC R11, R12)', async t => {
   let [calls, counted] = [0, 0]
   const { time, forwarder } = forwarding(() => {
