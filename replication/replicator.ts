@@ -36,10 +36,12 @@ import { RosterWatch } from './moves/roster-watch.js'
 import { MemberWatch } from './moves/member-watch.js'
 import type { CacheShape } from './membership/cache-shape.js'
 import type { StateVector } from '../engine/base/state-vector.js'
-import { phaseSaid, type CacheState, type NodeLife } from './membership/heartbeat.js'
+import { bytesOfStores, phaseSaid, type CacheState } from './membership/heartbeat.js'
 import { Strangers } from './membership/strangers.js'
 import { Brought } from './moves/brought.js'
 import { BeatComparison } from './repair/beat-comparison.js'
+import { CacheReadiness } from './moves/cache-readiness.js'
+import { RollCall } from './moves/roll-call.js'
 import { CatchUp } from './repair/catch-up.js'
 import { Coverage } from './peers/coverage.js'
 import { DigestWatch } from './repair/digest-watch.js'
@@ -70,18 +72,16 @@ export class Replicator {
   readonly shards: ShardSet
   readonly roster: Roster
   readonly held: HeldGroups
+  readonly readiness: CacheReadiness
   readonly writes: LocalWrites
   readonly outbox: Outbox
   readonly inbox: Inbox
   readonly peerServer: PeerServer
-  readonly #self: NodeLife
   readonly #store: OwnStore
   readonly #persister: Persister
   readonly #watch: RosterWatch
   readonly #brought: Brought
-  /** The commit that brings what was fetched to disk. */
-  #fetchedWith = 0
-  #started = false
+  readonly #rollCall: RollCall
   readonly #acks: Acks
   readonly #confirmations: Confirmations
   readonly #time: CacheContext['membership']['time']
@@ -98,7 +98,6 @@ export class Replicator {
     this.shape = context.shape
     this.topology = context.topology
     this.#time = context.membership.time
-    this.#self = context.self
     this.#store = context.store
     this.#persister = persister
     const peers = new CachePeers(context)
@@ -142,6 +141,7 @@ export class Replicator {
     const exchange = new Exchange(context, { ...stores, client, held, inbox, rest, named })
     const coverage = new Coverage(context, client, shards)
     const brought = this.#brought = new Brought(context, client)
+    const readiness = this.readiness = new CacheReadiness(context, { held, brought, persister })
     const digests = new DigestWatch()
     const repairs = new Repairs(context, { client, inbox, exchange, rest, digests })
     const feed = new DeltaFeed(context, { peers, inbox, repairs })
@@ -155,17 +155,17 @@ export class Replicator {
       },
       proven: group => {
         brought.forget(group)
-        this.#fetchedWith = persister.lastCommit
-        void persister.synced().then(() => context.membership.selfChanged(), () => {}) // it is told
+        readiness.fetched()
       }
     })
     const strangers = new Strangers(context, context.self.incarnation)
+    const rollCall = this.#rollCall = new RollCall(context, { held, peers, roster, strangers })
     const watch = this.#watch = new RosterWatch(context, {
       roster,
       held,
       peers,
       client,
-      keepsFetched: () => this.#keepsFetched,
+      keepsFetched: () => readiness.keepsFetched,
       saveRoster
     })
     const flush = (): void => this.flush()
@@ -177,7 +177,7 @@ export class Replicator {
       catchUp: new CatchUp(context, { peers, inbox, repairs, rest }),
       handOver,
       brought,
-      strangers,
+      rollCall,
       roster,
       watch
     })
@@ -250,30 +250,8 @@ export class Replicator {
 
   /** Takes its place in the cluster: call it when the shards are loaded and members were heard. */
   start (): void {
-    this.#started = true
+    this.readiness.loaded()
     this.#members.start()
-  }
-
-  /** The reason for which this node lacks something that it should hold; undefined for none. */
-  get lack (): string | undefined {
-    return this.#lackOf(this.held.lacking()[0])
-  }
-
-  /** The reason for which no other node is to be stopped yet; undefined for none (SPEC R24). */
-  get waitsFor (): string | undefined {
-    return this.#lackOf(this.held.lacking().find(group => !this.held.needsRestarts(group)))
-  }
-
-  #lackOf (group: number | undefined): string | undefined {
-    if (!this.#started) return `${this.#self.id} is still loading ${this.cache}`
-    if (group !== undefined) return this.#brought.lack(group) ?? this.held.lack(group)
-    return this.#keepsFetched
-      ? undefined
-      : `${this.#self.id} has yet to store what it fetched of ${this.cache}`
-  }
-
-  get #keepsFetched (): boolean {
-    return this.#persister.isDurable(this.#fetchedWith)
   }
 
   /**
@@ -281,7 +259,7 @@ export class Replicator {
    * @returns the stores that this node had waited for
    */
   forget (named: string): Array<{ readonly id: string, readonly node: string }> {
-    const given = this.#watch.giveUp(named)
+    const given = [...this.#watch.giveUp(named), ...this.#rollCall.giveUp(named)]
     this.#moves.step()
     return given.map(({ id, node }) => ({ id, node }))
   }
@@ -313,7 +291,8 @@ export class Replicator {
       ...this.shape,
       store: { ...this.#store },
       isStored: this.#persister.unstoredBytes === 0,
-      keepsFetched: this.#keepsFetched,
+      keepsFetched: this.readiness.keepsFetched,
+      ...this.#brought.isEmpty ? {} : { broughtWith: bytesOfStores(this.roster.lastCompany) },
       held: held.all.filter(group => !this.#drain.gaveUp(group)).map(
         // Equal digests would vouch for this replica.
         group => [group, outbox.sequence(group),

@@ -253,7 +253,7 @@ export class LocalNode implements MillpondNode {
 
   get waitsFor (): string | undefined {
     if (this.#leaving.hasBegun) return `${this.name} is closing`
-    for (const { waitsFor } of this.#replicators.values()) {
+    for (const { readiness: { waitsFor } } of this.#replicators.values()) {
       if (waitsFor !== undefined) return waitsFor
     }
     return undefined

@@ -138,7 +138,7 @@ export class CacheReplica {
     const { maxStatusItems } = this.#limits
     const consumerGroups = [...shards.cursors.consumerGroups()]
     const unreadable = [...shards.unreadable()]
-    const { lack, lostGroups } = this.replicator
+    const { readiness: { lack }, lostGroups } = this.replicator
     return {
       ...shape,
       ...shards.counts(),

@@ -3,10 +3,10 @@
  * other settings puts the same key into another shard, so nothing is taken from it.
  */
 import type { CacheContext } from '../contexts.js'
-import { sameShape } from '../membership/cache-shape.js'
+import { conflictBetween, sameShape } from '../membership/cache-shape.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
 import type { Place } from '../membership/placement.js'
-import type { NodesWithout } from '../roster/roster.js'
+import type { NodesWithout } from '../roster/roster-node.js'
 
 type CacheOfMember = Member['caches'][string]
 
@@ -29,6 +29,14 @@ export class CachePeers {
     const others = [...members.values()].filter(member => this.cacheOf(member) === undefined)
     return new Map(
       others.map(({ id, shelved }) => [id, shelved && (new Map(shelved).get(cache) ?? null)])
+    )
+  }
+
+  /** The members that run this cache with other settings, each with the difference in words. */
+  conflicts (): Array<readonly [node: string, difference: string]> {
+    const { cache, shape, membership: { members } } = this.#context
+    return [...members.values()].flatMap(({ id, caches: { [cache]: theirs } }) =>
+      theirs === undefined || sameShape(theirs, shape) ? [] : [[id, conflictBetween(shape, theirs)]]
     )
   }
 

@@ -4,7 +4,7 @@
  * phase to the next is done in group-moves.ts; here the phases are only written down and told.
  */
 import type { CacheContext } from '../contexts.js'
-import type { Member } from '../membership/heartbeat.js'
+import { wentOnWithout, type Member } from '../membership/heartbeat.js'
 import { Placement } from '../membership/placement.js'
 import type { CachePeers } from './cache-peers.js'
 import type { Roster } from '../roster/roster.js'
@@ -135,17 +135,18 @@ export class HeldGroups {
   /**
    * A peer was heard again for the first time in longer than the failure timeout. In groups that
    * both hold it may have taken what is lacking here. A ready node waits for the exchange also
-   * where the peer is not proven, and has published something in this life; but not for longer than
-   * the failure timeout.
+   * where the peer is not proven, and has published something in this life, or went on without this
+   * node in its last one; but not for longer than the failure timeout.
    */
   met (peer: Member): void {
     this.lostContact(peer)
+    const wentOn = wentOnWithout(this.#peers.cacheOf(peer) ?? {}, this.#context.store.id)
     for (const group of this.all) {
       const theirs = this.#peers.groupAt(peer, group)
       if (theirs === undefined) continue
       const { phase, sequence } = theirs
       if (phase === 'stale' || isProven(phase)) this.#cutOff(group, peer)
-      else if (this.#waitsFor(group, peer) || sequence > 0) {
+      else if (this.#waitsFor(group, peer) || sequence > 0 || wentOn) {
         const { ports: { clock }, membership: { pace } } = this.#context
         this.#cutOff(group, peer, clock.monotonicMs() + pace.failureTimeoutMs)
       }
@@ -243,6 +244,7 @@ export class HeldGroups {
       away: missing.filter(store => !this.#roster.isShelved(store)),
       shelved: missing.filter(store => this.#roster.isShelved(store)),
       expected: this.#expected(group),
+      conflicts: this.#peers.conflicts(),
       hasSilent: this.#hasSilent
     })
   }

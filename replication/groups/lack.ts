@@ -11,6 +11,8 @@ export interface Lack {
   readonly shelved: readonly NodeStore[]
   /** Nodes that have to come before the group may begin anew. */
   readonly expected: number
+  /** Nodes that began at the same moment with other settings, and how these differ. */
+  readonly conflicts: ReadonlyArray<readonly [node: string, difference: string]>
   /** Whether somebody listens who does not answer: a node, or one who hears everything. */
   readonly hasSilent: boolean
 }
@@ -18,7 +20,7 @@ export interface Lack {
 export function lackOf (
   { cache, self: { id }, expectNodes }: Pick<CacheContext, 'cache' | 'self' | 'expectNodes'>,
   group: number,
-  { apart, away, shelved, expected, hasSilent }: Lack
+  { apart, away, shelved, expected, conflicts: [conflict], hasSilent }: Lack
 ): string {
   const ofCache = `placement group ${group} of ${cache}`
   if (apart.length > 0) {
@@ -26,6 +28,11 @@ export function lackOf (
       apart.join(', ')
     } took of ${ofCache} while they were out ` +
       'of touch'
+  }
+  if (conflict !== undefined) {
+    const [node, difference] = conflict
+    return `${id} waits for ${node}, which runs ${cache} with other settings (${difference}): ` +
+      'stop the one whose settings are wrong'
   }
   if (away.length > 0) {
     return `${id} waits for ${namesOf(away)}, which held ${ofCache}, or may have taken it over: ` +
@@ -41,7 +48,8 @@ export function lackOf (
     } (expectNodes ${expectNodes}) to run that cache`
   }
   const silent = hasSilent
-    ? ', and a node of it is connected that does not answer, or a subscriber to all subjects'
+    ? ', and a node of it is connected that does not answer, or a subscriber to all subjects: ' +
+      'where that lasts, end it, or give it up with millpond forget unknown'
     : ''
   return `${id} is still fetching ${ofCache}${silent}`
 }

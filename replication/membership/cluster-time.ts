@@ -17,11 +17,13 @@
  *   a node has left       its clock counts for silentClockMs: a process that is cut off, or left
  *                         with one other in a rolling restart, must not begin to go by a clock
  *                         that is wrong
+ *   a node joins          it takes the place of a silent one whose clock was like its own: a
+ *                         machine that comes back under ever new names has one vote
  */
 import type { SharedTime } from '../../engine/base/hlc.js'
 import { goneByMs, type Clock } from '../../engine/ports.js'
 import type { Limits } from '../../engine/limits.js'
-import { intervals } from '../../engine/timing.js'
+import { intervals, type Pace } from '../../engine/timing.js'
 import type { Heartbeat } from './heartbeat.js'
 
 export interface ClusterTimeOptions {
@@ -29,6 +31,8 @@ export interface ClusterTimeOptions {
   readonly limits: Pick<Limits, 'maxMembers' | 'maxNodesNamed'>
   /** The name of this node; a client has none, and its own clock does not count. */
   readonly self: string | undefined
+  /** By which nodes are judged now. */
+  readonly pace: () => Pick<Pace, 'heartbeatMs'>
 }
 
 interface HeardClock {
@@ -80,12 +84,36 @@ export class ClusterTime implements SharedTime {
     if (saidMs === undefined) return
     const nowMs = clock.monotonicMs()
     const heard = this.#heard.get(id) ?? { offsetsMs: [], heardMs: nowMs }
+    const offsetMs = saidMs - goneByMs(clock)
+    if (!this.#heard.has(id)) this.#forgetForerunner(offsetMs)
     if (!this.#heard.has(id) && this.#heard.size >= maxMembers) return
-    heard.offsetsMs.push(saidMs - goneByMs(this.#options.clock))
+    heard.offsetsMs.push(offsetMs)
     if (heard.offsetsMs.length > intervals.clockBeats) heard.offsetsMs.shift()
     heard.heardMs = nowMs
     this.#heard.set(id, heard)
     this.look()
+  }
+
+  /**
+   * Forgets the silent clock that is nearest to that of a newcomer, if it may be the same one: it
+   * shows the same time, or is nearer to the newcomer than to the others. A newcomer listens for
+   * longer than a heartbeat, so its last life has been silent for that long. A node that was only
+   * late counts again with its next heartbeat.
+   */
+  #forgetForerunner (offsetMs: number): void {
+    const { clock, pace } = this.#options
+    const silentSinceMs = clock.monotonicMs() - pace().heartbeatMs
+    let nearest: { readonly id: string, readonly apartMs: number } | undefined
+    for (const [id, { offsetsMs, heardMs }] of this.#heard) {
+      const itsMs = Math.max(...offsetsMs)
+      const apartMs = Math.abs(itsMs - offsetMs)
+      const wrongMs = Math.abs(itsMs - (this.#offsetMs ?? itsMs))
+      const isLike = apartMs < Math.max(intervals.clockDiffersMs, wrongMs)
+      if (heardMs < silentSinceMs && isLike && apartMs < (nearest?.apartMs ?? Infinity)) {
+        nearest = { id, apartMs }
+      }
+    }
+    if (nearest !== undefined) this.#heard.delete(nearest.id)
   }
 
   /** Call it now and then: old clocks are forgotten, and this process's own may have been set. */

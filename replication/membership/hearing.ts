@@ -28,6 +28,8 @@ export class Hearing {
   readonly #options: HearingOptions
   readonly #turns: Turns
   #waiting = 0
+  /** How often the work that waited was dropped. */
+  #drops = 0
   #isCatchingUp = false
   #closed = false
 
@@ -43,10 +45,16 @@ export class Hearing {
       return
     }
     this.#waiting++
+    const drops = this.#drops
     void this.#turns.run(() => {
       this.#waiting--
-      if (!this.#closed) work()
+      if (!this.#closed && drops === this.#drops) work()
     }).catch(this.#options.onFailure)
+  }
+
+  /** The work that waits is not done: heartbeats may get lost, and the next sweep comes. */
+  dropWaiting (): void {
+    this.#drops++
   }
 
   /**

@@ -4,6 +4,7 @@
  * sequence, digests and a phase. Repair and routing need no more than that. A heartbeat takes
  * O(groups) bytes, however many records there are. A hello asks every node to send a heartbeat now.
  */
+import { hash53 } from '../../engine/base/hash.js'
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 import { boundedPace, type Pace } from '../../engine/timing.js'
@@ -63,6 +64,12 @@ export function heartbeatSchema (limits: Limits) {
      * Nodes of an older version leave it out, which says yes.
      */
     keepsFetched: v.optional(v.boolean()),
+    /**
+     * While the node has entries of its last life in groups that are not proven: the names of the
+     * stores that were in view when that life ended. Any other one may lack much of it. Nodes of an
+     * older version leave it out.
+     */
+    broughtWith: v.optional(v.pipe(v.bytes, v.maxLength(LIFE_BYTES * limits.maxRosterStores))),
     /**
      * [placement group, last published sequence, digest of the shards, digest of the committed
      * cursors, phase, its name where that is a later one]
@@ -168,6 +175,11 @@ export interface Member extends NodeLife, NodeStart {
   readonly weight: number
   /** By the time that has gone by here (goneByMs). */
   readonly lastHeardMs: number
+  /**
+   * The last gap between its heartbeats, if that is not long over. This process may have stood
+   * still for it: then those that it has read since may be as old as the gap.
+   */
+  readonly gap?: { readonly fromMs: number, readonly toMs: number } | undefined
   /** When it came, or came back, as lastHeardMs. */
   readonly cameMs?: number
   /**
@@ -242,4 +254,17 @@ export function namesOfLives (bytes: Uint8Array): number[] {
     names.push((bytes[at] as number) << 8 | bytes[at + 1] as number)
   }
   return names
+}
+
+/** Stores are named as lives are: where two have one name, a node does not wait for an exchange. */
+export function bytesOfStores (ids: Iterable<string>): Uint8Array {
+  return bytesOfLives([...ids].map(hash53))
+}
+
+/** Whether a node brings entries of a life that had ended out of touch with this store. */
+export function wentOnWithout (
+  { broughtWith }: Pick<CacheState, 'broughtWith'>,
+  store: string
+): boolean {
+  return broughtWith !== undefined && !namesOfLives(broughtWith).includes(nameOfLife(hash53(store)))
 }

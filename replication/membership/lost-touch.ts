@@ -16,6 +16,11 @@ export interface LostTouchOptions {
   readonly ports: Pick<Ports, 'clock' | 'timers'>
   /** How long others are waited for while the network is back. */
   readonly patienceMs: () => number
+  /**
+   * Heartbeats that had waited while this process stood still are to count for nothing: they are of
+   * before the connection broke, and that may be long ago.
+   */
+  readonly disregardLate: () => void
   /** The members in view that are silent for longer than the failure timeout. */
   readonly silent: () => readonly Member[]
   /** The network is back, and these were not heard since they were lost; at least one. */
@@ -51,6 +56,7 @@ export class LostTouch {
   }
 
   #isBack (): void {
+    this.#options.disregardLate()
     for (const member of this.#options.silent()) this.add(member)
     if (this.#lost.size === 0) return
     this.#countWait()

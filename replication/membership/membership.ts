@@ -14,26 +14,13 @@ import type { Subscription } from '../transport/transport.js'
 import { ClusterPace } from './cluster-pace.js'
 import { ClusterTime } from './cluster-time.js'
 import { ClockWatch } from './clock-watch.js'
-import { bytesOfLives, Hello, heartbeatSchema, type Heartbeat, type Member,
-  type NodeLife } from './heartbeat.js'
+import { bytesOfLives, Hello, heartbeatSchema, type Heartbeat, type Member } from './heartbeat.js'
 import { Hearing } from './hearing.js'
 import { LostTouch } from './lost-touch.js'
 import { Members } from './members.js'
 import { beginsMs, NameStarts } from './name-starts.js'
-import { OwnBeats } from './own-beats.js'
+import { OwnBeats, type OwnClient, type OwnNode } from './own-beats.js'
 import { OwnName } from './own-name.js'
-
-export interface OwnNode extends NodeLife {
-  /** A process that began later runs under this name: this one is to give way. */
-  readonly onNameLost?: (incarnation: number) => void
-  /** The content of its heartbeats, beside name, timing and time. */
-  readonly describe: () => Pick<Heartbeat, 'zone' | 'weight' | 'caches' | 'shelved'>
-}
-
-export interface OwnClient {
-  /** The pace that it insists on: 0 where it goes by the nodes alone. */
-  readonly paceFloor: Pace
-}
 
 export class Membership implements View {
   /** The time that the nodes agree on. */
@@ -79,7 +66,8 @@ export class Membership implements View {
       maxWaiting: limits.maxMembers,
       onFailure: error => onEvent({ type: 'handler-failed', subject: subjects.heartbeats, error })
     })
-    this.time = new ClusterTime({ clock: ports.clock, limits, self: this.#self?.id })
+    const pace = (): Pace => this.pace
+    this.time = new ClusterTime({ clock: ports.clock, limits, self: this.#self?.id, pace })
     this.#ownClock = new ClockWatch({ clock: ports.clock, time: this.time, onEvent })
     this.#pace = new ClusterPace({ configured: timing, self, clock: ports.clock, onEvent })
     this.#beats = new OwnBeats({
@@ -91,7 +79,7 @@ export class Membership implements View {
       clock: ports.clock,
       maxMembers: limits.maxMembers,
       self: () => this.#beats.beating ? this.#self?.incarnation : undefined,
-      pace: () => this.pace,
+      pace,
       onEvent,
       onChanged: () => {
         this.#pace.look(this.members.values())
@@ -118,6 +106,10 @@ export class Membership implements View {
       transport: messenger.transport,
       ports,
       patienceMs: () => reunionMs(timing, this.pace),
+      disregardLate: () => {
+        this.#hearing.dropWaiting()
+        this.#members.disregardLate()
+      },
       silent: () => this.#members.silent(this.pace.failureTimeoutMs),
       afterAll: call => this.#hearing.afterAll(sweepIntervalMs(this.pace), call),
       onBack: tell('back'),

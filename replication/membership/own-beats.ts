@@ -4,7 +4,22 @@
  * outage of the network thousands of clients do.
  */
 import type { Timer, Timers } from '../../engine/ports.js'
-import { answerRestMs, beatSoonMs, type Timing } from '../../engine/timing.js'
+import { answerRestMs, beatSoonMs, type Pace, type Timing } from '../../engine/timing.js'
+import type { Heartbeat, NodeLife } from './heartbeat.js'
+
+/** A node, as it tells others of itself. */
+export interface OwnNode extends NodeLife {
+  /** A process that began later runs under this name: this one is to give way. */
+  readonly onNameLost?: (incarnation: number) => void
+  /** The content of its heartbeats, beside name, timing and time. */
+  readonly describe: () => Pick<Heartbeat, 'zone' | 'weight' | 'caches' | 'shelved'>
+}
+
+/** A client sends no heartbeats. */
+export interface OwnClient {
+  /** The pace that it insists on: 0 where it goes by the nodes alone. */
+  readonly paceFloor: Pace
+}
 
 export interface OwnBeatsOptions {
   readonly timers: Timers

@@ -187,7 +187,7 @@ export class Router {
     const isApart = (id: string): boolean => membership.members.get(id)?.isApart === true
     /** Whether the holder may have taken what one that was cut off from it lacks. */
     const mayKnowMore = ([id, phase]: readonly [string, Phase]): boolean =>
-      !isApart(id) && (isProven(phase) || phase === 'stale' || this.#hasPublished(id, group))
+      !isApart(id) && (isProven(phase) || phase === 'stale' || this.#hasTaken(id, group))
     const areOthers = own !== undefined || phases.some(mayKnowMore)
     for (const [id, phase] of phases) {
       // It may say so because it has not heard the others yet, and would answer without them.
@@ -203,9 +203,10 @@ export class Router {
     return ranked.sort((a, b) => (holding.get(a) ?? 0) - (holding.get(b) ?? 0))
   }
 
-  #hasPublished (node: string, group: number): boolean {
-    const member = this.#options.membership.members.get(node)
-    return (member?.caches[this.cache]?.held.get(group)?.sequence ?? 0) > 0
+  /** Whether the node took writes in this life, or may have in its last one. */
+  #hasTaken (node: string, group: number): boolean {
+    const theirs = this.#options.membership.members.get(node)?.caches[this.cache]
+    return (theirs?.held.get(group)?.sequence ?? 0) > 0 || theirs?.broughtWith !== undefined
   }
 
   /** The node that this router runs on, where that holds placement groups itself. */

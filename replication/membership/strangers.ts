@@ -15,12 +15,15 @@
  */
 import { pause } from '../../engine/base/pause.js'
 import { piecesOf } from '../../engine/base/pieces.js'
-import { NobodyListensError } from '../../engine/errors.js'
+import { NobodyListensError, TimeoutError } from '../../engine/errors.js'
 import type { CacheAccess } from '../contexts.js'
 import type { Subscription } from '../transport/transport.js'
 
 /** Bits of an incarnation. */
 const BITS = 32
+
+/** Who listens beside the known nodes: `silent` where some do, and none of them answers. */
+export type Presence = 'nobody' | 'silent' | 'somebody'
 
 interface Beginning {
   readonly bits: number
@@ -46,6 +49,11 @@ function branchesBeside (known: readonly number[]): Beginning[] {
   return missing
 }
 
+/** Whether further questions would change nothing for the one who asks. */
+function isEnough (found: Presence, pastSilent: boolean): boolean {
+  return found === 'somebody' || (found === 'silent' && !pastSilent)
+}
+
 export class Strangers {
   readonly #context: CacheAccess
   readonly #incarnation: number
@@ -69,36 +77,40 @@ export class Strangers {
   }
 
   /**
-   * Whether no node runs the cache but this one and those of the known incarnations.
+   * Who runs the cache beside this node and those of the known incarnations. Where the connection
+   * broke meanwhile, that may be somebody.
    * @param once to ask once instead of twice: enough where nobody but this node can have anything
+   * @param pastSilent to go on after one that is silent, which takes a request's time each
    * @throws ConnectionError, ClosedError, BusyError when it could not be found out
    */
-  async areAbsent (
+  async find (
     known: readonly number[],
-    { once = false }: { readonly once?: boolean } = {}
-  ): Promise<boolean> {
+    { once = false, pastSilent = false }: { once?: boolean, pastSilent?: boolean } = {}
+  ): Promise<Presence> {
     const { messenger: { transport }, ports, timing } = this.#context
     const losses = this.#losses
     await transport.flush()
-    if (!await this.#nobodyAnswers(known)) return false
-    if (transport.isWhole !== true && !once) {
+    let found = await this.#askAll(known, pastSilent)
+    if (!isEnough(found, pastSilent) && transport.isWhole !== true && !once) {
       await pause(ports.timers, timing.settleMs)
-      if (!await this.#nobodyAnswers(known)) return false
+      found = await this.#askAll(known, pastSilent)
     }
-    return transport.connected && this.#losses === losses
+    return transport.connected && this.#losses === losses ? found : 'somebody'
   }
 
-  async #nobodyAnswers (known: readonly number[]): Promise<boolean> {
+  async #askAll (known: readonly number[], pastSilent: boolean): Promise<Presence> {
     const branches = branchesBeside([this.#incarnation, ...known])
+    let found: Presence = 'nobody'
     for (const piece of piecesOf(branches, this.#context.limits.maxPresenceQuestions)) {
-      const found = await Promise.all(piece.map(branch => this.#isThere(branch)))
-      if (found.includes(true)) return false
+      const each = await Promise.all(piece.map(branch => this.#ask(branch)))
+      if (each.includes('somebody')) found = 'somebody'
+      else if (each.includes('silent')) found = 'silent'
+      if (isEnough(found, pastSilent)) break
     }
-    return true
+    return found
   }
 
-  /** Whether somebody listens: whoever does not answer is there as well. */
-  async #isThere ({ bits, value }: Beginning): Promise<boolean> {
+  async #ask ({ bits, value }: Beginning): Promise<Presence> {
     const { cache, messenger, subjects, timing } = this.#context
     try {
       const subject = subjects.there(cache, bits, value)
@@ -106,9 +118,10 @@ export class Strangers {
         what: 'question who is there',
         changes: false
       })
-      return true
+      return 'somebody'
     } catch (error) {
-      return !(error instanceof NobodyListensError)
+      if (error instanceof NobodyListensError) return 'nobody'
+      return error instanceof TimeoutError ? 'silent' : 'somebody'
     }
   }
 

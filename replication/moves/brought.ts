@@ -43,6 +43,11 @@ export class Brought {
     this.#client = client
   }
 
+  /** Whether each group that was brought is proven, or held no longer. */
+  get isEmpty (): boolean {
+    return this.#groups.size === 0
+  }
+
   /** Notes what the store had of a shard. */
   add (shard: number, known: StateVector): void {
     const group = this.#context.topology.groupOf(shard)

@@ -33,7 +33,7 @@ export interface DrainParts {
   readonly writes: Pick<LocalWrites, 'close'>
   readonly confirmations: Pick<Confirmations, 'mute'>
   readonly peers: Pick<CachePeers, 'all'>
-  readonly strangers: Pick<Strangers, 'areAbsent'>
+  readonly strangers: Pick<Strangers, 'find'>
   readonly roster: Pick<Roster, 'missing'>
   /** Logs and publishes what is buffered. */
   readonly flush: () => void
@@ -148,7 +148,8 @@ export class Drain {
     if (durable && !transport.connected) return true
     if (!durable && this.#isMissed()) return false
     const known = peers.all().map(({ incarnation }) => incarnation)
-    return await strangers.areAbsent(known, { once: true }).catch(() => durable)
+    return await strangers.find(known, { once: true })
+      .then(found => found === 'nobody', () => durable)
   }
 
   async #isCovered (group: number): Promise<boolean> {

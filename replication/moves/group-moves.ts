@@ -16,7 +16,6 @@ import { goneByMs, type Timer } from '../../engine/ports.js'
 import { flushedMs } from '../../engine/timing.js'
 import type { CacheContext } from '../contexts.js'
 import type { Member } from '../membership/heartbeat.js'
-import type { Strangers } from '../membership/strangers.js'
 import type { CatchUp } from '../repair/catch-up.js'
 import type { Exchange } from '../repair/exchange.js'
 import { isOutOfReach } from '../peers/peer-client.js'
@@ -28,6 +27,7 @@ import type { HeldGroups } from '../groups/held-groups.js'
 import { isProven, type Phase } from '../membership/phase-names.js'
 import type { NodeStore } from '../roster/node-stores.js'
 import type { Roster } from '../roster/roster.js'
+import type { RollCall } from './roll-call.js'
 import type { RosterWatch } from './roster-watch.js'
 import { fetchWhole } from './whole-fetch.js'
 
@@ -38,7 +38,7 @@ export interface GroupMovesParts {
   readonly catchUp: CatchUp
   readonly handOver: HandOver
   readonly brought: Brought
-  readonly strangers: Strangers
+  readonly rollCall: RollCall
   readonly roster: Roster
   readonly watch: RosterWatch
 }
@@ -57,7 +57,6 @@ export class GroupMoves {
   readonly #waited = new Set<number>()
   readonly #reunions = new OneAtATime(() => this.#reported(this.#reunite()))
   readonly #steps = new OneAtATime(() => this.#reported(this.#step()))
-  #asking = false
   #timer: Timer | undefined
   #keepsAll = false
   #closed = false
@@ -240,7 +239,7 @@ export class GroupMoves {
    * there, and no store that had the group may come back.
    */
   async #proveTogether (): Promise<void> {
-    const { held, peers, roster, watch } = this.#parts
+    const { held, peers, roster, rollCall, watch } = this.#parts
     const waiting = held.in('syncing').filter(group => this.#isUnproven(group))
     this.#ask(waiting.filter(group => !held.allHeard(group)))
     const heard = waiting.filter(group => held.allHeard(group))
@@ -261,7 +260,7 @@ export class GroupMoves {
       if (
         !isWhole || !this.#isUnproven(group) || !held.allHeard(group) || held.waits(group)
       ) continue
-      lost.set(group, roster.lost(group))
+      lost.set(group, [...roster.lost(group), ...rollCall.overlooked])
       held.tell(group, 'proven')
     }
     watch.declare(lost)
@@ -290,20 +289,9 @@ export class GroupMoves {
 
   /** Finds out whether a node is there that is not heard, and takes the next step if none is. */
   #ask (groups: readonly number[]): void {
-    if (this.#asking || groups.length === 0) return
-    this.#asking = true
-    const known = this.#parts.peers.all().map(({ incarnation }) => incarnation)
-    const isOwn = known.length === 0 && groups.every(group => this.#parts.roster.isOwn(group))
-    void this.#parts.strangers.areAbsent(known, { once: isOwn })
-      .catch((error: unknown) => {
-        this.#failed(this.#context.self.id, error)
-        return false
-      })
-      .then(allHeard => {
-        this.#asking = false
-        this.#parts.held.asked(groups, allHeard)
-        if (allHeard) this.step()
-      })
+    void this.#parts.rollCall.call(groups).then(allHeard => {
+      if (allHeard) this.step()
+    }, (error: unknown) => this.#failed(this.#context.self.id, error))
   }
 
   /** Whether all peers were heard since the group began to sync, and none of them is proven. */

@@ -15,7 +15,8 @@ import type { HeldGroups } from '../groups/held-groups.js'
 import type { Subscription } from '../transport/transport.js'
 import { isProven, type Phase } from '../membership/phase-names.js'
 import type { NodeStore } from '../roster/node-stores.js'
-import type { Roster, RosterHas, RosterNode } from '../roster/roster.js'
+import type { RosterHas, RosterNode } from '../roster/roster-node.js'
+import type { Roster } from '../roster/roster.js'
 
 export interface RosterWatchParts {
   readonly roster: Roster

@@ -40,8 +40,9 @@ export interface KnownStore extends NodeStore {
   readonly groups: ReadonlyMap<number, Having>
 }
 
-/** The id of what stands for the stores on a roster that was lost. */
+/** The id of what stands for stores that nobody can name, as those on a roster that was lost. */
 export const UNNAMED = 'unknown'
+export const UNNAMED_STORES: NodeStore = { id: UNNAMED, node: 'unknown stores', durable: true }
 
 /** A store of which nothing was heard: it may have anything. */
 export function unknownStore (id: string, node: string): KnownStore {

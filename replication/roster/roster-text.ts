@@ -1,6 +1,6 @@
 /** The roster as text, as the store of a node keeps it and as one node tells it to another. */
 import * as v from '../../engine/checks/schema.js'
-import { UNNAMED, unknownStore, type Having, type KnownStore } from './known-store.js'
+import { UNNAMED_STORES, unknownStore, type Having, type KnownStore } from './known-store.js'
 
 /** Placement groups by what the store has of them. */
 const Groups = v.object({
@@ -52,7 +52,7 @@ export function rosterText (stores: readonly SavedStore[]): string {
  */
 export function unknownRoster (groups: Iterable<number>, nowMs: number): string {
   return rosterText([{
-    ...unknownStore(UNNAMED, 'unknown stores'),
+    ...unknownStore(UNNAMED_STORES.id, UNNAMED_STORES.node),
     told: { openedMs: nowMs, count: 0 },
     isNear: true,
     groups: new Map([...groups].map(group => [group, 'all']))

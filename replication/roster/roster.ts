@@ -33,34 +33,9 @@ import { Absences } from './absences.js'
 import { haveSame, heardAfter, joined, lastWordOn, most, order, sureOf, UNNAMED, unknownStore,
   type BeatId, type Having, type KnownStore } from './known-store.js'
 import type { NodeStore } from './node-stores.js'
+import { HAVING, type NodesWithout, type RosterNode } from './roster-node.js'
 import { rosterFrom, rosterText } from './roster-text.js'
 
-/**
- * How much a node in view has of a placement group that it holds: `partial` where it has something,
- * and not what was there before; `empty` where it may have nothing.
- */
-export type RosterHas = 'ready' | 'something' | 'partial' | 'empty'
-
-/** A node in view, as the roster sees it. */
-export interface RosterNode {
-  readonly store: NodeStore
-  /** The heartbeat that said so. */
-  readonly told: BeatId
-  readonly groups: ReadonlyMap<number, RosterHas>
-}
-
-const HAVING: { readonly [has in RosterHas]: Having } = {
-  ready: 'all',
-  something: 'all',
-  partial: 'part',
-  empty: 'unsure'
-}
-
-/**
- * The nodes in view that run without the cache, by name: the id of the store that each has of it
- * all the same, null for none, undefined where it does not say.
- */
-export type NodesWithout = ReadonlyMap<string, string | null | undefined>
 const NOBODY: NodesWithout = new Map()
 
 export interface RosterOptions {
@@ -79,6 +54,8 @@ export class Roster {
   readonly #absences: Absences
   /** Stores that were in view when the last life of this node ended, and have not come yet. */
   readonly #near = new Set<string>()
+  /** The same as it was when this life began: any other store may lack what that life took. */
+  readonly lastCompany = new Set<string>()
   /** By group, the ids of the stores that have something of it; undefined when that changed. */
   #having: Map<number, string[]> | undefined
   /** The stores in view, each with the name of its node. */
@@ -256,6 +233,11 @@ export class Roster {
     return this.#of(group).filter(store => !this.#inView.has(store.id) && store.isLost)
   }
 
+  /** Whether a store will not come back, as far as is known. */
+  isLost (id: string): boolean {
+    return this.#stores.get(id)?.isLost === true
+  }
+
   /** Whether this node's store alone has had the group. */
   isOwn (group: number): boolean {
     const [store, ...others] = this.#of(group)
@@ -310,6 +292,7 @@ export class Roster {
         this.#join({ ...store, node, isMoved: store.isMoved || store.node !== node })
         continue
       }
+      if (isNear) this.lastCompany.add(store.id)
       if (isNear && !this.#inView.has(store.id)) this.#near.add(store.id)
       // One that had nothing yet may have taken writes once nobody heard it here.
       this.#join(isNear ? { ...store, groups: sureOf(store.groups) } : store)

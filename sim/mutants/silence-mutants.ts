@@ -24,7 +24,7 @@ export const SILENCE_MUTANTS: readonly Mutant[] = [
     from: 5,
     plant: () =>
       all(
-        patch(Strangers.prototype, 'areAbsent', () => () => Promise.resolve(true)),
+        patch(Strangers.prototype, 'find', () => () => Promise.resolve('nobody')),
         patch(HeldGroups.prototype, 'waits', () => () => false)
       )
   },

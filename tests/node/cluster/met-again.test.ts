@@ -83,6 +83,43 @@ test('a holder that took writes without the proven one is not passed over (SPEC 
   }
 })
 
+// Its new life had published nothing, so the proven holder saw no reason to wait for it.
+test('a holder that took writes in a cut and was restarted is waited for (SPEC R19)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, seed: 5, shards: 8, groups: 4 })
+  const { time, network } = cluster
+  const near = await cluster.client('near')
+  network.partition('b', ['a', 'near'])
+  await time.until(() => sees(cluster, 'b') === 1, 'b to miss a')
+  await time.advance(1000)
+  const b = cluster.cache('b')
+  await time.wait(Promise.all(KEYS.map(key => b.put(key, { n: 1 }, { ack: 'durable' }))))
+  cluster.kill('b')
+  await cluster.startNode('b')
+  await time.advance(1000)
+  t.is(phases(cluster, 'b'), 'syncing')
+  network.heal()
+  await time.until(() => sees(cluster, 'a') === 2, 'a to hear b')
+  const reads = [cluster.cache('a'), near].flatMap(cache => KEYS.map(key => cache.has(key)))
+  const found = await time.wait(Promise.all(reads))
+  t.is(found.filter(has => !has).length, 0, 'not found, and is there')
+})
+
+test('a holder that was killed beside this one, and is back, stops no read (SPEC R19)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
+  const { time } = cluster
+  const a = cluster.cache('a')
+  await time.wait(Promise.all(KEYS.map(key => a.put(key, { n: 1 }, { ack: { durable: 2 } }))))
+  await time.advance(1000)
+  cluster.kill('b')
+  await time.until(() => sees(cluster, 'a') === 1, 'a to miss b')
+  const before = cluster.events.length
+  await cluster.startNode('b')
+  await cluster.untilSettled()
+  const changes = cluster.events.slice(before)
+    .filter(({ node, event }) => node === 'a' && event.type === 'group-phase')
+  t.deepEqual(changes, [])
+})
+
 test('a node that is back without the cache is waited for no longer (SPEC R19)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, expect: ['write-failed'] })
   const { time, network } = cluster

@@ -49,6 +49,31 @@ for (const [how, replicas] of [['stopped', 2], ['killed', 2], ['killed', 1]] as 
   })
 }
 
+// Heartbeats of before had waited in its socket. So b looked as if it had been heard just now.
+test('old heartbeats do not hide from a node that it had lost its network (SPEC R19)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, replicas: 2 })
+  const { time, network, transports } = cluster
+  const far = await cluster.client('far')
+  network.partition('b', 'a', 'one-way')
+  const old = await time.wait(
+    new Promise<Uint8Array>(resolve => {
+      transports.get('far')?.subscribe('mp.test.hb.b', ({ bytes }) => resolve(bytes.slice()))
+    })
+  )
+  await time.wait(Promise.all(KEYS.map(key => far.put(key, { n: 1 }, { ack: 'durable' }))))
+  const atB = await time.wait(Promise.all(KEYS.map(key => cluster.cache('b').has(key))))
+  t.true(atB.includes(true))
+  cluster.kill('b')
+  time.suspend('a', 10_000)
+  transports.get('far')?.publish('mp.test.hb.b', old)
+  await time.advance(1)
+  network.disconnect('a')
+  network.reconnect('a')
+  await time.advance(5000)
+  t.deepEqual(await notFound(cluster, 'a'), [])
+  t.regex(cluster.node('a').waitsFor ?? '', /^a waits for b, /)
+})
+
 test('a node is unproven where others took its placement groups over meanwhile (R19)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, replicas: 1 })
   const { time, network } = cluster

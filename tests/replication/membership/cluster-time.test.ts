@@ -6,6 +6,7 @@ import { intervals } from '../../../engine/timing.js'
 import { ClusterTime } from '../../../replication/membership/cluster-time.js'
 
 const NOW_MS = 1_700_000_000_000
+const pace = () => ({ heartbeatMs: 500 })
 
 function world ({ self }: { self: string | undefined } = { self: 'a' }) {
   const own = { nowMs: 5, wrongMs: 0, suspendedMs: 0 }
@@ -14,7 +15,7 @@ function world ({ self }: { self: string | undefined } = { self: 'a' }) {
     monotonicMs: () => own.nowMs,
     suspendedMs: () => own.suspendedMs
   }
-  const time = new ClusterTime({ clock, limits, self })
+  const time = new ClusterTime({ clock, limits, self, pace })
   return {
     own,
     clock,
@@ -96,9 +97,37 @@ test('a node that has left counts for a while, and not for ever (SPEC T3)', t =>
   t.is(off(), 1e9)
 })
 
+// Four starts of a machine that was a day ahead ended all records with an hour to live.
+test('a machine that comes back under ever new names has one vote (SPEC T3)', t => {
+  const wrongs = [() => 86_400_000, () => -120_000, (life: number) => -1e12 - life * 60_000]
+  for (const wrongMs of wrongs) {
+    const { own, time, hear, off } = world()
+    for (let life = 0; life < 8; life++) {
+      own.nowMs += 700
+      hear('b')
+      hear('c')
+      hear(`life${life}`, wrongMs(life))
+      t.is(off(), 0)
+    }
+    t.is(time.name, 'the median clock of a, b, c, life7')
+  }
+})
+
+test('a node that joins takes the vote of one that has left, if that was like it (SPEC T3)', t => {
+  const { own, time, hear } = world()
+  hear('b')
+  hear('c')
+  own.nowMs += 700
+  hear('slow', -120_000)
+  t.is(time.name, 'the median clock of a, b, c, slow')
+  hear('d', 3)
+  t.is(time.name, 'the median clock of a, c, d, slow')
+})
+
 test('no more clocks are kept than there are members, and few are named', t => {
   const { clock } = world()
-  const time = new ClusterTime({ clock, limits: limitsWith({ maxMembers: 12 }), self: 'a' })
+  const few = limitsWith({ maxMembers: 12 })
+  const time = new ClusterTime({ clock, limits: few, self: 'a', pace })
   for (let i = 0; i < 20; i++) time.heard(`n${i}`, { wallMs: NOW_MS })
   time.heard('old release', {})
   t.is(time.name, 'the median clock of a, n0, n1, n10, n11, n2, n3, n4 and 5 more')

@@ -25,6 +25,7 @@ function losing () {
     },
     ports: time.ports('a'),
     patienceMs: () => PATIENCE_MS,
+    disregardLate: () => {},
     silent: () => [],
     afterAll: call => {
       if (busy.waiting === undefined) call()

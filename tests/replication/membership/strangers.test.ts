@@ -35,28 +35,32 @@ function inProcess () {
   return { time, network, join }
 }
 
+async function isAlone (strangers: Strangers, known: readonly number[]): Promise<boolean> {
+  return await strangers.find(known) === 'nobody'
+}
+
 test('a node finds any other by the first bit in which their incarnations differ', async t => {
   const { time, join } = inProcess()
   const own = 0xdead_beef
   const a = join('a', own)
-  t.true(await time.wait(a.areAbsent([])))
+  t.true(await time.wait(isAlone(a, [])))
   for (let bit = 0; bit < 32; bit++) {
     const b = join(`b${bit}`, (own ^ (1 << bit)) >>> 0)
-    t.false(await time.wait(a.areAbsent([])), `bit ${bit}`)
-    t.true(await time.wait(a.areAbsent([(own ^ (1 << bit)) >>> 0])), 'one that is known')
+    t.false(await time.wait(isAlone(a, [])), `bit ${bit}`)
+    t.true(await time.wait(isAlone(a, [(own ^ (1 << bit)) >>> 0])), 'one that is known')
     b.close()
   }
-  t.true(await time.wait(a.areAbsent([])))
+  t.true(await time.wait(isAlone(a, [])))
 })
 
 test('a silent node is found beside hundreds that are heard (SPEC R20)', async t => {
   const { time, join } = inProcess()
   const a = join('a', time.random.uint32())
   const heard = Array.from({ length: 300 }, () => time.random.uint32())
-  t.true(await time.wait(a.areAbsent(heard)))
+  t.true(await time.wait(isAlone(a, heard)))
   for (let i = 0; i < 10; i++) {
     const silent = join(`silent${i}`, time.random.uint32())
-    t.false(await time.wait(a.areAbsent(heard)))
+    t.false(await time.wait(isAlone(a, heard)))
     silent.close()
   }
 })
@@ -66,7 +70,7 @@ test('of nodes that begin at once none takes itself for the only one (SPEC R20)'
   for (let round = 0; round < 20; round++) {
     const ids = [time.random.uint32(), time.random.uint32()]
     const both = ids.map((id, i) => join(`${round} ${i}`, id))
-    const quiet = await time.wait(Promise.all(both.map(each => each.areAbsent([]))))
+    const quiet = await time.wait(Promise.all(both.map(each => isAlone(each, []))))
     t.deepEqual(quiet, [false, false])
     for (const each of both) each.close()
   }
@@ -75,12 +79,12 @@ test('of nodes that begin at once none takes itself for the only one (SPEC R20)'
 test('a connection that is lost between two questions answers neither (SPEC R20)', async t => {
   const { time, network, join } = inProcess()
   const a = join('a', 7, false)
-  const asked = a.areAbsent([])
+  const asked = isAlone(a, [])
   await time.advance(30)
   network.disconnect('a')
   network.reconnect('a')
   t.false(await time.wait(asked))
-  t.true(await time.wait(a.areAbsent([])))
+  t.true(await time.wait(isAlone(a, [])))
 })
 
 async function onServer (t: ExecutionContext) {
@@ -100,13 +104,13 @@ async function onServer (t: ExecutionContext) {
 test('a server tells a node that is silent from none at all (SPEC R20)', async t => {
   const connect = await onServer(t)
   const a = strangersOn(await connect('a'), systemPorts, 0x0000_0001)
-  t.true(await a.areAbsent([]))
+  t.true(await isAlone(a, []))
   const b = await connect('b')
   // As a stopped process: it is subscribed, and answers nothing.
   b.subscribe(subjects.there('prices', 31, 1), () => {})
   await b.flush()
-  t.false(await a.areAbsent([]))
-  t.true(await a.areAbsent([2]), 'it is known')
+  t.is(await a.find([]), 'silent')
+  t.true(await isAlone(a, [2]), 'it is known')
   await b.close()
-  t.true(await a.areAbsent([]))
+  t.true(await isAlone(a, []))
 })

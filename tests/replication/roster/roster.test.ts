@@ -1,7 +1,8 @@
 /** Which stores had a placement group: who is missed, for how long, and what is written down. */
 import test from 'ava'
 import type { NodeStore } from '../../../replication/roster/node-stores.js'
-import { Roster, type RosterHas, type RosterNode } from '../../../replication/roster/roster.js'
+import type { RosterHas, RosterNode } from '../../../replication/roster/roster-node.js'
+import { Roster } from '../../../replication/roster/roster.js'
 
 const store = (node: string, durable = true, id = `disk of ${node}`): NodeStore => ({
   id,

@@ -1,0 +1,31 @@
+/** The nodes in view, as the roster (roster.ts) is told of them. */
+import type { BeatId, Having } from './known-store.js'
+import type { NodeStore } from './node-stores.js'
+
+/**
+ * How much a node in view has of a placement group that it holds: `partial` where it has something,
+ * and not what was there before; `empty` where it may have nothing.
+ */
+export type RosterHas = 'ready' | 'something' | 'partial' | 'empty'
+
+/** A node in view, as the roster sees it. */
+export interface RosterNode {
+  readonly store: NodeStore
+  /** The heartbeat that said so. */
+  readonly told: BeatId
+  readonly groups: ReadonlyMap<number, RosterHas>
+}
+
+/** The part of a group that a store is remembered to have, by what its node says. */
+export const HAVING: { readonly [has in RosterHas]: Having } = {
+  ready: 'all',
+  something: 'all',
+  partial: 'part',
+  empty: 'unsure'
+}
+
+/**
+ * The nodes in view that run without the cache, by name: the id of the store that each has of it
+ * all the same, null for none, undefined where it does not say.
+ */
+export type NodesWithout = ReadonlyMap<string, string | null | undefined>

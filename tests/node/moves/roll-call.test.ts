@@ -1,0 +1,56 @@
+/**
+ * A process that is connected and never answers, as on a frozen machine, is waited for; but not for
+ * ever, and no longer than an operator wants.
+ */
+import test from 'ava'
+import { CACHE, Cluster, startCluster } from '../../support/cluster.js'
+
+const LOST_AFTER_MS = 30_000
+const OPTIONS = { replicas: 1, timing: { diskLostAfterMs: LOST_AFTER_MS } }
+
+const lostNodes = (cluster: Cluster): string[] => [
+  ...new Set(
+    cluster.eventsOf('data-lost').flatMap(event => event.type === 'data-lost' ? event.nodes : [])
+  )
+]
+
+/** Its subscriptions stay, and nothing of it is heard. */
+function freeze (cluster: Cluster, name: string): void {
+  const transport = cluster.transports.get(name)
+  if (transport !== undefined) transport.publish = () => true
+  cluster.nodes.delete(name)
+}
+
+for (const [who, heardBefore] of [['a', true], ['unknown', false]] as const) {
+  for (const how of ['its time is up', 'it is given up'] as const) {
+    const which = heardBefore ? 'a node that froze' : 'a frozen node that was never heard'
+    test(`${which} is waited for until ${how} (SPEC R22)`, async t => {
+      const cluster = await startCluster(t, heardBefore ? ['a', 'b'] : ['a'], OPTIONS)
+      const { time } = cluster
+      freeze(cluster, 'a')
+      if (!heardBefore) await cluster.startNode('b')
+      const operator = await cluster.connect('operator')
+      await time.advance(LOST_AFTER_MS / 2)
+      t.regex(cluster.node('b').waitsFor ?? '', /millpond forget/)
+      t.deepEqual(lostNodes(cluster), [])
+      if (how === 'it is given up') t.is((await time.wait(operator.forget(who))).length, 1)
+      else await time.advance(LOST_AFTER_MS / 2)
+      await time.until(() => cluster.node('b').waitsFor === undefined, 'b to be ready', 12_000)
+      t.deepEqual(lostNodes(cluster), [heardBefore ? 'a' : 'unknown stores'])
+    })
+  }
+}
+
+test('nodes that start at once with other settings say so, until one leaves (SPEC R9)', async t => {
+  const cluster = new Cluster(t, { expect: ['config-conflict'] })
+  const { time } = cluster
+  const other = { caches: { [CACHE]: { shards: 32, groups: 8, replicas: 2 } } }
+  const [a] = await Promise.all([cluster.startNode('a'), cluster.startNode('b', other)])
+  await time.advance(5000)
+  t.regex(
+    a.waitsFor ?? '',
+    /^a waits for b, which runs prices with other settings \(shards 16 here/
+  )
+  await cluster.close('b')
+  await time.wait(a.whenReady())
+})
