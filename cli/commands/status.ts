@@ -167,5 +167,10 @@ function ownersOf (nodes: readonly Held[]): Map<number, string> {
 
 function differing (nodes: readonly Held[]): string {
   const { length } = groupsThatDiffer(nodes.map(({ status }) => status))
-  return length === 0 ? 'replicas are identical' : `replicas differ in ${length} groups`
+  const waiting = nodes.filter(({ status }) => status.waitsFor !== undefined).length
+  if (length > 0) return `replicas differ in ${length} groups`
+  // Replicas that all lack the same are identical, too.
+  return waiting > 0
+    ? `${waiting} of ${nodes.length} nodes are not ready`
+    : 'replicas are identical'
 }

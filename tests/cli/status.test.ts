@@ -75,3 +75,8 @@ test('consumers that are not listed are said to be of all caches (SPEC B1)', t =
     'consumers in the processes of nodes\nand 4 more on n1, of all caches\n'
   )
 })
+
+test('replicas are not called identical while a node lacks something (SPEC R24)', t => {
+  t.regex(text({}), /replicas are identical/)
+  t.regex(text({ waitsFor: 'n1 waits for n2' }), /replicas; 1 of 1 nodes are not ready\n/)
+})
