@@ -21,6 +21,9 @@ export interface CatchUpParts {
   readonly rest: Pick<RepairRest, 'groupRests'>
 }
 
+/** Fetches groups from where they came. @returns those that were fetched */
+export type FetchAgain = (groups: readonly number[]) => Promise<readonly number[]>
+
 export class CatchUp {
   readonly #context: Pick<CacheContext, 'limits'>
   readonly #parts: CatchUpParts
@@ -33,12 +36,15 @@ export class CatchUp {
   /**
    * @param isPatient whether a group goes on waiting for a holder that does not answer
    * @param failed hears why a holder did not
+   * @param fetchAgain for groups that wait no longer: the wait took seconds, and others have what
+   *   the holder published meanwhile. Default: there is no other to ask
    * @returns the groups that are whole
    */
   async whole (
     groups: readonly number[],
     isPatient: (group: number) => boolean,
-    failed: (peer: string, error: unknown) => void
+    failed: (peer: string, error: unknown) => void,
+    fetchAgain: FetchAgain = some => Promise.resolve(some)
   ): Promise<Set<number>> {
     const silent = new Set<string>()
     for (let round = 0; round < this.#context.limits.maxCatchUpRounds; round++) {
@@ -54,9 +60,16 @@ export class CatchUp {
       }
     }
     const whole = new Set(groups)
+    const lacking = new Set<number>()
     for (const [peer, some] of this.#behind(groups)) {
-      for (const group of some) if (!silent.has(peer) || isPatient(group)) whole.delete(group)
+      for (const group of some) {
+        if (!silent.has(peer) || isPatient(group)) whole.delete(group)
+        else lacking.add(group)
+      }
     }
+    const again = [...lacking].filter(group => whole.has(group))
+    const fetched = new Set(again.length === 0 ? [] : await fetchAgain(again))
+    for (const group of again) if (!fetched.has(group)) whole.delete(group)
     return whole
   }
 
