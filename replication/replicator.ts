@@ -287,12 +287,13 @@ export class Replicator {
   /** The cache as this node's heartbeats describe it. */
   describe (): CacheState {
     const { held, shards, outbox } = this
+    const without = this.#brought.isEmpty ? new Set<string>() : this.roster.awayAtLastEnd
     return {
       ...this.shape,
       store: { ...this.#store },
       isStored: this.#persister.unstoredBytes === 0,
       keepsFetched: this.readiness.keepsFetched,
-      ...this.#brought.isEmpty ? {} : { broughtWith: bytesOfStores(this.roster.lastCompany) },
+      ...without.size === 0 ? {} : { broughtWithout: bytesOfStores(without) },
       held: held.all.filter(group => !this.#drain.gaveUp(group)).map(
         // Equal digests would vouch for this replica.
         group => [group, outbox.sequence(group),

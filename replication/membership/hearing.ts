@@ -9,15 +9,21 @@
  * A process that stood still (suspended, collected, busy) wakes to timers that are long due and to
  * heartbeats that it has not read yet. So silence is judged only after everything that the network
  * had for this process has been read (SPEC R15): a flush is answered behind all of it.
+ *
+ * Until that answer, what it reads is in doubt. The connection may have broken long ago, and the
+ * heartbeats are then of before that (SPEC R19).
  */
-import type { Ports } from '../../engine/ports.js'
+import { goneByMs, type Ports } from '../../engine/ports.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
+import { heardLatelyMs, sweepIntervalMs, type Pace } from '../../engine/timing.js'
 import { Turns } from '../../engine/turns.js'
 import type { Transport } from '../transport/transport.js'
 
 export interface HearingOptions {
   readonly transport: Pick<Transport, 'flush'>
   readonly ports: Pick<Ports, 'clock' | 'timers'>
+  /** By which nodes are judged now. */
+  readonly pace: () => Pace
   /** Pieces of work that wait: one more is done at once. */
   readonly maxWaiting: number
   /** Is told what work or a call back threw. */
@@ -30,16 +36,51 @@ export class Hearing {
   #waiting = 0
   /** How often the work that waited was dropped. */
   #drops = 0
+  /** When this process was last seen to run (goneByMs). */
+  #awakeMs: number
+  /** Since when it had stood still, until the network has answered after that. */
+  #doubt: { readonly sinceMs: number, isAsked: boolean } | undefined
   #isCatchingUp = false
   #closed = false
 
   constructor (options: HearingOptions) {
     this.#options = options
     this.#turns = new Turns(options.ports)
+    this.#awakeMs = goneByMs(options.ports.clock)
+  }
+
+  /** This process runs. Call it once per heartbeat at least: a longer pause is one of its own. */
+  awake (): void {
+    const pace = this.#options.pace()
+    const nowMs = goneByMs(this.#options.ports.clock)
+    if (nowMs - this.#awakeMs > heardLatelyMs(pace)) {
+      this.#doubt = { sinceMs: this.#doubt?.sinceMs ?? this.#awakeMs, isAsked: false }
+    }
+    this.#awakeMs = nowMs
+    const doubt = this.#doubt
+    if (doubt === undefined || doubt.isAsked) return
+    doubt.isAsked = true
+    this.afterAll(sweepIntervalMs(pace), hasAnswered => {
+      doubt.isAsked = false
+      if (hasAnswered && this.#doubt === doubt) this.#doubt = undefined
+    })
+  }
+
+  /**
+   * The connection had broken. Where anything is in doubt, the work that waits is not done:
+   * heartbeats may get lost, and the next sweep comes.
+   * @returns since when all that was heard may be old (goneByMs); Infinity where nothing is
+   */
+  dropDoubted (): number {
+    const { sinceMs = Infinity } = this.#doubt ?? {}
+    if (this.#doubt !== undefined) this.#drops++
+    this.#doubt = undefined
+    return sinceMs
   }
 
   /** Does a piece of work at once, or in the first turn that has room for it, in their order. */
   take (work: () => void): void {
+    this.awake()
     if (this.#waiting >= this.#options.maxWaiting) {
       work()
       return
@@ -50,11 +91,6 @@ export class Hearing {
       this.#waiting--
       if (!this.#closed && drops === this.#drops) work()
     }).catch(this.#options.onFailure)
-  }
-
-  /** The work that waits is not done: heartbeats may get lost, and the next sweep comes. */
-  dropWaiting (): void {
-    this.#drops++
   }
 
   /**

@@ -66,10 +66,10 @@ export function heartbeatSchema (limits: Limits) {
     keepsFetched: v.optional(v.boolean()),
     /**
      * While the node has entries of its last life in groups that are not proven: the names of the
-     * stores that were in view when that life ended. Any other one may lack much of it. Nodes of an
-     * older version leave it out.
+     * stores that were out of view when that life ended, and may lack much of it. Left out where
+     * there is none, and by nodes of an older version.
      */
-    broughtWith: v.optional(v.pipe(v.bytes, v.maxLength(LIFE_BYTES * limits.maxRosterStores))),
+    broughtWithout: v.optional(v.pipe(v.bytes, v.maxLength(LIFE_BYTES * limits.maxRosterStores))),
     /**
      * [placement group, last published sequence, digest of the shards, digest of the committed
      * cursors, phase, its name where that is a later one]
@@ -175,11 +175,6 @@ export interface Member extends NodeLife, NodeStart {
   readonly weight: number
   /** By the time that has gone by here (goneByMs). */
   readonly lastHeardMs: number
-  /**
-   * The last gap between its heartbeats, if that is not long over. This process may have stood
-   * still for it: then those that it has read since may be as old as the gap.
-   */
-  readonly gap?: { readonly fromMs: number, readonly toMs: number } | undefined
   /** When it came, or came back, as lastHeardMs. */
   readonly cameMs?: number
   /**
@@ -256,15 +251,15 @@ export function namesOfLives (bytes: Uint8Array): number[] {
   return names
 }
 
-/** Stores are named as lives are: where two have one name, a node does not wait for an exchange. */
+/** Stores are named as lives are: where two have one name, a node waits for an exchange in vain. */
 export function bytesOfStores (ids: Iterable<string>): Uint8Array {
   return bytesOfLives([...ids].map(hash53))
 }
 
 /** Whether a node brings entries of a life that had ended out of touch with this store. */
 export function wentOnWithout (
-  { broughtWith }: Pick<CacheState, 'broughtWith'>,
+  { broughtWithout }: Pick<CacheState, 'broughtWithout'>,
   store: string
 ): boolean {
-  return broughtWith !== undefined && !namesOfLives(broughtWith).includes(nameOfLife(hash53(store)))
+  return namesOfLives(broughtWithout ?? new Uint8Array()).includes(nameOfLife(hash53(store)))
 }

@@ -7,7 +7,7 @@
  * locks anything.
  */
 import { goneByMs, type Clock } from '../../engine/ports.js'
-import { heardLatelyMs, type Pace } from '../../engine/timing.js'
+import type { Pace } from '../../engine/timing.js'
 import type { OnEvent } from '../events.js'
 import { beganLater, memberOf, nameOfLife, namesOfLives, type Heartbeat,
   type Member } from './heartbeat.js'
@@ -70,11 +70,7 @@ export class Members {
     const joined = before === undefined
     if (joined && this.#members.size >= maxMembers) return 'too-many-members'
     const nowMs = goneByMs(clock)
-    const member = {
-      ...memberOf(id, beat, nowMs),
-      ...this.#contactOf(id, beat, before, nowMs),
-      gap: before && this.#gapOf(before, nowMs)
-    }
+    const member = { ...memberOf(id, beat, nowMs), ...this.#contactOf(id, beat, before, nowMs) }
     this.#members.set(id, member)
     if (joined || before.isApart !== member.isApart || !sameHoldings(before, member)) {
       this.#changes++
@@ -105,23 +101,12 @@ export class Members {
     return { cameMs, isApart: !others.every(life => heard.has(nameOfLife(life))) }
   }
 
-  /** @param before the member as it was heard last */
-  #gapOf ({ gap, lastHeardMs }: Member, nowMs: number): Member['gap'] {
-    const pace = this.#options.pace()
-    // Reading what has waited takes time, too.
-    const recent = gap !== undefined && lastHeardMs - gap.toMs <= pace.failureTimeoutMs
-      ? gap
-      : undefined
-    return nowMs - lastHeardMs > heardLatelyMs(pace)
-      ? { fromMs: recent?.fromMs ?? lastHeardMs, toMs: nowMs }
-      : recent
-  }
-
-  /** Members that were heard after a gap only count as silent since that began. */
-  disregardLate (): void {
+  /** No member counts as heard since then (goneByMs), until its next heartbeat. */
+  unheardSince (sinceMs: number): void {
     for (const member of [...this.#members.values()]) {
-      if (member.gap === undefined) continue
-      this.#members.set(member.id, { ...member, lastHeardMs: member.gap.fromMs, gap: undefined })
+      if (member.lastHeardMs > sinceMs) {
+        this.#members.set(member.id, { ...member, lastHeardMs: sinceMs })
+      }
     }
   }
 

@@ -60,13 +60,14 @@ export class Membership implements View {
     this.#name = this.#ownName()
     this.#heartbeat = heartbeatSchema(limits)
     this.#starts = new NameStarts({ clock: ports.clock, limits })
+    const pace = (): Pace => this.pace
     this.#hearing = new Hearing({
       transport: messenger.transport,
       ports,
+      pace,
       maxWaiting: limits.maxMembers,
       onFailure: error => onEvent({ type: 'handler-failed', subject: subjects.heartbeats, error })
     })
-    const pace = (): Pace => this.pace
     this.time = new ClusterTime({ clock: ports.clock, limits, self: this.#self?.id, pace })
     this.#ownClock = new ClockWatch({ clock: ports.clock, time: this.time, onEvent })
     this.#pace = new ClusterPace({ configured: timing, self, clock: ports.clock, onEvent })
@@ -106,10 +107,7 @@ export class Membership implements View {
       transport: messenger.transport,
       ports,
       patienceMs: () => reunionMs(timing, this.pace),
-      disregardLate: () => {
-        this.#hearing.dropWaiting()
-        this.#members.disregardLate()
-      },
+      disregardLate: () => this.#members.unheardSince(this.#hearing.dropDoubted()),
       silent: () => this.#members.silent(this.pace.failureTimeoutMs),
       afterAll: call => this.#hearing.afterAll(sweepIntervalMs(this.pace), call),
       onBack: tell('back'),
@@ -282,6 +280,7 @@ export class Membership implements View {
 
   #sweep (): void {
     this.#sweepAtMs = Infinity
+    this.#hearing.awake()
     this.time.look()
     this.#ownClock.look()
     if (this.#members.silent(this.pace.failureTimeoutMs).length > 0) {

@@ -206,7 +206,7 @@ export class Router {
   /** Whether the node took writes in this life, or may have in its last one. */
   #hasTaken (node: string, group: number): boolean {
     const theirs = this.#options.membership.members.get(node)?.caches[this.cache]
-    return (theirs?.held.get(group)?.sequence ?? 0) > 0 || theirs?.broughtWith !== undefined
+    return (theirs?.held.get(group)?.sequence ?? 0) > 0 || theirs?.broughtWithout !== undefined
   }
 
   /** The node that this router runs on, where that holds placement groups itself. */

@@ -16,7 +16,7 @@ import { goneByMs, type Timer } from '../../engine/ports.js'
 import { flushedMs } from '../../engine/timing.js'
 import type { CacheContext } from '../contexts.js'
 import type { Member } from '../membership/heartbeat.js'
-import type { CatchUp } from '../repair/catch-up.js'
+import type { CatchUp, FetchAgain } from '../repair/catch-up.js'
 import type { Exchange } from '../repair/exchange.js'
 import { isOutOfReach } from '../peers/peer-client.js'
 import type { CachePeers } from '../groups/cache-peers.js'
@@ -94,9 +94,13 @@ export class GroupMoves {
     for (const [peer, groups] of held.apart()) {
       if (this.#closed || !peers.has(peer)) continue // it has not been heard yet
       const { contactLosses } = held
-      const fetched: number[] = []
-      await this.#exchange(peer, groups, group => fetched.push(group))
-      for (const group of await this.#whole(fetched, contactLosses)) held.exchanged(group, peer)
+      const fetch = async (some: readonly number[]): Promise<number[]> => {
+        const fetched: number[] = []
+        await this.#exchange(peer, some, group => fetched.push(group))
+        return fetched
+      }
+      const whole = await this.#whole(await fetch(groups), contactLosses, fetch)
+      for (const group of whole) held.exchanged(group, peer)
     }
   }
 
@@ -118,15 +122,16 @@ export class GroupMoves {
     const { clock } = this.#context.ports
     const { held } = this.#parts
     const { contactLosses } = held
-    const fetched = await this.#fetch(source, groups)
+    const fetch = (some: readonly number[]): Promise<number[]> => this.#fetch(source, some)
+    const fetched = await fetch(groups)
     let fetchedMs = goneByMs(clock)
     // Later, with nobody proven, this node has to know who is gone for good.
     await this.#learnFrom(source, fetched)
-    let whole = await this.#whole(await this.#takenBy(source, fetched), contactLosses)
+    let whole = await this.#whole(await this.#takenBy(source, fetched), contactLosses, fetch)
     if (whole.size > 0 && !this.#isHeardSince(source, fetchedMs)) {
-      const again = await this.#fetch(source, [...whole]) // little is new: this is short
+      const again = await fetch([...whole]) // little is new: this is short
       fetchedMs = goneByMs(clock)
-      whole = await this.#whole(again, contactLosses)
+      whole = await this.#whole(again, contactLosses, fetch)
     }
     const isHeard = this.#isHeardSince(source, fetchedMs)
     for (const group of whole) {
@@ -184,13 +189,19 @@ export class GroupMoves {
    * does not answer keeps a group back in one step, and no longer in the next: what it has yet to
    * say is repaired when it answers.
    * @param contactLosses those of the held groups before anything was fetched
+   * @param fetchAgain as in CatchUp.whole
    */
-  async #whole (fetched: readonly number[], contactLosses: number): Promise<Set<number>> {
+  async #whole (
+    fetched: readonly number[],
+    contactLosses: number,
+    fetchAgain?: FetchAgain
+  ): Promise<Set<number>> {
     const { held, catchUp } = this.#parts
     const complete = await catchUp.whole(
       fetched,
       group => !this.#waited.has(group),
-      (peer, error) => this.#failed(peer, error)
+      (peer, error) => this.#failed(peer, error),
+      fetchAgain
     )
     // Out of touch meanwhile, this node may have missed more than it has heard of.
     const whole = held.contactLosses === contactLosses ? complete : new Set<number>()
@@ -241,6 +252,7 @@ export class GroupMoves {
   async #proveTogether (): Promise<void> {
     const { held, peers, roster, rollCall, watch } = this.#parts
     const waiting = held.in('syncing').filter(group => this.#isUnproven(group))
+    if (held.in('syncing').length === 0) rollCall.rest()
     this.#ask(waiting.filter(group => !held.allHeard(group)))
     const heard = waiting.filter(group => held.allHeard(group))
     const told = await this.#learn(heard)

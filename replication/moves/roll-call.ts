@@ -3,9 +3,10 @@
  * has proven (SPEC R20). A process that is connected and does not answer may hold what nobody else
  * has, so it is waited for; but not for ever, for a frozen machine may stay so (SPEC R22):
  *
- *   it was heard before, and its store is lost   it is overlooked at once
- *   any other one                                after diskLostAfterMs without an answer, or when
- *                                                an operator gives `unknown` up. That is a loss
+ *   its store is lost, or a later life has it   overlooked. A machine that lost its power leaves
+ *                                               such connections at its server, for minutes
+ *   any other one                               given up after diskLostAfterMs without an answer,
+ *                                               or by an operator, as `unknown`. That is a loss
  *
  * A process that answers is always waited for: it is loading, and will be heard.
  */
@@ -19,16 +20,14 @@ import type { Roster } from '../roster/roster.js'
 
 export interface RollCallParts {
   readonly held: Pick<HeldGroups, 'asked'>
-  readonly peers: Pick<CachePeers, 'all' | 'cacheOf'>
-  readonly roster: Pick<Roster, 'isOwn' | 'isLost'>
+  readonly peers: Pick<CachePeers, 'all'>
+  readonly roster: Pick<Roster, 'isOwn' | 'endedLives'>
   readonly strangers: Pick<Strangers, 'find'>
 }
 
 export class RollCall {
   readonly #context: CacheContext
   readonly #parts: RollCallParts
-  /** By the id of its store, the process life of each node that fell silent; the oldest first. */
-  readonly #fellSilent = new Map<string, number>()
   /** Since when each call has found a process that does not answer, on the monotonic clock. */
   #silentSinceMs: number | undefined
   /** Whether such processes are waited for no longer. */
@@ -38,14 +37,6 @@ export class RollCall {
   constructor (context: CacheContext, parts: RollCallParts) {
     this.#context = context
     this.#parts = parts
-    context.membership.onLeft((member, why) => {
-      const store = parts.peers.cacheOf(member)?.store?.id
-      if (store === undefined) return
-      this.#fellSilent.delete(store)
-      if (why === 'silent') this.#fellSilent.set(store, member.incarnation)
-      const [oldest = ''] = this.#fellSilent.keys()
-      if (this.#fellSilent.size > context.limits.maxRosterStores) this.#fellSilent.delete(oldest)
-    })
   }
 
   /**
@@ -69,15 +60,22 @@ export class RollCall {
     const { peers, roster, strangers } = this.#parts
     const { ports: { clock }, timing } = this.#context
     const heard = peers.all().map(({ incarnation }) => incarnation)
-    const lost = [...this.#fellSilent].filter(([id]) => roster.isLost(id)).map(([, life]) => life)
+    // Each life costs two dozen questions more, and as a rule none of them listens any more.
+    const ended = this.#silentSinceMs === undefined ? [] : roster.endedLives()
     const once = heard.length === 0 && groups.every(group => roster.isOwn(group))
     const sinceMs = this.#silentSinceMs ?? clock.monotonicMs()
     const pastSilent = this.#isGivenUp
-    const found = await strangers.find([...heard, ...lost], { once, pastSilent })
+    const found = await strangers.find([...heard, ...ended], { once, pastSilent })
     this.#silentSinceMs = found === 'silent' ? sinceMs : undefined
     this.#isGivenUp = found === 'silent' &&
       (this.#isGivenUp || clock.monotonicMs() - sinceMs >= timing.diskLostAfterMs)
     return found === 'nobody' || (found === 'silent' && pastSilent)
+  }
+
+  /** No placement group waits any more: a process that is silent later may be another one. */
+  rest (): void {
+    this.#silentSinceMs = undefined
+    this.#isGivenUp = false
   }
 
   /** The stores without which a group begins, if it begins by the last call. */

@@ -134,6 +134,7 @@ export class RosterWatch {
     const { roster, peers, held } = this.#parts
     const own: RosterNode = {
       store: { id: store.id, durable: store.durable, node: self.id },
+      life: self.incarnation,
       told: { openedMs: store.openedMs, count: 0 },
       groups: this.#ownGroups()
     }
@@ -148,7 +149,7 @@ export class RosterWatch {
         theirs.map(([group, { phase }]) => [group, hasIn(phase, keepsFetched)])
       )
       if (!isLast) { for (const group of empty) groups.set(group, 'empty') }
-      return { ...this.#storeOf(peer), groups }
+      return { ...this.#storeOf(peer), life: peer.incarnation, groups }
     })
     if (roster.look([own, ...nodes], shape.replicas)) this.#saveSoon()
     const isWhole = held.all.length > 0 && held.all.every(group => isProven(held.phase(group)))

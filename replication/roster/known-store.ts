@@ -29,6 +29,8 @@ const BY_WEIGHT: readonly Having[] = ['unsure', 'part', 'all']
 
 export interface KnownStore extends NodeStore {
   readonly told: BeatId
+  /** The incarnations of the last processes that had it, the latest last. */
+  readonly lives: readonly number[]
   /** It will not come back. */
   readonly isLost: boolean
   /**
@@ -50,11 +52,19 @@ export function unknownStore (id: string, node: string): KnownStore {
     id,
     node,
     durable: true,
+    lives: [],
     told: { openedMs: 0, count: 0 },
     isLost: false,
     isMoved: false,
     groups: new Map()
   }
+}
+
+/** The present life of a store, and those whose connections a server may not have ended yet. */
+const LIVES_KEPT = 4
+
+export function lastLives (earlier: readonly number[], later: readonly number[]): number[] {
+  return [...earlier.filter(life => !later.includes(life)), ...later].slice(-LIVES_KEPT)
 }
 
 /** The greater of both: a store that had all of a group keeps it, whatever is added. */
@@ -118,6 +128,7 @@ export function joined (a: KnownStore, b: KnownStore): KnownStore {
     told: later.told.openedMs === earlier.told.openedMs
       ? withReturns(later.told, returnsIn(earlier.told.count))
       : later.told,
+    lives: lastLives(earlier.lives, later.lives),
     isLost: later.isLost || (isSame && earlier.isLost),
     isMoved: later.isMoved || earlier.isMoved || later.node !== earlier.node,
     groups

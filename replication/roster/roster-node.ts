@@ -11,6 +11,8 @@ export type RosterHas = 'ready' | 'something' | 'partial' | 'empty'
 /** A node in view, as the roster sees it. */
 export interface RosterNode {
   readonly store: NodeStore
+  /** The incarnation of the node. */
+  readonly life: number
   /** The heartbeat that said so. */
   readonly told: BeatId
   readonly groups: ReadonlyMap<number, RosterHas>

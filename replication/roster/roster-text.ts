@@ -14,6 +14,8 @@ const Saved = v.object({
     id: v.string(),
     node: v.string(),
     durable: v.boolean(),
+    /** An older release leaves it out. */
+    lives: v.optional(v.array(v.count), []),
     told: v.tuple([v.number(), v.number()]),
     isLost: v.boolean(),
     isMoved: v.boolean(),

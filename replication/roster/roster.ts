@@ -30,8 +30,8 @@
 import type { Clock } from '../../engine/ports.js'
 import type { Timing } from '../../engine/timing.js'
 import { Absences } from './absences.js'
-import { haveSame, heardAfter, joined, lastWordOn, most, order, sureOf, UNNAMED, unknownStore,
-  type BeatId, type Having, type KnownStore } from './known-store.js'
+import { haveSame, heardAfter, joined, lastLives, lastWordOn, most, order, sureOf, UNNAMED,
+  unknownStore, type BeatId, type Having, type KnownStore } from './known-store.js'
 import type { NodeStore } from './node-stores.js'
 import { HAVING, type NodesWithout, type RosterNode } from './roster-node.js'
 import { rosterFrom, rosterText } from './roster-text.js'
@@ -54,8 +54,8 @@ export class Roster {
   readonly #absences: Absences
   /** Stores that were in view when the last life of this node ended, and have not come yet. */
   readonly #near = new Set<string>()
-  /** The same as it was when this life began: any other store may lack what that life took. */
-  readonly lastCompany = new Set<string>()
+  /** The stores that the last life of this node went on without: they may lack what it took. */
+  readonly awayAtLastEnd = new Set<string>()
   /** By group, the ids of the stores that have something of it; undefined when that changed. */
   #having: Map<number, string[]> | undefined
   /** The stores in view, each with the name of its node. */
@@ -89,7 +89,7 @@ export class Roster {
       nodes.some(({ store }) => !this.#inView.has(store.id))
     this.#inView = new Map(nodes.map(({ store }) => [store.id, store.node]))
     const ready = new Map<number, number>()
-    for (const { store, told, groups } of nodes) {
+    for (const { store, life, told, groups } of nodes) {
       const before = this.#stores.get(store.id)
       const having = new Map<number, Having>()
       for (const [group, has] of groups) {
@@ -99,7 +99,8 @@ export class Roster {
       const isMoved = before !== undefined && (before.isMoved || before.node !== store.node)
       this.#near.delete(store.id)
       const heard = heardAfter(before, told)
-      this.#put({ ...store, told: heard, isLost: false, isMoved, groups: having })
+      const lives = lastLives(before?.lives ?? [], [life])
+      this.#put({ ...store, lives, told: heard, isLost: false, isMoved, groups: having })
     }
     const covered = new Set([...ready].filter(([, count]) => count >= replicas).map(([of]) => of))
     for (const store of this.#away()) this.#leaveOut(store, covered)
@@ -121,7 +122,7 @@ export class Roster {
   #put (store: KnownStore): void {
     const before = this.#stores.get(store.id)
     this.#changed ||= before?.isLost !== store.isLost || before.node !== store.node ||
-      !haveSame(before.groups, store.groups)
+      before.lives.at(-1) !== store.lives.at(-1) || !haveSame(before.groups, store.groups)
     this.#stores.set(store.id, store)
     this.#having = undefined
     if (this.#stores.size > this.#options.maxStores) this.#makeRoom()
@@ -233,9 +234,10 @@ export class Roster {
     return this.#of(group).filter(store => !this.#inView.has(store.id) && store.isLost)
   }
 
-  /** Whether a store will not come back, as far as is known. */
-  isLost (id: string): boolean {
-    return this.#stores.get(id)?.isLost === true
+  /** The process lives that have nothing more to give: their store is lost, or is there. */
+  endedLives (): number[] {
+    return [...this.#stores.values()].filter(({ id, isLost }) => isLost || this.#inView.has(id))
+      .flatMap(({ lives }) => lives)
   }
 
   /** Whether this node's store alone has had the group. */
@@ -292,7 +294,7 @@ export class Roster {
         this.#join({ ...store, node, isMoved: store.isMoved || store.node !== node })
         continue
       }
-      if (isNear) this.lastCompany.add(store.id)
+      if (!isNear) this.awayAtLastEnd.add(store.id)
       if (isNear && !this.#inView.has(store.id)) this.#near.add(store.id)
       // One that had nothing yet may have taken writes once nobody heard it here.
       this.#join(isNear ? { ...store, groups: sureOf(store.groups) } : store)

@@ -14,7 +14,7 @@ import { intervals } from '../../engine/timing.js'
 import { enteredAs } from '../../engine/write/write.js'
 import { openNode } from '../../index.js'
 import type { CacheAccess } from '../../replication/contexts.js'
-import { rosterText } from '../../replication/roster/roster-text.js'
+import { rosterFrom, rosterText } from '../../replication/roster/roster-text.js'
 import { Topology } from '../../engine/topology/topology.js'
 import { Strangers } from '../../replication/membership/strangers.js'
 import { subjectsOf } from '../../replication/messages/subjects.js'
@@ -105,15 +105,19 @@ test('a node finds the settings of its store again under their names', async t =
       id: 'f00',
       node: 'a',
       durable: true,
+      lives: [9],
       told: { openedMs: 1000, count: 7 },
       isLost: false,
       isMoved: false,
       isNear: true,
       groups: new Map([[2, 'all'], [5, 'part'], [6, 'unsure']])
     }]),
-    '{"stores":[{"id":"f00","node":"a","durable":true,"isLost":false,"isMoved":false,' +
+    '{"stores":[{"id":"f00","node":"a","durable":true,"lives":[9],"isLost":false,"isMoved":false,' +
       '"isNear":true,"told":[1000,7],"groups":{"all":[2],"part":[5],"unsure":[6]}}]}'
   )
+  const older = '{"stores":[{"id":"f00","node":"a","durable":true,"isLost":false,"isMoved":false,' +
+    '"isNear":true,"told":[1000,7],"groups":{"all":[2],"part":[5],"unsure":[6]}}]}'
+  t.like(rosterFrom(older)[0], { id: 'f00', lives: [] })
 })
 
 test('nodes listen on the same subjects for whether they are there (SPEC R20)', t => {

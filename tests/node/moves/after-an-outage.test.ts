@@ -3,6 +3,7 @@
  * answer "not found" would be to take their silence for absence (SPEC R19, R22).
  */
 import test from 'ava'
+import type { Transport } from '../../../replication/transport/transport.js'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
 
 const KEYS = Array.from({ length: 60 }, (_, i) => `k${i}`)
@@ -65,14 +66,37 @@ test('old heartbeats do not hide from a node that it had lost its network (SPEC 
   t.true(atB.includes(true))
   cluster.kill('b')
   time.suspend('a', 10_000)
+  // Its connection is broken already, and it does not know yet.
+  const broken = transports.get('a') as Transport
+  const flush = broken.flush.bind(broken)
+  broken.flush = () => new Promise(() => {})
   transports.get('far')?.publish('mp.test.hb.b', old)
   await time.advance(1)
   network.disconnect('a')
+  broken.flush = flush
   network.reconnect('a')
   await time.advance(5000)
   t.deepEqual(await notFound(cluster, 'a'), [])
   t.regex(cluster.node('a').waitsFor ?? '', /^a waits for b, /)
 })
+
+for (const who of ['itself', 'its peer']) {
+  test(`a short outage undoes no proof of a node, soon after a pause of ${who} (R19)`, async t => {
+    const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, replicas: 2 })
+    const { time, network } = cluster
+    if (who === 'itself') time.suspend('a', 2000)
+    else network.partition('b', 'a', 'one-way')
+    await time.advance(who === 'itself' ? 0 : 2000)
+    network.heal()
+    await time.advance(1500)
+    cluster.kill('b')
+    network.disconnect('a')
+    await time.advance(1000)
+    network.reconnect('a')
+    await time.advance(5000)
+    t.is(cluster.node('a').waitsFor, undefined)
+  })
+}
 
 test('a node is unproven where others took its placement groups over meanwhile (R19)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, replicas: 1 })

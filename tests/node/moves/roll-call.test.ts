@@ -41,6 +41,46 @@ for (const [who, heardBefore] of [['a', true], ['unknown', false]] as const) {
   }
 }
 
+// A server takes minutes to find that a machine without power has gone.
+test('nodes wait for no connection that their last lives have left behind (SPEC R20)', async t => {
+  // The dead processes of this test still hear, and say that their names are taken.
+  const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, expect: ['name-taken'] })
+  const { time } = cluster
+  await time.wait(cluster.cache('a').put('k', { n: 1 }, { ack: 'durable' }))
+  for (const life of ['second', 'third']) {
+    await time.advance(1000)
+    for (const name of [...cluster.nodes.keys()]) {
+      freeze(cluster, name)
+      time.kill(name)
+      cluster.disks.get(name)?.crash()
+    }
+    const nodes = await Promise.all(['a', 'b'].map(name => {
+      const disk = cluster.disks.get(name)
+      if (disk !== undefined) cluster.disks.set(`${name}-${life}`, disk)
+      return cluster.startNode(`${name}-${life}`, { name })
+    }))
+    await time.wait(Promise.all(nodes.map(node => node.whenReady())), 'both to be ready', 10_000)
+    t.deepEqual(await time.wait(cluster.cache(`a-${life}`).get('k')), { n: 1 })
+  }
+  t.deepEqual(lostNodes(cluster), [])
+})
+
+test('giving one frozen process up gives up none that freezes later (SPEC R22)', async t => {
+  const cluster = await startCluster(t, ['a'], OPTIONS)
+  const { time } = cluster
+  freeze(cluster, 'a')
+  const b = await cluster.startNode('b')
+  await time.wait(b.whenReady())
+  await cluster.startNode('c')
+  await cluster.untilSettled()
+  cluster.kill('c')
+  const operator = await cluster.connect('operator')
+  await time.advance(5000)
+  await time.wait(operator.forget('c'))
+  await time.advance(10_000)
+  t.regex(b.waitsFor ?? '', /millpond forget unknown/)
+})
+
 test('nodes that start at once with other settings say so, until one leaves (SPEC R9)', async t => {
   const cluster = new Cluster(t, { expect: ['config-conflict'] })
   const { time } = cluster

@@ -12,6 +12,7 @@ test('heartbeats that wait for their turn are read before silence is judged (R15
   const hearing = new Hearing({
     transport: { flush: async () => {} },
     ports: { timers, clock: { ...clock, monotonicMs: () => clock.monotonicMs() + spentMs } },
+    pace: () => ({ heartbeatMs: 500, failureTimeoutMs: 3000 }),
     maxWaiting: 3,
     onFailure: error => t.fail(String(error))
   })

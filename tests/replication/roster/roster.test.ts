@@ -16,6 +16,7 @@ const holding = (
   count = 1
 ): RosterNode => ({
   store: of,
+  life: 1,
   told: { openedMs: 0, count },
   groups: new Map(what === undefined ? [] : [[0, what]])
 })
