@@ -78,9 +78,9 @@ export class LocalWrites {
     onTaken()
     if (isDurable) {
       this.#log(shard)
-      // Another holder stores it sooner than the next attempt here would (SPEC K4).
-      const canGoElsewhere = write.operations === undefined && held.owners(group).length > 1
-      if (canGoElsewhere && persister.failure !== undefined) throw persister.failure
+      // Another holder stores a put sooner than the next attempt here would (SPEC K4). An operation
+      // that waited for that attempt would keep back the answer to the puts of its batch.
+      if (persister.failure !== undefined && held.owners(group).length > 1) throw persister.failure
       await Promise.all([
         this.#within(timeoutMs, persister.synced(), 'the store, which was to make a write durable'),
         remembered.waiting === undefined ? undefined : this.#within(

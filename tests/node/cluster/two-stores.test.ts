@@ -60,13 +60,17 @@ test('a disk that has long been full delays no put that others can store (SPEC K
   disk.isFull = true
   await time.wait(client.put('first', { n: 1 }, { ack: 'all' }))
   await time.advance(20_000)
+  // They travel in the same batches as the puts, and only the holder that took them can store them.
+  for (let i = 0; i < 20; i++) {
+    void client.raiseTo(`k${i}`, 'most', 1, { ack: { durable: 2 }, timeoutMs: 500 })
+  }
   const puts = [client, cluster.cache('full')].flatMap((cache, from) =>
     Array.from(
       { length: 20 },
       (_, i) => cache.put(`k${i} from ${from}`, { n: 1 }, { ack: { durable: 2 }, timeoutMs: 500 })
     )
   )
-  await t.notThrowsAsync(time.wait(Promise.all(puts)))
+  await t.notThrowsAsync(time.wait(Promise.all(puts), 'the puts', 200))
   disk.isFull = false
 })
 
