@@ -159,7 +159,6 @@ export class Replicator {
       }
     })
     const strangers = new Strangers(context, context.self.incarnation)
-    const rollCall = this.#rollCall = new RollCall(context, { held, peers, roster, strangers })
     const watch = this.#watch = new RosterWatch(context, {
       roster,
       held,
@@ -168,6 +167,8 @@ export class Replicator {
       keepsFetched: () => readiness.keepsFetched,
       saveRoster
     })
+    const rollCall = new RollCall(context, { held, peers, roster, strangers, watch })
+    this.#rollCall = rollCall
     const flush = (): void => this.flush()
     const handOver = new HandOver(context, { held, peers, coverage, watch, flush })
     const moves = this.#moves = new GroupMoves(context, {

@@ -10,8 +10,9 @@
  * heartbeats that it has not read yet. So silence is judged only after everything that the network
  * had for this process has been read (SPEC R15): a flush is answered behind all of it.
  *
- * Until that answer, what it reads is in doubt. The connection may have broken long ago, and the
- * heartbeats are then of before that (SPEC R19).
+ * Heartbeats that come after a time without any are in doubt until a flush is answered, whether the
+ * process stood still or its link: the connection may have broken long ago, and they are then of
+ * before that (SPEC R19). A node hears its own heartbeats, so no peer can cause such a time.
  */
 import { goneByMs, type Ports } from '../../engine/ports.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
@@ -36,9 +37,9 @@ export class Hearing {
   #waiting = 0
   /** How often the work that waited was dropped. */
   #drops = 0
-  /** When this process was last seen to run (goneByMs). */
-  #awakeMs: number
-  /** Since when it had stood still, until the network has answered after that. */
+  /** When the last heartbeat arrived, or the connection came back (goneByMs). */
+  #arrivedMs: number
+  /** Since when none had arrived, until the network has answered after that. */
   #doubt: { readonly sinceMs: number, isAsked: boolean } | undefined
   #isCatchingUp = false
   #closed = false
@@ -46,17 +47,22 @@ export class Hearing {
   constructor (options: HearingOptions) {
     this.#options = options
     this.#turns = new Turns(options.ports)
-    this.#awakeMs = goneByMs(options.ports.clock)
+    this.#arrivedMs = goneByMs(options.ports.clock)
   }
 
-  /** This process runs. Call it once per heartbeat at least: a longer pause is one of its own. */
-  awake (): void {
+  /** A heartbeat has arrived: the work on it is taken as any other. */
+  arrived (work: () => void): void {
+    this.#doubtIfLate()
+    this.take(work)
+  }
+
+  #doubtIfLate (): void {
     const pace = this.#options.pace()
     const nowMs = goneByMs(this.#options.ports.clock)
-    if (nowMs - this.#awakeMs > heardLatelyMs(pace)) {
-      this.#doubt = { sinceMs: this.#doubt?.sinceMs ?? this.#awakeMs, isAsked: false }
+    if (nowMs - this.#arrivedMs > heardLatelyMs(pace)) {
+      this.#doubt = { sinceMs: this.#doubt?.sinceMs ?? this.#arrivedMs, isAsked: false }
     }
-    this.#awakeMs = nowMs
+    this.#arrivedMs = nowMs
     const doubt = this.#doubt
     if (doubt === undefined || doubt.isAsked) return
     doubt.isAsked = true
@@ -75,12 +81,12 @@ export class Hearing {
     const { sinceMs = Infinity } = this.#doubt ?? {}
     if (this.#doubt !== undefined) this.#drops++
     this.#doubt = undefined
+    this.#arrivedMs = goneByMs(this.#options.ports.clock)
     return sinceMs
   }
 
   /** Does a piece of work at once, or in the first turn that has room for it, in their order. */
   take (work: () => void): void {
-    this.awake()
     if (this.#waiting >= this.#options.maxWaiting) {
       work()
       return

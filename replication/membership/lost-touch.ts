@@ -17,8 +17,8 @@ export interface LostTouchOptions {
   /** How long others are waited for while the network is back. */
   readonly patienceMs: () => number
   /**
-   * Heartbeats that had waited while this process stood still are to count for nothing: they are of
-   * before the connection broke, and that may be long ago.
+   * Heartbeats that had waited while this process or its link stood still are to count for
+   * nothing: they are of before the connection broke, and that may be long ago.
    */
   readonly disregardLate: () => void
   /** The members in view that are silent for longer than the failure timeout. */

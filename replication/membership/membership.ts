@@ -119,7 +119,7 @@ export class Membership implements View {
         subjects.heartbeats,
         'heartbeat',
         (value, subject) => this.#heard(tokenFromEnd(subject, 0), value),
-        work => this.#hearing.take(work)
+        work => this.#hearing.arrived(work)
       ),
       messenger.on(subjects.hello, 'hello', value => this.#greeted(value))
     ]
@@ -280,7 +280,6 @@ export class Membership implements View {
 
   #sweep (): void {
     this.#sweepAtMs = Infinity
-    this.#hearing.awake()
     this.time.look()
     this.#ownClock.look()
     if (this.#members.silent(this.pace.failureTimeoutMs).length > 0) {

@@ -17,12 +17,14 @@ import type { Strangers } from '../membership/strangers.js'
 import { UNNAMED, UNNAMED_STORES } from '../roster/known-store.js'
 import type { NodeStore } from '../roster/node-stores.js'
 import type { Roster } from '../roster/roster.js'
+import type { RosterWatch } from './roster-watch.js'
 
 export interface RollCallParts {
   readonly held: Pick<HeldGroups, 'asked'>
   readonly peers: Pick<CachePeers, 'all'>
   readonly roster: Pick<Roster, 'isOwn' | 'endedLives'>
   readonly strangers: Pick<Strangers, 'find'>
+  readonly watch: Pick<RosterWatch, 'learn'>
 }
 
 export class RollCall {
@@ -32,6 +34,8 @@ export class RollCall {
   #silentSinceMs: number | undefined
   /** Whether such processes are waited for no longer. */
   #isGivenUp = false
+  /** The lives of the peers that have told which lives they know to have ended. */
+  readonly #told = new Set<number>()
   #isCalling = false
 
   constructor (context: CacheContext, parts: RollCallParts) {
@@ -59,6 +63,7 @@ export class RollCall {
   async #areAllHeard (groups: readonly number[]): Promise<boolean> {
     const { peers, roster, strangers } = this.#parts
     const { ports: { clock }, timing } = this.#context
+    if (this.#silentSinceMs !== undefined) await this.#learnLives()
     const heard = peers.all().map(({ incarnation }) => incarnation)
     // Each life costs two dozen questions more, and as a rule none of them listens any more.
     const ended = this.#silentSinceMs === undefined ? [] : roster.endedLives()
@@ -72,10 +77,21 @@ export class RollCall {
     return found === 'nobody' || (found === 'silent' && pastSilent)
   }
 
+  /** A life that nobody heard is known to its own store alone. */
+  async #learnLives (): Promise<void> {
+    const { peers, watch } = this.#parts
+    for (const { id, incarnation } of peers.all()) {
+      if (this.#told.has(incarnation)) continue
+      // One that does not answer is asked again with the next call.
+      await watch.learn(id).then(() => this.#told.add(incarnation), () => {})
+    }
+  }
+
   /** No placement group waits any more: a process that is silent later may be another one. */
   rest (): void {
     this.#silentSinceMs = undefined
     this.#isGivenUp = false
+    this.#told.clear()
   }
 
   /** The stores without which a group begins, if it begins by the last call. */

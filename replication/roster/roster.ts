@@ -315,6 +315,9 @@ export class Roster {
         // It is there, whatever loss of it that node remembers.
         const told = known && heardAfter(store, known.told)
         this.#changed ||= told?.count !== known?.told.count
+        if (known !== undefined) {
+          this.#stores.set(store.id, { ...known, lives: lastLives(store.lives, known.lives) })
+        }
         if (told !== undefined) this.heard(store.id, told)
         continue
       }

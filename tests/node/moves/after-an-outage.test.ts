@@ -51,34 +51,42 @@ for (const [how, replicas] of [['stopped', 2], ['killed', 2], ['killed', 1]] as 
 }
 
 // Heartbeats of before had waited in its socket. So b looked as if it had been heard just now.
-test('old heartbeats do not hide from a node that it had lost its network (SPEC R19)', async t => {
-  const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, replicas: 2 })
-  const { time, network, transports } = cluster
-  const far = await cluster.client('far')
-  network.partition('b', 'a', 'one-way')
-  const old = await time.wait(
-    new Promise<Uint8Array>(resolve => {
-      transports.get('far')?.subscribe('mp.test.hb.b', ({ bytes }) => resolve(bytes.slice()))
-    })
-  )
-  await time.wait(Promise.all(KEYS.map(key => far.put(key, { n: 1 }, { ack: 'durable' }))))
-  const atB = await time.wait(Promise.all(KEYS.map(key => cluster.cache('b').has(key))))
-  t.true(atB.includes(true))
-  cluster.kill('b')
-  time.suspend('a', 10_000)
-  // Its connection is broken already, and it does not know yet.
-  const broken = transports.get('a') as Transport
-  const flush = broken.flush.bind(broken)
-  broken.flush = () => new Promise(() => {})
-  transports.get('far')?.publish('mp.test.hb.b', old)
-  await time.advance(1)
-  network.disconnect('a')
-  broken.flush = flush
-  network.reconnect('a')
-  await time.advance(5000)
-  t.deepEqual(await notFound(cluster, 'a'), [])
-  t.regex(cluster.node('a').waitsFor ?? '', /^a waits for b, /)
-})
+for (const what of ['process', 'link'] as const) {
+  test(`old heartbeats hide no outage where a ${what} stood still (SPEC R19)`, async t => {
+    const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, replicas: 2 })
+    const { time, network, transports } = cluster
+    const far = await cluster.client('far')
+    network.partition('b', 'a', 'one-way')
+    const old = await time.wait(
+      new Promise<Uint8Array>(resolve => {
+        transports.get('far')?.subscribe('mp.test.hb.b', ({ bytes }) => resolve(bytes.slice()))
+      })
+    )
+    await time.wait(Promise.all(KEYS.map(key => far.put(key, { n: 1 }, { ack: 'durable' }))))
+    const atB = await time.wait(Promise.all(KEYS.map(key => cluster.cache('b').has(key))))
+    t.true(atB.includes(true))
+    cluster.kill('b')
+    // Its connection is broken already, and it does not know yet.
+    const broken = transports.get('a') as Transport
+    const flush = broken.flush.bind(broken)
+    broken.flush = () => new Promise(() => {})
+    if (what === 'process') time.suspend('a', 10_000)
+    else {
+      const publish = broken.publish.bind(broken)
+      broken.publish = () => true // it does not hear its own heartbeats either
+      await time.advance(6000)
+      broken.publish = publish
+    }
+    transports.get('far')?.publish('mp.test.hb.b', old)
+    await time.advance(1)
+    network.disconnect('a')
+    broken.flush = flush
+    network.reconnect('a')
+    await time.advance(5000)
+    t.deepEqual(await notFound(cluster, 'a'), [])
+    t.regex(cluster.node('a').waitsFor ?? '', /^a waits for b, /)
+  })
+}
 
 for (const who of ['itself', 'its peer']) {
   test(`a short outage undoes no proof of a node, soon after a pause of ${who} (R19)`, async t => {

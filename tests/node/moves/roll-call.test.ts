@@ -65,6 +65,23 @@ test('nodes wait for no connection that their last lives have left behind (SPEC 
   t.deepEqual(lostNodes(cluster), [])
 })
 
+test('a node learns from its peers which of their lives have ended (SPEC R20)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, expect: ['name-taken'] })
+  const { time, disks } = cluster
+  await time.advance(1000)
+  for (const name of ['a', 'b']) cluster.kill(name)
+  await cluster.startNode('b') // a never hears of this life
+  freeze(cluster, 'b')
+  time.kill('b')
+  const disk = disks.get('b')
+  disk?.crash()
+  if (disk !== undefined) disks.set('b-again', disk)
+  const [a] = await Promise.all([cluster.startNode('a'),
+    cluster.startNode('b-again', { name: 'b' })])
+  await time.wait(a.whenReady(), 'a to be ready', LOST_AFTER_MS / 2)
+  t.deepEqual(lostNodes(cluster), [])
+})
+
 test('giving one frozen process up gives up none that freezes later (SPEC R22)', async t => {
   const cluster = await startCluster(t, ['a'], OPTIONS)
   const { time } = cluster
