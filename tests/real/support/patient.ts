@@ -9,6 +9,8 @@ import type { Scope } from '../../../chaos/scope.js'
 import { connect, type ClientConfig, type MillpondClient, type NodeStatus,
   type OnMillpondEvent } from '../../../index.js'
 import { waitFor } from '../../../testing/wait-for.js'
+// A test that hangs is ended with a signal: its servers and nodes must end with it.
+import '../../support/nats-server.js'
 import { outcomeOf, type Outcome } from './outcome.js'
 
 /** Far above what a slow machine needs. */
