@@ -1,6 +1,7 @@
 /** Writes of one process to one record, not awaited: they count in the order of the calls. */
 import test, { type ExecutionContext } from 'ava'
 import { connect, createNetwork, openNode, type Cache, type Fields } from '../../../index.js'
+import { intervals } from '../../../engine/timing.js'
 import { SimRandom } from '../../../sim/random.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 import { RecentAdds } from '../../../node/cache/recent-adds.js'
@@ -148,8 +149,8 @@ test('an add is remembered for a moment, and of many the latest ones', t => {
   const known = (): string => ['a', 'b', 'c'].filter(key => adds.has(key)).join('')
   for (const key of ['a', 'b', 'a', 'c']) adds.note(key)
   t.is(known(), 'ac')
-  nowMs = 200
+  nowMs = intervals.followMs
   adds.note('a')
-  nowMs = 300
+  nowMs += 1
   t.is(known(), 'a')
 })
