@@ -44,6 +44,8 @@ export class SimConnection implements Transport {
   readonly inbox: string
   /** How often the connection was lost: a message sent before a loss does not arrive after. */
   losses = 0
+  /** Whether messages that had arrived before the last loss are still read. */
+  #keepsArrived = false
   state: 'up' | 'broken' | 'down' | 'closed' = 'up'
   #dropped = 0
   readonly #process: SimProcess
@@ -143,8 +145,9 @@ export class SimConnection implements Transport {
     this.#network.forget(this)
   }
 
-  break (silentMs: number, downMs: number): void {
+  break (silentMs: number, downMs: number, keepsArrived: boolean): void {
     if (this.state !== 'up') return
+    this.#keepsArrived = keepsArrived
     this.state = 'broken'
     this.losses++
     this.#next = this.#network.scheduler.after(
@@ -192,7 +195,7 @@ export class SimConnection implements Transport {
     const { losses } = this
     this.#process.enter(() => {
       // The message came while the process stood still, and the connection was lost since.
-      if (this.losses !== losses) return
+      if (this.losses !== losses && !this.#keepsArrived) return
       for (const subscription of subscriptions) {
         this.receive(subscription, {
           subject,

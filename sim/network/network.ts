@@ -88,9 +88,9 @@ export class SimNetwork implements Wire {
   /**
    * Breaks the connections of a machine: unnoticed for so long, then noticed and down for so long.
    */
-  breakConnections (machine: string, silentMs: number, downMs: number): void {
+  breakConnections (machine: string, silentMs: number, downMs: number, keepsArrived = false): void {
     for (const connection of this.#connections) {
-      if (connection.machine === machine) connection.break(silentMs, downMs)
+      if (connection.machine === machine) connection.break(silentMs, downMs, keepsArrived)
     }
   }
 

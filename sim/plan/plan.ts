@@ -163,7 +163,13 @@ export type Fault =
       readonly oneWay: boolean
     }
     | { readonly kind: 'clog', readonly from: string, readonly to: string }
-    | { readonly kind: 'break', readonly machine: string, readonly silentMs: number }
+    /** A socket may keep what had arrived for a process that stands still. */
+    | {
+      readonly kind: 'break',
+      readonly machine: string,
+      readonly silentMs: number,
+      readonly keepsArrived?: boolean
+    }
     | {
       readonly kind: 'crash',
       readonly machine: string,

@@ -18,15 +18,32 @@ export interface KeptPlan {
   readonly pauseMs: number
 }
 
-export async function kept (writer: Writer, { id, pauseMs }: KeptPlan): Promise<void> {
+export function kept (writer: Writer, plan: KeptPlan): Promise<void> {
+  return keep(writer, plan, 'every holder')
+}
+
+/**
+ * Records stay once two stores have them, though another holder is away. That is for worlds without
+ * a cut between nodes: the other side of one may say "not found".
+ */
+export function stored (writer: Writer, plan: KeptPlan): Promise<void> {
+  return keep(writer, plan, 'two stores')
+}
+
+async function keep (
+  writer: Writer,
+  { id, pauseMs }: KeptPlan,
+  by: 'every holder' | 'two stores'
+): Promise<void> {
+  const concern = by === 'every holder' ? 'all' : { durable: 2 }
   const { random, host, world, place, options: { cache } } = writer
   for (let i = 0; writer.going; i++) {
     const key = `${host.cluster}.${cache}.k.${id}.${host.life}.${i}`
-    const done = writer.write({ key, fields: ['a'], order: 0, concern: 'all' }).then(async op => {
+    const done = writer.write({ key, fields: ['a'], order: 0, concern }).then(async op => {
       const isThere = ({ fields }: HeldRecord): boolean => fields !== undefined
+      if (op?.outcome !== 'acked') return
       if (
-        op?.outcome !== 'acked' ||
-        !isEverywhere(world.replicasOf(host.cluster, cache, key), isThere)
+        by === 'every holder' && !isEverywhere(world.replicasOf(host.cluster, cache, key), isThere)
       ) return
       await writer.sleep(world.lagMs)
       world.model.keep(op)

@@ -10,7 +10,7 @@ import { ended } from './fields/ended.js'
 import { bounds, sequenced } from './fields/ordered.js'
 import { reads } from './fields/reads.js'
 import { sets } from './fields/sets.js'
-import { kept } from './kept.js'
+import { kept, stored } from './kept.js'
 import { relay } from './relay.js'
 import { START_MS } from '../world/process.js'
 import type { Writer } from './writer.js'
@@ -205,6 +205,7 @@ export const WRITES = {
   stream,
   oversize,
   kept,
+  stored,
   relay,
   ...FIELDS
 } satisfies Record<string, Loop>

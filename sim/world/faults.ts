@@ -29,7 +29,7 @@ export function applyFault (
       network.links.clog(fault.from, fault.to, scheduler.nowMs + fault.forMs)
       return undefined
     case 'break':
-      network.breakConnections(fault.machine, fault.silentMs, fault.forMs)
+      network.breakConnections(fault.machine, fault.silentMs, fault.forMs, fault.keepsArrived)
       return undefined
     case 'crash':
       return crash(stage, fault)

@@ -1,0 +1,34 @@
+/**
+ * A node wakes to heartbeats that had waited in its socket. Its connection broke long ago, and the
+ * nodes that took writes meanwhile are dead. Real processes showed this after 300 seeds had passed.
+ */
+import test from 'ava'
+import { Hearing } from '../../../replication/membership/hearing.js'
+import { patch } from '../../../sim/patch.js'
+import { planFor } from '../../../sim/plan/scenario.js'
+import { runPlan } from '../../../sim/run/run-seed.js'
+
+const STORY = planFor({
+  nodes: ['n1', 'n2', 'n3'],
+  clients: ['c1'],
+  writes: [{ kind: 'stored', host: 'c1' }],
+  losesHints: false,
+  faults: [
+    { kind: 'pause', atMs: 2000, forMs: 1800, machine: 'n1' },
+    { kind: 'break', atMs: 2300, silentMs: 1520, forMs: 10, machine: 'n1', keepsArrived: true },
+    { kind: 'crash', atMs: 3600, forMs: 3000, machine: 'n2', disk: 'kept' },
+    { kind: 'crash', atMs: 3600, forMs: 3000, machine: 'n3', disk: 'kept' }
+  ]
+})
+
+test.serial('a node that wakes to old heartbeats waits for their stores (SPEC R19)', async t => {
+  const { violation, coverage } = await runPlan(STORY)
+  t.is(violation, undefined, violation?.message)
+  t.true(coverage.counts.has('read kept UNAVAILABLE'), coverage.toString())
+})
+
+test.serial('the story finds a node that trusts old heartbeats', async t => {
+  t.teardown(patch(Hearing.prototype, 'dropDoubted', () => () => Infinity))
+  const { violation } = await runPlan(STORY)
+  t.is(violation?.invariant, 'what every holder had is never "not found"')
+})
