@@ -6,6 +6,7 @@
 import type { BackListener, BeatListener, CacheContext } from '../contexts.js'
 import { conflictBetween } from '../membership/cache-shape.js'
 import type { Member } from '../membership/heartbeat.js'
+import type { LeftFor } from '../membership/members.js'
 import type { BeatComparison } from '../repair/beat-comparison.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import type { GroupMoves } from './group-moves.js'
@@ -29,13 +30,15 @@ export class MemberWatch {
   readonly #parts: MemberWatchParts
   /** The share of placement groups that each member last said it takes. */
   readonly #weights = new Map<string, number>()
+  /** Members that went on while the network was away, and have not been exchanged with since. */
+  readonly #missed = new Set<string>()
   #state: 'loading' | 'running' | 'closed' = 'loading'
 
   constructor (context: CacheContext, parts: MemberWatchParts) {
     this.#context = context
     this.#parts = parts
     context.membership.onBeat((member, contact) => this.#heard(member, contact))
-    context.membership.onLeft((member, why) => this.#left(member, why === 'replaced'))
+    context.membership.onLeft((member, why) => this.#left(member, why))
     context.membership.onBack((members, how) => this.#wereLost(members, how))
   }
 
@@ -79,6 +82,7 @@ export class MemberWatch {
     watch.heard(member) // before a goodbye that follows: it may have handed its groups over
     held.heard(member)
     if (wasAway) held.met(member)
+    if (this.#missed.has(member.id) && !held.apart().has(member.id)) this.#missed.delete(member.id)
     comparison.heard(member)
     moves.step()
   }
@@ -93,6 +97,8 @@ export class MemberWatch {
     if (this.#state !== 'running') return
     flush()
     for (const member of members) {
+      if (how === 'back') this.#missed.add(member.id)
+      else this.#missed.delete(member.id)
       if (how === 'back') held.missed(member)
       else if (how === 'gone') held.leftBehind(member)
       else held.gaveAllUp(member.id)
@@ -106,8 +112,7 @@ export class MemberWatch {
     onEvent({ type: 'config-conflict', cache, node: id, detail: conflictBetween(shape, theirs) })
   }
 
-  /** @param isReplaced whether the next life of the node joins in a moment */
-  #left (member: Member, isReplaced: boolean): void {
+  #left (member: Member, why: LeftFor): void {
     const { held, remembering } = this.#parts
     const { id } = member
     if (this.#state !== 'running') return
@@ -117,9 +122,11 @@ export class MemberWatch {
     // Before held.left: otherwise this node would look ready for a moment, until it gets the groups
     // of the one that left. Where the node is back at once, others would fetch all its groups only
     // to drop them.
-    if (!isReplaced) this.placeGroups()
+    if (why !== 'replaced') this.placeGroups()
     // One that was lost with the network may only be late.
-    if (!this.#context.membership.isAwaited(id)) held.left(id)
+    if (this.#context.membership.isAwaited(id)) return
+    if (this.#missed.delete(id) && why === 'silent') held.leftBehind(member)
+    else held.left(id)
   }
 
   close (): void {

@@ -88,6 +88,29 @@ for (const what of ['process', 'link'] as const) {
   })
 }
 
+// One heartbeat had ended the wait for a holder, and its silence after that counted as an exchange.
+test('a node waits for holders that it heard again, and that died at once (SPEC R19)', async t => {
+  const cluster = await startCluster(t, ['a', 'b', 'c'], { ...OPTIONS, replicas: 3 })
+  const { time, network, transports } = cluster
+  const far = await cluster.client('far')
+  network.disconnect('a')
+  await time.until(() => sees(cluster, 'a') === 1 && sees(cluster, 'b') === 2, 'the outage')
+  await time.wait(Promise.all(KEYS.map(key => far.put(key, { n: 1 }, { ack: { durable: 2 } }))))
+  const transport = transports.get('a') as Transport
+  const publish = transport.publish.bind(transport)
+  transport.publish = (subject, ...rest) => subject.includes('.ae.') || publish(subject, ...rest)
+  network.reconnect('a')
+  await time.until(() => sees(cluster, 'a') === 3, 'a to hear both')
+  for (const name of ['b', 'c']) cluster.kill(name)
+  transport.publish = publish
+  await time.advance(5000)
+  t.deepEqual(await notFound(cluster, 'a'), [])
+  t.regex(cluster.node('a').waitsFor ?? '', /^a waits for (b|c|b, c|c, b), /)
+  await cluster.start('b', 'c')
+  await cluster.untilSettled()
+  t.is((await cluster.scan(cluster.cache('a'), 'a')).size, KEYS.length)
+})
+
 for (const who of ['itself', 'its peer']) {
   test(`a short outage undoes no proof of a node, soon after a pause of ${who} (R19)`, async t => {
     const cluster = await startCluster(t, ['a', 'b'], { ...OPTIONS, replicas: 2 })
