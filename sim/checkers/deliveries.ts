@@ -30,7 +30,8 @@ export class Deliveries {
       for (const change of changes) {
         const { key, shard, version, fields } = change
         const before = versions.get(key)
-        const back = before === undefined ? null : goneBack(key, before, change)
+        const meetsItsEnd = change.deleted && model.fields.unknownEnds.has(key)
+        const back = before === undefined || meetsItsEnd ? null : goneBack(key, before, change)
         if (back !== null) return `group ${this.group} was shown ${key} in ${back}`
         versions.set(key, { shard, version, fields })
         const problem = model.judge(

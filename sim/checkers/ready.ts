@@ -39,16 +39,17 @@ export function checkReady (world: Surroundings, machine: NodeMachine): void {
 /**
  * A node has fetched a placement group: it has what all other holders have known for a while (SPEC
  * R20), the records that stay and the deletes that ended an epoch.
+ * @returns the first record that it lacks, in words
  */
-export function checkFetched (
+export function lackAfterFetch (
   world: Surroundings,
   host: Host,
   cache: string,
   group: number
-): void {
+): string | undefined {
   const { inside, cluster, name } = host
   const replicator = inside?.replicas.get(cache)?.replicator
-  if (replicator === undefined) return
+  if (replicator === undefined) return undefined
   const { topology, shards } = replicator
   const place = `${cluster}/${cache}`
   const others = world.hostsOf(cluster).filter(other => other !== host)
@@ -64,11 +65,9 @@ export function checkFetched (
     if (topology.groupOf(shard) !== group || shards.floor(shard) !== NO_FLOOR) continue
     if (replicasOf([host], cache, key).every(isKnown)) continue
     if (!isEverywhere(replicasOf(others, cache, key), isKnown)) continue
-    world.fail(
-      'a placement group is ready once it has all',
-      `${name} fetched group ${group} of ${place} without ${key}`
-    )
+    return `${name} fetched group ${group} of ${place} without ${key}`
   }
+  return undefined
 }
 
 /**

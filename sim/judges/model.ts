@@ -35,6 +35,11 @@ export class FieldsModel {
   forgets = false
   readonly #byKey = new Map<string, Map<string, FieldOp[]>>()
   readonly #ended = new Map<string, readonly string[]>()
+  /**
+   * Records whose end a new cluster did not know of. When it meets the old one, they read as
+   * deleted until their operations are taken again (SPEC E18).
+   */
+  readonly unknownEnds = new Set<string>()
   readonly #isGuaranteed: Certain
   /**
    * Per place and key the record that was judged last, and found right: most records have not
@@ -83,6 +88,12 @@ export class FieldsModel {
   /** Notes that every holder knows of the end of this record: operations go on with it. */
   end (place: string, key: string): void {
     this.#ended.set(place, [...this.ended(place), key])
+  }
+  /** A node begins a new cluster: it takes operations without knowing of the ends so far. */
+  beginsAnew (cluster: string): void {
+    for (const [place, keys] of this.#ended) {
+      if (place.startsWith(`${cluster}/`)) { for (const key of keys) this.unknownEnds.add(key) }
+    }
   }
   ended (place: string): readonly string[] {
     return this.#ended.get(place) ?? []

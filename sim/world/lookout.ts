@@ -6,7 +6,7 @@ import type { MillpondEvent } from '../../node/events.js'
 import { checkEqualDigests } from '../checkers/convergence.js'
 import { CursorWatch } from '../checkers/cursors.js'
 import { checkExpired } from '../checkers/expiry.js'
-import { checkFetched, checkHeard } from '../checkers/ready.js'
+import { checkHeard, lackAfterFetch } from '../checkers/ready.js'
 import { checkAcknowledged, checkOrigins } from '../checkers/truth.js'
 import type { HostileMessages } from '../hostile/hostile.js'
 import type { Op } from '../model.js'
@@ -40,6 +40,8 @@ export class Lookout {
   readonly #gone: Gone[] = []
   readonly #cursors = new CursorWatch()
   readonly #syncingSinceMs = new Map<string, number>()
+  /** Placement groups that became ready in this very step, and lack something. */
+  readonly #lacking = new Set<string>()
   /** By their digests. */
   readonly #right = new Set<string>()
   #trustedSinceMs = 0
@@ -96,13 +98,16 @@ export class Lookout {
     coverage.take(event)
     if (event.type === 'member-joined') hostile.met(event.incarnation)
     if (event.type === 'group-phase') this.#phase(host, event)
+    if (event.type === 'data-lost') {
+      for (const group of event.groups) this.#lacking.delete(idOf(host, event.cache, group))
+    }
     const problem = problemOf(event)
     if (problem !== null) this.#world.fail(problem.invariant, `${host.name}: ${problem.detail}`)
   }
 
   #phase (host: Host, event: Extract<MillpondEvent, { readonly type: 'group-phase' }>): void {
     const { coverage, scheduler } = this.#world
-    const id = `${host.name} ${host.life} ${event.cache} ${event.group}`
+    const id = idOf(host, event.cache, event.group)
     if (event.phase === 'dropped') {
       this.gone(host)
       this.#cursors.dropped(host.process?.label, event.cache, event.group)
@@ -111,10 +116,25 @@ export class Lookout {
     // Ready in the same moment would mean that there was no holder to fetch from.
     if (event.phase === 'ready' && scheduler.nowMs > (this.#syncingSinceMs.get(id) ?? Infinity)) {
       coverage.hit('bootstrap')
-      checkFetched(this.#world, host, event.cache, event.group)
+      this.#unlessLossIsTold(id, lackAfterFetch(this.#world, host, event.cache, event.group))
       if (this.#world.isCalm) checkHeard(this.#world, host, event.cache, event.group)
     }
   }
+
+  /** A group that begins without a store says so right after it is ready (SPEC R22). */
+  #unlessLossIsTold (id: string, lack: string | undefined): void {
+    if (lack === undefined) return
+    this.#lacking.add(id)
+    queueMicrotask(() => {
+      if (this.#lacking.delete(id)) {
+        this.#world.fail('a placement group is ready once it has all', lack)
+      }
+    })
+  }
+}
+
+function idOf ({ name, life }: Host, cache: string, group: number): string {
+  return `${name} ${life} ${cache} ${group}`
 }
 
 /** The invariant that an event breaks by being reported at all, or null. */

@@ -90,6 +90,7 @@ export class NodeMachine extends Machine {
     this.#givesUpDisks = false
     this.#beganWallMs = this.clock.wallMs()
     this.anewSinceMs = this.#isAnew ? world.scheduler.nowMs : -1
+    if (this.anewSinceMs >= 0) world.model.fields.beginsAnew(this.cluster)
     for (let refusals = 0;;) {
       try {
         const node = await openNode(this.#config, {
@@ -244,11 +245,12 @@ export class NodeMachine extends Machine {
    * Nodes say that what this machine had may be lost. While another process has its name, it may
    * still hand everything over. Where a store ends with its process, the end of the process
    * decides: one that was handed over is no loss, whoever misses it, unless the process that runs
-   * is out of sight.
+   * is out of sight, also behind its rival.
    */
   saidLost ({ inside }: Host): void {
+    const seen = inside?.membership.members.get(this.nodeName)?.incarnation
     const isSeen = !this.up || inside === this.inside ||
-      inside?.membership.members.has(this.nodeName) === true
+      (seen !== undefined && seen !== this.rival?.node?.status().incarnation)
     if (this.#endsWithProcess && isSeen) return
     const losses = this.lose(0, true)
     if (this.rival !== undefined && !this.wanted) this.#saidLost.push(...losses)
