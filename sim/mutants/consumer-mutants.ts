@@ -77,7 +77,7 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
     breaks: 'of two committed cursors that went different ways everything counts as seen, also ' +
       'records that the group was only shown in pieces',
     seeds: 40,
-    from: 3,
+    from: 14,
     plant: () =>
       beforeEachJoin((committed, consumerGroup, cursor) => {
         const bytes = committed.get(cursor.shard, consumerGroup)

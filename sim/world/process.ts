@@ -152,7 +152,7 @@ export class SimProcess {
   /** For how long the monotonic clock has stood still. */
   get #stoodStillMs (): number {
     const { nowMs } = this.#scheduler
-    return this.#suspendedMs + (nowMs - (this.#suspendedSinceMs ?? nowMs))
+    return this.#suspendedMs + Math.max(0, nowMs - (this.#suspendedSinceMs ?? nowMs))
   }
 
   readonly #onRun: (process: SimProcess) => void
@@ -213,9 +213,9 @@ export class SimProcess {
     this.#scheduler.at(this.#pauseEndMs, `resume ${this.label}`, () => this.#resume())
   }
 
-  /** Suspends the machine of the process, until its pause is over. */
+  /** Suspends the machine of the process: from the end of its turn until its pause is over. */
   suspend (forMs: number): void {
-    this.#suspendedSinceMs ??= this.#scheduler.nowMs
+    this.#suspendedSinceMs ??= Math.max(this.#scheduler.nowMs, this.#shownMs)
     this.pause(forMs)
   }
 

@@ -4,8 +4,7 @@ import { SimRandom } from '../../../sim/random.js'
 import { MachineClock, SimProcess, START_MS } from '../../../sim/world/process.js'
 import { Scheduler } from '../../../sim/world/scheduler.js'
 
-/** The clocks when a timer of 100 ms fires whose process stood still from 40 ms to 1,040 ms. */
-async function clocksAfter (how: 'pause' | 'suspend') {
+function processWhoseLooksTake (lookMs: number) {
   const scheduler = new Scheduler({ onEvent: () => {}, afterEvent: () => {} })
   const process = new SimProcess({
     machine: 'n1',
@@ -13,9 +12,15 @@ async function clocksAfter (how: 'pause' | 'suspend') {
     scheduler,
     clock: new MachineClock(scheduler),
     random: new SimRandom(1),
-    lookMs: () => 0,
+    lookMs: () => lookMs,
     onRun: () => {}
   })
+  return { scheduler, process }
+}
+
+/** The clocks when a timer of 100 ms fires whose process stood still from 40 ms to 1,040 ms. */
+async function clocksAfter (how: 'pause' | 'suspend') {
+  const { scheduler, process } = processWhoseLooksTake(0)
   const { clock } = process.ports
   const seen = process.sleep(100).then(() => ({
     wallMs: clock.wallMs() - START_MS,
@@ -33,4 +38,14 @@ test('after a pause the timers that were due fire at once, and both clocks went 
 
 test('after a suspension a timer has the rest of its time: the wall clock went on', async t => {
   t.deepEqual(await clocksAfter('suspend'), { wallMs: 1100, monotonicMs: 100, suspendedMs: 1000 })
+})
+
+test('the monotonic clock does not go back where a long turn meets a suspension', async t => {
+  const { scheduler, process } = processWhoseLooksTake(300)
+  const { clock } = process.ports
+  const beforeMs = clock.monotonicMs()
+  scheduler.at(40, 'suspend', () => process.suspend(1000))
+  const during = scheduler.sleep(500).then(() => clock.monotonicMs())
+  await scheduler.run(() => false)
+  t.is(await during, beforeMs)
 })
