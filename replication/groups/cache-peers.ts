@@ -5,6 +5,7 @@
 import type { CacheContext } from '../contexts.js'
 import { conflictBetween, sameShape } from '../membership/cache-shape.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
+import { isProven } from '../membership/phase-names.js'
 import type { Place } from '../membership/placement.js'
 import type { NodesWithout } from '../roster/roster-node.js'
 
@@ -54,6 +55,11 @@ export class CachePeers {
   /** A group as the member's last heartbeat described it; undefined when it does not hold it. */
   groupAt (member: Member | undefined, group: number): HeldGroup | undefined {
     return this.cacheOf(member)?.held.get(group)
+  }
+
+  /** Whether one of them is proven in a group, by its last heartbeat. */
+  hasProven (group: number): boolean {
+    return this.all().some(peer => isProven(this.groupAt(peer, group)?.phase))
   }
 
   /**

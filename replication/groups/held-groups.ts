@@ -4,13 +4,14 @@
  * phase to the next is done in group-moves.ts; here the phases are only written down and told.
  */
 import type { CacheContext } from '../contexts.js'
-import { wentOnWithout, type Member } from '../membership/heartbeat.js'
+import type { Member } from '../membership/heartbeat.js'
 import { Placement } from '../membership/placement.js'
 import type { CachePeers } from './cache-peers.js'
 import type { Roster } from '../roster/roster.js'
 import { isGoing, isProven, type Phase } from '../membership/phase-names.js'
 import { lackOf } from './lack.js'
 import { after, type GroupEvent, type HeldState } from './phases.js'
+import { Reunions } from './reunions.js'
 
 /** Hears of groups that come and go. */
 export interface GroupListener {
@@ -23,6 +24,8 @@ export interface GroupListener {
 }
 
 export class HeldGroups {
+  /** The holders that stale groups wait for. */
+  readonly reunions: Reunions
   readonly #context: CacheContext
   readonly #peers: CachePeers
   readonly #roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived'>
@@ -44,6 +47,12 @@ export class HeldGroups {
     this.#placement = new Placement(context.cache, context.shape)
     this.#roster = roster
     this.#peers = peers
+    this.reunions = new Reunions(context, {
+      peers,
+      held: this.#held,
+      tell: (group, event) => this.tell(group, event),
+      isOwner: group => this.#isOwner(group)
+    })
   }
 
   listen (listener: GroupListener): void {
@@ -132,25 +141,10 @@ export class HeldGroups {
     membership.selfChanged()
   }
 
-  /**
-   * A peer was heard again for the first time in longer than the failure timeout. In groups that
-   * both hold it may have taken what is lacking here. A ready node waits for the exchange also
-   * where the peer is not proven, and has published something in this life, or went on without this
-   * node in its last one; but not for longer than the failure timeout.
-   */
+  /** A peer was heard again for the first time in longer than the failure timeout. */
   met (peer: Member): void {
     this.lostContact(peer)
-    const wentOn = wentOnWithout(this.#peers.cacheOf(peer) ?? {}, this.#context.store.id)
-    for (const group of this.all) {
-      const theirs = this.#peers.groupAt(peer, group)
-      if (theirs === undefined) continue
-      const { phase, sequence } = theirs
-      if (phase === 'stale' || isProven(phase)) this.#cutOff(group, peer)
-      else if (this.#waitsFor(group, peer) || sequence > 0 || wentOn) {
-        const { ports: { clock }, membership: { pace } } = this.#context
-        this.#cutOff(group, peer, clock.monotonicMs() + pace.failureTimeoutMs)
-      }
-    }
+    this.reunions.met(peer)
   }
 
   /** The last batches of a peer that has left, or is met again, may never have come here. */
@@ -158,14 +152,10 @@ export class HeldGroups {
     if (this.#peers.hasSome(peer, this.all)) this.#contactLosses++
   }
 
-  /** A peer was not heard since a cut, and may have all groups by now, whatever it said last. */
+  /** The network is back, and a peer was not heard since it was away. */
   missed (peer: Member): void {
     this.#contactLosses++
-    if (this.#peers.cacheOf(peer) === undefined) return
-    for (const group of this.all) {
-      const theirs = this.#peers.groupAt(peer, group)
-      if (theirs !== undefined || this.#isOwner(group)) this.#cutOff(group, peer)
-    }
+    this.reunions.missed(peer)
   }
 
   /** Rises each time that peers may have published batches which were never heard of here. */
@@ -173,48 +163,9 @@ export class HeldGroups {
     return this.#contactLosses
   }
 
-  #cutOff (group: number, { id }: Member, untilMs = Infinity): void {
-    this.tell(group, 'cut-off')
-    const state = this.#held.get(group)
-    if (state?.phase === 'stale') state.apart.set(id, untilMs)
-  }
-
-  #waitsFor (group: number, { id }: Member): boolean {
-    const state = this.#held.get(group)
-    return state?.phase === 'stale' && state.apart.has(id)
-  }
-
-  /** By holder that was met again: the groups to exchange with it before they are ready. */
-  apart (): Map<string, number[]> {
-    const apart = new Map<string, number[]>()
-    const nowMs = this.#context.ports.clock.monotonicMs()
-    for (const group of this.all) {
-      const state = this.#held.get(group)
-      if (state?.phase !== 'stale') continue
-      for (const [peer, untilMs] of [...state.apart]) {
-        if (nowMs >= untilMs) this.exchanged(group, peer)
-        else apart.set(peer, [...apart.get(peer) ?? [], group])
-      }
-    }
-    return apart
-  }
-
-  /** All that the peer had of the group is here. */
-  exchanged (group: number, peer: string): void {
-    const state = this.#held.get(group)
-    if (state?.phase !== 'stale' || !state.apart.delete(peer) || state.apart.size > 0) return
-    this.tell(group, 'proven')
-    if (!this.#isOwner(group)) this.tell(group, 'disowned')
-  }
-
-  /** The peer has nothing of the cache any more: nothing is to be learned from it. */
-  gaveAllUp (peer: string): void {
-    for (const group of this.in('stale')) this.exchanged(group, peer)
-  }
-
   /** The peer left: its silence undoes nothing, and it is met anew when it comes back. */
   left (peer: string): void {
-    this.gaveAllUp(peer)
+    this.reunions.left(peer)
     this.askAgain()
     for (const state of this.#held.values()) {
       if (state.phase === 'syncing') state.told.delete(peer) // it may know more when it is back
@@ -222,17 +173,14 @@ export class HeldGroups {
   }
 
   /**
-   * This node was cut off from everybody, and the peer is not there any more: it may have taken
-   * something. Where nobody else is proven, its store is waited for as after a restart.
+   * The network was away, and the peer is not there any more: it may have taken any group over.
+   * Where nobody else is proven, its store is waited for as after a restart.
    */
   leftBehind (peer: Member): void {
-    for (const group of this.in('stale')) {
-      if (!this.#waitsFor(group, peer) || this.#isProvenElsewhere(group)) continue
-      this.#roster.outlived(this.#peers.cacheOf(peer)?.store?.id)
-      this.tell(group, 'left-behind')
-      if (!this.#isOwner(group)) this.tell(group, 'disowned')
-    }
     this.left(peer.id)
+    if (this.all.some(group => !isProven(this.phase(group)))) {
+      this.#roster.outlived(this.#peers.cacheOf(peer)?.store?.id)
+    }
   }
 
   /** Why a group that is held here is not proven, in words. */
@@ -269,15 +217,11 @@ export class HeldGroups {
    * without the cache. To wait with that for this node would be to wait for ever (SPEC R24).
    */
   needsRestarts (group: number): boolean {
-    if (!this.allHeard(group) || this.#isProvenElsewhere(group)) return false
+    if (!this.allHeard(group) || this.#peers.hasProven(group)) return false
     const missing = this.#roster.missing(group)
     if (missing.length > 0) return missing.every(store => this.#roster.isShelved(store))
     const expected = this.#expected(group)
     return expected > 0 && expected <= this.#peers.without().size
-  }
-
-  #isProvenElsewhere (group: number): boolean {
-    return this.#peers.all().some(peer => isProven(this.#peers.groupAt(peer, group)?.phase))
   }
 
   /** Whether stores or nodes have to come before a group can be proven by what is there. */
@@ -285,17 +229,10 @@ export class HeldGroups {
     return this.#roster.missing(group).length > 0 || this.#expected(group) > 0
   }
 
-  /**
-   * A peer's heartbeat said what it holds. A group that it gave up is with the owners: they had all
-   * of it before.
-   */
+  /** A peer's heartbeat said what it holds. */
   heard (peer: Member): void {
-    for (const [group, state] of this.#held) {
-      if (state.phase === 'syncing') state.heard.add(peer.id)
-      else if (this.#isOwner(group) && this.#peers.groupAt(peer, group) === undefined) {
-        this.exchanged(group, peer.id)
-      }
-    }
+    for (const state of this.#held.values()) if (state.phase === 'syncing') state.heard.add(peer.id)
+    this.reunions.heard(peer)
   }
 
   /** Notes for these groups whether every node that runs the cache is heard. */

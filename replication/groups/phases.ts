@@ -20,8 +20,8 @@
  *             failure timeout: each may have taken what the other lacks. As syncing, until the
  *             node has exchanged with that holder. Then it is ready, or leaving where it is no
  *             owner any more. Such a one may be given up before, as a stray. Where the network
- *             was away, and that holder is gone when it is back, the group is syncing or stray
- *             (left-behind): it waits for the store of the holder as after a restart
+ *             was away, and no exchange proves it (reunions.ts), the group is syncing or stray
+ *             (left-behind): it waits for the stores of the holders as after a restart
  *   leaving   proven, and no longer an owner. Everything still works; the group is given up when
  *             each of its owners has proved that it covers the state here, so the last copy is
  *             never dropped
@@ -45,16 +45,22 @@ export type GroupState =
     allHeard: boolean
   }
   | { readonly phase: 'ready' }
-  | {
-    readonly phase: 'stale',
-    /**
-     * Holders that were met again, and have not been exchanged with since; and how long each is
-     * waited for, on the monotonic clock.
-     */
-    readonly apart: Map<string, number>
-  }
+  | StaleState
   | { readonly phase: 'leaving' }
   | { readonly phase: 'stray' }
+
+export interface StaleState {
+  readonly phase: 'stale'
+  /**
+   * Holders that have yet to be exchanged with: until when each is waited for, on the monotonic
+   * clock, and whether it said that it is or was proven.
+   */
+  readonly apart: Map<string, { readonly untilMs: number, readonly wasProven: boolean }>
+  /** Whether the network was away from this node since it was proven ... */
+  wasAway: boolean
+  /** ... and whether it has exchanged since then with a holder that was proven. */
+  isVouchedFor: boolean
+}
 
 export type HeldState = Exclude<GroupState, { phase: 'dropped' }>
 
@@ -72,10 +78,7 @@ export type GroupEvent =
    * have taken something.
    */
   | 'cut-off'
-  /**
-   * This node lost its network, and such a holder is gone since. It may have taken something, and
-   * no other one is proven.
-   */
+  /** This node lost its network, and the exchanges that would prove it will not come about. */
   | 'left-behind'
   /** Every owner proved that it has all that is here. */
   | 'handed-over'
@@ -143,7 +146,7 @@ const BEGUN: { readonly [phase in PhaseName]: () => Extract<GroupState, { phase:
   dropped: () => ({ phase: 'dropped' }),
   syncing: () => ({ phase: 'syncing', heard: new Set(), told: new Set(), allHeard: false }),
   ready: () => ({ phase: 'ready' }),
-  stale: () => ({ phase: 'stale', apart: new Map() }),
+  stale: () => ({ phase: 'stale', apart: new Map(), wasAway: false, isVouchedFor: false }),
   leaving: () => ({ phase: 'leaving' }),
   stray: () => ({ phase: 'stray' })
 }

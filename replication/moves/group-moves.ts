@@ -91,7 +91,7 @@ export class GroupMoves {
   /** Exchanges the groups that were cut off with each holder that was met again. */
   async #reunite (): Promise<void> {
     const { held, peers } = this.#parts
-    for (const [peer, groups] of held.apart()) {
+    for (const [peer, groups] of held.reunions.apart()) {
       if (this.#closed || !peers.has(peer)) continue // it has not been heard yet
       const { contactLosses } = held
       const fetch = async (some: readonly number[]): Promise<number[]> => {
@@ -100,7 +100,7 @@ export class GroupMoves {
         return fetched
       }
       const whole = await this.#whole(await fetch(groups), contactLosses, fetch)
-      for (const group of whole) held.exchanged(group, peer)
+      for (const group of whole) held.reunions.exchanged(group, peer)
     }
   }
 

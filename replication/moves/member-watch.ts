@@ -30,8 +30,6 @@ export class MemberWatch {
   readonly #parts: MemberWatchParts
   /** The share of placement groups that each member last said it takes. */
   readonly #weights = new Map<string, number>()
-  /** Members that went on while the network was away, and have not been exchanged with since. */
-  readonly #missed = new Set<string>()
   #state: 'loading' | 'running' | 'closed' = 'loading'
 
   constructor (context: CacheContext, parts: MemberWatchParts) {
@@ -72,7 +70,7 @@ export class MemberWatch {
       if (joined) {
         this.#reportConflict(member)
         this.placeGroups() // its last life may have run the cache
-        held.gaveAllUp(member.id)
+        held.reunions.left(member.id)
       }
       return
     }
@@ -82,7 +80,6 @@ export class MemberWatch {
     watch.heard(member) // before a goodbye that follows: it may have handed its groups over
     held.heard(member)
     if (wasAway) held.met(member)
-    if (this.#missed.has(member.id) && !held.apart().has(member.id)) this.#missed.delete(member.id)
     comparison.heard(member)
     moves.step()
   }
@@ -97,11 +94,9 @@ export class MemberWatch {
     if (this.#state !== 'running') return
     flush()
     for (const member of members) {
-      if (how === 'back') this.#missed.add(member.id)
-      else this.#missed.delete(member.id)
       if (how === 'back') held.missed(member)
       else if (how === 'gone') held.leftBehind(member)
-      else held.gaveAllUp(member.id)
+      else held.reunions.alone(member.id)
     }
   }
 
@@ -124,9 +119,7 @@ export class MemberWatch {
     // to drop them.
     if (why !== 'replaced') this.placeGroups()
     // One that was lost with the network may only be late.
-    if (this.#context.membership.isAwaited(id)) return
-    if (this.#missed.delete(id) && why === 'silent') held.leftBehind(member)
-    else held.left(id)
+    if (!this.#context.membership.isAwaited(id)) held.left(id)
   }
 
   close (): void {

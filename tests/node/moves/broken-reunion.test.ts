@@ -1,0 +1,154 @@
+/**
+ * A node is back from an outage and hears the others again, but the exchange with them does not
+ * come about. However the wait ends, it proves nothing (SPEC R19).
+ */
+import test, { type ExecutionContext } from 'ava'
+import type { Transport } from '../../../replication/transport/transport.js'
+import { startCluster, type Cluster } from '../../support/cluster.js'
+
+const KEYS = Array.from({ length: 60 }, (_, i) => `k${i}`)
+
+/** Node a is cut off, and the others know. @param joining start before anybody misses it */
+async function outage (
+  t: ExecutionContext,
+  others: string[],
+  replicas: number,
+  joining: string[] = []
+): Promise<Cluster> {
+  const cluster = await startCluster(t, ['a', ...others], {
+    shards: 8,
+    groups: 8,
+    replicas,
+    seed: 3,
+    expect: ['write-failed', 'repair-failed', 'drain-ended', 'data-lost']
+  })
+  cluster.network.disconnect('a')
+  await cluster.start(...joining)
+  await cluster.time.until(() => heardBy(cluster, 'a') === 0, 'the outage')
+  await cluster.time.advance(1000)
+  return cluster
+}
+
+const heardBy = (cluster: Cluster, name: string): number =>
+  cluster.node(name).status().members.length - 1
+
+async function write (cluster: Cluster): Promise<void> {
+  const far = await cluster.client('far')
+  await cluster.time.wait(Promise.all(KEYS.map(key => far.put(key, { n: 1 }, { ack: 'durable' }))))
+  await cluster.time.advance(1000)
+}
+
+/** Node a hears so many others, and can fetch nothing. @returns what lets it fetch again */
+async function backWithoutExchange (cluster: Cluster, others: number): Promise<() => void> {
+  const transport = cluster.transports.get('a') as Transport
+  const publish = transport.publish.bind(transport)
+  transport.publish = (subject, ...rest) => subject.includes('.ae.') || publish(subject, ...rest)
+  cluster.network.reconnect('a')
+  await cluster.time.until(() => heardBy(cluster, 'a') === others, 'a to hear the others')
+  return () => {
+    transport.publish = publish
+  }
+}
+
+/** Records of which node a says at any time in the next seconds that they do not exist. */
+async function everNotFound (cluster: Cluster): Promise<string[]> {
+  const cache = cluster.cache('a')
+  const missed = new Set<string>()
+  for (let look = 0; look < 30; look++) {
+    const found = await cluster.time.wait(
+      Promise.all(KEYS.map(key => cache.get(key, { timeoutMs: 100 }).catch(() => 'refused')))
+    )
+    for (const [i, key] of KEYS.entries()) if (found[i] === undefined) missed.add(key)
+    await cluster.time.advance(200)
+  }
+  return [...missed]
+}
+
+/** Node a misses nothing while these are away, and has everything once they are back. */
+async function waitsFor (t: ExecutionContext, cluster: Cluster, names: string[]): Promise<void> {
+  t.deepEqual(await everNotFound(cluster), [])
+  t.regex(cluster.node('a').waitsFor ?? '', /^a waits for /)
+  await cluster.start(...names)
+  await cluster.untilSettled()
+  t.is((await cluster.scan(cluster.cache('a'))).size, KEYS.length)
+}
+
+test('holders that had started again, and die before the exchange, are waited for', async t => {
+  const cluster = await outage(t, ['b', 'c'], 3)
+  await write(cluster)
+  for (const name of ['b', 'c']) cluster.kill(name)
+  await cluster.start('b', 'c')
+  // They do not hear a, and so go on waiting for its store: neither is proven.
+  for (const name of ['b', 'c']) cluster.network.partition('a', name, 'one-way')
+  const mend = await backWithoutExchange(cluster, 2)
+  await cluster.time.advance(1000)
+  for (const name of ['b', 'c']) cluster.kill(name)
+  cluster.network.heal()
+  mend()
+  await waitsFor(t, cluster, ['b', 'c'])
+})
+
+test('a holder that says goodbye, and could hand nothing over, is waited for', async t => {
+  const cluster = await outage(t, ['b'], 2)
+  await write(cluster)
+  const mend = await backWithoutExchange(cluster, 1)
+  await cluster.close('b')
+  mend()
+  await waitsFor(t, cluster, ['b'])
+})
+
+test('a holder that had joined meanwhile, and dies before the exchange, is waited for', async t => {
+  const cluster = await outage(t, ['b'], 2)
+  await cluster.start('d')
+  await write(cluster)
+  cluster.kill('b')
+  const mend = await backWithoutExchange(cluster, 1)
+  await cluster.time.advance(2000)
+  cluster.kill('d')
+  mend()
+  await waitsFor(t, cluster, ['b', 'd'])
+})
+
+test('a node that took placement groups over, and was never heard, is waited for', async t => {
+  const cluster = await outage(t, ['b'], 1, ['d'])
+  await write(cluster)
+  cluster.kill('d')
+  cluster.network.reconnect('a')
+  await waitsFor(t, cluster, ['d'])
+})
+
+test('the next life of a holder is fetched from before anything is "not found"', async t => {
+  const cluster = await outage(t, ['b'], 2)
+  await write(cluster)
+  const mend = await backWithoutExchange(cluster, 1)
+  await cluster.time.advance(600)
+  cluster.kill('b')
+  await cluster.startNode('b')
+  t.deepEqual(await everNotFound(cluster), [])
+  mend()
+  await cluster.untilSettled()
+  t.is((await cluster.scan(cluster.cache('a'), 'a')).size, KEYS.length)
+})
+
+test('a holder that is back without its disk before the exchange is a loss (SPEC R22)', async t => {
+  const cluster = await outage(t, ['b'], 2)
+  await write(cluster)
+  const mend = await backWithoutExchange(cluster, 1)
+  cluster.kill('b')
+  cluster.disks.delete('b')
+  await cluster.startNode('b')
+  mend()
+  await cluster.untilSettled()
+  t.true(cluster.events.some(({ node, event }) => node === 'a' && event.type === 'data-lost'))
+})
+
+test('all wait for a node that ended while none of them had the network (SPEC R22)', async t => {
+  const cluster = await outage(t, ['b', 'c'], 2)
+  for (const name of ['b', 'c']) cluster.network.disconnect(name)
+  await cluster.time.until(() => heardBy(cluster, 'b') + heardBy(cluster, 'c') === 0, 'the outage')
+  const atC = cluster.cache('c')
+  await cluster.time.wait(Promise.all(KEYS.map(key => atC.put(key, { n: 1 }, { ack: 'durable' }))))
+  cluster.kill('c')
+  for (const name of ['a', 'b']) cluster.network.reconnect(name)
+  await waitsFor(t, cluster, ['c'])
+})
