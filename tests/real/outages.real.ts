@@ -1,0 +1,25 @@
+/** Seeds in which a node is back from an outage while all others die (sim/plan/outages.ts). */
+import test from 'ava'
+import { Reunions } from '../../replication/groups/reunions.js'
+import { patch } from '../../sim/patch.js'
+import { outagePlanOf } from '../../sim/plan/outages.js'
+import { runPlan } from '../../sim/run/run-seed.js'
+
+const SEEDS = Array.from({ length: 60 }, (_, i) => i + 1)
+
+test.serial('a node that outlives the others misses nothing they had (SPEC R19)', async t => {
+  for (const seed of SEEDS) {
+    const { violation } = await runPlan(outagePlanOf(seed))
+    t.is(violation?.message, undefined, `repeat with runPlan(outagePlanOf(${seed}))`)
+  }
+})
+
+test.serial('these seeds find a node that takes their deaths for an exchange', async t => {
+  t.teardown(patch(Reunions.prototype, 'left', () =>
+    function (this: Reunions, peer: string) {
+      this.alone(peer)
+    }))
+  let found: string | undefined
+  for (const seed of SEEDS) found ??= (await runPlan(outagePlanOf(seed))).violation?.invariant
+  t.is(found, 'what every holder had is never "not found"')
+})
