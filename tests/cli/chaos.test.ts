@@ -4,15 +4,18 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
 import type { Summary } from '../../chaos/report/summary.js'
-import { output, parseLines } from '../support/millpond-process.js'
+import { millpond, output, parseLines } from '../support/millpond-process.js'
 
 test('a cluster under faults keeps its promises, and the report says so', async t => {
   t.timeout(240_000)
   const folder = await mkdtemp(join(tmpdir(), 'millpond-report-'))
   t.teardown(() => rm(folder, { recursive: true, force: true }))
   const args = ['--scenario', 'schedule', '--seed', '3', '--report', folder, '--json']
-  const [summary] = parseLines<Summary>(await output(t, ['chaos', ...args]))
-  t.deepEqual(summary?.problems, [])
+  // A broken promise ends the command with 1, and is told on standard output.
+  const { status, stdout, stderr } = await millpond(t, ['chaos', ...args])
+  const [summary] = parseLines<Summary>(stdout)
+  t.deepEqual(summary?.problems, [], `${stderr}${stdout}`)
+  t.is(status, 0)
   t.like(summary, { scenario: 'schedule', seed: 3 })
   t.deepEqual(summary?.faultKinds.map(({ kind, times }) => [kind, times]), [['node-killed', 1], [
     'server-killed',

@@ -5,6 +5,9 @@ import { startMillpond, type Ended } from '../../chaos/machines/millpond.js'
 export { startMillpond, startNode, type Ended,
   type MillpondProcess } from '../../chaos/machines/millpond.js'
 
+/** The reason of a failure may stand at the end of standard output, behind many records. */
+const LAST_CHARACTERS = 4000
+
 /** Runs a command to its end. @param input what it reads on standard input */
 export async function millpond (
   t: ExecutionContext,
@@ -24,7 +27,8 @@ export async function output (
 ): Promise<string> {
   const { status, signal, stdout, stderr } = await millpond(t, args, input)
   if (status !== 0) {
-    throw new Error(`millpond ${args.join(' ')} ended with ${status ?? signal}: ${stderr}`)
+    const said = `${stderr}${stdout.slice(-LAST_CHARACTERS)}`
+    throw new Error(`millpond ${args.join(' ')} ended with ${status ?? signal}: ${said}`)
   }
   return stdout
 }
