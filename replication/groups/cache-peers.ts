@@ -5,7 +5,7 @@
 import type { CacheContext } from '../contexts.js'
 import { conflictBetween, sameShape } from '../membership/cache-shape.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
-import { isProven } from '../membership/phase-names.js'
+import type { Phase } from '../membership/phase-names.js'
 import type { Place } from '../membership/placement.js'
 import type { NodesWithout } from '../roster/roster-node.js'
 
@@ -57,9 +57,12 @@ export class CachePeers {
     return this.cacheOf(member)?.held.get(group)
   }
 
-  /** Whether one of them is proven in a group, by its last heartbeat. */
-  hasProven (group: number): boolean {
-    return this.all().some(peer => isProven(this.groupAt(peer, group)?.phase))
+  /** Those that are proven in a group, by their last heartbeats: ready before leaving. */
+  provenAt (group: number, among: readonly Member[] = this.all()): Member[] {
+    const inPhase = (phase: Phase): Member[] =>
+      among.filter(peer => this.groupAt(peer, group)?.phase === phase)
+    // A leaving node may have been out of touch with a new owner: a ready one knows better.
+    return [...inPhase('ready'), ...inPhase('leaving')]
   }
 
   /**

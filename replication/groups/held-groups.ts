@@ -51,7 +51,8 @@ export class HeldGroups {
       peers,
       held: this.#held,
       tell: (group, event) => this.tell(group, event),
-      isOwner: group => this.#isOwner(group)
+      isOwner: group => this.#isOwner(group),
+      missing: group => roster.missing(group).map(({ id }) => id)
     })
   }
 
@@ -217,7 +218,7 @@ export class HeldGroups {
    * without the cache. To wait with that for this node would be to wait for ever (SPEC R24).
    */
   needsRestarts (group: number): boolean {
-    if (!this.allHeard(group) || this.#peers.hasProven(group)) return false
+    if (!this.allHeard(group) || this.#peers.provenAt(group).length > 0) return false
     const missing = this.#roster.missing(group)
     if (missing.length > 0) return missing.every(store => this.#roster.isShelved(store))
     const expected = this.#expected(group)

@@ -56,10 +56,13 @@ export interface StaleState {
    * clock, and whether it said that it is or was proven.
    */
   readonly apart: Map<string, { readonly untilMs: number, readonly wasProven: boolean }>
-  /** Whether the network was away from this node since it was proven ... */
-  wasAway: boolean
-  /** ... and whether it has exchanged since then with a holder that was proven. */
-  isVouchedFor: boolean
+  /** Set where the network was away from this node since it was proven. */
+  outage?: {
+    /** The stores of the group that were known to be absent when it came back, by id. */
+    readonly missing: readonly string[],
+    /** Whether it has exchanged since then with a holder that was proven. */
+    isVouchedFor: boolean
+  }
 }
 
 export type HeldState = Exclude<GroupState, { phase: 'dropped' }>
@@ -146,7 +149,7 @@ const BEGUN: { readonly [phase in PhaseName]: () => Extract<GroupState, { phase:
   dropped: () => ({ phase: 'dropped' }),
   syncing: () => ({ phase: 'syncing', heard: new Set(), told: new Set(), allHeard: false }),
   ready: () => ({ phase: 'ready' }),
-  stale: () => ({ phase: 'stale', apart: new Map(), wasAway: false, isVouchedFor: false }),
+  stale: () => ({ phase: 'stale', apart: new Map() }),
   leaving: () => ({ phase: 'leaving' }),
   stray: () => ({ phase: 'stray' })
 }

@@ -5,8 +5,9 @@
  *   met      A holder is heard again. This node was proven, and had the network all the time. So
  *            it goes on with what it has where the holder goes before the exchange.
  *   missed   This node was away itself, and is likely to lack something. Only exchanges prove it,
- *            and one of them must be with a holder that has been proven. Any other end of a wait
- *            leaves the group behind: it needs a proof as after a restart (R20, R22).
+ *            and one of them must be with a holder that has been proven. That one may have been
+ *            away as well: it must know of no absent store that is news here. Any other end of a
+ *            wait leaves the group behind: it needs a proof as after a restart (R20, R22).
  *
  * The doubt belongs to the group and not to a member: members join, start again and say goodbye.
  */
@@ -21,6 +22,8 @@ export interface ReunionsParts {
   readonly held: ReadonlyMap<number, HeldState>
   readonly tell: (group: number, event: GroupEvent) => void
   readonly isOwner: (group: number) => boolean
+  /** The ids of the stores that may have something of a group, and are not there. */
+  readonly missing: (group: number) => readonly string[]
 }
 
 export class Reunions {
@@ -65,15 +68,14 @@ export class Reunions {
 
   /** This node was away. A peer not heard since may have all groups, whatever it said last. */
   missed (peer: Member): void {
-    const { peers, isOwner } = this.#parts
+    const { peers, isOwner, missing } = this.#parts
     if (peers.cacheOf(peer) === undefined) return
     for (const group of this.#groups) {
       if (peers.groupAt(peer, group) === undefined && !isOwner(group)) continue
       const state = this.#cutOff(group)
       if (state === undefined) continue
       state.apart.set(peer.id, { untilMs: Infinity, wasProven: false })
-      state.wasAway = true
-      state.isVouchedFor = false
+      state.outage = { missing: state.outage?.missing ?? missing(group), isVouchedFor: false }
     }
   }
 
@@ -99,13 +101,20 @@ export class Reunions {
 
   /** Left behind, the group would have to fetch from this very holder, and from all others anew. */
   #hasNoOtherWay (group: number): boolean {
-    return this.#stale(group)?.wasAway === true && !this.#parts.peers.hasProven(group)
+    return this.#stale(group)?.outage !== undefined &&
+      this.#parts.peers.provenAt(group).length === 0
+  }
+
+  /** Whether the peer may vouch for the group: its roster is to be learned before the exchange. */
+  mayVouch (group: number, peer: string): boolean {
+    const state = this.#stale(group)
+    return state?.outage !== undefined && state.apart.get(peer)?.wasProven === true
   }
 
   /** All that the peer had of the group is here. */
   exchanged (group: number, peer: string): void {
-    const state = this.#stale(group)
-    if (state?.apart.get(peer)?.wasProven === true) state.isVouchedFor = true
+    const outage = this.#stale(group)?.outage
+    if (outage !== undefined && this.mayVouch(group, peer)) outage.isVouchedFor = true
     this.#release(group, peer)
   }
 
@@ -134,15 +143,17 @@ export class Reunions {
 
   #lose (group: number, peer: string): void {
     const state = this.#stale(group)
-    if (state?.wasAway === true && state.apart.has(peer)) this.#end(group, 'left-behind')
+    if (state?.outage !== undefined && state.apart.has(peer)) this.#end(group, 'left-behind')
     else this.#release(group, peer)
   }
 
   /** Nothing more is to be learned of the group from this peer. */
   #release (group: number, peer: string): void {
-    const state = this.#stale(group)
-    if (state === undefined || !this.#endsLastWait(group, peer)) return
-    this.#end(group, state.wasAway && !state.isVouchedFor ? 'left-behind' : 'proven')
+    if (!this.#endsLastWait(group, peer)) return
+    const outage = this.#stale(group)?.outage
+    const isProved = outage === undefined ||
+      (outage.isVouchedFor && this.#parts.missing(group).every(id => outage.missing.includes(id)))
+    this.#end(group, isProved ? 'proven' : 'left-behind')
   }
 
   /** Ends the wait for a peer. @returns whether that was the last one of the group */

@@ -15,7 +15,6 @@
 import { goneByMs, type Timer } from '../../engine/ports.js'
 import { flushedMs } from '../../engine/timing.js'
 import type { CacheContext } from '../contexts.js'
-import type { Member } from '../membership/heartbeat.js'
 import type { CatchUp, FetchAgain } from '../repair/catch-up.js'
 import type { Exchange } from '../repair/exchange.js'
 import { isOutOfReach } from '../peers/peer-client.js'
@@ -24,7 +23,7 @@ import type { Brought } from './brought.js'
 import type { HandOver } from './hand-over.js'
 import { OneAtATime } from './one-at-a-time.js'
 import type { HeldGroups } from '../groups/held-groups.js'
-import { isProven, type Phase } from '../membership/phase-names.js'
+import { isProven } from '../membership/phase-names.js'
 import type { NodeStore } from '../roster/node-stores.js'
 import type { Roster } from '../roster/roster.js'
 import type { RollCall } from './roll-call.js'
@@ -93,14 +92,16 @@ export class GroupMoves {
     const { held, peers } = this.#parts
     for (const [peer, groups] of held.reunions.apart()) {
       if (this.#closed || !peers.has(peer)) continue // it has not been heard yet
-      const { contactLosses } = held
+      const { contactLosses, reunions } = held
+      const mayVouch = groups.some(group => reunions.mayVouch(group, peer))
+      if (mayVouch && !await this.#learnRoster(peer)) continue
       const fetch = async (some: readonly number[]): Promise<number[]> => {
         const fetched: number[] = []
         await this.#exchange(peer, some, group => fetched.push(group))
         return fetched
       }
       const whole = await this.#whole(await fetch(groups), contactLosses, fetch)
-      for (const group of whole) held.reunions.exchanged(group, peer)
+      for (const group of whole) reunions.exchanged(group, peer)
     }
   }
 
@@ -221,21 +222,14 @@ export class GroupMoves {
     this.#failures.set(group, (this.#failures.get(group) ?? 0) + 1)
   }
 
-  /** The peers that have a group, proven ones only: ready before leaving. */
-  #provenAt (group: number, peers: readonly Member[]): Member[] {
-    const inPhase = (phase: Phase): Member[] =>
-      peers.filter(peer => this.#parts.peers.groupAt(peer, group)?.phase === phase)
-    // A leaving node may have been out of touch with a new owner: a ready one knows better.
-    return [...inPhase('ready'), ...inPhase('leaving')]
-  }
-
   /** The syncing groups by the proven holder to fetch them from: after a failure the next one. */
   #sources (): Map<string, number[]> {
-    const peers = this.#parts.peers.all()
+    const { held, peers } = this.#parts
+    const all = peers.all()
     const bySource = new Map<string, number[]>()
-    for (const group of this.#parts.held.in('syncing')) {
+    for (const group of held.in('syncing')) {
       // One that came from the other side of a cut has to hear the others first.
-      const proven = this.#provenAt(group, peers).filter(({ isApart }) => isApart !== true)
+      const proven = peers.provenAt(group, all).filter(({ isApart }) => isApart !== true)
       const source = proven[(this.#failures.get(group) ?? 0) % Math.max(1, proven.length)]
       if (source !== undefined) {
         bySource.set(source.id, [...bySource.get(source.id) ?? [], group])
@@ -288,14 +282,19 @@ export class GroupMoves {
   }
 
   async #learnFrom (peer: string, groups: readonly number[]): Promise<void> {
-    const { held, watch } = this.#parts
+    const { held } = this.#parts
     const unsaid = held.yetToSay(peer, groups)
-    if (unsaid.length === 0) return
+    if (unsaid.length > 0 && await this.#learnRoster(peer)) held.saidWhoIsGone(peer, unsaid)
+  }
+
+  /** @returns whether the peer has told it */
+  async #learnRoster (peer: string): Promise<boolean> {
     try {
-      await watch.learn(peer)
-      held.saidWhoIsGone(peer, unsaid)
+      await this.#parts.watch.learn(peer)
+      return true
     } catch (error) {
       this.#failed(peer, error)
+      return false
     }
   }
 
@@ -308,8 +307,9 @@ export class GroupMoves {
 
   /** Whether all peers were heard since the group began to sync, and none of them is proven. */
   #isUnproven (group: number): boolean {
-    const peers = this.#parts.peers.all()
-    return this.#parts.held.hasHeard(group, peers) && this.#provenAt(group, peers).length === 0
+    const { held, peers } = this.#parts
+    const all = peers.all()
+    return held.hasHeard(group, all) && peers.provenAt(group, all).length === 0
   }
 
   async #exchange (

@@ -152,3 +152,28 @@ test('all wait for a node that ended while none of them had the network (SPEC R2
   for (const name of ['a', 'b']) cluster.network.reconnect(name)
   await waitsFor(t, cluster, ['c'])
 })
+
+test('a holder that was away as well tells of those which it misses (SPEC R19)', async t => {
+  const cluster = await outage(t, ['c'], 3)
+  const { time, network } = cluster
+  await cluster.start('d', 'e')
+  await time.advance(3000)
+  network.disconnect('c')
+  await time.until(() => heardBy(cluster, 'c') === 0, 'the outage of c')
+  await write(cluster)
+  for (const name of ['d', 'e']) cluster.kill(name)
+  for (const name of ['a', 'c']) network.reconnect(name)
+  await waitsFor(t, cluster, ['d', 'e'])
+})
+
+test('a node that was down before an outage of all is not waited for after it', async t => {
+  const cluster = await startCluster(t, ['a', 'b', 'c'], { shards: 8, groups: 8, replicas: 3 })
+  const { time, network } = cluster
+  cluster.kill('c')
+  await time.until(() => heardBy(cluster, 'a') + heardBy(cluster, 'b') === 2, 'c to be missed')
+  for (const name of ['a', 'b']) network.disconnect(name)
+  await time.advance(5000)
+  for (const name of ['a', 'b']) network.reconnect(name)
+  await time.advance(2000)
+  t.deepEqual(['a', 'b'].map(name => cluster.node(name).waitsFor), [undefined, undefined])
+})
