@@ -53,10 +53,10 @@ export interface StaleState {
   readonly phase: 'stale'
   /**
    * Holders that have yet to be exchanged with: until when each is waited for, on the monotonic
-   * clock, and whether it said that it is or was proven.
+   * clock, and what it may have of the group by its word. A stale holder has had a proof.
    */
-  readonly apart: Map<string, { readonly untilMs: number, readonly wasProven: boolean }>
-  /** Set where the network was away from this node since it was proven. */
+  readonly apart: Map<string, { readonly untilMs: number, has: 'nothing' | 'anything' | 'a proof' }>
+  /** Set where this node has lost the network, or stood still, since it was proven. */
   outage?: {
     /** The stores of the group that were known to be absent when it came back, by id. */
     readonly missing: readonly string[],

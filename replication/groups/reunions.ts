@@ -4,10 +4,11 @@
  *
  *   met      A holder is heard again. This node was proven, and had the network all the time. So
  *            it goes on with what it has where the holder goes before the exchange.
- *   missed   This node was away itself, and is likely to lack something. Only exchanges prove it,
- *            and one of them must be with a holder that has been proven. That one may have been
- *            away as well: it must know of no absent store that is news here. Any other end of a
- *            wait leaves the group behind: it needs a proof as after a restart (R20, R22).
+ *   missed   This node was away itself, or stood still, and is likely to lack something. Only
+ *            exchanges prove it, and one of them must be with a holder that has been proven. That
+ *            one may have been away as well. So every peer tells its roster, and none may know of
+ *            an absent store that is news here. Any other end of a wait leaves the group behind: it
+ *            needs a proof as after a restart (R20, R22).
  *
  * The doubt belongs to the group and not to a member: members join, start again and say goodbye.
  */
@@ -29,6 +30,8 @@ export interface ReunionsParts {
 export class Reunions {
   readonly #context: CacheContext
   readonly #parts: ReunionsParts
+  /** The peers that have told their rosters since this node was away. */
+  readonly #told = new Set<string>()
 
   constructor (context: CacheContext, parts: ReunionsParts) {
     this.#context = context
@@ -51,30 +54,36 @@ export class Reunions {
    * node in its last one; but not for longer than the failure timeout.
    */
   met (peer: Member): void {
-    const { peers } = this.#parts
+    const { peers, isOwner } = this.#parts
     const { ports: { clock }, membership: { pace }, store } = this.#context
     const wentOn = wentOnWithout(peers.cacheOf(peer) ?? {}, store.id)
     for (const group of this.#groups) {
       const theirs = peers.groupAt(peer, group)
-      if (theirs === undefined) continue
-      const { phase, sequence } = theirs
-      const wasProven = phase === 'stale' || isProven(phase)
-      const isAwaited = this.#stale(group)?.apart.has(peer.id) === true
-      if (!wasProven && !isAwaited && sequence === 0 && !wentOn) continue
+      const { outage, apart } = this.#stale(group) ?? {}
+      if (theirs === undefined) {
+        if (outage !== undefined && isOwner(group) && !this.#told.has(peer.id)) {
+          apart?.set(peer.id, { untilMs: Infinity, has: 'nothing' })
+        }
+        continue
+      }
+      const wasProven = theirs.phase === 'stale' || isProven(theirs.phase)
+      const isAwaited = outage !== undefined || apart?.has(peer.id) === true
+      if (!wasProven && !isAwaited && theirs.sequence === 0 && !wentOn) continue
       const untilMs = wasProven ? Infinity : clock.monotonicMs() + pace.failureTimeoutMs
-      this.#cutOff(group)?.apart.set(peer.id, { untilMs, wasProven })
+      this.#cutOff(group)?.apart.set(peer.id, { untilMs, has: wasProven ? 'a proof' : 'anything' })
     }
   }
 
   /** This node was away. A peer not heard since may have all groups, whatever it said last. */
   missed (peer: Member): void {
     const { peers, isOwner, missing } = this.#parts
+    this.#told.clear()
     if (peers.cacheOf(peer) === undefined) return
     for (const group of this.#groups) {
       if (peers.groupAt(peer, group) === undefined && !isOwner(group)) continue
       const state = this.#cutOff(group)
       if (state === undefined) continue
-      state.apart.set(peer.id, { untilMs: Infinity, wasProven: false })
+      state.apart.set(peer.id, { untilMs: Infinity, has: 'anything' })
       state.outage = { missing: state.outage?.missing ?? missing(group), isVouchedFor: false }
     }
   }
@@ -105,16 +114,28 @@ export class Reunions {
       this.#parts.peers.provenAt(group).length === 0
   }
 
-  /** Whether the peer may vouch for the group: its roster is to be learned before the exchange. */
-  mayVouch (group: number, peer: string): boolean {
-    const state = this.#stale(group)
-    return state?.outage !== undefined && state.apart.get(peer)?.wasProven === true
+  /** Whether the peer has to tell its roster before anything else counts for these groups. */
+  needsRoster (peer: string, groups: readonly number[]): boolean {
+    return !this.#told.has(peer) && groups.some(group => this.#stale(group)?.outage !== undefined)
+  }
+
+  /** The roster of the peer is known here. */
+  told (peer: string): void {
+    this.#told.add(peer)
+    for (const group of this.#groups) {
+      if (this.#stale(group)?.apart.get(peer)?.has === 'nothing') this.#release(group, peer)
+    }
+  }
+
+  /** Those of the groups that still wait for the peer. */
+  waitingFor (peer: string, groups: readonly number[]): number[] {
+    return groups.filter(group => this.#stale(group)?.apart.has(peer) === true)
   }
 
   /** All that the peer had of the group is here. */
   exchanged (group: number, peer: string): void {
-    const outage = this.#stale(group)?.outage
-    if (outage !== undefined && this.mayVouch(group, peer)) outage.isVouchedFor = true
+    const { outage, apart } = this.#stale(group) ?? {}
+    if (outage !== undefined && apart?.get(peer)?.has === 'a proof') outage.isVouchedFor = true
     this.#release(group, peer)
   }
 
@@ -122,12 +143,18 @@ export class Reunions {
   heard (peer: Member): void {
     const { peers, isOwner } = this.#parts
     for (const group of this.#groups) {
-      if (isOwner(group) && peers.groupAt(peer, group) === undefined) this.#release(group, peer.id)
+      const wait = this.#stale(group)?.apart.get(peer.id)
+      if (wait === undefined) continue
+      if (isOwner(group) && peers.groupAt(peer, group) === undefined) {
+        wait.has = 'nothing'
+        if (!this.needsRoster(peer.id, [group])) this.#release(group, peer.id)
+      } else if (wait.has === 'nothing') wait.has = 'anything'
     }
   }
 
   /** The peer is silent, has said goodbye, or has ended: there will be no exchange with it. */
   left (peer: string): void {
+    this.#told.delete(peer)
     for (const group of this.#groups) this.#lose(group, peer)
   }
 
@@ -137,7 +164,8 @@ export class Reunions {
    */
   alone (peer: string): void {
     for (const group of this.#groups) {
-      if (this.#endsLastWait(group, peer)) this.#end(group, 'proven')
+      if (!this.#endsLastWait(group, peer)) continue
+      this.#end(group, this.#hasNews(group) ? 'left-behind' : 'proven')
     }
   }
 
@@ -150,10 +178,14 @@ export class Reunions {
   /** Nothing more is to be learned of the group from this peer. */
   #release (group: number, peer: string): void {
     if (!this.#endsLastWait(group, peer)) return
-    const outage = this.#stale(group)?.outage
-    const isProved = outage === undefined ||
-      (outage.isVouchedFor && this.#parts.missing(group).every(id => outage.missing.includes(id)))
-    this.#end(group, isProved ? 'proven' : 'left-behind')
+    const isLacking = this.#stale(group)?.outage?.isVouchedFor === false || this.#hasNews(group)
+    this.#end(group, isLacking ? 'left-behind' : 'proven')
+  }
+
+  /** Whether a store of the group is absent of which that was not known when this node was back. */
+  #hasNews (group: number): boolean {
+    const known = this.#stale(group)?.outage?.missing
+    return known !== undefined && this.#parts.missing(group).some(id => !known.includes(id))
   }
 
   /** Ends the wait for a peer. @returns whether that was the last one of the group */

@@ -27,6 +27,8 @@ export interface HearingOptions {
   readonly pace: () => Pace
   /** Pieces of work that wait: one more is done at once. */
   readonly maxWaiting: number
+  /** Is told before the first heartbeat after none for longer than the failure timeout. */
+  readonly onWake: () => void
   /** Is told what work or a call back threw. */
   readonly onFailure: (error: unknown) => void
 }
@@ -52,7 +54,10 @@ export class Hearing {
 
   /** A heartbeat has arrived: the work on it is taken as any other. */
   arrived (work: () => void): void {
+    const { ports: { clock }, pace, onWake } = this.#options
+    const wasDeaf = goneByMs(clock) - this.#arrivedMs > pace().failureTimeoutMs
     this.#doubtIfLate()
+    if (wasDeaf) onWake()
     this.take(work)
   }
 

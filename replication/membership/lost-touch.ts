@@ -1,7 +1,7 @@
 /**
- * The nodes that this process lost sight of because it lost the network itself. They are there all
- * the while, and may have taken writes of which this process knows nothing. Once the network is
- * back, others may ask this process before it has heard any of them (SPEC R19).
+ * The nodes that this process lost sight of because it lost the network, or stood still. They are
+ * there all the while, and may have taken writes of which this process knows nothing. Once it hears
+ * again, others may ask this process before it has heard any of them (SPEC R19).
  *
  *   lost --the network is back--> awaited --not heard in time--> gone
  *                 ^                  |
@@ -57,6 +57,11 @@ export class LostTouch {
 
   #isBack (): void {
     this.#options.disregardLate()
+    this.wakes()
+  }
+
+  /** This process hears again: also after it, or its link, stood still on one connection. */
+  wakes (): void {
     for (const member of this.#options.silent()) this.add(member)
     if (this.#lost.size === 0) return
     this.#countWait()

@@ -66,6 +66,9 @@ export class Membership implements View {
       ports,
       pace,
       maxWaiting: limits.maxMembers,
+      onWake: () => {
+        if (this.#beats.beating) this.#lostTouch.wakes() // a client has no heartbeats of its own
+      },
       onFailure: error => onEvent({ type: 'handler-failed', subject: subjects.heartbeats, error })
     })
     this.time = new ClusterTime({ clock: ports.clock, limits, self: this.#self?.id, pace })

@@ -89,12 +89,13 @@ export class GroupMoves {
 
   /** Exchanges the groups that were cut off with each holder that was met again. */
   async #reunite (): Promise<void> {
-    const { held, peers } = this.#parts
-    for (const [peer, groups] of held.reunions.apart()) {
+    const { held, held: { reunions }, peers } = this.#parts
+    for (const [peer, awaited] of reunions.apart()) {
       if (this.#closed || !peers.has(peer)) continue // it has not been heard yet
-      const { contactLosses, reunions } = held
-      const mayVouch = groups.some(group => reunions.mayVouch(group, peer))
-      if (mayVouch && !await this.#learnRoster(peer)) continue
+      if (reunions.needsRoster(peer, awaited) && await this.#learnRoster(peer)) reunions.told(peer)
+      const groups = reunions.waitingFor(peer, awaited)
+      if (groups.length === 0 || reunions.needsRoster(peer, groups)) continue
+      const { contactLosses } = held
       const fetch = async (some: readonly number[]): Promise<number[]> => {
         const fetched: number[] = []
         await this.#exchange(peer, some, group => fetched.push(group))

@@ -39,7 +39,7 @@ export class Lookout {
   readonly #clusters: Plan['clusters']
   readonly #gone: Gone[] = []
   readonly #cursors = new CursorWatch()
-  readonly #unprovenSinceMs = new Map<string, number>()
+  readonly #syncingSinceMs = new Map<string, number>()
   /** Placement groups that became ready in this very step, and lack something. */
   readonly #lacking = new Set<string>()
   /** By their digests. */
@@ -112,10 +112,9 @@ export class Lookout {
       this.gone(host)
       this.#cursors.dropped(host.process?.label, event.cache, event.group)
     }
-    if (['syncing', 'stale'].includes(event.phase)) this.#unprovenSinceMs.set(id, scheduler.nowMs)
-    // Ready in the same moment would mean that there was no holder to fetch from. A process that
-    // stood still may read in one moment that a holder is back, and that it gave the group up.
-    if (event.phase === 'ready' && scheduler.nowMs > (this.#unprovenSinceMs.get(id) ?? Infinity)) {
+    if (event.phase === 'syncing') this.#syncingSinceMs.set(id, scheduler.nowMs)
+    // Ready in the same moment would mean that there was no holder to fetch from.
+    if (event.phase === 'ready' && scheduler.nowMs > (this.#syncingSinceMs.get(id) ?? Infinity)) {
       coverage.hit('bootstrap')
       this.#unlessLossIsTold(id, lackAfterFetch(this.#world, host, event.cache, event.group))
       if (this.#world.isCalm) checkHeard(this.#world, host, event.cache, event.group)

@@ -5,7 +5,9 @@ import { patch } from '../../sim/patch.js'
 import { outagePlanOf } from '../../sim/plan/outages.js'
 import { runPlan } from '../../sim/run/run-seed.js'
 
-const SEEDS = Array.from({ length: 60 }, (_, i) => i + 1)
+/** In these a node that stood still was proven by a holder that had handed over to a newcomer. */
+const FOUND = [111, 325]
+const SEEDS = [...Array.from({ length: 60 }, (_, i) => i + 1), ...FOUND]
 
 test.serial('a node that outlives the others misses nothing they had (SPEC R19)', async t => {
   for (const seed of SEEDS) {

@@ -153,19 +153,6 @@ test('all wait for a node that ended while none of them had the network (SPEC R2
   await waitsFor(t, cluster, ['c'])
 })
 
-test('a holder that was away as well tells of those which it misses (SPEC R19)', async t => {
-  const cluster = await outage(t, ['c'], 3)
-  const { time, network } = cluster
-  await cluster.start('d', 'e')
-  await time.advance(3000)
-  network.disconnect('c')
-  await time.until(() => heardBy(cluster, 'c') === 0, 'the outage of c')
-  await write(cluster)
-  for (const name of ['d', 'e']) cluster.kill(name)
-  for (const name of ['a', 'c']) network.reconnect(name)
-  await waitsFor(t, cluster, ['d', 'e'])
-})
-
 test('a node that was down before an outage of all is not waited for after it', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c'], { shards: 8, groups: 8, replicas: 3 })
   const { time, network } = cluster
@@ -176,4 +163,47 @@ test('a node that was down before an outage of all is not waited for after it', 
   for (const name of ['a', 'b']) network.reconnect(name)
   await time.advance(2000)
   t.deepEqual(['a', 'b'].map(name => cluster.node(name).waitsFor), [undefined, undefined])
+})
+
+/** Nodes d and e join c, take writes once that is away as well, and die. */
+async function newcomersDie (cluster: Cluster): Promise<void> {
+  await cluster.start('d', 'e')
+  await cluster.time.advance(3000)
+  cluster.network.disconnect('c')
+  await cluster.time.until(() => heardBy(cluster, 'c') === 0, 'the outage of c')
+  await write(cluster)
+  for (const name of ['d', 'e']) cluster.kill(name)
+}
+
+test('a holder that was away as well tells of those which it misses (SPEC R19)', async t => {
+  const cluster = await outage(t, ['c'], 3)
+  await newcomersDie(cluster)
+  for (const name of ['a', 'c']) cluster.network.reconnect(name)
+  await waitsFor(t, cluster, ['d', 'e'])
+})
+
+test('two that were away together ask the one that waits for others (SPEC R19)', async t => {
+  const cluster = await outage(t, ['b', 'c'], 3)
+  const { time, network } = cluster
+  network.disconnect('b')
+  await time.until(() => heardBy(cluster, 'b') === 0, 'the outage of b')
+  await newcomersDie(cluster)
+  network.reconnect('c')
+  await time.advance(3000)
+  for (const name of ['a', 'b']) network.reconnect(name)
+  await waitsFor(t, cluster, ['d', 'e'])
+})
+
+test('a second outage undoes nothing that was learned after the first (SPEC R19)', async t => {
+  const cluster = await outage(t, ['b', 'c'], 3)
+  const { time, network } = cluster
+  network.disconnect('b')
+  await time.until(() => heardBy(cluster, 'b') === 0, 'the outage of b')
+  await newcomersDie(cluster)
+  for (const name of ['a', 'c']) network.reconnect(name)
+  await time.advance(700)
+  for (const name of ['a', 'c']) network.disconnect(name)
+  await time.advance(4000)
+  for (const name of ['a', 'b', 'c']) network.reconnect(name)
+  await waitsFor(t, cluster, ['d', 'e'])
 })

@@ -10,6 +10,7 @@ test('heartbeats that wait for their turn are read before silence is judged (R15
   let spentMs = 0
   const order: string[] = []
   const hearing = new Hearing({
+    onWake: () => {},
     transport: { flush: async () => {} },
     ports: { timers, clock: { ...clock, monotonicMs: () => clock.monotonicMs() + spentMs } },
     pace: () => ({ heartbeatMs: 500, failureTimeoutMs: 3000 }),

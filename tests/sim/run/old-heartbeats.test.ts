@@ -29,6 +29,11 @@ test.serial('a node that wakes to old heartbeats waits for their stores (SPEC R1
 
 test.serial('the story finds a node that trusts old heartbeats', async t => {
   t.teardown(patch(Hearing.prototype, 'dropDoubted', () => () => Infinity))
+  // Nor does the pause before them tell it anything.
+  t.teardown(patch(Hearing.prototype, 'arrived', () =>
+    function (this: Hearing, work: () => void) {
+      this.take(work)
+    }))
   const { violation } = await runPlan(STORY)
   t.is(violation?.invariant, 'what every holder had is never "not found"')
 })
