@@ -8,8 +8,6 @@ import { SimRandom } from '../random.js'
 import type { Fault, Plan } from './plan.js'
 import { planFor } from './scenario.js'
 
-const AWAY = 'n1'
-
 export function outagePlanOf (seed: number): Plan {
   const random = new SimRandom(seed).fork('outage')
   const others = ['n2', 'n3', 'n4'].slice(0, random.int(2, 3))
@@ -26,19 +24,56 @@ export function outagePlanOf (seed: number): Plan {
   )
   return planFor({
     seed,
-    nodes: [AWAY, ...others],
+    nodes: ['n1', ...others],
     spares,
     clients: ['c1'],
     shape: { shards: 8, groups: 4, replicas: random.pick([2, 3]) },
     writes: [{ kind: 'stored', host: 'c1' }],
     losesHints: false,
-    faults: [...outageOf(random, atMs, forMs), ...joins, ...deaths]
+    faults: [...outageOf(random, 'n1', atMs, forMs), ...joins, ...deaths]
+  })
+}
+
+/** One or two nodes are away for longer. Others join meanwhile, take writes, and some die. */
+export function newcomersPlanOf (seed: number): Plan {
+  const random = new SimRandom(seed).fork('newcomers')
+  const away = ['n1', 'n2'].slice(0, random.int(1, 2))
+  // A process that stands still for less than 2 s keeps its connection (world/faults.ts).
+  const isShort = random.chance(0.6)
+  const backMs = isShort ? 3450 : 4800
+  // Where no old node is connected, newcomers begin a cluster of their own.
+  const staying = isShort && random.chance(0.3) ? [] : ['n3']
+  const spares = ['s1', 's2']
+  const outages = away.flatMap((machine): Fault[] => {
+    const atMs = random.between(1500, 1700)
+    const forMs = backMs - atMs + (isShort ? 0 : random.pick([0, random.between(0, 800)]))
+    if (!isShort) return outageOf(random, machine, atMs, forMs)
+    // Heartbeats wait for their turn where work takes time, and batches of unknown nodes do not.
+    const busy: Fault = { kind: 'busy', atMs: backMs - 10, forMs: 300, machine, lookMs: 1 }
+    return [{ kind: 'pause', atMs, forMs, machine }, busy]
+  })
+  const joins = spares.map((machine): Fault => {
+    const atMs = random.between(1700, backMs - 1500)
+    return { kind: 'join', atMs, forMs: 8900 - atMs, machine }
+  })
+  const deaths = random.some([...staying, ...spares], 0.7).flatMap(machine =>
+    deathOf(random, machine, backMs + random.between(-900, 200))
+  )
+  return planFor({
+    seed,
+    ms: 9000,
+    nodes: [...away, ...staying],
+    spares,
+    clients: ['c1'],
+    shape: { shards: 8, groups: 4, replicas: random.int(1, 3) },
+    writes: [{ kind: 'stored', host: 'c1', pauseMs: 20 }],
+    losesHints: false,
+    faults: [...outages, ...joins, ...deaths]
   })
 }
 
 /** The connection breaks, or the process stands still, or both: then it wakes to old heartbeats. */
-function outageOf (random: SimRandom, atMs: number, forMs: number): Fault[] {
-  const machine = AWAY
+function outageOf (random: SimRandom, machine: string, atMs: number, forMs: number): Fault[] {
   const pause: Fault = { kind: 'pause', atMs, forMs, machine, isSuspension: random.chance(0.3) }
   const silentMs = random.pick([0, random.between(0, forMs - 20)])
   const heardMs = random.between(0, 400)

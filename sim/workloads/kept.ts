@@ -35,8 +35,8 @@ async function keep (
   { id, pauseMs }: KeptPlan,
   by: 'every holder' | 'two stores'
 ): Promise<void> {
-  const concern = by === 'every holder' ? 'all' : { durable: 2 }
-  const { random, host, world, place, options: { cache } } = writer
+  const { random, host, world, place, options: { cache, replicas } } = writer
+  const concern = by === 'every holder' ? 'all' : { durable: Math.min(2, replicas) }
   for (let i = 0; writer.going; i++) {
     const key = `${host.cluster}.${cache}.k.${id}.${host.life}.${i}`
     const done = writer.write({ key, fields: ['a'], order: 0, concern }).then(async op => {

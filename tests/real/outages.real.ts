@@ -2,7 +2,7 @@
 import test from 'ava'
 import { Reunions } from '../../replication/groups/reunions.js'
 import { patch } from '../../sim/patch.js'
-import { outagePlanOf } from '../../sim/plan/outages.js'
+import { newcomersPlanOf, outagePlanOf } from '../../sim/plan/outages.js'
 import { runPlan } from '../../sim/run/run-seed.js'
 
 /** In these a node that stood still was proven by a holder that had handed over to a newcomer. */
@@ -16,7 +16,14 @@ test.serial('a node that outlives the others misses nothing they had (SPEC R19)'
   }
 })
 
-test.serial('these seeds find a node that takes their deaths for an exchange', async t => {
+test.serial('nodes that were away miss nothing that newcomers took (SPEC R19)', async t => {
+  for (const seed of SEEDS) {
+    const { violation } = await runPlan(newcomersPlanOf(seed))
+    t.is(violation?.message, undefined, `repeat with runPlan(newcomersPlanOf(${seed}))`)
+  }
+})
+
+test.serial('seeds find a node that takes the deaths of others for an exchange', async t => {
   t.teardown(patch(Reunions.prototype, 'left', () =>
     function (this: Reunions, peer: string) {
       this.alone(peer)
