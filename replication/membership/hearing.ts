@@ -27,8 +27,11 @@ export interface HearingOptions {
   readonly pace: () => Pace
   /** Pieces of work that wait: one more is done at once. */
   readonly maxWaiting: number
-  /** Is told before the first heartbeat after none for longer than the failure timeout. */
-  readonly onWake: () => void
+  /**
+   * Is told before the first heartbeat after none for longer than the failure timeout, and when the
+   * last one had arrived (goneByMs).
+   */
+  readonly onWake: (sinceMs: number) => void
   /** Is told what work or a call back threw. */
   readonly onFailure: (error: unknown) => void
 }
@@ -43,6 +46,8 @@ export class Hearing {
   #arrivedMs: number
   /** Since when none had arrived, until the network has answered after that. */
   #doubt: { readonly sinceMs: number, isAsked: boolean } | undefined
+  /** Whether that was for longer than the failure timeout. */
+  #hasWoken = false
   #isCatchingUp = false
   #closed = false
 
@@ -55,16 +60,26 @@ export class Hearing {
   /** A heartbeat has arrived: the work on it is taken as any other. */
   arrived (work: () => void): void {
     const { ports: { clock }, pace, onWake } = this.#options
-    const wasDeaf = goneByMs(clock) - this.#arrivedMs > pace().failureTimeoutMs
+    const sinceMs = this.#arrivedMs
+    const wasDeaf = goneByMs(clock) - sinceMs > pace().failureTimeoutMs
     this.#doubtIfLate()
-    if (wasDeaf) onWake()
+    if (wasDeaf) {
+      this.#hasWoken = true
+      onWake(sinceMs)
+    }
     this.take(work)
+  }
+
+  /** Whether heartbeats that are read now may have waited for longer than the failure timeout. */
+  get isWaking (): boolean {
+    return this.#hasWoken && this.#doubt !== undefined
   }
 
   #doubtIfLate (): void {
     const pace = this.#options.pace()
     const nowMs = goneByMs(this.#options.ports.clock)
     if (nowMs - this.#arrivedMs > heardLatelyMs(pace)) {
+      this.#hasWoken = this.isWaking
       this.#doubt = { sinceMs: this.#doubt?.sinceMs ?? this.#arrivedMs, isAsked: false }
     }
     this.#arrivedMs = nowMs

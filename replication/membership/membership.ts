@@ -66,8 +66,10 @@ export class Membership implements View {
       ports,
       pace,
       maxWaiting: limits.maxMembers,
-      onWake: () => {
-        if (this.#beats.beating) this.#lostTouch.wakes() // a client has no heartbeats of its own
+      onWake: sinceMs => {
+        if (!this.#beats.beating) return // a client has no heartbeats of its own
+        this.#members.unheardSince(sinceMs) // also by one that had waited for its turn
+        this.#lostTouch.wakes()
       },
       onFailure: error => onEvent({ type: 'handler-failed', subject: subjects.heartbeats, error })
     })
@@ -79,6 +81,9 @@ export class Membership implements View {
       timing,
       send: leaving => this.#send(leaving)
     })
+    const tell = (how: Parameters<BackListener>[1]) => (members: readonly Member[]): void => {
+      for (const listener of this.#backListeners) listener(members, how)
+    }
     this.#members = new Members({
       clock: ports.clock,
       maxMembers: limits.maxMembers,
@@ -94,6 +99,7 @@ export class Membership implements View {
         const joined = silentMs === Infinity
         const wasAway = silentMs > this.pace.failureTimeoutMs
         if (joined) this.#beats.soon() // so that the newcomer knows this node at once
+        if (joined && this.#hearing.isWaking) tell('back')([member]) // it came meanwhile
         for (const listener of this.#beatListeners) listener(member, { joined, wasAway })
       },
       onLeft: (member, why) => {
@@ -103,9 +109,6 @@ export class Membership implements View {
         for (const listener of this.#leftListeners) listener(member, why)
       }
     })
-    const tell = (how: Parameters<BackListener>[1]) => (members: readonly Member[]): void => {
-      for (const listener of this.#backListeners) listener(members, how)
-    }
     this.#lostTouch = new LostTouch({
       transport: messenger.transport,
       ports,

@@ -2,7 +2,7 @@
  * Keeps the roster (roster.ts) up to date with the view, has it written down when it changed, and
  * tells of losses.
  */
-import type { Timer } from '../../engine/ports.js'
+import { goneByMs, type Timer } from '../../engine/ports.js'
 import { intervals, rosterSaveMs, storeRetryMs } from '../../engine/timing.js'
 import { emptyRoot } from '../../storage/group-digests.js'
 import type { CacheContext } from '../contexts.js'
@@ -38,9 +38,9 @@ const HAS: { readonly [phase in Phase]: RosterHas } = {
   stray: 'something'
 }
 
-/** A node that may lose what it has fetched does not replace a store that had it. */
-function hasIn (phase: Phase, keepsFetched: boolean): RosterHas {
-  return phase === 'ready' && !keepsFetched ? 'something' : HAS[phase]
+/** A node that may lose what it has fetched, or may be behind, replaces no store that had it. */
+function hasIn (phase: Phase, covers: boolean): RosterHas {
+  return phase === 'ready' && !covers ? 'something' : HAS[phase]
 }
 
 export class RosterWatch {
@@ -60,6 +60,8 @@ export class RosterWatch {
   readonly #emptyRoots = new Map<number, string>()
   /** By node, the groups of which it had nothing at the last look. */
   readonly #emptyAt = new Map<string, readonly number[]>()
+  /** The nodes that did not count as ready at the last look, whatever they said. */
+  readonly #doubted = new Set<string>()
   /** How long the last save took. */
   #lastSaveMs = 0
   /** Saves in a row that failed. */
@@ -112,7 +114,8 @@ export class RosterWatch {
       const held = peers.groupAt(peer, group)
       return held !== undefined && !this.#isEmpty(group, held)
     })
-    if (isFilled === true) this.#look(false)
+    const isCleared = this.#doubted.has(peer.id) && !this.#mayBeBehind(peer)
+    if (isFilled === true || isCleared) this.#look(false)
     this.look()
     const { store, told } = this.#storeOf(peer)
     this.#parts.roster.heard(store.id, told)
@@ -139,15 +142,16 @@ export class RosterWatch {
       groups: this.#ownGroups()
     }
     this.#emptyAt.clear()
+    this.#doubted.clear()
     const nodes = peers.all().map((peer): RosterNode => {
       const theirs = [...peers.cacheOf(peer)?.held ?? []]
       const empty = theirs.filter(([group, its]) => this.#isEmpty(group, its))
         .map(([group]) => group)
       if (empty.length > 0) this.#emptyAt.set(peer.id, empty)
       const { keepsFetched = true } = peers.cacheOf(peer) ?? {}
-      const groups = new Map(
-        theirs.map(([group, { phase }]) => [group, hasIn(phase, keepsFetched)])
-      )
+      if (this.#mayBeBehind(peer)) this.#doubted.add(peer.id)
+      const covers = keepsFetched && !this.#doubted.has(peer.id)
+      const groups = new Map(theirs.map(([group, { phase }]) => [group, hasIn(phase, covers)]))
       if (!isLast) { for (const group of empty) groups.set(group, 'empty') }
       return { ...this.#storeOf(peer), life: peer.incarnation, groups }
     })
@@ -155,6 +159,16 @@ export class RosterWatch {
     const isWhole = held.all.length > 0 && held.all.every(group => isProven(held.phase(group)))
     if (isWhole && roster.forgetNear()) this.#saveSoon()
     this.#age()
+  }
+
+  /**
+   * A node that is silent, or has just come, may call itself ready by a proof of long ago. It has
+   * found that out within the failure timeout: until then it replaces no store that is gone.
+   */
+  #mayBeBehind ({ lastHeardMs, cameMs = -Infinity }: Member): boolean {
+    const { ports: { clock }, membership: { pace: { failureTimeoutMs } } } = this.#context
+    return lastHeardMs - cameMs < failureTimeoutMs ||
+      goneByMs(clock) - lastHeardMs > failureTimeoutMs
   }
 
   /** Before start each group may be among those that were stored. */

@@ -9,7 +9,7 @@
  *   removed  the store is there and no longer holds the group: it handed the group over
  *            the store is away, and as many holders are ready as there should be: they cover all
  *            that it had. Fewer ready holders prove nothing: others may be cut off and still take
- *            writes
+ *            writes. Nor does one that has just come back (roster-watch.ts)
  *            the store was declared lost, or an operator says that it will not come back
  *
  * A store that was in view when this node ended may have outlived it, and may have taken any group

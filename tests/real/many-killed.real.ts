@@ -102,7 +102,7 @@ test.serial('no group stays syncing after all peers expire at once (SPEC R20, R2
   const [a, ...peers] = programs
   const client = await patientClient(t, cluster)
   const cache = client.cache(CHAOS_CACHE)
-  const { kept, unheld } = await filled(cache, programs, [a])
+  const { kept } = await filled(cache, programs, [a])
   t.true(kept.size < KEYS.length)
 
   await Promise.all(peers.map(peer => peer.kill()))
@@ -114,7 +114,9 @@ test.serial('no group stays syncing after all peers expire at once (SPEC R20, R2
 
   const phases = (await statusAt(a)).held.map(({ phase }) => phase)
   t.deepEqual(phases, Array(usualSettings.shards).fill('ready'))
-  t.deepEqual(await lossesAt([a]), [unheld, unheld])
+  // While it stood still they may have taken writes of any group, also of those it holds (R19).
+  const all = new Set(phases.keys())
+  t.deepEqual(await lossesAt([a]), [all, all])
   t.deepEqual(
     await a.ask('get', KEYS, PATIENT.timeoutMs),
     KEYS.map(key => ({ code: 'done', value: kept.has(key) ? RECORD : undefined }))

@@ -7,6 +7,12 @@ import type { Transport } from '../../../replication/transport/transport.js'
 import { startCluster, type Cluster } from '../../support/cluster.js'
 
 const KEYS = Array.from({ length: 60 }, (_, i) => `k${i}`)
+const OPTIONS = {
+  shards: 8,
+  groups: 8,
+  seed: 3,
+  expect: ['write-failed', 'repair-failed', 'drain-ended', 'data-lost']
+} as const
 
 /** Node a is cut off, and the others know. @param joining start before anybody misses it */
 async function outage (
@@ -15,13 +21,7 @@ async function outage (
   replicas: number,
   joining: string[] = []
 ): Promise<Cluster> {
-  const cluster = await startCluster(t, ['a', ...others], {
-    shards: 8,
-    groups: 8,
-    replicas,
-    seed: 3,
-    expect: ['write-failed', 'repair-failed', 'drain-ended', 'data-lost']
-  })
+  const cluster = await startCluster(t, ['a', ...others], { ...OPTIONS, replicas })
   cluster.network.disconnect('a')
   await cluster.start(...joining)
   await cluster.time.until(() => heardBy(cluster, 'a') === 0, 'the outage')
@@ -206,4 +206,27 @@ test('a second outage undoes nothing that was learned after the first (SPEC R19)
   await time.advance(4000)
   for (const name of ['a', 'b', 'c']) network.reconnect(name)
   await waitsFor(t, cluster, ['d', 'e'])
+})
+
+test('a node that calls itself ready as it wakes replaces no store (SPEC R22)', async t => {
+  const cluster = await startCluster(t, ['a', 'c'], { ...OPTIONS, replicas: 1 })
+  const { time, network, transports } = cluster
+  await cluster.connect('ear')
+  const ear = transports.get('ear') as Transport
+  const old = await time.wait(
+    new Promise<Uint8Array>(resolve => {
+      ear.subscribe('mp.test.hb.a', ({ bytes }) => resolve(bytes.slice()))
+    })
+  )
+  network.disconnect('a')
+  await cluster.start('d')
+  await time.until(() => heardBy(cluster, 'a') === 0, 'the outage')
+  await time.advance(1000)
+  await write(cluster)
+  cluster.kill('d')
+  await time.until(() => heardBy(cluster, 'c') === 0, 'c to miss d')
+  ear.publish('mp.test.hb.a', old)
+  await time.advance(10)
+  network.reconnect('a')
+  await waitsFor(t, cluster, ['d'])
 })
