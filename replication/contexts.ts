@@ -66,6 +66,8 @@ export interface View {
   readonly viewVersion: number
   /** Something that this node holds changed: tell the others soon. */
   selfChanged(): void
+  /** The others have to know it before whatever is sent next. */
+  beatNow(): void
   onBeat(listener: BeatListener): void
   onLeft(listener: LeftListener): void
   onBack(listener: BackListener): void

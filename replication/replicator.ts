@@ -21,6 +21,7 @@ import { Acks } from './deltas/acks.js'
 import { StoredConfirmations } from './deltas/stored-confirmations.js'
 import { Confirmations } from './deltas/confirmations.js'
 import { DeltaFeed } from './deltas/delta-feed.js'
+import { FirstWrites } from './deltas/first-writes.js'
 import { FlushSchedule } from './deltas/flush-schedule.js'
 import { Inbox } from './deltas/inbox.js'
 import { logAndPublish } from './deltas/log-and-publish.js'
@@ -124,10 +125,12 @@ export class Replicator {
       onPending: () => flushes.soon(),
       onDelta: (shard, delta) => {
         outbox.addDelta(shard, delta)
+        firstWrites.logged(shard)
         if (!flushes.running) flushes.soon()
       }
     })
     const held = this.held = new HeldGroups(context, peers, roster)
+    const firstWrites = new FirstWrites(context, held)
     const rest = new RepairRest(context, shards)
     const named = new NamedShards(context.topology)
     const inbox = this.inbox = new Inbox(context, {

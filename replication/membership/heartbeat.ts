@@ -183,6 +183,8 @@ export interface Member extends NodeLife, NodeStart {
    * after a heartbeat it does not hear at all.
    */
   readonly isApart?: boolean
+  /** Whether it says that it does not hear the node which keeps this view. */
+  readonly isDeaf?: boolean
   /** Of its heartbeats. */
   readonly count?: number | undefined
   /** The timing it is configured with, unless it is too old to say. */

@@ -87,18 +87,21 @@ export class Members {
     { hears }: Heartbeat,
     before: Member | undefined,
     nowMs: number
-  ): Required<Pick<Member, 'cameMs' | 'isApart'>> {
+  ): Required<Pick<Member, 'cameMs' | 'isApart' | 'isDeaf'>> {
     const { self, pace } = this.#options
     const { heartbeatMs, failureTimeoutMs } = pace()
     const isBack = before === undefined || nowMs - before.lastHeardMs > failureTimeoutMs
     const cameMs = isBack ? nowMs : before.cameMs ?? nowMs
-    if (hears === undefined || nowMs - cameMs >= heartbeatMs) return { cameMs, isApart: false }
+    if (hears === undefined) return { cameMs, isApart: false, isDeaf: false }
     const heard = new Set(namesOfLives(hears))
-    const others = [...this.#members.values()].filter(member => member.id !== id)
-      .map(({ incarnation }) => incarnation)
     const own = self()
-    if (own !== undefined) others.push(own)
-    return { cameMs, isApart: !others.every(life => heard.has(nameOfLife(life))) }
+    const isDeaf = own !== undefined && !heard.has(nameOfLife(own))
+    const isApart = nowMs - cameMs < heartbeatMs &&
+      (isDeaf ||
+        [...this.#members.values()].some(other =>
+          other.id !== id && !heard.has(nameOfLife(other.incarnation))
+        ))
+    return { cameMs, isApart, isDeaf }
   }
 
   /** No member counts as heard since then (goneByMs), until its next heartbeat. */

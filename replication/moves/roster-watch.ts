@@ -162,12 +162,12 @@ export class RosterWatch {
   }
 
   /**
-   * A node that is silent, or has just come, may call itself ready by a proof of long ago. It has
-   * found that out within the failure timeout: until then it replaces no store that is gone.
+   * A node that is silent, has just come, or does not hear this one may call itself ready by a
+   * proof of long ago. It replaces no store that is gone before it has had time to find that out.
    */
-  #mayBeBehind ({ lastHeardMs, cameMs = -Infinity }: Member): boolean {
+  #mayBeBehind ({ lastHeardMs, cameMs = -Infinity, isDeaf = false }: Member): boolean {
     const { ports: { clock }, membership: { pace: { failureTimeoutMs } } } = this.#context
-    return lastHeardMs - cameMs < failureTimeoutMs ||
+    return isDeaf || lastHeardMs - cameMs < failureTimeoutMs ||
       goneByMs(clock) - lastHeardMs > failureTimeoutMs
   }
 

@@ -230,3 +230,49 @@ test('a node that calls itself ready as it wakes replaces no store (SPEC R22)', 
   network.reconnect('a')
   await waitsFor(t, cluster, ['d'])
 })
+
+test('a newcomer that dies right after its first writes is waited for (SPEC R22)', async t => {
+  const cluster = await startCluster(t, ['a', 'c'], { ...OPTIONS, replicas: 1 })
+  const { time } = cluster
+  cluster.kill('a')
+  await cluster.start('d')
+  await time.advance(5000)
+  const ear = cluster.transports.get('c') as Transport
+  await time.wait(new Promise(resolve => ear.subscribe('mp.test.hb.d', resolve)))
+  const atD = cluster.cache('d')
+  await time.wait(Promise.all(KEYS.map(key => atD.put(key, { n: 1 }, { ack: 'durable' }))))
+  cluster.kill('d')
+  await time.until(() => heardBy(cluster, 'c') === 0, 'c to miss d')
+  await cluster.start('a')
+  await waitsFor(t, cluster, ['d'])
+})
+
+test('a node that is heard and hears nothing replaces no store (SPEC R22)', async t => {
+  const cluster = await startCluster(t, ['a', 'c'], { ...OPTIONS, replicas: 1 })
+  const { time, network } = cluster
+  for (const name of ['c', 'd']) network.partition('a', name)
+  await cluster.start('d')
+  await time.advance(5000)
+  const atD = cluster.cache('d')
+  await time.wait(Promise.all(KEYS.map(key => atD.put(key, { n: 1 }, { ack: 'durable' }))))
+  cluster.kill('d')
+  await time.until(() => heardBy(cluster, 'c') === 0, 'c to miss d')
+  network.heal()
+  network.partition('c', 'a', 'one-way')
+  await time.advance(5000)
+  cluster.kill('a')
+  network.heal()
+  await cluster.start('a')
+  await waitsFor(t, cluster, ['d'])
+})
+
+test('a sole holder that was away waits for a store that is absent (SPEC R19)', async t => {
+  const cluster = await startCluster(t, ['a', 'b', 'c'], { ...OPTIONS, replicas: 1 })
+  const { time, network } = cluster
+  await write(cluster)
+  cluster.kill('b')
+  network.disconnect('a')
+  await time.advance(5000)
+  network.reconnect('a')
+  await waitsFor(t, cluster, ['b'])
+})
