@@ -20,7 +20,7 @@ export interface MemberWatchParts {
   readonly comparison: BeatComparison
   /** These remember something of each peer, and forget it once the peer has left. */
   readonly remembering: ReadonlyArray<{ forgetPeer(id: string): void }>
-  readonly watch: Pick<RosterWatch, 'heard' | 'start' | 'takePart'>
+  readonly watch: Pick<RosterWatch, 'heard' | 'saidGoodbye' | 'start' | 'takePart'>
   /** Publishes what is buffered. */
   readonly flush: () => void
 }
@@ -108,8 +108,9 @@ export class MemberWatch {
   }
 
   #left (member: Member, why: LeftFor): void {
-    const { held, remembering } = this.#parts
+    const { held, remembering, watch } = this.#parts
     const { id } = member
+    if (why === 'goodbye') watch.saidGoodbye(member)
     if (this.#state !== 'running') return
     held.lostContact(member)
     for (const each of remembering) each.forgetPeer(id)

@@ -121,6 +121,11 @@ export class RosterWatch {
     this.#parts.roster.heard(store.id, told)
   }
 
+  /** Call it before the next look: that one has the roster written down. */
+  saidGoodbye (peer: Member): void {
+    this.#parts.roster.closed(this.#storeOf(peer).store.id)
+  }
+
   /** Call it whenever the view may have changed. */
   look (): void {
     const { membership } = this.#context

@@ -143,3 +143,12 @@ export function sureOf (groups: ReadonlyMap<number, Having>): Map<number, Having
 export function haveSame (a: ReadonlyMap<number, Having>, b: ReadonlyMap<number, Having>): boolean {
   return a.size === b.size && [...a].every(([group, having]) => b.get(group) === having)
 }
+
+/** By placement group, the ids of the stores that have it in any way. */
+export function byGroup (stores: Iterable<KnownStore>): Map<number, string[]> {
+  const having = new Map<number, string[]>()
+  for (const { id, groups } of stores) {
+    for (const group of groups.keys()) having.set(group, [...having.get(group) ?? [], id])
+  }
+  return having
+}

@@ -22,7 +22,8 @@
  * of the same name comes back with another store, the old one is lost, and that is known at once.
  *
  * A holder that takes writes while it still fetches the group is on the roster as partial. It is
- * waited for as well. A group of which every store is partial is treated as a new one.
+ * waited for as well, also where it had nothing when it was heard last and did not say goodbye. A
+ * group of which every store is partial is treated as a new one.
  *
  * The roster is kept in memory, and as text in the store of the node. Rosters of several nodes join
  * as known-store.ts says. It is bounded by maxRosterStores.
@@ -30,7 +31,7 @@
 import type { Clock } from '../../engine/ports.js'
 import type { Timing } from '../../engine/timing.js'
 import { Absences } from './absences.js'
-import { haveSame, heardAfter, joined, lastLives, lastWordOn, most, order, sureOf, UNNAMED,
+import { byGroup, haveSame, heardAfter, joined, lastLives, lastWordOn, most, order, sureOf, UNNAMED,
   unknownStore, type BeatId, type Having, type KnownStore } from './known-store.js'
 import type { NodeStore } from './node-stores.js'
 import { HAVING, type NodesWithout, type RosterNode } from './roster-node.js'
@@ -205,21 +206,20 @@ export class Roster {
     this.#absences.wasCutOff(forMs)
   }
 
-  /** The stores that have something of a group. */
+  /** The stores that may have something of a group. */
   #of (group: number): KnownStore[] {
-    this.#having ??= this.#byGroup()
-    return (this.#having.get(group) ?? []).flatMap(id => this.#stores.get(id) ?? [])
+    this.#having ??= byGroup(this.#stores.values())
+    const stores = (this.#having.get(group) ?? []).flatMap(id => this.#stores.get(id) ?? [])
+    // A node that is killed as a cluster first starts holds nobody up.
+    const isNew = stores.every(({ groups }) => groups.get(group) !== 'all')
+    return isNew ? stores.filter(({ groups }) => groups.get(group) !== 'unsure') : stores
   }
 
-  #byGroup (): Map<number, string[]> {
-    const having = new Map<number, string[]>()
-    for (const { id, groups } of this.#stores.values()) {
-      for (const [group, what] of groups) {
-        if (what === 'unsure') continue
-        having.set(group, [...having.get(group) ?? [], id])
-      }
-    }
-    return having
+  /** Its node has said goodbye: it took nothing after its last heartbeat. */
+  closed (id: string): void {
+    const store = this.#stores.get(id)
+    if (store === undefined) return
+    this.#put({ ...store, groups: new Map([...store.groups].filter(([, as]) => as !== 'unsure')) })
   }
 
   /** The stores that are waited for in a group: they may come back. */
@@ -242,7 +242,9 @@ export class Roster {
 
   /** Whether this node's store alone has had the group. */
   isOwn (group: number): boolean {
-    const [store, ...others] = this.#of(group)
+    const [store, ...others] = this.#of(group).filter(({ groups }) =>
+      groups.get(group) !== 'unsure'
+    )
     return others.length === 0 && store?.id === this.#options.self.id &&
       store.groups.get(group) === 'all'
   }

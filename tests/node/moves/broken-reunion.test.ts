@@ -276,3 +276,30 @@ test('a sole holder that was away waits for a store that is absent (SPEC R19)', 
   network.reconnect('a')
   await waitsFor(t, cluster, ['b'])
 })
+
+/** Node a is killed, and d joins c: it has yet to fetch the groups of a. */
+async function newcomerBesideLoss (t: ExecutionContext): Promise<Cluster> {
+  const cluster = await startCluster(t, ['a', 'c'], { ...OPTIONS, replicas: 1 })
+  cluster.kill('a')
+  await cluster.start('d')
+  await cluster.time.advance(5000)
+  return cluster
+}
+
+test('a newcomer that had nothing when it was heard last is waited for (SPEC R22)', async t => {
+  const cluster = await newcomerBesideLoss(t)
+  cluster.network.disconnect('d')
+  await cluster.time.until(() => heardBy(cluster, 'd') + heardBy(cluster, 'c') === 0, 'the cut')
+  cluster.kill('d') // its own program may have written meanwhile
+  await cluster.start('a')
+  await cluster.time.advance(5000)
+  t.regex(cluster.node('a').waitsFor ?? '', /^a waits for d, /)
+})
+
+test('a newcomer that had nothing when it said goodbye is not waited for (SPEC R22)', async t => {
+  const cluster = await newcomerBesideLoss(t)
+  await cluster.close('d')
+  await cluster.start('a')
+  await cluster.untilSettled()
+  t.deepEqual(cluster.eventsOf('data-lost'), [])
+})

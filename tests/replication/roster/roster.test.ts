@@ -250,7 +250,9 @@ test('a node that was near and had nothing may have taken writes since (SPEC R22
   next.load(roster.text())
   t.deepEqual(next.missing(0).map(({ node }) => node), ['b'])
   look(holding(a, 'ready'))
-  t.is(missing(), '', 'it was heard to the end')
+  t.is(missing(), 'b', 'its last heartbeat may not have been its last word')
+  roster.closed(b.id)
+  t.is(missing(), '', 'it said goodbye')
 })
 
 test('directories that change their nodes are no loss', t => {
