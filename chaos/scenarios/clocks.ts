@@ -1,5 +1,6 @@
 /** Wall clocks that are wrong do no harm while most nodes have the right time (SPEC T1 to T5). */
 import { setTimeout as pause } from 'node:timers/promises'
+import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { Arena, Scenario } from '../scenario.js'
 import type { Truth } from '../work/truth.js'
@@ -41,6 +42,8 @@ export const clocks: readonly Scenario[] = [{
       end.abort()
       await watch
     }
+    // A record that ends between the digests of two replicas would make them differ.
+    await sleep(TTL_MS + EARLY_MS + 3 * intervals.expirySweepMs)
     for (const name of ['ahead', 'slow', 'jumps']) {
       expect(cluster.eventsOf(name, 'clock-differs') > 0, `${name} says that its clock differs`)
     }
