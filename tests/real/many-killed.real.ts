@@ -25,12 +25,15 @@ async function statusAt ({ ask }: Program): Promise<CacheStatus> {
   return (await ask('status')).caches[CHAOS_CACHE] as CacheStatus
 }
 
+/** Sets are compared in their order, and a loss may be told in several events. */
+const byNumber = (a: number, b: number): number => a - b
+
 /** The placement groups of which these have told a loss: in their status, and by events. */
 async function lossesAt (programs: readonly Program[]): Promise<Array<Set<number>>> {
   const statuses = await Promise.all(programs.map(statusAt))
   const events = (await Promise.all(programs.map(({ ask }) => ask('events')))).flat()
   return [new Set(statuses.flatMap(({ lostGroups }) => lostGroups)),
-    new Set(events.flatMap(event => event.type === 'data-lost' ? event.groups : []))]
+    new Set(events.flatMap(event => event.type === 'data-lost' ? event.groups : []).sort(byNumber))]
 }
 
 /** Fills the cache. @returns the keys that those which stay have, and the groups that none has */
