@@ -1,6 +1,7 @@
 /**
- * A heartbeat as soon as a placement group that is not proven has logged its first writes. A store
- * whose last heartbeat said that it has nothing is not waited for, should it end now (SPEC R22).
+ * A heartbeat as soon as a placement group that is not proven has logged its first writes. Where no
+ * store has had all of the group yet, one that said last that it has nothing is not waited for,
+ * should it end now (SPEC R22).
  * The heartbeat leaves in the turn that logged them, and so before any of them is called durable.
  */
 import type { CacheContext } from '../contexts.js'

@@ -42,6 +42,13 @@ export class Reunions {
     return [...this.#parts.held.keys()].sort((a, b) => a - b)
   }
 
+  /** Asked at each heartbeat of each peer, and nearly always empty. */
+  get #staleGroups (): number[] {
+    const groups: number[] = []
+    for (const [group, { phase }] of this.#parts.held) if (phase === 'stale') groups.push(group)
+    return groups.sort((a, b) => a - b)
+  }
+
   #stale (group: number): StaleState | undefined {
     const state = this.#parts.held.get(group)
     return state?.phase === 'stale' ? state : undefined
@@ -97,7 +104,7 @@ export class Reunions {
   apart (): Map<string, number[]> {
     const apart = new Map<string, number[]>()
     const nowMs = this.#context.ports.clock.monotonicMs()
-    for (const group of this.#groups) {
+    for (const group of this.#staleGroups) {
       for (const [peer, { untilMs }] of [...this.#stale(group)?.apart ?? []]) {
         if (nowMs >= untilMs && !this.#hasNoOtherWay(group)) this.#lose(group, peer)
       }
@@ -122,7 +129,7 @@ export class Reunions {
   /** The roster of the peer is known here. */
   told (peer: string): void {
     this.#told.add(peer)
-    for (const group of this.#groups) {
+    for (const group of this.#staleGroups) {
       if (this.#stale(group)?.apart.get(peer)?.has === 'nothing') this.#release(group, peer)
     }
   }
@@ -142,7 +149,7 @@ export class Reunions {
   /** A group that a peer's heartbeat does not name is with the owners: they had all of it. */
   heard (peer: Member): void {
     const { peers, isOwner } = this.#parts
-    for (const group of this.#groups) {
+    for (const group of this.#staleGroups) {
       const wait = this.#stale(group)?.apart.get(peer.id)
       if (wait === undefined) continue
       if (isOwner(group) && peers.groupAt(peer, group) === undefined) {
@@ -155,15 +162,15 @@ export class Reunions {
   /** The peer is silent, has said goodbye, or has ended: there will be no exchange with it. */
   left (peer: string): void {
     this.#told.delete(peer)
-    for (const group of this.#groups) this.#lose(group, peer)
+    for (const group of this.#staleGroups) this.#lose(group, peer)
   }
 
   /**
-   * The network is away again before the peer was heard. This node goes on with what it has, as in
-   * any cut, and misses the peer again when the network is back.
+   * This node goes on with what it has. Either the network is away again before the peer was heard,
+   * which is then missed anew; or the peer is back without the cache, and no time would end a wait.
    */
-  alone (peer: string): void {
-    for (const group of this.#groups) {
+  goOnWithout (peer: string): void {
+    for (const group of this.#staleGroups) {
       if (!this.#endsLastWait(group, peer)) continue
       this.#end(group, this.#hasNews(group) ? 'left-behind' : 'proven')
     }

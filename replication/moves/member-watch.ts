@@ -70,7 +70,7 @@ export class MemberWatch {
       if (joined) {
         this.#reportConflict(member)
         this.placeGroups() // its last life may have run the cache
-        held.reunions.left(member.id)
+        held.reunions.goOnWithout(member.id)
       }
       return
     }
@@ -96,7 +96,7 @@ export class MemberWatch {
     for (const member of members) {
       if (how === 'back') held.missed(member)
       else if (how === 'gone') held.leftBehind(member)
-      else held.reunions.alone(member.id)
+      else held.reunions.goOnWithout(member.id)
     }
   }
 

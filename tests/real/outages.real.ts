@@ -26,7 +26,7 @@ test.serial('nodes that were away miss nothing that newcomers took (SPEC R19)', 
 test.serial('seeds find a node that takes the deaths of others for an exchange', async t => {
   t.teardown(patch(Reunions.prototype, 'left', () =>
     function (this: Reunions, peer: string) {
-      this.alone(peer)
+      this.goOnWithout(peer)
     }))
   let found: string | undefined
   for (const seed of SEEDS) found ??= (await runPlan(outagePlanOf(seed))).violation?.invariant

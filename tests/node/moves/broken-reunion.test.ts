@@ -4,7 +4,7 @@
  */
 import test, { type ExecutionContext } from 'ava'
 import type { Transport } from '../../../replication/transport/transport.js'
-import { startCluster, type Cluster } from '../../support/cluster.js'
+import { Cluster, startCluster } from '../../support/cluster.js'
 
 const KEYS = Array.from({ length: 60 }, (_, i) => `k${i}`)
 const OPTIONS = {
@@ -182,12 +182,17 @@ test('a holder that was away as well tells of those which it misses (SPEC R19)',
   await waitsFor(t, cluster, ['d', 'e'])
 })
 
-test('two that were away together ask the one that waits for others (SPEC R19)', async t => {
+async function twoAwayAndNewcomersDead (t: ExecutionContext): Promise<Cluster> {
   const cluster = await outage(t, ['b', 'c'], 3)
-  const { time, network } = cluster
-  network.disconnect('b')
-  await time.until(() => heardBy(cluster, 'b') === 0, 'the outage of b')
+  cluster.network.disconnect('b')
+  await cluster.time.until(() => heardBy(cluster, 'b') === 0, 'the outage of b')
   await newcomersDie(cluster)
+  return cluster
+}
+
+test('two that were away together ask the one that waits for others (SPEC R19)', async t => {
+  const cluster = await twoAwayAndNewcomersDead(t)
+  const { time, network } = cluster
   network.reconnect('c')
   await time.advance(3000)
   for (const name of ['a', 'b']) network.reconnect(name)
@@ -195,11 +200,8 @@ test('two that were away together ask the one that waits for others (SPEC R19)',
 })
 
 test('a second outage undoes nothing that was learned after the first (SPEC R19)', async t => {
-  const cluster = await outage(t, ['b', 'c'], 3)
+  const cluster = await twoAwayAndNewcomersDead(t)
   const { time, network } = cluster
-  network.disconnect('b')
-  await time.until(() => heardBy(cluster, 'b') === 0, 'the outage of b')
-  await newcomersDie(cluster)
   for (const name of ['a', 'c']) network.reconnect(name)
   await time.advance(700)
   for (const name of ['a', 'c']) network.disconnect(name)
@@ -302,4 +304,20 @@ test('a newcomer that had nothing when it said goodbye is not waited for (SPEC R
   await cluster.start('a')
   await cluster.untilSettled()
   t.deepEqual(cluster.eventsOf('data-lost'), [])
+})
+
+test('a node that dies after the first writes of a cluster is waited for (SPEC R22)', async t => {
+  const cluster = new Cluster(t, { ...OPTIONS, replicas: 1, expectNodes: 3 })
+  const { time } = cluster
+  await cluster.start('a', 'd')
+  await time.advance(2000)
+  const ear = cluster.transports.get('a') as Transport
+  await time.wait(new Promise(resolve => ear.subscribe('mp.test.hb.d', resolve)))
+  const atD = cluster.cache('d')
+  await time.wait(Promise.all(KEYS.map(key => atD.put(key, { n: 1 }, { ack: 'durable' }))))
+  cluster.kill('d')
+  await time.until(() => heardBy(cluster, 'a') === 0, 'a to miss d')
+  await cluster.start('b', 'c')
+  await time.advance(8000)
+  t.deepEqual(await everNotFound(cluster), [])
 })
