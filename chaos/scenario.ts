@@ -27,8 +27,8 @@ export interface Arena {
   readonly truth: Truth
   /** @throws AbortError when the run is to end early */
   readonly sleep: (ms: number) => Promise<void>
-  /** Something that has to be so, in words for the case that it is not. */
-  readonly expect: (holds: boolean, what: string) => void
+  /** Something that has to be so, in words for the case that it is not. Default check: always. */
+  readonly expect: (holds: boolean, what: string, check?: Problem['check']) => void
 }
 
 export interface Scenario extends ClusterOptions {
@@ -55,6 +55,8 @@ export interface Verdict {
   readonly seed: number
   readonly problems: readonly Problem[]
   readonly calls: number
+  /** Records that were read while they changed, and could have been too old (SPEC R27). */
+  readonly judgedReads: number
   /** How often calls failed, by code. */
   readonly errors: Readonly<Record<string, number>>
   readonly faults: readonly NotedFault[]
@@ -94,18 +96,18 @@ const MOST_JUDGE_MEBIBYTES = 1024
 /** Half an hour of history is judged in a few minutes. */
 const MOST_JUDGING_MS = 15 * 60_000
 
-/** @throws what keeps the cluster from starting or settling; AbortError when `signal` is aborted */
+/** @throws what keeps the cluster from starting or settling; AbortError when the run ends early */
 export async function judge (
   scope: Scope,
   scenario: Scenario,
-  seed: number,
-  signal?: AbortSignal
+  seed: number
 ): Promise<Verdict> {
+  const { signal } = scope
   const { name, shows, ack, refusesNothing = false, crew: members = 0, concerns = [ack], run } =
     scenario
   const chance = new SimRandom(seed)
   const cluster = await Cluster.start(scope, scenario)
-  await cluster.outlook.settled()
+  await unlessAborted(cluster.outlook.settled(), signal, 'no')
   const load = new Load(cluster, {
     ack,
     chance: chance.fork('load'),
@@ -130,7 +132,7 @@ export async function judge (
   let crewVerdicts: readonly CrewVerdict[] = []
   let timeline: Timeline | undefined
   try {
-    await load.begin()
+    await unlessAborted(load.begin(), signal, 'no')
     const crew = await Crew.start(scope, {
       members,
       ...cluster.crewOrders(),
@@ -156,8 +158,8 @@ export async function judge (
       sleep: async ms => {
         await sleep(ms, undefined, signal === undefined ? {} : { signal })
       },
-      expect: (holds, what) => {
-        if (!holds) problems.push({ check: 'always', what: `not so: ${what}` })
+      expect: (holds, what, check = 'always') => {
+        if (!holds) problems.push({ check, what: `not so: ${what}` })
       }
     }
     // To its end, or nodes would be started after the scope has ended.
@@ -181,7 +183,7 @@ export async function judge (
     load.end()
     timeline?.end()
   }
-  const { calls, failures, errors, faults, spans, impossible, notReached } = truth
+  const { calls, judgedReads, failures, errors, faults, spans, impossible, notReached } = truth
   const { settledMs = null, records } = load
   const peaksMebibytes = crewVerdicts.map(verdict => verdict.peakMebibytes)
   const mostMebibytes = Math.max(peakMebibytes(), ...peaksMebibytes)
@@ -197,6 +199,7 @@ export async function judge (
       check: 'at the end',
       what: `only ${calls - failures} calls were done: they show nothing`
     }],
+    [judgedReads === 0, { check: 'at the end', what: 'no read could have been too old' }],
     [mostMebibytes > MOST_JUDGE_MEBIBYTES, {
       check: 'at the end',
       what: `a process of the suite took ${mostMebibytes} MiB`
@@ -209,6 +212,7 @@ export async function judge (
     seed,
     problems,
     calls,
+    judgedReads,
     errors: Object.fromEntries(errors),
     faults,
     spans,

@@ -5,16 +5,20 @@
 import { everyStepInTurn } from '../engine/base/every-step.js'
 
 export interface Scope {
+  /** Is aborted where the run is to end early. */
+  readonly signal?: AbortSignal
   /** The last one that was given is called first. */
   teardown(end: () => unknown): void
   log(...lines: readonly unknown[]): void
 }
 
 export class RunScope implements Scope {
+  readonly signal: AbortSignal
   readonly #ends: Array<() => Promise<unknown>> = []
   readonly #print: (line: string) => void
 
-  constructor (print: (line: string) => void) {
+  constructor (print: (line: string) => void, signal: AbortSignal) {
+    this.signal = signal
     this.#print = print
   }
 

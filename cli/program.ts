@@ -221,7 +221,7 @@ function createProgram (end: (status: number) => void): Command {
       'the same seed draws the same faults',
       wholeNumber('--seed', 0, 0xffffffff)
     )
-    .option('--report <dir>', 'write report.html, report.json and report.txt there')
+    .option('--report <dir>', 'write report.html, .svg, .json and .txt there')
     .option('--json', 'print the verdict as one JSON object')
     .action(async (flags: ChaosFlags) => end(await runChaos(flags)))
   return program

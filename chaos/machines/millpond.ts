@@ -124,9 +124,13 @@ export async function answerOf (node: MillpondProcess, question: string): Promis
   return JSON.parse(answer.exec(node.stdout.slice(before))?.[1] ?? '')
 }
 
-/** Starts `millpond node` and waits until it says that it is ready. */
+/**
+ * Starts `millpond node` and waits until it says that it is ready.
+ * @throws AbortError when the run is to end early: Ctrl-C has ended the nats-servers as well, and
+ *   the node would wait for them
+ */
 export async function startNode (
-  scope: Pick<Scope, 'teardown'>,
+  scope: Pick<Scope, 'teardown' | 'signal'>,
   args: readonly string[],
   imports: readonly string[] = [],
   before: readonly string[] = []
@@ -142,7 +146,9 @@ export async function startNode (
       `millpond node ${args.join(' ')} ended with ${status} before it was ready: ${stderr}`
     )
   })
-  const late = sleep(READY_MS, undefined, { ref: false }).then(() => {
+  const over = new AbortController()
+  const until = AbortSignal.any([over.signal, scope.signal ?? over.signal])
+  const late = sleep(READY_MS, undefined, { ref: false, signal: until }).then(() => {
     throw new Error(`millpond node was not ready after ${READY_MS} ms: ${node.stderr.slice(-500)}`)
   })
   late.catch(() => {})
@@ -152,6 +158,8 @@ export async function startNode (
   } catch (error) {
     await node.end('SIGKILL') // it would be one more than anybody knows of
     throw error
+  } finally {
+    over.abort()
   }
   return node
 }

@@ -17,6 +17,13 @@ const GAP = 16
 /** A picture of half an hour is drawn in so many columns. */
 const MOST_COLUMNS = 500
 
+/** The picture has its own colours, so that it can stand in a file of its own. */
+const STYLE = `<style>
+text { font: 11px sans-serif; fill: #222 } .paper { fill: #fff }
+.fault { fill: #e8a33d } .end { fill: #999 } .written { fill: #2a7de1 } .failed { fill: #d1372f }
+.late { fill: #8a3ffc } .behind { fill: #0f8f8f } .apart { fill: #999 }
+</style>`
+
 type Merge = (values: readonly number[]) => number
 const greatest: Merge = values => Math.max(...values)
 const mean: Merge = values => values.reduce((sum, value) => sum + value, 0) / values.length
@@ -61,13 +68,18 @@ export function chartOf ({ scenario, samples, spans, writtenMs }: Verdict): stri
     }">${Math.round(most)} at most</text>${bars.join('')}`
   })
   const height = top + PANELS.length * (PANEL + GAP) + GAP
-  return `<svg viewBox="0 0 ${LEFT + WIDTH} ${height}" role="img" aria-label="${
-    escaped(scenario)
-  } over time">${rows.join('')}${panels.join('')}${
-    box('end', x(writtenMs), 0, 1, height - GAP)
-  }<text x="${LEFT}" y="${height - 2}">0 s</text><text x="${LEFT + WIDTH - 40}" y="${height - 2}">${
-    Math.round(endMs / 1000)
-  } s</text></svg>`
+  return [
+    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${LEFT + WIDTH} ${height}" role="img"`,
+    `aria-label="${escaped(scenario)} over time">`,
+    STYLE,
+    box('paper', 0, 0, LEFT + WIDTH, height),
+    ...rows,
+    ...panels,
+    box('end', x(writtenMs), 0, 1, height - GAP),
+    `<text x="${LEFT}" y="${height - 2}">0 s</text>`,
+    `<text x="${LEFT + WIDTH - 40}" y="${height - 2}">${Math.round(endMs / 1000)} s</text>`,
+    '</svg>\n'
+  ].join('\n')
 }
 
 function columnsOf (samples: readonly LoadSample[]): LoadSample[][] {

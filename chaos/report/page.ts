@@ -13,10 +13,6 @@ export function pageOf (verdicts: readonly Verdict[]): string {
 body { font: 15px/1.5 system-ui, sans-serif; margin: 2rem auto; max-width: 1240px; padding: 0 1rem }
 pre { overflow-x: auto; white-space: pre-wrap }
 svg { max-width: 100%; height: auto }
-text { font: 11px system-ui, sans-serif; fill: currentColor }
-.fault { fill: #e8a33d } .end { fill: currentColor; opacity: .4 }
-.written { fill: #2a7de1 } .failed { fill: #d1372f } .late { fill: #8a3ffc }
-.behind { fill: #0f8f8f } .apart { fill: #999 }
 @media (prefers-color-scheme: dark) { body { background: #16181c; color: #ddd } }
 </style>
 <h1>Millpond under faults</h1>

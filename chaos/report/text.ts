@@ -13,6 +13,7 @@ export function reportText (summary: Summary): string {
     `${summary.writtenPerQuietSecond} while no fault refused any${
       summary.p99QuietMs === 0 ? '' : ` (p99 ${summary.p99QuietMs} ms)`
     }`,
+    `  ${summary.judgedReads} records were read while they changed, and judged by their age`,
     `  calls that failed: ${counted(errors)}`,
     `  all replicas were the same ${
       after(settledMs)

@@ -9,6 +9,9 @@ import { undoFaults } from '../faults/undo.js'
 import type { Arena, Scenario } from '../scenario.js'
 
 const TIMES_ALONE = 2
+/** From the end of a fault: a node that it has started is ready by then, and has fetched. */
+const RECOVERED_MS = 10_000
+/** Where it takes longer, the next fault waits so long at most. */
 const WHOLE_MS = 60_000
 const LOOK_MS = 250
 /** By then the timeline has seen it too. */
@@ -90,14 +93,23 @@ export const alone: readonly Scenario[] = FAULTS.map(fault => ({
   }
 }))
 
-/** Waits until no node lacks anything, which has to be within a minute. */
-async function whole ({ cluster, sleep, expect }: Arena): Promise<void> {
-  const untilMs = performance.now() + WHOLE_MS
-  let lacks = ''
-  while ((lacks = (await cluster.outlook.look()).lacks) !== '' && performance.now() < untilMs) {
+/** Waits until no node lacks anything, and judges how long after the last fault that was. */
+async function whole ({ cluster, truth, sleep, expect }: Arena): Promise<void> {
+  const { kind = 'the start', toMs = truth.nowMs } = truth.spans.at(-1) ?? {}
+  const untilMs = truth.nowMs + WHOLE_MS
+  let last = { lacks: '', atMs: toMs }
+  while (truth.nowMs < untilMs) {
+    const { lacks } = await cluster.outlook.look()
+    if (lacks === '') break
+    last = { lacks, atMs: truth.nowMs }
     await sleep(LOOK_MS)
   }
-  expect(lacks === '', `a minute after a fault no node lacks anything, but ${lacks}`)
+  expect(
+    last.atMs - toMs <= RECOVERED_MS,
+    `no node lacks anything ${RECOVERED_MS} ms after ${kind}, which ended at ${toMs}; ` +
+      `${last.atMs - toMs} ms after it ${last.lacks}`,
+    'eventually'
+  )
   await sleep(NOTED_MS)
 }
 

@@ -11,7 +11,9 @@ import { waitFor } from '../../testing/wait-for.js'
 import type { SimRandom } from '../../sim/random.js'
 import { SOON_TTL_MS } from '../../sim/workloads/fields/dated.js'
 import type { Cluster } from '../machines/cluster.js'
+import { LAG_MS } from './lag.js'
 import { problemsOf, type Problem } from './problem.js'
+import { Reader } from './reader.js'
 import { isDelete, Truth } from './truth.js'
 
 /** Every answer to them is judged at once: beside a crew a few are enough. */
@@ -24,15 +26,18 @@ const COUNTERS_FOR_MS = 10_000
 /** Elements of a set that stay make it larger: each serves for so long. */
 const SET_FOR_MS = 30_000
 const KEPT = 200
-/** One of so many readings begins with a new record. */
+/** One of so many writes that wait for every holder is followed by a new record. */
 const NEW_EVERY = 10
 /** Every call has its own bound, which is far below. */
 const ENDED_MS = 120_000
 const PAUSE_MS = 4
+/** Between two reads, and between two writes that wait for every holder. */
+const LONG_PAUSE_MS = 20
+/** Records that change, and whose writes wait for every holder. */
+const CONFIRMED = 4
+const BY_ALL = { durable: 'all' } as const
 const MAX_TRACES = 100
 const SEEN_MS = 60_000
-/** Holders that hear each other have everything by then (servers connect again, heartbeats). */
-const LAG_MS = 2000
 /** By then the last fields that a crew has written for a while have expired, and are unset. */
 const EXPIRED_MS = SOON_TTL_MS + 2000
 
@@ -94,7 +99,7 @@ export class Load {
     for (let writer = 0; writer < writers; writer++) {
       this.#loops.push(this.#write(writer))
     }
-    this.#loops.push(this.#read(), this.#consume())
+    this.#loops.push(this.#writeToAll(), this.#read(), this.#consume())
   }
 
   async #write (writer: number): Promise<void> {
@@ -124,15 +129,24 @@ export class Load {
     this.truth.added(key, by, outcome)
   }
 
-  async #put (cache: Cache, key: string): Promise<void> {
-    const { ack, readsBack } = this.#options
+  /** Nodes that stood still or were away have missed some of these, and may not answer without. */
+  async #writeToAll (): Promise<void> {
+    for (let i = 0; !this.#isOver; i++) {
+      await this.#put(this.#cacheOf(i), `r.all.${i % CONFIRMED}`, BY_ALL)
+      if (i % NEW_EVERY === 0) await this.#keep(this.#cacheOf(i / NEW_EVERY), i)
+      await sleep(LONG_PAUSE_MS)
+    }
+  }
+
+  async #put (cache: Cache, key: string, ack = this.#options.ack): Promise<void> {
+    const { readsBack } = this.#options
     const state = (this.truth.series.get(key)?.last ?? -1) + 1
     this.truth.reached(key, state, 'maybe') // what readers see while it is under way
     const call = isDelete(state)
       ? cache.delete(key, { ack })
       : cache.put(key, { state }, { ack })
     const outcome = await this.truth.outcomeOf(call)
-    if (outcome !== 'maybe') this.truth.reached(key, state, outcome)
+    if (outcome !== 'maybe') this.truth.reached(key, state, outcome, ack === BY_ALL)
     if (readsBack) await this.truth.outcomeOf(this.#readBack(cache, key))
   }
 
@@ -155,9 +169,8 @@ export class Load {
     const { truth } = this
     // A removal takes back what its holder has seen (SPEC E16): every holder has to have seen it,
     // also one that is about to fetch or to hand over, which no write waits for.
-    const options = { ack: { durable: 'all' } } as const
     let calledMs = truth.nowMs
-    const added = await truth.outcomeOf(cache.addToSet(key, 'tags', [element], options))
+    const added = await truth.outcomeOf(cache.addToSet(key, 'tags', [element], { ack: BY_ALL }))
     truth.element(key, element, 'added', added, calledMs)
     if (chance.fraction() < 0.3) return
     const ackedMs = truth.nowMs
@@ -170,32 +183,17 @@ export class Load {
     truth.element(key, element, 'removed', outcome, calledMs)
   }
 
-  /** A record that every holder had is never "not found", unless they are cut off. */
   async #read (): Promise<void> {
-    const { truth } = this
+    const reader = new Reader(this.truth, this.#options.chance)
     for (let calls = 0; !this.#isOver; calls++) {
-      const cache = this.#cacheOf(calls)
-      // Nodes that stood still or were away have missed some of them.
-      if (calls % NEW_EVERY === 0) await this.#keep(cache, calls)
-      const known = truth.keptBefore(truth.nowMs - LAG_MS)
-      const keys = known.length === 0
-        ? []
-        : Array.from({ length: 20 }, () => this.#options.chance.pick(known))
-      const wasApart = truth.isApart
-      const read = async (): Promise<void> => {
-        const records = await cache.getMany(keys) // throws at once where the cache was closed
-        const missed = keys.filter((_, i) => records[i] === undefined)
-        if (missed.length === 0 || wasApart || truth.isApart) return
-        truth.wrong.push(`not found: ${missed.join()}`)
-      }
-      await truth.outcomeOf(read())
-      await sleep(20)
+      await this.truth.outcomeOf(reader.read(this.#cacheOf(calls)))
+      await sleep(LONG_PAUSE_MS)
     }
   }
 
   async #keep (cache: Cache, i: number): Promise<void> {
     const key = `kept${KEPT + i}`
-    const put = cache.put(key, { i }, { ack: { durable: 'all' } })
+    const put = cache.put(key, { i }, { ack: BY_ALL })
     if (await this.truth.outcomeOf(put) === 'done') this.truth.keeps(key, { i })
   }
 
@@ -295,7 +293,7 @@ export class Load {
   /** A cluster that refuses everything would have lost nothing. */
   async #writeOnceMore (): Promise<void> {
     const outcomes = await Promise.all(Array.from({ length: COUNTERS_AT_A_TIME }, async (_, i) => {
-      const call = this.#cacheOf(i).increment(`c${i}`, 'n', 1, { ack: { durable: 'all' } })
+      const call = this.#cacheOf(i).increment(`c${i}`, 'n', 1, { ack: BY_ALL })
       const outcome = await this.truth.outcomeOf(call)
       this.truth.added(`c${i}`, 1, outcome)
       return outcome

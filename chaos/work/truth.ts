@@ -9,6 +9,7 @@ import type { Fields } from '../../engine/base/values.js'
 import { MillpondError } from '../../engine/errors.js'
 import type { FaultStep } from '../machines/fault-step.js'
 import type { CrewTally } from './crew-process.js'
+import { Lag } from './lag.js'
 import { stateOf } from './shown.js'
 
 type Outcome = 'done' | 'maybe' | 'not'
@@ -69,6 +70,7 @@ export class Truth {
   readonly series = new Map<string, Series>()
   readonly sets = new Map<string, Map<string, ElementState>>()
   readonly #kept = new Map<string, Kept>()
+  readonly lag = new Lag()
   /** Answers to readers and consumers that cannot be. */
   readonly wrong: string[] = []
   readonly faults: NotedFault[] = []
@@ -83,6 +85,8 @@ export class Truth {
   failures = 0
   /** The writes that were acknowledged. */
   written = 0
+  /** Records that were read, and could have been too old. */
+  judgedReads = 0
   #p99Ms = 0
   readonly #beganMs = performance.now()
 
@@ -90,6 +94,7 @@ export class Truth {
   note (what: string, step: FaultStep = 'harm'): void {
     const { nowMs } = this
     this.faults.push({ what, atMs: nowMs, step })
+    this.lag.step(step, nowMs)
     const span = this.spans.at(-1)
     // Harm that follows a mend is to be mended as well.
     if (span !== undefined && span.toMs === undefined) {
@@ -113,6 +118,7 @@ export class Truth {
     const span = this.spans.findLast(each => each.kind === kind)
     if (span === undefined) return
     span.toMs = this.nowMs
+    if (span.mendMs === undefined) this.lag.step('mend', span.toMs)
     span.mendMs ??= span.toMs
   }
 
@@ -175,13 +181,15 @@ export class Truth {
     if (outcome === 'maybe') counter.unsure += by
   }
 
-  reached (key: string, state: number, outcome: Outcome): void {
+  /** @param isByAll whether the write waited for every holder */
+  reached (key: string, state: number, outcome: Outcome, isByAll = false): void {
     const series = this.series.get(key) ?? { sure: -1, last: -1, refused: new Set<number>() }
     this.series.set(key, series)
     if (outcome === 'not') series.refused.add(state)
     else series.last = state
     if (outcome === 'done') {
       series.sure = state
+      this.lag.acknowledge(key, { state, atMs: this.nowMs, isByAll })
       this.written++
     }
   }
@@ -229,9 +237,13 @@ export class Truth {
     return Math.round(performance.now() - this.#beganMs)
   }
 
-  /** Whether the state of a record may be this one now; -1 where nothing is there. */
-  isPossible (key: string, fields: Fields | undefined): boolean {
-    const { sure, last, refused } = this.series.get(key) ?? { sure: -1, last: -1 }
+  /**
+   * Whether a record may be this one now.
+   * @param least its oldest state, -1 for none. Default: the last one that was acknowledged.
+   */
+  isPossible (key: string, fields: Fields | undefined, least?: number): boolean {
+    const { last, refused, ...series } = this.series.get(key) ?? { sure: -1, last: -1 }
+    const sure = least ?? series.sure
     if (fields !== undefined) {
       const state = fields['state'] as number
       return state >= sure && state <= last && !isDelete(state) && refused?.has(state) !== true

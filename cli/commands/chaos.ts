@@ -5,6 +5,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { natsServerPath } from '../../chaos/machines/nats-server.js'
+import { chartOf } from '../../chaos/report/chart.js'
 import { pageOf } from '../../chaos/report/page.js'
 import { summaryOf } from '../../chaos/report/summary.js'
 import { reportText } from '../../chaos/report/text.js'
@@ -83,10 +84,10 @@ async function judgeAndReport (
 ): Promise<Verdict> {
   const scope = new RunScope(line => {
     process.stderr.write(`${line}\n`)
-  })
+  }, signal)
   scope.log(`${scenario.name}, seed ${seed}: ${scenario.shows}`)
   try {
-    const verdict = await judge(scope, scenario, seed, signal)
+    const verdict = await judge(scope, scenario, seed)
     await tell(verdict, flags)
     return verdict
   } finally {
@@ -103,6 +104,7 @@ async function tell (verdict: Verdict, { report, json }: ChaosFlags): Promise<vo
     await writeFile(join(report, 'report.json'), JSON.stringify({ ...summary, samples }))
     await writeFile(join(report, 'report.txt'), text)
     await writeFile(join(report, 'report.html'), pageOf([verdict]))
+    await writeFile(join(report, 'report.svg'), chartOf(verdict))
   }
   if (json === true) await writeNdjson([summary])
   else await writeText(text)

@@ -34,6 +34,7 @@ const verdict = (samples: readonly Sample[], spans: readonly Span[]): Verdict =>
   seed: 1,
   problems: [],
   calls: 10,
+  judgedReads: 4,
   errors: {},
   faults: [],
   spans,

@@ -1,0 +1,40 @@
+/** The reader of the chaos suite tells of answers that are too old, or that lack a record. */
+import test from 'ava'
+import { LAG_MS } from '../../../chaos/work/lag.js'
+import { Reader } from '../../../chaos/work/reader.js'
+import { Truth } from '../../../chaos/work/truth.js'
+import type { Fields } from '../../../engine/base/values.js'
+import type { Cache } from '../../../node/cache/cache.js'
+import { SimRandom } from '../../../sim/random.js'
+
+class TimedTruth extends Truth {
+  atMs = 0
+
+  override get nowMs (): number {
+    return this.atMs
+  }
+}
+
+/** State 1 of `r` is older than the lag, and state 2 is not. */
+async function mistakesOf (records: Readonly<Record<string, Fields>>): Promise<string> {
+  const truth = new TimedTruth()
+  truth.keeps('k', {})
+  truth.reached('r', 0, 'done')
+  truth.reached('r', 1, 'done', true)
+  truth.atMs = LAG_MS
+  truth.reached('r', 2, 'done')
+  const cache = { getMany: (keys: string[]) => Promise.resolve(keys.map(key => records[key])) }
+  await new Reader(truth, new SimRandom(1)).read(cache as unknown as Cache)
+  return truth.wrong.join('\n')
+}
+
+test('a read may miss a write that is younger than the lag, and no older one (R27)', async t => {
+  for (const state of [1, 2]) t.is(await mistakesOf({ k: {}, r: { state } }), '')
+  t.regex(await mistakesOf({ k: {}, r: { state: 0 } }), /state 1 was acknowledged at 0/)
+  t.regex(await mistakesOf({ k: {} }), /read r as undefined/)
+})
+
+test('a read shows no state that nobody wrote, and finds what stays', async t => {
+  t.regex(await mistakesOf({ k: {}, r: { state: 3 } }), /read r as/)
+  t.regex(await mistakesOf({ r: { state: 2 } }), /not found: k/)
+})
