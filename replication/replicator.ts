@@ -230,7 +230,7 @@ export class Replicator {
       written: () => watch.written(),
       fetch: (peer, group) => repairs.differing(peer, group)
     })
-    const expiries = new ExpirySweep(context, { shards, held, peers })
+    const expiries = new ExpirySweep(context, { shards, held, peers, roster })
     const tombstones = new TombstoneCollector(context, { shards, held, peers, coverage })
     this.#closing = [this.writes, flushes, expiries, tombstones, this.#members, repairs, exchange,
       moves, acks, feed, stored, confirmations, strangers, watch, this.#drain]

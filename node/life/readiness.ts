@@ -55,7 +55,10 @@ export class Readiness {
         this.#waiting.add(waiting)
         const timer = timeoutMs === undefined ? undefined : this.#timers.after(
           timeoutMs,
-          () => reject(new TimeoutError(`being ready (${this.#lack() ?? 'ready'})`, timeoutMs))
+          () => {
+            const what = `being ready (${this.#lack() ?? 'ready'})`
+            reject(new TimeoutError(what, timeoutMs, { changed: 'no' }))
+          }
         )
         const stop = signal === undefined
           ? undefined

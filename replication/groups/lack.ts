@@ -18,11 +18,15 @@ export interface Lack {
 }
 
 export function lackOf (
-  { cache, self: { id }, expectNodes }: Pick<CacheContext, 'cache' | 'self' | 'expectNodes'>,
+  { cache, self: { id }, expectNodes, messenger }: CacheContext,
   group: number,
   { apart, away, shelved, expected, conflicts: [conflict], hasSilent }: Lack
 ): string {
   const ofCache = `placement group ${group} of ${cache}`
+  // The others may be well: to give their stores up would be the wrong advice.
+  if (!messenger.transport.connected) {
+    return `${id} has no connection to NATS, and cannot learn what others have of ${ofCache}`
+  }
   if (apart.length > 0) {
     return `${id} has yet to learn what ${
       apart.join(', ')

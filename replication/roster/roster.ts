@@ -57,6 +57,8 @@ export class Roster {
   readonly #near = new Set<string>()
   /** The stores that the last life of this node went on without: they may lack what it took. */
   readonly awayAtLastEnd = new Set<string>()
+  /** Groups of which a store in view had all, as others say: its heartbeats do not say that. */
+  readonly #old = new Set<number>()
   /** By group, the ids of the stores that have something of it; undefined when that changed. */
   #having: Map<number, string[]> | undefined
   /** The stores in view, each with the name of its node. */
@@ -211,7 +213,7 @@ export class Roster {
     this.#having ??= byGroup(this.#stores.values())
     const stores = (this.#having.get(group) ?? []).flatMap(id => this.#stores.get(id) ?? [])
     // A node that is killed as a cluster first starts holds nobody up.
-    const isNew = stores.every(({ groups }) => groups.get(group) !== 'all')
+    const isNew = !this.#old.has(group) && stores.every(({ groups }) => groups.get(group) !== 'all')
     return isNew ? stores.filter(({ groups }) => groups.get(group) !== 'unsure') : stores
   }
 
@@ -227,6 +229,11 @@ export class Roster {
     const near = [...this.#near].flatMap(id => this.#stores.get(id) ?? [])
     const stores = new Set([...this.#of(group), ...near])
     return [...stores].filter(({ id, isLost }) => !isLost && !this.#inView.has(id))
+  }
+
+  /** Whether any store is away that may come back, also one that has handed everything over. */
+  get knowsAbsent (): boolean {
+    return this.#away().some(({ isLost }) => !isLost)
   }
 
   /** The stores of a group that will not come back. */
@@ -251,7 +258,7 @@ export class Roster {
 
   /** Whether no store is known to have had all of the group. */
   isNew (group: number): boolean {
-    return this.#of(group).every(({ groups }) => groups.get(group) === 'part')
+    return this.#of(group).every(({ groups }) => groups.get(group) !== 'all')
   }
 
   /** The loss of these stores was declared, by group: nothing waits for them any more. */
@@ -317,10 +324,10 @@ export class Roster {
         // It is there, whatever loss of it that node remembers.
         const told = known && heardAfter(store, known.told)
         this.#changed ||= told?.count !== known?.told.count
-        if (known !== undefined) {
-          this.#stores.set(store.id, { ...known, lives: lastLives(store.lives, known.lives) })
-        }
-        if (told !== undefined) this.heard(store.id, told)
+        if (known === undefined || told === undefined) continue
+        this.#stores.set(store.id, { ...known, lives: lastLives(store.lives, known.lives) })
+        this.heard(store.id, told)
+        for (const of of known.groups.keys()) if (store.groups.get(of) === 'all') this.#old.add(of)
         continue
       }
       const isLater = known === undefined || order(store, known) > 0

@@ -5,6 +5,9 @@
  * down that they have expired. Any other node may do the same at the same time, as the view
  * of who is first changes: it is the same write wherever it is made.
  *
+ * That write is for good. So a node that has only its own clock waits for the nodes that it knew,
+ * until one is back or their stores are lost (SPEC T3).
+ *
  * A shard that cannot write it down (its log takes nothing, it cannot be read back) is reported and
  * passed over; the next sweep tries it again.
  */
@@ -15,11 +18,13 @@ import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
+import type { Roster } from '../roster/roster.js'
 
 export interface ExpirySweepParts {
   readonly shards: ShardSet
   readonly held: HeldGroups
   readonly peers: CachePeers
+  readonly roster: Pick<Roster, 'knowsAbsent'>
 }
 
 export class ExpirySweep {
@@ -46,8 +51,9 @@ export class ExpirySweep {
    *   over, and the next sweep goes on there
    */
   sweep (): boolean {
-    const { topology, limits, ports } = this.#context
-    const { held } = this.#parts
+    const { topology, limits, ports, membership } = this.#context
+    const { held, roster } = this.#parts
+    if (!membership.time.isShared && roster.knowsAbsent) return true
     const turns = turnsOf(ports)
     const groups = [...held.all]
     let expired = 0

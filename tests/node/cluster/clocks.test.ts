@@ -197,3 +197,39 @@ test('a record dated far ahead refuses writes, and only that record (SPEC T2)', 
     t.regex(uncounted ?? 'reported done', /^SHADOWED "gone": /)
   }
 })
+
+test('a node that is back first, a day ahead, ends no record for good (SPEC T3)', async t => {
+  const cluster = new Cluster(t)
+  await cluster.start('a', 'b')
+  await cluster.untilSettled()
+  const options = { ttlMs: 60 * MINUTE_MS, ack: { durable: 2 } }
+  const calls = KEYS.map((key, n) => () => cluster.cache('a').put(key, { n }, options))
+  t.deepEqual(await failures(cluster, calls), [])
+  await cluster.close('a')
+  await cluster.close('b')
+  cluster.time.setWrong('b', DAY_MS)
+  await cluster.time.wait((await cluster.startNode('b')).whenReady())
+  await cluster.time.advance(5000)
+  await cluster.start('a')
+  await cluster.untilSettled()
+  t.deepEqual(await readAll(cluster, cluster.cache('a')), KEYS.map((_, n) => n))
+})
+
+test('a node that stays alone writes down what has expired in the end (SPEC T3)', async t => {
+  const cluster = new Cluster(t)
+  await cluster.start('a', 'b')
+  await cluster.untilSettled()
+  await cluster.time.wait(cluster.cache('a').put('k', { n: 1 }, { ttlMs: MINUTE_MS, ack: 'all' }))
+  await cluster.close('a')
+  await cluster.close('b')
+  await cluster.start('b')
+  const batches = cluster.cache('b').consume({ group: 'g' })[Symbol.asyncIterator]()
+  await cluster.time.wait(batches.next())
+  let isTold = false
+  const next = batches.next().finally(() => isTold = true)
+  await cluster.time.advance(2 * MINUTE_MS)
+  t.false(isTold)
+  await cluster.time.advance(9 * MINUTE_MS)
+  t.true(isTold)
+  t.like((await next).value, { changes: [{ key: 'k', deleted: true }] })
+})

@@ -193,3 +193,13 @@ test('nodes and networks that come and go are no failure of repair or upkeep', a
   await cluster.untilSettled()
   t.deepEqual(failures(), [])
 })
+
+test('a node without a connection says so, and blames no other node (SPEC R24)', async t => {
+  const cluster = await startCluster(t, ['a', 'b', 'c'], { replicas: 1 })
+  cluster.network.disconnect('a')
+  await cluster.time.until(() => members(cluster, 'a') === 1, 'a to miss the others')
+  await cluster.time.advance(1000)
+  const waited = cluster.node('a').whenReady({ timeoutMs: 10 }).catch((error: unknown) => error)
+  t.like(await cluster.time.wait(waited), { code: 'TIMEOUT', changed: 'no' })
+  t.regex(cluster.node('a').waitsFor ?? '', /^a has no connection to NATS/)
+})

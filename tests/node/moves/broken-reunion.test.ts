@@ -4,7 +4,7 @@
  */
 import test, { type ExecutionContext } from 'ava'
 import type { Transport } from '../../../replication/transport/transport.js'
-import { Cluster, startCluster } from '../../support/cluster.js'
+import { CACHE, Cluster, startCluster } from '../../support/cluster.js'
 
 const KEYS = Array.from({ length: 60 }, (_, i) => `k${i}`)
 const OPTIONS = {
@@ -280,8 +280,9 @@ test('a sole holder that was away waits for a store that is absent (SPEC R19)', 
 })
 
 /** Node a is killed, and d joins c: it has yet to fetch the groups of a. */
-async function newcomerBesideLoss (t: ExecutionContext): Promise<Cluster> {
-  const cluster = await startCluster(t, ['a', 'c'], { ...OPTIONS, replicas: 1 })
+async function newcomerBesideLoss (t: ExecutionContext, groups = 8): Promise<Cluster> {
+  const options = { ...OPTIONS, shards: groups, groups, replicas: 1 }
+  const cluster = await startCluster(t, ['a', 'c'], options)
   cluster.kill('a')
   await cluster.start('d')
   await cluster.time.advance(5000)
@@ -296,6 +297,21 @@ test('a newcomer that had nothing when it was heard last is waited for (SPEC R22
   await cluster.start('a')
   await cluster.time.advance(5000)
   t.regex(cluster.node('a').waitsFor ?? '', /^a waits for d, /)
+})
+
+test('a later newcomer waits for it too: it is told that the group is old (SPEC R22)', async t => {
+  const cluster = await newcomerBesideLoss(t, 16) // some of those of d are then those of e
+  const groupsAt = (name: string, wanted: string): number[] =>
+    (cluster.node(name).status().caches[CACHE]?.held ?? [])
+      .filter(({ phase }) => phase === wanted).map(({ group }) => group)
+  const begun = groupsAt('d', 'syncing')
+  cluster.kill('d')
+  await cluster.time.until(() => heardBy(cluster, 'c') === 0, 'c to miss d')
+  await cluster.start('a', 'e')
+  await cluster.time.advance(5000)
+  t.not(begun.length, 0)
+  const ready = [...cluster.nodes.keys()].flatMap(name => groupsAt(name, 'ready'))
+  t.deepEqual(begun.filter(group => ready.includes(group)), [])
 })
 
 test('a newcomer that had nothing when it said goodbye is not waited for (SPEC R22)', async t => {
