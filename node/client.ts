@@ -1,5 +1,5 @@
 /** A client: writes, reads and consumes over the cluster's nodes, and holds nothing itself. */
-import type { CallOptions } from '../engine/calls/call.js'
+import { assertNoOptions, type CallOptions } from '../engine/calls/call.js'
 import { everyStepInTurn } from '../engine/base/every-step.js'
 import { UnavailableError } from '../engine/errors.js'
 import type { Timers } from '../engine/ports.js'
@@ -54,7 +54,7 @@ export interface MillpondClient {
    */
   forget(store: string, options?: CallOptions): Promise<ForgottenStore[]>
   /** Waits for writes on their way, then disconnects. A second call waits for the first. */
-  close(): Promise<void>
+  close(none?: never): Promise<void>
 }
 
 /**
@@ -156,7 +156,8 @@ class Client implements MillpondClient {
     return this.#caches.forget(store, options)
   }
 
-  close (): Promise<void> {
+  close (none?: never): Promise<void> {
+    assertNoOptions(none, 'close')
     this.#closing ??= this.#disconnect()
     return this.#closing
   }

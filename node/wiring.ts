@@ -11,7 +11,7 @@ import type { Network } from './network.js'
 import { whenRejected } from './guards/checks.js'
 import { guardedPorts } from './guards/guarded-ports.js'
 import { systemPorts } from './system-ports.js'
-import { warn, warningOfWrites } from './observe/warnings.js'
+import { warn, warningOfLosses } from './observe/warnings.js'
 
 /** Bounds, ports and listener that a program gives its node or client, defaults included. */
 export interface Surroundings {
@@ -84,7 +84,7 @@ export function surroundingsOf (wiring: Wiring, call: 'openNode' | 'connect'): S
   return {
     limits,
     ports: ports === undefined ? systemPorts : guardedPorts(ports),
-    onEvent: onEvent === undefined ? warningOfWrites(limits) : guardedListener(onEvent)
+    onEvent: onEvent === undefined ? warningOfLosses(limits) : guardedListener(onEvent)
   }
 }
 

@@ -1,10 +1,10 @@
 /**
  * How long a call may take, and how its caller ends it before that. Calls take the same two
- * options; only `flush` takes none, and `consume`, which may go on for ever, has no `timeoutMs`.
- * All that a call does has to fit into its time (SPEC K1, K5).
+ * options; `flush` and `close` take none, and `consume`, which may go on for ever, has no
+ * `timeoutMs`. All that a call does has to fit into its time (SPEC K1, K5).
  */
 import { assertKnown } from '../checks/known.js'
-import { describe } from '../checks/plain.js'
+import { describe, isPlainObject } from '../checks/plain.js'
 import { AbortedError, type Changed } from '../errors.js'
 import type { Clock } from '../ports.js'
 import { intervals } from '../timing.js'
@@ -53,6 +53,20 @@ export function checkCallOptions (options: CallOptions, where: string): void {
   if (options === NONE) return
   assertKnown(options, KNOWN, where)
   checkCall(options)
+}
+
+/**
+ * For a call that ends when the writes before it do. It may be the listener of an event, so only
+ * what is meant as options is refused.
+ * @throws TypeError
+ */
+export function assertNoOptions (options: unknown, where: string): void {
+  const [name] = isPlainObject(options) ? Object.keys(options) : []
+  if (name === undefined) return
+  throw new TypeError(
+    `${where} takes no options, got ${name}; give timeoutMs or signal to the writes that it ` +
+      'waits for'
+  )
 }
 
 /**

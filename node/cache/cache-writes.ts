@@ -46,8 +46,8 @@ export interface PutOptions extends WriteOptions {
 export interface RepeatableOptions extends AckOptions {
   /**
    * Tells this call from every other one, for programs that repeat a call whose outcome they do not
-   * know: of all calls with one id on one field, in whichever process, one counts. A text of 1 to
-   * limits.maxIdBytes bytes, such as the number of an order. It is remembered for
+   * know: of all calls with one id on one field, or one element of a set, in whichever process, one
+   * counts. A text of 1 to limits.maxIdBytes bytes, such as the number of an order. It is kept for
    * limits.idMemoryMs (70 minutes), and until the field is reset. An element comes back where its
    * add is repeated more than 10 minutes after it was removed. Default: every call counts.
    */

@@ -10,7 +10,7 @@ import { describe } from '../../engine/checks/plain.js'
 import { checkKey, type Fields } from '../../engine/base/values.js'
 import { turnsOf, type Turns } from '../../engine/turns.js'
 import { checkBody } from '../../engine/write/write.js'
-import { abortedBy, CALL_OPTIONS, checkCall, checkCallOptions, NONE,
+import { abortedBy, assertNoOptions, CALL_OPTIONS, checkCall, checkCallOptions, NONE,
   type CallOptions } from '../../engine/calls/call.js'
 import { intervals } from '../../engine/timing.js'
 import { consume } from '../../pubsub/consumer/consume.js'
@@ -300,14 +300,14 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
   }
 
   /**
-   * Logs and publishes what is buffered here, and resolves when every write so far has reached its
-   * write concern. Where some failed since the last call, it rejects and tells of them: of every
-   * one, also of those whose promise was awaited, for it cannot be known who awaits. The next call
-   * tells of later failures only. A part of a patch counts as a write.
-   * @throws ClosedError at once; rejects with WritesFailedError, and LogError when what is buffered
-   *   cannot be logged
+   * Logs and publishes what is buffered here, and ends when every write so far has ended. It tells
+   * of those that failed since the last call, awaited or not; a part of a patch counts as a write.
+   * One call tells of each failure: tasks that share a cache await their own writes instead.
+   * @throws TypeError, ClosedError at once; rejects with WritesFailedError, and LogError when what
+   *   is buffered cannot be logged
    */
-  flush (): Promise<void> {
+  flush (none?: never): Promise<void> {
+    assertNoOptions(none, 'flush')
     this.#assertOpen()
     return this.#flush()
   }

@@ -4,7 +4,7 @@
  *   listen for others (conflicts are found here) -> load -> serve -> first heartbeat
  */
 import { describe } from '../../engine/checks/plain.js'
-import type { CallOptions } from '../../engine/calls/call.js'
+import { assertNoOptions, type CallOptions } from '../../engine/calls/call.js'
 import { ConfigError, type NameTakenError } from '../../engine/errors.js'
 import { HybridClock } from '../../engine/base/hlc.js'
 import { Topology } from '../../engine/topology/topology.js'
@@ -66,12 +66,14 @@ export interface MillpondNode {
   /** The reason for which the node is not ready yet, in words; undefined when it is ready. */
   readonly waitsFor: string | undefined
   /**
-   * Flushes, hands its placement groups over to the nodes that stay, for at most
-   * `timing.drainTimeoutMs` (8000), says goodbye, makes everything durable and disconnects. A
-   * second call waits for the first.
-   * @throws StoreError when something could not be made durable
+   * Waits for the writes of its program, for 5 s at most: flush first where they may take longer.
+   * Then it hands its placement groups over to the nodes that stay, for at most
+   * `timing.drainTimeoutMs` (8000), says goodbye, makes everything durable and disconnects. Where
+   * that time was too short it resolves all the same, after the event `drain-ended` or, without
+   * `onEvent`, a warning of the process. A second call waits for the first.
+   * @throws TypeError at once; rejects with StoreError when something could not be made durable
    */
-  close(): Promise<void>
+  close(none?: never): Promise<void>
 }
 
 /** Settings and store of each cache that a node runs, by name. */
@@ -271,7 +273,8 @@ export class LocalNode implements MillpondNode {
     return this.#leaving.ended
   }
 
-  close (): Promise<void> {
+  close (none?: never): Promise<void> {
+    assertNoOptions(none, 'close')
     return this.#leaving.close()
   }
 

@@ -72,3 +72,14 @@ test('a store of one’s own and settings of another one are refused together', 
     })
   }
 })
+
+test('flush and close refuse a bound that they would not keep (SPEC B3)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  const client = await cluster.connect('c')
+  const bound = { timeoutMs: 100 } as never
+  const refusal = { instanceOf: TypeError, message: /takes no options, got timeoutMs/ }
+  t.throws(() => cluster.cache('a').flush(bound), refusal)
+  t.throws(() => cluster.node('a').close(bound), refusal)
+  t.throws(() => client.close(bound), refusal)
+  await cluster.time.wait(client.close('SIGTERM' as never)) // as the listener of a signal
+})

@@ -2,11 +2,11 @@ import test from 'ava'
 import { TimeoutError, UnavailableError } from '../../../engine/errors.js'
 import { connect, createNetwork, openNode } from '../../../index.js'
 import { waitFor } from '../../../testing/wait-for.js'
-import { warningOfWrites } from '../../../node/observe/warnings.js'
+import { warningOfLosses } from '../../../node/observe/warnings.js'
 
 test('the first failed write of a code is a warning, and warnings are bounded (SPEC B5)', t => {
   const told: string[] = []
-  const listen = warningOfWrites({ maxFailureCodes: 3 }, message => told.push(message))
+  const listen = warningOfLosses({ maxFailureCodes: 3 }, message => told.push(message))
   const fail = (key: string, error: unknown, cache = 'c') =>
     listen({ type: 'write-failed', cache, key, error })
   listen({ type: 'connection', connected: false })
@@ -47,4 +47,16 @@ test.serial('without onEvent a failed write warns, and with it does not (SPEC B5
   await node.close()
   t.is(warnings.length, 1, warnings.join('\n'))
   t.regex(String(warnings[0]), /^a write of "k" in cache c failed: /)
+})
+
+test('data that is lost, or was not handed over, is a warning (SPEC B5)', t => {
+  const told: string[] = []
+  const listen = warningOfLosses({ maxFailureCodes: 3 }, message => told.push(message))
+  for (let times = 0; times < 2; times++) {
+    listen({ type: 'drain-ended', cache: 'c', groups: [1, 2] })
+    listen({ type: 'data-lost', cache: 'c', groups: [1], nodes: ['a'] })
+  }
+  t.is(told.length, 2)
+  t.regex(String(told[0]), /before others had all of cache c/)
+  t.regex(String(told[1]), /^cache c goes on without the stores of a/)
 })
