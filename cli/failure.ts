@@ -4,7 +4,7 @@
  *
  *   1    the command ran, and the answer is no: no such record, rows refused under --strict or all,
  *        replicas that differ, an output or input that broke off, a cluster that stopped answering
- *        on the way
+ *        on the way, a node in memory that could not hand over
  *   2    the command could not start: an unreachable server or cluster, a store that cannot be
  *        opened, settings that contradict the cluster's or the data directory's; or a flag cannot
  *        be, which may show only when the cluster was asked

@@ -1,8 +1,9 @@
 /**
- * SIGINT and SIGTERM as an AbortSignal: a command winds up what it is doing and ends well. A second
- * signal ends the process at once.
+ * SIGINT and SIGTERM as an AbortSignal: a command winds up what it is doing and ends well. A later
+ * signal ends the process at once, unless it is a copy of the first.
  */
 import { constants } from 'node:os'
+import { intervals } from '../engine/timing.js'
 
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const
 
@@ -14,8 +15,11 @@ export interface Interrupt {
 
 export function onInterrupt (): Interrupt {
   const controller = new AbortController()
+  let firstMs: number | undefined
   const listener = (name: NodeJS.Signals): void => {
-    if (controller.signal.aborted) process.exit(128 + constants.signals[name])
+    const nowMs = performance.now()
+    firstMs ??= nowMs
+    if (nowMs - firstMs > intervals.sameSignalMs) process.exit(128 + constants.signals[name])
     controller.abort()
   }
   for (const name of SIGNALS) process.on(name, listener)

@@ -412,6 +412,11 @@ export const intervals = Object.freeze({
   /** How often the command that runs a node says what the node waits for before it is ready. */
   readyReportMs: 5000,
   /**
+   * Signals that follow each other within this time are one: npm passes Ctrl-C on to a command that
+   * has had it from the terminal already.
+   */
+  sameSignalMs: 1000,
+  /**
    * How long the calls of a process follow its last write to a record: by then its holder has
    * published it, which takes a flush and its rest, and the others have merged it.
    */

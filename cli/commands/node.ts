@@ -1,17 +1,20 @@
 /**
  * `millpond node`: runs a node until SIGINT or SIGTERM. The node then says goodbye and makes
- * everything durable, and the command ends with status 0.
+ * everything durable, and the command ends with status 0. It ends with 1 where the node had its
+ * data in memory, and could not hand all of it over.
  *
  * Standard output gets one line when the node has all that it should hold, for a script that waits
  * for that before it stops the next one; everything else is logged.
  */
 import { usualSettings, type NodeConfig } from '../../node/config.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
+import { everyStepInTurn } from '../../engine/base/every-step.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { ClosedError, ConfigError, TimeoutError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { MillpondNode } from '../../node/life/local-node.js'
 import type { Logger } from '../../node/observe/logger.js'
+import type { MetricsServer } from '../../node/observe/metrics-server.js'
 import { openNode } from '../../node/open-node.js'
 import { natsConfig, type CacheFlags } from '../cluster.js'
 import { CommandError, EXIT, starting } from '../failure.js'
@@ -48,9 +51,16 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
     () => signal.aborted
   )
   const config = nodeConfig(flags)
-  const node = await starting(openNode(config, { onEvent }))
+  let isHandedOver = true
+  const node = await starting(openNode(config, {
+    onEvent (event) {
+      if (event.type === 'drain-ended') isHandedOver = false
+      return onEvent(event)
+    }
+  }))
+  let server: MetricsServer | undefined
   try {
-    const server = await serveMetrics(() => node.status(), () => [], () => node.waitsFor)
+    server = await serveMetrics(() => node.status(), () => [], () => node.waitsFor)
     if (await isReady(node, logger, signal)) {
       // A cache may need others to be restarted first (MillpondNode.whenReady).
       logger.info({
@@ -73,10 +83,17 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
       )
       await Promise.race([aborted(signal), node.ended])
     }
-    await server?.close()
   } finally {
     logger.info({}, 'stopping')
-    await close(node)
+    // A supervisor that finds the port closed may kill the node while it hands over.
+    await everyStepInTurn([() => close(node), async () => await server?.close()])
+  }
+  if (!isHandedOver && config.dataDir === undefined) {
+    throw new CommandError(
+      EXIT.no,
+      `${node.name} ended before others had all of ${cache}, and what they lack is lost; with ` +
+        '--data it would be on disk'
+    )
   }
   logger.info({}, 'stopped')
 }
