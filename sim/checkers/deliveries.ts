@@ -30,7 +30,8 @@ export class Deliveries {
       for (const change of changes) {
         const { key, shard, version, fields } = change
         const before = versions.get(key)
-        const meetsItsEnd = change.deleted && model.fields.unknownEnds.has(key)
+        const meetsItsEnd = model.fields.unknownEnds.has(key) &&
+          (change.deleted || Number(fields['n'] ?? 0) < Number(before?.fields['n'] ?? 0))
         const back = before === undefined || meetsItsEnd ? null : goneBack(key, before, change)
         if (back !== null) return `group ${this.group} was shown ${key} in ${back}`
         versions.set(key, { shard, version, fields })

@@ -36,8 +36,8 @@ export class FieldsModel {
   readonly #byKey = new Map<string, Map<string, FieldOp[]>>()
   readonly #ended = new Map<string, readonly string[]>()
   /**
-   * Records whose end a new cluster did not know of. When it meets the old one, they read as
-   * deleted until their operations are taken again (SPEC E18).
+   * Records whose end a new cluster did not know of. When it meets the old one, they lack their
+   * increments until these are taken again (SPEC E18); without elements they read as deleted.
    */
   readonly unknownEnds = new Set<string>()
   readonly #isGuaranteed: Certain
