@@ -62,8 +62,11 @@ export function buryAgain (
     const grave = graveOf(floor, key, name)
     const row = unsetting([name])
     // The stamp of the tombstone is not remembered: a value of its version may have come after it.
-    const below = claimed.includes(name) ? grave : grave - 1
-    bufferWrite(state, { key, version: below, stamp: rightAfter(stamp), row })
+    // With a stamp after the entry, the write would pass for a reset that had seen its operations.
+    const date = claimed.includes(name)
+      ? { version: grave, stamp: grave }
+      : { version: grave - 1, stamp: rightAfter(stamp) }
+    bufferWrite(state, { key, ...date, row })
     const { shape } = row
     takeAgainAfter(state, { key, version: grave, stamp: grave, shape, clears: false })
   }

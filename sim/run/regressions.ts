@@ -67,6 +67,10 @@ export const REGRESSIONS: readonly Regression[] = [
       'dated ahead.'
   },
   {
+    seed: 558,
+    what: 'Increments were not taken again after a delete whose tombstone had been dropped.'
+  },
+  {
     seed: 750,
     what: 'Of two processes under one name the wrong one answered, and batches that were missing ' +
       'counted as merged.'

@@ -402,8 +402,8 @@ test('an add below an unseen tombstone is unset by replicas that dropped it (SPE
   outsider.write(put('k', 55, { c: 3 }, 61))
   outsider.write({
     key: 'l',
-    version: 62,
-    stamp: 62,
+    version: 42, // one that is dated after the delete is taken again (SPEC E18)
+    stamp: 42,
     row: NO_ROW,
     operations: [{ kind: 'increment', field: 'n', by: 1 }]
   })

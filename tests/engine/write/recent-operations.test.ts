@@ -150,6 +150,22 @@ test('a delete that comes with the whole state of a peer ends nothing that is da
   t.deepEqual(b.get('k'), { n: 1 })
 })
 
+for (const first of ['the holder', 'the other one'] as const) {
+  test(`a delete whose tombstone is gone ends nothing later, where ${first} learns first`, t => {
+    const [a, b] = [openShard(1), openShard(2)]
+    operate(a, 1, increment(100))
+    a.write(del('k', 10))
+    a.collect({ stable: a.stateVector, before: 15, forcedBefore: 0 })
+    operate(a, 20, increment(5))
+    operate(b, 9, increment(1000))
+    operate(b, 21, increment(1))
+    if (first === 'the other one') a.merge(b.encode())
+    b.reset(a.encode(), a.floor)
+    exchange(a, b)
+    t.deepEqual([a.get('k'), b.get('k')], [{ n: 6 }, { n: 6 }])
+  })
+}
+
 test('a removal by a slow clock is ended by no reset that leaves the add', t => {
   const [a, b] = [openShard(1), openShard(2)]
   operate(a, 100, add('x'))
