@@ -5,7 +5,9 @@
 import { messageOf } from '../../engine/base/thrown.js'
 import { MillpondError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import type { OnMillpondEvent } from '../events.js'
+import type { MillpondEvent, OnMillpondEvent } from '../events.js'
+
+type LossEvent = Extract<MillpondEvent, { type: 'write-failed' | 'drain-ended' | 'data-lost' }>
 
 export function warn (message: string): void {
   process.emitWarning(message, 'MillpondWarning')
@@ -23,41 +25,33 @@ export function warningOfLosses (
   const codes = new Set<string>()
   /** Two for each cache that the node runs. */
   const losses = new Set<string>()
-  const once = (told: Set<string>, kind: string, message: () => string): void => {
-    if (told.has(kind)) return
-    told.add(kind)
-    tell(message())
-  }
   return event => {
-    if (event.type === 'write-failed' && codes.size < maxFailureCodes) {
-      const { cache, key, error } = event
-      once(
-        codes,
-        `${cache} ${error instanceof MillpondError ? error.code : ''}`,
-        () =>
-          `a write of ${JSON.stringify(key)} in cache ${cache} failed: ${
-            messageOf(error)
-          }; later ` +
-          'ones of this kind are not told: await writes, await flush(), or give onEvent'
-      )
-    } else if (event.type === 'drain-ended') {
-      once(
-        losses,
-        `${event.cache} ${event.type}`,
-        () =>
-          `this node closes before others had all of cache ${event.cache}: what they lack is in ` +
-          'its data directory, or lost where it has none'
-      )
-    } else if (event.type === 'data-lost') {
-      once(
-        losses,
-        `${event.cache} ${event.type}`,
-        () =>
-          `cache ${event.cache} goes on without the stores of ${
-            event.nodes.join(', ')
-          }, and lacks ` +
-          'what only they had; later losses are not told: give onEvent'
-      )
+    if (event.type === 'write-failed') {
+      const code = event.error instanceof MillpondError ? event.error.code : ''
+      const kind = `${event.cache} ${code}`
+      if (codes.has(kind) || codes.size >= maxFailureCodes) return
+      codes.add(kind)
+      tell(warningOf(event))
+    } else if (event.type === 'drain-ended' || event.type === 'data-lost') {
+      const kind = `${event.cache} ${event.type}`
+      if (losses.has(kind)) return
+      losses.add(kind)
+      tell(warningOf(event))
     }
   }
+}
+
+function warningOf (event: LossEvent): string {
+  const { cache } = event
+  if (event.type === 'write-failed') {
+    const write = `a write of ${JSON.stringify(event.key)} in cache ${cache}`
+    return `${write} failed: ${messageOf(event.error)}; later ones of this kind are not told: ` +
+      'await writes, await flush(), or give onEvent'
+  }
+  if (event.type === 'drain-ended') {
+    return `this node closes before others had all of cache ${cache}: what they lack is in its ` +
+      'data directory, or lost where it has none'
+  }
+  return `cache ${cache} goes on without the stores of ${event.nodes.join(', ')}, and lacks what ` +
+    'only they had; later losses are not told: give onEvent'
 }
