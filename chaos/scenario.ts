@@ -27,6 +27,8 @@ export interface Arena {
   readonly truth: Truth
   /** @throws AbortError when the run is to end early */
   readonly sleep: (ms: number) => Promise<void>
+  /** The load rests until this work has ended. */
+  readonly restFor: <T>(work: Promise<T>) => Promise<T>
   /** Something that has to be so, in words for the case that it is not. Default check: always. */
   readonly expect: (holds: boolean, what: string, check?: Problem['check']) => void
 }
@@ -158,6 +160,7 @@ export async function judge (
       sleep: async ms => {
         await sleep(ms, undefined, signal === undefined ? {} : { signal })
       },
+      restFor: work => load.restFor(work),
       expect: (holds, what, check = 'always') => {
         if (!holds) problems.push({ check, what: `not so: ${what}` })
       }

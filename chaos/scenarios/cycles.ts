@@ -18,13 +18,15 @@ export const cycles: readonly Scenario[] = [{
   nodes: NAMES,
   replicas: 2,
   ack: 'majority',
-  run: async ({ cluster, sleep, expect }) => {
+  run: async ({ cluster, sleep, expect, restFor }) => {
     const usages: Usage[][] = []
     for (let cycle = 0; cycle < CYCLES; cycle++) {
       await turnOver(cluster, cycle)
       for (const name of NAMES) for (const link of cluster.linksOf(name)) link.reset()
-      await sleep(1000)
-      usages.push(await Promise.all(NAMES.map(name => cluster.usageOf(name))))
+      await sleep(700)
+      // Under a load a node has 9 to 32 timers, from one moment to the next.
+      const looked = sleep(300).then(() => Promise.all(NAMES.map(name => cluster.usageOf(name))))
+      usages.push(await restFor(looked))
     }
     for (const [i, name] of NAMES.entries()) {
       // The least of several looks: one of them may come amid the work of a moment.

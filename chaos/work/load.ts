@@ -64,6 +64,8 @@ export class Load {
   readonly #traces = new Set<Promise<void>>()
   readonly #seen = new Map<string, number>()
   readonly #end = new AbortController()
+  /** The loops wait for it between their calls. */
+  #rest: Promise<unknown> = Promise.resolve()
   #isOver = false
 
   constructor (cluster: Cluster, options: LoadOptions) {
@@ -112,8 +114,19 @@ export class Load {
       if (kind === 2) {
         this.#trace(cache, `s${writer % 4}.${this.#turn(SET_FOR_MS)}`, `e${writer}.${i}`)
       }
-      await sleep(chance.fraction() * PAUSE_MS)
+      await this.#pause(chance.fraction() * PAUSE_MS)
     }
+  }
+
+  async #pause (ms: number): Promise<void> {
+    await sleep(ms)
+    await this.#rest
+  }
+
+  /** Writers and readers begin no call until the work has ended. */
+  restFor<T> (work: Promise<T>): Promise<T> {
+    this.#rest = Promise.allSettled([work])
+    return work
   }
 
   #turn (ofMs: number): number {
@@ -134,7 +147,7 @@ export class Load {
     for (let i = 0; !this.#isOver; i++) {
       await this.#put(this.#cacheOf(i), `r.all.${i % CONFIRMED}`, BY_ALL)
       if (i % NEW_EVERY === 0) await this.#keep(this.#cacheOf(i / NEW_EVERY), i)
-      await sleep(LONG_PAUSE_MS)
+      await this.#pause(LONG_PAUSE_MS)
     }
   }
 
@@ -187,7 +200,7 @@ export class Load {
     const reader = new Reader(this.truth, this.#options.chance)
     for (let calls = 0; !this.#isOver; calls++) {
       await this.truth.outcomeOf(reader.read(this.#cacheOf(calls)))
-      await sleep(LONG_PAUSE_MS)
+      await this.#pause(LONG_PAUSE_MS)
     }
   }
 
