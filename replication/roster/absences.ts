@@ -1,15 +1,19 @@
 /**
  * How long stores have been away: one that is away for too long is lost. A store whose node runs
  * without its cache is not away, for the data is there (roster.ts).
+ *
+ * The absences of a node that crashes again and again add up, so that it is not waited for without
+ * end. The time between them never counts. A store that served meanwhile begins anew: it may be the
+ * only one with what it took then (SPEC R22).
  */
 import type { Clock } from '../../engine/ports.js'
 import { intervals, type Timing } from '../../engine/timing.js'
 import type { NodeStore } from './node-stores.js'
 
 interface Absence {
-  /** On the monotonic clock. */
+  /** On the monotonic clock; later by the times in which the store was there. */
   readonly sinceMs: number
-  /** There again since then: a node that crashes again and again is not waited for any longer. */
+  /** There again since then, and not ready so far. */
   backMs: number | undefined
 }
 
@@ -29,6 +33,11 @@ export class Absences {
     for (const id of this.#absences.keys()) if (!known.has(id)) this.#absences.delete(id)
   }
 
+  /** A store in view is ready for a placement group: its next absence is a new one. */
+  serves (id: string): void {
+    this.#absences.delete(id)
+  }
+
   isThere (id: string): void {
     const absence = this.#absences.get(id)
     if (absence !== undefined) absence.backMs ??= this.#clock.monotonicMs()
@@ -37,8 +46,11 @@ export class Absences {
   isAway (id: string): void {
     const nowMs = this.#clock.monotonicMs()
     const { sinceMs = nowMs, backMs = nowMs } = this.#absences.get(id) ?? {}
-    const wasBack = nowMs - backMs > intervals.backForGoodMs
-    this.#absences.set(id, { sinceMs: wasBack ? nowMs : sinceMs, backMs: undefined })
+    const thereMs = nowMs - backMs
+    this.#absences.set(id, {
+      sinceMs: thereMs > intervals.backForGoodMs ? nowMs : Math.min(nowMs, sinceMs + thereMs),
+      backMs: undefined
+    })
   }
 
   /** For so long this node had no connection and could hear nobody: that was no absence. */

@@ -97,7 +97,9 @@ export class Roster {
       const having = new Map<number, Having>()
       for (const [group, has] of groups) {
         having.set(group, most(HAVING[has], before?.groups.get(group)))
-        if (has === 'ready') ready.set(group, (ready.get(group) ?? 0) + 1)
+        if (has !== 'ready') continue
+        ready.set(group, (ready.get(group) ?? 0) + 1)
+        this.#absences.serves(store.id)
       }
       const isMoved = before !== undefined && (before.isMoved || before.node !== store.node)
       this.#near.delete(store.id)

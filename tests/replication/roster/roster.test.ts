@@ -323,12 +323,39 @@ test('a directory that starts under the name of another node does not replace it
   t.deepEqual([again.missing(0).length, again.lost(0).length], [1, 0])
 })
 
-test('a node that crashes again and again is waited for no longer than one that is gone', t => {
+test('a store that was back and ready has its whole time again (SPEC R22)', t => {
+  const { look, pass, missing, lost } = open()
+  look(holding(a, undefined), holding(b, 'ready'))
+  look(holding(a, 'empty'))
+  pass(590)
+  look(holding(a, 'empty'), holding(b, 'ready'))
+  pass(5)
+  look(holding(a, 'empty'))
+  pass(599)
+  t.deepEqual([missing(), lost()], ['b', ''])
+  pass(1)
+  t.deepEqual([missing(), lost()], ['', 'b'])
+})
+
+test('the time in which a store was there is no absence (SPEC R22)', t => {
+  const { look, pass, missing, lost } = open()
+  look(holding(a, undefined), holding(b, 'ready'))
+  look(holding(a, 'empty'))
+  pass(10)
+  look(holding(a, 'empty'), holding(b, 'something'))
+  pass(1000)
+  look(holding(a, 'empty'))
+  pass(589)
+  t.deepEqual([missing(), lost()], ['b', ''])
+})
+
+test('the absences of a node that crashes again and again add up (SPEC R22)', t => {
   const { look, pass, missing, lost } = open()
   look(holding(a, 'something'), holding(b, 'ready'))
   look(holding(a, 'something'))
   for (let i = 0; i < 6; i++) {
-    pass(90)
+    t.deepEqual([missing(), lost()], ['b', ''])
+    pass(100)
     look(holding(a, 'something'), holding(b, 'empty'))
     pass(10)
     look(holding(a, 'something'))
