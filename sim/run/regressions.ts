@@ -71,6 +71,10 @@ export const REGRESSIONS: readonly Regression[] = [
     what: 'Increments were not taken again after a delete whose tombstone had been dropped.'
   },
   {
+    seed: 637,
+    what: 'A store was declared lost as soon as it was away: its time counted from an earlier cut.'
+  },
+  {
     seed: 750,
     what: 'Of two processes under one name the wrong one answered, and batches that were missing ' +
       'counted as merged.'

@@ -6,11 +6,12 @@ import type { MillpondEvent } from '../../node/events.js'
 import { checkEqualDigests } from '../checkers/convergence.js'
 import { CursorWatch } from '../checkers/cursors.js'
 import { checkExpired } from '../checkers/expiry.js'
+import { LossWatch } from '../checkers/losses.js'
 import { checkHeard, lackAfterFetch } from '../checkers/ready.js'
 import { checkAcknowledged, checkOrigins } from '../checkers/truth.js'
 import type { HostileMessages } from '../hostile/hostile.js'
 import type { Op } from '../model.js'
-import type { Plan } from '../plan/plan.js'
+import { PACES, type Plan } from '../plan/plan.js'
 import { stackOf, type Violation } from '../violation.js'
 import type { NodeMachine } from './node-machine.js'
 import type { Host, Surroundings } from './surroundings.js'
@@ -39,6 +40,7 @@ export class Lookout {
   readonly #clusters: Plan['clusters']
   readonly #gone: Gone[] = []
   readonly #cursors = new CursorWatch()
+  readonly #losses: LossWatch
   readonly #syncingSinceMs = new Map<string, number>()
   /** Placement groups that became ready in this very step, and lack something. */
   readonly #lacking = new Set<string>()
@@ -46,9 +48,10 @@ export class Lookout {
   readonly #right = new Set<string>()
   #trustedSinceMs = 0
 
-  constructor (world: Watched, clusters: Plan['clusters']) {
+  constructor (world: Watched, { clusters, pace }: Pick<Plan, 'clusters' | 'pace'>) {
     this.#world = world
     this.#clusters = clusters
+    this.#losses = new LossWatch(PACES[pace])
   }
 
   /** Plans the first look; each plans the next one. A violation ends the run. */
@@ -60,6 +63,7 @@ export class Lookout {
         this.#right.clear()
       }
       for (const { name, caches } of this.#clusters) {
+        this.#losses.look(this.#world.nodesOf(name), LOOK_MS)
         for (const cache of Object.keys(caches)) this.#look(name, cache)
       }
       this.lookSoon()
@@ -100,6 +104,10 @@ export class Lookout {
     if (event.type === 'group-phase') this.#phase(host, event)
     if (event.type === 'data-lost') {
       for (const group of event.groups) this.#lacking.delete(idOf(host, event.cache, group))
+      const early = this.#losses.tooSoon(this.#world.nodesOf(host.cluster), event.nodes)
+      if (early !== undefined) {
+        this.#world.fail('no store is declared lost early', `${host.name} gave up ${early}`)
+      }
     }
     const problem = problemOf(event)
     if (problem !== null) this.#world.fail(problem.invariant, `${host.name}: ${problem.detail}`)

@@ -69,7 +69,7 @@ export class World implements Stage, Watched {
       this.coverage,
       () => this.network
     )
-    this.#lookout = new Lookout(this, plan.clusters)
+    this.#lookout = new Lookout(this, plan)
     this.#resends = new Resends(this.coverage, this.limits)
     this.network = new SimNetwork({
       limits: this.limits,
