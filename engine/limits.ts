@@ -483,7 +483,7 @@ const usual = Object.freeze({
   maxIndexes: 16,
   /**
    * Keys an index leaves for later. A key that is written over and over meanwhile costs the index
-   * one update. A query waits for all these keys, for less than a millisecond.
+   * one update. A query waits for all these keys, for a few milliseconds.
    */
   maxUnindexedKeys: 1024,
   /** Fields one query has conditions on: each is checked for every candidate. */
@@ -503,6 +503,11 @@ const usual = Object.freeze({
    * 100,000 records, and 30 ms before the code has run a few times.
    */
   maxQueryCandidates: 2500,
+  /**
+   * Records that a query looks at before other work has a turn. The shard in which it comes to so
+   * many is its last one in that turn, and may add maxQueryCandidates and maxUnindexedKeys.
+   */
+  maxQueryRecordsPerTurn: 500,
   /**
    * Consumers, and consumer groups of a cache, one status lists: a person reads it, and a scrape of
    * metrics has a line for each. Shards or placement groups that one event of a consumer names.

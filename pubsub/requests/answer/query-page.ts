@@ -29,7 +29,7 @@ export function queryPage (
   for (const shard of shards) {
     if (
       records.length >= limit || bytes >= limits.maxPollReplyBytes ||
-      looked >= limits.maxQueryCandidates
+      looked >= limits.maxQueryRecordsPerTurn
     ) return reply({ shard, after: above })
     assertReadable(replicator, shard)
     const page = replicator.shards.indexes.query(shard, conditions, {

@@ -91,6 +91,13 @@ export async function readQueryPage (
     const reply: ReadReply<'find'> = await (node === undefined
       ? requests.askHolder(router, group, 'find', request, call)
       : requests.ask(node, 'find', request, call))
+    looked += reply.looked
+    // A node that asks itself waits for no message. Without a pause, nothing else would run before
+    // the page is full. To decode the records costs as much as to find them.
+    if (looked >= limits.maxQueryRecordsPerTurn) {
+      looked = 0
+      await turnsOf(ports).next()
+    }
     records.push(...decodeRecords(reply.records, limit - records.length, limits))
     bytes += reply.records.length
     position = reply.next === null
@@ -98,14 +105,6 @@ export async function readQueryPage (
       : checkProgress(reply.next, shards, above)
     // A page that looks through a whole cache for little ends in time, and the next one goes on.
     if (ports.clock.monotonicMs() >= call.deadlineMs - call.timeoutMs / 2) break
-    looked += reply.looked
-    if (looked < limits.maxQueryCandidates) {
-      continue
-    }
-    // A node that asks itself waits for no message. Without a pause, nothing else would run before
-    // the page is full.
-    looked = 0
-    await turnsOf(ports).next()
   }
   return { records, next: position }
 }

@@ -336,7 +336,7 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
 
 test('a reply ends after the shard that cost enough, and the query goes on from there', async t => {
   const { write, replicas, reader, time, settle } = await open(t)
-  const many = limits.maxQueryCandidates
+  const many = limits.maxQueryRecordsPerTurn
   const [a] = replicas as [Replica]
   const group = a.replicator.held.all.find(each =>
     a.replicator.held.phase(each) === 'ready'
