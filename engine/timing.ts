@@ -99,8 +99,9 @@ export const TimingConfig = v.strictObject({
    */
   settleMs: v.optional(interval(0), 1500),
   /**
-   * How long a placement group that no node in view holds waits for a store in memory that may have
-   * something of it, 0 to 366 days: then that is declared lost, and the group begins without it.
+   * How long a store in memory may be away before it is declared lost, 0 to 366 days. Until then a
+   * placement group without a proven holder waits for it. Absences that follow closely on each
+   * other add up, unless the store was ready in between (SPEC R22).
    * Longer forgives longer outages of the network, shorter serves again sooner; 10 seconds to 10
    * minutes are sensible. Default one minute.
    */

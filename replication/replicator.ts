@@ -262,7 +262,7 @@ export class Replicator {
    * An operator says that a store will not come back, by its id or the name of its node.
    * @returns the stores that this node had waited for
    */
-  forget (named: string): Array<{ readonly id: string, readonly node: string }> {
+  giveUpStore (named: string): Array<{ readonly id: string, readonly node: string }> {
     const given = [...this.#watch.giveUp(named), ...this.#rollCall.giveUp(named)]
     this.#moves.step()
     return given.map(({ id, node }) => ({ id, node }))

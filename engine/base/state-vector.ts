@@ -7,7 +7,7 @@
 import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
 import { digest64 } from './hash.js'
-import { isIncarnation } from '../checks/parts.js'
+import { isIncarnation } from '../checks/decoded-values.js'
 import type { Limits } from '../limits.js'
 
 export type StateVector = ReadonlyMap<number, number>

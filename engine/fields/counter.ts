@@ -18,7 +18,7 @@
  * Commutative Replicated Data Types" (2011).
  */
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
-import { isCount, isIncarnation, isNumber } from '../checks/parts.js'
+import { isCount, isIncarnation, isNumber } from '../checks/decoded-values.js'
 import { CounterFullError, LimitError } from '../errors.js'
 import { numberOf } from './arguments.js'
 import { contestBest, difference, latestOf } from './deciding.js'

@@ -1,5 +1,5 @@
 /** Maxima and minima: of all values that were given, the greatest or the least is read. */
-import { isNumber } from '../checks/parts.js'
+import { isNumber } from '../checks/decoded-values.js'
 import { numberOf } from './arguments.js'
 import { contestBest } from './deciding.js'
 import type { ClaimBase, FieldKindCells } from './kind.js'

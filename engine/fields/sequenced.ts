@@ -3,7 +3,7 @@
  * the clocks say. A claim without a value unsets the field.
  */
 import { ownText } from '../base/own-text.js'
-import { isCount } from '../checks/parts.js'
+import { isCount } from '../checks/decoded-values.js'
 import { adoptValue, own } from '../base/adopting.js'
 import { describe } from '../checks/plain.js'
 import { measuredBytes, checkOneValue, type Value } from '../base/values.js'

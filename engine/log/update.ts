@@ -18,7 +18,7 @@
  */
 import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
-import { isIncarnation } from '../checks/parts.js'
+import { isIncarnation } from '../checks/decoded-values.js'
 import { UpdateRefusedError } from '../errors.js'
 import type { Limits } from '../limits.js'
 import { readEntry, writeEntry } from '../record/entry-bytes.js'

@@ -17,7 +17,7 @@ import { createDecoder, hasContent, readUint8, readVarString, readVarUint, readV
   writeUint8, writeVarString, writeVarUint, writeVarUint8Array, written, type Decoder,
   type Encoder } from './yjs-bytes.js'
 import { groupedBy } from '../base/grouped.js'
-import { isIncarnation } from '../checks/parts.js'
+import { isIncarnation } from '../checks/decoded-values.js'
 import type { Entry } from '../record/entry.js'
 import { decodeEntry, encodeEntry } from '../record/entry-bytes.js'
 import { UpdateRefusedError } from '../errors.js'

@@ -1,5 +1,5 @@
 /** Claims in encoded entries: [code, field, epoch, ...what its kind adds] each (fields/kind.ts). */
-import { isCount, isName } from '../checks/parts.js'
+import { isCount, isName } from '../checks/decoded-values.js'
 import { NewerReleaseError } from '../errors.js'
 import type { ClaimTuple, Dot } from '../fields/kind.js'
 import type { Claim } from '../fields/kinds.js'

@@ -11,7 +11,7 @@
  * not known here. It is thrown, because the operator of this node has to hear of it (ADR 12).
  */
 import { decodePlain, encodeCbor } from '../bytes/cbor.js'
-import { isCount } from '../checks/parts.js'
+import { isCount } from '../checks/decoded-values.js'
 import { NewerReleaseError } from '../errors.js'
 import { NO_CLAIMS } from '../fields/claims.js'
 import type { Dot } from '../fields/kind.js'

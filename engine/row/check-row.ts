@@ -5,7 +5,7 @@
 import { isUtf8 } from 'node:buffer'
 import { adoptValue } from '../base/adopting.js'
 import { decodeCbor, plainLength } from '../bytes/cbor.js'
-import { isNumber } from '../checks/parts.js'
+import { isNumber } from '../checks/decoded-values.js'
 import type { Limits } from '../limits.js'
 import type { ByteRange } from '../bytes/byte-reader.js'
 

@@ -1,5 +1,5 @@
 /** The shapes that a piece of bytes uses, numbered by their first use, and the rows in it. */
-import { isName } from '../checks/parts.js'
+import { isName } from '../checks/decoded-values.js'
 import type { Limits } from '../limits.js'
 import type { ByteReader } from '../bytes/byte-reader.js'
 import type { ByteWriter } from '../bytes/byte-writer.js'

@@ -13,7 +13,7 @@
  */
 import { decodePlain, encodeCbor } from '../bytes/cbor.js'
 import { maxOverheadBytes } from '../base/entry-overhead.js'
-import { isCount, isIncarnation } from '../checks/parts.js'
+import { isCount, isIncarnation } from '../checks/decoded-values.js'
 import type { Limits } from '../limits.js'
 import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'

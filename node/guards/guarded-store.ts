@@ -3,7 +3,7 @@
  * the cause, and what it gives is checked where it is read. The guard is the one place where that
  * is seen to.
  */
-import { isCount } from '../../engine/checks/parts.js'
+import { isCount } from '../../engine/checks/decoded-values.js'
 import { isBytes } from '../../engine/checks/plain.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { StoreError } from '../../engine/errors.js'

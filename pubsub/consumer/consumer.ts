@@ -179,7 +179,7 @@ export class Consumer implements LiveConsumer {
     if (changes.length > 0) this.#idleSinceMs = clock.monotonicMs()
     if (isStalled) await this.#wake.sleep(intervals.consumerRetryMs)
     if (changes.length === 0 && resets.length === 0) return null
-    const cursors = this.#reader.readSoFar()
+    const cursors = this.#reader.uncommitted()
     const delivered = report.handOut(changes.length)
     return { changes, resets, commit: options => this.#commit(cursors, delivered, options) }
   }
@@ -214,7 +214,7 @@ export class Consumer implements LiveConsumer {
       dirtyShards: positions.dirtyCount,
       behindShards: behindShards.size,
       groupsWithoutHolder: unheld.count,
-      uncommittedShards: this.#reader.readSoFar().length
+      uncommittedShards: this.#reader.uncommitted().length
     }
   }
 

@@ -41,7 +41,7 @@ export class ShardReader {
    * behind there.
    */
   readonly #answered = new Map<number, Set<number>>()
-  /** Shards polled since the last commit. */
+  /** Shards whose cursor moved since it was last committed. */
   readonly #uncommitted = new Set<number>()
   readonly #commits: Pick<Commits, 'write'>
   /** Shards that were started over, and whose start is not committed yet. */
@@ -277,7 +277,7 @@ export class ShardReader {
   }
 
   /** The cursors that moved since they were last committed. */
-  readSoFar (): ShardCursor[] {
+  uncommitted (): ShardCursor[] {
     return this.#cursorsOf([...this.#uncommitted])
   }
 

@@ -29,14 +29,12 @@ export class LostHints {
    */
   async look (): Promise<void> {
     const { context: { router, limits }, holders } = this.#scope
-    const lost = new Map<string, number[]>()
-    for (const group of router.topology.allGroups()) {
+    const suspects = [...router.topology.allGroups()].filter(group => {
       const holder = holders.of(group)
-      if (holder === undefined || this.#asked.has(holder)) continue
-      if (this.#isSuspectAgain(group, router.rootAt(holder, group))) {
-        lost.set(holder, [...lost.get(holder) ?? [], group])
-      }
-    }
+      return holder !== undefined && !this.#asked.has(holder) &&
+        this.#isSuspectAgain(group, router.rootAt(holder, group))
+    })
+    const lost = holders.byHolder(suspects, group => group)
     const questions = [...lost].map(async ([holder, all]) => {
       this.#asked.add(holder)
       try {

@@ -8,7 +8,7 @@
  * Where the whole record is new to the consumer, the changed fields are those of the row.
  */
 import type { Change, ChangedRecord } from '../../engine/changes.js'
-import { isCount, isName } from '../../engine/checks/parts.js'
+import { isCount, isName } from '../../engine/checks/decoded-values.js'
 import type { Limits } from '../../engine/limits.js'
 import type { ByteReader } from '../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'

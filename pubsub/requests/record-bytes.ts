@@ -6,7 +6,7 @@
  *   rows      shapes, count, rows             a row: 0 where there is no record, or 1, shape, row
  *   records   rows, version of the first, (key, version - first) of each
  */
-import { isCount } from '../../engine/checks/parts.js'
+import { isCount } from '../../engine/checks/decoded-values.js'
 import type { Limits } from '../../engine/limits.js'
 import type { ByteReader } from '../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'

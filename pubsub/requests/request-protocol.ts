@@ -94,7 +94,7 @@ export type Asked<Op extends ReadRequest['op']> = Omit<Extract<ReadRequest, { op
 
 const PollPage = v.object({
   shard,
-  /** The reader has seen more than this node. */
+  /** This node cannot answer: it has seen less than the reader, or is unproven (answer/poll.ts). */
   behind: v.boolean(),
   /** This node may lack something: it says nothing but changes until it has heard the others. */
   unproven: v.optional(v.boolean()),

@@ -8,7 +8,7 @@ import type { Member } from '../membership/heartbeat.js'
 import { Placement } from '../membership/placement.js'
 import type { CachePeers } from './cache-peers.js'
 import type { Roster } from '../roster/roster.js'
-import { isGoing, isProven, type Phase } from '../membership/phase-names.js'
+import { isLeavingOrStray, isProven, type Phase } from '../membership/phase-names.js'
 import { lackOf } from './lack.js'
 import { after, type GroupEvent, type HeldState } from './phases.js'
 import { Reunions } from './reunions.js'
@@ -88,7 +88,7 @@ export class HeldGroups {
   /** Whether the group is given up here once its owners have all of it. */
   isGoing (group: number): boolean {
     const phase = this.phase(group)
-    return isGoing(phase) || (phase === 'stale' && !this.#isOwner(group))
+    return isLeavingOrStray(phase) || (phase === 'stale' && !this.#isOwner(group))
   }
 
   /**

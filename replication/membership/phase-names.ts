@@ -22,7 +22,7 @@ export function isReadHere (phase: Phase | undefined): boolean {
   return phase === 'ready'
 }
 
-/** Whether the group is to be handed over to its owners. */
-export function isGoing (phase: Phase | undefined): boolean {
+/** The phases of a hand-over. A stale group may be handed over too (HeldGroups.isGoing). */
+export function isLeavingOrStray (phase: Phase | undefined): boolean {
   return phase === 'leaving' || phase === 'stray'
 }

@@ -12,6 +12,7 @@
  * of their own. They lack the writes of a few seconds, and would wait for groups that are fetched
  * whole.
  */
+import { groupedBy } from '../../engine/base/grouped.js'
 import { goneByMs, type Timer } from '../../engine/ports.js'
 import { flushedMs } from '../../engine/timing.js'
 import type { CacheContext } from '../contexts.js'
@@ -227,16 +228,13 @@ export class GroupMoves {
   #sources (): Map<string, number[]> {
     const { held, peers } = this.#parts
     const all = peers.all()
-    const bySource = new Map<string, number[]>()
-    for (const group of held.in('syncing')) {
+    const bySource = groupedBy(held.in('syncing'), group => {
       // One that came from the other side of a cut has to hear the others first.
       const proven = peers.provenAt(group, all).filter(({ isApart }) => isApart !== true)
-      const source = proven[(this.#failures.get(group) ?? 0) % Math.max(1, proven.length)]
-      if (source !== undefined) {
-        bySource.set(source.id, [...bySource.get(source.id) ?? [], group])
-      }
-    }
-    return bySource
+      return proven[(this.#failures.get(group) ?? 0) % Math.max(1, proven.length)]?.id
+    })
+    bySource.delete(undefined)
+    return bySource as Map<string, number[]>
   }
 
   /**
@@ -270,7 +268,7 @@ export class GroupMoves {
       lost.set(group, [...roster.lost(group), ...rollCall.overlooked])
       held.tell(group, 'proven')
     }
-    watch.declare(lost)
+    watch.beganWithout(lost)
   }
 
   /** Asks the peers who is gone of these groups. @returns the groups of which all have said it */

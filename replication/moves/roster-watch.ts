@@ -33,14 +33,14 @@ export interface RosterWatchParts {
 const HAS: { readonly [phase in Phase]: RosterHas } = {
   syncing: 'partial',
   ready: 'ready',
-  stale: 'something',
-  leaving: 'something',
-  stray: 'something'
+  stale: 'had-all',
+  leaving: 'had-all',
+  stray: 'had-all'
 }
 
 /** A node that may lose what it has fetched, or may be behind, replaces no store that had it. */
 function hasIn (phase: Phase, covers: boolean): RosterHas {
-  return phase === 'ready' && !covers ? 'something' : HAS[phase]
+  return phase === 'ready' && !covers ? 'had-all' : HAS[phase]
 }
 
 export class RosterWatch {
@@ -258,13 +258,13 @@ export class RosterWatch {
   }
 
   /** Groups have begun without these stores. */
-  declare (lost: ReadonlyMap<number, readonly NodeStore[]>): void {
+  beganWithout (lost: ReadonlyMap<number, readonly NodeStore[]>): void {
     const { cache, onEvent } = this.#context
     const groups = [...lost].filter(([, stores]) => stores.length > 0).map(([group]) => group)
     if (groups.length === 0) return
     const nodes = new Set([...lost.values()].flatMap(stores => stores.map(({ node }) => node)))
     for (const group of groups) this.lostGroups.add(group)
-    this.#parts.roster.declareLost(lost)
+    this.#parts.roster.beganWithout(lost)
     this.#saveSoon()
     onEvent({ type: 'data-lost', cache, groups, nodes: [...nodes] })
   }

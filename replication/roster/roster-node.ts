@@ -3,10 +3,11 @@ import type { BeatId, Having } from './known-store.js'
 import type { NodeStore } from './node-stores.js'
 
 /**
- * How much a node in view has of a placement group that it holds: `partial` where it has something,
- * and not what was there before; `empty` where it may have nothing.
+ * How much a node in view has of a placement group that it holds: `had-all` where it has had all of
+ * it, and stands in for no store that is gone; `partial` where it has something, and not what was
+ * there before; `empty` where it may have nothing.
  */
-export type RosterHas = 'ready' | 'something' | 'partial' | 'empty'
+export type RosterHas = 'ready' | 'had-all' | 'partial' | 'empty'
 
 /** A node in view, as the roster sees it. */
 export interface RosterNode {
@@ -21,7 +22,7 @@ export interface RosterNode {
 /** The part of a group that a store is remembered to have, by what its node says. */
 export const HAVING: { readonly [has in RosterHas]: Having } = {
   ready: 'all',
-  something: 'all',
+  'had-all': 'all',
   partial: 'part',
   empty: 'unsure'
 }

@@ -263,8 +263,8 @@ export class Roster {
     return this.#of(group).every(({ groups }) => groups.get(group) !== 'all')
   }
 
-  /** The loss of these stores was declared, by group: nothing waits for them any more. */
-  declareLost (lost: ReadonlyMap<number, readonly NodeStore[]>): void {
+  /** Groups have begun without these stores, which are lost: nothing waits for them any more. */
+  beganWithout (lost: ReadonlyMap<number, readonly NodeStore[]>): void {
     const groups = new Map<string, Set<number>>()
     for (const [group, stores] of lost) {
       for (const { id } of stores) groups.set(id, (groups.get(id) ?? new Set()).add(group))

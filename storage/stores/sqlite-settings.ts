@@ -2,7 +2,7 @@
 import { StoreError } from '../../engine/errors.js'
 import { ROSTER } from '../store.js'
 import type { SqliteFile } from './sqlite-file.js'
-import { START_OVER } from './sqlite-schema.js'
+import { START_OVER } from './sqlite-errors.js'
 import { settingChecksum } from './stored-blobs.js'
 
 export class SqliteSettings {

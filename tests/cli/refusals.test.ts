@@ -109,7 +109,7 @@ test('a flag that cannot be is status 2 also on the way, and a bug is one at any
 
 test('advice about data directories is given in flags, wherever it comes from', async t => {
   const files = ['node/replica/open-store.ts', 'storage/loading.ts',
-    'storage/stores/sqlite-schema.ts', 'storage/stores/sqlite-file.ts']
+    'storage/stores/sqlite-errors.ts', 'storage/stores/sqlite-file.ts']
   for (const file of files) {
     const source = readFileSync(resolve(import.meta.dirname, '../..', file), 'utf8')
     const text = source.replaceAll(/['`] \+\n *['`]/g, '')

@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava'
 import { decodeStateVector, digestOf, encodeStateVector } from '../../engine/base/state-vector.js'
 import { limits } from '../../engine/limits.js'
-import { isGoing } from '../../replication/membership/phase-names.js'
+import { isLeavingOrStray } from '../../replication/membership/phase-names.js'
 import { InProcessNetwork } from '../../replication/transport/in-process/network.js'
 import { ColdShardError } from '../../storage/residency/residency.js'
 import { coldRow, cool } from '../support/cold-shard.js'
@@ -46,7 +46,7 @@ test('a group is not given up while its owner lacks what a cold shard has (SPEC 
     shards.cool(coldRow(shard, { stateVector: seen, digest: digestOf(new Map()) }))
   }
   await time.advance(20_000)
-  for (const group of readyAtB()) t.true(isGoing(held.phase(group)))
+  for (const group of readyAtB()) t.true(isLeavingOrStray(held.phase(group)))
   t.is(held.all.length, SHAPE.groups)
 })
 

@@ -59,7 +59,7 @@ export class RequestServer {
       case 'find':
         return queryPage(replicator, request, limits)
       case 'forget':
-        return replicator.forget(request.store)
+        return replicator.giveUpStore(request.store)
     }
   }
 }

@@ -202,10 +202,10 @@ test('two holders that are behind in one shard mean a pause every time (SPEC C12
 test('cursors that moved since the last commit are those to commit', async t => {
   const { reader } = reading([[page(0), page(1)]])
   await reader.read(10)
-  const cursors = reader.readSoFar()
+  const cursors = reader.uncommitted()
   t.deepEqual(cursors.map(([shard]) => shard), [0, 1])
   reader.committed(cursors.slice(0, 1), [])
-  t.deepEqual(reader.readSoFar().map(([shard]) => shard), [1])
+  t.deepEqual(reader.uncommitted().map(([shard]) => shard), [1])
 })
 
 test('that all holders are behind is said once, and why it starts over (SPEC C13)', async t => {
@@ -294,15 +294,19 @@ test('a commit that does not count is told, and the next one does (SPEC C3, C11)
   ]])
   await reader.read(10)
   // Another consumer of the group has started shard 1 over, and has read a part of it since.
-  reader.committed(reader.readSoFar(), [[1, 3, false]])
+  reader.committed(reader.uncommitted(), [[1, 3, false]])
   t.deepEqual(
     [events, [...positions.dirty()]],
     [[], []],
     'the other program may still be forgetting'
   )
-  t.deepEqual(reader.readSoFar().map(([shard]) => shard), [1], 'it asks again with the next commit')
+  t.deepEqual(
+    reader.uncommitted().map(([shard]) => shard),
+    [1],
+    'it asks again with the next commit'
+  )
   for (let i = 0; i < 2; i++) {
-    reader.committed(reader.readSoFar(), [[1, 3, true], [2, 0, true]])
+    reader.committed(reader.uncommitted(), [[1, 3, true], [2, 0, true]])
   }
   t.deepEqual(events, [{
     type: 'consumer-reset',
@@ -314,7 +318,7 @@ test('a commit that does not count is told, and the next one does (SPEC C3, C11)
   }])
   t.deepEqual([...positions.dirty()], [1])
   t.deepEqual((await reader.read(10)).resets, [], 'its program lacks nothing')
-  const [[shard, next] = []] = reader.readSoFar()
+  const [[shard, next] = []] = reader.uncommitted()
   t.is(shard, 1)
   t.is(decodeCursor(next as Uint8Array, 1, limits).generation, 3)
 })

@@ -1,6 +1,6 @@
 /** The table of phases: the ways a group can go, and that no other leads out of a phase. */
 import test from 'ava'
-import { isGoing, isProven, PHASES } from '../../../replication/membership/phase-names.js'
+import { isLeavingOrStray, isProven, PHASES } from '../../../replication/membership/phase-names.js'
 import { after, type GroupEvent, type GroupState } from '../../../replication/groups/phases.js'
 
 const EVENTS: readonly GroupEvent[] = ['restored', 'owned', 'disowned', 'proven', 'cut-off',
@@ -70,7 +70,7 @@ test('a group is never dropped unproved', t => {
 
 test('only ready and leaving replicas are proven (SPEC R18)', t => {
   t.deepEqual(PHASES.filter(isProven), ['ready', 'leaving'])
-  t.deepEqual(PHASES.filter(isGoing), ['leaving', 'stray'])
+  t.deepEqual(PHASES.filter(isLeavingOrStray), ['leaving', 'stray'])
   t.false(isProven(undefined))
 })
 

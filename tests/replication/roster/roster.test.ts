@@ -64,26 +64,26 @@ function open (maxStores = 3) {
 
 test('a store that is gone is missed, and lost after a time: on disk later (SPEC R22)', t => {
   const { look, pass, missing, lost } = open()
-  t.true(look(holding(a, 'something'), holding(b, 'ready'), holding(c, 'ready')))
+  t.true(look(holding(a, 'had-all'), holding(b, 'ready'), holding(c, 'ready')))
   t.is(missing(), '')
-  look(holding(a, 'something'))
+  look(holding(a, 'had-all'))
   t.is(missing(), 'b,c')
   pass(60)
   t.deepEqual([missing(), lost()], ['b', 'c'])
   pass(540)
   t.deepEqual([missing(), lost()], ['', 'b,c'])
-  look(holding(a, 'something'), holding(b, 'empty'))
+  look(holding(a, 'had-all'), holding(b, 'empty'))
   t.deepEqual([missing(), lost()], ['', 'c'], 'one that is back is neither')
 })
 
 test('a store that handed over, or that enough ready ones cover, is not missed', t => {
   const { look, missing } = open()
-  look(holding(a, 'something'), holding(b, 'ready'))
-  look(holding(a, 'something'), holding(b, undefined))
-  look(holding(a, 'something'))
+  look(holding(a, 'had-all'), holding(b, 'ready'))
+  look(holding(a, 'had-all'), holding(b, undefined))
+  look(holding(a, 'had-all'))
   t.is(missing(), '')
-  look(holding(a, 'something'), holding(b, 'ready'))
-  look(holding(a, 'ready'), holding(c, 'something'))
+  look(holding(a, 'had-all'), holding(b, 'ready'))
+  look(holding(a, 'ready'), holding(c, 'had-all'))
   t.is(missing(), 'b', 'one ready holder of two')
   look(holding(a, 'ready'), holding(c, 'ready'))
   t.is(missing(), '')
@@ -91,19 +91,19 @@ test('a store that handed over, or that enough ready ones cover, is not missed',
 
 test('the name of a node that comes back with another store is a loss at once (SPEC R22)', t => {
   const { look, missing, lost } = open()
-  look(holding(a, 'something'), holding(b, 'ready'))
-  look(holding(a, 'something'), holding(store('b', true, 'new disk'), 'empty'))
+  look(holding(a, 'had-all'), holding(b, 'ready'))
+  look(holding(a, 'had-all'), holding(store('b', true, 'new disk'), 'empty'))
   t.deepEqual([missing(), lost()], ['', 'b'])
 })
 
 test('an operator gives a store up that is gone, and none that is there', t => {
   const { roster, look, missing, lost } = open()
-  look(holding(a, 'something'), holding(b, 'ready'))
+  look(holding(a, 'had-all'), holding(b, 'ready'))
   t.deepEqual(roster.giveUp('b'), [])
-  look(holding(a, 'something'))
+  look(holding(a, 'had-all'))
   t.is(roster.giveUp('b').length, 1)
   t.deepEqual([missing(), lost()], ['', 'b'])
-  roster.declareLost(new Map([[0, roster.lost(0)]]))
+  roster.beganWithout(new Map([[0, roster.lost(0)]]))
   t.deepEqual([missing(), lost()], ['', ''])
 })
 
@@ -111,8 +111,8 @@ test('a store that is heard after it was given up is missed by all again (SPEC R
   const { make } = open(5)
   const [d, e] = [store('d'), store('e')]
   const [there, gone, joined] = [make(), make(d), make(e)]
-  const withD = [holding(a, 'something'), holding(d, 'something')]
-  const withE = [holding(a, 'something'), holding(e, 'something')]
+  const withD = [holding(a, 'had-all'), holding(d, 'had-all')]
+  const withE = [holding(a, 'had-all'), holding(e, 'had-all')]
   const misses = (roster: Roster): boolean => roster.missing(0).some(({ id }) => id === b.id)
   for (const roster of [there, gone]) {
     roster.look([...withD, holding(b, 'ready', 5)], 2)
@@ -137,7 +137,7 @@ test('a store that is heard after it was given up is missed by all again (SPEC R
 
 test('a roster that was written down misses the same stores in the next life', t => {
   const { roster, make, look } = open()
-  look(holding(a, 'something'), holding(b, 'ready'), holding(c, 'ready'))
+  look(holding(a, 'had-all'), holding(b, 'ready'), holding(c, 'ready'))
   const next = make()
   next.load(roster.text())
   t.deepEqual(next.missing(0).map(({ id }) => id), [b.id, c.id])
@@ -153,20 +153,20 @@ test('a roster is bounded, and has itself alone only where no other was', t => {
   look(holding(a, 'ready'))
   t.true(roster.isOwn(0))
   for (let i = 0; i < 10; i++) {
-    t.true(roster.learn(told(holding(store(`n${i}`), 'something'))), `n${i}`)
+    t.true(roster.learn(told(holding(store(`n${i}`), 'had-all'))), `n${i}`)
   }
   t.false(roster.isOwn(0))
   t.is(roster.missing(0).length, 2, 'three, and the one in view stays')
-  t.false(roster.learn(told(holding(store('n9'), 'something'))), 'nothing new')
+  t.false(roster.learn(told(holding(store('n9'), 'had-all'))), 'nothing new')
 })
 
 test('of a roster that is full, a store that is lost goes before one that is missed', t => {
   const { roster, look, missing, lost } = open()
   look(holding(a, 'ready'))
-  roster.learn(told(holding(store('n1'), 'something')))
-  roster.learn(told(holding(store('n2'), 'something')))
+  roster.learn(told(holding(store('n1'), 'had-all')))
+  roster.learn(told(holding(store('n2'), 'had-all')))
   roster.giveUp('n2')
-  roster.learn(told(holding(store('n3'), 'something')))
+  roster.learn(told(holding(store('n3'), 'had-all')))
   t.deepEqual([missing(), lost()], ['n1,n3', ''])
 })
 
@@ -183,8 +183,8 @@ test('a holder that has a part is waited for, and the group is as new (SPEC R22)
   const other = make()
   other.learn(roster.text())
   t.true(other.isNew(0))
-  look(holding(a, 'something'), holding(b, 'ready'))
-  look(holding(a, 'something'), holding(b, 'partial'))
+  look(holding(a, 'had-all'), holding(b, 'ready'))
+  look(holding(a, 'had-all'), holding(b, 'partial'))
   t.false(roster.isNew(0), 'it had all, and lost nothing of it')
 })
 
@@ -192,7 +192,7 @@ test('what a store said last counts, not which roster is asked (SPEC R22)', t =>
   const { make } = open(4)
   const d = store('d')
   const [early, late] = [make(), make(d)]
-  const both = [holding(a, 'something'), holding(d, 'something')]
+  const both = [holding(a, 'had-all'), holding(d, 'had-all')]
   early.look([...both, holding(b, 'ready', 5)], 2)
   late.look([...both, holding(b, undefined, 6)], 2)
   for (const roster of [early, late]) roster.look(both, 2)
@@ -219,7 +219,7 @@ test('a store that others cover is missed by nobody who heard nothing later of i
   const { make } = open(4)
   const d = store('d')
   const [early, late] = [make(), make(d)]
-  const both = [holding(a, 'something'), holding(d, 'something')]
+  const both = [holding(a, 'had-all'), holding(d, 'had-all')]
   early.look([...both, holding(b, 'ready', 5)], 2)
   late.look([...both, holding(b, 'ready', 5)], 2)
   late.look([holding(d, 'ready'), holding(a, 'ready')], 2)
@@ -257,9 +257,9 @@ test('a node that was near and had nothing may have taken writes since (SPEC R22
 
 test('directories that change their nodes are no loss', t => {
   const { roster, look, missing, lost } = open()
-  look(holding(a, 'something'), holding(b, 'ready'), holding(store('d'), 'ready'))
-  look(holding(a, 'something'))
-  look(holding(a, 'something'), holding({ ...b, node: 'd' }, 'something'))
+  look(holding(a, 'had-all'), holding(b, 'ready'), holding(store('d'), 'ready'))
+  look(holding(a, 'had-all'))
+  look(holding(a, 'had-all'), holding({ ...b, node: 'd' }, 'had-all'))
   t.deepEqual([missing(), lost()], ['d', ''])
   t.is(roster.giveUp('d').length, 1)
 })
@@ -277,8 +277,8 @@ test('all that were near when a node ended are waited for in each group (SPEC R2
   const last = make()
   last.load(again.text())
   t.deepEqual(last.missing(0).map(({ node }) => node), ['b'], 'it had all, without c')
-  next.look([holding(a, 'something'), holding(b, 'something'), holding(c, undefined)], 2)
-  next.look([holding(a, 'something'), holding(b, 'something')], 2)
+  next.look([holding(a, 'had-all'), holding(b, 'had-all'), holding(c, undefined)], 2)
+  next.look([holding(a, 'had-all'), holding(b, 'had-all')], 2)
   t.is(next.missing(0).length, 0, 'it was back, and had taken nothing')
   look(holding(a, 'ready'), holding(b, 'ready'))
   t.is(missing(), '', 'this node heard of c to the end')
@@ -286,8 +286,8 @@ test('all that were near when a node ended are waited for in each group (SPEC R2
 
 test('time without a connection is no absence of others (SPEC R22)', t => {
   const { roster, look, pass, missing } = open()
-  look(holding(a, 'something'), holding(b, 'ready'))
-  look(holding(a, 'something'))
+  look(holding(a, 'had-all'), holding(b, 'ready'))
+  look(holding(a, 'had-all'))
   pass(599)
   roster.wasCutOff(500)
   pass(500)
@@ -299,12 +299,12 @@ test('time without a connection is no absence of others (SPEC R22)', t => {
 test('a node that others saw leave is near no longer', t => {
   const { roster, make, look } = open(4)
   const d = store('d')
-  look(holding(a, 'something'), holding(b, undefined), holding(d, undefined))
+  look(holding(a, 'had-all'), holding(b, undefined), holding(d, undefined))
   const next = make()
   next.load(roster.text())
   t.deepEqual(next.missing(0).map(({ node }) => node), ['b', 'd'])
   const other = make(d)
-  const both = [holding(a, 'something'), holding(d, undefined)]
+  const both = [holding(a, 'had-all'), holding(d, undefined)]
   other.look([...both, holding(b, undefined, 5)], 2)
   other.look(both, 2)
   next.look(both, 2)
@@ -342,7 +342,7 @@ test('the time in which a store was there is no absence (SPEC R22)', t => {
   look(holding(a, undefined), holding(b, 'ready'))
   look(holding(a, 'empty'))
   pass(10)
-  look(holding(a, 'empty'), holding(b, 'something'))
+  look(holding(a, 'empty'), holding(b, 'had-all'))
   pass(1000)
   look(holding(a, 'empty'))
   pass(589)
@@ -351,22 +351,22 @@ test('the time in which a store was there is no absence (SPEC R22)', t => {
 
 test('the absences of a node that crashes again and again add up (SPEC R22)', t => {
   const { look, pass, missing, lost } = open()
-  look(holding(a, 'something'), holding(b, 'ready'))
-  look(holding(a, 'something'))
+  look(holding(a, 'had-all'), holding(b, 'ready'))
+  look(holding(a, 'had-all'))
   for (let i = 0; i < 6; i++) {
     t.deepEqual([missing(), lost()], ['b', ''])
     pass(100)
-    look(holding(a, 'something'), holding(b, 'empty'))
+    look(holding(a, 'had-all'), holding(b, 'empty'))
     pass(10)
-    look(holding(a, 'something'))
+    look(holding(a, 'had-all'))
   }
   t.deepEqual([missing(), lost()], ['', 'b'])
 })
 
 test('a store that is given up, or gone for too long, is so in the next life as well', t => {
   const { roster, make, look, pass } = open()
-  look(holding(a, 'something'), holding(b, 'ready'), holding(c, 'ready'))
-  look(holding(a, 'something'))
+  look(holding(a, 'had-all'), holding(b, 'ready'), holding(c, 'ready'))
+  look(holding(a, 'had-all'))
   t.deepEqual(roster.age(() => false), { isChanged: false, nextMs: 60 })
   pass(60)
   t.deepEqual(roster.age(() => false), { isChanged: true, nextMs: 540 })
@@ -393,15 +393,15 @@ test('a store is not lost while its node is there without the cache (SPEC R22)',
     roster.age(() => false)
     return roster.missing(0).map(({ node }) => node)
   }
-  roster.look([holding(a, 'something'), holding(b, 'ready'), holding(c, 'ready')], 2)
+  roster.look([holding(a, 'had-all'), holding(b, 'ready'), holding(c, 'ready')], 2)
   without.set('b', b.id).set('c', null).set('own', undefined).set('new', 'another')
-  roster.look([holding(a, 'something')], 2)
+  roster.look([holding(a, 'had-all')], 2)
   t.deepEqual(missing(), ['b', 'c', 'new'], 'new may have anything')
   nowMs += 100_000
   t.deepEqual(missing(), ['b', 'new'], 'c had it in memory')
   t.is(roster.giveUp('new').length, 1)
   without.delete('b')
-  roster.look([holding(a, 'something')], 2)
+  roster.look([holding(a, 'had-all')], 2)
   nowMs += 599
   t.deepEqual(missing(), ['b'], 'it is away from now on')
   nowMs += 1
