@@ -253,8 +253,8 @@ const usual = Object.freeze({
    */
   maxWaitingIncarnations: 256,
   /**
-   * Deletes a shard remembers after their tombstones were dropped, 12 bytes each. An event older
-   * than a remembered delete is known to be deleted.
+   * Deletes a shard remembers after their tombstones were dropped, 12 bytes each, or 20 beside
+   * deletes with event times. An event older than a remembered delete is known to be deleted.
    */
   maxGravesPerShard: 1024,
   /**

@@ -6,6 +6,8 @@
  *               key), and the version of the tombstone. An event older than that version is known
  *               to be deleted, however late it comes. A reader who saw the tombstone is never shown
  *               the record in an older version
+ *   stamps      of these tombstones, where they are not the version: between events of one time
+ *               the stamp decides
  *   forgotten   a version: no tombstone whose grave is forgotten was newer
  *
  * The number of graves is bounded, so that a shard of many deletes does not grow for ever.
@@ -22,6 +24,7 @@ import { ByteWriter } from '../bytes/byte-writer.js'
 export interface Floor {
   readonly below: StateVector
   readonly graves: ReadonlyMap<number, number>
+  readonly stamps: ReadonlyMap<number, number>
   readonly forgotten: number
   /** The greatest version of a dropped tombstone. */
   readonly newest: number
@@ -32,7 +35,38 @@ const NUL = '\u0000'
 /** Stands in a grave for a record of which some field was unset. No field has an empty name. */
 const SHOWN = ''
 
-export const NO_FLOOR: Floor = { below: new Map(), graves: new Map(), forgotten: 0, newest: 0 }
+export const NO_FLOOR: Floor = {
+  below: new Map(),
+  graves: new Map(),
+  stamps: new Map(),
+  forgotten: 0,
+  newest: 0
+}
+
+type Graves = Pick<Floor, 'graves' | 'stamps'>
+type Dated = Pick<Entry, 'version' | 'stamp'>
+
+/** The date of the tombstone in a grave; -1 in both where there is none. */
+function dateIn ({ graves, stamps }: Graves, hash: number): Dated {
+  const version = graves.get(hash) ?? -1
+  return { version, stamp: stamps.get(hash) ?? version }
+}
+
+function isAfter (a: Dated, b: Dated): boolean {
+  return a.version === b.version ? a.stamp > b.stamp : a.version > b.version
+}
+
+/** Of two tombstones of one name the grave keeps the later one. */
+function bury (
+  into: { readonly [part in keyof Graves]: Map<number, number> },
+  hash: number,
+  date: Dated
+): void {
+  if (!isAfter(date, dateIn(into, hash))) return
+  into.graves.set(hash, date.version)
+  if (date.stamp === date.version) into.stamps.delete(hash)
+  else into.stamps.set(hash, date.stamp)
+}
 
 /**
  * Whether a replica or reader that has seen this much can be told the rest of a shard with this
@@ -43,13 +77,11 @@ export function canPatch ({ below }: Floor, seen: StateVector): boolean {
 }
 
 export function joinFloors (a: Floor, b: Floor, limits: Limits): Floor {
-  const graves = new Map(a.graves)
-  for (const [hash, version] of b.graves) {
-    if ((graves.get(hash) ?? -1) < version) graves.set(hash, version)
-  }
+  const both = { graves: new Map(a.graves), stamps: new Map(a.stamps) }
+  for (const hash of b.graves.keys()) bury(both, hash, dateIn(b, hash))
   return bounded({
     below: join(a.below, b.below),
-    graves,
+    ...both,
     forgotten: Math.max(a.forgotten, b.forgotten),
     newest: Math.max(a.newest, b.newest)
   }, limits)
@@ -60,9 +92,11 @@ function bounded (floor: Floor, { maxGravesPerShard }: Limits): Floor {
   const excess = floor.graves.size - maxGravesPerShard
   if (excess <= 0) return floor
   const byAge = [...floor.graves].sort(([, a], [, b]) => a - b)
+  const graves = new Map(byAge.slice(excess))
   return {
     ...floor,
-    graves: new Map(byAge.slice(excess)),
+    graves,
+    stamps: new Map([...floor.stamps].filter(([hash]) => graves.has(hash))),
     forgotten: Math.max(floor.forgotten, (byAge[excess - 1] as [number, number])[1])
   }
 }
@@ -73,20 +107,20 @@ function bounded (floor: Floor, { maxGravesPerShard }: Limits): Floor {
  */
 export function floorOf (dropped: readonly Entry[]): Floor {
   const below = new Map<number, number>()
-  const graves = new Map<number, number>()
+  const dug = { graves: new Map<number, number>(), stamps: new Map<number, number>() }
   let newest = 0
   let forgotten = 0
-  for (const { key, incarnation, clock, version, clears, fields, extra } of dropped) {
+  for (const { key, incarnation, clock, version, stamp, clears, fields, extra } of dropped) {
     below.set(incarnation, Math.max(clock + 1, below.get(incarnation) ?? 0))
     newest = Math.max(newest, version)
     const isRaised = extra !== null && extra.late > 0
     if (isRaised) forgotten = Math.max(forgotten, version)
     const names = isRaised ? [SHOWN] : [SHOWN, ...Object.keys(fields)]
     for (const hash of clears ? [hashOf(key)] : names.map(name => hashOf(key, name))) {
-      graves.set(hash, Math.max(version, graves.get(hash) ?? 0))
+      bury(dug, hash, { version, stamp })
     }
   }
-  return { below, graves, forgotten, newest }
+  return { below, ...dug, forgotten, newest }
 }
 
 /**
@@ -98,6 +132,21 @@ export function graveOf (floor: Floor, key: string, field?: string): number {
   return field === undefined
     ? ofRecord
     : Math.max(ofRecord, floor.graves.get(hashOf(key, field)) ?? -1)
+}
+
+/** The date of the latest dropped tombstone that hid a field; -1 in both for none. */
+export function graveDateOf (floor: Floor, key: string, field: string): Dated {
+  const [ofRecord, ofField] = [dateIn(floor, hashOf(key)), dateIn(floor, hashOf(key, field))]
+  return isAfter(ofField, ofRecord) ? ofField : ofRecord
+}
+
+/** Whether a dropped tombstone would have hidden this field of an entry or a write (SPEC E3). */
+export function isBuried (
+  floor: Floor,
+  written: Dated & Pick<Entry, 'key'>,
+  field: string
+): boolean {
+  return isAfter(graveDateOf(floor, written.key, field), written)
 }
 
 /**
@@ -134,13 +183,18 @@ function hashOf (key: string, field?: string): number {
   return checksum32(Buffer.from(field === undefined ? name : `${name}${NUL}${field}`))
 }
 
-/** [state vector, forgotten, newest, number of graves, then hash and version of each, by hash] */
-export function encodeFloor ({ below, graves, forgotten, newest }: Floor): Uint8Array {
+/**
+ * [state vector, forgotten, newest, number of graves, then hash and version of each, by hash]. The
+ * stamp of each follows in the same order, where any is not the version.
+ */
+export function encodeFloor ({ below, graves, stamps, forgotten, newest }: Floor): Uint8Array {
   const writer = ByteWriter.begin()
   writer.bytes(encodeStateVector(below))
   for (const value of [forgotten, newest, graves.size]) writer.count(value)
-  for (const pair of [...graves].sort(([a], [b]) => a - b)) {
-    for (const value of pair) writer.count(value)
+  const byHash = [...graves].sort(([a], [b]) => a - b)
+  for (const value of byHash.flat()) writer.count(value)
+  if (stamps.size > 0) {
+    for (const [hash, version] of byHash) writer.count(stamps.get(hash) ?? version)
   }
   return writer.end()
 }
@@ -163,6 +217,14 @@ export function decodeFloor (bytes: Uint8Array, limits: Limits): Floor {
     graves.set(hash, reader.count())
     previous = hash
   }
-  if (reader.left > 0) throw new RangeError('a floor has bytes behind its end')
-  return { below, graves, forgotten, newest }
+  const stamps = new Map<number, number>()
+  const hasStamps = reader.left > 0
+  for (const [hash, version] of hasStamps ? graves : []) {
+    const stamp = reader.count()
+    if (stamp !== version) stamps.set(hash, stamp)
+  }
+  if (reader.left > 0 || (hasStamps && stamps.size === 0)) {
+    throw new RangeError('a floor has bytes behind its end')
+  }
+  return { below, graves, stamps, forgotten, newest }
 }

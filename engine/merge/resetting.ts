@@ -4,16 +4,17 @@
  * shard finds out by comparing: of every entry that the peer has seen, it drops the fields and
  * claims that the peer no longer has, and the entry when nothing is left.
  */
+import { isEndedBy } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
-import { joinFloors, type Floor } from '../garbage/floor.js'
+import { graveDateOf, joinFloors, type Floor } from '../garbage/floor.js'
 import { isMute } from '../garbage/garbage.js'
 import { mergeRuns, type MergeResult } from './merging.js'
 import { buryAgain } from '../write/ending-writes.js'
 import type { TakenOnField } from '../write/recent-operations.js'
-import { takeAgain } from '../write/taking.js'
-import { claimsOf, entriesOf } from '../record/record.js'
+import { takeAgain, takeAgainAfter } from '../write/taking.js'
+import { claimsAbout, claimsOf, entriesOf } from '../record/record.js'
 import type { Run } from '../log/run.js'
 import type { ShardState } from '../shard-state.js'
 import { covers } from '../base/state-vector.js'
@@ -61,11 +62,28 @@ export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor):
   state.floor = joinFloors(state.floor, floor, state.limits)
   forgetRetired(state)
   for (const taken of ended) takeAgain(state, taken)
+  takeAgainAfterGraves(state, floor)
   state.report({ type: 'shard-reset', shard: state.shard, dropped })
   return {
     outcome: 'merged',
     entries: result.outcome === 'merged' ? result.entries : 0,
     maxStamp: result.outcome === 'merged' ? result.maxStamp : 0
+  }
+}
+
+/**
+ * Takes operations again that are dated after a delete of which only the grave came (SPEC E18).
+ * Their claims went with the peer's state, or they had left none, as a maximum below the best.
+ */
+function takeAgainAfterGraves (state: ShardState, floor: Floor): void {
+  if (floor.graves.size === 0) return
+  for (const [key, field] of state.recent.fields()) {
+    const date = graveDateOf(floor, key, field)
+    // Where older claims still show something, the grave is that of another name.
+    const isSpared = claimsAbout(state.index.get(key), field).some(claim =>
+      !kindOf(claim).isMute(claim) && isEndedBy(claim, date.version)
+    )
+    if (!isSpared) takeAgainAfter(state, { key, ...date, shape: { names: [field] }, clears: false })
   }
 }
 

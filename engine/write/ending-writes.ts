@@ -7,7 +7,7 @@ import { bufferWrite } from './write-buffer.js'
 import { takeAgainAfter } from './taking.js'
 import { unsetting } from './write.js'
 import { isEndedBy } from '../fields/claims.js'
-import { graveOf, type Floor } from '../garbage/floor.js'
+import { graveOf, isBuried, type Floor } from '../garbage/floor.js'
 import type { Entry, Extra } from '../record/entry.js'
 import { claimsOf, fieldsClaimed } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
@@ -53,7 +53,7 @@ export function buryAgain (
   spared: ReadonlySet<string> = new Set()
 ): void {
   const { key, version, stamp } = entry
-  const ended = entry.shape.names.filter(name => graveOf(floor, key, name) > version)
+  const ended = entry.shape.names.filter(name => isBuried(floor, entry, name))
   const claimed = fieldsClaimed(entry).filter(field => {
     const grave = spared.has(field) ? -1 : graveOf(floor, key, field)
     return claimsOf(entry).some(claim => claim.field === field && isEndedBy(claim, grave))
@@ -61,11 +61,11 @@ export function buryAgain (
   for (const name of [...ended, ...claimed]) {
     const grave = graveOf(floor, key, name)
     const row = unsetting([name])
-    // The stamp of the tombstone is not remembered: a value of its version may have come after it.
+    // Just above the entry: a value of the tombstone's version may have come after the tombstone.
     // With a stamp after the entry, the write would pass for a reset that had seen its operations.
     const date = claimed.includes(name)
       ? { version: grave, stamp: grave }
-      : { version: grave - 1, stamp: rightAfter(stamp) }
+      : { version: Math.max(version, grave - 1), stamp: rightAfter(stamp) }
     bufferWrite(state, { key, ...date, row })
     const { shape } = row
     takeAgainAfter(state, { key, version: grave, stamp: grave, shape, clears: false })

@@ -14,7 +14,7 @@ import { bufferFields } from './buffered-fields.js'
 import type { Entry } from '../record/entry.js'
 import { keepOf, NO_ROW } from '../row/row.js'
 import { NO_NAMES } from '../row/shape.js'
-import { graveOf, type Floor } from '../garbage/floor.js'
+import { graveOf, isBuried, type Floor } from '../garbage/floor.js'
 import { entriesOf, plainEntriesOf } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
 import { unsetting, type Write } from './write.js'
@@ -61,8 +61,8 @@ export function bufferLate (state: ShardState, write: Write, keepLoser: boolean)
 /**
  * A delete that is older than a dropped one changes nothing: the dropped delete hid everything that
  * this one hides. If replicas have to confirm it, it is logged with a version just below that of
- * the dropped delete. It cannot have the same version: the stamp of the dropped delete is not
- * remembered, and a write of that version may have come after it.
+ * the dropped delete. It cannot have the same version: a write of that version may have come
+ * after the dropped delete.
  */
 function bufferLateDelete (state: ShardState, write: Write, keepLoser: boolean): boolean {
   const grave = graveOf(state.floor, write.key)
@@ -113,7 +113,7 @@ function cutLate (head: Entry | undefined, write: Write, floor: Floor): LateWrit
     const isUnset = !row.shape.sets(name)
     const isRaised = winner !== undefined && lateOf(winner) > 0 && isLater(write, winner)
     if (isSafe(winner, write, name) || (isUnset && !isRaised)) asItIs.add(name)
-    else if (grave > version && !isUnset) {
+    else if (!isUnset && isBuried(floor, write, name)) {
       buried.set(grave, [...buried.get(grave) ?? [], name])
     } else if (version > floor.forgotten && !isOverRaised(winner, write)) asItIs.add(name)
     else {

@@ -86,6 +86,13 @@ export class RecentOperations {
     return this.#young.has(key) || this.#old.has(key)
   }
 
+  /** The fields that operations were taken on here; one may be named twice. */
+  fields (): Array<readonly [key: string, field: string]> {
+    return [...this.#old, ...this.#young].flatMap(([key, ofKey]) =>
+      [...ofKey].filter(([, { taken }]) => taken.length > 0).map(([field]) => [key, field] as const)
+    )
+  }
+
   /** The greatest version of a recent operation on one of these fields; 0 for none. */
   newestOn (key: string, touches: (field: string) => boolean): number {
     let newest = 0

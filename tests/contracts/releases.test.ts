@@ -77,9 +77,11 @@ test('a floor and a snapshot have the same bytes for ever', t => {
   shard.flush()
   t.deepEqual({
     floor: hex(encodeFloor(floorOf(deletes))),
+    stamped: hex(encodeFloor(floorOf([new Entry('k', 1000, 1001, NO_ROW, true, 7, 4)]))),
     snapshot: hex(encodeSnapshot(shard))
   }, {
     floor: '0602ac0202070500e807038aa6ced90284079ef3b8c1038407a4b8c1d20ee807',
+    stamped: '0301070500e80701a4b8c1d20ee807e907',
     snapshot: '050100000000e2010101057072696365e807010700010304016b000003f94100'
   })
 })

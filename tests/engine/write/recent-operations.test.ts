@@ -266,3 +266,39 @@ test('an add that is called again with its id brings back nothing that was remov
     t.false(shard.hasTombstones(1000), 'nothing is left to be dropped')
   }
 })
+
+test('a maximum that left no claim is taken again where a reset brings a grave (SPEC E18)', t => {
+  const raise = (value: number): Operation => ({ kind: 'max', field: 'm', value })
+  const [a, b] = [openShard(1), openShard(2)]
+  operate(b, 1, raise(8))
+  exchange(a, b)
+  a.write(del('k', 10))
+  a.collect({ stable: a.stateVector, before: 15, forcedBefore: 0 })
+  operate(b, 20, raise(3))
+  b.reset(a.encode(), a.floor)
+  exchange(a, b)
+  t.deepEqual([a.get('k'), b.get('k')], [{ m: 3 }, { m: 3 }])
+})
+
+for (const [stamp, left] of [[10, { n: 1 }], [25, undefined]] as const) {
+  test(`an increment at 20 meets the grave of a delete written at ${stamp} (SPEC E18)`, t => {
+    const [a, b] = [openShard(1), openShard(2)]
+    operate(b, 20, increment(1))
+    a.merge(b.encode())
+    a.write({ ...del('k', 10), stamp })
+    a.collect({ stable: a.stateVector, before: 30, forcedBefore: 0 })
+    b.reset(a.encode(), a.floor)
+    exchange(a, b)
+    t.deepEqual([a.get('k'), b.get('k')], [left, left])
+  })
+}
+
+test('the grave of another name makes no increment count twice (SPEC E15)', t => {
+  const [a, b, other] = [openShard(1), openShard(2), openShard(3)]
+  other.write(del('k', 10))
+  other.collect({ stable: other.stateVector, before: 15, forcedBefore: 0 })
+  operate(b, 20, increment(1))
+  a.merge(b.encode())
+  b.reset(a.encode(), { ...a.floor, graves: other.floor.graves })
+  t.deepEqual(b.get('k'), { n: 1 })
+})
