@@ -7,7 +7,9 @@
  * long.
  */
 import type { Timing } from '../../engine/timing.js'
-import type { NodeMachine } from '../world/node-machine.js'
+import type { Machines } from '../world/machines.js'
+import { NodeMachine } from '../world/node-machine.js'
+import type { Host } from '../world/surroundings.js'
 
 /** Views are looked at only now and then: so much of a wait is seen for certain. */
 const SEEN_SHARE = 0.5
@@ -16,29 +18,33 @@ export class LossWatch {
   readonly #lostAfterMs: number
   /** By the machine that missed a node, and the machine of that node. */
   readonly #missedMs = new Map<string, number>()
+  /** By machine, the longest that any other one has missed it. */
+  readonly #longestMs = new Map<string, number>()
 
   constructor (timing: Pick<Timing, 'memoryLostAfterMs' | 'diskLostAfterMs'>) {
     this.#lostAfterMs = Math.min(timing.memoryLostAfterMs, timing.diskLostAfterMs)
   }
 
   /** Notes which nodes of a cluster miss which, for the time since the last look. */
-  look (nodes: readonly NodeMachine[], sinceLastMs: number): void {
+  look (all: readonly Host[], sinceLastMs: number): void {
+    const nodes = all.filter(host => host instanceof NodeMachine)
     for (const { name, process, inside } of nodes) {
       if (process === undefined) continue
       for (const other of nodes) {
         if (other.name === name || inside?.membership.members.has(other.nodeName) === true) continue
         const id = `${name} ${other.name}`
-        this.#missedMs.set(id, (this.#missedMs.get(id) ?? 0) + sinceLastMs)
+        const ms = (this.#missedMs.get(id) ?? 0) + sinceLastMs
+        this.#missedMs.set(id, ms)
+        this.#longestMs.set(other.name, Math.max(ms, this.#longestMs.get(other.name) ?? 0))
       }
     }
   }
 
   /** @returns the first of these losses that came too soon, in words */
-  tooSoon (nodes: readonly NodeMachine[], lost: readonly string[]): string | undefined {
+  tooSoon (machines: Machines, lost: readonly string[]): string | undefined {
     for (const name of lost) {
-      const [only, twin] = nodes.filter(({ nodeName }) => nodeName === name)
-      if (only?.life !== 1 || twin !== undefined) continue
-      const ms = Math.max(...nodes.map(by => this.#missedMs.get(`${by.name} ${only.name}`) ?? 0))
+      if (machines.byName.get(name)?.life !== 1 || machines.doubled.has(name)) continue
+      const ms = this.#longestMs.get(name) ?? 0
       if (ms >= this.#lostAfterMs * SEEN_SHARE) continue
       return `the store of ${name}, which no node has missed for more than about ${ms} ms`
     }

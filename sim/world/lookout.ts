@@ -13,6 +13,7 @@ import type { HostileMessages } from '../hostile/hostile.js'
 import type { Op } from '../model.js'
 import { PACES, type Plan } from '../plan/plan.js'
 import { stackOf, type Violation } from '../violation.js'
+import type { Machines } from './machines.js'
 import type { NodeMachine } from './node-machine.js'
 import type { Host, Surroundings } from './surroundings.js'
 
@@ -28,6 +29,7 @@ interface Gone {
 
 export interface Watched extends Surroundings {
   readonly hostile: HostileMessages
+  readonly machines: Machines
   /** Whether each message arrives, and each process that runs answers soon. */
   readonly isCalm: boolean
   /** Whether records of this world expire. */
@@ -63,7 +65,7 @@ export class Lookout {
         this.#right.clear()
       }
       for (const { name, caches } of this.#clusters) {
-        this.#losses.look(this.#world.nodesOf(name), LOOK_MS)
+        this.#losses.look(this.#world.hostsOf(name), LOOK_MS)
         for (const cache of Object.keys(caches)) this.#look(name, cache)
       }
       this.lookSoon()
@@ -104,7 +106,7 @@ export class Lookout {
     if (event.type === 'group-phase') this.#phase(host, event)
     if (event.type === 'data-lost') {
       for (const group of event.groups) this.#lacking.delete(idOf(host, event.cache, group))
-      const early = this.#losses.tooSoon(this.#world.nodesOf(host.cluster), event.nodes)
+      const early = this.#losses.tooSoon(this.#world.machines, event.nodes)
       if (early !== undefined) {
         this.#world.fail('no store is declared lost early', `${host.name} gave up ${early}`)
       }

@@ -15,6 +15,8 @@ export class Machines {
   readonly byName = new Map<string, Machine>()
   readonly #world: Surroundings
   readonly #plan: Plan
+  /** The names of nodes under which a second machine has run. */
+  readonly doubled = new Set<string>()
   #twins = 0
 
   /** Makes the machines, and plans the start of those that take part from the beginning. */
@@ -67,6 +69,7 @@ export class Machines {
     if (cluster === undefined) return undefined
     const twin = this.#node(cluster, name, original.name)
     this.byName.set(name, twin)
+    this.doubled.add(original.name)
     return twin
   }
 
