@@ -64,6 +64,8 @@ export interface View {
    * from these may be kept until then.
    */
   readonly viewVersion: number
+  /** For how long in all this node could hear nobody (membership/hearing.ts). */
+  readonly deafMs: number
   /** Something that this node holds changed: tell the others soon. */
   selfChanged(): void
   /** The others have to know it before whatever is sent next. */

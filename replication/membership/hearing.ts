@@ -48,6 +48,8 @@ export class Hearing {
   #doubt: { readonly sinceMs: number, isAsked: boolean } | undefined
   /** Whether that was for longer than the failure timeout. */
   #hasWoken = false
+  /** The times without any heartbeat that are over. */
+  #deafMs = 0
   #isCatchingUp = false
   #closed = false
 
@@ -65,9 +67,20 @@ export class Hearing {
     this.#doubtIfLate()
     if (wasDeaf) {
       this.#hasWoken = true
+      this.#deafMs += this.#arrivedMs - sinceMs
       onWake(sinceMs)
     }
     this.take(work)
+  }
+
+  /**
+   * For how long in all this node could hear nobody: it had no connection, or not even its own
+   * heartbeats came for longer than the failure timeout. That time is no absence (SPEC R22).
+   */
+  get deafMs (): number {
+    const { ports: { clock }, pace } = this.#options
+    const silentMs = goneByMs(clock) - this.#arrivedMs
+    return this.#deafMs + (silentMs > pace().failureTimeoutMs ? silentMs : 0)
   }
 
   /** Whether heartbeats that are read now may have waited for longer than the failure timeout. */
@@ -101,7 +114,9 @@ export class Hearing {
     const { sinceMs = Infinity } = this.#doubt ?? {}
     if (this.#doubt !== undefined) this.#drops++
     this.#doubt = undefined
-    this.#arrivedMs = goneByMs(this.#options.ports.clock)
+    const nowMs = goneByMs(this.#options.ports.clock)
+    this.#deafMs += nowMs - this.#arrivedMs
+    this.#arrivedMs = nowMs
     return sinceMs
   }
 

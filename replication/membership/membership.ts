@@ -194,6 +194,11 @@ export class Membership implements View {
     this.#beats.soon()
   }
 
+  /** As Hearing.deafMs. */
+  get deafMs (): number {
+    return this.#hearing.deafMs
+  }
+
   /** As Hearing.readAll. */
   async readAll (patienceMs: number): Promise<void> {
     await this.#hearing.readAll(patienceMs)

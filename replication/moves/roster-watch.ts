@@ -56,6 +56,8 @@ export class RosterWatch {
   #timer: Timer | undefined
   /** Until the next store may be lost. */
   #aging: Timer | undefined
+  /** So much of View.deafMs the roster was told of. */
+  #deafMs = 0
   /** By the number of shards in a group. */
   readonly #emptyRoots = new Map<number, string>()
   /** By node, the groups of which it had nothing at the last look. */
@@ -77,14 +79,7 @@ export class RosterWatch {
     this.#context = context
     this.#parts = parts
     this.remembered = new Remembered(context, parts.peers, parts.client)
-    const { ports: { clock }, messenger: { transport } } = context
-    let lostMs = clock.monotonicMs()
-    this.#connection = transport.onConnection(connected => {
-      const nowMs = clock.monotonicMs()
-      if (connected) parts.roster.wasCutOff(nowMs - lostMs)
-      else lostMs = nowMs
-      this.#age()
-    })
+    this.#connection = context.messenger.transport.onConnection(() => this.#age())
   }
 
   /** The roster was read, and the placement groups of this node are held from now on. */
@@ -158,7 +153,8 @@ export class RosterWatch {
       const covers = keepsFetched && !this.#doubted.has(peer.id)
       const groups = new Map(theirs.map(([group, { phase }]) => [group, hasIn(phase, covers)]))
       if (!isLast) { for (const group of empty) groups.set(group, 'empty') }
-      return { ...this.#storeOf(peer), life: peer.incarnation, groups }
+      const serves = theirs.some(([, { phase }]) => isProven(phase))
+      return { ...this.#storeOf(peer), life: peer.incarnation, groups, serves }
     })
     if (roster.look([own, ...nodes], shape.replicas)) this.#saveSoon()
     const isWhole = held.all.length > 0 && held.all.every(group => isProven(held.phase(group)))
@@ -210,6 +206,9 @@ export class RosterWatch {
     const { roster, held } = this.#parts
     // Without a connection nobody can be heard, and their silence says nothing.
     if (!this.#context.messenger.transport.connected) return
+    const { deafMs } = this.#context.membership
+    if (deafMs > this.#deafMs) roster.wasCutOff(deafMs - this.#deafMs)
+    this.#deafMs = deafMs
     const { isChanged, nextMs } = roster.age(group => isProven(held.phase(group)))
     if (isChanged) {
       this.#saveSoon()

@@ -53,7 +53,7 @@ export class Absences {
     })
   }
 
-  /** For so long this node had no connection and could hear nobody: that was no absence. */
+  /** For so long this node could hear nobody: that was no absence. */
   wasCutOff (forMs: number): void {
     const nowMs = this.#clock.monotonicMs()
     for (const [id, { sinceMs, backMs }] of this.#absences) {

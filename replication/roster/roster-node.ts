@@ -17,6 +17,8 @@ export interface RosterNode {
   /** The heartbeat that said so. */
   readonly told: BeatId
   readonly groups: ReadonlyMap<number, RosterHas>
+  /** Whether it says that it is ready for any group, whatever `groups` makes of that. */
+  readonly serves?: boolean
 }
 
 /** The part of a group that a store is remembered to have, by what its node says. */

@@ -92,15 +92,14 @@ export class Roster {
       nodes.some(({ store }) => !this.#inView.has(store.id))
     this.#inView = new Map(nodes.map(({ store }) => [store.id, store.node]))
     const ready = new Map<number, number>()
-    for (const { store, life, told, groups } of nodes) {
+    for (const { store, life, told, groups, serves } of nodes) {
       const before = this.#stores.get(store.id)
       const having = new Map<number, Having>()
       for (const [group, has] of groups) {
         having.set(group, most(HAVING[has], before?.groups.get(group)))
-        if (has !== 'ready') continue
-        ready.set(group, (ready.get(group) ?? 0) + 1)
-        this.#absences.serves(store.id)
+        if (has === 'ready') ready.set(group, (ready.get(group) ?? 0) + 1)
       }
+      if (serves === true) this.#absences.serves(store.id)
       const isMoved = before !== undefined && (before.isMoved || before.node !== store.node)
       this.#near.delete(store.id)
       const heard = heardAfter(before, told)
@@ -205,7 +204,7 @@ export class Roster {
     if (id !== undefined && this.#stores.has(id) && !this.#inView.has(id)) this.#near.add(id)
   }
 
-  /** For so long this node had no connection and could hear nobody: that was no absence. */
+  /** For so long this node could hear nobody: that was no absence. */
   wasCutOff (forMs: number): void {
     this.#absences.wasCutOff(forMs)
   }

@@ -13,7 +13,7 @@ const TIMING = { memoryLostAfterMs: 60_000, diskLostAfterMs: 600_000 }
 
 test('a store that was given its first entries while it fetched is waited for (SPEC R22)', t => {
   const ports = new VirtualTime(1).ports('a')
-  const view = { viewVersion: 1, pace: { heartbeatMs: 500, failureTimeoutMs: 3000 } }
+  const view = { viewVersion: 1, deafMs: 0, pace: { heartbeatMs: 500, failureTimeoutMs: 3000 } }
   const group = { phase: 'syncing', sequence: 0, root: emptyRoot(1) }
   const store = { id: 'of b', durable: true, openedMs: 1 }
   const peer = { id: 'b', incarnation: 2, count: 1 } as unknown as Member

@@ -18,7 +18,8 @@ const holding = (
   store: of,
   life: 1,
   told: { openedMs: 0, count },
-  groups: new Map(what === undefined ? [] : [[0, what]])
+  groups: new Map(what === undefined ? [] : [[0, what]]),
+  serves: what === 'ready'
 })
 const [a, b, c] = [store('a'), store('b'), store('c', false)]
 
