@@ -7,7 +7,7 @@ import { bufferWrite } from './write-buffer.js'
 import { takeAgainAfter } from './taking.js'
 import { unsetting } from './write.js'
 import { isEndedBy } from '../fields/claims.js'
-import { graveOf, isBuried, type Floor } from '../garbage/floor.js'
+import { graveDateOf, graveOf, isBuried, type Floor } from '../garbage/floor.js'
 import type { Entry, Extra } from '../record/entry.js'
 import { claimsOf, fieldsClaimed } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
@@ -59,12 +59,12 @@ export function buryAgain (
     return claimsOf(entry).some(claim => claim.field === field && isEndedBy(claim, grave))
   })
   for (const name of [...ended, ...claimed]) {
-    const grave = graveOf(floor, key, name)
+    const { version: grave, stamp: written } = graveDateOf(floor, key, name)
     const row = unsetting([name])
     // Just above the entry: a value of the tombstone's version may have come after the tombstone.
     // With a stamp after the entry, the write would pass for a reset that had seen its operations.
     const date = claimed.includes(name)
-      ? { version: grave, stamp: grave }
+      ? { version: grave, stamp: Math.min(grave, written) }
       : { version: Math.max(version, grave - 1), stamp: rightAfter(stamp) }
     bufferWrite(state, { key, ...date, row })
     const { shape } = row

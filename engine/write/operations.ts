@@ -68,7 +68,8 @@ function fieldAt (
   kind: Kind,
   origin: ClaimOrigin
 ): KnownField {
-  const epoch = epochOf(head, field, origin.lastDropped(field))
+  const dropped = origin.lastDropped(field)
+  const epoch = epochOf(head, field, dropped)
   return {
     kind: head === undefined
       ? undefined
@@ -76,7 +77,7 @@ function fieldAt (
       ? kind.name
       : kindIn(head, field, origin.now),
     epoch,
-    reset: Math.max(epoch, latestReset(head, field, 'stamp'))
+    reset: Math.max(epoch, stampOfReset(head, field, dropped))
   }
 }
 
@@ -108,7 +109,13 @@ export function epochOf (head: Entry | undefined, field: string, dropped: number
  * @param dropped as for epochOf
  */
 export function resetWrittenAt (head: Entry | undefined, field: string, dropped: number): number {
-  return Math.max(epochOf(head, field, dropped), latestReset(head, field, 'stamp'))
+  return Math.max(epochOf(head, field, dropped), stampOfReset(head, field, dropped))
+}
+
+/** A reset that is older than another one, dropped or not, has ended nothing and does not count. */
+function stampOfReset (head: Entry | undefined, field: string, dropped: number): number {
+  const latest = Math.max(dropped, latestReset(head, field, 'version'))
+  return latestReset(head, field, 'stamp', latest)
 }
 
 function assertKind (known: FieldKind | undefined, field: string, { name }: Kind): void {
@@ -124,10 +131,12 @@ function assertKind (known: FieldKind | undefined, field: string, { name }: Kind
 function latestReset (
   head: Entry | undefined,
   field: string,
-  date: 'version' | 'stamp'
+  date: 'version' | 'stamp',
+  leastVersion = 0
 ): number {
   let latest = 0
   for (const entry of plainEntriesOf(head)) {
+    if (entry.version < leastVersion) continue
     if (entry.clears || entry.shape.has(field)) latest = Math.max(latest, entry[date])
   }
   return latest

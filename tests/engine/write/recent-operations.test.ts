@@ -302,3 +302,27 @@ test('the grave of another name makes no increment count twice (SPEC E15)', t =>
   b.reset(a.encode(), { ...a.floor, graves: other.floor.graves })
   t.deepEqual(b.get('k'), { n: 1 })
 })
+
+test('a repeated delete below a grave keeps no increment from being taken again (SPEC E18)', t => {
+  const [a, b] = [openShard(1), openShard(2)]
+  a.write(del('k', 5))
+  exchange(a, b)
+  a.write(del('k', 10))
+  a.collect({ stable: a.stateVector, before: 15, forcedBefore: 0 })
+  operate(b, 20, increment(7))
+  b.write({ ...del('k', 5), stamp: 25 })
+  b.reset(a.encode(), a.floor)
+  exchange(a, b)
+  t.deepEqual([a.get('k'), b.get('k')], [{ n: 7 }, { n: 7 }])
+})
+
+test('the burial of a counter spares a put that came after a delete of the future (SPEC E3)', t => {
+  const [a, b, c] = [openShard(1), openShard(2), openShard(3)]
+  operate(b, 1, increment(5))
+  a.write({ ...del('k', 100), stamp: 10 })
+  c.write({ key: 'k', version: 100, stamp: 20, row: rowOf({ n: 6 }) })
+  a.collect({ stable: a.stateVector, before: 200, forcedBefore: 0 })
+  a.merge(b.encode())
+  a.merge(c.encode())
+  t.deepEqual(a.get('k'), { n: 6 })
+})
