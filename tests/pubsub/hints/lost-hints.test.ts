@@ -3,9 +3,11 @@ import test from 'ava'
 import { UnavailableError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
+import { HolderChoice } from '../../../pubsub/consumer-state/holder-choice.js'
 import type { ConsumerScope } from '../../../pubsub/consumer-state/scope.js'
 import { Positions } from '../../../pubsub/consumer-state/positions.js'
 import { LostHints } from '../../../pubsub/hints/lost-hints.js'
+import type { Router } from '../../../replication/membership/router.js'
 
 /** Two placement groups, held by a and b, of which each look finds that something is new there. */
 function looking (answer: (holder: string, groups: readonly number[]) => Promise<unknown>) {
@@ -24,7 +26,9 @@ function looking (answer: (holder: string, groups: readonly number[]) => Promise
         }
       }
     },
-    holders: { of: (group: number) => ['a', 'b'][group] },
+    holders: new HolderChoice(
+      { holders: (group: number) => [['a'], ['b']][group] } as unknown as Router
+    ),
     positions
   } as unknown as ConsumerScope)
   return { lost, positions, asked }
