@@ -2,7 +2,8 @@
  * How long the event loop of this process keeps timers and messages waiting: the gaps between
  * looks that are one turn apart, with the share of the collector known.
  */
-import { PerformanceObserver } from 'node:perf_hooks'
+import { constants, PerformanceObserver, type NodeGCPerformanceDetail,
+  type PerformanceEntry } from 'node:perf_hooks'
 
 /** A stretch of time, in milliseconds since 1970. */
 export interface Gap {
@@ -13,6 +14,11 @@ export interface Gap {
 /** A gap between two looks, and the time that all threads of the process worked in it. */
 interface Turn extends Gap {
   readonly cpuMs: number
+}
+
+interface Collection extends Gap {
+  /** Of the turn in which it came, and of no later one. */
+  readonly sweepMs: number
 }
 
 export interface LongestTurn {
@@ -26,14 +32,21 @@ export interface LongestTurn {
 
 /** Shorter gaps are of no interest, and there are millions of them. */
 const LEAST_GAP_MS = 2
+/**
+ * The event of a full collection ends before the heap is swept. The next allocation of the same
+ * turn may have to sweep, which no event tells. With a million records that took up to a fifth as
+ * long again (a native profile shows V8's Sweeper), so this share counts as the collector's.
+ */
+const SWEEP_SHARE = 0.25
 
 export class TurnMeter {
   readonly #gaps: Turn[] = []
-  readonly #collections: Gap[] = []
+  readonly #collections: Collection[] = []
   readonly #observer = new PerformanceObserver(list => {
-    for (const { startTime, duration } of list.getEntries()) {
-      const fromMs = performance.timeOrigin + startTime
-      this.#collections.push({ fromMs, toMs: fromMs + duration })
+    for (const entry of list.getEntries()) {
+      const fromMs = performance.timeOrigin + entry.startTime
+      const toMs = fromMs + entry.duration
+      this.#collections.push({ fromMs, toMs, sweepMs: sweepMsOf(entry) })
     }
   })
   #lastMs = now()
@@ -69,7 +82,7 @@ export class TurnMeter {
         0,
         ...gaps.map(gap =>
           this.#collections.reduce(
-            (ms, collection) => ms - overlapMs(gap, collection),
+            (ms, collection) => ms - collectorMs(gap, collection),
             Math.min(lengthMs(gap), gap.cpuMs)
           )
         )
@@ -89,6 +102,16 @@ export function now (): number {
 function cpuSoFarMs (): number {
   const { user, system } = process.cpuUsage()
   return (user + system) / 1000
+}
+
+function sweepMsOf (entry: PerformanceEntry): number {
+  const { kind } = (entry as PerformanceEntry & { readonly detail: NodeGCPerformanceDetail }).detail
+  return kind === constants.NODE_PERFORMANCE_GC_MAJOR ? entry.duration * SWEEP_SHARE : 0
+}
+
+function collectorMs (gap: Gap, collection: Collection): number {
+  const ms = overlapMs(gap, collection)
+  return ms > 0 ? ms + Math.min(collection.sweepMs, Math.max(0, gap.toMs - collection.toMs)) : 0
 }
 
 function overlapMs (a: Gap, b: Gap): number {
