@@ -432,8 +432,8 @@ const usual = Object.freeze({
    */
   maxQuarantinedBlobs: 1024,
   /**
-   * Pages (of 4 KiB) of write-ahead log after which they are moved into the database, in a turn of
-   * its own: about 10 ms of work.
+   * Pages (of 4 KiB) of write-ahead log after which they are moved into the database, as one
+   * piece of a turn: about 10 ms of work.
    */
   maxWalPages: 500,
   /**

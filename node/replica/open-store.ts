@@ -11,6 +11,7 @@ import { isToken } from '../../engine/checks/names.js'
 import { ConfigConflictError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
+import { turnsOf } from '../../engine/turns.js'
 import type { OwnStore } from '../../replication/roster/node-stores.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 import { openMemoryStore } from '../../storage/stores/memory-store.js'
@@ -82,7 +83,12 @@ export async function openStore (
     ? openGuardedStore(open, cache)
     : path === undefined
     ? openMemoryStore()
-    : openSqliteStore({ path, durability: config.durability, limits })
+    : openSqliteStore({
+      path,
+      durability: config.durability,
+      limits,
+      pace: piece => turnsOf(ports).run(piece)
+    })
   const facts = {
     cluster: config.cluster,
     cache,

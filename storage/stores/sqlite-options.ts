@@ -1,8 +1,12 @@
 /** The options of a SQLite store, and the checks on them. */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { assertBounds } from '../../engine/checks/bounds.js'
 import { assertKnown } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
 import type { Limits } from '../../engine/limits.js'
+
+/** Does a piece of work once the event loop has room for it, and resolves then. */
+export type Pace = (piece: () => void) => Promise<void>
 
 export interface SqliteStoreOptions {
   /**
@@ -26,20 +30,32 @@ export interface SqliteStoreOptions {
    * maxCommitBytes, maxCommitBlobs and spareDiskBytes.
    */
   readonly limits: Limits
+  /**
+   * Runs the upkeep that follows some commits: a checkpoint, or the copy of rows that are mostly
+   * dead. Each keeps the event loop for about as long as a commit. Default: a millisecond later,
+   * whatever else is done in that turn.
+   */
+  readonly pace?: Pace
+}
+
+export async function inLaterTurn (piece: () => void): Promise<void> {
+  await sleep(1)
+  piece()
 }
 
 const KNOWN: ReadonlySet<string> = new Set<keyof SqliteStoreOptions>(['path', 'durability',
-  'maxFileBytes', 'limits'])
+  'maxFileBytes', 'limits', 'pace'])
 
 /** @throws TypeError naming the option that cannot be */
 export function checkSqliteOptions (options: SqliteStoreOptions): void {
   assertKnown(options, KNOWN, 'openSqliteStore')
-  const { path, durability = 'async', maxFileBytes = Infinity, limits } = options
+  const { path, durability = 'async', maxFileBytes = Infinity, limits, pace } = options
   const parts: Array<[name: string, value: unknown, isRight: boolean, must: string]> = [
     ['path', path, typeof path === 'string' && path !== '', 'the path of a file'],
     ['durability', durability, ['async', 'sync'].includes(durability), "'async' or 'sync'"],
     ['maxFileBytes', maxFileBytes, typeof maxFileBytes === 'number' && maxFileBytes > 0,
-      'a number of bytes above 0']
+      'a number of bytes above 0'],
+    ['pace', pace, pace === undefined || typeof pace === 'function', 'a function']
   ]
   for (const [name, value, isRight, must] of parts) {
     if (isRight) continue

@@ -12,7 +12,6 @@
  * Out of scope: giving free pages back to the file system. They are reused by later commits.
  */
 
-import { setTimeout as sleep } from 'node:timers/promises'
 import { StoreError } from '../../engine/errors.js'
 import { isBytes } from '../../engine/checks/plain.js'
 import type { Limits } from '../../engine/limits.js'
@@ -22,7 +21,8 @@ import { pagesOf } from './wal-pages.js'
 import { mendOrder } from './row-order.js'
 import { SameFile } from './same-file.js'
 import { SqliteSettings } from './sqlite-settings.js'
-import { checkSqliteOptions, type SqliteStoreOptions } from './sqlite-options.js'
+import { checkSqliteOptions, inLaterTurn, type Pace,
+  type SqliteStoreOptions } from './sqlite-options.js'
 import { wholePlaces, type CommitRow } from './commit-row.js'
 import { LiveDeltas } from './live-deltas.js'
 import { readCommit } from './read-commit.js'
@@ -55,18 +55,21 @@ class SqliteStore implements Store {
   #known: LiveDeltas | undefined
   readonly #settings: SqliteSettings
   readonly #limits: Limits
+  readonly #pace: Pace
   /** The file, and its write-ahead log, which SQLite keeps while the file is open. */
   readonly #files: readonly SameFile[]
   /** Pages written since the last checkpoint, about. */
   #walPages = 0
 
-  constructor (file: SqliteFile, { durability = 'async', limits }: SqliteStoreOptions) {
+  constructor (file: SqliteFile, options: SqliteStoreOptions) {
+    const { durability = 'async', limits, pace = inLaterTurn } = options
     const { db, path, sql } = this.#file = file
     this.#db = db
     this.#path = path
     this.#sql = sql
     this.#settings = new SqliteSettings(file, durability === 'sync')
     this.#limits = limits
+    this.#pace = pace
     this.#files = [new SameFile(path), new SameFile(`${path}-wal`)]
     this.#assertThere('open')
   }
@@ -165,8 +168,8 @@ class SqliteStore implements Store {
     })
     this.#walPages += pagesOf(batch)
     const wasteful = this.#live.wasteful(this.#limits)
-    if (wasteful.length > 0) await this.#copyRests(wasteful)
-    if (this.#walPages >= this.#limits.maxWalPages) await this.#checkpoint()
+    if (wasteful.length > 0) await this.#pace(() => this.#copyRests(wasteful))
+    if (this.#walPages >= this.#limits.maxWalPages) await this.#pace(() => this.#checkpoint())
   }
 
   #write (batch: StoreBatch): void {
@@ -217,9 +220,8 @@ class SqliteStore implements Store {
     return folded
   }
 
-  /** Copies what is live in these rows into one, in a turn of its own, and deletes them. */
-  async #copyRests (ids: readonly number[]): Promise<void> {
-    await sleep(1)
+  /** Copies what is live in these rows into one, and deletes them. */
+  #copyRests (ids: readonly number[]): void {
     if (!this.#db.open) return
     const sql = this.#sql
     const live = this.#live
@@ -244,13 +246,9 @@ class SqliteStore implements Store {
     }
   }
 
-  /**
-   * Moves the pages of the write-ahead log into the database, in a turn of its own: together with
-   * a commit it would keep the event loop waiting for twice as long.
-   */
-  async #checkpoint (): Promise<void> {
+  /** Moves the pages of the write-ahead log into the database. */
+  #checkpoint (): void {
     this.#walPages = 0
-    await sleep(1)
     if (!this.#db.open) return
     try {
       this.#db.pragma('wal_checkpoint(PASSIVE)')
