@@ -253,7 +253,7 @@ const usual = Object.freeze({
    */
   maxWaitingIncarnations: 256,
   /**
-   * Deletes a shard remembers after their tombstones were dropped, 12 bytes each, or 20 beside
+   * Deletes a shard remembers after their tombstones were dropped, 16 bytes each, or 24 beside
    * deletes with event times. An event older than a remembered delete is known to be deleted.
    */
   maxGravesPerShard: 1024,

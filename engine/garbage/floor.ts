@@ -14,7 +14,7 @@
  * late-writes.ts handles events whose grave may have been forgotten.
  */
 import type { Entry } from '../record/entry.js'
-import { checksum32 } from '../base/hash.js'
+import { hash53 } from '../base/hash.js'
 import type { Limits } from '../limits.js'
 import { covers, decodeStateVector, encodeStateVector, join,
   type StateVector } from '../base/state-vector.js'
@@ -31,6 +31,8 @@ export interface Floor {
 }
 
 const NUL = '\u0000'
+/** The hashes below this one are those of builds that had 32 bits for a name. */
+const LEAST_HASH = 2 ** 32
 
 /** Stands in a grave for a record of which some field was unset. No field has an empty name. */
 const SHOWN = ''
@@ -92,13 +94,18 @@ function bounded (floor: Floor, { maxGravesPerShard }: Limits): Floor {
   const excess = floor.graves.size - maxGravesPerShard
   if (excess <= 0) return floor
   const byAge = [...floor.graves].sort(([, a], [, b]) => a - b)
-  const graves = new Map(byAge.slice(excess))
-  return {
-    ...floor,
-    graves,
-    stamps: new Map([...floor.stamps].filter(([hash]) => graves.has(hash))),
-    forgotten: Math.max(floor.forgotten, (byAge[excess - 1] as [number, number])[1])
+  return forgetting(floor, byAge.slice(0, excess))
+}
+
+function forgetting (floor: Floor, gone: ReadonlyArray<[hash: number, version: number]>): Floor {
+  const [graves, stamps] = [new Map(floor.graves), new Map(floor.stamps)]
+  let { forgotten } = floor
+  for (const [hash, version] of gone) {
+    graves.delete(hash)
+    stamps.delete(hash)
+    forgotten = Math.max(forgotten, version)
   }
+  return { ...floor, graves, stamps, forgotten }
 }
 
 /**
@@ -128,6 +135,7 @@ export function floorOf (dropped: readonly Entry[]): Floor {
  * is remembered.
  */
 export function graveOf (floor: Floor, key: string, field?: string): number {
+  if (floor.graves.size === 0) return -1
   const ofRecord = floor.graves.get(hashOf(key)) ?? -1
   return field === undefined
     ? ofRecord
@@ -164,7 +172,7 @@ export function lastDropped (floor: Floor, key: string, field: string): number {
  * -1 for none.
  */
 export function shownVersion (floor: Floor, key: string): number {
-  return floor.graves.size === 0 ? -1 : graveOf(floor, key, SHOWN)
+  return graveOf(floor, key, SHOWN)
 }
 
 /** A version that no dropped tombstone of the record exceeds, of whatever field; 0 for none. */
@@ -174,13 +182,17 @@ export function lastBuried (floor: Floor, key: string): number {
 
 /**
  * Two names may share a hash. Then an event of one name counts as deleted if it is older than the
- * grave of the other: for each grave a chance of one in four billion. Where claims of a field that
- * are older than the grave live already, it is known to be of another name (merging.ts).
+ * grave of the other: for each grave a chance of one in 2^53. Where claims of a field that are
+ * older than the grave live already, it is known to be of another name (merging.ts).
+ *
+ * The hash must not be the one that routes keys, with whatever seed: the keys of one shard agree in
+ * a part of that one (ADR 8).
  */
 function hashOf (key: string, field?: string): number {
   // A key with NUL in it would pass for a key and a field.
   const name = key.includes(NUL) ? `${NUL}${key.length}${NUL}${key}` : key
-  return checksum32(Buffer.from(field === undefined ? name : `${name}${NUL}${field}`))
+  const hash = hash53(field === undefined ? name : `${name}${NUL}${field}`)
+  return hash < LEAST_HASH ? hash + LEAST_HASH : hash
 }
 
 /**
@@ -226,5 +238,10 @@ export function decodeFloor (bytes: Uint8Array, limits: Limits): Floor {
   if (reader.left > 0 || (hasStamps && stamps.size === 0)) {
     throw new RangeError('a floor has bytes behind its end')
   }
-  return { below, graves, stamps, forgotten, newest }
+  return withoutNarrowGraves({ below, graves, stamps, forgotten, newest })
+}
+
+/** No name is found by the hash that an older build gave it, so its grave counts as forgotten. */
+function withoutNarrowGraves (floor: Floor): Floor {
+  return forgetting(floor, [...floor.graves].filter(([hash]) => hash < LEAST_HASH))
 }

@@ -80,8 +80,8 @@ test('a floor and a snapshot have the same bytes for ever', t => {
     stamped: hex(encodeFloor(floorOf([new Entry('k', 1000, 1001, NO_ROW, true, 7, 4)]))),
     snapshot: hex(encodeSnapshot(shard))
   }, {
-    floor: '0602ac0202070500e807038aa6ced90284079ef3b8c1038407a4b8c1d20ee807',
-    stamped: '0301070500e80701a4b8c1d20ee807e907',
+    floor: '0602ac0202070500e80703daf2b0a3e3e1d5038407e3b6aca8aca4c609e807eca48997ecd4f10a8407',
+    stamped: '0301070500e80701e3b6aca8aca4c609e807e907',
     snapshot: '050100000000e2010101057072696365e807010700010304016b000003f94100'
   })
 })

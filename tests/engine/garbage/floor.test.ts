@@ -1,10 +1,11 @@
 /** A grave decides between writes of one event time as its tombstone did (SPEC E2, E3, E21). */
 import test from 'ava'
+import { hash32 } from '../../../engine/base/hash.js'
 import { decodeFloor, encodeFloor, floorOf, isBuried, joinFloors,
   type Floor } from '../../../engine/garbage/floor.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import type { Entry } from '../../../engine/record/entry.js'
-import { rowOf } from '../../../engine/row/row.js'
+import { Entry } from '../../../engine/record/entry.js'
+import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 import { del, openShard, type TestShard } from '../shards.js'
 
 const AT = 100
@@ -67,4 +68,28 @@ test('a floor with stamps that no replica would write is refused', t => {
       instanceOf: RangeError
     })
   }
+})
+
+test('the grave of a key buries no other key that is routed by the same hash (SPEC E3)', t => {
+  const [deleted, other] = ['order-59478', 'order-109356']
+  t.is(hash32(deleted), hash32(other))
+  const shard = openShard(1)
+  shard.write(del(deleted, AT + 1))
+  collect(shard)
+  shard.write({ ...put(AT), key: other })
+  t.deepEqual(shard.get(other), { v: 1 })
+})
+
+test('300,000 names have as many graves, where 32 bits would give ten of them none', t => {
+  const tombstones = Array.from(
+    { length: 300_000 },
+    (_, i) => new Entry(`order-${i}`, AT, AT, NO_ROW, true, 1, i)
+  )
+  t.is(floorOf(tombstones).graves.size, tombstones.length)
+})
+
+test('the graves of a build with hashes of 32 bits count as forgotten', t => {
+  const stamped = Buffer.from('0301070500e80701a4b8c1d20ee807e907', 'hex')
+  const { graves, stamps, forgotten } = decodeFloor(stamped, limits)
+  t.deepEqual([graves.size, stamps.size, forgotten], [0, 0, 1000])
 })

@@ -190,8 +190,8 @@ test('an incarnation owning nothing live is retired, and returns whole if alive 
 test('a floor is the same after a journey as bytes', t => {
   const floors = [NO_FLOOR, {
     below: new Map([[0xffffffff, 2 ** 40], [7, 3]]),
-    graves: new Map([[5, 1.6e15], [0xffffffff, 0]]),
-    stamps: new Map([[5, 1.7e15]]),
+    graves: new Map([[2 ** 32, 1.6e15], [Number.MAX_SAFE_INTEGER, 0]]),
+    stamps: new Map([[2 ** 32, 1.7e15]]),
     forgotten: 12,
     newest: 1.7e15
   }]
