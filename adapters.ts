@@ -12,7 +12,7 @@
 // Where one node keeps one cache.
 export type { Store, StoreBatch, StoredShard } from './storage/store.js'
 export { MemoryDisk, openMemoryStore } from './storage/stores/memory-store.js'
-export type { Pace, SqliteStoreOptions } from './storage/stores/sqlite-options.js'
+export type { Pacer, SqliteStoreOptions } from './storage/stores/sqlite-options.js'
 export { openSqliteStore } from './storage/stores/sqlite-store.js'
 
 // The deltas of a store, for tools that know Yjs.

@@ -6,7 +6,7 @@ import { describe } from '../../engine/checks/plain.js'
 import type { Limits } from '../../engine/limits.js'
 
 /** Does a piece of work once the event loop has room for it, and resolves then. */
-export type Pace = (piece: () => void) => Promise<void>
+export type Pacer = (piece: () => void) => Promise<void>
 
 export interface SqliteStoreOptions {
   /**
@@ -35,7 +35,7 @@ export interface SqliteStoreOptions {
    * dead. Each keeps the event loop for about as long as a commit. Default: a millisecond later,
    * whatever else is done in that turn.
    */
-  readonly pace?: Pace
+  readonly pace?: Pacer
 }
 
 export async function inLaterTurn (piece: () => void): Promise<void> {

@@ -21,7 +21,7 @@ import { pagesOf } from './wal-pages.js'
 import { mendOrder } from './row-order.js'
 import { SameFile } from './same-file.js'
 import { SqliteSettings } from './sqlite-settings.js'
-import { checkSqliteOptions, inLaterTurn, type Pace,
+import { checkSqliteOptions, inLaterTurn, type Pacer,
   type SqliteStoreOptions } from './sqlite-options.js'
 import { wholePlaces, type CommitRow } from './commit-row.js'
 import { LiveDeltas } from './live-deltas.js'
@@ -55,7 +55,7 @@ class SqliteStore implements Store {
   #known: LiveDeltas | undefined
   readonly #settings: SqliteSettings
   readonly #limits: Limits
-  readonly #pace: Pace
+  readonly #pace: Pacer
   /** The file, and its write-ahead log, which SQLite keeps while the file is open. */
   readonly #files: readonly SameFile[]
   /** Pages written since the last checkpoint, about. */

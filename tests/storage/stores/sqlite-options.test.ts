@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
-import type { Pace } from '../../../storage/stores/sqlite-options.js'
+import type { Pacer } from '../../../storage/stores/sqlite-options.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
 import { batch } from '../../../testing/store-batches.js'
 
@@ -13,7 +13,7 @@ test('a store makes its checkpoint when its pace lets it, and no sooner (SPEC B6
   const path = join(directory, 'prices.db')
   const delta = new Uint8Array(100_000)
   const hasDelta: boolean[] = []
-  const pace: Pace = async piece => {
+  const pace: Pacer = async piece => {
     hasDelta.push(statSync(path).size > delta.length)
     piece()
     hasDelta.push(statSync(path).size > delta.length)
