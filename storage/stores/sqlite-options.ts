@@ -33,7 +33,7 @@ export interface SqliteStoreOptions {
   /**
    * Runs the upkeep that follows some commits: a checkpoint, or the copy of rows that are mostly
    * dead. Each keeps the event loop for about as long as a commit. Default: a millisecond later,
-   * whatever else is done in that turn.
+   * whatever else is done in that turn. The commit waits for it, and does not fail with it.
    */
   readonly pace?: Pacer
 }

@@ -168,8 +168,8 @@ class SqliteStore implements Store {
     })
     this.#walPages += pagesOf(batch)
     const wasteful = this.#live.wasteful(this.#limits)
-    if (wasteful.length > 0) await this.#pace(() => this.#copyRests(wasteful))
-    if (this.#walPages >= this.#limits.maxWalPages) await this.#pace(() => this.#checkpoint())
+    if (wasteful.length > 0) await this.#upkeep(() => this.#copyRests(wasteful))
+    if (this.#walPages >= this.#limits.maxWalPages) await this.#upkeep(() => this.#checkpoint())
   }
 
   #write (batch: StoreBatch): void {
@@ -220,41 +220,40 @@ class SqliteStore implements Store {
     return folded
   }
 
+  async #upkeep (piece: () => void): Promise<void> {
+    try {
+      await this.#pace(() => {
+        if (this.#db.open) piece()
+      })
+    } catch {
+      // The commit itself is stored. The rest is as it was, and a later commit comes back to it.
+    }
+  }
+
   /** Copies what is live in these rows into one, and deletes them. */
   #copyRests (ids: readonly number[]): void {
-    if (!this.#db.open) return
     const sql = this.#sql
     const live = this.#live
-    try {
-      const rows: CommitRow[] = []
-      for (const id of ids) {
-        const row = sql.readCommit.get(id - 1)
-        const isWhole = row?.id === id && isBytes(row.data) &&
-          wholePlaces(row.places) === row.places
-        if (isWhole) rows.push(row)
-        else live.damaged(id)
-      }
-      if (rows.length < ids.length) return
-      const copy = live.copyOf(rows)
-      this.#db.transaction(() => {
-        sql.putCommit.run(copy.id, copy.places, copy.data)
-        for (const id of ids) sql.dropCommit.run(id)
-      })()
-      live.copied(ids, copy)
-    } catch {
-      // The commit itself is stored. The rows are as they were, and the next commit comes back.
+    const rows: CommitRow[] = []
+    for (const id of ids) {
+      const row = sql.readCommit.get(id - 1)
+      const isWhole = row?.id === id && isBytes(row.data) && wholePlaces(row.places) === row.places
+      if (isWhole) rows.push(row)
+      else live.damaged(id)
     }
+    if (rows.length < ids.length) return
+    const copy = live.copyOf(rows)
+    this.#db.transaction(() => {
+      sql.putCommit.run(copy.id, copy.places, copy.data)
+      for (const id of ids) sql.dropCommit.run(id)
+    })()
+    live.copied(ids, copy)
   }
 
   /** Moves the pages of the write-ahead log into the database. */
   #checkpoint (): void {
     this.#walPages = 0
-    if (!this.#db.open) return
-    try {
-      this.#db.pragma('wal_checkpoint(PASSIVE)')
-    } catch {
-      // The commits stand in the write-ahead log, and a later checkpoint moves them.
-    }
+    this.#db.pragma('wal_checkpoint(PASSIVE)')
   }
 
   /** @throws StoreError when what was written cannot be found at the path any more */
