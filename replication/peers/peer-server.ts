@@ -158,8 +158,9 @@ export class PeerServer {
       const diff = this.#diffOf(residency, decodeStateVector(sv, limits))
       if (diff === null) continue
       const { length } = diff.update
+      const size = bytesOfDiff(diff)
       // The asker has to be able to take the whole answer, and one shard may be as large as that.
-      if (bytes > 0 && bytes + length > limits.maxDiffReplyBytes) {
+      if (bytes > 0 && bytes + size > limits.maxDiffReplyBytes) {
         answer.rest.push(shard)
         bytes = limits.maxDiffReplyBytes // this one was made in vain, and no others are
         continue
@@ -169,7 +170,7 @@ export class PeerServer {
         answer.gone.push(topology.groupOf(shard)) // it is not given, and older nodes know only that
         continue
       }
-      bytes += length
+      bytes += size
       answer.diffs.push(diff)
     }
     return answer
@@ -230,6 +231,14 @@ export class PeerServer {
     return held.phase(group) === 'ready' && !held.isParting(group) &&
       covers(shards.known(shard), decodeStateVector(sv, limits))
   }
+}
+
+/** A pair of numbers in CBOR, at most: a retired incarnation and its end. */
+const PAIR_BYTES = 15
+
+/** A shard whose records were deleted is little else than its floor. */
+function bytesOfDiff ({ update, known, floor, retired }: ShardDiff): number {
+  return update.length + known.length + (floor?.length ?? 0) + retired.length * PAIR_BYTES
 }
 
 /**

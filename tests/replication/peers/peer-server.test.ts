@@ -6,6 +6,7 @@ import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { PeerAnswer } from '../../../replication/peers/peer-protocol.js'
 import { PeerServer, type PeerServerParts } from '../../../replication/peers/peer-server.js'
+import { del, openShard } from '../../engine/shards.js'
 
 const limits = limitsWith({ maxDiffReplyBytes: 1000 })
 
@@ -52,4 +53,18 @@ test('an answer has several shards within its bound, or one of any size', async 
   }
   t.deepEqual(await diffs(0, 2, 1, 3), [[0, 2], [1, 3]])
   t.deepEqual(await diffs(3, 1), [[3], [1]])
+})
+
+test('floors count for the bound of an answer, where shards have little else', async t => {
+  const shard = openShard(1)
+  for (let i = 1; i <= 60; i++) shard.write(del(`k${i}`, i))
+  shard.collect({ stable: shard.stateVector, before: 100, forcedBefore: 0 })
+  const peer = server({
+    shards: { at: () => ({ state: 'resident', shard }) },
+    held: { has: () => true, phase: () => 'ready' }
+  })
+  const shards = [0, 1, 2].map(id => [id, encodeStateVector(new Map())])
+  const { diffs, rest } = await peer.answer({ ...ask, op: 'diffs', shards }) as PeerAnswer<'diffs'>
+  t.true((diffs[0]?.floor?.length ?? 0) > limits.maxDiffReplyBytes / 2)
+  t.deepEqual([diffs.length, rest], [1, [1, 2]])
 })
