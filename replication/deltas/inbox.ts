@@ -10,6 +10,10 @@
  * Deltas are safe to merge in any order (a shard refuses one that leaves a gap), so no batch is
  * held back or queued: a missing one is asked for again and merged then. A position moves only over
  * batches that were merged, and only then is it confirmed to the sender.
+ *
+ * The last run of batches that were merged behind a gap is remembered, and counts once the gap is
+ * closed. Its sender keeps few batches: after a slow exchange it could not send these again, and
+ * under steady writes one exchange would follow the other for ever.
  */
 import * as v from '../../engine/checks/schema.js'
 import type { ShardSet } from '../../storage/shard-set.js'
@@ -23,6 +27,8 @@ import { DeltaBatch } from './outbox.js'
 interface PeerPosition {
   /** Everything up to here was merged; -1 while that is not known. */
   merged: number
+  /** The latest sequences that were merged one after the other behind a gap, both ends included. */
+  ahead?: { readonly first: number, last: number }
   /** The greatest sequence heard of. */
   heard: number
   /** The greatest sequence whose sender wants it confirmed; 0 for none. */
@@ -138,6 +144,7 @@ export class Inbox {
     if (whole && (sequence === position.merged + 1 || (sequence === 1 && position.merged === -1))) {
       this.#advance(node, incarnation, group, position, sequence)
     } else if (sequence <= position.merged) this.#confirm(node, incarnation, group, position)
+    else if (whole) noteAhead(position, sequence)
   }
 
   #advance (
@@ -147,7 +154,9 @@ export class Inbox {
     position: PeerPosition,
     sequence: number
   ): void {
-    position.merged = Math.max(position.merged, sequence)
+    const { merged, ahead } = position
+    const reached = ahead !== undefined && ahead.first <= sequence + 1 ? ahead.last : 0
+    position.merged = Math.max(merged, sequence, reached)
     this.#confirm(node, incarnation, group, position)
   }
 
@@ -224,4 +233,11 @@ export class Inbox {
   *#groupsOfLives (): IterableIterator<Map<number, PeerPosition>> {
     for (const lives of this.#peers.values()) yield* lives.values()
   }
+}
+
+function noteAhead (position: PeerPosition, sequence: number): void {
+  const { ahead } = position
+  if (ahead === undefined || sequence > ahead.last + 1) {
+    position.ahead = { first: sequence, last: sequence }
+  } else ahead.last = Math.max(ahead.last, sequence)
 }

@@ -67,7 +67,6 @@ test('the store is asked once a batch that wants it is merged, also where it com
   receive(0, { ...batch(3), store: true })
   t.deepEqual([confirmed, wantedOfStore], [[1], []])
   receive(0, batch(2))
-  receive(0, batch(3))
   t.deepEqual([confirmed, wantedOfStore], [[1, 3], [3]])
   receive(0, { ...batch(3), store: true })
   t.deepEqual([confirmed, wantedOfStore], [[1, 3, 3], [3, 3]])
@@ -81,10 +80,28 @@ test('a batch behind a missing one is merged, but confirmed only when both are (
   t.deepEqual(missing, [0])
   t.deepEqual(inbox.missing('b', 7, 0), { state: 'from', sequence: 2, batches: 2 })
   inbox.merge('b', 0, batch(2))
-  inbox.merge('b', 0, batch(3))
   t.deepEqual(confirmed, [1, 3])
   t.deepEqual(inbox.missing('b', 7, 0), { state: 'none' })
   t.deepEqual(inbox.missing('b', 7, 1), { state: 'unknown' })
+})
+
+test('batches that were merged behind a gap count once the gap is closed (SPEC R3)', t => {
+  const { inbox, receive, confirmed } = open()
+  for (const sequence of [5, 6, 7]) receive(0, batch(sequence))
+  inbox.caughtUp('b', 7, 0, 3)
+  t.deepEqual(inbox.missing('b', 7, 0), { state: 'from', sequence: 4, batches: 4 })
+  inbox.caughtUp('b', 7, 0, 4)
+  t.deepEqual([inbox.missing('b', 7, 0), confirmed], [{ state: 'none' }, [7]])
+})
+
+test('batches behind a gap do not count across one that is lacking or not merged (SPEC R3)', t => {
+  for (const between of [[], [batch(4, 9)]]) {
+    const { inbox, receive, confirmed } = open(([n]) => n === 9 ? { outcome: 'gap' } : MERGED)
+    for (const each of [batch(3), ...between, batch(5)]) receive(0, each)
+    inbox.caughtUp('b', 7, 0, 3)
+    t.deepEqual(confirmed, [])
+    t.like(inbox.missing('b', 7, 0), { sequence: 4 })
+  }
 })
 
 for (const outcome of [{ outcome: 'gap' }, { outcome: 'refused', reason: 'test' }] as const) {
@@ -130,7 +147,6 @@ test('a late batch of an old life of a peer leaves the positions of the new one 
   receive(0, batch(3))
   receive(0, late)
   receive(0, batch(2))
-  receive(0, batch(3))
   t.deepEqual(confirmed, [1, 3])
   t.true(inbox.lag > 0)
   inbox.heard({ id: 'b', incarnation: 7, caches: {} } as unknown as Member)
