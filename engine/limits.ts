@@ -218,6 +218,12 @@ const usual = Object.freeze({
   /** Bytes of those batches, over all placement groups of a cache. */
   maxResendBytes: 64 * MIB,
   /**
+   * Bytes of batches that came behind a gap and are kept until it is closed, over all peers and
+   * placement groups of a cache: some seconds of heavy writes, which is as long as an exchange of
+   * such writes takes. Beyond it the oldest are dropped, and fetched by one more exchange.
+   */
+  maxGapBufferBytes: 32 * MIB,
+  /**
    * Bytes a reply to an anti-entropy request may carry before the peer has to ask for the rest. As
    * many bytes of cursors or state vectors go in one request.
    */

@@ -7,13 +7,10 @@
  *                                                                          |
  *                                batch or heartbeat beyond s + 1: told to the caller as missing
  *
- * Deltas are safe to merge in any order (a shard refuses one that leaves a gap), so no batch is
- * held back or queued: a missing one is asked for again and merged then. A position moves only over
- * batches that were merged, and only then is it confirmed to the sender.
- *
- * The last run of batches that were merged behind a gap is remembered, and counts once the gap is
- * closed. Its sender keeps few batches: after a slow exchange it could not send these again, and
- * under steady writes one exchange would follow the other for ever.
+ * Deltas are safe to merge in any order (a shard refuses one that leaves a gap), so no batch waits
+ * for another: a missing one is asked for again and merged then. Batches behind a gap are
+ * remembered until it is closed (gap-buffer.ts). A position moves only over batches that were
+ * merged, and only then is it confirmed to the sender.
  */
 import * as v from '../../engine/checks/schema.js'
 import type { ShardSet } from '../../storage/shard-set.js'
@@ -22,13 +19,12 @@ import type { HeldGroups } from '../groups/held-groups.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
 import type { Confirmations } from './confirmations.js'
 import type { StoredConfirmations } from './stored-confirmations.js'
+import { GapBuffer } from './gap-buffer.js'
 import { DeltaBatch } from './outbox.js'
 
 interface PeerPosition {
   /** Everything up to here was merged; -1 while that is not known. */
   merged: number
-  /** The latest sequences that were merged one after the other behind a gap, both ends included. */
-  ahead?: { readonly first: number, last: number }
   /** The greatest sequence heard of. */
   heard: number
   /** The greatest sequence whose sender wants it confirmed; 0 for none. */
@@ -41,6 +37,8 @@ interface PeerPosition {
 export interface GapListener {
   gap(peer: string, group: number, shard: number): void
 }
+
+type InboxContext = Pick<CacheContext, 'cache' | 'limits' | 'onEvent'>
 
 export interface InboxParts {
   readonly shards: Pick<ShardSet, 'merge' | 'cursors' | 'topology'>
@@ -59,14 +57,16 @@ export type MissingBatches =
   | { readonly state: 'unknown' }
 
 export class Inbox {
-  readonly #context: Pick<CacheContext, 'cache' | 'onEvent'>
+  readonly #context: InboxContext
   readonly #parts: InboxParts
   /** By peer, life and group: a late batch of an old life leaves the positions of the new one. */
   readonly #peers = new Map<string, Map<number, Map<number, PeerPosition>>>()
+  readonly #buffer: GapBuffer
 
-  constructor (context: Pick<CacheContext, 'cache' | 'onEvent'>, parts: InboxParts) {
+  constructor (context: InboxContext, parts: InboxParts) {
     this.#context = context
     this.#parts = parts
+    this.#buffer = new GapBuffer(context.limits)
   }
 
   #position (node: string, incarnation: number, group: number): PeerPosition {
@@ -124,16 +124,20 @@ export class Inbox {
     if (!held.has(group)) return
     const position = this.#position(node, incarnation, group)
     const members = new Set(shards.topology.shardsOf(group))
-    let whole = true
+    const unmerged: DeltaBatch['deltas'] = []
+    let isRefused = false
     for (const [shard, delta] of deltas) {
       if (!members.has(shard)) {
         this.#refuse(node, `shard ${shard} is not in group ${group}`)
-        whole = false
+        isRefused = true
         continue
       }
       const { outcome } = shards.merge(shard, delta)
-      if (outcome === 'gap') gaps.gap(node, group, shard)
-      if (outcome === 'gap' || outcome === 'refused') whole = false
+      if (outcome === 'refused') isRefused = true
+      else if (outcome === 'gap') {
+        unmerged.push([shard, delta])
+        gaps.gap(node, group, shard)
+      }
     }
     for (const [shard, consumerGroup, cursor] of cursors) {
       if (members.has(shard)) shards.cursors.merge(shard, consumerGroup, cursor)
@@ -141,10 +145,30 @@ export class Inbox {
     position.heard = Math.max(position.heard, sequence)
     if (ack) position.wanted = Math.max(position.wanted, sequence)
     if (store) position.wantedOfStore = Math.max(position.wantedOfStore, sequence)
-    if (whole && (sequence === position.merged + 1 || (sequence === 1 && position.merged === -1))) {
+    if (sequence <= position.merged) this.#confirm(node, incarnation, group, position)
+    else if (isRefused) this.#buffer.drop(position, sequence)
+    else if (unmerged.length === 0 && sequence === Math.max(position.merged, 0) + 1) {
       this.#advance(node, incarnation, group, position, sequence)
-    } else if (sequence <= position.merged) this.#confirm(node, incarnation, group, position)
-    else if (whole) noteAhead(position, sequence)
+    } else this.#buffer.keep(position, sequence, unmerged)
+  }
+
+  /** Whether the first batch that is missing of a group is here, and waits for mergeBuffered. */
+  hasBuffered (node: string, incarnation: number, group: number): boolean {
+    return this.#buffered(this.#position(node, incarnation, group)) !== undefined
+  }
+
+  /** Tries again what is left of that batch. @returns whether the position has moved */
+  mergeBuffered (node: string, incarnation: number, group: number): boolean {
+    const position = this.#position(node, incarnation, group)
+    const deltas = this.#buffered(position)
+    if (deltas === undefined) return false
+    const sequence = position.merged + 1
+    this.merge(node, group, { incarnation, sequence, ack: false, deltas, cursors: [] })
+    return position.merged >= sequence
+  }
+
+  #buffered (position: PeerPosition): DeltaBatch['deltas'] | undefined {
+    return position.merged === -1 ? undefined : this.#buffer.unmerged(position, position.merged + 1)
   }
 
   #advance (
@@ -154,9 +178,9 @@ export class Inbox {
     position: PeerPosition,
     sequence: number
   ): void {
-    const { merged, ahead } = position
-    const reached = ahead !== undefined && ahead.first <= sequence + 1 ? ahead.last : 0
-    position.merged = Math.max(merged, sequence, reached)
+    position.merged = sequence
+    this.#buffer.drop(position, sequence)
+    while (this.#buffered(position)?.length === 0) this.#buffer.drop(position, ++position.merged)
     this.#confirm(node, incarnation, group, position)
   }
 
@@ -182,7 +206,9 @@ export class Inbox {
   caughtUp (node: string, incarnation: number, group: number, sequence: number): void {
     const position = this.#position(node, incarnation, group)
     position.heard = Math.max(position.heard, sequence)
-    if (sequence > position.merged) this.#advance(node, incarnation, group, position, sequence)
+    if (sequence <= position.merged) return
+    this.#buffer.dropUpTo(position, sequence)
+    this.#advance(node, incarnation, group, position, sequence)
   }
 
   /**
@@ -193,11 +219,15 @@ export class Inbox {
   heard (member: Member): number[] {
     const held = member.caches[this.#context.cache]?.held ?? new Map<number, HeldGroup>()
     const lives = this.#peers.get(member.id) ?? new Map<number, Map<number, PeerPosition>>()
-    for (const life of lives.keys()) if (life !== member.incarnation) lives.delete(life)
+    for (const [life, groups] of lives) {
+      if (life === member.incarnation) continue
+      this.#forget(groups)
+      lives.delete(life)
+    }
     const known = lives.get(member.incarnation) ?? new Map<number, PeerPosition>()
     // The batches of a group that the peer has given up are with the owners, who pass them on.
     for (const [group, { merged, heard }] of known) {
-      if (merged < heard && !held.has(group)) known.delete(group)
+      if (merged < heard && !held.has(group)) this.#forget(known, [group])
     }
     const missing: number[] = []
     for (const [group, { sequence }] of held) {
@@ -212,11 +242,21 @@ export class Inbox {
 
   /** Positions in a group no longer count: its shards are gone. */
   forgetPlacementGroup (group: number): void {
-    for (const groups of this.#groupsOfLives()) groups.delete(group)
+    for (const groups of this.#groupsOfLives()) this.#forget(groups, [group])
   }
 
   forgetPeer (node: string): void {
+    for (const groups of this.#peers.get(node)?.values() ?? []) this.#forget(groups)
     this.#peers.delete(node)
+  }
+
+  /** @param groups default: all */
+  #forget (positions: Map<number, PeerPosition>, groups = [...positions.keys()]): void {
+    for (const group of groups) {
+      const position = positions.get(group)
+      if (position !== undefined) this.#buffer.dropUpTo(position)
+      positions.delete(group)
+    }
   }
 
   /** Batches heard of and not merged, over all peers: replication lag. */
@@ -233,11 +273,4 @@ export class Inbox {
   *#groupsOfLives (): IterableIterator<Map<number, PeerPosition>> {
     for (const lives of this.#peers.values()) yield* lives.values()
   }
-}
-
-function noteAhead (position: PeerPosition, sequence: number): void {
-  const { ahead } = position
-  if (ahead === undefined || sequence > ahead.last + 1) {
-    position.ahead = { first: sequence, last: sequence }
-  } else ahead.last = Math.max(ahead.last, sequence)
 }

@@ -1,7 +1,8 @@
 /**
  * When a peer is asked for something that is missing here, and in which way (D5):
  *
- *   missing batches   asked for again, while the peer still keeps them; else the groups differ
+ *   missing batches   taken from the inbox where they came behind a gap; else asked for again,
+ *                     while the peer still keeps them; else the groups differ
  *   differing groups  an exchange (exchange.ts)
  *
  * Per peer one such repair runs at a time, and the groups found meanwhile wait as a set, so a flood
@@ -13,8 +14,10 @@
 import { gapPatienceMs } from '../../engine/timing.js'
 import { asError } from '../../engine/base/thrown.js'
 import { RemoteError } from '../../engine/errors.js'
+import { turnsOf } from '../../engine/turns.js'
 import type { CacheContext } from '../contexts.js'
 import type { Inbox } from '../deltas/inbox.js'
+import type { NodeLife } from '../membership/heartbeat.js'
 import type { DigestWatch } from './digest-watch.js'
 import type { Exchange } from './exchange.js'
 import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
@@ -138,6 +141,9 @@ export class Repairs {
     work.missing.clear()
     if (!membership.members.has(peer)) return
     const life = client.life(peer)
+    for (const group of groups) {
+      if (inbox.hasBuffered(peer, life.incarnation, group)) await this.#mergeBuffered(life, group)
+    }
     const ask: Array<[group: number, from: number]> = []
     let missed = 0
     for (const group of groups) {
@@ -170,6 +176,14 @@ export class Repairs {
       if (hasMoved) batches += found?.length ?? 0
     }
     if (batches > 0) onEvent({ type: 'gap-repaired', cache, node: peer, batches })
+  }
+
+  /** Until one is not there or cannot be merged. They may be megabytes. */
+  async #mergeBuffered ({ id, incarnation }: NodeLife, group: number): Promise<void> {
+    const turns = turnsOf(this.#context.ports)
+    const mergeNext = (): boolean =>
+      !this.#closed && this.#parts.inbox.mergeBuffered(id, incarnation, group)
+    while (await turns.run(mergeNext));
   }
 
   close (): void {

@@ -17,6 +17,7 @@ const SMALL: Limits = limitsWith({
   minMessageBytes: 8 * KIB,
   maxUpdateBytes: 512 * KIB,
   maxDiffReplyBytes: 4 * KIB,
+  maxGapBufferBytes: 8 * KIB,
   maxItemsPerRequest: 3,
   maxCursorsPerCommit: 2,
   maxResendBatches: 4,

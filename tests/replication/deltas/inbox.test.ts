@@ -4,6 +4,7 @@
  */
 import test from 'ava'
 import type { CommittedCursors } from '../../../storage/committed-cursors.js'
+import { limits } from '../../../engine/limits.js'
 import type { MergeResult } from '../../../engine/shard.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import { Inbox } from '../../../replication/deltas/inbox.js'
@@ -18,7 +19,7 @@ function open (outcomeOf: (delta: Uint8Array) => MergeResult = () => MERGED) {
   const wantedOfStore: number[] = []
   const missing: number[] = []
   const merged: number[] = []
-  const inbox = new Inbox({ cache: 'prices', onEvent: () => {} }, {
+  const inbox = new Inbox({ cache: 'prices', limits, onEvent: () => {} }, {
     held: { has: group => group === 0, isParting: () => false },
     shards: {
       topology: new Topology({ shards: 4, groups: 2 }),
@@ -102,6 +103,26 @@ test('batches behind a gap do not count across one that is lacking or not merged
     t.deepEqual(confirmed, [])
     t.like(inbox.missing('b', 7, 0), { sequence: 4 })
   }
+})
+
+test('deltas that overtook a diff are merged after it, and confirmed only then (SPEC R3)', t => {
+  let outcome: MergeResult = { outcome: 'gap' }
+  const { inbox, receive, confirmed } = open(() => outcome)
+  for (const sequence of [4, 5, 6]) receive(0, batch(sequence))
+  t.false(inbox.hasBuffered('b', 7, 0))
+  inbox.caughtUp('b', 7, 0, 4)
+  t.deepEqual([inbox.mergeBuffered('b', 7, 0), inbox.hasBuffered('b', 7, 0)], [false, true])
+  outcome = MERGED
+  t.deepEqual([inbox.mergeBuffered('b', 7, 0), confirmed], [true, []])
+  t.deepEqual([inbox.mergeBuffered('b', 7, 0), confirmed], [true, [6]])
+  t.false(inbox.hasBuffered('b', 7, 0))
+})
+
+test('a batch behind a gap that was refused does not count when the gap is closed', t => {
+  const { inbox, receive, confirmed } = open(() => ({ outcome: 'refused', reason: 'test' }))
+  receive(0, batch(5))
+  inbox.caughtUp('b', 7, 0, 4)
+  t.deepEqual([inbox.hasBuffered('b', 7, 0), confirmed], [false, []])
 })
 
 for (const outcome of [{ outcome: 'gap' }, { outcome: 'refused', reason: 'test' }] as const) {

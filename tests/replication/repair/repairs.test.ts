@@ -25,7 +25,10 @@ async function repairing (error: Error): Promise<{ exchanged: number[], events: 
         throw error
       }
     },
-    inbox: { missing: () => ({ state: 'from', sequence: 3, batches: 50 }) },
+    inbox: {
+      hasBuffered: () => false,
+      missing: () => ({ state: 'from', sequence: 3, batches: 50 })
+    },
     exchange: {
       moving: new Map([[2, 'waits'], [3, 'is fetched']]),
       exchange: async (_: string, groups: readonly number[]) => {
