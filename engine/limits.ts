@@ -219,8 +219,8 @@ const usual = Object.freeze({
   maxResendBytes: 64 * MIB,
   /**
    * Bytes of batches that came behind a gap and are kept until it is closed, over all peers and
-   * placement groups of a cache: some seconds of heavy writes, which is as long as an exchange of
-   * such writes takes. Beyond it the oldest are dropped, and fetched by one more exchange.
+   * placement groups of a cache: some seconds of heavy writes. Beyond it the oldest are dropped,
+   * and fetched by further exchanges. Those end only where they are well faster than the writes.
    */
   maxGapBufferBytes: 32 * MIB,
   /**

@@ -5,8 +5,8 @@
  * Their sender keeps few batches, and its new deltas overtake a large diff. Without this buffer a
  * slow exchange would be out of date when it ends, and under steady writes the next one as well.
  *
- * The oldest batches go first, over all positions. That loses nothing: they are fetched as before,
- * and the exchange for them has only what was written during the last one.
+ * The oldest batches go first, over all positions. That loses nothing: the next exchange fetches
+ * what was written during the last one.
  */
 import type { Limits } from '../../engine/limits.js'
 import type { DeltaBatch } from './outbox.js'
