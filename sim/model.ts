@@ -60,7 +60,7 @@ export class Model {
   readonly ops: Op[] = []
   losses: Loss[] = []
   /** Fields that are more than registers have keys of their own. */
-  readonly fields = new FieldsModel(op => this.isGuaranteed(op))
+  readonly fields = new FieldsModel((op, untilMs) => this.isGuaranteed(op, untilMs))
   readonly #byKey = new Map<string, Map<string, Op[]>>()
   readonly #kept = new Map<string, Op[]>()
   /** By place, from when to when a node was alone while its clock was far ahead. */
@@ -138,7 +138,7 @@ export class Model {
     this.losses = this.losses.filter(loss => !losses.includes(loss))
   }
 
-  isGuaranteed (op: Parameters<Certain>[0]): boolean {
+  isGuaranteed (op: Parameters<Certain>[0], untilMs = Infinity): boolean {
     const { ackedMs } = op
     if (op.outcome !== 'acked' || ackedMs === undefined) return false
     const lost = new Set<string>()
@@ -146,6 +146,7 @@ export class Model {
     const { isDurable } = demandOf(op.concern, op.needed)
     for (const { place, machine, fromMs, atMs, destroyed, isHandedOver } of this.losses) {
       if (place !== op.place || ackedMs < fromMs || op.submittedMs > atMs) continue
+      if (atMs > untilMs) continue
       if (destroyed || !isDurable) fewer.add(machine)
       if ((destroyed || !isDurable) && isHandedOver !== true) lost.add(machine)
     }

@@ -2,12 +2,13 @@
  * Judges records that were deleted once (SPEC R18, R20). Operations go on with one only when every
  * holder knows of the delete: what came before is gone, and every operation after it counts,
  * wherever it was taken. An element that every holder had, and whose removal is certain to survive,
- * is gone, however many holders took its add.
+ * is gone, however many holders took its add. An add that was lost before the removal is an
+ * exception: the removal never saw it, and a store that was declared lost may bring it back.
  */
 import { outOfReach } from './counters.js'
 import { describe, strangers, type FieldOp, type Judge } from './field-op.js'
 
-export const judgeEnded: Judge<'ended'> = (fields, { ops, sure, final }) => {
+export const judgeEnded: Judge<'ended'> = (fields, { ops, sure, wasSure, final }) => {
   const end = ops.find(({ body }) => body.ends === true)
   const isPast = (op: FieldOp<'ended'>): boolean => end !== undefined && op.id < end.id
   const increments = ops
@@ -22,7 +23,9 @@ export const judgeEnded: Judge<'ended'> = (fields, { ops, sure, final }) => {
     if (adds === undefined) continue
     const removal = ops.find(({ body }) => body.removes === adds)
     const isHeld = held.includes(adds)
-    if (final && isHeld && removal !== undefined && sure.has(removal)) {
+    const isRemoved = removal !== undefined && sure.has(removal) &&
+      wasSure(add, removal.ackedMs ?? Infinity)
+    if (final && isHeld && isRemoved) {
       return `element ${adds} is back: ${describe(removal)}, after ${describe(add)}`
     }
     if (!isHeld && removal === undefined && sure.has(add)) {

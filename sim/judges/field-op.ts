@@ -92,6 +92,8 @@ export interface Evidence<K extends FieldKey> {
   readonly ops: ReadonlyArray<FieldOp<K>>
   /** Certain to survive. */
   readonly sure: ReadonlySet<FieldOp<K>>
+  /** Whether an operation was certain to survive all that happened until then. */
+  readonly wasSure: (op: FieldOp<K>, untilMs: number) => boolean
   /** Nothing is on its way any more. */
   readonly final: boolean
   /** Also fields that do not end within the run may have ended. */

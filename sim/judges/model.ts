@@ -22,9 +22,13 @@ const JUDGES: { readonly [K in FieldKey]: Judge<K> } = {
   ended: judgeEnded
 }
 
-/** Says of an operation whether it was acknowledged and is certain to survive. */
+/**
+ * Says of an operation whether it was acknowledged and is certain to survive. With `untilMs`, later
+ * losses do not count.
+ */
 export type Certain = (
-  op: Pick<FieldOp, 'place' | 'concern' | 'needed' | 'submittedMs' | 'ackedMs' | 'outcome'>
+  op: Pick<FieldOp, 'place' | 'concern' | 'needed' | 'submittedMs' | 'ackedMs' | 'outcome'>,
+  untilMs?: number
 ) => boolean
 
 export class FieldsModel {
@@ -125,6 +129,7 @@ export class FieldsModel {
     const problem = judge(fields ?? {}, {
       ops,
       sure,
+      wasSure: this.#isGuaranteed,
       final,
       endsEarly: this.endsEarly.has(place),
       forgets: this.forgets

@@ -100,9 +100,9 @@ test.serial('expired fields are gone in time, told of, not found (SPEC E20, E23,
 function judged<K extends FieldKey> (
   kind: K,
   bodies: ReadonlyArray<Bodies[K]>,
-  fields: Fields | undefined
+  fields: Fields | undefined,
+  model = new Model()
 ): string | null {
-  const model = new Model()
   const key = keyOf('alpha', 'offers', kind, 'k')
   bodies.forEach((body, i) => {
     const op = model.fields.submit<K>({
@@ -169,4 +169,15 @@ test('a judge takes what its operations allow and turns down the rest', t => {
     judged('dated', [put, { ...put, order: 2, sets: {}, unsets: ['a'] }], { a: '1' }) ?? '',
     /older write/
   )
+})
+
+test('a removal need not take back an add that was lost before it (SPEC E16)', t => {
+  const afterLoss = (atMs: number): string | null => {
+    const model = new Model()
+    const loss = { place: 'alpha/offers', fromMs: 0, atMs, destroyed: false }
+    model.losses = ['n1', 'n2'].map(machine => ({ ...loss, machine }))
+    return judged('ended', [{ adds: 'x' }, { removes: 'x' }], { tags: ['x'] }, model)
+  }
+  t.is(afterLoss(0.7), null)
+  t.regex(afterLoss(-1) ?? '', /x is back/)
 })
