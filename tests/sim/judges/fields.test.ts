@@ -101,8 +101,9 @@ function judged<K extends FieldKey> (
   kind: K,
   bodies: ReadonlyArray<Bodies[K]>,
   fields: Fields | undefined,
-  model = new Model()
+  then?: (model: Model) => void
 ): string | null {
+  const model = new Model()
   const key = keyOf('alpha', 'offers', kind, 'k')
   bodies.forEach((body, i) => {
     const op = model.fields.submit<K>({
@@ -115,6 +116,7 @@ function judged<K extends FieldKey> (
     })
     Object.assign(op, { outcome: 'acked', ackedMs: i + 0.5, endedMs: i + 0.5 })
   })
+  then?.(model)
   return model.judge('alpha/offers', key, fields, true)
 }
 
@@ -172,12 +174,12 @@ test('a judge takes what its operations allow and turns down the rest', t => {
 })
 
 test('a removal need not take back an add that was lost before it (SPEC E16)', t => {
-  const afterLoss = (atMs: number): string | null => {
-    const model = new Model()
-    const loss = { place: 'alpha/offers', fromMs: 0, atMs, destroyed: false }
-    model.losses = ['n1', 'n2'].map(machine => ({ ...loss, machine }))
-    return judged('ended', [{ adds: 'x' }, { removes: 'x' }], { tags: ['x'] }, model)
-  }
-  t.is(afterLoss(0.7), null)
-  t.regex(afterLoss(-1) ?? '', /x is back/)
+  const withLoss = (atMs: number): string | null =>
+    judged('ended', [{ adds: 'x' }, { removes: 'x' }], { tags: ['x'] }, model => {
+      Object.assign(model.fields.ops[1] as object, { concern: { durable: 2 } })
+      const loss = { place: 'alpha/offers', fromMs: 0, atMs, destroyed: false }
+      model.losses = ['n1', 'n2'].map(machine => ({ ...loss, machine }))
+    })
+  t.is(withLoss(0.7), null)
+  t.regex(withLoss(2) ?? '', /x is back/, 'this loss came after the removal')
 })
