@@ -15,6 +15,8 @@ export interface Measured extends LongestTurn {
   readonly items: number
 }
 
+export type TurnsRole = 'control' | 'use' | 'load'
+
 /** How often the control looks: spinning, it would take the processor that others need. */
 const CONTROL_MS = 1
 /** Until the observer of the collector has told what it saw. */
@@ -39,9 +41,9 @@ function open (): Promise<MillpondNode> {
   })
 }
 
-async function measure (): Promise<void> {
+function reporter (): (work: string, run: () => Promise<number>) => Promise<void> {
   const meter = new TurnMeter(0)
-  const report = async (work: string, run: () => Promise<number>): Promise<void> => {
+  return async (work, run) => {
     const fromMs = now()
     const items = await run()
     const stretch = { fromMs, toMs: now() }
@@ -49,7 +51,11 @@ async function measure (): Promise<void> {
     const measured: Measured = { work, stretch, items, ...meter.longest(stretch) }
     process.send?.(measured)
   }
-  let node = await open()
+}
+
+async function use (): Promise<void> {
+  const report = reporter()
+  const node = await open()
   const put = async (): Promise<number> => {
     const cache = node.cache('c')
     for (let i = 0; i < records; i++) await cache.put(`key-${i}`, fieldsOf(i))
@@ -76,11 +82,16 @@ async function measure (): Promise<void> {
     return seen
   })
   await node.close()
-  await report('load', async () => {
+}
+
+/** In a process of its own, as at a restart: the heap of the node before is not there to free. */
+async function load (): Promise<void> {
+  let node: MillpondNode | undefined
+  await reporter()('load', async () => {
     node = await open()
     return records
   })
-  await node.close()
+  await node?.close()
 }
 
 async function countOf (all: AsyncIterable<unknown>): Promise<number> {
@@ -96,5 +107,5 @@ async function control (): Promise<void> {
   await once(process, 'disconnect')
 }
 
-await (role === 'control' ? control() : measure())
+await { control, use, load }[role as TurnsRole]()
 process.exit(0)

@@ -14,7 +14,7 @@ import { fileURLToPath } from 'node:url'
 import { NODE_FLAGS } from '../engine/engine-rounds.js'
 import { atMost, short, table, type Target } from '../measure.js'
 import type { LongestTurn } from './turn-meter.js'
-import type { Measured } from './turns-process.js'
+import type { Measured, TurnsRole } from './turns-process.js'
 
 const RECORDS = 200_000
 const QUICK_RECORDS = 2_000
@@ -52,16 +52,20 @@ export async function runTurns (
   const dataDir = await mkdtemp(join(tmpdir(), 'millpond-turns-'))
   const control = start('control', dataDir, records)
   await once(control, 'message')
-  const node = start('node', dataDir, records)
+  const children = [control]
   const rows: TurnRow[] = []
   try {
-    for await (const measured of measuredBy(node)) {
-      control.send(measured.stretch)
-      const [pauses] = await once(control, 'message') as [LongestTurn]
-      rows.push(rowOf(measured, pauses))
+    for (const role of ['use', 'load'] as const) {
+      const node = start(role, dataDir, records)
+      children.push(node)
+      for await (const measured of measuredBy(node)) {
+        control.send(measured.stretch)
+        const [pauses] = await once(control, 'message') as [LongestTurn]
+        rows.push(rowOf(measured, pauses))
+      }
     }
   } finally {
-    for (const child of [node, control]) child.kill()
+    for (const child of children) child.kill()
     await rm(dataDir, { recursive: true, force: true })
   }
   const targets = quick ?
@@ -71,7 +75,7 @@ export async function runTurns (
   return { suite: 'turns', node: process.version, quick, records, rows, targets, pass }
 }
 
-function start (role: string, dataDir: string, records: number): ChildProcess {
+function start (role: TurnsRole, dataDir: string, records: number): ChildProcess {
   return fork(
     fileURLToPath(import.meta.url.replace('turns.', 'turns-process.')),
     [role, dataDir, String(records)],
