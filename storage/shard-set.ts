@@ -54,7 +54,7 @@ export class ShardSet extends ShardTable {
     this.indexes = new ShardIndexes(context.indexes ?? {}, this, limits)
     this.#digests = new GroupDigests({
       topology,
-      ofShard: shard => onlyIfResident(this.at(shard))?.loggedDigest ?? this.digest(shard),
+      ofShard: shard => this.#loggedDigest(shard),
       ofCursors: shards => this.cursors.digest(shards)
     })
     this.cursors = new CommittedCursors({
@@ -87,13 +87,20 @@ export class ShardSet extends ShardTable {
       }
     })
     for (const shard of shards) {
-      if (shard !== null) loaded.push(shard)
+      if (shard !== null) {
+        loaded.push(shard)
+        this.#loggedDigest(shard) // it is kept; the first heartbeat would compute all in one turn
+      }
       yield shard
     }
     for (const shard of loaded) {
       this.#queue.foldSoon(shard) // the last life may have ended before it did
       if (this.at(shard).state !== 'absent') this.#listener.onChange(shard)
     }
+  }
+
+  #loggedDigest (shard: number): string {
+    return onlyIfResident(this.at(shard))?.loggedDigest ?? this.digest(shard)
   }
 
   protected override begin (shard: number, incarnation: number): Shard {
