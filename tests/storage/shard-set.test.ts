@@ -2,8 +2,10 @@
  * The shards of one node: what is published, what is stored and read back, digests, and what
  * becomes of a group that is given up and taken back.
  */
+import { mock } from 'node:test'
 import test from 'ava'
 import { LogError } from '../../engine/errors.js'
+import { Shard } from '../../engine/shard.js'
 import { Topology } from '../../engine/topology/topology.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
 import type { Store } from '../../storage/store.js'
@@ -88,6 +90,21 @@ test('written and merged records are read back, with their digests', async t => 
   t.is(again.get('k5'), undefined)
   t.deepEqual(again.get('k11'), { value: 1 })
   t.deepEqual(again.events, [])
+})
+
+test('the digest of a shard is computed in the piece that reads it (SPEC B6)', async t => {
+  const disk = new MemoryDisk()
+  const a = open(1, disk.open())
+  for (const key of keys) a.put(key, 1)
+  await a.close()
+  const again = open(2, disk.open())
+  const digests = mock.getter(Shard.prototype, 'loggedDigest').mock
+  const computed: number[] = []
+  for (const shard of again.shards.loading(again.store)) {
+    if (shard !== null) computed.push(digests.callCount())
+  }
+  digests.restore()
+  t.deepEqual(computed, Array.from({ length: SHARDS }, (_, i) => i + 1))
 })
 
 test('a dropped group is gone from memory and disk, and the others stay', async t => {
