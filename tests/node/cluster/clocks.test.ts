@@ -215,6 +215,27 @@ test('a node that is back first, a day ahead, ends no record for good (SPEC T3)'
   t.deepEqual(await readAll(cluster, cluster.cache('a')), KEYS.map((_, n) => n))
 })
 
+test('a put may lose to a clock that was ahead until a holder is proven (SPEC T2)', async t => {
+  const cluster = new Cluster(t, { expect: ['clock-ahead'] })
+  await cluster.start('a', 'b')
+  await cluster.untilSettled()
+  const put = (node: string, key: string): Promise<void> =>
+    cluster.time.wait(cluster.cache(node).put(key, { by: node }, { ack: 'durable' }))
+  await cluster.close('b')
+  await cluster.close('a')
+  cluster.time.setWrong('a', 50_000)
+  await cluster.startNode('a')
+  for (const key of ['early', 'late']) await put('a', key)
+  await cluster.close('a')
+  const b = await cluster.startNode('b')
+  await put('b', 'early')
+  await cluster.startNode('a')
+  await cluster.time.wait(b.whenReady())
+  await put('b', 'late')
+  t.deepEqual(await cluster.time.wait(cluster.cache('b').get('early')), { by: 'a' })
+  t.deepEqual(await cluster.time.wait(cluster.cache('b').get('late')), { by: 'b' })
+})
+
 test('a node that stays alone writes down what has expired in the end (SPEC T3)', async t => {
   const cluster = new Cluster(t)
   await cluster.start('a', 'b')
