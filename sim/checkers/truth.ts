@@ -5,6 +5,7 @@
 import type { Fields } from '../../engine/base/values.js'
 import { graveOf } from '../../engine/garbage/floor.js'
 import { fieldsOf } from '../../engine/record/reading.js'
+import { entriesOf } from '../../engine/record/record.js'
 import { demandOf } from '../../replication/deltas/write-concern.js'
 import { describe, type Model, type Op } from '../model.js'
 import type { NodeMachine } from '../world/node-machine.js'
@@ -81,6 +82,9 @@ export function checkAcknowledged (
   const holding = new Set(
     machines.filter(machine => holds(model, op, machine)).map(({ name }) => name)
   )
+  if (holding.size < op.needed && !isDurable) {
+    for (const name of beatenAt(op, machines)) holding.add(name)
+  }
   for (const machine of goneSince(op.submittedMs)) holding.add(machine)
   if (holding.size < op.needed) {
     throw new Violation(
@@ -90,6 +94,27 @@ export function checkAcknowledged (
       }, ${op.needed} were promised`
     )
   }
+}
+
+/**
+ * The machines that have merged a write which lost there. Its holder may have lacked an earlier
+ * write that is dated later, and then the write lives only at that holder (SPEC T2).
+ */
+function beatenAt (op: Op, machines: readonly NodeMachine[]): string[] {
+  const cache = op.place.split('/')[1] ?? ''
+  const held = machines.flatMap(({ name, inside }) => {
+    const replicator = inside?.replicas.get(cache)?.replicator
+    const shard = replicator && heldShard(replicator.shards, replicator.topology.shardOf(op.key))
+    return shard === undefined ? [] : [{ name, shard }]
+  })
+  const written = held.flatMap(({ shard }) => entriesOf(shard.index.get(op.key)))
+    .find(({ fields, incarnation }) =>
+      incarnation !== 0 && Object.values(fields).includes(op.value)
+    )
+  if (written === undefined) return []
+  // Asking for the state vector flushes the shard; the run would end here otherwise.
+  return held.filter(({ shard }) => (shard.known.get(written.incarnation) ?? 0) > written.clock)
+    .map(({ name }) => name)
 }
 
 function holds (model: Model, op: Op, machine: NodeMachine): boolean {
