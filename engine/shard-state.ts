@@ -33,6 +33,8 @@ export interface ShardOptions {
   readonly incarnation: number
   /** The version-time by which fields expire. Default: 0, so no field ever expires. */
   readonly now?: () => number
+  /** No replica drops a younger tombstone (timing.ts). Default: none is ever dropped. */
+  readonly tombstoneMinAgeMs?: number
   /** Takes each delta in the order of the log. */
   readonly onDelta: (shard: number, delta: Uint8Array) => void
   readonly onEvent: (event: EngineEvent) => void
@@ -54,6 +56,7 @@ export class ShardState implements AdmitSinks {
   readonly shard: number
   readonly incarnation: number
   readonly now: () => number
+  readonly tombstoneMinAgeMs: number
   readonly onDelta: (shard: number, delta: Uint8Array) => void
   readonly report: (event: EngineEvent) => void
   readonly onRecord: ((key: string) => void) | undefined
@@ -76,6 +79,7 @@ export class ShardState implements AdmitSinks {
     this.shard = shard
     this.incarnation = incarnation
     this.now = now ?? NEVER
+    this.tombstoneMinAgeMs = options.tombstoneMinAgeMs ?? Infinity
     this.onDelta = onDelta
     this.report = onEvent
     this.onRecord = onRecord

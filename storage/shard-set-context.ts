@@ -25,6 +25,8 @@ export interface ShardSetContext {
   readonly drawIncarnation: () => number
   /** The fields queries can ask for. Default: none, and then indexes cost nothing. */
   readonly indexes?: IndexDeclaration
+  /** As in ShardOptions. */
+  readonly tombstoneMinAgeMs?: number
   readonly onEvent: (event: ShardSetEvent) => void
 }
 

@@ -104,13 +104,14 @@ export class ShardSet extends ShardTable {
   }
 
   protected override begin (shard: number, incarnation: number): Shard {
-    const { limits, clock, onEvent } = this.#context
+    const { limits, clock, onEvent, tombstoneMinAgeMs = Infinity } = this.#context
     return new Shard({
       limits,
       shard,
       incarnation,
       onEvent,
       now: () => clock.now(),
+      tombstoneMinAgeMs,
       onDelta: (_, delta) => this.#ownDelta(shard, delta),
       recent: this.#recent,
       decoded: this.#decoded,

@@ -18,6 +18,7 @@ import { flush } from '../write/flushing.js'
 import { buryAgain } from '../write/ending-writes.js'
 import type { TakenOnField } from '../write/recent-operations.js'
 import { takeAgain } from '../write/taking.js'
+import { OldRemovals } from './old-removals.js'
 import { decodeUpdate } from '../log/update.js'
 
 export type MergeResult =
@@ -57,7 +58,8 @@ export function readUpdate (
 
 /**
  * Merges an update, and lets the shard write what follows from it: it unsets new entries that
- * tombstones dropped here would have hidden, and takes operations again that are dated later.
+ * tombstones dropped here would have hidden, takes operations again that are dated later, and
+ * repeats old removals (old-removals.ts).
  * @param isFromStore whether such entries were unset when the update first came
  */
 export function mergeUpdate (
@@ -67,8 +69,10 @@ export function mergeUpdate (
 ): MergeResult {
   const ended: TakenOnField[] = []
   const late = new Map<Entry, ReadonlySet<string>>()
-  const result = mergeRuns(state, runs, ended, late)
+  const removals = isFromStore ? undefined : new OldRemovals(state)
+  const result = mergeRuns(state, runs, ended, removals, late)
   try {
+    removals?.writeAgain()
     for (const [entry, spared] of isFromStore ? [] : late) {
       if (entry.live && !isMute(entry)) buryAgain(state, entry, state.floor, spared)
     }
@@ -82,6 +86,7 @@ export function mergeUpdate (
  * Merges an update, and writes nothing.
  * @param ended is given the operations that were ended although they are dated later: the caller
  *   has to take them again
+ * @param removals is shown each new entry with claims
  * @param late is given new entries that tombstones dropped here may have hidden, each with the
  *   fields of which it is known that none has
  */
@@ -89,6 +94,7 @@ export function mergeRuns (
   state: ShardState,
   runs: readonly Run[],
   ended: TakenOnField[],
+  removals: OldRemovals | undefined,
   late = new Map<Entry, ReadonlySet<string>>()
 ): MergeResult {
   const fresh: Run[] = []
@@ -124,13 +130,14 @@ export function mergeRuns (
   } catch (error) {
     return refusedFor(state, error)
   }
-  return admitRuns(state, fresh, ended, late)
+  return admitRuns(state, fresh, ended, removals, late)
 }
 
 function admitRuns (
   state: ShardState,
   runs: readonly Run[],
   ended: TakenOnField[],
+  removals: OldRemovals | undefined,
   late: Map<Entry, ReadonlySet<string>>
 ): MergeResult {
   const { onRecord, floor: { newest } } = state
@@ -148,6 +155,7 @@ function admitRuns (
       if (newest > 0 && (entry.version <= newest || entry.hasClaims)) {
         late.set(entry, entry.hasClaims ? sparedIn(state, entry, spared) : NONE)
       }
+      if (entry.hasClaims) removals?.arrives(entry)
       state.admit(entry)
       onRecord?.(entry.key)
     }

@@ -11,6 +11,7 @@ import type { Entry } from '../record/entry.js'
 import { graveDateOf, joinFloors, type Floor } from '../garbage/floor.js'
 import { isMute } from '../garbage/garbage.js'
 import { mergeRuns, type MergeResult } from './merging.js'
+import { OldRemovals } from './old-removals.js'
 import { buryAgain } from '../write/ending-writes.js'
 import type { TakenOnField } from '../write/recent-operations.js'
 import { takeAgain, takeAgainAfter } from '../write/taking.js'
@@ -29,7 +30,8 @@ export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor):
   }
   const before = state.known
   const ended: TakenOnField[] = []
-  const result = mergeRuns(state, runs, ended)
+  const removals = new OldRemovals(state)
+  const result = mergeRuns(state, runs, ended, removals)
   if (result.outcome === 'gap' || result.outcome === 'refused') return result
   const entries = [...state.index.values()].flatMap(entriesOf)
   let dropped = 0
@@ -61,6 +63,7 @@ export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor):
   }
   state.floor = joinFloors(state.floor, floor, state.limits)
   forgetRetired(state)
+  removals.writeAgain()
   for (const taken of ended) takeAgain(state, taken)
   takeAgainAfterGraves(state, floor)
   state.report({ type: 'shard-reset', shard: state.shard, dropped })

@@ -183,6 +183,12 @@ export function entriesTouchedBy (
   return crowdOf(head)?.touchedBy(names, clears) ?? entriesOf(head)
 }
 
+/** The entries of its record that a new entry may have to do with, at least. */
+export function entriesMeeting (index: Index, entry: Entry): readonly Entry[] {
+  const head = index.get(entry.key)
+  return crowdOf(head)?.meeting(entry) ?? entriesOf(head)
+}
+
 /** The fields that an entry has claims about, each once. */
 export function fieldsClaimed (entry: Entry): string[] {
   return [...new Set(claimsOf(entry).map(({ field }) => field))]

@@ -81,6 +81,7 @@ export class CacheReplica {
           clock,
           persister,
           incarnation,
+          tombstoneMinAgeMs: timing.tombstoneMinAgeMs,
           drawIncarnation: () => drawIncarnation(ports),
           ...indexes === undefined ? {} : { indexes },
           onEvent: event => onEvent({ ...event, cache })

@@ -31,7 +31,8 @@ export function openSmallChunkedShard (incarnation: number): TestShard {
 export function openShardWithClock (
   incarnation: number,
   now: () => number,
-  limits = usual
+  limits = usual,
+  tombstoneMinAgeMs = Infinity
 ): TestShard {
   const deltas: Uint8Array[] = []
   const events: EngineEvent[] = []
@@ -40,6 +41,7 @@ export function openShardWithClock (
     shard: 0,
     incarnation,
     now,
+    tombstoneMinAgeMs,
     onDelta: (_, delta) => {
       deltas.push(delta)
     },

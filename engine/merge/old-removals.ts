@@ -1,0 +1,68 @@
+/**
+ * Removals from sets that meet an add only when they are old (SPEC E21).
+ *
+ * An add that was sent again may have a copy on each side of a cut. A removal on one side takes
+ * back both, where it meets them. But a removal leaves no grave, and replicas drop it at different
+ * times: one that had dropped it would keep the other copy for ever, under the same state vector.
+ * So the replica at which an old removal takes an add back writes that removal once more.
+ *
+ *   old   written more than half of tombstoneMinAgeMs ago: the other half is for the add to spread
+ */
+import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
+import { contest } from '../fields/claims.js'
+import type { Claim } from '../fields/kinds.js'
+import type { Entry } from '../record/entry.js'
+import { versionOf } from '../record/reading.js'
+import { claimsOf, entriesMeeting } from '../record/record.js'
+import { NO_ROW } from '../row/row.js'
+import type { ShardState } from '../shard-state.js'
+import { bufferInPieces } from '../write/buffered-operations.js'
+import { flush } from '../write/flushing.js'
+
+/** Those of one update. */
+export class OldRemovals {
+  readonly #state: ShardState
+  /** A version-time. */
+  readonly #before: number
+  readonly #byKey = new Map<string, Set<Claim>>()
+
+  constructor (state: ShardState) {
+    this.#state = state
+    this.#before = state.now() - state.tombstoneMinAgeMs / 2 * VERSION_UNITS_PER_MS
+  }
+
+  /** Call it with an entry of the update that has claims, before the entry is admitted. */
+  arrives (entry: Entry): void {
+    // An add is taken back only by a removal that is dated no earlier.
+    const isOld = ({ kind, epoch }: Claim): boolean =>
+      (kind === 'add' || kind === 'remove') && epoch < this.#before
+    if (!claimsOf(entry).some(isOld)) return
+    for (const other of entriesMeeting(this.#state.index, entry)) {
+      this.#note(entry, other)
+      this.#note(other, entry)
+    }
+  }
+
+  #note (removing: Entry, adding: Entry): void {
+    if (removing.stamp >= this.#before) return
+    const adds = claimsOf(adding).filter(({ kind }) => kind === 'add')
+    for (const claim of claimsOf(removing)) {
+      if (claim.kind !== 'remove' || !adds.some(add => contest(claim, add, true) > 0)) continue
+      const { key } = removing
+      this.#byKey.set(key, (this.#byKey.get(key) ?? new Set<Claim>()).add(claim))
+    }
+  }
+
+  /** Each keeps its date, so it takes back nothing more. @throws LogError */
+  writeAgain (): void {
+    const state = this.#state
+    for (const [key, claims] of this.#byKey) {
+      if (state.pending.needsFlush() || state.pending.withClaims(key) !== undefined) flush(state)
+      const head = state.index.get(key)
+      const stamp = state.now()
+      const version = head === undefined ? stamp : versionOf(head)
+      const copies = [...claims].map(claim => ({ ...claim }))
+      bufferInPieces(state, { key, version, stamp, row: NO_ROW }, copies, false)
+    }
+  }
+}

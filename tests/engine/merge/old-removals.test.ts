@@ -1,0 +1,89 @@
+/**
+ * One add was taken on both sides of a long cut, and removed on one. Seed 904 left a replica with
+ * the element, and another one of the same digest without it.
+ */
+import test from 'ava'
+import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
+import { limits } from '../../../engine/limits.js'
+import { NO_ROW } from '../../../engine/row/row.js'
+import type { Write } from '../../../engine/write/write.js'
+import { assertWhole, dump, openShardWithClock, type TestShard } from '../shards.js'
+
+const MIN_AGE_MS = 1000
+const ALL = {
+  stable: new Map<number, number>(),
+  before: Number.MAX_SAFE_INTEGER,
+  forcedBefore: Number.MAX_SAFE_INTEGER
+}
+
+function change (kind: 'add' | 'remove', sequence: number): Write {
+  return {
+    key: 'k',
+    version: sequence,
+    stamp: sequence,
+    row: NO_ROW,
+    operations: [{ kind, field: 'tags', element: 'x' }],
+    entered: { writer: 9, sequence }
+  }
+}
+
+/** `apart` has a copy of the add, `keeps` the removal, and `dropped` has dropped the removal. */
+function afterCut (forMs: number): Record<'apart' | 'keeps' | 'dropped', TestShard> {
+  let now = 0
+  const open = (id: number): TestShard => openShardWithClock(id, () => now, limits, MIN_AGE_MS)
+  const [apart, keeps, dropped] = [open(1), open(2), open(3)]
+  for (const shard of [apart, keeps]) shard.write(change('add', 1))
+  keeps.write(change('remove', 2))
+  dropped.merge(keeps.encode())
+  dropped.collect(ALL)
+  now = forMs * VERSION_UNITS_PER_MS
+  return { apart, keeps, dropped }
+}
+
+function patch (from: TestShard, to: TestShard): void {
+  to.merge(from.encode(to.known))
+}
+
+const MEETINGS: Record<string, (shards: ReturnType<typeof afterCut>) => void> = {
+  'the add comes to the removal': ({ apart, keeps, dropped }) => {
+    apart.reset(dropped.encode(), dropped.floor)
+    for (const to of [dropped, keeps]) patch(apart, to)
+  },
+  'the removal comes to the add': ({ apart, keeps, dropped }) => {
+    patch(apart, dropped)
+    patch(keeps, apart)
+  },
+  'the add comes in a whole state': ({ apart, keeps, dropped }) => {
+    apart.reset(dropped.encode(), dropped.floor)
+    keeps.reset(apart.encode(), apart.floor)
+  }
+}
+
+for (const [how, meet] of Object.entries(MEETINGS)) {
+  test(`a removal reaches a replica that had dropped it, where ${how} (SPEC E2, E21)`, t => {
+    const shards = afterCut(MIN_AGE_MS)
+    meet(shards)
+    const all = Object.values(shards)
+    for (const from of all) for (const to of all) if (from !== to) patch(from, to)
+    t.is(new Set(all.map(({ digest }) => digest)).size, 1)
+    t.deepEqual(all.map(dump), [{}, {}, {}])
+    for (const shard of all) assertWhole(t, shard)
+  })
+}
+
+test('a removal that is written again leaves a later add of the same writer', t => {
+  const { apart, keeps } = afterCut(MIN_AGE_MS)
+  patch(apart, keeps)
+  t.is(keeps.pendingEntries, 1)
+  apart.write(change('add', 3))
+  patch(keeps, apart)
+  patch(apart, keeps)
+  for (const shard of [apart, keeps]) t.deepEqual(dump(shard), { k: { tags: ['x'] } })
+})
+
+test('a young removal is not written again', t => {
+  const { apart, keeps } = afterCut(MIN_AGE_MS / 2)
+  patch(apart, keeps)
+  t.is(keeps.pendingEntries, 0)
+  t.deepEqual(dump(keeps), {})
+})
