@@ -151,6 +151,12 @@ export const set: FieldKindCells<SetKind> = {
   sizeOf: () => 0
 }
 
+/** Whether a removal takes the place of an add, or hides it while both live. */
+export function takesBack (removal: SetClaim, add: SetClaim): boolean {
+  return removal.field === add.field && removal.writer === add.writer &&
+    removal.element === add.element && lastWord(removal, add) > 0
+}
+
 /** Whether the process that called an operation has made the claim later. */
 export function isLaterCall (
   claim: SetClaim,

@@ -9,8 +9,8 @@
  *   old   written more than half of tombstoneMinAgeMs ago: the other half is for the add to spread
  */
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
-import { contest } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
+import { takesBack } from '../fields/set.js'
 import type { Entry } from '../record/entry.js'
 import { versionOf } from '../record/reading.js'
 import { claimsOf, entriesMeeting } from '../record/record.js'
@@ -33,10 +33,7 @@ export class OldRemovals {
 
   /** Call it with an entry of the update that has claims, before the entry is admitted. */
   arrives (entry: Entry): void {
-    // An add is taken back only by a removal that is dated no earlier.
-    const isOld = ({ kind, epoch }: Claim): boolean =>
-      (kind === 'add' || kind === 'remove') && epoch < this.#before
-    if (!claimsOf(entry).some(isOld)) return
+    if (!claimsOf(entry).some(({ kind }) => kind === 'add' || kind === 'remove')) return
     for (const other of entriesMeeting(this.#state.index, entry)) {
       this.#note(entry, other)
       this.#note(other, entry)
@@ -45,9 +42,9 @@ export class OldRemovals {
 
   #note (removing: Entry, adding: Entry): void {
     if (removing.stamp >= this.#before) return
-    const adds = claimsOf(adding).filter(({ kind }) => kind === 'add')
     for (const claim of claimsOf(removing)) {
-      if (claim.kind !== 'remove' || !adds.some(add => contest(claim, add, true) > 0)) continue
+      if (claim.kind !== 'remove') continue
+      if (!claimsOf(adding).some(add => add.kind === 'add' && takesBack(claim, add))) continue
       const { key } = removing
       this.#byKey.set(key, (this.#byKey.get(key) ?? new Set<Claim>()).add(claim))
     }

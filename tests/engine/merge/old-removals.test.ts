@@ -27,12 +27,16 @@ function change (kind: 'add' | 'remove', sequence: number): Write {
   }
 }
 
-/** `apart` has a copy of the add, `keeps` the removal, and `dropped` has dropped the removal. */
-function afterCut (forMs: number): Record<'apart' | 'keeps' | 'dropped', TestShard> {
+/**
+ * `apart` has a copy of the add, `keeps` the removal, and `dropped` has dropped the removal.
+ * @param version of that copy
+ */
+function afterCut (forMs: number, version = 1): Record<'apart' | 'keeps' | 'dropped', TestShard> {
   let now = 0
   const open = (id: number): TestShard => openShardWithClock(id, () => now, limits, MIN_AGE_MS)
   const [apart, keeps, dropped] = [open(1), open(2), open(3)]
-  for (const shard of [apart, keeps]) shard.write(change('add', 1))
+  apart.write({ ...change('add', 1), version })
+  keeps.write(change('add', 1))
   keeps.write(change('remove', 2))
   dropped.merge(keeps.encode())
   dropped.collect(ALL)
@@ -61,13 +65,16 @@ const MEETINGS: Record<string, (shards: ReturnType<typeof afterCut>) => void> = 
 
 for (const [how, meet] of Object.entries(MEETINGS)) {
   test(`a removal reaches a replica that had dropped it, where ${how} (SPEC E2, E21)`, t => {
-    const shards = afterCut(MIN_AGE_MS)
-    meet(shards)
-    const all = Object.values(shards)
-    for (const from of all) for (const to of all) if (from !== to) patch(from, to)
-    t.is(new Set(all.map(({ digest }) => digest)).size, 1)
-    t.deepEqual(all.map(dump), [{}, {}, {}])
-    for (const shard of all) assertWhole(t, shard)
+    // A copy that is dated after the removal is only hidden by it, and both live.
+    for (const version of [1, MIN_AGE_MS * VERSION_UNITS_PER_MS]) {
+      const shards = afterCut(MIN_AGE_MS, version)
+      meet(shards)
+      const all = Object.values(shards)
+      for (const from of all) for (const to of all) if (from !== to) patch(from, to)
+      t.is(new Set(all.map(({ digest }) => digest)).size, 1)
+      t.deepEqual(all.map(dump), [{}, {}, {}], `a copy of version ${version}`)
+      for (const shard of all) assertWhole(t, shard)
+    }
   })
 }
 
