@@ -80,6 +80,11 @@ export const REGRESSIONS: readonly Regression[] = [
       'counted as merged.'
   },
   {
+    seed: 904,
+    what: 'After a long cut a copy of an add stayed at the replica that had dropped its removal, ' +
+      'and at no other.'
+  },
+  {
     seed: 967,
     what: 'A write was refused as dated too far ahead, and taken all the same when the network ' +
       'delivered it again after the clock had caught up.'
