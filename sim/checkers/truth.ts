@@ -82,10 +82,10 @@ export function checkAcknowledged (
   const holding = new Set(
     machines.filter(machine => holds(model, op, machine)).map(({ name }) => name)
   )
+  for (const machine of goneSince(op.submittedMs)) holding.add(machine)
   if (holding.size < op.needed && !isDurable) {
     for (const name of beatenAt(op, machines)) holding.add(name)
   }
-  for (const machine of goneSince(op.submittedMs)) holding.add(machine)
   if (holding.size < op.needed) {
     throw new Violation(
       'an acknowledged write is held by as many replicas as it says',
