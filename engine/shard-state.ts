@@ -33,7 +33,7 @@ export interface ShardOptions {
   readonly incarnation: number
   /** The version-time by which fields expire. Default: 0, so no field ever expires. */
   readonly now?: () => number
-  /** No replica drops a younger tombstone (timing.ts). Default: none is ever dropped. */
+  /** Tells which removals are old (old-removals.ts). Default: none is written again. */
   readonly tombstoneMinAgeMs?: number
   /** Takes each delta in the order of the log. */
   readonly onDelta: (shard: number, delta: Uint8Array) => void
