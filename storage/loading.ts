@@ -14,6 +14,9 @@ import type { MergeResult } from '../engine/shard.js'
 import type { ShardSetContext } from './shard-set-context.js'
 import type { Store, StoredShard } from './store.js'
 
+/** About 300 records. The first of them meet code that is not compiled yet, and take 10 ms. */
+const BYTES_PER_STEP = 32 * 1024
+
 /** Where the stored shards go. */
 export interface LoadTarget {
   /** Merges an update that this node has stored before. */
@@ -48,7 +51,7 @@ export function* loadShards (
     }
     persister.restored(stored)
     try {
-      loadShard(stored, context, target)
+      yield* loadShard(stored, context, target)
     } catch (error) {
       throw error instanceof Unreadable ? unreadable(shard, error.message, setAside) : error
     }
@@ -60,13 +63,21 @@ function isEmpty ({ snapshot, deltas, cursors }: StoredShard): boolean {
   return snapshot === null && deltas.length + cursors.length === 0
 }
 
-function loadShard (
+function* loadShard (
   { shard, snapshot, deltas, cursors }: StoredShard,
   context: ShardSetContext,
   target: LoadTarget
-): void {
+): Generator<null, void, undefined> {
   if (snapshot !== null) loadSnapshot(shard, snapshot, context, target)
-  for (const delta of deltas) merge(shard, delta, target)
+  let bytes = snapshot?.length ?? 0
+  for (const delta of deltas) {
+    if (bytes >= BYTES_PER_STEP) {
+      yield null
+      bytes = 0
+    }
+    merge(shard, delta, target)
+    bytes += delta.length
+  }
   for (const { consumerGroup, cursor } of cursors) {
     target.restoreCursor(shard, consumerGroup, cursor)
   }

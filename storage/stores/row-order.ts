@@ -7,10 +7,7 @@
  */
 import type { Limits } from '../../engine/limits.js'
 import type { SqliteFile, Statements } from './sqlite-file.js'
-import { SQL } from './sqlite-statements.js'
-
-/** Each row lies on a page of the file of its own: so many take about 5 ms. */
-const ROWS_PER_STEP = 1000
+import { ROWS_PER_STEP, SQL } from './sqlite-statements.js'
 
 /** A table, by what SQLite finds its rows. */
 interface TableInOrder<Id> {

@@ -4,6 +4,12 @@
  */
 import { COMMITS, CURSORS, SNAPSHOTS } from './sqlite-schema.js'
 
+/**
+ * Rows that are read before other work may have a turn. Each lies on a page of the file of its own.
+ * Where the system had not cached the file, 256 of them took 570 ms.
+ */
+export const ROWS_PER_STEP = 8
+
 export const SQL = {
   getMeta: 'SELECT value, checksum FROM meta WHERE name = ?',
   allMeta: 'SELECT name, value, checksum FROM meta',
@@ -50,7 +56,7 @@ export const SQL = {
   folded: `
     SELECT shard, folded, checksum, data IS NULL AS isGone FROM snapshots
       WHERE shard > ? AND is_placed(shard, folded, checksum, row_checksum)
-      ORDER BY shard LIMIT 256`,
+      ORDER BY shard LIMIT ${ROWS_PER_STEP}`,
   places: 'SELECT id, places FROM commits ORDER BY id',
   readCommit: 'SELECT id, places, data FROM commits WHERE id > ? ORDER BY id LIMIT 1',
   shardsOfCursors: 'SELECT DISTINCT shard FROM cursors',

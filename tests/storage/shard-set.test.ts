@@ -107,6 +107,26 @@ test('the digest of a shard is computed in the piece that reads it (SPEC B6)', a
   t.deepEqual(computed, Array.from({ length: SHARDS }, (_, i) => i + 1))
 })
 
+test('a shard with many deltas is read back in several pieces, and whole (SPEC B6)', t => {
+  const a = openShardSet(1, { shards: 1, groups: 1 })
+  for (const key of keys) {
+    a.put(key, { text: 'x'.repeat(4000) })
+    a.shards.flush()
+  }
+  const deltas = a.deltas.map(([, delta]) => delta)
+  const again = openShardSet(2, { shards: 1, groups: 1 })
+  const merges = mock.method(Shard.prototype, 'merge').mock
+  const stored = { shard: 0, snapshot: null, deltas, cursors: [], damaged: 0 }
+  const merged = Array.from(again.shards.loading({ shards: () => [stored] }), () => {
+    const count = merges.callCount()
+    merges.resetCalls()
+    return count
+  })
+  merges.restore()
+  t.true(keys.length > 9 && Math.max(...merged) <= 9, `pieces of ${merged.join()} deltas`)
+  t.is(again.shards.root(0), a.shards.root(0))
+})
+
 test('a dropped group is gone from memory and disk, and the others stay', async t => {
   const disk = new MemoryDisk()
   const a = open(1, disk.open())
