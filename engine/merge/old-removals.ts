@@ -7,8 +7,12 @@
  * So the replica at which an old removal takes an add back writes that removal once more.
  *
  *   old   written more than half of tombstoneMinAgeMs ago: the other half is for the add to spread
+ *
+ *   invariants   a replica writes for an add when it comes, and when it is first taken back. A
+ *                removal that is old on arrival therefore gets no answer that gets an answer
  */
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
+import { LogError } from '../errors.js'
 import type { Claim } from '../fields/kinds.js'
 import { takesBack } from '../fields/set.js'
 import type { Entry } from '../record/entry.js'
@@ -34,32 +38,56 @@ export class OldRemovals {
   /** Call it with an entry of the update that has claims, before the entry is admitted. */
   arrives (entry: Entry): void {
     if (!claimsOf(entry).some(({ kind }) => kind === 'add' || kind === 'remove')) return
-    for (const other of entriesMeeting(this.#state.index, entry)) {
-      this.#note(entry, other)
-      this.#note(other, entry)
+    const others = entriesMeeting(this.#state.index, entry)
+    for (const other of others) {
+      this.#note(entry, other, others)
+      this.#note(other, entry, [])
     }
   }
 
-  #note (removing: Entry, adding: Entry): void {
+  /** @param earlier an add that one of these has taken back already does not count */
+  #note (removing: Entry, adding: Entry, earlier: readonly Entry[]): void {
     if (removing.stamp >= this.#before) return
+    const isOpen = (add: Claim): boolean =>
+      !earlier.some(entry => claimsOf(entry).some(claim => removes(claim, add)))
     for (const claim of claimsOf(removing)) {
       if (claim.kind !== 'remove') continue
-      if (!claimsOf(adding).some(add => add.kind === 'add' && takesBack(claim, add))) continue
+      if (!claimsOf(adding).some(add => removes(claim, add) && isOpen(add))) continue
       const { key } = removing
       this.#byKey.set(key, (this.#byKey.get(key) ?? new Set<Claim>()).add(claim))
     }
   }
 
-  /** Each keeps its date, so it takes back nothing more. @throws LogError */
+  /**
+   * Each keeps its date, so it takes back nothing more. Where the log fails, all wait in the buffer:
+   * no further update is merged until it is flushed.
+   * @throws LogError where a record needs more than one entry
+   */
   writeAgain (): void {
     const state = this.#state
+    let isLogging = true
     for (const [key, claims] of this.#byKey) {
-      if (state.pending.needsFlush() || state.pending.withClaims(key) !== undefined) flush(state)
+      if (state.pending.withClaims(key) !== undefined) flush(state)
+      else if (isLogging && state.pending.needsFlush()) isLogging = tryToFlush(state)
       const head = state.index.get(key)
       const stamp = state.now()
       const version = head === undefined ? stamp : versionOf(head)
       const copies = [...claims].map(claim => ({ ...claim }))
       bufferInPieces(state, { key, version, stamp, row: NO_ROW }, copies, false)
     }
+  }
+}
+
+function removes (removal: Claim, add: Claim): boolean {
+  return removal.kind === 'remove' && add.kind === 'add' && takesBack(removal, add)
+}
+
+function tryToFlush (state: ShardState): boolean {
+  try {
+    flush(state)
+    return true
+  } catch (error) {
+    if (error instanceof LogError) return false
+    throw error
   }
 }

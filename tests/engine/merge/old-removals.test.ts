@@ -2,9 +2,11 @@
  * One add was taken on both sides of a long cut, and removed on one. Seed 904 left a replica with
  * the element, and another one of the same digest without it.
  */
+import { mock } from 'node:test'
 import test from 'ava'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import { limits } from '../../../engine/limits.js'
+import { ShardLog } from '../../../engine/log/log.js'
 import { NO_ROW } from '../../../engine/row/row.js'
 import type { Write } from '../../../engine/write/write.js'
 import { assertWhole, dump, openShardWithClock, type TestShard } from '../shards.js'
@@ -93,4 +95,44 @@ test('a young removal is not written again', t => {
   patch(apart, keeps)
   t.is(keeps.pendingEntries, 0)
   t.deepEqual(dump(keeps), {})
+})
+
+test('replicas do not answer each other with a removal that is old on arrival (SPEC E21)', t => {
+  let now = 0
+  const a = openShardWithClock(1, () => now, limits, MIN_AGE_MS)
+  const b = openShardWithClock(2, () => now, limits, MIN_AGE_MS)
+  a.write(change('add', 1))
+  a.write(change('remove', 2))
+  b.write({ ...change('add', 1), version: 3 })
+  const written = [[a, b], [b, a], [a, b], [b, a], [a, b]].map(([from, to]) => {
+    now += MIN_AGE_MS * VERSION_UNITS_PER_MS
+    patch(from as TestShard, to as TestShard)
+    return to?.pendingEntries
+  })
+  t.deepEqual(written, [1, 1, 0, 0, 0])
+  t.is(a.digest, b.digest)
+})
+
+test('old removals wait in the buffer, all of them, while the log fails (SPEC E21)', t => {
+  let now = 0
+  const few = { ...limits, maxPendingEntries: 4 }
+  const apart = openShardWithClock(1, () => now, few, MIN_AGE_MS)
+  const keeps = openShardWithClock(2, () => now, few, MIN_AGE_MS)
+  for (let i = 0; i < 10; i++) {
+    const key = `k${i}`
+    for (const shard of [apart, keeps]) shard.write({ ...change('add', 1), key })
+    keeps.write({ ...change('remove', 2), key })
+  }
+  const adds = apart.encode(keeps.known)
+  now = MIN_AGE_MS * VERSION_UNITS_PER_MS
+  const appends = mock.method(ShardLog.prototype, 'append').mock
+  t.teardown(() => appends.restore())
+  for (let call = 1; call < 10; call++) {
+    appends.mockImplementationOnce(() => {
+      throw new Error('planted')
+    }, call)
+  }
+  t.is(keeps.merge(adds).outcome, 'merged')
+  appends.restore()
+  t.is(keeps.pendingEntries, 10)
 })
