@@ -52,8 +52,8 @@ export function lackOf (
     } (expectNodes ${expectNodes}) to run that cache`
   }
   const silent = hasSilent
-    ? ', and a node of it is connected that does not answer, or a subscriber to all subjects: ' +
-      'where that lasts, end it, or give it up with millpond forget unknown'
+    ? ', and an answer is late: a slow link, a frozen node, or a subscriber to all subjects. ' +
+      'Where no link is slow, end it, or give it up: millpond forget unknown'
     : ''
   return `${id} is still fetching ${ofCache}${silent}`
 }
