@@ -59,8 +59,8 @@ export class OldRemovals {
   }
 
   /**
-   * Each keeps its date, so it takes back nothing more. Where the log fails, all wait in the buffer:
-   * no further update is merged until it is flushed.
+   * Each keeps its date, so it takes back nothing more. Where the log fails, all wait in the
+   * buffer: no further update is merged until it is flushed.
    * @throws LogError where a record needs more than one entry
    */
   writeAgain (): void {
