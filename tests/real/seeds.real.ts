@@ -5,6 +5,7 @@
 import { availableParallelism } from 'node:os'
 import test from 'ava'
 import { SeedPool } from '../../sim/many/seed-pool.js'
+import { planOf } from '../../sim/plan/swarm.js'
 import { REGRESSIONS } from '../../sim/run/regressions.js'
 import { holds } from '../sim/holds.js'
 
@@ -12,6 +13,11 @@ const SEEDS = 40
 const PER_TEST = 8
 /** As long as `npm run sim` runs them. */
 const SAFETY_MS = 20_000
+const SHORT_MS = 3000
+/**
+ * Seeds with workloads on fields that are more than registers, between them of every kind and pace.
+ */
+const WITH_FIELDS = [1042, 1046, 1068]
 
 const pool = new SeedPool(availableParallelism())
 test.after.always(() => pool.close())
@@ -21,6 +27,23 @@ for (let from = 1101; from < 1101 + SEEDS; from += PER_TEST) {
     for (let seed = from; seed < from + PER_TEST; seed++) await holds(t, pool, seed, SAFETY_MS)
   })
 }
+
+test('seeds with other fields than registers keep every invariant', async t => {
+  const kinds = new Set<string>()
+  const paces = new Set<string>()
+  for (const seed of WITH_FIELDS) {
+    const plan = planOf(seed, SHORT_MS)
+    paces.add(plan.pace)
+    for (const { kind } of plan.writes) kinds.add(kind)
+    await holds(t, pool, seed, SHORT_MS)
+  }
+  t.deepEqual(
+    ['counters', 'ownCounter', 'sets', 'bounds', 'sequenced', 'expiring', 'indexed', 'reads']
+      .filter(kind => !kinds.has(kind)),
+    []
+  )
+  t.deepEqual([...paces].sort((a, b) => a < b ? -1 : 1), ['collecting', 'fast', 'forgetting'])
+})
 
 for (const { seed, what } of REGRESSIONS) {
   test(`no longer: ${what} (seed ${seed})`, async t => {
