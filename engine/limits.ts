@@ -439,9 +439,9 @@ const usual = Object.freeze({
   maxQuarantinedBlobs: 1024,
   /**
    * Pages (of 4 KiB) of write-ahead log after which they are moved into the database, as one
-   * piece of a turn: about 10 ms of work.
+   * piece of a turn: 7 ms with its fsyncs. Twice as many took 14 ms, and no less time in all.
    */
-  maxWalPages: 500,
+  maxWalPages: 250,
   /**
    * A write-ahead log that one large batch made longer than this is cut back once its pages are in
    * the database.

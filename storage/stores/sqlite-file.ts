@@ -75,7 +75,7 @@ function prepareFile (
   db.pragma('journal_mode = WAL')
   db.pragma(`synchronous = ${options.durability === 'sync' ? 'FULL' : 'NORMAL'}`)
   // Only where the checkpoints of SqliteStore cannot keep up.
-  db.pragma(`wal_autocheckpoint = ${limits.maxWalPages * 4}`)
+  db.pragma(`wal_autocheckpoint = ${limits.maxWalPages * 8}`)
   db.pragma(`journal_size_limit = ${limits.maxIdleWalBytes}`)
   if (options.maxFileBytes !== undefined) {
     const pageBytes = Number(db.pragma('page_size', { simple: true }))
