@@ -1,119 +1,75 @@
 /**
  * How long the event loop of this process keeps timers and messages waiting: the gaps between
- * looks that are one turn apart, with the share of the collector known.
+ * looks that are one turn apart.
  */
-import { constants, PerformanceObserver, type NodeGCPerformanceDetail,
-  type PerformanceEntry } from 'node:perf_hooks'
+import { existsSync, openSync, readSync } from 'node:fs'
 
-/** A stretch of time, in milliseconds since 1970. */
+/** A stretch of time, in milliseconds of the machine's monotonic clock, which processes share. */
 export interface Gap {
   readonly fromMs: number
   readonly toMs: number
 }
 
-/** A gap between two looks, and the time that all threads of the process worked in it. */
-interface Turn extends Gap {
-  readonly cpuMs: number
-}
-
-interface Collection extends Gap {
-  /** Of the turn in which it came, and of no later one. */
-  readonly sweepMs: number
-}
-
-export interface LongestTurn {
-  readonly wholeMs: number
-  /**
-   * The longest when the time of the collector is left out of each, and the time in which other
-   * processes had the processor.
-   */
-  readonly ownMs: number
+export interface Turn extends Gap {
+  /** How long the event loop could have run, and others had the processors. */
+  readonly queuedMs: number
 }
 
 /** Shorter gaps are of no interest, and there are millions of them. */
 const LEAST_GAP_MS = 2
-/**
- * The event of a full collection ends before the heap is swept. The next allocation of the same
- * turn may have to sweep, which no event tells. With a million records that took up to a fifth as
- * long again (a native profile shows V8's Sweeper), so this share counts as the collector's.
- */
-const SWEEP_SHARE = 0.25
+/** Linux's; its second number is the nanoseconds in the run queue (scheduler/sched-stats.rst). */
+const SCHEDULER_FILE = '/proc/thread-self/schedstat'
 
 export class TurnMeter {
-  readonly #gaps: Turn[] = []
-  readonly #collections: Collection[] = []
-  readonly #observer = new PerformanceObserver(list => {
-    for (const entry of list.getEntries()) {
-      const fromMs = performance.timeOrigin + entry.startTime
-      const toMs = fromMs + entry.duration
-      this.#collections.push({ fromMs, toMs, sweepMs: sweepMsOf(entry) })
-    }
-  })
-  #lastMs = now()
-  #lastCpuMs = cpuSoFarMs()
+  readonly #turns: Turn[] = []
 
   /**
    * @param everyMs how often to look; 0 is at every turn, and takes a whole processor
    */
   constructor (everyMs: number) {
-    this.#observer.observe({ entryTypes: ['gc'] })
+    let lastMs = now()
+    const queuedSoFarMs = queueClock()
+    let lastQueuedMs = queuedSoFarMs()
     const look = (): void => {
       const atMs = now()
-      const fromMs = this.#lastMs + everyMs
-      const cpuMs = cpuSoFarMs()
+      const fromMs = lastMs + everyMs
+      const queuedMs = queuedSoFarMs()
       if (atMs - fromMs >= LEAST_GAP_MS) {
-        this.#gaps.push({ fromMs, toMs: atMs, cpuMs: cpuMs - this.#lastCpuMs })
+        this.#turns.push({ fromMs, toMs: atMs, queuedMs: queuedMs - lastQueuedMs })
       }
-      this.#lastMs = atMs
-      this.#lastCpuMs = cpuMs
+      lastMs = atMs
+      lastQueuedMs = queuedMs
       if (everyMs === 0) setImmediate(look)
       else setTimeout(look, everyMs)
     }
     look()
   }
 
-  /** Call it a turn after the end of the stretch, when the collector's times are known too. */
-  longest (stretch: Gap): LongestTurn {
-    const gaps = this.#gaps.filter(gap => overlapMs(gap, stretch) > 0)
-    const lengthMs = ({ fromMs, toMs }: Gap): number => toMs - fromMs
-    const longest = {
-      wholeMs: Math.max(0, ...gaps.map(lengthMs)),
-      ownMs: Math.max(
-        0,
-        ...gaps.map(gap =>
-          this.#collections.reduce(
-            (ms, collection) => ms - collectorMs(gap, collection),
-            Math.min(lengthMs(gap), gap.cpuMs)
-          )
-        )
-      )
-    }
-    // To find this out takes a turn of its own, of a second where there were many collections.
-    this.#lastMs = now()
-    this.#lastCpuMs = cpuSoFarMs()
-    return longest
+  /** The turns that touch the stretch. Call it a turn after the end of the stretch. */
+  turnsIn (stretch: Gap): Turn[] {
+    return this.#turns.filter(turn => overlapMs(turn, stretch) > 0)
   }
 }
 
 export function now (): number {
-  return performance.timeOrigin + performance.now()
+  return Number(process.hrtime.bigint()) / 1e6
 }
 
-function cpuSoFarMs (): number {
-  const { user, system } = process.cpuUsage()
-  return (user + system) / 1000
+export function lengthMs ({ fromMs, toMs }: Gap): number {
+  return toMs - fromMs
 }
 
-function sweepMsOf (entry: PerformanceEntry): number {
-  const { kind } = (entry as PerformanceEntry & { readonly detail: NodeGCPerformanceDetail }).detail
-  return kind === constants.NODE_PERFORMANCE_GC_MAJOR ? entry.duration * SWEEP_SHARE : 0
-}
-
-function collectorMs (gap: Gap, collection: Collection): number {
-  const ms = overlapMs(gap, collection)
-  return ms > 0 ? ms + Math.min(collection.sweepMs, Math.max(0, gap.toMs - collection.toMs)) : 0
-}
-
-function overlapMs (a: Gap, b: Gap): number {
+export function overlapMs (a: Gap, b: Gap): number {
   return Math.max(0, Math.min(a.toMs, b.toMs) - Math.max(a.fromMs, b.fromMs))
+}
+
+/** On other systems it stands still, so that the time of other processes counts as a turn's own. */
+function queueClock (): () => number {
+  if (!existsSync(SCHEDULER_FILE)) return () => 0
+  const file = openSync(SCHEDULER_FILE, 'r')
+  const bytes = Buffer.alloc(128)
+  return () => {
+    const text = bytes.toString('latin1', 0, readSync(file, bytes, 0, bytes.length, 0))
+    return Number(text.split(' ')[1]) / 1e6
+  }
 }

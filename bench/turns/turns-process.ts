@@ -6,11 +6,12 @@
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { openNode, type MillpondNode } from '../../index.js'
-import { now, TurnMeter, type Gap, type LongestTurn } from './turn-meter.js'
+import { now, TurnMeter, type Gap, type Turn } from './turn-meter.js'
 
-export interface Measured extends LongestTurn {
+export interface Measured {
   readonly work: string
   readonly stretch: Gap
+  readonly turns: readonly Turn[]
   /** Puts, or records that were read. */
   readonly items: number
 }
@@ -19,7 +20,7 @@ export type TurnsRole = 'control' | 'use' | 'load'
 
 /** How often the control looks: spinning, it would take the processor that others need. */
 const CONTROL_MS = 1
-/** Until the observer of the collector has told what it saw. */
+/** Until the last turn of the work has been seen. */
 const OBSERVED_MS = 100
 const FIELDS = 8
 
@@ -48,14 +49,15 @@ function reporter (): (work: string, run: () => Promise<number>) => Promise<void
     const items = await run()
     const stretch = { fromMs, toMs: now() }
     await sleep(OBSERVED_MS)
-    const measured: Measured = { work, stretch, items, ...meter.longest(stretch) }
-    process.send?.(measured)
+    const measured: Measured = { work, stretch, items, turns: meter.turnsIn(stretch) }
+    await new Promise(resolve => process.send?.(measured, resolve))
   }
 }
 
 async function use (): Promise<void> {
   const report = reporter()
   const node = await open()
+  await sleep(OBSERVED_MS) // the turns of a start are those of 'load'
   const put = async (): Promise<number> => {
     const cache = node.cache('c')
     for (let i = 0; i < records; i++) await cache.put(`key-${i}`, fieldsOf(i))
@@ -102,7 +104,7 @@ async function countOf (all: AsyncIterable<unknown>): Promise<number> {
 
 async function control (): Promise<void> {
   const meter = new TurnMeter(CONTROL_MS)
-  process.on('message', (stretch: Gap) => process.send?.(meter.longest(stretch)))
+  process.on('message', (stretch: Gap) => process.send?.(meter.turnsIn(stretch)))
   process.send?.('ready')
   await once(process, 'disconnect')
 }

@@ -7,28 +7,25 @@
  */
 import { fork, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { NODE_FLAGS } from '../engine/engine-rounds.js'
 import { atMost, short, table, type Target } from '../measure.js'
-import type { LongestTurn } from './turn-meter.js'
+import { collectorWorkOf, ownMsOf, readTrace, traceFlags } from './collector-trace.js'
+import { lengthMs, type Turn } from './turn-meter.js'
 import type { Measured, TurnsRole } from './turns-process.js'
 
 const RECORDS = 200_000
 const QUICK_RECORDS = 2_000
 const MOST_MS = 50
-/**
- * The events that Node gives of the collector leave out the steps in which a large heap is marked
- * bit by bit: marked at once, all of its time is in them. They also leave out what its threads do
- * afterwards. Four of them free memory while the event loop goes on, and on two processors they
- * took more than half of its time for 80 ms; one leaves it a processor of its own.
- */
-const COLLECTOR_FLAGS = ['--no-incremental-marking', '--v8-pool-size=1'] as const
 
-export interface TurnRow extends LongestTurn {
+export interface TurnRow {
   readonly work: string
+  readonly wholeMs: number
+  /** The longest without the collector, and without the time in which others had the processor. */
+  readonly ownMs: number
   readonly items: number
   readonly itemsPerSecond: number
   /** The longest that the control process was kept from running meanwhile. */
@@ -49,24 +46,17 @@ export async function runTurns (
   quick: boolean,
   records = quick ? QUICK_RECORDS : RECORDS
 ): Promise<TurnsReport> {
-  const dataDir = await mkdtemp(join(tmpdir(), 'millpond-turns-'))
-  const control = start('control', dataDir, records)
-  await once(control, 'message')
-  const children = [control]
+  const dir = await mkdtemp(join(tmpdir(), 'millpond-turns-'))
+  const control = start('control', dir, records, [])
   const rows: TurnRow[] = []
   try {
+    await once(control, 'message')
     for (const role of ['use', 'load'] as const) {
-      const node = start(role, dataDir, records)
-      children.push(node)
-      for await (const measured of measuredBy(node)) {
-        control.send(measured.stretch)
-        const [pauses] = await once(control, 'message') as [LongestTurn]
-        rows.push(rowOf(measured, pauses))
-      }
+      rows.push(...await rowsOf(role, dir, records, control))
     }
   } finally {
-    for (const child of children) child.kill()
-    await rm(dataDir, { recursive: true, force: true })
+    control.kill()
+    await rm(dir, { recursive: true, force: true })
   }
   const targets = quick ?
     [] :
@@ -75,43 +65,43 @@ export async function runTurns (
   return { suite: 'turns', node: process.version, quick, records, rows, targets, pass }
 }
 
-function start (role: TurnsRole, dataDir: string, records: number): ChildProcess {
+function start (role: TurnsRole, dir: string, records: number, flags: string[]): ChildProcess {
   return fork(
     fileURLToPath(import.meta.url.replace('turns.', 'turns-process.')),
-    [role, dataDir, String(records)],
-    { execArgv: [...NODE_FLAGS, ...COLLECTOR_FLAGS, ...process.execArgv] }
+    [role, join(dir, 'data'), String(records)],
+    { execArgv: [...NODE_FLAGS, ...flags, ...process.execArgv] }
   )
 }
 
-/** @throws Error when the process fails */
-async function* measuredBy (node: ChildProcess): AsyncGenerator<Measured, void, undefined> {
+/** @throws Error when the measured process fails */
+async function rowsOf (
+  role: TurnsRole,
+  dir: string,
+  records: number,
+  control: ChildProcess
+): Promise<TurnRow[]> {
+  const traceDir = join(dir, role)
+  await mkdir(traceDir)
   const told: Measured[] = []
-  let wake: () => void = () => {}
-  let status: number | null | undefined
-  node.on('message', (measured: Measured) => {
-    told.push(measured)
-    wake()
-  })
-  node.on('exit', code => {
-    status = code
-    wake()
-  })
-  for (;;) {
-    yield* told.splice(0)
-    if (status !== undefined) break
-    await new Promise<void>(resolve => {
-      wake = resolve
+  const node = start(role, dir, records, traceFlags(traceDir))
+  node.on('message', (measured: Measured) => told.push(measured))
+  const [status] = await once(node, 'close') as [number | null]
+  if (status !== 0) throw new Error(`the measured process ended with status ${status}`)
+  const collector = collectorWorkOf(await readTrace(traceDir))
+  const rows: TurnRow[] = []
+  for (const { work, stretch, items, turns } of told) {
+    control.send(stretch)
+    const [pauses] = await once(control, 'message') as [Turn[]]
+    rows.push({
+      work,
+      items,
+      itemsPerSecond: items * 1000 / lengthMs(stretch),
+      wholeMs: Math.max(0, ...turns.map(lengthMs)),
+      ownMs: Math.max(0, ...turns.map(turn => ownMsOf(turn, collector))),
+      controlMs: Math.max(0, ...pauses.map(lengthMs))
     })
   }
-  if (status !== 0) throw new Error(`the measured process ended with status ${status}`)
-}
-
-function rowOf (
-  { work, stretch, items, wholeMs, ownMs }: Measured,
-  { wholeMs: controlMs }: LongestTurn
-): TurnRow {
-  const itemsPerSecond = items * 1000 / (stretch.toMs - stretch.fromMs)
-  return { work, items, itemsPerSecond, wholeMs, ownMs, controlMs }
+  return rows
 }
 
 export function turnsTable ({ node, records, rows }: TurnsReport): string {
