@@ -13,11 +13,15 @@ export interface Gap {
 export interface Turn extends Gap {
   /** How long the event loop could have run, and others had the processors. */
   readonly queuedMs: number
+  /** How long it waited for a disk, or for the collector's threads. */
+  readonly asleepMs: number
 }
+
+type ThreadTimes = Omit<Turn, keyof Gap>
 
 /** Shorter gaps are of no interest, and there are millions of them. */
 const LEAST_GAP_MS = 2
-/** Linux's; its second number is the nanoseconds in the run queue (scheduler/sched-stats.rst). */
+/** Linux's; nanoseconds on a processor, then in the run queue (scheduler/sched-stats.rst). */
 const SCHEDULER_FILE = '/proc/thread-self/schedstat'
 
 export class TurnMeter {
@@ -28,17 +32,19 @@ export class TurnMeter {
    */
   constructor (everyMs: number) {
     let lastMs = now()
-    const queuedSoFarMs = queueClock()
-    let lastQueuedMs = queuedSoFarMs()
+    const timesSoFar = threadClock()
+    let last = timesSoFar()
     const look = (): void => {
       const atMs = now()
       const fromMs = lastMs + everyMs
-      const queuedMs = queuedSoFarMs()
+      const times = timesSoFar()
       if (atMs - fromMs >= LEAST_GAP_MS) {
-        this.#turns.push({ fromMs, toMs: atMs, queuedMs: queuedMs - lastQueuedMs })
+        const queuedMs = times.queuedMs - last.queuedMs
+        const asleepMs = Math.max(0, times.asleepMs - last.asleepMs)
+        this.#turns.push({ fromMs, toMs: atMs, queuedMs, asleepMs })
       }
       lastMs = atMs
-      lastQueuedMs = queuedMs
+      last = times
       if (everyMs === 0) setImmediate(look)
       else setTimeout(look, everyMs)
     }
@@ -64,12 +70,13 @@ export function overlapMs (a: Gap, b: Gap): number {
 }
 
 /** On other systems it stands still, so that the time of other processes counts as a turn's own. */
-function queueClock (): () => number {
-  if (!existsSync(SCHEDULER_FILE)) return () => 0
+function threadClock (): () => ThreadTimes {
+  if (!existsSync(SCHEDULER_FILE)) return () => ({ queuedMs: 0, asleepMs: 0 })
   const file = openSync(SCHEDULER_FILE, 'r')
   const bytes = Buffer.alloc(128)
   return () => {
     const text = bytes.toString('latin1', 0, readSync(file, bytes, 0, bytes.length, 0))
-    return Number(text.split(' ')[1]) / 1e6
+    const [ranMs = 0, queuedMs = 0] = text.split(' ').map(ns => Number(ns) / 1e6)
+    return { queuedMs, asleepMs: now() - ranMs - queuedMs }
   }
 }

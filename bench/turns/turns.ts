@@ -26,6 +26,8 @@ export interface TurnRow {
   readonly wholeMs: number
   /** The longest without the collector, and without the time in which others had the processor. */
   readonly ownMs: number
+  /** How long the event loop slept in that turn. It is not taken off. */
+  readonly asleepMs: number
   readonly items: number
   readonly itemsPerSecond: number
   /** The longest that the control process was kept from running meanwhile. */
@@ -92,12 +94,15 @@ async function rowsOf (
   for (const { work, stretch, items, turns } of told) {
     control.send(stretch)
     const [pauses] = await once(control, 'message') as [Turn[]]
+    const [longest] = turns.map(turn => ({ ...turn, ownMs: ownMsOf(turn, collector) }))
+      .sort((a, b) => b.ownMs - a.ownMs)
     rows.push({
       work,
       items,
       itemsPerSecond: items * 1000 / lengthMs(stretch),
       wholeMs: Math.max(0, ...turns.map(lengthMs)),
-      ownMs: Math.max(0, ...turns.map(turn => ownMsOf(turn, collector))),
+      ownMs: longest?.ownMs ?? 0,
+      asleepMs: longest?.asleepMs ?? 0,
       controlMs: Math.max(0, ...pauses.map(lengthMs))
     })
   }
@@ -108,10 +113,11 @@ export function turnsTable ({ node, records, rows }: TurnsReport): string {
   return [
     `Longest turns of the event loop, Node ${node}: ${short(records)} records, milliseconds`,
     table([
-      ['', 'longest', 'own', 'control', 'per second'],
-      ...rows.map((
-        { work, wholeMs, ownMs, controlMs, itemsPerSecond }
-      ) => [work, short(wholeMs), short(ownMs), short(controlMs), short(itemsPerSecond)])
+      ['', 'longest', 'own', 'asleep', 'control', 'per second'],
+      ...rows.map(({ work, wholeMs, ownMs, asleepMs, controlMs, itemsPerSecond }) => [
+        work,
+        ...[wholeMs, ownMs, asleepMs, controlMs, itemsPerSecond].map(figure => short(figure))
+      ])
     ])
   ].join('\n')
 }

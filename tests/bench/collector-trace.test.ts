@@ -9,7 +9,7 @@ import { collectorWorkOf, ownMsOf, readTrace, traceFlags,
 import { now } from '../../bench/turns/turn-meter.js'
 
 const LOOP: V8TraceEvent = { tid: 1, ts: 0, args: { name: 'JavaScriptMainThread' } }
-const TURN = { fromMs: 100, toMs: 200, queuedMs: 0 }
+const TURN = { fromMs: 100, toMs: 200, queuedMs: 0, asleepMs: 0 }
 
 function event (tid: number, fromMs: number, toMs: number, cpuMs = toMs - fromMs): V8TraceEvent {
   return { tid, ts: fromMs * 1000, dur: (toMs - fromMs) * 1000, tdur: cpuMs * 1000 }
