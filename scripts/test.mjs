@@ -1,7 +1,7 @@
 /**
  * `npm test`: the checks, then all tests but the long ones. `npm run test:real`: the long ones, of
- * real processes under faults, seeds of the simulation, and planted bugs (tests/real/). `npm run
- * test:only -- <files>`: only the tests in those files.
+ * real processes under faults, seeds of the simulation, and planted bugs (tests/real/, and LONG).
+ * `npm run test:only -- <files>`: only the tests in those files.
  *
  * The last line is always `N passed, N failed`, with what ava counted.
  */
@@ -25,7 +25,12 @@ if ((only && given.length === 0) || (!only && !real && mode !== undefined)) {
 }
 // A cluster of real processes has the machine for itself, and takes longer than other tests may.
 const REAL = ['tests/real/*.real.js', '--concurrency=1', '--timeout=5m']
-const files = only ? given : real ? [...REAL, ...given] : ['tests/**/*.test.js']
+/** Each takes half a minute or more, and with them a slow machine needs more than ten minutes. */
+const LONG = ['acceptance/real-stream', 'bench/engine-bench', 'cli/commands',
+  'node/moves/broken-reunion', 'sim/run/scenarios', 'sim/run/tombstone-scenarios']
+  .map(name => `tests/${name}.test.js`)
+const QUICK = ['tests/**/*.test.js', ...LONG.map(file => `!${file}`)]
+const files = only ? given : real ? [...LONG, ...REAL, ...given] : QUICK
 
 ensureInstalled()
 if (!only && !real) {
