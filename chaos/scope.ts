@@ -35,3 +35,12 @@ export class RunScope implements Scope {
     await everyStepInTurn(this.#ends.splice(0).reverse())
   }
 }
+
+/** Removes at the end of the scope, or of the process: a scope may take too long to end. */
+export function removeInTheEnd (scope: Scope, remove: () => void): void {
+  process.once('exit', remove)
+  scope.teardown(() => {
+    process.off('exit', remove)
+    remove()
+  })
+}

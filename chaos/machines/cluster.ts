@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { everyStepAtOnce } from '../../engine/base/every-step.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { MillpondClient } from '../../node/client.js'
-import type { Scope } from '../scope.js'
+import { removeInTheEnd, type Scope } from '../scope.js'
 import { connectClient, type ClientOptions } from './clients.js'
 import { Disks } from './disks.js'
 import { Link } from './link.js'
@@ -99,8 +99,7 @@ export class Cluster {
   static async start (scope: Scope, options: ClusterOptions): Promise<Cluster> {
     const folder = await mkdtemp(join(tmpdir(), 'millpond-chaos-'))
     const remove = (): void => rmSync(folder, { recursive: true, force: true })
-    scope.teardown(remove)
-    process.once('exit', remove) // a scope that took too long is not ended
+    removeInTheEnd(scope, remove)
     const nats = await NatsCluster.start(scope, options.servers ?? 1)
     const cluster = new Cluster(scope, options, folder, nats)
     const { nodes, smallDisks = [], cabled, clients = [{ name: 'client' }] } = options

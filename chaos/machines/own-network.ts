@@ -7,7 +7,7 @@
  */
 import { execFile, spawnSync } from 'node:child_process'
 import { promisify } from 'node:util'
-import type { Scope } from '../scope.js'
+import { removeInTheEnd, type Scope } from '../scope.js'
 
 const run = promisify(execFile)
 /** Of four addresses each, in 10.213.0.0/16. */
@@ -46,8 +46,7 @@ export class OwnNetwork {
       `-n ${name} link set ${inside} up`,
       `-n ${name} link set lo up`
     ]
-    scope.teardown(remove)
-    process.once('exit', remove) // a scope that took too long is not ended
+    removeInTheEnd(scope, remove)
     remove() // of a run that was killed
     try {
       for (const step of steps) await run('ip', step.split(' '))

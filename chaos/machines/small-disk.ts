@@ -10,7 +10,7 @@ import { copyFile, mkdtemp, open, rename, rm, writeFile, type FileHandle } from 
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { promisify } from 'node:util'
-import type { Scope } from '../scope.js'
+import { removeInTheEnd, type Scope } from '../scope.js'
 
 const run = promisify(execFile)
 /** First in large pieces, and then until no small one has room. */
@@ -44,8 +44,7 @@ export class SmallDisk {
       rmSync(folder, { recursive: true, force: true })
       rmSync(image, { force: true })
     }
-    scope.teardown(remove)
-    process.once('exit', remove) // a scope that took too long is not ended
+    removeInTheEnd(scope, remove)
     const inMemory = `-t tmpfs -o size=${megabytes}m tmpfs ${folder}`
     const kind: DiskKind = mayFail && await mountFile(folder, image, megabytes)
       ? 'file'
