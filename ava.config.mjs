@@ -7,9 +7,7 @@ import { existsSync } from 'node:fs'
 /** `npm test` runs in a compiled copy of this tree. */
 const isCompiled = existsSync(new URL('index.js', import.meta.url))
 
-const LONGEST = ['tests/cli/chaos.test', 'tests/sim/run/seeds.test',
-  'tests/acceptance/real-stream.test', 'tests/sim/many/run-mutants.test',
-  'tests/bench/engine-bench.test']
+const LONGEST = ['tests/cli/chaos.test', 'tests/real/', 'tests/sim/run/seeds.test']
 
 /** @param {string} file of the tests, compiled or not */
 function rankOf (file) {
@@ -28,11 +26,11 @@ function inOrder (a, b) {
 export default {
   ...isCompiled
     ? {
-      files: ['tests/**/*.test.js', 'tests/real/*.real.js'],
+      files: ['tests/**/*.test.js', 'tests/**/*.long.js'],
       nodeArguments: ['--enable-source-maps']
     }
     : {
-      files: ['tests/**/*.test.ts', 'tests/real/*.real.ts'],
+      files: ['tests/**/*.test.ts', 'tests/**/*.long.ts'],
       extensions: { ts: 'module' },
       nodeArguments: ['--import=tsx']
     },

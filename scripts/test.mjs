@@ -1,6 +1,6 @@
 /**
  * `npm test`: the checks, then all tests but the long ones. `npm run test:real`: the long ones, of
- * real processes under faults, seeds of the simulation, and planted bugs (tests/real/, and LONG).
+ * real processes under faults, seeds of the simulation, and planted bugs (files `*.long.ts`).
  * `npm run test:only -- <files>`: only the tests in those files.
  *
  * The last line is always `N passed, N failed`, with what ava counted.
@@ -24,13 +24,10 @@ if ((only && given.length === 0) || (!only && !real && mode !== undefined)) {
   process.exit(2)
 }
 // A cluster of real processes has the machine for itself, and takes longer than other tests may.
-const REAL = ['tests/real/*.real.js', '--concurrency=1', '--timeout=5m']
-/** Each takes half a minute or more, and with them a slow machine needs more than ten minutes. */
-const LONG = ['acceptance/real-stream', 'bench/engine-bench', 'cli/commands',
-  'node/moves/broken-reunion', 'sim/run/scenarios', 'sim/run/tombstone-scenarios']
-  .map(name => `tests/${name}.test.js`)
-const QUICK = ['tests/**/*.test.js', ...LONG.map(file => `!${file}`)]
-const files = only ? given : real ? [...LONG, ...REAL, ...given] : QUICK
+const LONG = ['tests/**/*.long.js', '--concurrency=1', '--timeout=5m']
+/** They take half an hour on a slow machine. With `npm test`, CI has an hour. */
+const LONG_TOTAL_MS = 48 * 60_000
+const files = only ? given : real ? [...LONG, ...given] : ['tests/**/*.test.js']
 
 ensureInstalled()
 if (!only && !real) {
@@ -99,7 +96,13 @@ async function runAva () {
     const ava = spawn(process.execPath, [join(root, 'scripts', 'ava.mjs'), ...files], {
       // A few files are not worth compiling all.
       cwd: only ? root : compileTree('tests'),
-      env: { ...process.env, PATH, AVA_COUNTS: file, MILLPOND_CHECKOUT: root },
+      env: {
+        ...real && { TEST_TOTAL_MS: String(LONG_TOTAL_MS) },
+        ...process.env,
+        PATH,
+        AVA_COUNTS: file,
+        MILLPOND_CHECKOUT: root
+      },
       stdio: ['ignore', 'inherit', 'inherit']
     })
     // A run that is cancelled must not leave test processes behind.

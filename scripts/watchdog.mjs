@@ -16,7 +16,7 @@ import { join } from 'node:path'
  * takes.
  */
 const QUIET_MS = 5 * 60_000
-/** The whole run; it should take 8 minutes at most. */
+/** The whole run of `npm test`, which should take 10 minutes at most. */
 const TOTAL_MS = 25 * 60_000
 const REPORT_MS = 3000
 const MAX_HANDLES = 20
@@ -29,6 +29,7 @@ const MAX_HANDLES = 20
  */
 export function watch ({ describe, end, env = process.env }) {
   const quietMs = Number(env.TEST_QUIET_MS ?? QUIET_MS)
+  const totalMs = Number(env.TEST_TOTAL_MS ?? TOTAL_MS)
   const reports = mkdtempSync(join(tmpdir(), 'millpond-reports-'))
   const processes = followForks(['--report-on-signal', '--report-exclude-network',
     '--report-compact', `--report-directory=${reports}`])
@@ -37,13 +38,13 @@ export function watch ({ describe, end, env = process.env }) {
 
   const timer = setInterval(() => {
     const nowMs = performance.now()
-    if (nowMs - heardMs < quietMs && nowMs - startMs < TOTAL_MS) return
+    const hangs = nowMs - heardMs >= quietMs
+    if (!hangs && nowMs - startMs < totalMs) return
     clearInterval(timer)
-    console.log(
-      `\nThe tests hang: nothing was begun or ended for ${
-        Math.round((nowMs - heardMs) / 1000)
-      } s.\n${describe()}`
-    )
+    const why = hangs
+      ? `The tests hang: nothing was begun or ended for ${Math.round(quietMs / 1000)} s.`
+      : `The tests take too long: the whole run may take ${Math.round(totalMs / 1000)} s.`
+    console.log(`\n${why}\n${describe()}`)
     for (const child of processes) child.kill('SIGUSR2')
     setTimeout(() => {
       for (const { pid } of processes) console.log(describeProcess(pid, readReport(reports, pid)))

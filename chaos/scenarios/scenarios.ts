@@ -13,7 +13,7 @@ import { servers } from './servers.js'
 import { silences } from './silence.js'
 import { alone, schedule } from './storm.js'
 
-/** Several faults in an order that matters: npm run test:real runs them. */
+/** Several faults in an order that matters: the tests run each of them. */
 export const STORIES: readonly Scenario[] = Object.freeze([...changes, ...deaths, ...silences,
   ...clocks, ...disks, ...servers, ...programs, ...cycles])
 

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import test from 'ava'
 
 const read = (...path: string[]): string => readFileSync(join(import.meta.dirname, ...path), 'utf8')
-const REFUSALS = 'refusals.test.ts'
+const REFUSALS = 'refusals.long.ts'
 const commands = [...read('../../cli/program.ts').matchAll(/\.command\('([a-z-]+)'\)/g)]
   .map(([, name = '']) => name)
 
@@ -20,7 +20,7 @@ test('a command that no test runs is found', t => {
 
 test('every command is run by a test of what it does', t => {
   const files = readdirSync(import.meta.dirname)
-    .filter(name => name.endsWith('.test.ts') && name !== REFUSALS)
+    .filter(name => /\.(?:test|long)\.ts$/.test(name) && name !== REFUSALS)
   t.deepEqual(notRun(commands, files.map(name => read(name)).join()), [])
 })
 

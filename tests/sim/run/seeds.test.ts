@@ -1,7 +1,4 @@
-/**
- * A few seeds of the simulation. Many more run with `npm run test:real`
- * (tests/real/seeds.real.ts).
- */
+/** A few seeds of the simulation. Many more run with `npm run test:real` (seeds.long.ts). */
 import { availableParallelism } from 'node:os'
 import test from 'ava'
 import { SeedPool } from '../../../sim/many/seed-pool.js'

@@ -18,7 +18,8 @@ interface Ended {
 async function run (
   t: ExecutionContext,
   files: Record<string, string>,
-  quietMs: number
+  quietMs: number,
+  totalMs = 60_000
 ): Promise<Ended> {
   const directory = mkdtempSync(join(tmpdir(), 'millpond-watchdog-'))
   t.teardown(() => {
@@ -36,7 +37,12 @@ async function run (
     writeFileSync(join(directory, 'tests', name), `import test from 'ava'\n${text}`)
   }
   const counts = join(directory, 'counts.json')
-  const env = { ...process.env, AVA_COUNTS: counts, TEST_QUIET_MS: String(quietMs) }
+  const env = {
+    ...process.env,
+    AVA_COUNTS: counts,
+    TEST_QUIET_MS: String(quietMs),
+    TEST_TOTAL_MS: String(totalMs)
+  }
   const options = { cwd: directory, env, timeout: 60_000, killSignal: 'SIGKILL' } as const
   return await new Promise(done => {
     const child = execFile(
@@ -96,5 +102,13 @@ test('watchdog: a run in which nothing hangs is left alone', async t => {
   const { status, output, counts } = await run(t, { 'passes.mjs': PASSES }, 30_000)
   t.is(status, 0, output)
   t.like(counts, { passedTests: 1 })
+  t.notRegex(output, /hang/)
+})
+
+test('watchdog: a run that uses up its whole time is told so, and not that it hangs', async t => {
+  const slow = `test('takes its time', () => new Promise((resolve) => setTimeout(resolve, 50_000)))`
+  const { status, output } = await run(t, { 'slow.mjs': slow }, 30_000, QUIET_MS)
+  t.is(status, 1, output)
+  t.regex(output, /The tests take too long: the whole run may take 6 s/)
   t.notRegex(output, /hang/)
 })

@@ -4,10 +4,10 @@
  */
 import { availableParallelism } from 'node:os'
 import test from 'ava'
-import { SeedPool } from '../../sim/many/seed-pool.js'
-import { planOf } from '../../sim/plan/swarm.js'
-import { REGRESSIONS } from '../../sim/run/regressions.js'
-import { holds } from '../sim/holds.js'
+import { SeedPool } from '../../../sim/many/seed-pool.js'
+import { planOf } from '../../../sim/plan/swarm.js'
+import { REGRESSIONS } from '../../../sim/run/regressions.js'
+import { holds } from '../holds.js'
 
 const SEEDS = 40
 const PER_TEST = 8

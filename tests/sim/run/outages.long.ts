@@ -1,9 +1,9 @@
 /** Seeds in which a node is back from an outage while all others die (sim/plan/outages.ts). */
 import test from 'ava'
-import { Reunions } from '../../replication/groups/reunions.js'
-import { patch } from '../../sim/patch.js'
-import { newcomersPlanOf, outagePlanOf } from '../../sim/plan/outages.js'
-import { runPlan } from '../../sim/run/run-seed.js'
+import { Reunions } from '../../../replication/groups/reunions.js'
+import { patch } from '../../../sim/patch.js'
+import { newcomersPlanOf, outagePlanOf } from '../../../sim/plan/outages.js'
+import { runPlan } from '../../../sim/run/run-seed.js'
 
 /** In these a node that stood still was proven by a holder that had handed over to a newcomer. */
 const FOUND = [111, 325]
