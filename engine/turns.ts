@@ -12,6 +12,9 @@
  *                    |                                                                 ^
  *                    +-- the loop went on by itself -----------------------------------+
  *
+ * There are two queues. Requests are many, and each is one piece. A commit or a fetch is one work
+ * of many pieces, and would wait behind all requests with each of them: it goes ahead.
+ *
  * A piece is never cut: the longest turn is the budget and one piece, whose size has bounds of its
  * own (limits.ts).
  */
@@ -23,13 +26,32 @@ const SMALL_PIECES_PER_LOOK = 32
 
 export type TurnPorts = Pick<Ports, 'clock' | 'timers'>
 
+/** Those that wait for the next turn, in the order in which they came. */
+class TurnQueue {
+  #woken: Promise<void> | undefined
+  #resolve: () => void = () => {}
+
+  wait (): Promise<void> {
+    return this.#woken ??= new Promise(resolve => {
+      this.#resolve = resolve
+    })
+  }
+
+  wake (): void {
+    this.#woken = undefined
+    this.#resolve()
+  }
+}
+
 export class Turns {
   readonly #ports: TurnPorts
   /** When work first asked in this turn; undefined before. */
   #beganMs: number | undefined
   #pieces = 0
-  #next: Promise<void> | undefined
-  #wake: () => void = () => {}
+  readonly #ahead = new TurnQueue()
+  readonly #behind = new TurnQueue()
+  /** Whether work that goes ahead has used this turn up: the others begin the next one then. */
+  #isFilledAhead = false
 
   constructor (ports: TurnPorts) {
     this.#ports = ports
@@ -56,9 +78,10 @@ export class Turns {
   #begin (nowMs: number): number {
     this.#ports.timers.after(0, () => {
       this.#beganMs = undefined
-      this.#next = undefined
-      this.#wake()
-      this.#wake = () => {}
+      if (this.#isFilledAhead) this.#behind.wake()
+      this.#isFilledAhead = false
+      this.#ahead.wake()
+      this.#behind.wake()
     })
     return nowMs
   }
@@ -66,9 +89,7 @@ export class Turns {
   /** Resolves in the next turn, after the messages and timers that are already due. */
   next (): Promise<void> {
     this.#beganMs ??= this.#begin(this.#ports.clock.monotonicMs())
-    return this.#next ??= new Promise(resolve => {
-      this.#wake = resolve
-    })
+    return this.#behind.wait()
   }
 
   /**
@@ -79,6 +100,17 @@ export class Turns {
   async run<T> (piece: () => T): Promise<T> {
     while (this.isOver()) await this.next()
     return piece()
+  }
+
+  /**
+   * As run, but before those that wait there. They get at least every other turn.
+   * @throws what the piece throws
+   */
+  async runAhead<T> (piece: () => T): Promise<T> {
+    while (this.isOver()) await this.#ahead.wait()
+    const result = piece()
+    this.#isFilledAhead ||= this.isOver()
+    return result
   }
 }
 

@@ -172,7 +172,7 @@ export class Exchange {
       }
       for (const group of now.unproven) unproven.add(group)
       for (const diff of diffs) {
-        const outcome = await turns.run(() => this.#merge(diff)) // of megabytes in all
+        const outcome = await turns.runAhead(() => this.#merge(diff)) // of megabytes in all
         if (outcome === 'merged') merged++
         else if (outcome === 'below') below.push(diff.shard)
         else if (outcome !== 'known') {

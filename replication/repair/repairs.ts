@@ -183,7 +183,7 @@ export class Repairs {
     const turns = turnsOf(this.#context.ports)
     const mergeNext = (): boolean =>
       !this.#closed && this.#parts.inbox.mergeBuffered(id, incarnation, group)
-    while (await turns.run(mergeNext));
+    while (await turns.runAhead(mergeNext));
   }
 
   close (): void {

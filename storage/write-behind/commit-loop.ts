@@ -203,7 +203,7 @@ export class CommitLoop {
     let error: StoreError | undefined
     try {
       for (const batch of batches) {
-        await turns.run(() => store.commit(batch))
+        await turns.runAhead(() => store.commit(batch))
         stored++
       }
     } catch (cause) {

@@ -85,6 +85,38 @@ test('those that wait go on in their order, as many in one turn as there is room
   t.deepEqual(done, [0, 1, 2, 3, 4])
 })
 
+/** The order in which six pieces that wait, and three of one work that goes ahead, are done. */
+async function orderOf (aheadMs: number): Promise<string> {
+  const { ports, work, turn } = loop()
+  const turns = new Turns(ports)
+  let order = ''
+  const piece = (name: string, ms: number) => (): void => {
+    work(ms)
+    order += name
+  }
+  const all = ['a', 'b', 'c', 'd', 'e', 'f'].map(name =>
+    turns.run(piece(name, intervals.turnBudgetMs))
+  )
+  const ahead = async (): Promise<void> => {
+    for (const name of ['1', '2', '3']) await turns.runAhead(piece(name, aheadMs))
+  }
+  all.push(ahead())
+  while (order.length < 9) {
+    turn()
+    await settled()
+  }
+  await Promise.all(all)
+  return order
+}
+
+test('work that goes ahead waits for no whole queue with each piece (SPEC B6)', async t => {
+  t.is(await orderOf(1), 'a1b2c3def')
+})
+
+test('work that goes ahead and fills its turns leaves every other one to the queue', async t => {
+  t.is(await orderOf(intervals.turnBudgetMs), 'a1b2c3def')
+})
+
 test('all work of one event loop shares its turns', t => {
   const { ports } = loop()
   t.is(turnsOf(ports), turnsOf(ports))

@@ -112,20 +112,21 @@ function create () {
   const store = new TestStore()
   const timers = new ManualTimers()
   const events: PersisterEvent[] = []
+  const turns = new Turns({
+    clock: { ...systemPorts.clock, monotonicMs: () => store.tookMs },
+    timers: systemPorts.timers
+  })
   const persister = new Persister({
     store,
     timers,
-    turns: new Turns({
-      clock: { ...systemPorts.clock, monotonicMs: () => store.tookMs },
-      timers: systemPorts.timers
-    }),
+    turns,
     limits,
     storeIntervalMs: STORE_MS,
     onEvent: event => {
       events.push(event)
     }
   })
-  return { store, timers, events, persister }
+  return { store, timers, events, persister, turns }
 }
 
 function deltasOf (store: Store, shard: number): number[] {
@@ -633,4 +634,19 @@ test('whatever fails, a shard is stored as it once was, and in the end as it is'
     }),
     { numRuns: 300 }
   )
+})
+
+test('a commit does not wait behind a backlog of requests (SPEC S7)', async t => {
+  const { store, timers, persister, turns } = create()
+  let answered = 0
+  const requests = Array.from({ length: 50 }, () =>
+    turns.run(() => {
+      store.tookMs += intervals.turnBudgetMs
+      answered++
+    }))
+  persister.delta(1, bytesOf(1))
+  const answeredBefore = persister.synced().then(() => answered)
+  await timers.advance(0)
+  t.true(await answeredBefore < 10, `${await answeredBefore} requests came first`)
+  await Promise.all(requests)
 })
