@@ -11,9 +11,10 @@ import { SimRandom } from '../sim/random.js'
 import { Cluster, type ClusterOptions } from './machines/cluster.js'
 import { peakMebibytes } from './machines/usage.js'
 import type { Scope } from './scope.js'
-import { Crew } from './work/crew.js'
-import type { CrewVerdict } from './work/crew-process.js'
-import { Groups } from './work/groups.js'
+import { Crew } from './crew/crew.js'
+import type { CrewVerdict } from './crew/crew-process.js'
+import { Evidence, tellsOfTrouble } from './work/evidence.js'
+import { Groups, type GroupFigures } from './work/groups.js'
 import { Load } from './work/load.js'
 import { Neighbour } from './work/neighbour.js'
 import { problemsOf, type Problem } from './work/problem.js'
@@ -40,13 +41,15 @@ export interface Scenario extends ClusterOptions {
   readonly shows: string
   readonly ack: WriteConcern
   /**
-   * Processes that write as much as the cluster takes, beside the few writers whose every answer is
-   * judged at once. Default: none.
+   * Processes that write thousands of records a second, beside the few writers whose every answer
+   * is judged at once. Default: none.
    */
   readonly crew?: number
+  /** Writes per second of their firehoses together, at most. Default 1000. */
+  readonly ratePerSecond?: number
   /** The write concerns of the crew, each for a second in turn. Default: `ack`. */
   readonly concerns?: readonly WriteConcern[]
-  /** Nothing is away: no call may be refused, and writers read back what they wrote. */
+  /** No call may be refused. Where `ack` is 'all', writers also read back what they wrote. */
   readonly refusesNothing?: boolean
   readonly run: (arena: Arena) => Promise<void>
 }
@@ -74,14 +77,19 @@ export interface Verdict {
    * were.
    */
   readonly settledMs: number | null
+  /** The same time, for each rest of the load between two faults. */
+  readonly rests: readonly number[]
   /** All records that there were in the end. */
   readonly records: number
+  /** Pairs of replicas of a shard whose canonical encodings were compared in the end. */
+  readonly comparedShards: number
   readonly samples: readonly LoadSample[]
+  readonly groups: readonly GroupFigures[]
   readonly crew: ReadonlyArray<Omit<CrewVerdict, 'problems'>>
 }
 
-/** Records per second that consumer groups read beside a crew: one keeps up, one does not. */
-const GROUP_RATES = [5000, 200]
+/** Records per second that consumer groups read beside a crew: both fall behind. */
+const GROUP_RATES = [2000, 200]
 /** So much of the history is in memory at a time. */
 const CHAPTER_MS = 90_000
 /** With fewer calls the cluster was away nearly all the time, and the verdict shows nothing. */
@@ -98,11 +106,15 @@ const MOST_JUDGE_MEBIBYTES = 1024
 /** Half an hour of history is judged in a few minutes. */
 const MOST_JUDGING_MS = 15 * 60_000
 
-/** @throws what keeps the cluster from starting or settling; AbortError when the run ends early */
+/**
+ * @param keepIn a folder for the log of the run; and for its history and stores, after a mistake
+ * @throws what keeps the cluster from starting or settling; AbortError when the run ends early
+ */
 export async function judge (
   scope: Scope,
   scenario: Scenario,
-  seed: number
+  seed: number,
+  keepIn?: string
 ): Promise<Verdict> {
   const { signal } = scope
   const { name, shows, ack, refusesNothing = false, crew: members = 0, concerns = [ack], run } =
@@ -113,12 +125,19 @@ export async function judge (
   const load = new Load(cluster, {
     ack,
     chance: chance.fork('load'),
-    readsBack: refusesNothing,
+    readsBack: refusesNothing && ack === 'all',
     isBesideCrew: members > 0
   })
   const { truth } = load
-  cluster.onFault = (what, step) => truth.note(what, step)
-  cluster.onTold = () => truth.told()
+  const evidence = new Evidence(cluster.folder, () => truth.nowMs)
+  cluster.onFault = (what, step) => {
+    truth.note(what, step)
+    evidence.note('fault', what)
+  }
+  cluster.onLog = (who, text) => {
+    if (tellsOfTrouble(text)) truth.told()
+    evidence.note(who, text)
+  }
   const problems: Problem[] = []
   /** Whatever breaks off is a mistake as well: there is a verdict in any case. */
   const judged = async <T>(what: string, part: Promise<T>): Promise<T | undefined> => {
@@ -132,6 +151,7 @@ export async function judge (
   }
   let writtenMs = Infinity
   let crewVerdicts: readonly CrewVerdict[] = []
+  let groupFigures: readonly GroupFigures[] = []
   let timeline: Timeline | undefined
   try {
     await unlessAborted(load.begin(), signal, 'no')
@@ -141,6 +161,7 @@ export async function judge (
       concerns,
       seed,
       chapterMs: CHAPTER_MS,
+      ratePerSecond: (scenario.ratePerSecond ?? 1000) / members,
       onTally: tally => truth.take(tally)
     })
     const neighbour = members === 0
@@ -149,7 +170,8 @@ export async function judge (
     const groups = new Groups(scope, {
       rates: members === 0 ? [] : GROUP_RATES,
       ...cluster.crewOrders(),
-      random: chance.fork('groups')
+      random: chance.fork('groups'),
+      isApart: () => truth.isApart
     })
     timeline = new Timeline({ outlook: cluster.outlook, truth, behind: () => groups.behind })
     timeline.start()
@@ -160,7 +182,7 @@ export async function judge (
       sleep: async ms => {
         await sleep(ms, undefined, signal === undefined ? {} : { signal })
       },
-      restFor: work => load.restFor(work),
+      restFor: work => crew.restFor(load.restFor(work)),
       expect: (holds, what, check = 'always') => {
         if (!holds) problems.push({ check, what: `not so: ${what}` })
       }
@@ -177,6 +199,7 @@ export async function judge (
     crewVerdicts = await judged('the crew', crew.verdict(cluster.losses)) ?? []
     problems.push(...problemsOf('at the end', crewVerdicts.flatMap(verdict => verdict.problems)))
     problems.push(...await judged('the consumer groups', groups.verdict(cluster.cache)) ?? [])
+    groupFigures = groups.figures
     const crossed = await judged('the other cache', neighbour?.verdict() ?? Promise.resolve([]))
     problems.push(
       ...problemsOf('at the end', crossed ?? []),
@@ -209,6 +232,11 @@ export async function judge (
     }]
   ]
   problems.push(...found.filter(([isWrong]) => isWrong).map(([, problem]) => problem))
+  if (keepIn !== undefined) {
+    const disks = new Map(scenario.smallDisks?.map(node => [node, cluster.dataOf(node)]))
+    await evidence.keep(keepIn, problems.length > 0, disks)
+      .catch((error: unknown) => scope.log(`not all evidence was kept: ${messageOf(error)}`))
+  }
   return {
     scenario: name,
     shows,
@@ -224,7 +252,10 @@ export async function judge (
     writtenMs,
     settledMs,
     records,
+    rests: truth.rests,
+    comparedShards: load.comparedShards,
     samples: timeline.samples,
+    groups: groupFigures,
     crew: crewVerdicts.map(({ problems: _, ...figures }) => figures)
   }
 }

@@ -8,7 +8,7 @@ import { knownNames } from '../engine/checks/known.js'
 import { describe } from '../engine/checks/plain.js'
 import { ConfigError } from '../engine/errors.js'
 import { limits } from '../engine/limits.js'
-import { MOST_MINUTES, runChaos, type ChaosFlags } from './commands/chaos.js'
+import { MOST_MINUTES, runChaos, USUAL_RATE, type ChaosFlags } from './commands/chaos.js'
 import { runConsume, type ConsumeFlags } from './commands/consume.js'
 import { runDemo, type DemoFlags } from './commands/demo.js'
 import { runDump, type DumpFlags } from './commands/dump.js'
@@ -214,6 +214,11 @@ function createProgram (end: (status: number) => void): Command {
       positiveNumber('--minutes', 0.1, MOST_MINUTES)
     )
     .option('--nodes <n>', 'nodes of that cluster (default: 4)', wholeNumber('--nodes', 2, 9))
+    .option(
+      '--rate <n>',
+      `writes per second, at most (default: ${USUAL_RATE})`,
+      wholeNumber('--rate', 1000, 1_000_000)
+    )
     .option('--scenario <name>', 'one scenario instead, as --list names them')
     .option('--list', 'print the scenarios, and what each shows')
     .option(
@@ -221,7 +226,7 @@ function createProgram (end: (status: number) => void): Command {
       'the same seed draws the same faults',
       wholeNumber('--seed', 0, 0xffffffff)
     )
-    .option('--report <dir>', 'write report.html, .svg, .json and .txt there')
+    .option('--report <dir>', 'write report.html, .svg, .json, .txt and the log of the run there')
     .option('--json', 'print the verdict as one JSON object')
     .action(async (flags: ChaosFlags) => end(await runChaos(flags)))
   return program

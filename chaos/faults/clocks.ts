@@ -16,11 +16,13 @@ export const clockFaults: readonly Fault[] = [
   {
     name: 'clock-ahead',
     shows: 'a node whose clock is an hour ahead decides for nobody else',
+    refusesNothing: true,
     run: arena => wrongFor(arena, HOUR_MS)
   },
   {
     name: 'clock-behind',
     shows: 'a node whose clock is two minutes behind refuses no healthy write',
+    refusesNothing: true,
     run: arena => wrongFor(arena, -2 * MINUTE_MS)
   },
   {

@@ -1,4 +1,7 @@
-/** Disks that are full, lost, damaged, or put back as they were. */
+/**
+ * Disks that are full, lost, damaged, or put back as they were. Other replicas cover up for a node
+ * that confirms what it has not stored: the stories of chaos/scenarios/ take those away.
+ */
 import { cp, open, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf } from '../../engine/base/thrown.js'
@@ -23,7 +26,7 @@ export const diskFaults: readonly Fault[] = [
   },
   {
     name: 'disk-full',
-    shows: 'a node whose disk is full confirms nothing that it cannot store, and others do',
+    shows: 'a node whose disk was full for a while stores again, and nothing is lost',
     run: async arena => {
       const { cluster, sleep } = arena
       const name = smallDisk(cluster)
@@ -36,7 +39,7 @@ export const diskFaults: readonly Fault[] = [
   },
   {
     name: 'disk-read-only',
-    shows: 'a node whose disk takes nothing more confirms nothing as durable, and others do',
+    shows: 'a node whose disk takes nothing more says so, and nothing is lost',
     run: async arena => {
       const { cluster, sleep } = arena
       const name = smallDisk(cluster)
@@ -53,7 +56,7 @@ export const diskFaults: readonly Fault[] = [
   },
   {
     name: 'power-cut',
-    shows: 'a node that syncs its commits has what was durable after its power was cut',
+    shows: 'a node that syncs its commits starts from its disk after a power cut, and catches up',
     run: async ({ cluster }) => {
       const name = smallDisk(cluster)
       if (name === undefined || !cluster.disks.canFail(name)) return false
@@ -83,13 +86,15 @@ export const diskFaults: readonly Fault[] = [
   },
   {
     name: 'files-removed',
-    shows: 'a node whose files are removed under it confirms nothing more as durable',
+    shows: 'a node whose files are removed under it says so, and nothing is lost',
     run: async arena => {
       const { cluster, sleep } = arena
       const name = anyNode(arena)
       cluster.onFault(`the files of ${name} are removed`)
+      const told = cluster.eventsOf(name, COMMIT_FAILED)
       await removeFiles(cluster, name)
       await sleep(2000)
+      isTold(arena, name, told)
       await cluster.kill(name)
       await cluster.startNode(name)
     }

@@ -9,11 +9,13 @@ export interface Fault {
   readonly name: string
   /** The promise that it puts to the test, as a sentence. */
   readonly shows: string
+  /** Whether no call may be refused, where this fault is the only one. Default: false. */
+  readonly refusesNothing?: boolean
   /** @returns false where this machine cannot do it */
   readonly run: (arena: Arena) => Promise<unknown>
 }
 
-/** One of the nodes that run. */
+/** One of the nodes that run. The order in which they became ready must not decide which. */
 export function anyNode ({ cluster, chance }: Arena): string {
-  return chance.pick([...cluster.nodes.keys()])
+  return chance.pick([...cluster.nodes.keys()].sort())
 }

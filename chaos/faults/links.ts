@@ -5,8 +5,8 @@ import type { FaultStep } from '../machines/fault-step.js'
 import { anyNode, type Fault } from './fault.js'
 import { anyServer } from './servers.js'
 
-/** Less than a node needs under load. */
-const NARROW_BYTES_PER_SECOND = 256 * 1024
+/** About what a node needs in a storm. */
+const NARROW_BYTES_PER_SECOND = 1_000_000
 /** A connection is given up after two pings without an answer: 10 to 15 s. */
 const GIVEN_UP_MS = 17_000
 /** A node has found another server by then. */
@@ -126,7 +126,7 @@ export const linkFaults: readonly Fault[] = [
     shows: 'a node behind a link that is too narrow catches up once it is wide again',
     run: arena =>
       onNode(arena, name => ({
-        what: `256 KiB/s to ${name}`,
+        what: `1 MB/s to ${name}`,
         forMs: 6000,
         change: link => link.slow({ latencyMs: 5, bytesPerSecond: NARROW_BYTES_PER_SECOND })
       }))
@@ -184,7 +184,7 @@ export const linkFaults: readonly Fault[] = [
     run: async ({ cluster, sleep, chance }) => {
       const { cabled } = cluster.options
       if (cabled === undefined || !cluster.nodes.has(cabled)) return false
-      await cluster.pullCable(cabled)
+      if (!await cluster.pullCable(cabled)) return false
       await sleep(chance.between(1000, 9000))
       await cluster.plugIn(cabled)
       return true

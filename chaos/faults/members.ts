@@ -9,7 +9,7 @@ export const memberFaults: readonly Fault[] = [
     name: 'nodes-rolled',
     shows: 'all nodes are restarted in turn, each once the last one is ready, and nothing is lost',
     run: async ({ cluster }) => {
-      for (const name of [...cluster.nodes.keys()]) {
+      for (const name of [...cluster.nodes.keys()].sort()) {
         await cluster.stop(name)
         await cluster.startNode(name)
       }

@@ -16,6 +16,7 @@ export const processFaults: readonly Fault[] = [
   {
     name: 'node-stopped',
     shows: 'a node that is stopped in order hands over first, and nobody is refused',
+    refusesNothing: true,
     run: async arena => {
       const { cluster, sleep, chance, expect } = arena
       const name = anyNode(arena)
@@ -28,6 +29,7 @@ export const processFaults: readonly Fault[] = [
   {
     name: 'node-still-briefly',
     shows: 'a node that stands still for less than the failure timeout costs a wait at most',
+    refusesNothing: true,
     run: async arena => {
       const name = anyNode(arena)
       arena.cluster.signal(name, 'SIGSTOP')
@@ -58,7 +60,8 @@ export const processFaults: readonly Fault[] = [
   },
   {
     name: 'node-slow',
-    shows: 'a node that gets a tenth of a processor holds up no write that others can take',
+    shows: 'a node that gets a tenth of a processor has no call refused',
+    refusesNothing: true,
     run: async arena => {
       const { cluster, sleep } = arena
       const name = anyNode(arena)
@@ -76,8 +79,9 @@ export const processFaults: readonly Fault[] = [
   {
     name: 'node-suspended',
     shows: 'a machine that was suspended, and goes on, knows that time has gone by',
-    run: async ({ cluster, sleep, chance }) => {
-      const name = chance.pick([...cluster.nodes.keys()])
+    run: async arena => {
+      const { cluster, sleep } = arena
+      const name = anyNode(arena)
       cluster.suspend(name, 5000)
       await sleep(5000)
       cluster.onFault(`${name} goes on`, 'mend')
@@ -96,6 +100,7 @@ export const processFaults: readonly Fault[] = [
   {
     name: 'memory-taken',
     shows: 'a node whose program needs much memory goes on',
+    refusesNothing: true,
     run: async arena => {
       const name = anyNode(arena)
       arena.cluster.burden(name, 500)
@@ -107,7 +112,7 @@ export const processFaults: readonly Fault[] = [
     name: 'all-killed',
     shows: 'of nodes that were all killed, the first one back waits for what it may lack',
     run: async ({ cluster, sleep, chance }) => {
-      const names = [...cluster.nodes.keys()]
+      const names = [...cluster.nodes.keys()].sort()
       await Promise.all(names.map(name => cluster.kill(name)))
       const first = chance.pick(names)
       // It says that it is ready only once the others are back.

@@ -9,11 +9,12 @@
  *   suspend 4000    the same, and the monotonic clock stands still
  *   burden 500      the program keeps 500 MiB more, until it is told another number
  *   timers          answered: the timers and handles that keep the process alive
- *   encodings       answered: per shard and floor, a digest of its canonical encoding. Replicas
- *                   drop tombstones by themselves: where floors differ, so may the bytes
+ *   encodings       answered: per shard, floor and state vector, a digest of its canonical encoding
+ *                   (SPEC E2). Each replica drops tombstones and retires lives in its own time
  */
 import { createInterface } from 'node:readline'
 import { digest64 } from '../../engine/base/hash.js'
+import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { encodeFloor } from '../../engine/garbage/floor.js'
 import { patch } from '../../sim/patch.js'
 import { heldShard } from '../../sim/checkers/shard-contents.js'
@@ -61,7 +62,10 @@ function encodings (): Record<string, string> {
     for (const number of set.topology.allShards()) {
       const shard = heldShard(set, number)
       if (shard === undefined) continue
-      digests[`${number} ${digest64(encodeFloor(shard.floor))}`] = digest64(shard.encode())
+      const premises = [encodeFloor(shard.floor), encodeStateVector(shard.stateVector)]
+      digests[[number, ...premises.map(bytes => digest64(bytes))].join(' ')] = digest64(
+        shard.encode()
+      )
     }
   }
   return digests

@@ -60,6 +60,7 @@ export class Cluster {
   readonly nodes = new Map<string, MillpondProcess>()
   readonly nats: NatsCluster
   readonly options: ClusterOptions
+  readonly folder: string
   readonly losses: NodeLoss[] = []
   /** Nodes that ended although nobody had ended them, in words. */
   readonly crashes: string[] = []
@@ -71,11 +72,10 @@ export class Cluster {
   })
   /** Is told what is done to the cluster. */
   onFault: (what: string, step?: FaultStep) => void = () => {}
-  /** Is called when a node writes into its log, which has warnings only. */
-  onTold: () => void = () => {}
+  /** Is given what nodes write into their logs, which have warnings only; and events of links. */
+  onLog: (name: string, text: string) => void = () => {}
   readonly #starting = new Set<string>()
   readonly #scope: Scope
-  readonly #folder: string
   readonly #networks = new Map<string, OwnNetwork>()
   readonly #links = new Map<string, Link[]>()
   readonly #clients: MillpondClient[] = []
@@ -85,7 +85,7 @@ export class Cluster {
   private constructor (scope: Scope, options: ClusterOptions, folder: string, nats: NatsCluster) {
     this.#scope = scope
     this.options = options
-    this.#folder = folder
+    this.folder = folder
     this.nats = nats
     this.outlook = new Outlook({
       cache: CHAOS_CACHE,
@@ -122,7 +122,7 @@ export class Cluster {
   /** The orders of processes that use the cluster, as far as they follow from it. */
   crewOrders () {
     const { replicas = 2 } = this.options
-    const folder = join(this.#folder, 'history')
+    const folder = join(this.folder, 'history')
     return { cluster: CHAOS, cache: CHAOS_CACHE, servers: this.nats.urls, replicas, folder }
   }
 
@@ -158,13 +158,14 @@ export class Cluster {
         this.#serversOf(name).map(n => Link.to(this.#scope, this.nats.ports[n] as number, address))
       )
     this.#links.set(name, links)
+    for (const [n, link] of links.entries()) link.onEvent = what => this.onLog(`${name} ${n}`, what)
     return links.map(({ url }) => url)
   }
 
   /** Where a node keeps its data. @param folder the name that it stands under */
   dataOf (name: string, folder = name): string {
     const disk = folder === name ? this.disks.folderOf(name) : undefined
-    return disk ?? join(this.#folder, folder)
+    return disk ?? join(this.folder, folder)
   }
 
   /** Starts a node on the data that its name left, and waits until it says that it is ready. */
@@ -191,7 +192,7 @@ export class Cluster {
       [...this.nats.trusting, ...this.#networks.get(name)?.command ?? []]
     ).finally(() => this.#starting.delete(name))
     this.nodes.set(name, node)
-    node.child.stderr.on('data', () => this.onTold())
+    node.child.stderr.on('data', text => this.onLog(name, String(text)))
     void node.ended.then(({ status, signal, stderr }) => {
       if (this.nodes.get(name) !== node) return
       this.nodes.delete(name)
@@ -291,12 +292,11 @@ export class Cluster {
     this.nodes.get(name)?.child.stdin.write(`${line}\n`)
   }
 
-  /** Packets to and from the node are lost; where it has no cable, its links fall silent. */
-  async pullCable (name: string): Promise<void> {
-    this.onFault(`the cable of ${name} is pulled`, 'cut')
-    const network = this.#networks.get(name)
-    if (network === undefined) { for (const link of this.linksOf(name)) link.silence() }
-    await network?.pull()
+  /** Packets to and from the node are lost. @returns false where it has no cable */
+  async pullCable (name: string): Promise<boolean> {
+    if (this.#networks.has(name)) this.onFault(`the cable of ${name} is pulled`, 'cut')
+    await this.#networks.get(name)?.pull()
+    return this.#networks.has(name)
   }
 
   async plugIn (name: string): Promise<void> {

@@ -20,6 +20,8 @@ const MAX_WAITING_BYTES = 256 * 1024
 
 export class Link {
   readonly url: string
+  /** Is told of each connection that begins, is turned away, or ends. */
+  onEvent: (what: string) => void = () => {}
   readonly #server: Server
   readonly #flows = new Set<Flow>()
   readonly #silent = new Set<Direction>()
@@ -97,8 +99,13 @@ export class Link {
   #join (near: Socket, toPort: number): void {
     if (this.#isCut) {
       near.destroy()
+      this.onEvent('a connection is turned away')
       return
     }
+    this.onEvent('a connection begins')
+    near.once('close', () => {
+      this.onEvent(`a connection ends: ${near.bytesRead} bytes there, ${near.bytesWritten} back`)
+    })
     const far = connect(toPort, '127.0.0.1')
     for (const [from, to, direction] of [[near, far, 'there'], [far, near, 'back']] as const) {
       const flow = new Flow(from, to, direction, () => this.#pace)
@@ -132,6 +139,7 @@ class Flow {
     this.#to = to
     this.#pace = pace
     from.on('data', bytes => this.#take(bytes))
+    to.on('drain', () => this.#look())
     from.on('error', () => {}) // its close follows
     from.once('close', () => clearTimeout(this.#timer))
   }
@@ -146,7 +154,7 @@ class Flow {
     const nowMs = performance.now()
     this.#freeAtMs = Math.max(nowMs, this.#freeAtMs) + bytes.length * 1000 / bytesPerSecond
     if (this.#waiting.length === 0 && latencyMs === 0 && bytesPerSecond === Infinity) {
-      this.#to.write(bytes)
+      if (!this.#to.write(bytes)) this.#look()
       return
     }
     this.#waiting.push({ bytes, dueMs: this.#freeAtMs + latencyMs })
@@ -177,7 +185,9 @@ class Flow {
   }
 
   #look (): void {
-    if (this.#isHeld || this.#waitingBytes > MAX_WAITING_BYTES) this.from.pause()
+    // A receiver that stands still holds its sender up, as it does without a link between them.
+    const isFull = this.#waitingBytes > MAX_WAITING_BYTES || this.#to.writableNeedDrain
+    if (this.#isHeld || isFull) this.from.pause()
     else this.from.resume()
   }
 }

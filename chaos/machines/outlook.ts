@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../engine/base/thrown.js'
 import { groupsThatDiffer, type NodeStatus } from '../../pubsub/requests/status-protocol.js'
+import { isLeavingOrStray, type Phase } from '../../replication/membership/phase-names.js'
 
 /** After this time a cluster does not settle any more. */
 const SETTLED_MS = 90_000
@@ -19,12 +20,18 @@ export interface OutlookParts {
 export interface ClusterLook {
   /** The first thing that a node lacks, in words; empty where none lacks anything. */
   readonly lacks: string
+  /** The first placement group that a node has yet to hand over, in words; or empty. */
+  readonly surplus: string
   /**
    * The placement groups of which the replicas are not the same. While writers are at work, they
    * always differ by what is on its way.
    */
   readonly differing: readonly number[]
+  /** Batches that nodes have heard of, and not merged. */
+  readonly lag: number
 }
+
+const UNKNOWN = { surplus: '', differing: [], lag: 0 } as const
 
 export class Outlook {
   readonly #parts: OutlookParts
@@ -36,26 +43,33 @@ export class Outlook {
   async look (): Promise<ClusterLook> {
     const { cache, nodes, starting, statusOf } = this.#parts
     const [late] = starting
-    if (late !== undefined) return { lacks: `${late} is not ready yet`, differing: [] }
+    if (late !== undefined) return { lacks: `${late} is not ready yet`, ...UNKNOWN }
     try {
       const statuses = await Promise.all(nodes().map(statusOf))
       const ofCache = statuses.flatMap(({ caches }) => caches[cache] ?? [])
-      return { lacks: lacking(statuses, cache), differing: groupsThatDiffer(ofCache) }
+      const lag = ofCache.reduce((sum, each) => sum + each.lag, 0)
+      return {
+        lacks: lacking(statuses, cache),
+        surplus: firstHeld(statuses, cache, isLeavingOrStray),
+        differing: groupsThatDiffer(ofCache),
+        lag
+      }
     } catch (error) {
-      return { lacks: messageOf(error), differing: [] }
+      return { lacks: messageOf(error), ...UNKNOWN }
     }
   }
 
   /**
-   * Waits until every node sees all others, and all replicas are the same.
+   * Waits until every node sees all others and holds only its share, and all replicas are the same.
    * @returns how long that took, in milliseconds
    * @throws Error that says what is lacking after 90 s
    */
   async settled (): Promise<number> {
     const fromMs = performance.now()
     for (;;) {
-      const { lacks, differing: [group] } = await this.look()
-      const why = lacks || (group === undefined ? '' : `the replicas of group ${group} differ`)
+      const { lacks, surplus, differing: [group] } = await this.look()
+      const why = lacks || surplus ||
+        (group === undefined ? '' : `the replicas of group ${group} differ`)
       const tookMs = performance.now() - fromMs
       if (why === '') return tookMs
       if (tookMs > SETTLED_MS) throw new Error(`after ${SETTLED_MS} ms ${why}`)
@@ -70,8 +84,19 @@ function lacking (statuses: readonly NodeStatus[], cache: string): string {
     if (members.length !== statuses.length) return `${node} sees ${members.join()}`
     const why = caches[cache]?.waitsFor
     if (why !== undefined) return `${node} waits: ${why}`
-    const unproven = caches[cache]?.held.find(({ phase }) => phase !== 'ready')
-    if (unproven !== undefined) return `${node} has group ${unproven.group} as ${unproven.phase}`
+  }
+  return firstHeld(statuses, cache, phase => phase !== 'ready' && !isLeavingOrStray(phase))
+}
+
+/** The first placement group in such a phase, in words. */
+function firstHeld (
+  statuses: readonly NodeStatus[],
+  cache: string,
+  isSo: (phase: Phase) => boolean
+): string {
+  for (const { node, caches } of statuses) {
+    const found = caches[cache]?.held.find(({ phase }) => isSo(phase as Phase))
+    if (found !== undefined) return `${node} has group ${found.group} as ${found.phase}`
   }
   return ''
 }

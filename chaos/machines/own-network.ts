@@ -52,7 +52,7 @@ export class OwnNetwork {
       for (const step of steps) await run('ip', step.split(' '))
     } catch {
       remove()
-      scope.log('no network can be made: a pulled cable is a silent link')
+      scope.log('no network can be made: no cable is pulled')
       return undefined
     }
     return new OwnNetwork(name, host as string, cable)

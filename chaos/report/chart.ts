@@ -36,6 +36,7 @@ const PANELS: ReadonlyArray<
     ({ failed }) => Object.values(failed).reduce((sum, count) => sum + count, 0)],
   ['p99 of writes, ms', 'late', greatest, ({ p99Ms }) => p99Ms],
   ['shards with news for groups', 'behind', greatest, ({ behind }) => behind],
+  ['batches that replicas lack', 'apart', greatest, ({ lag }) => lag],
   ['some node lacks something', 'apart', greatest, ({ isWhole }) => isWhole ? 0 : 1]
 ]
 

@@ -4,13 +4,15 @@ import { LATE, type Verdict } from '../scenario.js'
 export interface FaultSummary {
   readonly kind: string
   readonly times: number
-  /** From its beginning until the first line in the log of a node; null where none told of it. */
+  /** From its beginning until the first trouble in the log of a node; null where there is none. */
   readonly slowestToldMs: number | null
   /**
-   * From the moment from which nothing stood in the way until no node lacked anything; null where
-   * another fault always came first, or the end.
+   * From the moment from which nothing stood in the way until no node lacked anything, or until the
+   * next fault began ...
    */
-  readonly slowestRecoveryMs: number | null
+  readonly slowestRecoveryMs: number
+  /** ... in which case the recovery took longer than that. */
+  readonly isOvertaken: boolean
   /** Calls that failed from its beginning until then, by code. */
   readonly failed: Readonly<Record<string, number>>
 }
@@ -19,37 +21,40 @@ export interface Summary extends Omit<Verdict, 'samples'> {
   readonly faultKinds: readonly FaultSummary[]
   /**
    * Writes that were acknowledged, per second, over all the time and over that without faults in
-   * which calls were refused, or none was answered.
+   * which calls were refused. A fault that only holds calls up counts.
    */
   readonly writtenPerSecond: number
   readonly writtenPerQuietSecond: number
   /** How long 99 of 100 writes of a crew took then: the median of the samples. */
   readonly p99QuietMs: number
+  /** Acknowledged writes of firehoses that are gone, and whose level allowed that; by level. */
+  readonly allowedLosses: Readonly<Record<string, number>>
 }
 
 type Samples = Verdict['samples']
 
 export function summaryOf ({ samples, ...verdict }: Verdict): Summary {
   const lived = verdict.spans.map((span, i) => {
-    const { kind, fromMs, toMs = Infinity, mendMs = toMs, toldMs } = span
-    const nextMs = verdict.spans[i + 1]?.fromMs ?? Infinity
+    const { kind, fromMs, toMs = verdict.writtenMs, mendMs = toMs, toldMs } = span
+    const nextMs = verdict.spans[i + 1]?.fromMs ?? samples.at(-1)?.atMs ?? toMs
     const whole = samples.find(({ askedMs, isWhole }) => askedMs >= mendMs && isWhole)
-    const until = Math.min(whole?.atMs ?? Infinity, nextMs)
+    const isOvertaken = whole === undefined || whole.atMs > nextMs
+    const until = isOvertaken ? nextMs : whole.atMs
     const during = samples.filter(({ atMs }) => atMs >= fromMs && atMs <= until)
     return {
       kind,
       fromMs,
       until,
       toldMs: toldMs === undefined ? null : toldMs - fromMs,
-      recoveryMs: whole === undefined || whole.atMs > nextMs ? null : whole.askedMs - mendMs,
-      failed: failedIn(during),
-      isStill: during.some(({ written }) => written === 0)
+      recoveryMs: Math.round((isOvertaken ? nextMs : whole.askedMs) - mendMs),
+      isOvertaken,
+      failed: failedIn(during)
     }
   })
   const kinds = [...new Set(lived.map(({ kind }) => kind))]
   // A call that was late on a busy machine was not refused.
-  const refusing = lived.filter(({ failed, isStill }) =>
-    isStill || Object.keys(failed).some(code => !LATE.includes(code))
+  const refusing = lived.filter(({ failed }) =>
+    Object.keys(failed).some(code => !LATE.includes(code))
   )
   const isQuiet = ({ atMs }: Samples[number]): boolean =>
     !refusing.some(({ fromMs, until }) => atMs >= fromMs && atMs <= until)
@@ -59,14 +64,17 @@ export function summaryOf ({ samples, ...verdict }: Verdict): Summary {
     ...verdict,
     faultKinds: kinds.map((kind): FaultSummary => {
       const ofKind = lived.filter(each => each.kind === kind)
+      const worst = ofKind.reduce((one, other) => other.recoveryMs > one.recoveryMs ? other : one)
       return {
         kind,
         times: ofKind.length,
         slowestToldMs: slowest(ofKind.map(({ toldMs }) => toldMs)),
-        slowestRecoveryMs: slowest(ofKind.map(({ recoveryMs }) => recoveryMs)),
+        slowestRecoveryMs: worst.recoveryMs,
+        isOvertaken: worst.isOvertaken,
         failed: added(ofKind.map(({ failed }) => failed))
       }
     }),
+    allowedLosses: added(verdict.crew.map(({ allowedLosses }) => allowedLosses)),
     writtenPerSecond: rateOf(written),
     writtenPerQuietSecond: rateOf(quiet),
     p99QuietMs: quiet.map(({ p99Ms }) => p99Ms).sort((a, b) => a - b)[quiet.length >> 1] ?? 0

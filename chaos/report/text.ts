@@ -1,35 +1,51 @@
 /** A report for a terminal. */
+import type { Verdict } from '../scenario.js'
 import type { Summary } from './summary.js'
 
 const MOST_PROBLEMS = 20
 
 export function reportText (summary: Summary): string {
-  const { scenario, shows, seed, problems, calls, errors, faultKinds, crew, settledMs } = summary
+  const { scenario, shows, seed, problems, calls, errors, faultKinds, crew, settledMs, rests } =
+    summary
   return [
-    `${problems.length === 0 ? 'held' : 'BROKEN'}: ${shows} (scenario ${scenario}, seed ${seed})`,
+    `${outcomeOf(summary)}: ${shows} (scenario ${scenario}, seed ${seed})`,
     ...problems.slice(0, MOST_PROBLEMS).map(({ check, what }) => `  ${check}: ${what}`),
     ...problems.length > MOST_PROBLEMS ? [`  and ${problems.length - MOST_PROBLEMS} more`] : [],
     `  ${calls} calls; writes acknowledged per second: ${summary.writtenPerSecond}, and ` +
     `${summary.writtenPerQuietSecond} while no fault refused any${
-      summary.p99QuietMs === 0 ? '' : ` (p99 ${summary.p99QuietMs} ms)`
+      summary.p99QuietMs === 0 ? '' : ` (median of p99s: ${summary.p99QuietMs} ms)`
     }`,
     `  ${summary.judgedReads} records were read while they changed, and judged by their age`,
     `  calls that failed: ${counted(errors)}`,
     `  all replicas were the same ${
       after(settledMs)
     } the last call, with ${summary.records} records`,
-    ...crew.map(({ calls: ofOne, chapters, peakMebibytes }) =>
-      `  a writing process: ${ofOne} calls in ${chapters} chapters, ${peakMebibytes} MiB at most`
+    `  ${summary.comparedShards} pairs of replicas were compared by their encodings`,
+    ...rests.length === 0 ? [] : [
+      `  in ${rests.length} rests between faults they were the same after ${
+        Math.max(...rests)
+      } ms at most`
+    ],
+    ...crew.map(({ calls: ofOne, readBack, peakMebibytes }) =>
+      `  a writing process: ${ofOne} calls, ${readBack} read back, ${peakMebibytes} MiB at most`
+    ),
+    ...crew.length === 0 ? [] : [
+      `  writes of the firehoses that were lost as their level allows: ${
+        counted(summary.allowedLosses)
+      }`
+    ],
+    ...summary.groups.map(({ group, shown, resets }) =>
+      `  consumer group ${group}: ${shown} changes under faults, ${resets} shards began anew`
     ),
     ...faultKinds.length === 0 ? [] : [
-      '  per kind of fault, at most: first line in the log of a node, all as before once mended, ' +
+      "  per kind of fault, at most: first trouble in a node's log, all as before once mended, " +
       'and calls that failed meanwhile'
     ],
-    ...faultKinds.map(({ kind, times, slowestToldMs, slowestRecoveryMs, failed }) =>
+    ...faultKinds.map(({ kind, times, slowestToldMs, slowestRecoveryMs, isOvertaken, failed }) =>
       [
         `  ${kind.padEnd(22)} ${String(times).padStart(3)} times`,
         (slowestToldMs === null ? 'not told' : `${slowestToldMs} ms`).padStart(9),
-        (slowestRecoveryMs === null ? 'unknown' : `${slowestRecoveryMs} ms`).padStart(9),
+        `${isOvertaken ? '>' : ''}${slowestRecoveryMs} ms`.padStart(9),
         ` ${counted(failed)}`
       ].join(' ')
     ),
@@ -39,6 +55,14 @@ export function reportText (summary: Summary): string {
       : [`  there was no time for ${summary.notReached.join(', ')}`],
     ''
   ].join('\n')
+}
+
+/** A run in which this machine could do none of the faults shows nothing. */
+export function outcomeOf (
+  { problems, impossible, spans }: Verdict | Summary
+): 'held' | 'BROKEN' | 'NOT TRIED' {
+  if (problems.length > 0) return 'BROKEN'
+  return impossible.length > 0 && spans.length === 0 ? 'NOT TRIED' : 'held'
 }
 
 function counted (counts: Readonly<Record<string, number>>): string {

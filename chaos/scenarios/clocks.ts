@@ -5,19 +5,11 @@ import type { Cache } from '../../node/cache/cache.js'
 import type { Arena, Scenario } from '../scenario.js'
 import type { Truth } from '../work/truth.js'
 
-/** When a call was made, and when it was answered. */
-interface Written {
-  readonly fromMs: number
-  readonly toMs: number
-}
-
 const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
 const TTL_MS = 8000
 /** A heartbeat that was late on its way makes the time that nodes agree on a little slow. */
 const EARLY_MS = 1000
-/** A busy machine may read late; a clock that is wrong by minutes is found all the same. */
-const LATE_MS = 10_000
 
 export const clocks: readonly Scenario[] = [{
   name: 'clocks-wrong',
@@ -31,7 +23,8 @@ export const clocks: readonly Scenario[] = [{
   run: async arena => {
     const { cluster, chance, sleep, expect } = arena
     const end = new AbortController()
-    const watch = watchExpiring(arena, end.signal)
+    const written = new Map<string, number>()
+    const watch = watchExpiring(arena, written, end.signal)
     try {
       for (const aheadMs of [HOUR_MS, -HOUR_MS, 90_000, -90_000, 24 * HOUR_MS, 0]) {
         await sleep(chance.between(2500, 3500))
@@ -44,24 +37,34 @@ export const clocks: readonly Scenario[] = [{
     }
     // A record that ends between the digests of two replicas would make them differ.
     await sleep(TTL_MS + EARLY_MS + 3 * intervals.expirySweepMs)
+    const keys = [...written.keys()]
+    const records = await cluster.cache.getMany(keys)
+    const left = keys.filter((_, i) => records[i] !== undefined)
+    expect(
+      keys.length > 0 && left.length === 0,
+      `records have ended; not ${left.slice(0, 5).join()}`
+    )
     for (const name of ['ahead', 'slow', 'jumps']) {
       expect(cluster.eventsOf(name, 'clock-differs') > 0, `${name} says that its clock differs`)
     }
   }
 }]
 
-/** Records with a time to live: each is there for that time, and no longer. */
+/**
+ * Records with a time to live: each is there for that time.
+ * @param written gets their keys, and when each was put
+ */
 async function watchExpiring (
   { cluster: { caches }, truth }: Arena,
+  written: Map<string, number>,
   end: AbortSignal
 ): Promise<void> {
-  const written = new Map<string, Written>()
   for (let i = 0; !end.aborted; i++) {
     const cache = caches[i % caches.length] as Cache
     const fromMs = truth.nowMs
     const put = cache.put(`ttl${i}`, { i }, { ttlMs: TTL_MS, ack: 'all' })
     const outcome = await truth.outcomeOf(put)
-    if (outcome === 'done') written.set(`ttl${i}`, { fromMs, toMs: truth.nowMs })
+    if (outcome === 'done') written.set(`ttl${i}`, fromMs)
     await truth.outcomeOf(look(cache, written, truth))
     await pause(50)
   }
@@ -69,19 +72,15 @@ async function watchExpiring (
 
 async function look (
   cache: Cache,
-  written: ReadonlyMap<string, Written>,
+  written: ReadonlyMap<string, number>,
   truth: Truth
 ): Promise<void> {
-  const askedMs = truth.nowMs
   const records = await cache.getMany([...written.keys()])
   const answeredMs = truth.nowMs
-  for (const [n, [key, { fromMs, toMs }]] of [...written].entries()) {
+  for (const [n, [key, fromMs]] of [...written].entries()) {
     const isThere = records[n] !== undefined
     if (!isThere && answeredMs < fromMs + TTL_MS - EARLY_MS) {
       truth.wrong.push(`${key} of ${fromMs} had ended at ${answeredMs}`)
-    }
-    if (isThere && askedMs > toMs + TTL_MS + LATE_MS) {
-      truth.wrong.push(`${key} of ${toMs} was there at ${askedMs}`)
     }
   }
 }

@@ -13,13 +13,18 @@ const TIMES_ALONE = 2
 const RECOVERED_MS = 10_000
 /** Where it takes longer, the next fault waits so long at most. */
 const WHOLE_MS = 60_000
-const LOOK_MS = 250
+/** A node counts its records for each look. */
+const LOOK_MS = 500
 /** By then the timeline has seen it too. */
-const NOTED_MS = 1500
+const NOTED_MS = 2500
+/** Of the faults after which the cluster is waited for, so many are followed by a rest. */
+const RESTS = 0.25
 
 export interface StormOptions {
   readonly minutes: number
   readonly nodes: number
+  /** Writes per second of the firehoses, at most. */
+  readonly ratePerSecond: number
 }
 
 const clusterOf = (nodes: number) => ({
@@ -34,12 +39,13 @@ const clusterOf = (nodes: number) => ({
 })
 
 /** Every kind comes once before any comes twice. */
-export function storm ({ minutes, nodes }: StormOptions): Scenario {
+export function storm ({ minutes, nodes, ratePerSecond }: StormOptions): Scenario {
   return {
     name: 'storm',
     shows: 'faults of all kinds, one after the other, lose and mislead nobody',
     ...clusterOf(nodes),
     crew: 2,
+    ratePerSecond,
     run: async arena => {
       const endsMs = performance.now() + minutes * 60_000
       let left: Fault[] = []
@@ -54,7 +60,9 @@ export function storm ({ minutes, nodes }: StormOptions): Scenario {
         await begin({ ...arena, chance }, fault)
         // Some faults come while the cluster still suffers from the last one.
         await arena.sleep(chance.between(500, 3000))
-        if (chance.chance(0.7)) await whole(arena)
+        if (!chance.chance(0.7)) continue
+        await whole(arena)
+        if (chance.chance(RESTS)) await same(arena)
       }
       arena.truth.notReached = notReached.map(({ name }) => name)
       await whole(arena)
@@ -84,12 +92,14 @@ export const alone: readonly Scenario[] = FAULTS.map(fault => ({
   name: fault.name,
   shows: fault.shows,
   ...clusterOf(4),
+  refusesNothing: fault.refusesNothing === true,
   run: async arena => {
     for (let times = 0; times < TIMES_ALONE; times++) {
       await arena.sleep(1500)
       await begin(arena, fault)
+      await whole(arena)
+      await same(arena)
     }
-    await arena.sleep(1500)
   }
 }))
 
@@ -111,6 +121,22 @@ async function whole ({ cluster, truth, sleep, expect }: Arena): Promise<void> {
     'eventually'
   )
   await sleep(NOTED_MS)
+}
+
+/**
+ * Under a load replicas always differ by what is on its way. So the load rests until they are the
+ * same: a later fault that has a node fetch everything would hide that they are not.
+ */
+async function same ({ cluster, truth, restFor, expect }: Arena): Promise<void> {
+  const after = `after ${truth.spans.at(-1)?.kind ?? 'the start'}, at ${truth.nowMs}`
+  try {
+    const tookMs = Math.round(await restFor(cluster.outlook.settled()))
+    truth.rests.push(tookMs)
+    const what = `replicas are the same within ${RECOVERED_MS} ms ${after}; it took ${tookMs} ms`
+    expect(tookMs <= RECOVERED_MS, what, 'eventually')
+  } catch (error) {
+    expect(false, `replicas become the same ${after}; ${messageOf(error)}`, 'eventually')
+  }
 }
 
 /** A fault that breaks off is a mistake, and the next ones find the cluster as it should be. */

@@ -10,8 +10,8 @@ import { MillpondError } from '../../engine/errors.js'
 import { connect, type MillpondClient } from '../../node/client.js'
 import type { ClientConfig } from '../../node/config.js'
 import { goneBack, type Shown } from '../../sim/judges/going-back.js'
-import { isOfCrew } from './chapter.js'
-import { endWithSuite } from './end-with-suite.js'
+import { isOfCrew } from '../crew/chapter.js'
+import { endWithSuite } from '../end-with-suite.js'
 import { line, lineOf } from './shown.js'
 
 export interface GroupOrders {

@@ -10,7 +10,7 @@ import type { Cache } from '../../node/cache/cache.js'
 import type { SimRandom } from '../../sim/random.js'
 import { fileOf } from '../machines/millpond.js'
 import type { Scope } from '../scope.js'
-import { isOfCrew } from './chapter.js'
+import { isOfCrew } from '../crew/chapter.js'
 import type { GroupNews, GroupOrders } from './group-process.js'
 import { problemsOf, type Problem } from './problem.js'
 import { ShownRecords, stateOf } from './shown.js'
@@ -40,9 +40,21 @@ export interface GroupsOptions
   readonly rates: readonly number[]
   readonly folder: string
   readonly random: SimRandom
+  /** Whether nodes are cut off from each other, or were a moment ago. */
+  readonly isApart: () => boolean
+}
+
+export interface GroupFigures {
+  readonly group: string
+  /** Changes that it was shown while the faults went on ... */
+  readonly shown: number
+  /** ... and how often a shard began anew. */
+  readonly resets: number
 }
 
 export class Groups {
+  /** Filled by the verdict. */
+  readonly figures: GroupFigures[] = []
   readonly #problems: string[] = []
   /** By group, the shards that may have changes for it. */
   readonly #behind = new Map<string, number>()
@@ -63,6 +75,8 @@ export class Groups {
       const consumer = this.#start(group, `${group}-${life}`, ratePerSecond)
       await sleep(random.between(...LIFE_MS), undefined, { signal: this.#ending.signal })
         .catch(() => {})
+      // One that starts on the other side of a cut may go back (docs/reliability.md).
+      while (this.#options.isApart() && !this.#ending.signal.aborted) await sleep(LOOK_MS)
       this.#kill(consumer)
     }
   }
@@ -125,6 +139,8 @@ export class Groups {
     const last = `${group}${LAST}`
     const shown = new ShownRecords(this.#file(group))
     await shown.read().catch(() => {}) // half an hour of it takes a while
+    this.figures.push({ group, shown: shown.shownInAll, resets: shown.resets })
+    if (shown.shownInAll === 0) this.#problems.push(`group ${group} was shown nothing under faults`)
     this.#start(group, last, FAST_PER_SECOND)
     let least = Infinity
     let nearerMs = performance.now()

@@ -58,6 +58,8 @@ export class Load {
   settledMs: number | undefined
   /** How many records there are in the end; set by the verdict. */
   records = 0
+  /** Pairs of replicas of a shard that could be compared (SPEC E2). */
+  comparedShards = 0
   readonly #cluster: Cluster
   readonly #options: LoadOptions
   readonly #loops: Array<Promise<void>> = []
@@ -289,12 +291,14 @@ export class Load {
     const encodings = new Map<string, string>()
     for (const node of nodes.keys()) {
       for (const [shard, digest] of Object.entries(await this.#cluster.encodingsOf(node))) {
+        if (encodings.has(shard)) this.comparedShards++
         const other = encodings.get(shard) ?? digest
         encodings.set(shard, digest)
         if (other !== digest) problems.push(`${node} has other bytes of shard ${shard}`)
       }
     }
     const least = Math.min(replicas, nodes.size)
+    if (least > 1 && this.comparedShards === 0) problems.push('no encodings could be compared')
     // Records of others may expire meanwhile.
     const few = this.truth.keys().find(key => records.has(key) && (holders.get(key) ?? 0) < least)
     if (few !== undefined) {

@@ -4,7 +4,7 @@
  */
 import { appendFileSync } from 'node:fs'
 import { openNode } from '../../node/open-node.js'
-import { endWithSuite } from './end-with-suite.js'
+import { endWithSuite } from '../end-with-suite.js'
 
 export interface LoopOrders {
   readonly name: string

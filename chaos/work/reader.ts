@@ -33,7 +33,7 @@ export class Reader {
     changing.forEach((key, i) => {
       const record = records[kept.length + i]
       const { state = -1, atMs } = due[i] ?? {}
-      if (atMs !== undefined) truth.judgedReads++
+      if (atMs !== undefined && atMs >= nowMs - 2 * LAG_MS) truth.judgedReads++
       if (truth.isPossible(key, record, state)) return
       const since = atMs === undefined ? '' : `; state ${state} was acknowledged at ${atMs}`
       const last = truth.faults.at(-1)

@@ -20,6 +20,11 @@ import { kindOfKey } from '../../sim/judges/field-op.js'
 
 const GONE = '-'
 const END = ' .'
+/**
+ * So often a group may commit one state of a record: it is given out ahead of its turn, two holders
+ * took its write, or a node is back without the last commits. More shows cursors that go back.
+ */
+const MOST_COMMITS = 6
 
 export interface ShownChange {
   readonly key: string
@@ -51,13 +56,17 @@ interface Copied {
   other?: string
 }
 
+interface CommittedState extends Copied {
+  readonly times: number
+}
+
 /** Something that was shown, or began anew, since the last commit that has ended. */
 interface Uncommitted {
   readonly shard: number
   /** Takes it back. @param isUnsure whether it may have been committed */
   readonly undo: (isUnsure: boolean) => void
   /** Of the record that was shown: its versions count once they are committed. */
-  readonly shown: readonly [key: string, version: number] | undefined
+  readonly shown: readonly [key: string, copied: Copied] | undefined
   isUnsure: boolean
 }
 
@@ -68,11 +77,14 @@ export class ShownRecords {
   consumer = ''
   /** ... and how many changes it was shown. */
   shownLast = 0
+  /** Changes and resets, over all consumers. */
+  shownInAll = 0
+  resets = 0
   readonly #file: string
   /** By shard and key: a copy of the cache. */
   readonly #copy = new Map<number, Map<string, Copied>>()
   /** The versions that the group had committed; of a shard that began anew there are none. */
-  readonly #committed = new Map<number, Map<string, number>>()
+  readonly #committed = new Map<number, Map<string, CommittedState>>()
   #uncommitted: Uncommitted[] = []
   #offset = 0
 
@@ -115,7 +127,7 @@ export class ShownRecords {
         break
       case 'commit':
         for (const { shard: of, shown } of this.#uncommitted) {
-          if (shown !== undefined) within(this.#committed, of).set(...shown)
+          if (shown !== undefined) this.#commit(of, ...shown)
         }
         this.#uncommitted = []
         break
@@ -124,7 +136,19 @@ export class ShownRecords {
     }
   }
 
+  #commit (shard: number, key: string, { version, state }: Copied): void {
+    const ofShard = within(this.#committed, shard)
+    const before = ofShard.get(key)
+    const times = before?.version === version && before.state === state ? before.times + 1 : 1
+    ofShard.set(key, { version, state, times })
+    // Other records are shown again for each write that loses, or that leaves their fields alone.
+    if (times === MOST_COMMITS + 1 && isWrittenOnce(key)) {
+      this.problems.push(`${key} ${times} times, and committed it each time: cursors go back`)
+    }
+  }
+
   #reset (shard: number): void {
+    this.resets++
     const before = this.#copy.get(shard) ?? new Map<string, Copied>()
     this.#copy.delete(shard)
     this.#committed.delete(shard)
@@ -144,7 +168,7 @@ export class ShownRecords {
   }
 
   #show (shard: number, key: string, now: Copied): void {
-    const before = this.#committed.get(shard)?.get(key) ?? 0
+    const before = this.#committed.get(shard)?.get(key)?.version ?? 0
     // Versions tell nothing of other fields (sim/judges/going-back.ts).
     if (now.version < before && kindOfKey(key) === undefined) {
       this.problems.push(`${key} in version ${now.version}, after ${before} was committed`)
@@ -156,8 +180,9 @@ export class ShownRecords {
       else if (copied === undefined) within(this.#copy, shard).delete(key)
       else within(this.#copy, shard).set(key, copied)
     }
-    this.#uncommitted.push({ shard, undo, shown: [key, now.version], isUnsure: false })
+    this.#uncommitted.push({ shard, undo, shown: [key, now], isUnsure: false })
     this.shownLast++
+    this.shownInAll++
   }
 
   /** How many records the group was ever shown, deleted ones included. */
@@ -179,6 +204,9 @@ export class ShownRecords {
     return [...[...records.keys()].filter(key => !right.has(key)), ...wrong]
   }
 }
+
+/** The records of the workload `inserts`. */
+const isWrittenOnce = (key: string): boolean => key.split('.', 3)[2] === 'u'
 
 function within<T> (shards: Map<number, Map<string, T>>, shard: number): Map<string, T> {
   const found = shards.get(shard) ?? new Map<string, T>()

@@ -1,11 +1,11 @@
 /**
- * How a run went, twice a second: writes that were acknowledged, calls that failed, how far
+ * How a run went, once a second: writes that were acknowledged, calls that failed, how far
  * consumers were behind, and whether the cluster was whole.
  */
 import type { Outlook } from '../machines/outlook.js'
 import type { Truth } from './truth.js'
 
-const SAMPLE_MS = 500
+const SAMPLE_MS = 1000
 const ANSWERED_MS = 1000
 
 export interface LoadSample {
@@ -20,6 +20,8 @@ export interface LoadSample {
   readonly p99Ms: number
   /** Whether all nodes that should run see each other, and none lacks anything. */
   readonly isWhole: boolean
+  /** Batches that replicas have heard of, and not merged. */
+  readonly lag: number
   /** When the nodes were asked whether it is. */
   readonly askedMs: number
   /** Shards that may have news for consumer groups. */
@@ -38,7 +40,7 @@ export class Timeline {
   #timer: NodeJS.Timeout | undefined
   /** When the question was asked that has no answer yet. */
   #openMs = Infinity
-  #last = { isWhole: true, askedMs: 0 }
+  #last = { isWhole: true, lag: 0, askedMs: 0 }
   #atMs = 0
   #written = 0
   #errors: ReadonlyMap<string, number> = new Map()
@@ -77,9 +79,9 @@ export class Timeline {
     this.#errors = new Map(errors)
     if (this.#openMs !== Infinity) return
     this.#openMs = nowMs
-    void outlook.look().then(({ lacks }) => {
+    void outlook.look().then(({ lacks, lag }) => {
       this.#openMs = Infinity
-      this.#last = { isWhole: lacks === '', askedMs: nowMs }
+      this.#last = { isWhole: lacks === '', lag, askedMs: nowMs }
     })
   }
 

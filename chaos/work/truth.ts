@@ -8,7 +8,7 @@
 import type { Fields } from '../../engine/base/values.js'
 import { MillpondError } from '../../engine/errors.js'
 import type { FaultStep } from '../machines/fault-step.js'
-import type { CrewTally } from './crew-process.js'
+import type { CrewTally } from '../crew/crew-process.js'
 import { Lag } from './lag.js'
 import { stateOf } from './shown.js'
 
@@ -79,6 +79,8 @@ export class Truth {
   readonly impossible = new Set<string>()
   /** ... and those for which there was no time. */
   notReached: readonly string[] = []
+  /** For each rest of the load, the milliseconds until all replicas were the same. */
+  readonly rests: number[] = []
   readonly errors = new Map<string, number>()
   calls = 0
   /** The calls that failed. */
@@ -102,7 +104,7 @@ export class Truth {
     }
   }
 
-  /** A node has told of something in its log. */
+  /** A node has told of a trouble in its log. */
   told (): void {
     const span = this.spans.at(-1)
     if (span !== undefined && span.toMs === undefined) span.toldMs ??= this.nowMs
@@ -279,6 +281,7 @@ export class Truth {
     for (const [key, elements] of this.sets) {
       const there = new Set((records.get(key)?.['tags'] ?? []) as string[])
       for (const [element, { added, removed, story }] of elements) {
+        if (added === 'not' && there.has(element)) problems.push(`${key} has ${element}:${story}`)
         if (added !== 'done') continue
         if (removed === undefined || removed === 'not') {
           if (!there.has(element)) problems.push(`${key} lacks ${element}:${story}`)

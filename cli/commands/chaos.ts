@@ -8,7 +8,7 @@ import { natsServerPath } from '../../chaos/machines/nats-server.js'
 import { chartOf } from '../../chaos/report/chart.js'
 import { pageOf } from '../../chaos/report/page.js'
 import { summaryOf } from '../../chaos/report/summary.js'
-import { reportText } from '../../chaos/report/text.js'
+import { outcomeOf, reportText } from '../../chaos/report/text.js'
 import { judge, type Scenario, type Verdict } from '../../chaos/scenario.js'
 import { scenarioOf, SCENARIOS } from '../../chaos/scenarios/scenarios.js'
 import { storm } from '../../chaos/scenarios/storm.js'
@@ -20,10 +20,15 @@ import { onInterrupt } from '../signals.js'
 
 /** Records that are to last throughout a run live for an hour. */
 export const MOST_MINUTES = 50
+/** Writes per second of a storm: what two processors take beside its faults. */
+export const USUAL_RATE = 6000
+
+const STATUS = { held: EXIT.ok, BROKEN: EXIT.no, 'NOT TRIED': EXIT.unusable } as const
 
 export interface ChaosFlags {
   readonly minutes?: number
   readonly nodes?: number
+  readonly rate?: number
   readonly seed?: number
   readonly scenario?: string
   readonly report?: string
@@ -49,7 +54,7 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
   try {
     const seed = flags.seed ?? Math.floor(Math.random() * 2 ** 32)
     const verdict = await judgeAndReport(scenario, seed, interrupt.signal, flags)
-    return verdict.problems.length === 0 ? EXIT.ok : EXIT.no
+    return STATUS[outcomeOf(verdict)]
   } catch (error) {
     if (!interrupt.signal.aborted) throw error
     throw new CommandError(EXIT.no, 'ended before the verdict', error)
@@ -59,13 +64,17 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
   }
 }
 
-function scenarioFor ({ scenario, minutes, nodes }: ChaosFlags): Scenario {
-  if (scenario === undefined) return storm({ minutes: minutes ?? 5, nodes: nodes ?? 4 })
-  if (minutes !== undefined || nodes !== undefined) {
+function scenarioFor ({ scenario, minutes, nodes, rate }: ChaosFlags): Scenario {
+  if (scenario === undefined) {
+    return storm({ minutes: minutes ?? 5, nodes: nodes ?? 4, ratePerSecond: rate ?? USUAL_RATE })
+  }
+  if (minutes !== undefined || nodes !== undefined || rate !== undefined) {
     throw new CommandError(
       EXIT.unusable,
-      `--scenario ${JSON.stringify(scenario)}: it has a time and nodes of its own; leave out ` +
-        '--minutes and --nodes'
+      `--scenario ${
+        JSON.stringify(scenario)
+      }: it has a time, nodes and a load of its own; leave out ` +
+        '--minutes, --nodes and --rate'
     )
   }
   return scenarioOf(scenario)
@@ -87,7 +96,7 @@ async function judgeAndReport (
   }, signal)
   scope.log(`${scenario.name}, seed ${seed}: ${scenario.shows}`)
   try {
-    const verdict = await judge(scope, scenario, seed)
+    const verdict = await judge(scope, scenario, seed, flags.report)
     await tell(verdict, flags)
     return verdict
   } finally {

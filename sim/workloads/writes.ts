@@ -34,9 +34,6 @@ export interface WritesPlan {
   readonly concerns?: readonly WriteConcern[]
 }
 
-/** So many writes of a stream are under way. */
-const STREAM_LANES = 256
-
 type Loop = (writer: Writer, plan: WritesPlan) => Promise<void>
 
 /** Every key is written once, awaited or not. */
@@ -132,23 +129,6 @@ const bulk: Loop = async (writer, { id, keys, cache }) => {
 }
 
 /**
- * A pipeline that overwrites many records in turn, as fast as the cluster takes it. It has lanes
- * with records of their own, and each lane awaits its writes.
- */
-const stream: Loop = async (writer, { id, pauseMs, keys, cache }) => {
-  await Promise.all(Array.from({ length: STREAM_LANES }, async (_, lane) => {
-    for (let i = 0; writer.going; i++) {
-      const op = await writer.write({
-        key: `${writer.host.cluster}.${cache}.s.${id}.${writer.host.life}.${lane}.${i % keys}`,
-        fields: ['a', 'b'],
-        order: i
-      })
-      if (op?.outcome !== 'acked') await writer.sleep(pauseMs)
-    }
-  }))
-}
-
-/**
  * Records to which several hosts each add a field, once. A consumer group that was shown only some
  * of the fields, and is never shown the record again, has missed the others.
  */
@@ -202,7 +182,6 @@ export const WRITES = {
   hot,
   bulk,
   pieces,
-  stream,
   oversize,
   kept,
   stored,

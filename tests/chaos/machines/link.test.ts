@@ -1,5 +1,6 @@
 /** Links that are cut, silent and slow, between two real sockets. */
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
 import { Link } from '../../../chaos/machines/link.js'
 import { waitFor } from '../../../testing/wait-for.js'
@@ -59,4 +60,22 @@ test('a link that is cut ends its connections, and refuses others until it is me
   after.socket.write('y')
   await waitFor(() => after.text === 'y', 'the answer')
   t.is(refused.text, '')
+})
+
+test('a receiver that reads nothing holds its sender up, and the link logs its end', async t => {
+  const { link, open } = await echoed(t)
+  const events: string[] = []
+  link.onEvent = what => events.push(what)
+  const { socket } = open()
+  socket.pause()
+  const piece = Buffer.alloc(1024 * 1024)
+  let mebibytes = 0
+  const isTaken = (): Promise<boolean> =>
+    Promise.race([new Promise<boolean>(resolve => socket.write(piece, () => resolve(true))),
+      sleep(500, false)])
+  while (mebibytes < 256 && await isTaken()) mebibytes++
+  t.true(mebibytes < 256, 'only the buffers of the sockets take bytes')
+  link.cut()
+  await waitFor(() => events.length === 2, 'the end')
+  t.regex(events.join(), /^a connection begins,a connection ends: \d+ bytes there/)
 })

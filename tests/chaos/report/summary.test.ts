@@ -15,6 +15,7 @@ const sample = (atMs: number, changes: Partial<Sample> = {}): Sample => ({
   failed: {},
   p99Ms: 10,
   isWhole: true,
+  lag: 0,
   askedMs: atMs - 100,
   behind: 0,
   ...changes
@@ -43,7 +44,10 @@ const verdict = (samples: readonly Sample[], spans: readonly Span[]): Verdict =>
   writtenMs: 4000,
   settledMs: 12,
   records: 5,
+  rests: [],
+  comparedShards: 2,
   samples,
+  groups: [],
   crew: []
 })
 
@@ -69,16 +73,28 @@ test('a fault is over for its callers once nodes that were asked after it lack n
     times: 1,
     slowestToldMs: 5,
     slowestRecoveryMs: 1100,
+    isOvertaken: false,
     failed: { UNAVAILABLE: 3, TIMEOUT: 1 }
   }])
   t.is(writtenPerSecond, 2000)
   t.is(writtenPerQuietSecond, 2000, 'the last half second alone was quiet')
 })
 
-test('the recovery from a fault is unknown where the next one came first', t => {
+test('the recovery from a fault is told as unfinished where the next one came first', t => {
   const samples = [sample(1000, { isWhole: false }), sample(3000)]
-  const { faultKinds } = summaryOf(verdict(samples, [span('a', 100, 200), span('b', 900, 1200)]))
-  t.deepEqual(faultKinds.map(({ slowestRecoveryMs }) => slowestRecoveryMs), [null, 1700])
+  const text = reportText(summaryOf(verdict(samples, [span('a', 100, 200), span('b', 900, 1200)])))
+  t.regex(text, /\n {2}a .* >700 ms .*\n {2}b .* 1700 ms /)
+})
+
+test('a fault that holds all writes up and refuses none lowers both rates', t => {
+  const samples = [sample(500), sample(1000, { written: 0, isWhole: false })]
+  const summary = summaryOf(verdict(samples, [span('a', 600, 900)]))
+  t.like(summary, { writtenPerSecond: 1000, writtenPerQuietSecond: 1000 })
+})
+
+test('a run without any fault that this machine can do does not say that all held', t => {
+  const idle = { ...verdict([sample(500)], []), impossible: ['power-cut'] }
+  t.regex(reportText(summaryOf(idle)), /^NOT TRIED/)
 })
 
 test('a page shows the run and asks for nothing else, whatever names it has', t => {

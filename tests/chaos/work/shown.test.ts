@@ -113,3 +113,17 @@ test('an older version than was committed is a mistake, unless the shard began a
     'a commit behind a reset covers nothing that was shown before it'
   )
 })
+
+test('a group that commits one record again and again has cursors that go back', async t => {
+  const problems = async (lives: number, ...then: readonly string[]): Promise<string[]> => {
+    const life = [line('begin a'), show('crew0-0.c.u.1', 5, { n: 1 }), ...then]
+    const shown = new ShownRecords(
+      await fileOf(t, Array.from({ length: lives }, () => life).flat())
+    )
+    await shown.read()
+    return shown.problems
+  }
+  t.deepEqual(await problems(2, line('commit')), [])
+  t.deepEqual(await problems(20), [], 'nothing was committed')
+  t.regex((await problems(20, line('commit'))).join(), /7 times.*cursors go back$/)
+})

@@ -1,6 +1,6 @@
 /** A program with a node inside, which makes the calls that its test asks for (programs.ts). */
 import { CHAOS_CACHE } from '../../../chaos/machines/cluster.js'
-import { endWithSuite } from '../../../chaos/work/end-with-suite.js'
+import { endWithSuite } from '../../../chaos/end-with-suite.js'
 import { openNode, WritesFailedError, type MillpondEvent, type NodeConfig,
   type WriteOptions } from '../../../index.js'
 import { outcomeOf, type Outcome } from './outcome.js'

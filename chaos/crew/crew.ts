@@ -1,5 +1,5 @@
 /**
- * Processes that write as much as the cluster takes, with every workload of the simulation, and
+ * Processes that write thousands of records a second, with every workload of the simulation, and
  * judge what is left of it. Each has records of its own, and its history on disk.
  *
  *   start --> chapters, until end() --> the cluster settles --> verdict()
@@ -15,9 +15,12 @@ import type { Scope } from '../scope.js'
 import { CREW } from './chapter.js'
 import type { CrewOrders, CrewTally, CrewVerdict } from './crew-process.js'
 
-const FILE = fileURLToPath(fileOf('../work/crew-process.js'))
+const FILE = fileURLToPath(fileOf('../crew/crew-process.js'))
 /** Memory that could be freed is, before a process of the crew has taken a gibibyte. */
 const HEAP_MEBIBYTES = 768
+/** The calls of a burst live for a second: in a small young generation each is copied twice. */
+const V8_FLAGS = [`--max-old-space-size=${HEAP_MEBIBYTES}`, '--min-semi-space-size=32',
+  '--max-semi-space-size=32']
 
 export interface CrewOptions extends Omit<CrewOrders, 'name'> {
   readonly members: number
@@ -46,7 +49,7 @@ export class Crew {
       const name = `${CREW}${i}`
       const orders: CrewOrders = { ...rest, name, folder: join(folder, name) }
       const member = fork(FILE, [JSON.stringify(orders)], {
-        execArgv: [...process.execArgv, `--max-old-space-size=${HEAP_MEBIBYTES}`]
+        execArgv: [...process.execArgv, ...V8_FLAGS]
       })
       scope.teardown(() => member.kill('SIGKILL'))
       return member
@@ -60,10 +63,24 @@ export class Crew {
     return crew
   }
 
+  /** No member begins a call until the work has ended. */
+  async restFor<T> (work: Promise<T>): Promise<T> {
+    this.#tell('rest')
+    try {
+      return await work
+    } finally {
+      this.#tell('go on')
+    }
+  }
+
+  #tell (what: string | readonly NodeLoss[]): void {
+    for (const member of this.#members) if (member.connected) member.send(what)
+  }
+
   /** Ends the writing; resolves when every call has its answer. */
   async end (): Promise<void> {
     const ends = this.#members.map(member => this.#heard(member, 'ended'))
-    for (const member of this.#members) if (member.connected) member.send('end')
+    this.#tell('end')
     await Promise.allSettled(ends) // the verdict tells of those that are gone
   }
 
@@ -81,10 +98,10 @@ export class Crew {
         return said[0]
       } catch (error) {
         const problems = [`nobody judged what it wrote: ${messageOf(error)}`]
-        return { problems, calls: 0, chapters: 0, peakMebibytes: 0 }
+        return { problems, allowedLosses: {}, calls: 0, readBack: 0, chapters: 0, peakMebibytes: 0 }
       }
     })
-    for (const member of this.#members) if (member.connected) member.send(losses)
+    this.#tell(losses)
     return await Promise.all(verdicts)
   }
 

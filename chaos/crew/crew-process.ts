@@ -1,6 +1,6 @@
 /**
- * One process of a crew (crew.ts): it writes chapter after chapter, and at the end holds each of
- * them against the final records. Its memory is that of one chapter, and of the records.
+ * One process of a crew (crew.ts): it writes chapter after chapter beside a firehose, and at the
+ * end holds each against the final records. Its memory is that of one chapter, and of the records.
  */
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -12,9 +12,11 @@ import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import { SimRandom } from '../../sim/random.js'
 import type { NodeLoss } from '../machines/losses.js'
 import { peakMebibytes } from '../machines/usage.js'
+import { judgeBursts, type BurstsVerdict } from './bursts.js'
 import { Chapter, modelMs } from './chapter.js'
+import { BLOCKS, Firehose, keysOfBlock } from './firehose.js'
 import { History } from './history.js'
-import { endWithSuite } from './end-with-suite.js'
+import { endWithSuite } from '../end-with-suite.js'
 
 export interface CrewOrders {
   readonly name: string
@@ -27,6 +29,8 @@ export interface CrewOrders {
   /** For the history. */
   readonly folder: string
   readonly chapterMs: number
+  /** Writes of its firehose per second, at most. */
+  readonly ratePerSecond: number
 }
 
 /** The calls that have ended since the last tally. */
@@ -38,9 +42,10 @@ export interface CrewTally {
   readonly p99Ms: number
 }
 
-export interface CrewVerdict {
-  readonly problems: readonly string[]
+export interface CrewVerdict extends BurstsVerdict {
   readonly calls: number
+  /** Acknowledged writes of the firehose that a read has shown, before the next one hid them. */
+  readonly readBack: number
   readonly chapters: number
   /** The most memory that the process had. */
   readonly peakMebibytes: number
@@ -51,7 +56,7 @@ const TALLY_MS = 500
 /** Two chapters fit into the memory of a process: one is written down while the next goes on. */
 const MOST_CALLS_PER_CHAPTER = 250_000
 const LOOK_MS = 200
-const MOST_PROBLEMS = 50
+const MOST_PROBLEMS = 20
 
 class CrewMember {
   readonly #orders: CrewOrders
@@ -59,9 +64,23 @@ class CrewMember {
   readonly #problems: string[] = []
   readonly #names: string[] = []
   readonly #ending = new AbortController()
+  #isResting = false
   #calls = 0
   #tookMs: number[] = []
   #failed: Record<string, number> = {}
+
+  /** For all who write. */
+  readonly #ears = {
+    mayGoOn: async (): Promise<void> => {
+      while (this.#isResting) await sleep(LOOK_MS)
+    },
+    onDone: (tookMs: number): void => {
+      this.#tookMs.push(tookMs)
+    },
+    onFailed: (code: string): void => {
+      this.#failed[code] = (this.#failed[code] ?? 0) + 1
+    }
+  }
 
   constructor (orders: CrewOrders) {
     this.#orders = orders
@@ -83,7 +102,15 @@ class CrewMember {
     const tally = setInterval(() => this.#tell(), TALLY_MS)
     process.on('message', what => {
       if (what === 'end') this.#ending.abort()
+      this.#isResting = what === 'rest'
     })
+    const firehose = new Firehose({
+      ...this.#orders,
+      ...this.#ears,
+      caches,
+      onBurst: burst => this.#history.writeBurst(burst)
+    })
+    const poured = firehose.run(this.#ending.signal)
     process.send?.('begun')
     let written = Promise.resolve()
     while (!this.#ending.signal.aborted) {
@@ -96,12 +123,12 @@ class CrewMember {
       // The next chapter begins while the last calls of this one are answered.
       written = written.then(() => this.#write(chapter))
     }
-    await written
+    await Promise.all([written, poured])
     clearInterval(tally)
     this.#tell()
     process.send?.('ended')
     const [losses] = await once(process, 'message') as [NodeLoss[]] // the cluster has settled
-    process.send?.(await this.#verdict(caches[0] as Cache, losses))
+    process.send?.(await this.#verdict(caches[0] as Cache, firehose, losses))
     await Promise.all(clients.map(client => client.close()))
   }
 
@@ -115,12 +142,7 @@ class CrewMember {
       caches,
       concerns,
       replicas,
-      onDone: tookMs => {
-        this.#tookMs.push(tookMs)
-      },
-      onFailed: code => {
-        this.#failed[code] = (this.#failed[code] ?? 0) + 1
-      }
+      ...this.#ears
     })
     this.#names.push(chapter.place)
     return chapter
@@ -143,7 +165,40 @@ class CrewMember {
     process.send?.(tally)
   }
 
-  async #verdict (cache: Cache, losses: readonly NodeLoss[]): Promise<CrewVerdict> {
+  async #verdict (
+    cache: Cache,
+    firehose: Firehose,
+    told: readonly NodeLoss[]
+  ): Promise<CrewVerdict> {
+    const { name, replicas } = this.#orders
+    const losses = told.map(({ fromMs, atMs, ...loss }) => ({
+      ...loss,
+      fromMs: modelMs(fromMs),
+      atMs: modelMs(atMs)
+    }))
+    await this.#judgeChapters(cache, losses)
+    const blocks: Array<Array<Fields | undefined>> = []
+    while (blocks.length < BLOCKS) {
+      blocks.push(await cache.getMany(keysOfBlock(name, blocks.length)))
+    }
+    const { problems, allowedLosses } = await judgeBursts(name, this.#history.readBursts(), {
+      blocks,
+      losses,
+      replicas
+    })
+    return {
+      problems: [this.#problems, firehose.problems, problems].flatMap(some =>
+        some.slice(0, MOST_PROBLEMS)
+      ),
+      allowedLosses,
+      calls: this.#calls + firehose.calls,
+      readBack: firehose.readBack,
+      chapters: this.#history.chapters,
+      peakMebibytes: peakMebibytes()
+    }
+  }
+
+  async #judgeChapters (cache: Cache, losses: readonly NodeLoss[]): Promise<void> {
     const records = new Map<string, Map<string, Fields>>()
     for await (const { key, fields } of cache.scan()) {
       const [owner = ''] = key.split('.', 1)
@@ -154,12 +209,7 @@ class CrewMember {
     }
     for (const [number, place] of this.#names.entries()) {
       const model = await this.#history.read(number)
-      model.losses = losses.map(({ fromMs, atMs, ...loss }) => ({
-        ...loss,
-        place,
-        fromMs: modelMs(fromMs),
-        atMs: modelMs(atMs)
-      }))
+      model.losses = losses.map(loss => ({ ...loss, place }))
       const found = records.get(place.split('/')[0] ?? '') ?? new Map<string, Fields>()
       for (const key of new Set([...model.keys(place), ...found.keys()])) {
         const problem = model.judge(place, key, found.get(key), true)
@@ -167,12 +217,6 @@ class CrewMember {
         this.#problems.push([problem, ...model.story(place, key)].join('\n    '))
       }
       await sleep(0)
-    }
-    return {
-      problems: this.#problems.slice(0, MOST_PROBLEMS),
-      calls: this.#calls,
-      chapters: this.#history.chapters,
-      peakMebibytes: peakMebibytes()
     }
   }
 }

@@ -22,32 +22,36 @@ export interface ChapterOptions {
   /** Asked for in turn, for a second each. */
   readonly concerns: readonly WriteConcern[]
   readonly replicas: number
+  /** Is awaited after each pause of a loop. */
+  readonly mayGoOn: () => Promise<void>
   /** Hears of each write that was acknowledged, and how long that took ... */
   readonly onDone: (tookMs: number) => void
   /** ... and of each call that failed, by the code of its error. */
   readonly onFailed: (code: string) => void
 }
 
-/** Of each kind so many loops, the pause between two writes of a loop, and its records. */
+/**
+ * Of each kind so many loops, the pause between two writes of a loop, and its records. Such a write
+ * travels alone, and costs a cluster several times as much as one of a firehose.
+ */
 const LOOPS: ReadonlyArray<
   readonly [kind: WritesPlan['kind'], loops: number, pauseMs: number, keys: number]
 > = [
-  ['stream', 2, 100, 4],
   ['inserts', 2, 200, 0],
-  ['registers', 2, 20, 40],
-  ['revive', 1, 20, 20],
+  ['registers', 2, 60, 40],
+  ['revive', 1, 60, 20],
   ['pieces', 2, 40, 0],
-  ['hot', 1, 20, 0],
-  ['counters', 2, 20, 200],
-  ['sets', 1, 40, 10],
-  ['bounds', 1, 20, 10],
-  ['sequenced', 1, 20, 10],
-  ['indexed', 1, 20, 40],
-  ['expiring', 1, 100, 0],
-  ['reads', 1, 50, 0]
+  ['hot', 1, 60, 0],
+  ['counters', 2, 60, 200],
+  ['sets', 1, 120, 10],
+  ['bounds', 1, 60, 10],
+  ['sequenced', 1, 60, 10],
+  ['indexed', 1, 60, 40],
+  ['expiring', 1, 300, 0],
+  ['reads', 1, 150, 0]
 ]
 const CACHE = 'c'
-const WRITE_TIMEOUT_MS = 8000
+export const WRITE_TIMEOUT_MS = 8000
 const LOOK_MS = 20
 
 /** The names of all chapters, and so the keys of their records, begin with it. */
@@ -60,6 +64,7 @@ export function isOfCrew (key: string): boolean {
 
 /** A wall-clock time as the model has it. */
 export const modelMs = (wallMs: number): number => wallMs - START_MS
+export const nowModelMs = (): number => modelMs(performance.timeOrigin + performance.now())
 
 export class Chapter implements Workplace {
   readonly limits: Limits
@@ -70,11 +75,13 @@ export class Chapter implements Workplace {
   readonly operated: (tookMs: number) => void
   readonly lagMs = 1000
   winding = false
+  /** A workload that wakes after this makes no call: the history would not have it. */
+  #isEnded = false
   readonly #name: string
   readonly #loops: Array<Promise<void>>
 
   constructor (options: ChapterOptions) {
-    const { name, random, limits, concerns, replicas, onDone, onFailed, caches } = options
+    const { name, random, limits, concerns, replicas, onDone, onFailed, caches, mayGoOn } = options
     this.acknowledged = id => {
       const { ackedMs = 0, submittedMs = 0 } = this.model.ops[id] ?? {}
       onDone(ackedMs - submittedMs)
@@ -93,7 +100,7 @@ export class Chapter implements Workplace {
         const id = i * 100 + n
         const writer = new Writer(
           this,
-          this.#hostOf(caches[id % caches.length] as Cache),
+          this.#hostOf(caches[id % caches.length] as Cache, mayGoOn),
           random.fork(`${kind} ${n}`),
           {
             cache: CACHE,
@@ -111,7 +118,8 @@ export class Chapter implements Workplace {
     )
   }
 
-  #hostOf (cache: Cache): WorkHost {
+  #hostOf (cache: Cache, mayGoOn: () => Promise<void>): WorkHost {
+    const isEnded = (): boolean => this.#isEnded
     return {
       cluster: this.#name,
       name: this.#name,
@@ -119,10 +127,13 @@ export class Chapter implements Workplace {
       process: {
         sleep: async ms => {
           await sleep(ms)
+          await mayGoOn()
         },
         enter: run => run()
       },
-      cacheOf: () => cache,
+      get cacheOf () {
+        return isEnded() ? undefined : () => cache
+      },
       inside: undefined
     }
   }
@@ -141,6 +152,7 @@ export class Chapter implements Workplace {
     const isOpen = ({ outcome }: { readonly outcome: string }): boolean => outcome === 'open'
     const allEnded = Promise.all(this.#loops).then(async () => {
       while (this.model.ops.some(isOpen) || this.model.fields.ops.some(isOpen)) await sleep(LOOK_MS)
+      this.#isEnded = true
     })
     const late = sleep(5 * WRITE_TIMEOUT_MS, 'late', { ref: false })
     if (await Promise.race([allEnded, late]) === 'late') {
@@ -149,7 +161,7 @@ export class Chapter implements Workplace {
   }
 
   get scheduler (): { readonly nowMs: number } {
-    return { nowMs: modelMs(performance.timeOrigin + performance.now()) }
+    return { nowMs: nowModelMs() }
   }
 
   fail (invariant: string, detail: string): void {

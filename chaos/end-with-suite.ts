@@ -5,5 +5,6 @@
 export function endWithSuite (): void {
   const end = (): never => process.exit(1)
   process.once('disconnect', end)
+  process.on('error', end) // of a message that it can no longer be sent
   if (!process.connected) end()
 }

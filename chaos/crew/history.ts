@@ -1,17 +1,19 @@
 /**
  * The calls of writers and what they were told, on disk: a run of half an hour makes millions of
  * them. They lie in chapters, each with records of its own, so that one chapter at a time can be
- * held against the final records.
+ * held against the final records. The bursts of a firehose lie beside them.
  */
-import { createReadStream } from 'node:fs'
-import { mkdir, open } from 'node:fs/promises'
+import { createReadStream, existsSync } from 'node:fs'
+import { appendFile, mkdir, open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { FieldOp } from '../../sim/judges/field-op.js'
 import { Model, valueOf, type Op } from '../../sim/model.js'
+import type { Burst } from './bursts.js'
 
 /** Written at a time: a line per call would cost a system call each. */
 const LINES_PER_WRITE = 1000
+const BURSTS = 'bursts.ndjson'
 
 type HistoryLine =
   | { readonly op: Omit<Op, 'value'>, readonly bytes: number }
@@ -61,6 +63,20 @@ export class History {
       else model.add({ ...line.op, value: valueOf(line.op.id, line.bytes) })
     }
     return model
+  }
+
+  /** Writes down a burst, whose calls have all ended. */
+  async writeBurst (burst: Burst): Promise<void> {
+    await mkdir(this.#folder, { recursive: true })
+    await appendFile(join(this.#folder, BURSTS), `${JSON.stringify(burst)}\n`)
+  }
+
+  async *readBursts (): AsyncGenerator<Burst> {
+    const path = join(this.#folder, BURSTS)
+    if (!existsSync(path)) return
+    for await (const text of createInterface({ input: createReadStream(path) })) {
+      yield JSON.parse(text) as Burst
+    }
   }
 }
 

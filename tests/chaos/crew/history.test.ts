@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { History } from '../../../chaos/work/history.js'
+import { History } from '../../../chaos/crew/history.js'
 import { Model } from '../../../sim/model.js'
 
 const PLACE = 'crew0-0/c'

@@ -1,0 +1,93 @@
+/**
+ * The history of a firehose, and the verdict on it. A burst writes a block of records, and is one
+ * line on disk: ten million writes fit into a few dozen megabytes. The model of the simulation says
+ * which of them had to outlive the losses of nodes.
+ */
+import type { Fields } from '../../engine/base/values.js'
+import { demandOf, textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
+import { Model, type Loss } from '../../sim/model.js'
+
+/** A number is the milliseconds after which the write was acknowledged. */
+export type Answer = number | 'unchanged' | 'unknown' | 'left out'
+
+export interface Burst {
+  readonly block: number
+  /** Counts from 1, over all blocks. Each record of the burst gets it as a field. */
+  readonly round: number
+  readonly concern: WriteConcern
+  /** By the clock of the model. */
+  readonly submittedMs: number
+  /** By record. */
+  readonly answers: readonly Answer[]
+}
+
+export interface FinalRecords {
+  /** By block and record. */
+  readonly blocks: ReadonlyArray<ReadonlyArray<Fields | undefined>>
+  /** Times by the clock of the model. */
+  readonly losses: ReadonlyArray<Omit<Loss, 'place'>>
+  readonly replicas: number
+}
+
+export interface BurstsVerdict {
+  readonly problems: readonly string[]
+  /** Acknowledged writes that are gone, and whose level allowed that; by level. */
+  readonly allowedLosses: Readonly<Record<string, number>>
+}
+
+const PLACE = 'firehose'
+
+/** @param name the keys of the records begin with it */
+export async function judgeBursts (
+  name: string,
+  bursts: AsyncIterable<Burst> | Iterable<Burst>,
+  { blocks, losses, replicas }: FinalRecords
+): Promise<BurstsVerdict> {
+  const model = new Model()
+  model.losses = losses.map(loss => ({ ...loss, place: PLACE }))
+  const problems: string[] = []
+  const allowedLosses: Record<string, number> = {}
+  /** The records that no call accounts for so far, in words. */
+  const unexplained = new Map<string, string>()
+  for (const [block, records] of blocks.entries()) {
+    for (const [record, fields] of records.entries()) {
+      const key = keyOf(name, block, record)
+      if (fields !== undefined) unexplained.set(key, `${key} is ${JSON.stringify(fields)}`)
+    }
+  }
+  for await (const { block, round, concern, submittedMs, answers } of bursts) {
+    const call = {
+      place: PLACE,
+      concern,
+      needed: demandOf(concern, replicas).replicas,
+      submittedMs
+    }
+    for (const [record, answer] of answers.entries()) {
+      const fields = blocks[block]?.[record]
+      const shown = roundOf(fields)
+      if (shown > round || answer === 'left out' || answer === 'unchanged') continue
+      const key = keyOf(name, block, record)
+      if (shown === round && fields?.['record'] === record) unexplained.delete(key)
+      if (shown === round || answer === 'unknown') continue
+      const ackedMs = submittedMs + answer
+      const level = textOf(concern)
+      if (model.isGuaranteed({ ...call, outcome: 'acked', ackedMs })) {
+        problems.push(
+          `${key} is stale: it shows round ${shown}; round ${round} (concern ${level}) was ` +
+            `submitted at ${submittedMs.toFixed(1)}, and acked at ${ackedMs.toFixed(1)}`
+        )
+      } else allowedLosses[level] = (allowedLosses[level] ?? 0) + 1
+    }
+  }
+  for (const what of unexplained.values()) problems.push(`${what}, which no call may have written`)
+  return { problems, allowedLosses }
+}
+
+export function keyOf (name: string, block: number, record: number): string {
+  return `${name}.s.${block}.${record}`
+}
+
+/** The round that wrote a record; 0 where it is not there. */
+export function roundOf (fields: Fields | undefined): number {
+  return Number(fields?.['round'] ?? 0)
+}

@@ -1,0 +1,110 @@
+/**
+ * A pipeline that overwrites its records in turn, a block of them at a time, at a steady rate.
+ *
+ * The next write would hide that one was lost. So a block is read before it is written, and a
+ * record that does not show its last acknowledged write is left alone. Each acknowledged write is
+ * thus either read back, or still the last one of its record when bursts.ts judges it.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { MillpondError } from '../../engine/errors.js'
+import type { Cache } from '../../node/cache/cache.js'
+import type { WriteConcern } from '../../replication/deltas/write-concern.js'
+import { keyOf, roundOf, type Answer, type Burst } from './bursts.js'
+import { nowModelMs, WRITE_TIMEOUT_MS } from './chapter.js'
+
+export interface FirehoseOptions {
+  /** The keys of its records begin with it. */
+  readonly name: string
+  readonly caches: ReadonlyArray<Pick<Cache, 'put' | 'getMany'>>
+  /** Asked for in turn, for a burst each. */
+  readonly concerns: readonly WriteConcern[]
+  /** Writes per second, at most. */
+  readonly ratePerSecond: number
+  /** Is awaited before each burst. */
+  readonly mayGoOn: () => Promise<void>
+  readonly onDone: (tookMs: number) => void
+  readonly onFailed: (code: string) => void
+  readonly onBurst: (burst: Burst) => Promise<void>
+}
+
+export const BLOCKS = 16
+export const RECORDS_PER_BLOCK = 1000
+/** A cluster that is behind by so many is given no more. */
+const MOST_OPEN_BURSTS = 6
+
+export class Firehose {
+  /** Errors that are none of Millpond, in words. */
+  readonly problems: string[] = []
+  calls = 0
+  /** Acknowledged writes that a read has shown. */
+  readBack = 0
+  readonly #options: FirehoseOptions
+  /** By block and record, the round of the last acknowledged write that no read has shown. */
+  readonly #unread = Array.from({ length: BLOCKS }, () => new Int32Array(RECORDS_PER_BLOCK))
+  /** By block. */
+  readonly #open = new Map<number, Promise<void>>()
+
+  constructor (options: FirehoseOptions) {
+    this.#options = options
+  }
+
+  /** Resolves when the signal has come, and every call has its answer. */
+  async run (end: AbortSignal): Promise<void> {
+    const { ratePerSecond, mayGoOn } = this.#options
+    const everyMs = RECORDS_PER_BLOCK * 1000 / ratePerSecond
+    let dueMs = performance.now()
+    for (let round = 1; !end.aborted; round++) {
+      const block = round % BLOCKS
+      await this.#open.get(block)
+      if (this.#open.size >= MOST_OPEN_BURSTS) await Promise.race(this.#open.values())
+      await mayGoOn()
+      this.#open.set(block, this.#burst(block, round).finally(() => this.#open.delete(block)))
+      // Time that was lost is not made up for: a cluster that recovers is given no flood.
+      dueMs = Math.max(dueMs + everyMs, performance.now())
+      await sleep(dueMs - performance.now())
+    }
+    await Promise.all(this.#open.values())
+  }
+
+  async #burst (block: number, round: number): Promise<void> {
+    const { name, caches, concerns, onBurst } = this.#options
+    const cache = caches[round % caches.length] as FirehoseOptions['caches'][number]
+    const keys = keysOfBlock(name, block)
+    const records = await cache.getMany(keys).catch((error: unknown) => void this.#failed(error))
+    if (records === undefined) return
+    // Each block meets every concern, however many there are.
+    const concern = concerns[(round + Math.floor(round / BLOCKS)) % concerns.length] as WriteConcern
+    const options = { ack: concern, timeoutMs: WRITE_TIMEOUT_MS }
+    const unread = this.#unread[block] as Int32Array
+    const submittedMs = nowModelMs()
+    const answers = await Promise.all(keys.map(async (key, record): Promise<Answer> => {
+      if (roundOf(records[record]) < (unread[record] as number)) return 'left out'
+      if (unread[record] !== 0) this.readBack++
+      unread[record] = 0
+      this.calls++
+      try {
+        await cache.put(key, { round, record }, options)
+      } catch (error) {
+        return this.#failed(error)
+      }
+      unread[record] = round
+      const tookMs = nowModelMs() - submittedMs
+      this.#options.onDone(tookMs)
+      return Math.ceil(tookMs)
+    }))
+    await onBurst({ block, round, concern, submittedMs, answers })
+  }
+
+  #failed (error: unknown): Answer {
+    if (!(error instanceof MillpondError)) {
+      this.problems.push(`no error of ours: ${String(error)}`)
+      return 'unknown'
+    }
+    this.#options.onFailed(error.code)
+    return error.changed === 'no' ? 'unchanged' : 'unknown'
+  }
+}
+
+export function keysOfBlock (name: string, block: number): string[] {
+  return Array.from({ length: RECORDS_PER_BLOCK }, (_, record) => keyOf(name, block, record))
+}

@@ -1,0 +1,55 @@
+/**
+ * The traces of a run, for the one who has to explain its verdict: a log of the faults, the links
+ * and the warnings of all nodes, by one clock. The folder of a cluster is gone with the run.
+ */
+import { appendFileSync } from 'node:fs'
+import { cp, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+
+const LOG = 'events.log'
+/** Nodes log the ends of troubles as warnings too (node/observe/logger.ts). */
+const GOOD_NEWS = /"connected":true|"msg":"[a-z]+-(?:allowed|agrees|held|recovered)"/
+
+export class Evidence {
+  readonly #folder: string
+  readonly #nowMs: () => number
+
+  /** @param folder has the stores of the nodes, and the history of writers and consumers */
+  constructor (folder: string, nowMs: () => number) {
+    this.#folder = folder
+    this.#nowMs = nowMs
+    this.note('run', `begins at ${new Date().toISOString()}`)
+  }
+
+  note (who: string, text: string): void {
+    const lines = text.trimEnd().split('\n').map(line => `${this.#nowMs()} ${who}: ${line}\n`)
+    try {
+      appendFileSync(join(this.#folder, LOG), lines.join(''))
+    } catch {
+      // Connections still end when the folder is gone.
+    }
+  }
+
+  /**
+   * Copies the log into a folder.
+   * @param isBroken then the history and the stores go there too
+   * @param disks by node, the folders of stores that lie elsewhere
+   */
+  async keep (
+    folder: string,
+    isBroken: boolean,
+    disks: ReadonlyMap<string, string> = new Map()
+  ): Promise<void> {
+    await cp(join(this.#folder, LOG), join(folder, LOG))
+    const evidence = join(folder, 'evidence')
+    await rm(evidence, { recursive: true, force: true }) // of an earlier run
+    if (!isBroken) return
+    await cp(this.#folder, evidence, { recursive: true })
+    for (const [node, disk] of disks) await cp(disk, join(evidence, node), { recursive: true })
+  }
+}
+
+/** @param text lines of the log of a node */
+export function tellsOfTrouble (text: string): boolean {
+  return text.split('\n').some(line => line.includes('"level":') && !GOOD_NEWS.test(line))
+}

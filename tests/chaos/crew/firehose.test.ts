@@ -1,0 +1,79 @@
+/** A firehose overwrites its records again and again, and still finds each write that was lost. */
+import test from 'ava'
+import { judgeBursts, type Burst, type FinalRecords } from '../../../chaos/crew/bursts.js'
+import { BLOCKS, Firehose, keysOfBlock } from '../../../chaos/crew/firehose.js'
+import type { Fields } from '../../../engine/base/values.js'
+import type { WriteConcern } from '../../../replication/deltas/write-concern.js'
+
+const KEY = 'f.s.1.7'
+const LOST_ROUND = BLOCKS + 1
+const KILLED = { machine: 'a', fromMs: -Infinity, atMs: Infinity, destroyed: false }
+
+/** Writes each record three times. @param loses whether an acknowledged put is without effect */
+async function pour (concern: WriteConcern, loses: (key: string, fields: Fields) => boolean) {
+  const records = new Map<string, Fields>()
+  const bursts: Burst[] = []
+  const end = new AbortController()
+  const firehose = new Firehose({
+    name: 'f',
+    caches: [{
+      getMany: keys => Promise.resolve([...keys].map(key => records.get(key))),
+      put (key, fields) {
+        if (!loses(key, fields)) records.set(key, fields)
+        return Promise.resolve()
+      }
+    }],
+    concerns: [concern],
+    ratePerSecond: Infinity,
+    mayGoOn: () => Promise.resolve(),
+    onDone () {},
+    onFailed () {},
+    onBurst (burst) {
+      if (bursts.push(burst) === 3 * BLOCKS) end.abort()
+      return Promise.resolve()
+    }
+  })
+  await firehose.run(end.signal)
+  const blocks = Array.from(
+    { length: BLOCKS },
+    (_, block) => keysOfBlock('f', block).map(key => records.get(key))
+  )
+  const judge = (losses: FinalRecords['losses'] = []) =>
+    judgeBursts('f', bursts, { blocks, losses, replicas: 3 })
+  return { firehose, judge }
+}
+
+const losesOne = (key: string, { round }: Fields): boolean => key === KEY && round === LOST_ROUND
+
+test('where nothing is lost, each write but the last of a record is read back', async t => {
+  const { firehose, judge } = await pour('majority', () => false)
+  t.deepEqual(await judge(), { problems: [], allowedLosses: {} })
+  t.is(firehose.readBack, firehose.calls - BLOCKS * keysOfBlock('f', 0).length)
+})
+
+test('one write that was lost long before the end is found', async t => {
+  const { judge } = await pour('majority', losesOne)
+  const { problems } = await judge([KILLED])
+  t.is(problems.length, 1)
+  t.regex(problems[0] ?? '', /f\.s\.1\.7 is stale: it shows round 1; round 17 \(concern majority/)
+})
+
+test('a buffered write may go with a node that is killed, and is counted then', async t => {
+  const { judge } = await pour('buffered', losesOne)
+  t.deepEqual(await judge([KILLED]), { problems: [], allowedLosses: { buffered: 1 } })
+  t.is((await judge()).problems.length, 1)
+})
+
+test('a record shows no write that was refused, and none of another record', async t => {
+  const burst = { block: 0, round: 1, concern: 'buffered', submittedMs: 0 } as const
+  const { problems } = await judgeBursts(
+    'f',
+    [{ ...burst, answers: ['unchanged', 5, 'unknown'] }],
+    {
+      blocks: [[{ round: 1, record: 0 }, { round: 1, record: 0 }, { round: 1, record: 2 }]],
+      losses: [],
+      replicas: 3
+    }
+  )
+  t.deepEqual(problems.map(problem => problem.split(' ')[0]), ['f.s.0.0', 'f.s.0.1'])
+})
