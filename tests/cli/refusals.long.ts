@@ -61,7 +61,7 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
     /--rate "1e-9": give a number of at least 0\.001/],
   [['chaos', '--scenario', 'node-kiled'], /scenario "node-kiled" does not exist; .*node-killed/],
   [['chaos', '--scenario', 'node-killed', '--minutes', '3'],
-    /--scenario "node-killed": it has a time .* leave out --minutes, --nodes and --rate/],
+    /--scenario "node-killed": it has a time, .* leave out --minutes, --nodes and --rate/],
   [['chaos', '--nodes', '1'], /--nodes "1": give a whole number from 2 to 9/],
   [['forget'], /missing required argument 'store'/],
   [['get'], /missing required argument 'key'/],
