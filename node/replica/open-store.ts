@@ -87,7 +87,7 @@ export async function openStore (
       path,
       durability: config.durability,
       limits,
-      pace: piece => turnsOf(ports).run(piece)
+      pace: piece => turnsOf(ports).runAhead(piece)
     })
   const facts = {
     cluster: config.cluster,
