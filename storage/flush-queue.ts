@@ -6,9 +6,9 @@
  * A shard becomes cold only with nothing buffered and nothing to fold, so shards that are not in
  * memory are passed over here.
  */
-import { LogError } from '../engine/errors.js'
 import type { Limits } from '../engine/limits.js'
 import { encodeSnapshot } from '../engine/snapshot.js'
+import { unlessLogFails } from '../engine/write/flushing.js'
 import { onlyIfResident } from './residency/residency.js'
 import type { ShardTable } from './residency/shard-table.js'
 import type { Persister } from './write-behind/persister.js'
@@ -100,16 +100,5 @@ export class FlushQueue {
   forget (shard: number): void {
     this.#pending.delete(shard)
     this.#wantSnapshot.delete(shard)
-  }
-}
-
-/** @returns false when the log of the shard failed, which is tried again with the next flush */
-function unlessLogFails (run: () => void): boolean {
-  try {
-    run()
-    return true
-  } catch (error) {
-    if (error instanceof LogError) return false
-    throw error
   }
 }

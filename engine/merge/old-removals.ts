@@ -12,7 +12,6 @@
  *                removal that is old on arrival therefore gets no answer that gets an answer
  */
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
-import { LogError } from '../errors.js'
 import type { Claim } from '../fields/kinds.js'
 import { takesBack } from '../fields/set.js'
 import type { Entry } from '../record/entry.js'
@@ -21,7 +20,7 @@ import { claimsOf, entriesMeeting } from '../record/record.js'
 import { NO_ROW } from '../row/row.js'
 import type { ShardState } from '../shard-state.js'
 import { bufferInPieces } from '../write/buffered-operations.js'
-import { flush } from '../write/flushing.js'
+import { flush, unlessLogFails } from '../write/flushing.js'
 
 /** Those of one update. */
 export class OldRemovals {
@@ -68,7 +67,9 @@ export class OldRemovals {
     let isLogging = true
     for (const [key, claims] of this.#byKey) {
       if (state.pending.withClaims(key) !== undefined) flush(state)
-      else if (isLogging && state.pending.needsFlush()) isLogging = tryToFlush(state)
+      else if (isLogging && state.pending.needsFlush()) {
+        isLogging = unlessLogFails(() => flush(state))
+      }
       const head = state.index.get(key)
       const stamp = state.now()
       const version = head === undefined ? stamp : versionOf(head)
@@ -80,14 +81,4 @@ export class OldRemovals {
 
 function removes (removal: Claim, add: Claim): boolean {
   return removal.kind === 'remove' && add.kind === 'add' && takesBack(removal, add)
-}
-
-function tryToFlush (state: ShardState): boolean {
-  try {
-    flush(state)
-    return true
-  } catch (error) {
-    if (error instanceof LogError) return false
-    throw error
-  }
 }

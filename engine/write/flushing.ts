@@ -8,6 +8,7 @@
  *                have left it, so that a replacement alone would pass for a delete
  */
 import { groupedBy } from '../base/grouped.js'
+import { LogError } from '../errors.js'
 import type { Entry } from '../record/entry.js'
 import { sort } from '../record/record.js'
 import type { Run } from '../log/run.js'
@@ -45,6 +46,17 @@ export function flush (state: ShardState): void {
     state.onRecord?.(loser.key)
   }
   state.settle()
+}
+
+/** @returns false when the log of the shard failed, which is tried again with the next flush */
+export function unlessLogFails (run: () => void): boolean {
+  try {
+    run()
+    return true
+  } catch (error) {
+    if (error instanceof LogError) return false
+    throw error
+  }
 }
 
 /** The entries of each record beside each other, in the order in which they were. */
