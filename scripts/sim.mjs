@@ -2,8 +2,8 @@
  * `npm run sim`: a single seed runs at once. Many are compiled first: they are a fifth faster then,
  * and a thousand take more than an hour.
  */
-import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
+import { runNode } from './child.mjs'
 import { compileTree } from './compiled.mjs'
 import { ensureInstalled, root } from './install.mjs'
 
@@ -13,5 +13,4 @@ const isShort = ['--seed', '--help', '-h'].some(option => args.includes(option))
 const program = isShort
   ? ['--import', import.meta.resolve('tsx'), join(root, 'sim', 'main.ts')]
   : [join(compileTree('sim'), 'sim', 'main.js')]
-const { status, signal } = spawnSync(process.execPath, [...program, ...args], { stdio: 'inherit' })
-process.exitCode = status ?? (signal === null ? 1 : 130)
+runNode([...program, ...args])
