@@ -449,10 +449,10 @@ export const intervals = Object.freeze({
   maxFlushRestMs: MAX_FLUSH_REST_MS,
   /**
    * How long work may keep a turn of the event loop before timers and messages get theirs
-   * (turns.ts). Small beside a heartbeat and the 50 ms that a turn may take, with the piece that
-   * was under way; large beside the few microseconds that a turn costs.
+   * (turns.ts). A turn may have three such budgets and a piece of 20 ms, and must end within 50 ms
+   * on a slow machine too. It is large beside the few microseconds that a turn costs.
    */
-  turnBudgetMs: 10,
+  turnBudgetMs: 5,
   /**
    * How often fields that have expired are written down, for consumers to hear of it; reads leave
    * them out on time without that.

@@ -51,9 +51,10 @@ test('a turn is over once its work has taken the budget, and then begins anew (S
 test('a turn is over when a timer that must not be late is due (SPEC B6)', t => {
   const { ports, work } = loop()
   const turns = new Turns(ports)
-  t.false(turns.isOver(5))
-  work(5)
-  t.true(turns.isOver(5))
+  const dueMs = intervals.turnBudgetMs / 2
+  t.false(turns.isOver(dueMs))
+  work(dueMs)
+  t.true(turns.isOver(dueMs))
   t.false(turns.isOver())
 })
 

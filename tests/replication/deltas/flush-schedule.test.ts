@@ -90,11 +90,11 @@ test('a long flush gives way when the turn is over, and goes on in the next (SPE
   t.is(flushes.dueMs, 5)
   ports.timers.after(5, () => order.push('another timer'))
   await time.advance(5)
-  t.deepEqual(order, ['flush 25', 'another timer', 'flush 15', 'flush 5'])
+  t.deepEqual(order, ['flush 25', 'another timer', 'flush 20', 'flush 15', 'flush 10', 'flush 5'])
   t.is(flushes.dueMs, Infinity)
   left = 25
   flushes.now()
-  t.deepEqual(order.slice(4), ['flush 25'], 'whole, for a caller that waits for it')
+  t.deepEqual(order.slice(6), ['flush 25'], 'whole, for a caller that waits for it')
   flushes.soon()
   t.is(flushes.dueMs, clock.monotonicMs() + intervals.maxFlushRestMs, 'all its turns count')
 })
