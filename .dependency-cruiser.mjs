@@ -13,7 +13,7 @@ const ROOMS = {
   pubsub: ['requests', 'consumer-state', 'hints', 'consumer'],
   node: ['observe', 'guards', 'cache', 'replica', 'life'],
   connectors: ['files'],
-  chaos: ['machines', 'crew', 'work', 'faults', 'report', 'scenarios'],
+  chaos: ['network', 'machines', 'crew', 'work', 'faults', 'report', 'scenarios'],
   cli: ['demo', 'commands']
 }
 /** The entries of the package: each names what it exports from the layers. */

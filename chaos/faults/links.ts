@@ -1,5 +1,5 @@
 /** Links that are cut, silent or slow: of nodes, of clients, and between servers. */
-import type { Link } from '../machines/link.js'
+import type { Link } from '../network/link.js'
 import type { Arena } from '../scenario.js'
 import type { FaultStep } from '../machines/fault-step.js'
 import { anyNode, type Fault } from './fault.js'

@@ -4,7 +4,7 @@
  */
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { natsServerPath } from '../../chaos/machines/nats-server.js'
+import { natsServerPath } from '../../chaos/network/nats-server.js'
 import { chartOf } from '../../chaos/report/chart.js'
 import { pageOf } from '../../chaos/report/page.js'
 import { summaryOf } from '../../chaos/report/summary.js'

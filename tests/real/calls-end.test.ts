@@ -5,7 +5,7 @@
  */
 import test from 'ava'
 import { CHAOS_CACHE, Cluster } from '../../chaos/machines/cluster.js'
-import { Link } from '../../chaos/machines/link.js'
+import { Link } from '../../chaos/network/link.js'
 import { intervals } from '../../engine/timing.js'
 import type { Cache, CallOptions } from '../../index.js'
 import { waitFor } from '../../testing/wait-for.js'

@@ -1,6 +1,6 @@
 /** A nats-server for a test. It is gone when the test is, also where the test process is ended. */
 export { freePort, natsServerPath, startNatsServer, type NatsServer,
-  type NatsServerOptions } from '../../chaos/machines/nats-server.js'
+  type NatsServerOptions } from '../../chaos/network/nats-server.js'
 
 for (const [name, code] of [['SIGINT', 130], ['SIGTERM', 143]] as const) {
   process.once(name, () => process.exit(code))
