@@ -449,8 +449,8 @@ export const intervals = Object.freeze({
   maxFlushRestMs: MAX_FLUSH_REST_MS,
   /**
    * How long work may keep a turn of the event loop before timers and messages get theirs
-   * (turns.ts). A turn may have three such budgets and a piece of 20 ms, and must end within 50 ms
-   * on a slow machine too. It is large beside the few microseconds that a turn costs.
+   * (turns.ts). A turn may have several such budgets and a piece of 20 ms, and must end within
+   * 50 ms on a slow machine too. It is large beside the few microseconds that a turn costs.
    */
   turnBudgetMs: 5,
   /**

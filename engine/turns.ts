@@ -12,12 +12,14 @@
  *                    |                                                                 ^
  *                    +-- the loop went on by itself -----------------------------------+
  *
- * There are two queues. Requests are many, and each is one piece. A commit or a fetch is one work
- * of many pieces, and would wait behind all requests with each of them: it goes ahead.
+ * There are three queues. Requests are many, and each is one piece. A commit or a fetch is one work
+ * of many pieces, and would wait behind all requests with each of them: it goes ahead. Puts and
+ * gets of the program take microseconds, and wait behind neither (calls/paced-queue.ts).
  *
  * A piece is never cut: the longest turn is the budget and one piece, whose size has bounds of its
  * own (limits.ts).
  */
+import { PacedQueue } from './calls/paced-queue.js'
 import type { Ports } from './ports.js'
 import { intervals } from './timing.js'
 
@@ -48,6 +50,9 @@ export class Turns {
   /** When work first asked in this turn; undefined before. */
   #beganMs: number | undefined
   #pieces = 0
+  /** Whether a small piece has found this turn over: it is so for all that follow. */
+  #isFull = false
+  readonly #calls = new PacedQueue()
   readonly #ahead = new TurnQueue()
   readonly #behind = new TurnQueue()
   /** Whether work that goes ahead has used this turn up: the others begin the next one then. */
@@ -70,20 +75,44 @@ export class Turns {
 
   /** As isOver, for pieces of microseconds: it looks at the clock once in a few. */
   isOverAtLast (dueMs?: number): boolean {
+    if (this.#isFull) return true
     if (++this.#pieces < SMALL_PIECES_PER_LOOK) return false
     this.#pieces = 0
-    return this.isOver(dueMs)
+    return this.#isFull = this.isOver(dueMs)
   }
 
   #begin (nowMs: number): number {
     this.#ports.timers.after(0, () => {
       this.#beganMs = undefined
+      this.#isFull = false
       if (this.#isFilledAhead) this.#behind.wake()
       this.#isFilledAhead = false
       this.#ahead.wake()
       this.#behind.wake()
+      if (!this.#calls.isEmpty) void this.#letCallsGo()
     })
     return nowMs
+  }
+
+  /** For a budget after the pieces that have waited: these may use up every turn. */
+  async #letCallsGo (): Promise<void> {
+    const { clock } = this.#ports
+    await Promise.resolve()
+    const fromMs = clock.monotonicMs()
+    const isFull = (): boolean =>
+      this.#isFull || clock.monotonicMs() - fromMs >= intervals.turnBudgetMs
+    await this.#calls.letGo(fromMs, isFull)
+    if (!this.#calls.isEmpty) this.#beganMs ??= this.#begin(fromMs)
+  }
+
+  /**
+   * As next, for a small call of the program: where many wait, it may be some turns later.
+   * @param timeoutMs of the call. It waits for half of that at most, and the rest of a turn
+   */
+  nextForCall (timeoutMs: number): Promise<void> {
+    const nowMs = this.#ports.clock.monotonicMs()
+    this.#beganMs ??= this.#begin(nowMs)
+    return this.#calls.wait(nowMs + timeoutMs / 2)
   }
 
   /** Resolves in the next turn, after the messages and timers that are already due. */
@@ -95,10 +124,14 @@ export class Turns {
   /**
    * Does a piece of work, at once or in the first turn that has room for it. Those that wait go on
    * in the order in which they came.
-   * @throws what the piece throws
+   * @param waitsOn is called in each later turn that has no room, and throws to end the wait
+   * @throws what the piece throws, or `waitsOn`
    */
-  async run<T> (piece: () => T): Promise<T> {
-    while (this.isOver()) await this.next()
+  async run<T> (piece: () => T, waitsOn?: () => void): Promise<T> {
+    for (let waits = 0; this.isOver(); waits++) {
+      if (waits > 0) waitsOn?.()
+      await this.next()
+    }
     return piece()
   }
 

@@ -10,8 +10,8 @@ import { describe } from '../../engine/checks/plain.js'
 import { checkKey, type Fields } from '../../engine/base/values.js'
 import { turnsOf, type Turns } from '../../engine/turns.js'
 import { checkBody } from '../../engine/write/write.js'
-import { abortedBy, assertNoOptions, CALL_OPTIONS, checkCall, checkCallOptions, NONE,
-  type CallOptions } from '../../engine/calls/call.js'
+import { abortedBy, assertNoOptions, CALL_OPTIONS, checkCall, checkCallOptions, NONE, unlessAborted,
+  type Call, type CallOptions } from '../../engine/calls/call.js'
 import { intervals } from '../../engine/timing.js'
 import { consume } from '../../pubsub/consumer/consume.js'
 import { forgetGroup } from '../../pubsub/consumer/forget-group.js'
@@ -94,17 +94,17 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
   }
 
   async #getLater (key: string, options: CallOptions): Promise<RecordOf<S> | undefined> {
-    await this.#turns.next()
-    return await this.#get(key, options)
+    const call = this.#options.readers.requests.begin(options)
+    await unlessAborted(this.#turns.nextForCall(call.timeoutMs), call.signal, 'no')
+    return await this.#get(key, options, call)
   }
 
-  async #get (key: string, options: CallOptions): Promise<RecordOf<S> | undefined> {
+  async #get (key: string, options: CallOptions, call?: Call): Promise<RecordOf<S> | undefined> {
     const { readers, local } = this.#options
     const { router, requests, limits } = readers
     if (options.signal?.aborted === true) throw abortedBy(options.signal, 'no')
     // A read from memory has no use for the clock: it begins no call.
-    const waited = router.isUnheard ? requests.begin(options) : undefined
-    if (waited !== undefined) await requests.heard(router, waited)
+    if (router.isUnheard) await requests.heard(router, call ??= requests.begin(options))
     const shard = router.topology.shardOf(key)
     const group = router.topology.groupOf(shard)
     const place = placeToRead(readers, local, key, group)
@@ -115,7 +115,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
       group,
       'get',
       request,
-      waited ?? requests.begin(options),
+      call ?? requests.begin(options),
       place
     )
     return decodeRows(rows, 1, limits)[0] as RecordOf<S> | undefined

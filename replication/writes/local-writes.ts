@@ -48,9 +48,9 @@ export class LocalWrites {
   /**
    * Takes one write and resolves when its write concern is reached. It is readable at once. Where
    * the flush is overdue, or this turn of the event loop has lasted long enough, the promise
-   * resolves in the next one: a loop of awaited writes would let no timer run.
+   * resolves in a later one: a loop of awaited writes would let no timer run.
    * @param timeoutMs how long that may take, in milliseconds
-   * @param onTaken is called at once, unless the write is refused
+   * @param onOwnTaken for a write of this process: is called at once, unless that is refused
    * @throws UnavailableError (code UNAVAILABLE, nothing changed) when this node does not hold the
    *   shard's placement group, or has not all of it and the write is an operation; BusyError,
    *   KindError, LimitError, LogError (nothing changed); WriteConcernError (the write stands);
@@ -61,7 +61,7 @@ export class LocalWrites {
     write: Write,
     concern: WriteConcern,
     timeoutMs: number,
-    onTaken: () => void = () => {}
+    onOwnTaken?: () => void
   ): Promise<void> {
     const { cache, shape, topology, self } = this.#context
     const { shards, held, acks, persister, remembered } = this.#parts
@@ -75,7 +75,7 @@ export class LocalWrites {
     const { replicas, isDurable } = demandOf(concern, shape.replicas)
     if (replicas > 1) acks.assertRoom()
     shards.write(shard, write, replicas > 1)
-    onTaken()
+    onOwnTaken?.()
     if (isDurable) {
       this.#log(shard)
       // Another holder stores a put sooner than the next attempt here would (SPEC K4). An operation
@@ -92,7 +92,10 @@ export class LocalWrites {
       ])
     } else if (replicas > 1) await acks.confirmed(group, shard, concern, timeoutMs)
     else if (persister.backlogged) await this.#brake(timeoutMs)
-    else if (this.#isOver(write)) await this.#turns.next()
+    else if (this.#isOver(write)) {
+      // The next writes of other processes come in messages, which have their own pace.
+      await (onOwnTaken === undefined ? this.#turns.next() : this.#turns.nextForCall(timeoutMs))
+    }
   }
 
   /** An operation may take a hundred times as long as a write of registers. */

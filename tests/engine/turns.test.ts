@@ -145,3 +145,22 @@ test('on simulated time timers fire between pieces of a long loop (SPEC B6)', as
   await time.wait(long)
   t.true(beats >= 1000 / intervals.turnBudgetMs - 1, `${beats} beats`)
 })
+
+test('a small call that waits behind many goes on when half its time is up (SPEC K1)', async t => {
+  const { ports, work, turn } = loop()
+  const turns = new Turns(ports)
+  const done: Array<number | 'urgent'> = []
+  const call = async (name: number | 'urgent', timeoutMs: number): Promise<void> => {
+    await turns.nextForCall(timeoutMs)
+    work(intervals.turnBudgetMs / 8)
+    done.push(name)
+  }
+  const calls = Array.from({ length: 800 }, (_, i) => call(i, Infinity))
+  calls.push(call('urgent', 10 * intervals.turnBudgetMs))
+  while (done.length < calls.length) {
+    turn()
+    await settled()
+  }
+  t.true(done.indexOf('urgent') < 100, `${done.indexOf('urgent')} went on before`)
+  t.deepEqual(done.filter(name => name !== 'urgent'), [...Array.from({ length: 800 }).keys()])
+})

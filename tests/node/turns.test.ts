@@ -3,11 +3,14 @@
  * same. Each loop runs until the others had theirs, and fails after so many rounds that they never
  * would; it never looks at the time.
  */
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
 import { openNode, type MillpondEvent, type MillpondNode, type NodeConfig } from '../../index.js'
 import { StoreError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
+import { turnsOf } from '../../engine/turns.js'
+import { guardedPorts } from '../../node/guards/guarded-ports.js'
 import { systemPorts } from '../../node/system-ports.js'
 import { InProcessNetwork } from '../../replication/transport/in-process/network.js'
 import type { Transport } from '../../replication/transport/transport.js'
@@ -172,3 +175,79 @@ test(
     t.deepEqual(records, keys.map(key => ({ key })))
   }
 )
+
+/** A node whose clock leaps by so many budgets of a turn with each `work()`. */
+async function paced (t: ExecutionContext) {
+  let workedMs = 0
+  const monotonicMs = (): number => performance.now() + workedMs
+  const ports = { ...systemPorts, clock: { ...systemPorts.clock, monotonicMs } }
+  const node = await openNode(
+    { cluster: 'turns', name: 'a', caches: { c: SHAPE }, timing: { joinWaitMs: 1 } },
+    { ports, onEvent () {} }
+  )
+  t.teardown(() => node.close())
+  await node.whenReady()
+  await node.cache('c').put('k', { i: 1 })
+  const work = (budgets: number): void => {
+    workedMs += budgets * intervals.turnBudgetMs
+  }
+  return { cache: node.cache('c'), work, turns: turnsOf(guardedPorts(ports)) }
+}
+
+for (const kind of ['put', 'get', 'increment'] as const) {
+  test.serial(`thousands of loops of ${kind} share the budget of a turn (SPEC B6)`, async t => {
+    const { cache, work, turns } = await paced(t)
+    const patient = { timeoutMs: intervals.maxCallTimeoutMs }
+    const [loops, rounds, callsPerBudget] = [3000, 4, 100]
+    const call = {
+      put: (key: string) => cache.put(key, { i: 1 }, patient),
+      get: (key: string) => cache.get(key, patient),
+      increment: (key: string) => cache.increment(key, 'n', 1, patient)
+    }[kind]
+    const perTurn = [0]
+    turns.isOver()
+    work(1) // so that all loops have to wait
+    const running = Array.from({ length: loops }, async (_, i) => {
+      await call(`k${i}`) // these are made at once
+      for (let round = 0; round < rounds; round++) {
+        perTurn.push((perTurn.pop() ?? 0) + 1)
+        work(1 / callsPerBudget)
+        await call(`k${i}`)
+      }
+    })
+    let isOver = false
+    const count = (): void => {
+      perTurn.push(0)
+      if (!isOver) setImmediate(count)
+    }
+    count()
+    await Promise.all(running)
+    isOver = true
+    const most = Math.max(...perTurn)
+    t.true(most <= 4 * callsPerBudget, `${most} calls in one turn`)
+  })
+}
+
+test.serial('a read behind many others ends with its time or its signal (SPEC K5)', async t => {
+  const { cache, work, turns } = await paced(t)
+  let served = 0
+  const backlog = Array.from({ length: 200 }, () =>
+    turns.run(() => {
+      served++
+      work(1)
+    }))
+  const timeoutMs = 10 * intervals.turnBudgetMs
+  const ending = new AbortController()
+  const reads = [
+    t.throwsAsync(cache.getMany(['k'], { timeoutMs }), { code: 'TIMEOUT' }),
+    t.throwsAsync(cache.scan({ timeoutMs }).next(), { code: 'TIMEOUT' }),
+    t.throwsAsync(cache.getMany(['k'], { signal: ending.signal }), { code: 'ABORTED' }),
+    t.throwsAsync(cache.scan({ signal: ending.signal }).next(), { code: 'ABORTED' })
+  ]
+  await nextTurn()
+  ending.abort()
+  t.deepEqual(await cache.getMany(['k'], { timeoutMs: 0 }), [{ i: 1 }], 'it asks for no time')
+  await Promise.all(reads)
+  t.true(served < 20, `${served} others were served before`)
+  await Promise.all(backlog)
+})

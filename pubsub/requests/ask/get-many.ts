@@ -11,7 +11,6 @@ import { groupedBy } from '../../../engine/base/grouped.js'
 import { piecesOf } from '../../../engine/base/pieces.js'
 import { describe } from '../../../engine/checks/plain.js'
 import { checkKey, type Fields } from '../../../engine/base/values.js'
-import { turnsOf } from '../../../engine/turns.js'
 import type { ReadContext } from '../../context.js'
 import { decodeRows } from '../record-bytes.js'
 import type { ReadReply } from '../request-protocol.js'
@@ -48,10 +47,11 @@ export async function getMany (
   const found: Found = new Map()
   const call = readers.requests.begin(options)
   if (readers.router.isUnheard) await readers.requests.heard(readers.router, call)
-  const { limits, ports } = readers
+  const { limits, requests } = readers
   const elsewhere: WantedKey[] = []
   for (const some of piecesOf([...new Set(keys)], limits.maxKeysPerGet)) {
-    elsewhere.push(...await turnsOf(ports).run(() => missing(readers, local, some, found)))
+    const readHere = (): WantedKey[] => missing(readers, local, some, found)
+    elsewhere.push(...await requests.inTurn('getMany at this node', call, readHere))
   }
   const pieces = cut(readers, elsewhere)
   let next = 0

@@ -98,14 +98,10 @@ export class RequestClient {
   ): Promise<ReadReply<Op>> {
     const { ports: { clock }, timeoutMs, self } = this.#options
     this.assertOpen()
-    if (node === self?.id) {
-      return await this.#turns.run(() => {
-        this.assertOpen()
-        if (call.signal?.aborted === true) throw abortedBy(call.signal, 'no')
-        return self.answer({ op, ...request }) as ReadReply<Op>
-      })
-    }
     const what = `${op} at ${node}`
+    if (node === self?.id) {
+      return await this.inTurn(what, call, () => self.answer({ op, ...request }) as ReadReply<Op>)
+    }
     const leftMs = call.deadlineMs - clock.monotonicMs()
     if (leftMs <= 0) throw new TimeoutError(what, call.timeoutMs, { changed: 'no' })
     const waitMs = share === undefined
@@ -123,6 +119,32 @@ export class RequestClient {
       throw new EnvelopeError('shape', `${node} answered ${op} with something else`)
     }
     return parsed.output
+  }
+
+  /**
+   * Does a piece of a call in this process, in the first turn of the event loop that has room. A
+   * call without any time asks for the answer of this process: it waits for one turn at most.
+   * @throws ClosedError, AbortedError, TimeoutError: the piece was not done; what the piece throws
+   */
+  async inTurn<T> (what: string, call: Call, piece: () => T): Promise<T> {
+    const { timeoutMs, deadlineMs, signal } = call
+    const assertWanted = (): void => {
+      this.assertOpen()
+      if (signal?.aborted === true) throw abortedBy(signal, 'no')
+    }
+    const wantedPiece = (): T => {
+      assertWanted()
+      return piece()
+    }
+    if (timeoutMs === 0) {
+      if (this.#turns.isOver()) await this.#turns.next()
+      return wantedPiece()
+    }
+    return await this.#turns.run(wantedPiece, () => {
+      assertWanted()
+      if (this.#options.ports.clock.monotonicMs() < deadlineMs) return
+      throw new TimeoutError(what, timeoutMs, { changed: 'no' })
+    })
   }
 
   async #request (
