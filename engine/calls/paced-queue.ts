@@ -1,6 +1,6 @@
 /**
- * Calls of a program that wait for a later turn of the event loop (turns.ts), and are let go a few
- * at a time. Each may be one of thousands of loops, and makes its next call as soon as it goes on:
+ * Calls of a program that wait for a later turn of the event loop (engine/turns.ts), and are let go
+ * a few at a time. Each may be one of thousands of loops, and makes its next call when it goes on:
  * woken together, they would keep the turn for as long as all these calls take.
  *
  *   invariants   calls go on in the order in which they came, but for those whose time is up
