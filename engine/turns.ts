@@ -115,6 +115,11 @@ export class Turns {
     return this.#calls.wait(nowMs + timeoutMs / 2)
   }
 
+  /** As nextForCall where this turn is over; else it resolves at once. */
+  async giveWay (timeoutMs: number): Promise<void> {
+    if (this.isOver()) await this.nextForCall(timeoutMs)
+  }
+
   /** Resolves in the next turn, after the messages and timers that are already due. */
   next (): Promise<void> {
     this.#beganMs ??= this.#begin(this.#ports.clock.monotonicMs())

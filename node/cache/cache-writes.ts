@@ -19,8 +19,8 @@ import { checkBody, type Write } from '../../engine/write/write.js'
 import type { FieldKinds, NameOf, RegistersOf, Schema } from './cache-schema.js'
 import { cutPatch, type Patch } from './patch.js'
 import { RecentAdds } from './recent-adds.js'
-import { ACK, ACK_OPTIONS, WriteDispatcher, type AckOptions,
-  type WriteDispatcherOptions } from './write-dispatcher.js'
+import { ACK, ACK_OPTIONS, type AckOptions } from './ack-options.js'
+import { WriteDispatcher, type WriteDispatcherOptions } from './write-dispatcher.js'
 
 export interface WriteOptions extends AckOptions {
   /**

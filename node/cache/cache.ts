@@ -56,7 +56,7 @@ const READ: ReadonlySet<string> = new Set(READ_OPTIONS)
 const QUERY: ReadonlySet<string> = new Set<keyof QueryOptions>([...READ_OPTIONS, 'limit'])
 
 export interface CacheOptions
-  extends Omit<WritesOptions, 'name' | 'limits' | 'router' | 'monotonic'>
+  extends Omit<WritesOptions, 'name' | 'limits' | 'router' | 'monotonic' | 'turns'>
 {
   /** Shared by the cache's reads and its consumers; its writes take their surroundings from it. */
   readonly readers: ConsumerContext
@@ -69,9 +69,10 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
 
   constructor (options: CacheOptions) {
     const { router, limits, ports } = options.readers
-    super({ ...options, name: router.cache, limits, router, monotonic: ports.clock })
+    const turns = turnsOf(ports)
+    super({ ...options, name: router.cache, limits, router, monotonic: ports.clock, turns })
     this.#options = options
-    this.#turns = turnsOf(options.readers.ports)
+    this.#turns = turns
   }
 
   /**

@@ -19,6 +19,7 @@ import type { Clock } from '../../engine/ports.js'
 import { countsTwice, enteredAs, hasNoEventTime, type Entered,
   type Write } from '../../engine/write/write.js'
 import { intervals } from '../../engine/timing.js'
+import type { Turns } from '../../engine/turns.js'
 import { checkConcern, demandOf,
   type WriteConcern } from '../../replication/deltas/write-concern.js'
 import { isTakenIn } from '../../replication/writes/local-writes.js'
@@ -27,40 +28,10 @@ import type { Replicator } from '../../replication/replicator.js'
 import type { Router } from '../../replication/membership/router.js'
 import { datedAbove } from '../../replication/writes/overtaking.js'
 import type { WriteForwarder } from '../../replication/writes/write-forwarder.js'
+import { ACK, type AckOptions } from './ack-options.js'
 import { expiryOf } from './expiry.js'
 import { UpdatesUnderWay } from './updates-under-way.js'
 import { WriteAccounts, type FailureLimits, type WriteAccount } from './write-account.js'
-
-export interface AckOptions {
-  /**
-   * How much must hold the write before the promise resolves: 'buffered' (one holder's memory),
-   * 'durable' (its store), a number of replicas from 1 to those of the cache, 'majority' or 'all'
-   * (in memory). `{ durable: … }` around a number, 'majority' or 'all' asks for that many stores.
-   * The store of a node without a data directory is memory: there 'durable' promises no more than
-   * 'buffered'. More is safer and slower: one holder costs one round trip, more replicas cost a
-   * flush and a second round trip. Default 'buffered'.
-   */
-  readonly ack?: WriteConcern
-  /**
-   * How long the call may take, in milliseconds from 0 to 3,600,000, with all its attempts. Shorter
-   * tells of trouble sooner; longer lets the write reach another holder when one is lost. A silent
-   * holder is left after its share: the time divided by the holders, at most
-   * `timing.requestTimeoutMs`, and twice that in each next round. Writes that wait for replicas,
-   * increments without an `id` and durable operations stay with it until the failure timeout. With
-   * 0 only this process can take the write, where it holds the record ready. Default 5000.
-   */
-  readonly timeoutMs?: number
-  /**
-   * Ends the call, with AbortedError, when aborted: a write that was sent may take effect all the
-   * same.
-   */
-  readonly signal?: AbortSignal
-}
-
-export const ACK_OPTIONS = ['ack', 'timeoutMs', 'signal'] as const satisfies ReadonlyArray<
-  keyof AckOptions
->
-export const ACK: ReadonlySet<string> = new Set(ACK_OPTIONS)
 
 export interface WriteDispatcherOptions {
   readonly name: string
@@ -70,6 +41,8 @@ export interface WriteDispatcherOptions {
   readonly writer: number
   /** Measures how much of a write's time is left. */
   readonly monotonic: Pick<Clock, 'monotonicMs'>
+  /** Calls that end without any work give way too: a loop may repeat them until they succeed. */
+  readonly turns: Pick<Turns, 'giveWay'>
   readonly router: Router
   readonly forwarder: WriteForwarder
   /** The replica on this node, when it runs the cache. */
@@ -145,7 +118,7 @@ export class WriteDispatcher {
     write: Write,
     { ack: wanted = 'buffered', timeoutMs = intervals.writeTimeoutMs, signal }: AckOptions
   ): Promise<void> {
-    const { name, router, onWriteFailed } = this.#options
+    const { name, router, turns, onWriteFailed } = this.#options
     // An update that was called before may still write what it read.
     if (this.#closed && this.#writingIn === undefined) throw new ClosedError(`cache ${name}`)
     const ack = this.#checkAck(wanted, timeoutMs, signal)
@@ -153,10 +126,11 @@ export class WriteDispatcher {
     const sent = this.#sent(shard, write, ack, timeoutMs, signal)
     const account = this.#writingIn ?? this.#accounts.now
     account.begun()
-    const done = sent.then(() => account.settled(), (thrown: unknown) => {
+    const done = sent.then(() => account.settled(), async (thrown: unknown) => {
       const error = plainly(write, thrown)
       account.failed(write.key, error)
       onWriteFailed(name, write.key, error)
+      await turns.giveWay(0) // it may have used its time up
       throw error
     })
     done.catch(() => {}) // told above, and by the next flush: a caller need not await it
@@ -323,8 +297,9 @@ export class WriteDispatcher {
   }
 
   /** Resolves when every write so far has ended. @throws WritesFailedError */
-  flush (): Promise<void> {
-    return this.#accounts.flush()
+  async flush (): Promise<void> {
+    await this.#accounts.flush()
+    await this.#options.turns.giveWay(Infinity)
   }
 
   /** Resolves when every call so far that reads before it writes has made its write. */

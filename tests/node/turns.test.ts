@@ -95,6 +95,11 @@ for (
     ['getMany', async node => {
       await node.cache('c').getMany(['k1', 'k2', 'k3'])
     }],
+    ['getMany of no keys', async node => {
+      await node.cache('c').getMany([])
+    }],
+    ['flushes of nothing', node => node.cache('c').flush()],
+    ['refused writes', node => node.cache('c').increment('k1', 'i').catch(() => {})],
     ['scans', async node => {
       for await (const { key } of node.cache('c').scan()) key.trim()
     }],

@@ -49,7 +49,9 @@ export async function getMany (
   if (readers.router.isUnheard) await readers.requests.heard(readers.router, call)
   const { limits, requests } = readers
   const elsewhere: WantedKey[] = []
-  for (const some of piecesOf([...new Set(keys)], limits.maxKeysPerGet)) {
+  // A loop that asks for no keys gives way as well.
+  const asked = keys.length === 0 ? [[]] : piecesOf([...new Set(keys)], limits.maxKeysPerGet)
+  for (const some of asked) {
     const readHere = (): WantedKey[] => missing(readers, local, some, found)
     elsewhere.push(...await requests.inTurn('getMany at this node', call, readHere))
   }

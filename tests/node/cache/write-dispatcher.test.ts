@@ -33,6 +33,7 @@ function dispatcherOn (
     clock: new HybridClock({ wallMs: () => NOW_MS, monotonicMs: () => 0 }, limits),
     writer: 1,
     monotonic: { monotonicMs: () => 0 },
+    turns: { giveWay: () => Promise.resolve() },
     router: { shape: SHAPE, topology: new Topology(SHAPE), holders: () => holders, here: 'here' },
     local: {
       held: { phase: () => phase, isParting: () => false },
