@@ -9,10 +9,13 @@
  *   suspend 4000    the same, and the monotonic clock stands still
  *   burden 500      the program keeps 500 MiB more, until it is told another number
  *   timers          answered: the timers and handles that keep the process alive
+ *   heap            answered: the bytes of the heap and of buffers that a whole collection leaves
  *   encodings       answered: per shard, floor and state vector, a digest of its canonical encoding
  *                   (SPEC E2). Each replica drops tombstones and retires lives in its own time
  */
 import { createInterface } from 'node:readline'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
 import { digest64 } from '../../engine/base/hash.js'
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { encodeFloor } from '../../engine/garbage/floor.js'
@@ -71,6 +74,15 @@ function encodings (): Record<string, string> {
   return digests
 }
 
+function liveBytes (): number {
+  setFlagsFromString('--expose-gc')
+  const collect = runInNewContext('gc') as () => void
+  collect()
+  collect() // buffers are let go of by the collection after the one that found them dead
+  const { heapUsed, arrayBuffers } = process.memoryUsage()
+  return heapUsed + arrayBuffers
+}
+
 function answer (question: string, value: unknown): void {
   process.stdout.write(`${question} ${JSON.stringify(value)}\n`)
 }
@@ -86,6 +98,7 @@ orders.on('line', line => {
   if (what === 'stall' || what === 'suspend') wait(Number(number))
   if (what === 'suspend') suspendedMs += Number(number)
   if (what === 'timers') answer(what, process.getActiveResourcesInfo().length)
+  if (what === 'heap') answer(what, liveBytes())
   if (what === 'encodings') answer(what, encodings())
   if (what === 'burden') {
     burden.length = 0

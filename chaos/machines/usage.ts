@@ -5,6 +5,8 @@ import { answerOf, type MillpondProcess } from './millpond.js'
 
 export interface Usage {
   readonly mebibytes: number
+  /** The objects and buffers that are in use. */
+  readonly liveMebibytes: number
   readonly descriptors: number
   /** And other handles that keep the process alive. */
   readonly timers: number
@@ -31,6 +33,7 @@ export async function usageOf (node: MillpondProcess, folder: string): Promise<U
     mebibytes: Math.round(Number(kibibytes) / 1024),
     descriptors: (await readdir(`/proc/${pid}/fd`)).length,
     timers: await answerOf(node, 'timers') as number,
+    liveMebibytes: Math.round(await answerOf(node, 'heap') as number / MEBIBYTE * 10) / 10,
     diskMebibytes: Math.round(sizes.reduce((sum, size) => sum + size, 0) / MEBIBYTE)
   }
 }

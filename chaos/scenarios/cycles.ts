@@ -7,10 +7,15 @@ const NAMES = ['a', 'b']
 const CYCLES = 30
 /** By then caches are warm and the heap has its size. */
 const WARM_CYCLES = 12
-/** Records that each cycle writes, reads through a consumer, and deletes. */
+/**
+ * Records that each cycle writes, reads through a consumer, and deletes. They are the same ones
+ * each time: the tombstones of others would stay for ten minutes.
+ */
 const RECORDS = 500
 /** The heap breathes by as much. */
 const BREATH_MEBIBYTES = 60
+/** After a whole collection: 2.3 and 3.3 were seen, and less with each cycle. */
+const WARMING_MEBIBYTES = 6
 
 export const cycles: readonly Scenario[] = [{
   name: 'cycles',
@@ -38,6 +43,8 @@ export const cycles: readonly Scenario[] = [{
         of(what, CYCLES - WARM_CYCLES / 2, CYCLES)]
       const [before, after] = grown('mebibytes')
       expect(after <= before + BREATH_MEBIBYTES, `${name} keeps ${before} MiB, and not ${after}`)
+      const [used, kept] = grown('liveMebibytes')
+      expect(kept <= used + WARMING_MEBIBYTES, `${name} uses ${used} MiB, and not ${kept}`)
       const [few, many] = grown('descriptors')
       expect(many <= few + 2, `${name} keeps ${few} descriptors, and not ${many}`)
       const [calm, busy] = grown('timers')
@@ -50,7 +57,7 @@ export const cycles: readonly Scenario[] = [{
 
 /** Records come, a consumer of a group of its own sees them, and they go. */
 async function turnOver ({ cache }: Cluster, cycle: number): Promise<void> {
-  const keys = Array.from({ length: RECORDS }, (_, i) => `cycle${cycle}.${i}`)
+  const keys = Array.from({ length: RECORDS }, (_, i) => `cycle.${i}`)
   const settled = (calls: ReadonlyArray<Promise<void>>): Promise<unknown> =>
     Promise.allSettled(calls)
   await settled(keys.map(key => cache.put(key, { cycle })))
