@@ -219,6 +219,10 @@ function createProgram (end: (status: number) => void): Command {
       `writes per second, at most (default: ${USUAL_RATE})`,
       wholeNumber('--rate', 1000, 1_000_000)
     )
+    .option('--replicas <n>', 'of each record (default: 3)', wholeNumber('--replicas', 2, 9))
+    .option('--shards <n>', 'as for a node', wholeNumber('--shards', 1, limits.maxShards))
+    .option('--groups <n>', 'as for a node', wholeNumber('--groups', 1, limits.maxGroups))
+    .option('--durability <mode>', 'as for a node', durability)
     .option('--scenario <name>', 'one scenario instead, as --list names them')
     .option('--list', 'print the scenarios, and what each shows')
     .option(

@@ -7,9 +7,9 @@ const HOUR_MS = 60 * MINUTE_MS
 
 async function wrongFor (arena: Arena, aheadMs: number): Promise<void> {
   const name = anyNode(arena)
-  arena.cluster.setClock(name, aheadMs)
+  arena.cluster.programs.setClock(name, aheadMs)
   await arena.sleep(5000)
-  arena.cluster.setClock(name, 0)
+  arena.cluster.programs.setClock(name, 0)
 }
 
 export const clockFaults: readonly Fault[] = [
@@ -31,7 +31,7 @@ export const clockFaults: readonly Fault[] = [
     run: async arena => {
       const name = anyNode(arena)
       for (const aheadMs of [30_000, -30_000, 24 * HOUR_MS, 0]) {
-        arena.cluster.setClock(name, aheadMs)
+        arena.cluster.programs.setClock(name, aheadMs)
         await arena.sleep(1000)
       }
     }

@@ -2,6 +2,7 @@
 import { clockFaults } from './clocks.js'
 import { diskFaults } from './disks.js'
 import type { Fault } from './fault.js'
+import { intruderFaults } from './intruders.js'
 import { linkFaults } from './links.js'
 import { memberFaults } from './members.js'
 import { messageFaults } from './messages.js'
@@ -9,4 +10,5 @@ import { processFaults } from './processes.js'
 import { serverFaults } from './servers.js'
 
 export const FAULTS: readonly Fault[] = Object.freeze([...processFaults, ...memberFaults,
-  ...diskFaults, ...serverFaults, ...linkFaults, ...clockFaults, ...messageFaults])
+  ...diskFaults, ...serverFaults, ...linkFaults, ...clockFaults, ...messageFaults,
+  ...intruderFaults])

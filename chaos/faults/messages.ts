@@ -6,6 +6,7 @@ import type { Transport } from '../../replication/transport/transport.js'
 import { systemPorts } from '../../node/system-ports.js'
 import { HostileMessages } from '../../sim/hostile/hostile.js'
 import type { Cluster } from '../machines/cluster.js'
+import type { Login } from '../network/nats-cluster.js'
 import type { Arena } from '../scenario.js'
 import type { Fault } from './fault.js'
 
@@ -24,27 +25,7 @@ export const messageFaults: readonly Fault[] = [
     name: 'messages-forged',
     shows:
       'a program with valid credentials that sends damaged, late and false messages does no harm',
-    run: arena =>
-      whileSent(arena, 'hostile messages', async transport => {
-        const { cluster, chance, sleep } = arena
-        const hostile = new HostileMessages(chance, { hit () {} }, () => ({
-          limits,
-          maxMessageBytes: transport.maxMessageBytes,
-          inject: (subject, bytes, replyTo) => transport.publish(subject, bytes, replyTo)
-        }))
-        for (const name of cluster.nodes.keys()) {
-          // After the last forged heartbeats a node may count as gone for a moment.
-          const status = await cluster.client.statusOf(name).catch(() => undefined)
-          if (status !== undefined) hostile.met(status.incarnation)
-        }
-        const heard = transport.subscribe('mp.chaos.>', message => hostile.record(message))
-        await sleep(OVERHEARD_MS)
-        heard.close() // it would hear its own messages
-        for (let sent = 0; sent < FORGED; sent++) {
-          hostile.send()
-          await sleep(PAUSE_MS)
-        }
-      })
+    run: arena => forge(arena)
   },
   {
     name: 'version-unknown',
@@ -87,21 +68,50 @@ export const messageFaults: readonly Fault[] = [
   }
 ]
 
-/** Sends over a connection with the credentials of a node: others refuse it, and say so. */
+/**
+ * Overhears messages, and sends damaged, late and false ones of their kinds.
+ * @param login default: that of a node
+ */
+export function forge (arena: Arena, login?: Login): Promise<void> {
+  return whileSent(arena, 'hostile messages', async transport => {
+    const { cluster, chance, sleep } = arena
+    const hostile = new HostileMessages(chance, { hit () {} }, () => ({
+      limits,
+      maxMessageBytes: transport.maxMessageBytes,
+      inject: (subject, bytes, replyTo) => transport.publish(subject, bytes, replyTo)
+    }))
+    for (const name of cluster.nodes.keys()) {
+      // After the last forged heartbeats a node may count as gone for a moment.
+      const status = await cluster.client.statusOf(name).catch(() => undefined)
+      if (status !== undefined) hostile.met(status.incarnation)
+    }
+    const heard = transport.subscribe('mp.chaos.>', message => hostile.record(message))
+    await sleep(OVERHEARD_MS)
+    heard.close() // it would hear its own messages
+    for (let sent = 0; sent < FORGED; sent++) {
+      hostile.send()
+      await sleep(PAUSE_MS)
+    }
+  }, login)
+}
+
+/** Sends over a connection of its own: nodes refuse it, and say so. */
 async function whileSent (
   { cluster, expect }: Arena,
   what: string,
-  send: (transport: Transport) => Promise<void>
+  send: (transport: Transport) => Promise<void>,
+  login?: Login
 ): Promise<void> {
   const transport = await connectNats({
     servers: cluster.nats.urls,
     name: 'forger',
+    ...login,
     limits,
     timers: systemPorts.timers,
     random: systemPorts.random,
     onProblem: () => {}
   })
-  const told = refused(cluster)
+  const told = refusals(cluster)
   cluster.onFault(`${what} are sent`)
   try {
     await send(transport)
@@ -109,11 +119,11 @@ async function whileSent (
     await transport.close()
   }
   cluster.onFault(`no more ${what}`, 'mend')
-  expect(refused(cluster) > told, `nodes tell that they refuse ${what}`)
+  expect(refusals(cluster) > told, `nodes tell that they refuse ${what}`)
 }
 
 /** How often nodes told of messages that they refused. */
-function refused (cluster: Cluster): number {
+export function refusals (cluster: Cluster): number {
   return [...cluster.nodes.keys()].reduce(
     (sum, name) => sum + cluster.eventsOf(name, 'message-refused'),
     0

@@ -52,7 +52,7 @@ export const processFaults: readonly Fault[] = [
     shows: 'a program that does one thing for seconds costs others nothing but the wait',
     run: async arena => {
       const name = anyNode(arena)
-      arena.cluster.stall(name, 4000)
+      arena.cluster.programs.stall(name, 4000)
       await arena.sleep(4000)
       arena.cluster.onFault(`${name} goes on`, 'mend')
       await arena.sleep(2000)
@@ -82,7 +82,7 @@ export const processFaults: readonly Fault[] = [
     run: async arena => {
       const { cluster, sleep } = arena
       const name = anyNode(arena)
-      cluster.suspend(name, 5000)
+      cluster.programs.suspend(name, 5000)
       await sleep(5000)
       cluster.onFault(`${name} goes on`, 'mend')
       await sleep(2000)
@@ -103,9 +103,9 @@ export const processFaults: readonly Fault[] = [
     refusesNothing: true,
     run: async arena => {
       const name = anyNode(arena)
-      arena.cluster.burden(name, 500)
+      arena.cluster.programs.burden(name, 500)
       await arena.sleep(4000)
-      arena.cluster.burden(name, 0)
+      arena.cluster.programs.burden(name, 0)
     }
   },
   {

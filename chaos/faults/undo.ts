@@ -8,8 +8,8 @@ export async function undoFaults (cluster: Cluster): Promise<void> {
   await nats.restore()
   for (const [name, { child }] of [...nodes]) {
     child.kill('SIGCONT')
-    cluster.setClock(name, 0)
-    cluster.burden(name, 0)
+    cluster.programs.setClock(name, 0)
+    cluster.programs.burden(name, 0)
     if (!options.nodes.includes(name)) await cluster.stop(name)
   }
   for (const name of options.smallDisks ?? []) {

@@ -15,12 +15,14 @@ import { connectClient, type ClientOptions } from './clients.js'
 import { Disks } from './disks.js'
 import { Link } from '../network/link.js'
 import { lossOf, type NodeLoss } from './losses.js'
-import { answerOf, startNode, stopped, type Ended, type MillpondProcess } from './millpond.js'
+import { answerOf, startMillpond, startNode, stopped, type Ended,
+  type MillpondProcess } from './millpond.js'
 import { NatsCluster } from '../network/nats-cluster.js'
 import { afflictions, CHAOS, nodeArgs } from './node-command.js'
 import { Outlook } from './outlook.js'
 import { OwnNetwork } from '../network/own-network.js'
 import type { FaultStep } from './fault-step.js'
+import { Programs } from './programs.js'
 import { usageOf, type Usage } from './usage.js'
 
 export const CHAOS_CACHE = 'offers'
@@ -28,6 +30,10 @@ export const CHAOS_CACHE = 'offers'
 export interface ClusterOptions {
   readonly nodes: readonly string[]
   readonly replicas?: number
+  /** Of the cache. Default: as `millpond node` has it, and so for the next two. */
+  readonly shards?: number | undefined
+  readonly groups?: number | undefined
+  readonly durability?: 'sync' | 'async' | undefined
   /** Whether nodes keep their data in memory only. */
   readonly inMemory?: boolean
   /**
@@ -68,6 +74,10 @@ export class Cluster {
   readonly outlook: Outlook
   readonly disks = new Disks({
     pidOf: node => this.nodes.get(node)?.child.pid,
+    onFault: (what, step) => this.onFault(what, step)
+  })
+  readonly programs = new Programs({
+    processOf: node => this.nodes.get(node),
     onFault: (what, step) => this.onFault(what, step)
   })
   /** Is told what is done to the cluster. */
@@ -174,19 +184,18 @@ export class Cluster {
     expectNodes = 1,
     { folder = name, slowMs = 0 }: StartOptions = {}
   ): Promise<MillpondProcess> {
-    const { replicas = 2, inMemory = false, clocks = {}, imports = [] } = this.options
+    const { inMemory = false, durability = 'async', clocks = {}, imports = [] } = this.options
     this.onFault(`start ${name}`, 'mend')
     this.#starting.add(name)
     const node = await startNode(
       this.#scope,
       nodeArgs({
         name,
-        cache: CHAOS_CACHE,
+        ...this.#cacheSettings,
         servers: await this.#linked(name),
-        replicas,
         expectNodes,
         data: inMemory ? undefined : this.dataOf(name, folder),
-        durability: this.disks.has(name) ? 'sync' : 'async'
+        durability: this.disks.has(name) ? 'sync' : durability
       }),
       [afflictions({ clock: clocks[name] ?? 0, slow: slowMs }), ...imports],
       [...this.nats.trusting, ...this.#networks.get(name)?.command ?? []]
@@ -199,6 +208,18 @@ export class Cluster {
       this.#crashed(name, `ended by itself with ${status ?? signal}: ${stderr.slice(-500)}`)
     })
     return node
+  }
+
+  get #cacheSettings () {
+    const { replicas = 2, shards, groups } = this.options
+    return { cache: CHAOS_CACHE, replicas, shards, groups }
+  }
+
+  /** Starts a node that is not expected to join. @param module is loaded before the command */
+  startIntruder (name: string, module: string): MillpondProcess {
+    const args = nodeArgs({ name, ...this.#cacheSettings, servers: this.nats.urls })
+    const imports = [afflictions({ clock: 0, slow: 0 }), module]
+    return startMillpond(this.#scope, ['node', ...args], imports)
   }
 
   /** The nodes and clients that reach their servers over links. */
@@ -262,34 +283,6 @@ export class Cluster {
   signal (name: string, signal: 'SIGSTOP' | 'SIGCONT'): void {
     this.onFault(`${signal} ${name}`, signal === 'SIGCONT' ? 'mend' : 'harm')
     this.nodes.get(name)?.child.kill(signal)
-  }
-
-  /** Sets the wall clock of a node so far ahead, in milliseconds. */
-  setClock (name: string, aheadMs: number): void {
-    this.onFault(`clock of ${name} ${aheadMs} ms ahead`, aheadMs === 0 ? 'mend' : 'harm')
-    this.#afflict(name, `clock ${aheadMs}`)
-  }
-
-  /** The machine of a node is suspended for so long: its monotonic clock stands still. */
-  suspend (name: string, forMs: number): void {
-    this.onFault(`${name} is suspended for ${forMs} ms`)
-    this.#afflict(name, `suspend ${forMs}`)
-  }
-
-  /** The program of a node does one thing for so long. */
-  stall (name: string, forMs: number): void {
-    this.onFault(`${name} stalls for ${forMs} ms`)
-    this.#afflict(name, `stall ${forMs}`)
-  }
-
-  /** The program of a node needs so much more memory from now on; 0 lets go of it. */
-  burden (name: string, mebibytes: number): void {
-    this.onFault(`${name} needs ${mebibytes} MiB more`, mebibytes === 0 ? 'mend' : 'harm')
-    this.#afflict(name, `burden ${mebibytes}`)
-  }
-
-  #afflict (name: string, line: string): void {
-    this.nodes.get(name)?.child.stdin.write(`${line}\n`)
   }
 
   /** Packets to and from the node are lost. @returns false where it has no cable */

@@ -1,9 +1,12 @@
-/** The command line of a node, as its user would write it, and the module that afflicts it. */
+/** The command line of a node, as its user would write it, and the modules that afflict it. */
 import { INDEXES } from '../../sim/workloads/fields/dated.js'
 import { fileOf } from './millpond.js'
 
 /** The name of the cluster. */
 export const CHAOS = 'chaos'
+
+/** A module that makes a node one of a later release. */
+export const OTHER_RELEASE = fileOf('./other-release.js').href
 
 export interface NodeSettings {
   readonly name: string
@@ -11,7 +14,8 @@ export interface NodeSettings {
   readonly servers: readonly string[]
   readonly replicas: number
   readonly expectNodes?: number
-  readonly groups?: number
+  readonly shards?: number | undefined
+  readonly groups?: number | undefined
   /** Left out where the node keeps its data in memory. */
   readonly data?: string | undefined
   readonly durability?: 'sync' | 'async'

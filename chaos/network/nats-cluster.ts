@@ -2,6 +2,7 @@
  * Several nats-servers that are one NATS cluster. Each pair of them has a route of its own, over a
  * link that can be cut; none tells the others a way around it.
  */
+import { subjectsOf } from '../../replication/messages/subjects.js'
 import type { Scope } from '../scope.js'
 import { Certificates, type CertificateKind } from './certificates.js'
 import { Link } from './link.js'
@@ -9,12 +10,25 @@ import { freePort, startNatsServer, type NatsServer } from './nats-server.js'
 
 /** Clients that a stopping server has not lost after a second are sent away one by one. */
 const LAME_DUCK = 'lame_duck_grace_period: "1s"\nlame_duck_duration: "30s"\n'
-/** Everybody who connects without a login is this user, whose permissions can be changed. */
+
+export interface Login {
+  readonly user: string
+  readonly pass: string
+}
+
+/** It may ask for heartbeats and send requests: enough to read and to consume. */
+export const READER: Login = { user: 'reader', pass: 'reader' }
+
+/** Everybody who connects without a login is `anyone`, whose permissions can be changed. */
 function permissionsOf (denied: readonly string[]): string {
+  const { hello, requests } = subjectsOf('*')
   return `no_auth_user: anyone
     authorization { users: [{ user: anyone, password: anyone, permissions: { publish: {
-      allow: [">"], deny: ${JSON.stringify(denied)} } } }] }\n`
+      allow: [">"], deny: ${JSON.stringify(denied)} } } },
+      { user: ${READER.user}, password: ${READER.pass}, permissions: { publish: {
+      allow: ${JSON.stringify([hello, requests('*')])} } } }] }\n`
 }
+
 /** Servers pass on where others can be reached: nothing listens there. */
 const NOWHERE = '127.0.0.1:1'
 

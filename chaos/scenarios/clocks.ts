@@ -28,7 +28,7 @@ export const clocks: readonly Scenario[] = [{
     try {
       for (const aheadMs of [HOUR_MS, -HOUR_MS, 90_000, -90_000, 24 * HOUR_MS, 0]) {
         await sleep(chance.between(2500, 3500))
-        cluster.setClock('jumps', aheadMs)
+        cluster.programs.setClock('jumps', aheadMs)
       }
       await sleep(2000)
     } finally {

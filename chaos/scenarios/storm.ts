@@ -6,6 +6,7 @@ import { messageOf } from '../../engine/base/thrown.js'
 import { FAULTS } from '../faults/faults.js'
 import type { Fault } from '../faults/fault.js'
 import { undoFaults } from '../faults/undo.js'
+import type { ClusterOptions } from '../machines/cluster.js'
 import type { Arena, Scenario } from '../scenario.js'
 
 const TIMES_ALONE = 2
@@ -20,16 +21,18 @@ const NOTED_MS = 2500
 /** Of the faults after which the cluster is waited for, so many are followed by a rest. */
 const RESTS = 0.25
 
-export interface StormOptions {
+export interface StormOptions extends Pick<ClusterOptions, 'shards' | 'groups' | 'durability'> {
   readonly minutes: number
   readonly nodes: number
+  /** From 2, for faults destroy a disk, to `nodes`. Default: 3, or `nodes` where that is less. */
+  readonly replicas?: number | undefined
   /** Writes per second of the firehoses, at most. */
   readonly ratePerSecond: number
 }
 
-const clusterOf = (nodes: number) => ({
+const clusterOf = (nodes: number, replicas = Math.min(3, nodes)) => ({
   nodes: Array.from({ length: nodes }, (_, i) => `node-${i + 1}`),
-  replicas: Math.min(3, nodes),
+  replicas,
   servers: 3,
   smallDisks: ['node-1'],
   cabled: 'node-2',
@@ -39,13 +42,13 @@ const clusterOf = (nodes: number) => ({
 })
 
 /** Every kind comes once before any comes twice. */
-export function storm ({ minutes, nodes, ratePerSecond }: StormOptions): Scenario {
+export function storm ({ minutes, nodes, replicas, ...settings }: StormOptions): Scenario {
   return {
     name: 'storm',
     shows: 'faults of all kinds, one after the other, lose and mislead nobody',
-    ...clusterOf(nodes),
+    ...clusterOf(nodes, replicas),
+    ...settings,
     crew: 2,
-    ratePerSecond,
     run: async arena => {
       const endsMs = performance.now() + minutes * 60_000
       let left: Fault[] = []

@@ -24,11 +24,17 @@ export const MOST_MINUTES = 50
 export const USUAL_RATE = 6000
 
 const STATUS = { held: EXIT.ok, BROKEN: EXIT.no, 'NOT TRIED': EXIT.unusable } as const
+const STORM_FLAGS = ['minutes', 'nodes', 'rate', 'replicas', 'shards', 'groups',
+  'durability'] as const
 
 export interface ChaosFlags {
   readonly minutes?: number
   readonly nodes?: number
   readonly rate?: number
+  readonly replicas?: number
+  readonly shards?: number
+  readonly groups?: number
+  readonly durability?: 'sync' | 'async'
   readonly seed?: number
   readonly scenario?: string
   readonly report?: string
@@ -64,20 +70,29 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
   }
 }
 
-function scenarioFor ({ scenario, minutes, nodes, rate }: ChaosFlags): Scenario {
-  if (scenario === undefined) {
-    return storm({ minutes: minutes ?? 5, nodes: nodes ?? 4, ratePerSecond: rate ?? USUAL_RATE })
-  }
-  if (minutes !== undefined || nodes !== undefined || rate !== undefined) {
+function scenarioFor (flags: ChaosFlags): Scenario {
+  const { scenario } = flags
+  if (scenario === undefined) return stormFor(flags)
+  const given = STORM_FLAGS.filter(flag => flags[flag] !== undefined).map(flag => `--${flag}`)
+  if (given.length > 0) {
     throw new CommandError(
       EXIT.unusable,
-      `--scenario ${
-        JSON.stringify(scenario)
-      }: it has a time, nodes and a load of its own; leave out ` +
-        '--minutes, --nodes and --rate'
+      `--scenario ${JSON.stringify(scenario)}: it has a time, a cluster and a load of its own; ` +
+        `leave out ${given.join(', ')}`
     )
   }
   return scenarioOf(scenario)
+}
+
+function stormFor (flags: ChaosFlags): Scenario {
+  const { minutes = 5, nodes = 4, rate = USUAL_RATE, replicas, shards, groups, durability } = flags
+  if (replicas !== undefined && replicas > nodes) {
+    throw new CommandError(
+      EXIT.unusable,
+      `--replicas ${replicas}: there are ${nodes} nodes; give fewer replicas, or more --nodes`
+    )
+  }
+  return storm({ minutes, nodes, ratePerSecond: rate, replicas, shards, groups, durability })
 }
 
 /** The terminal was closed: whatever is mounted ends with the process, not with the signal. */

@@ -1,0 +1,66 @@
+/** Programs that reach the servers of a cluster, and are not meant to take part as they try to. */
+import { connect } from '../../node/client.js'
+import { waitFor } from '../../testing/wait-for.js'
+import { stopped } from '../machines/millpond.js'
+import { OTHER_RELEASE } from '../machines/node-command.js'
+import { READER } from '../network/nats-cluster.js'
+import type { Fault } from './fault.js'
+import { forge, refusals } from './messages.js'
+
+/** A process starts within this time on a busy machine too. */
+const HEARD_MS = 60_000
+/** A node that takes itself for the first one is ready in a third of this time. */
+const LEFT_ALONE_MS = 5000
+const TRIED_RECORDS = 20
+/** A write that is let through is acknowledged within this time. */
+const TRIED_MS = 3000
+
+export const intruderFaults: readonly Fault[] = [
+  {
+    name: 'release-other',
+    shows: 'a node of a later release is refused, says so, and does not begin a cluster of its own',
+    run: async ({ cluster, sleep, expect }) => {
+      const told = refusals(cluster)
+      cluster.onFault('a node of a later release starts')
+      const node = cluster.startIntruder('later-release', OTHER_RELEASE)
+      try {
+        await waitFor(
+          () => node.stderr.includes('"reason":"version"') && refusals(cluster) > told,
+          'both releases to tell that they refuse the other',
+          HEARD_MS
+        )
+        await sleep(LEFT_ALONE_MS)
+        expect(node.stdout === '', `the later release is not ready; it says ${node.stdout}`)
+      } finally {
+        const { signal } = await stopped(node)
+        expect(signal !== 'SIGKILL', 'the later release ends when it is stopped')
+        cluster.onFault('the node of the later release has ended', 'mend')
+      }
+    }
+  },
+  {
+    name: 'role-exceeded',
+    shows: 'a program with the login of a reader changes no record, whatever it sends',
+    run: async arena => {
+      const { cluster, truth, expect } = arena
+      const { cluster: name, cache, servers } = cluster.crewOrders()
+      const client = await connect(
+        { cluster: name, name: 'reader', nats: { servers, ...READER } },
+        { onEvent: () => {} }
+      )
+      cluster.onFault('a reader deletes records')
+      try {
+        // The verdict asks for each of these records in the end.
+        const keys = truth.keptBefore(truth.nowMs).slice(0, TRIED_RECORDS)
+        const deletes = await Promise.allSettled(
+          keys.map(key => client.cache(cache).delete(key, { ack: 'durable', timeoutMs: TRIED_MS }))
+        )
+        const taken = deletes.filter(({ status }) => status === 'fulfilled').length
+        expect(keys.length > 0 && taken === 0, `no delete of a reader is taken; ${taken} were`)
+      } finally {
+        await client.close()
+      }
+      await forge(arena, READER)
+    }
+  }
+]

@@ -1,0 +1,21 @@
+/**
+ * Is loaded into the process of a node before the command, and makes it a node of a later release:
+ * its envelopes have the next format version, and it knows no other. The module is its own loader
+ * hook, which Node runs on another thread.
+ */
+import { register, type LoadHook } from 'node:module'
+import { isMainThread } from 'node:worker_threads'
+
+const ENVELOPE = /\/replication\/messages\/envelope\.[jt]s$/
+const VERSION = /(?<=const VERSION ?= ?)\d+/
+
+if (isMainThread) register(import.meta.url)
+
+/** @throws Error where the envelope does not declare its version as expected */
+export const load: LoadHook = async (url, context, next) => {
+  const loaded = await next(url, context)
+  if (!ENVELOPE.test(url)) return loaded
+  const source = Buffer.from(loaded.source as Uint8Array).toString()
+  if (!VERSION.test(source)) throw new Error(`${url} declares no VERSION`)
+  return { ...loaded, source: source.replace(VERSION, version => String(Number(version) + 1)) }
+}
