@@ -515,6 +515,11 @@ const usual = Object.freeze({
    */
   maxQueryRecordsPerTurn: 500,
   /**
+   * Records of a page that a scan or query hands to its caller between two looks at the clock.
+   * Handing out takes 2 microseconds for each, and the caller's loop adds its own.
+   */
+  maxRecordsPerPiece: 250,
+  /**
    * Consumers, and consumer groups of a cache, one status lists: a person reads it, and a scrape of
    * metrics has a line for each. Shards or placement groups that one event of a consumer names.
    */

@@ -182,12 +182,12 @@ test(
 )
 
 /** A node whose clock leaps by so many budgets of a turn with each `work()`. */
-async function paced (t: ExecutionContext) {
+async function paced (t: ExecutionContext, shape: NodeConfig['caches'][string] = SHAPE) {
   let workedMs = 0
   const monotonicMs = (): number => performance.now() + workedMs
   const ports = { ...systemPorts, clock: { ...systemPorts.clock, monotonicMs } }
   const node = await openNode(
-    { cluster: 'turns', name: 'a', caches: { c: SHAPE }, timing: { joinWaitMs: 1 } },
+    { cluster: 'turns', name: 'a', caches: { c: shape }, timing: { joinWaitMs: 1 } },
     { ports, onEvent () {} }
   )
   t.teardown(() => node.close())
@@ -197,6 +197,25 @@ async function paced (t: ExecutionContext) {
     workedMs += budgets * intervals.turnBudgetMs
   }
   return { cache: node.cache('c'), work, turns: turnsOf(guardedPorts(ports)) }
+}
+
+/** Counts something in all, and in the turn of the event loop that has most of it. */
+function countPerTurn (t: ExecutionContext) {
+  let inTurn = 0
+  const look = (): void => {
+    inTurn = 0
+    next = setImmediate(look)
+  }
+  let next = setImmediate(look)
+  t.teardown(() => clearImmediate(next))
+  return {
+    all: 0,
+    most: 0,
+    add (): void {
+      this.all++
+      this.most = Math.max(this.most, ++inTurn)
+    }
+  }
 }
 
 for (const kind of ['put', 'get', 'increment'] as const) {
@@ -209,27 +228,35 @@ for (const kind of ['put', 'get', 'increment'] as const) {
       get: (key: string) => cache.get(key, patient),
       increment: (key: string) => cache.increment(key, 'n', 1, patient)
     }[kind]
-    const perTurn = [0]
+    const perTurn = countPerTurn(t)
     turns.isOver()
     work(1) // so that all loops have to wait
     const running = Array.from({ length: loops }, async (_, i) => {
       await call(`k${i}`) // these are made at once
       for (let round = 0; round < rounds; round++) {
-        perTurn.push((perTurn.pop() ?? 0) + 1)
+        perTurn.add()
         work(1 / callsPerBudget)
         await call(`k${i}`)
       }
     })
-    let isOver = false
-    const count = (): void => {
-      perTurn.push(0)
-      if (!isOver) setImmediate(count)
-    }
-    count()
     await Promise.all(running)
-    isOver = true
-    const most = Math.max(...perTurn)
-    t.true(most <= 4 * callsPerBudget, `${most} calls in one turn`)
+    t.true(perTurn.most <= 4 * callsPerBudget, `${perTurn.most} calls in one turn`)
+  })
+}
+
+for (const kind of ['scan', 'query'] as const) {
+  test.serial(`a loop over a large page of a ${kind} gives way (SPEC B6)`, async t => {
+    const shape = { shards: 1, groups: 1, replicas: 1, indexes: { i: 'range' } } as const
+    const { cache, work } = await paced(t, shape)
+    const records = limits.maxQueryCandidates
+    await Promise.all(Array.from({ length: records - 1 }, (_, i) => cache.put(`k${i}`, { i })))
+    const perTurn = countPerTurn(t)
+    for await (const _ of kind === 'scan' ? cache.scan() : cache.query({ i: { gte: 0 } })) {
+      perTurn.add()
+      work(1 / 100)
+    }
+    t.is(perTurn.all, records)
+    t.true(perTurn.most <= 2 * limits.maxRecordsPerPiece, `${perTurn.most} records in one turn`)
   })
 }
 

@@ -10,12 +10,13 @@
 import { EnvelopeError, LimitError } from '../../../engine/errors.js'
 import { parseWhere, type Where } from '../../../engine/query/query.js'
 import type { Topology } from '../../../engine/topology/topology.js'
-import { untilAborted, type CallOptions } from '../../../engine/calls/call.js'
+import type { CallOptions } from '../../../engine/calls/call.js'
 import { describe } from '../../../engine/checks/plain.js'
 import { turnsOf } from '../../../engine/turns.js'
 import type { ReadContext } from '../../context.js'
 import { decodeRecords, type FoundRecord } from '../record-bytes.js'
 import type { ReadReply } from '../request-protocol.js'
+import { eachRecord, type RecordPages } from './each-record.js'
 import { assertRuns } from './request-client.js'
 
 /**
@@ -113,11 +114,19 @@ export async function readQueryPage (
  * All records that meet all conditions, or the first `limit` of them, a page at a time.
  * @throws what readQueryPage throws
  */
-export async function* queryRecords (
+export function queryRecords (
   context: ReadContext,
   where: Where,
-  { limit, ...options }: Omit<FindPageOptions, 'after'> = {}
-): AsyncGenerator<FoundRecords['records'][number], void, undefined> {
+  options: Omit<FindPageOptions, 'after'> = {}
+): AsyncGenerator<FoundRecord, void, undefined> {
+  return eachRecord(context, queryPages(context, where, options), options.signal)
+}
+
+async function* queryPages (
+  context: ReadContext,
+  where: Where,
+  { limit, ...options }: Omit<FindPageOptions, 'after'>
+): RecordPages {
   if (limit !== undefined) checkLimit(limit)
   let left = limit ?? Infinity
   let after: QueryPosition | null = null
@@ -127,7 +136,7 @@ export async function* queryRecords (
       after,
       ...options
     })
-    yield* untilAborted(records, options.signal)
+    yield records
     left -= records.length
     after = next
   } while (after !== null && left > 0)

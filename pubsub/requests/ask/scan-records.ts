@@ -2,10 +2,11 @@
  * All records of a cache, from a node or from a client that holds nothing: shard by shard and by
  * key, each page answered by one holder of the shard. No node keeps anything in between.
  */
-import { untilAborted, type CallOptions } from '../../../engine/calls/call.js'
+import type { CallOptions } from '../../../engine/calls/call.js'
 import type { ReadContext } from '../../context.js'
 import { decodeRecords, type FoundRecord } from '../record-bytes.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
+import { eachRecord, type RecordPages } from './each-record.js'
 import { assertRuns } from './request-client.js'
 
 export interface ScanRecordsOptions extends CallOptions {
@@ -14,10 +15,17 @@ export interface ScanRecordsOptions extends CallOptions {
 }
 
 /** @throws UnavailableError or TimeoutError when no holder answers, AbortedError */
-export async function* scanRecords (
+export function scanRecords (
+  context: ReadContext,
+  options: ScanRecordsOptions
+): AsyncGenerator<FoundRecord, void, undefined> {
+  return eachRecord(context, scanPages(context, options), options.signal)
+}
+
+async function* scanPages (
   { router, requests, limits }: ReadContext,
   { node, ...bounds }: ScanRecordsOptions
-): AsyncGenerator<FoundRecord, void, undefined> {
+): RecordPages {
   if (router.isUnheard) await requests.heard(router, requests.begin(bounds))
   const { cache, topology } = router
   assertRuns(router, node)
@@ -32,7 +40,7 @@ export async function* scanRecords (
         ? requests.askHolder(router, group, 'scan', request, call)
         : requests.ask(node, 'scan', request, call))
       const records = decodeRecords(reply.records, limits.maxScanPage, limits)
-      yield* untilAborted(records, bounds.signal)
+      yield records
       after = records[records.length - 1]?.key ?? after
       isMore = reply.more
     }
