@@ -298,8 +298,11 @@ export class WriteDispatcher {
 
   /** Resolves when every write so far has ended. @throws WritesFailedError */
   async flush (): Promise<void> {
-    await this.#accounts.flush()
-    await this.#options.turns.giveWay(Infinity)
+    try {
+      await this.#accounts.flush()
+    } finally {
+      await this.#options.turns.giveWay(Infinity)
+    }
   }
 
   /** Resolves when every call so far that reads before it writes has made its write. */

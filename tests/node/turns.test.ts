@@ -100,6 +100,10 @@ for (
     }],
     ['flushes of nothing', node => node.cache('c').flush()],
     ['refused writes', node => node.cache('c').increment('k1', 'i').catch(() => {})],
+    ['flushes that fail', async node => {
+      void node.cache('c').increment('k1', 'i')
+      await node.cache('c').flush().catch(() => {})
+    }],
     ['scans', async node => {
       for await (const { key } of node.cache('c').scan()) key.trim()
     }],
