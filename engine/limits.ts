@@ -516,7 +516,7 @@ const usual = Object.freeze({
   maxQueryRecordsPerTurn: 500,
   /**
    * Records of a page that a scan or query hands to its caller between two looks at the clock.
-   * Handing out takes 2 microseconds for each, and the caller's loop adds its own.
+   * Nothing else runs while the caller's loop works on them.
    */
   maxRecordsPerPiece: 250,
   /**
