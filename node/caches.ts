@@ -89,7 +89,11 @@ export class Caches {
   }
 
   async #statusOf (node: string, options: CallOptions): Promise<NodeStatus> {
-    return await this.requests.ask(node, 'status', {}, this.requests.begin(options))
+    const { requests } = this
+    const call = requests.begin(options)
+    // A question that fails at once has given way all the same.
+    const ask = (): Promise<NodeStatus> => requests.ask(node, 'status', {}, call)
+    return await requests.inTurn(`status at ${node}`, call, ask)
   }
 
   /** @throws TypeError at once; rejects with ClosedError, TimeoutError, UnavailableError */

@@ -110,6 +110,15 @@ for (
     ['queries', async node => {
       for await (const { key } of node.cache('c').query({ i: { gte: 0 } })) key.trim()
     }],
+    ['scans of an unknown node', async node => {
+      await node.cache('c').scan({ node: 'b' }).next().catch(() => {})
+    }],
+    ['queries of an unknown node', async node => {
+      await node.cache('c').query({ i: 1 }, { node: 'b' }).next().catch(() => {})
+    }],
+    ['questions without any time', async node => {
+      await node.statusOf('b', { timeoutMs: 0 }).catch(() => {})
+    }],
     ['consumers', async node => {
       for await (const _ of node.cache('c').consume({ group: 'g', stopWhenIdleMs: 1e-9 })) return
     }]

@@ -17,7 +17,6 @@ import type { ReadContext } from '../../context.js'
 import { decodeRecords, type FoundRecord } from '../record-bytes.js'
 import type { ReadReply } from '../request-protocol.js'
 import { eachRecord, type RecordPages } from './each-record.js'
-import { assertRuns } from './request-client.js'
 
 /**
  * The place where a query goes on: with this shard, above this key. Plain data, good on every node
@@ -66,7 +65,7 @@ export async function readQueryPage (
   }
   const call = requests.begin(bounds)
   if (router.isUnheard) await requests.heard(router, call)
-  assertRuns(router, node)
+  if (node !== undefined) await requests.assertRuns(router, node, call)
   const { topology } = router
   checkPosition(after, topology)
   const records: FoundRecord[] = []

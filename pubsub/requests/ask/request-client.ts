@@ -28,14 +28,6 @@ export function assertNodeName (node: unknown): asserts node is string {
   throw new TypeError(`node must be the name of a node, got ${describe(node)}`)
 }
 
-/** @throws UnavailableError when the node that a reader names is not known to run the cache */
-export function assertRuns (router: Router, node: string | undefined): void {
-  if (node === undefined || router.knows(node)) return
-  throw new UnavailableError(
-    `${node} is not a node that runs cache ${router.cache}, as far as was heard`
-  )
-}
-
 /** Whether another holder may answer where one failed so, or the same one a little later. */
 export function mayBeAnswered (error: unknown): error is MillpondError {
   return error instanceof MillpondError && error.retryable && !(error instanceof AbortedError)
@@ -119,6 +111,18 @@ export class RequestClient {
       throw new EnvelopeError('shape', `${node} answered ${op} with something else`)
     }
     return parsed.output
+  }
+
+  /**
+   * It gives way first: a program may try again in a loop until the node is heard.
+   * @throws UnavailableError when the node that a reader names is not known to run the cache; as
+   *   inTurn does
+   */
+  async assertRuns (router: Router, node: string, call: Call): Promise<void> {
+    if (await this.inTurn(`a read at ${node}`, call, () => router.knows(node))) return
+    throw new UnavailableError(
+      `${node} is not a node that runs cache ${router.cache}, as far as was heard`
+    )
   }
 
   /**

@@ -7,7 +7,6 @@ import type { ReadContext } from '../../context.js'
 import { decodeRecords, type FoundRecord } from '../record-bytes.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
 import { eachRecord, type RecordPages } from './each-record.js'
-import { assertRuns } from './request-client.js'
 
 export interface ScanRecordsOptions extends CallOptions {
   /** Read this node's replica, and only the shards it holds; default: any holder of each shard. */
@@ -28,7 +27,7 @@ async function* scanPages (
 ): RecordPages {
   if (router.isUnheard) await requests.heard(router, requests.begin(bounds))
   const { cache, topology } = router
-  assertRuns(router, node)
+  if (node !== undefined) await requests.assertRuns(router, node, requests.begin(bounds))
   for (const shard of topology.allShards()) {
     const group = topology.groupOf(shard)
     if (node !== undefined && !router.isHeldAt(node, group)) continue
