@@ -1,7 +1,7 @@
 /**
  * The contract of nodes and clients with their users, whatever connects them. in-process.test.ts
  * and nats.test.ts run all of it, on real time with short intervals; tests that need faults run on
- * virtual time (faults.test.ts).
+ * virtual time (faults.long.ts).
  */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

@@ -1,12 +1,9 @@
 /**
- * The simulation finds planted bugs: a quick one here, more with `npm run test:real`
- * (run-mutants.long.ts), and all of them with `npm run sim -- --mutants`.
+ * The list of planted bugs. `npm run test:real` has the simulation find some of them
+ * (run-mutants.long.ts), and `npm run sim -- --mutants` all.
  */
 import test from 'ava'
 import { MUTANTS } from '../../../sim/mutants/mutants.js'
-import { areFound } from '../planted.js'
-
-areFound(['memory-counts-as-store'])
 
 test('at least ten planted bugs exist, each with its own name and a stated number of seeds', t => {
   t.true(MUTANTS.length >= 10)

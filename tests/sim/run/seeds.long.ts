@@ -7,6 +7,7 @@ import test from 'ava'
 import { SeedPool } from '../../../sim/many/seed-pool.js'
 import { planOf } from '../../../sim/plan/swarm.js'
 import { REGRESSIONS } from '../../../sim/run/regressions.js'
+import { runPlan } from '../../../sim/run/run-seed.js'
 import { holds } from '../holds.js'
 
 const SEEDS = 40
@@ -43,6 +44,13 @@ test('seeds with other fields than registers keep every invariant', async t => {
     []
   )
   t.deepEqual([...paces].sort((a, b) => a < b ? -1 : 1), ['collecting', 'fast', 'forgetting'])
+})
+
+test('a seed gives one run, also in another process', async t => {
+  const here = await runPlan(planOf(42, SHORT_MS))
+  const there = await pool.run({ seed: 42, safetyMs: SHORT_MS })
+  t.is(here.hash, there.hash)
+  t.is(here.events, there.events)
 })
 
 for (const { seed, what } of REGRESSIONS) {

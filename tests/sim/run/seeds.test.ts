@@ -2,8 +2,6 @@
 import { availableParallelism } from 'node:os'
 import test from 'ava'
 import { SeedPool } from '../../../sim/many/seed-pool.js'
-import { runPlan } from '../../../sim/run/run-seed.js'
-import { planOf } from '../../../sim/plan/swarm.js'
 import { holds } from '../holds.js'
 
 const SEEDS = [1001, 1002]
@@ -11,7 +9,6 @@ const SEEDS = [1001, 1002]
  * Shorter than by hand: `npm run sim` takes its time, these take part in every run of the tests.
  */
 const SAFETY_MS = 5000
-const SHORT_MS = 3000
 
 const pool = new SeedPool(availableParallelism())
 test.after.always(() => pool.close())
@@ -21,11 +18,4 @@ test(`seeds ${SEEDS.join(', ')} keep every invariant`, async t => {
     const { writes, events } = await holds(t, pool, seed, SAFETY_MS)
     t.true(writes > 0 && events > 1000, `seed ${seed} did next to nothing`)
   }
-})
-
-test('a seed gives one run, also in another process', async t => {
-  const here = await runPlan(planOf(42, SHORT_MS))
-  const there = await pool.run({ seed: 42, safetyMs: SHORT_MS })
-  t.is(here.hash, there.hash)
-  t.is(here.events, there.events)
 })
