@@ -120,6 +120,19 @@ export class Turns {
     if (this.isOver()) await this.nextForCall(timeoutMs)
   }
 
+  /**
+   * Ends as the call does, and gives way before. A call may end in many ways without having waited,
+   * and its program may repeat it at once.
+   * @param timeoutMs as for nextForCall. Default: 0, since the call may have used its time up
+   */
+  async atEnd<T> (call: Promise<T>, timeoutMs = 0): Promise<T> {
+    try {
+      return await call
+    } finally {
+      await this.giveWay(timeoutMs)
+    }
+  }
+
   /** Resolves in the next turn, after the messages and timers that are already due. */
   next (): Promise<void> {
     this.#beganMs ??= this.#begin(this.#ports.clock.monotonicMs())

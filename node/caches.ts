@@ -6,6 +6,7 @@ import { UnavailableError } from '../engine/errors.js'
 import { allOf } from '../engine/calls/all-of.js'
 import { checkCallOptions, type CallOptions } from '../engine/calls/call.js'
 import type { HybridClock } from '../engine/base/hlc.js'
+import { turnsOf } from '../engine/turns.js'
 import type { Membership } from '../replication/membership/membership.js'
 import type { Replicator } from '../replication/replicator.js'
 import { Router } from '../replication/membership/router.js'
@@ -85,15 +86,11 @@ export class Caches {
   statusOf (node: string, options: CallOptions = {}): Promise<NodeStatus> {
     assertNodeName(node)
     checkCallOptions(options, 'statusOf')
-    return this.#statusOf(node, options)
+    return turnsOf(this.#context.ports).atEnd(this.#statusOf(node, options))
   }
 
   async #statusOf (node: string, options: CallOptions): Promise<NodeStatus> {
-    const { requests } = this
-    const call = requests.begin(options)
-    // A question that fails at once has given way all the same.
-    const ask = (): Promise<NodeStatus> => requests.ask(node, 'status', {}, call)
-    return await requests.inTurn(`status at ${node}`, call, ask)
+    return await this.requests.ask(node, 'status', {}, this.requests.begin(options))
   }
 
   /** @throws TypeError at once; rejects with ClosedError, TimeoutError, UnavailableError */
@@ -104,7 +101,7 @@ export class Caches {
       )
     }
     checkCallOptions(options, 'forget')
-    return this.#forget(store, options)
+    return turnsOf(this.#context.ports).atEnd(this.#forget(store, options))
   }
 
   async #forget (store: string, options: CallOptions): Promise<ForgottenStore[]> {

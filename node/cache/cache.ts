@@ -41,6 +41,7 @@ export interface CacheRecord<F = Fields> {
 export interface ReadOptions extends CallOptions {
   /**
    * Read the replica of the node of this name, and only the shards it holds: to compare replicas.
+   * The read fails when the node goes away, or gives up a shard that is still to come.
    * Default: any holder of each shard, so that all records come.
    */
   readonly node?: string
@@ -95,6 +96,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
   }
 
   async #getLater (key: string, options: CallOptions): Promise<RecordOf<S> | undefined> {
+    if (options.signal?.aborted === true) await this.#turns.giveWay(0)
     const call = this.#options.readers.requests.begin(options)
     await unlessAborted(this.#turns.nextForCall(call.timeoutMs), call.signal, 'no')
     return await this.#get(key, options, call)
@@ -136,7 +138,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
     checkCallOptions(options, 'getMany')
     const { readers, local } = this.#options
     const records = getMany(readers, local, checkKeys(keys, readers.limits), options)
-    return records as Promise<Array<RecordOf<S> | undefined>>
+    return this.#turns.atEnd(records) as Promise<Array<RecordOf<S> | undefined>>
   }
 
   /** Whether there is such a record. Fails as get does. */
@@ -226,11 +228,8 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
     assertKnown(options, READ, 'scan')
     checkCall(options)
     if (options.node !== undefined) assertNodeName(options.node)
-    return scanRecords(this.#options.readers, readOptions(options, READ)) as AsyncGenerator<
-      CacheRecord<RecordOf<S>>,
-      void,
-      undefined
-    >
+    const records = scanRecords(this.#options.readers, readOptions(options, READ))
+    return records as AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined>
   }
 
   /**
@@ -253,15 +252,8 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
     // Asked for page by page, while the caller may change what it gave.
     const asked = structuredClone(where)
     parseWhere(asked, this.#options.readers.limits)
-    return queryRecords(
-      this.#options.readers,
-      asked,
-      readOptions(options, QUERY)
-    ) as AsyncGenerator<
-      CacheRecord<RecordOf<S>>,
-      void,
-      undefined
-    >
+    const records = queryRecords(this.#options.readers, asked, readOptions(options, QUERY))
+    return records as AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined>
   }
 
   /**
@@ -297,7 +289,8 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
     const { readers, readers: { limits } } = this.#options
     checkGroup(group, limits)
     checkCallOptions(options, 'forgetGroup')
-    return forgetGroup(readers, group, this.dispatcher.stamp(undefined).version, options)
+    const { version } = this.dispatcher.stamp(undefined)
+    return this.#turns.atEnd(forgetGroup(readers, group, version, options))
   }
 
   /**
@@ -310,7 +303,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
   flush (none?: never): Promise<void> {
     assertNoOptions(none, 'flush')
     this.#assertOpen()
-    return this.#flush()
+    return this.#turns.atEnd(this.#flush(), Infinity)
   }
 
   async #flush (): Promise<void> {

@@ -298,11 +298,7 @@ export class WriteDispatcher {
 
   /** Resolves when every write so far has ended. @throws WritesFailedError */
   async flush (): Promise<void> {
-    try {
-      await this.#accounts.flush()
-    } finally {
-      await this.#options.turns.giveWay(Infinity)
-    }
+    await this.#accounts.flush()
   }
 
   /** Resolves when every call so far that reads before it writes has made its write. */

@@ -8,6 +8,7 @@ import { assertNoOptions, type CallOptions } from '../../engine/calls/call.js'
 import { ConfigError, type NameTakenError } from '../../engine/errors.js'
 import { HybridClock } from '../../engine/base/hlc.js'
 import { Topology } from '../../engine/topology/topology.js'
+import { turnsOf } from '../../engine/turns.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 import { Membership } from '../../replication/membership/membership.js'
 import type { Replicator } from '../../replication/replicator.js'
@@ -262,7 +263,7 @@ export class LocalNode implements MillpondNode {
   }
 
   whenReady (options: CallOptions = {}): Promise<void> {
-    return this.#readiness.when(options)
+    return turnsOf(this.#context.ports).atEnd(this.#readiness.when(options))
   }
 
   statusOf (node: string, options?: CallOptions): Promise<NodeStatus> {

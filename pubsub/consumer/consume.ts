@@ -2,6 +2,7 @@
  * Consuming as a loop over batches. The consumer behind the loop is listed as long as it runs, and
  * says when and why it ends.
  */
+import { turnsOf } from '../../engine/turns.js'
 import type { ConsumerContext } from '../context.js'
 import type { EndReason } from '../events.js'
 import { Consumer } from './consumer.js'
@@ -47,5 +48,6 @@ async function* batchesOf (
   } finally {
     context.consumers.remove(consumer)
     consumer.close(why, problem)
+    await turnsOf(context.ports).giveWay(0) // as Turns.atEnd does for a promise
   }
 }

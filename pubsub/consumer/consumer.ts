@@ -181,7 +181,9 @@ export class Consumer implements LiveConsumer {
     if (changes.length === 0 && resets.length === 0) return null
     const cursors = this.#reader.uncommitted()
     const delivered = report.handOut(changes.length)
-    return { changes, resets, commit: options => this.#commit(cursors, delivered, options) }
+    const commit = (options?: CallOptions): Promise<void> =>
+      turnsOf(this.#scope.context.ports).atEnd(this.#commit(cursors, delivered, options))
+    return { changes, resets, commit }
   }
 
   async #commit (

@@ -220,10 +220,11 @@ export class Router {
     return node === self?.id ? self.incarnation : membership.members.get(node)?.incarnation
   }
 
-  /** Whether this node is known to run the cache. */
+  /** Whether this node is known to run the cache, with the settings that were heard of. */
   knows (node: string): boolean {
     const { membership, self } = this.#options
-    return node === self?.id || membership.members.get(node)?.caches[this.cache] !== undefined
+    const theirs = membership.members.get(node)?.caches[this.cache]
+    return node === self?.id || (theirs !== undefined && !this.isUnheard && this.#isOurs(theirs))
   }
 
   /** The digest of a placement group's shards at a node, as last heard from that node. */

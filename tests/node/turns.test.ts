@@ -87,6 +87,9 @@ test('awaited puts let flushes, commits and heartbeats have their turns (SPEC B6
   t.true(had(), `${puts} puts, ${JSON.stringify(counts)}`)
 })
 
+const ABORTED = { signal: AbortSignal.abort() }
+const refused = (call: Promise<unknown>): Promise<void> => call.then(() => {}, () => {})
+
 for (
   const [title, round] of [
     ['awaited gets', async node => {
@@ -119,6 +122,16 @@ for (
     ['questions without any time', async node => {
       await node.statusOf('b', { timeoutMs: 0 }).catch(() => {})
     }],
+    ['aborted gets', node => refused(node.cache('c').get('k1', ABORTED))],
+    ['aborted getMany', node => refused(node.cache('c').getMany(['k1'], ABORTED))],
+    ['aborted scans', node => refused(node.cache('c').scan(ABORTED).next())],
+    ['aborted queries', node => refused(node.cache('c').query({ i: 1 }, ABORTED).next())],
+    ['aborted forgetGroup', node => refused(node.cache('c').forgetGroup('g', ABORTED))],
+    ['aborted questions', node => refused(node.statusOf('a', ABORTED))],
+    ['aborted consumers', async node => {
+      await node.cache('c').consume({ group: 'g', ...ABORTED }).next()
+    }],
+    ['whenReady', node => node.whenReady()],
     ['consumers', async node => {
       for await (const _ of node.cache('c').consume({ group: 'g', stopWhenIdleMs: 1e-9 })) return
     }]
@@ -134,6 +147,20 @@ for (
     t.true(counts.beats - beats >= 3, `${rounds} rounds`)
   })
 }
+
+test('commits that are refused in a loop let heartbeats have their turns (SPEC B6)', async t => {
+  const { node, counts } = await watched(t)
+  await node.cache('c').put('k', { i: 1 })
+  for await (const batch of node.cache('c').consume({ group: 'g' })) {
+    const { beats } = counts
+    let rounds = 0
+    for (; rounds < READS_IN_VAIN && counts.beats - beats < 3; rounds++) {
+      await refused(batch.commit(ABORTED))
+    }
+    t.true(counts.beats - beats >= 3, `${rounds} rounds`)
+    break
+  }
+})
 
 test('a process killed in a loop of awaited puts loses only the last ones (SPEC S7)', async t => {
   const { node, disk, counts } = await watched(t)

@@ -18,11 +18,15 @@ export async function* eachRecord (
   signal: AbortSignal | undefined
 ): AsyncGenerator<FoundRecord, void, undefined> {
   const turns = turnsOf(ports)
-  for await (const page of pages) {
-    const pieces = piecesOf(page, limits.maxRecordsPerPiece)
-    for (const piece of pieces) {
-      if (pieces.length > 1 && turns.isOver()) await turns.next()
-      yield* untilAborted(piece, signal)
+  try {
+    for await (const page of pages) {
+      const pieces = piecesOf(page, limits.maxRecordsPerPiece)
+      for (const piece of pieces) {
+        if (pieces.length > 1 && turns.isOver()) await turns.next()
+        yield* untilAborted(piece, signal)
+      }
     }
+  } finally {
+    await turns.giveWay(0) // as Turns.atEnd does for a promise
   }
 }

@@ -17,6 +17,7 @@ import type { ReadContext } from '../../context.js'
 import { decodeRecords, type FoundRecord } from '../record-bytes.js'
 import type { ReadReply } from '../request-protocol.js'
 import { eachRecord, type RecordPages } from './each-record.js'
+import { NamedReplica } from './named-replica.js'
 
 /**
  * The place where a query goes on: with this shard, above this key. Plain data, good on every node
@@ -32,6 +33,13 @@ export interface FindPageOptions extends CallOptions {
   readonly limit?: number
   /** The `next` of the page before. */
   readonly after?: QueryPosition | null
+  /** The same for all pages of a query. Default: any holder of each shard is read. */
+  readonly replica?: NamedReplica
+}
+
+export interface QueryRecordsOptions extends CallOptions {
+  /** Most records of all pages. Default: all. */
+  readonly limit?: number
   /** Read this node's replica, and only the shards it holds; default: any holder of each shard. */
   readonly node?: string
 }
@@ -53,7 +61,7 @@ export interface FoundRecords {
 export async function readQueryPage (
   { router, requests, ports, limits }: ReadContext,
   where: Where,
-  { limit = limits.maxQueryPage, after = null, node, ...bounds }: FindPageOptions = {}
+  { limit = limits.maxQueryPage, after = null, replica, ...bounds }: FindPageOptions = {}
 ): Promise<FoundRecords> {
   parseWhere(where, limits)
   checkLimit(limit)
@@ -65,7 +73,6 @@ export async function readQueryPage (
   }
   const call = requests.begin(bounds)
   if (router.isUnheard) await requests.heard(router, call)
-  if (node !== undefined) await requests.assertRuns(router, node, call)
   const { topology } = router
   checkPosition(after, topology)
   const records: FoundRecord[] = []
@@ -75,7 +82,7 @@ export async function readQueryPage (
   while (position !== null && records.length < limit && bytes < limits.maxPollReplyBytes) {
     const { shard: from, after: above }: QueryPosition = position
     const group = topology.groupOf(from)
-    if (node !== undefined && !router.isHeldAt(node, group)) {
+    if (replica?.holds(group) === false) {
       position = firstOf(group + 1, topology)
       continue
     }
@@ -88,9 +95,9 @@ export async function readQueryPage (
       after: above,
       limit: limit - records.length
     }
-    const reply: ReadReply<'find'> = await (node === undefined
+    const reply: ReadReply<'find'> = await (replica === undefined
       ? requests.askHolder(router, group, 'find', request, call)
-      : requests.ask(node, 'find', request, call))
+      : requests.ask(replica.node, 'find', request, call))
     looked += reply.looked
     // A node that asks itself waits for no message. Without a pause, nothing else would run before
     // the page is full. To decode the records costs as much as to find them.
@@ -116,7 +123,7 @@ export async function readQueryPage (
 export function queryRecords (
   context: ReadContext,
   where: Where,
-  options: Omit<FindPageOptions, 'after'> = {}
+  options: QueryRecordsOptions = {}
 ): AsyncGenerator<FoundRecord, void, undefined> {
   return eachRecord(context, queryPages(context, where, options), options.signal)
 }
@@ -124,16 +131,18 @@ export function queryRecords (
 async function* queryPages (
   context: ReadContext,
   where: Where,
-  { limit, ...options }: Omit<FindPageOptions, 'after'>
+  { limit, node, ...bounds }: QueryRecordsOptions
 ): RecordPages {
   if (limit !== undefined) checkLimit(limit)
+  const named = node === undefined ? {} : { replica: new NamedReplica(context.router, node) }
   let left = limit ?? Infinity
   let after: QueryPosition | null = null
   do {
     const { records, next }: FoundRecords = await readQueryPage(context, where, {
       limit: Math.min(left, context.limits.maxQueryPage),
       after,
-      ...options
+      ...named,
+      ...bounds
     })
     yield records
     left -= records.length

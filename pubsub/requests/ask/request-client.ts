@@ -3,8 +3,8 @@
  * next one is asked, and all of them again for a while.
  */
 import { pause } from '../../../engine/base/pause.js'
-import { AbortedError, ClosedError, EnvelopeError, MillpondError, TimeoutError,
-  UnavailableError } from '../../../engine/errors.js'
+import { AbortedError, ClosedError, EnvelopeError, MillpondError,
+  TimeoutError } from '../../../engine/errors.js'
 import { describe } from '../../../engine/checks/plain.js'
 import type { Limits } from '../../../engine/limits.js'
 import type { Ports } from '../../../engine/ports.js'
@@ -111,18 +111,6 @@ export class RequestClient {
       throw new EnvelopeError('shape', `${node} answered ${op} with something else`)
     }
     return parsed.output
-  }
-
-  /**
-   * It gives way first: a program may try again in a loop until the node is heard.
-   * @throws UnavailableError when the node that a reader names is not known to run the cache; as
-   *   inTurn does
-   */
-  async assertRuns (router: Router, node: string, call: Call): Promise<void> {
-    if (await this.inTurn(`a read at ${node}`, call, () => router.knows(node))) return
-    throw new UnavailableError(
-      `${node} is not a node that runs cache ${router.cache}, as far as was heard`
-    )
   }
 
   /**

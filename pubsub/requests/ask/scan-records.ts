@@ -7,6 +7,7 @@ import type { ReadContext } from '../../context.js'
 import { decodeRecords, type FoundRecord } from '../record-bytes.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
 import { eachRecord, type RecordPages } from './each-record.js'
+import { NamedReplica } from './named-replica.js'
 
 export interface ScanRecordsOptions extends CallOptions {
   /** Read this node's replica, and only the shards it holds; default: any holder of each shard. */
@@ -27,10 +28,10 @@ async function* scanPages (
 ): RecordPages {
   if (router.isUnheard) await requests.heard(router, requests.begin(bounds))
   const { cache, topology } = router
-  if (node !== undefined) await requests.assertRuns(router, node, requests.begin(bounds))
+  const replica = node === undefined ? undefined : new NamedReplica(router, node)
   for (const shard of topology.allShards()) {
     const group = topology.groupOf(shard)
-    if (node !== undefined && !router.isHeldAt(node, group)) continue
+    if (replica?.holds(group) === false) continue
     let after: string | null = null
     for (let isMore = true; isMore;) {
       const request: Asked<'scan'> = { cache, shard, after, limit: limits.maxScanPage }

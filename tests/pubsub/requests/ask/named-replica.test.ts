@@ -1,0 +1,25 @@
+/** Reads of one node's replica, while that node goes away. */
+import test from 'ava'
+import { startCluster } from '../../../support/cluster.js'
+
+const RECORDS = 200
+
+for (const how of ['killed', 'closed'] as const) {
+  test(`a scan at a node that is ${how} meanwhile fails, and does not end (SPEC C9)`, async t => {
+    const cluster = await startCluster(t, ['a', 'b'])
+    const { time } = cluster
+    const cache = await cluster.client('reader')
+    const keys = Array.from({ length: RECORDS }, (_, i) => `k${i}`)
+    await time.wait(Promise.all(keys.map(key => cache.put(key, { key }, { ack: 'all' }))))
+    t.is((await cluster.scan(cache, 'b')).size, RECORDS)
+    const records = cache.scan({ node: 'b' })
+    await time.wait(records.next())
+    if (how === 'killed') cluster.kill('b')
+    else await cluster.close('b')
+    await time.advance(30_000)
+    const rest = async (): Promise<void> => {
+      for await (const { key } of records) key.trim()
+    }
+    await t.throwsAsync(time.wait(rest()), { code: 'UNAVAILABLE' })
+  })
+}
