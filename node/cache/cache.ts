@@ -40,8 +40,8 @@ export interface CacheRecord<F = Fields> {
  */
 export interface ReadOptions extends CallOptions {
   /**
-   * Read the replica of the node of this name, and only the shards it holds: to compare replicas.
-   * The read fails when the node goes away, or gives up a shard that is still to come.
+   * Read the replica of the node of this name, to compare replicas: only the shards that it held
+   * by the last heartbeat heard. The read fails when the node goes away, or gives one of them up.
    * Default: any holder of each shard, so that all records come.
    */
   readonly node?: string
