@@ -5,7 +5,7 @@ import { startCluster } from '../../../support/cluster.js'
 const RECORDS = 200
 
 for (const how of ['killed', 'closed'] as const) {
-  test(`a scan at a node that is ${how} meanwhile fails, and does not end (SPEC C9)`, async t => {
+  test(`a scan at a node that is ${how} meanwhile ends with an error (SPEC C9)`, async t => {
     const cluster = await startCluster(t, ['a', 'b'])
     const { time } = cluster
     const cache = await cluster.client('reader')

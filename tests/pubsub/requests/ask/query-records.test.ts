@@ -252,19 +252,18 @@ test('one node can be asked for what it holds itself', async t => {
 })
 
 test('a query at a node reads the placement groups that it held at first (SPEC C9)', async t => {
-  const { fill, reader, replicas, time } = await open(t)
+  const { fill, all, reader, time } = await open(t)
   await fill(300)
+  const whole = await all({ price: { gte: 0 } }, { node: 'b' })
+  t.true(whole.length > 10)
   const paged = { ...reader, limits: { ...limits, maxQueryPage: 10 } }
   const records = queryRecords(paged, { price: { gte: 0 } }, { node: 'b' })
   await time.wait(records.next())
-  const { held } = (replicas[1] as Replica).replicator
-  const groups = [0, 1, 2, 3].filter(group => held.has(group))
-  t.true(groups.length > 0)
   // The reader's view alone changes, as when the node hands its placement groups over.
   reader.router.isHeldAt = () => false
   let count = 1
   while ((await time.wait(records.next())).done !== true) count++
-  t.true(count > 10, `${count} records`)
+  t.is(count, whole.length)
 })
 
 test('a query that cannot be asked is refused before any node is asked', async t => {
