@@ -1,7 +1,7 @@
 /**
  * The replica that a scan or query reads at a named node. Its placement groups are taken from the
- * view once, at the beginning. A node that goes away later is asked for them all the same, and the
- * read fails: by a later view it would hold nothing, and the read would end as if it were whole.
+ * view once, at the beginning. The read fails when the node gives one up or goes away: by a later
+ * view it would hold less, and the read would end as if it were whole.
  */
 import { UnavailableError } from '../../../engine/errors.js'
 import type { Router } from '../../../replication/membership/router.js'
@@ -17,15 +17,11 @@ export class NamedReplica {
   }
 
   /**
-   * Whether the node held the placement group when this was first asked.
-   * @throws UnavailableError when the node was not known to run the cache then
+   * Whether the node held the placement group when this was first asked. Ask before each request:
+   * a node that has begun anew with other settings has other keys in the same shards.
+   * @throws UnavailableError when the node is not known to run the cache as it was heard of
    */
   holds (group: number): boolean {
-    this.#groups ??= this.#groupsNow()
-    return this.#groups.has(group)
-  }
-
-  #groupsNow (): ReadonlySet<number> {
     const { node } = this
     const router = this.#router
     if (!router.knows(node)) {
@@ -33,6 +29,9 @@ export class NamedReplica {
         `${node} is not a node that runs cache ${router.cache}, as far as was heard`
       )
     }
-    return new Set([...router.topology.allGroups()].filter(group => router.isHeldAt(node, group)))
+    this.#groups ??= new Set(
+      [...router.topology.allGroups()].filter(each => router.isHeldAt(node, each))
+    )
+    return this.#groups.has(group)
   }
 }

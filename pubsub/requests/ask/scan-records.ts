@@ -31,9 +31,8 @@ async function* scanPages (
   const replica = node === undefined ? undefined : new NamedReplica(router, node)
   for (const shard of topology.allShards()) {
     const group = topology.groupOf(shard)
-    if (replica?.holds(group) === false) continue
     let after: string | null = null
-    for (let isMore = true; isMore;) {
+    for (let isMore = true; isMore && replica?.holds(group) !== false;) {
       const request: Asked<'scan'> = { cache, shard, after, limit: limits.maxScanPage }
       const call = requests.begin(bounds)
       const reply: ReadReply<'scan'> = await (node === undefined

@@ -119,6 +119,21 @@ test('a client and its consumer go on with a cache that was removed and put back
   await time.wait(consumer.ended)
 })
 
+test('a scan at a node fails when the cache begins anew there meanwhile (SPEC C9)', async t => {
+  const cluster = new Cluster(t)
+  const { time } = cluster
+  await cluster.startNode('a', BOTH)
+  const cache = await cluster.client('far')
+  await time.wait(cache.put('k', { n: 1 }))
+  const records = cache.scan({ node: 'a' })
+  await time.wait(records.next())
+  await cluster.close('a')
+  cluster.disks.clear()
+  await cluster.startNode('a', { caches: { [CACHE]: { ...SHAPE, shards: 16 } } })
+  await time.wait(cluster.node('a').whenReady())
+  await t.throwsAsync(time.wait(records.next()), { code: 'UNAVAILABLE' })
+})
+
 test('a client hears that a cache has begun anew with other settings', async t => {
   const cluster = new Cluster(t)
   await cluster.startNode('a', BOTH)
