@@ -23,6 +23,11 @@ export interface TopologyShape {
   readonly groups: number
 }
 
+/** Whether both put every key into the same shard and placement group. */
+export function isSameTopology (a: TopologyShape, b: TopologyShape): boolean {
+  return a.shards === b.shards && a.groups === b.groups
+}
+
 export class Topology {
   readonly #shards: number
   readonly #groups: number
@@ -32,6 +37,11 @@ export class Topology {
   constructor ({ shards, groups }: TopologyShape) {
     this.#shards = shards
     this.#groups = groups
+  }
+
+  /** The settings that this topology was made from. */
+  get shape (): TopologyShape {
+    return { shards: this.#shards, groups: this.#groups }
   }
 
   /** The shard of a key. */

@@ -41,7 +41,7 @@ export interface CacheRecord<F = Fields> {
 export interface ReadOptions extends CallOptions {
   /**
    * Read the replica of the node of this name, to compare replicas: only the shards that it held
-   * by the last heartbeat heard. The read fails when the node goes away, or gives one of them up.
+   * when the read began. The read fails when the node goes away, or gives one of them up.
    * Default: any holder of each shard, so that all records come.
    */
   readonly node?: string

@@ -87,6 +87,7 @@ export class ShardReader {
         'poll',
         {
           cache: router.cache,
+          shape: router.topology.shape,
           limit,
           shards: shards.map(shard => [shard, positions.cursor(shard)])
         },

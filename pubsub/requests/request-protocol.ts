@@ -11,6 +11,11 @@ import { NodeStatus } from './status-protocol.js'
 const cache = v.string()
 const group = v.count
 const shard = v.count
+/**
+ * The settings by which the reader numbers shards. A node that has begun anew with others refuses
+ * the request: its shards of these numbers have other keys. Without them nothing is checked.
+ */
+const shape = v.optional(v.object({ shards: v.count, groups: v.count }))
 /** Checked in full where it is answered. */
 const where = v.custom<Where>(value => typeof value === 'object' && value !== null)
 
@@ -28,6 +33,7 @@ export function requestWithin (limits: Limits) {
     v.object({
       op: v.literal('poll'),
       cache,
+      shape,
       limit: upTo(limits.maxPollLimit),
       maxBytes: v.optional(v.count),
       shards: few(v.tuple([shard, v.nullable(v.bytes)]))
@@ -53,6 +59,7 @@ export function requestWithin (limits: Limits) {
     v.object({
       op: v.literal('scan'),
       cache,
+      shape,
       shard,
       after: v.nullable(v.string()),
       limit: upTo(limits.maxScanPage)
@@ -64,11 +71,14 @@ export function requestWithin (limits: Limits) {
     v.object({
       op: v.literal('find'),
       cache,
+      shape,
       where,
       shards: few(shard),
       after: v.nullable(v.string()),
       limit: upTo(limits.maxQueryPage)
     }),
+    /** The placement groups that the node holds, in any phase. */
+    v.object({ op: v.literal('held'), cache, shape }),
     /** A store will not come back, by its id or the name of its node: nothing waits for it. */
     v.object({ op: v.literal('forget'), cache, store: v.string() }),
     v.object({ op: v.literal('status') })
@@ -85,6 +95,7 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   commit: true,
   scan: false,
   find: false,
+  held: false,
   forget: true,
   status: false
 }
@@ -134,6 +145,7 @@ export const ReadReplies = {
     next: v.nullable(v.object({ shard, after: v.nullable(v.string()) })),
     looked: v.count
   }),
+  held: v.array(group),
   /** The stores that the node had waited for: their ids, and the names of their nodes. */
   forget: v.array(v.object({ id: v.string(), node: v.string() })),
   status: NodeStatus

@@ -3,7 +3,7 @@
  * nodes and on clients, which hold nothing.
  */
 import { UnavailableError } from '../../engine/errors.js'
-import { Topology } from '../../engine/topology/topology.js'
+import { isSameTopology, Topology, type TopologyShape } from '../../engine/topology/topology.js'
 import type { CacheShape } from './cache-shape.js'
 import { cachesRunBy } from './heartbeat.js'
 import { isProven, type Phase } from './phase-names.js'
@@ -34,17 +34,20 @@ export interface RouterOptions {
   readonly self?: Self
 }
 
+/** The cache has these settings by now, and the reader goes by others. */
+export function begunAnew (cache: string, { shards, groups }: TopologyShape): UnavailableError {
+  return new UnavailableError(
+    `${cache} has begun anew with ${shards} shards in ${groups} placement groups since this ` +
+      'process heard of it: connect again'
+  )
+}
+
 /** No node in view holds these placement groups, of which there is at least one. */
 export function noHolder (
   { cache, newShape }: Pick<Router, 'cache' | 'newShape'>,
   [first, ...others]: readonly number[]
 ): UnavailableError {
-  if (newShape !== undefined) {
-    return new UnavailableError(
-      `${cache} has begun anew with ${newShape.shards} shards in ${newShape.groups} placement ` +
-        'groups since this process heard of it: connect again'
-    )
-  }
+  if (newShape !== undefined) return begunAnew(cache, newShape)
   const more = others.length === 0 ? '' : ` and ${others.length} others`
   return new UnavailableError(
     `no node that holds placement group ${first}${more} of ${cache} is reachable`
@@ -106,8 +109,8 @@ export class Router {
     return shapes.some(each => this.#isOurs(each)) ? undefined : shapes[0]
   }
 
-  #isOurs ({ shards, groups }: CacheShape): boolean {
-    return shards === this.#shape?.shards && groups === this.#shape.groups
+  #isOurs (theirs: CacheShape): boolean {
+    return this.#shape !== undefined && isSameTopology(this.#shape, theirs)
   }
 
   /**
@@ -139,14 +142,6 @@ export class Router {
     let holders = this.#holders.get(group)
     if (holders === undefined) this.#holders.set(group, holders = this.#rankHolders(group))
     return holders
-  }
-
-  /** Whether the node holds the placement group, in any phase. */
-  isHeldAt (node: string, group: number): boolean {
-    this.#look()
-    const { self } = this.#options
-    return (node === self?.id ? self.phase(group) : this.#phases.get(group)?.get(node)) !==
-      undefined
   }
 
   /** The placement groups that no node in view holds, ascending. */
@@ -220,11 +215,10 @@ export class Router {
     return node === self?.id ? self.incarnation : membership.members.get(node)?.incarnation
   }
 
-  /** Whether this node is known to run the cache, with the settings that were heard of. */
+  /** Whether this node is known to run the cache, with whatever settings. */
   knows (node: string): boolean {
     const { membership, self } = this.#options
-    const theirs = membership.members.get(node)?.caches[this.cache]
-    return node === self?.id || (theirs !== undefined && !this.isUnheard && this.#isOurs(theirs))
+    return node === self?.id || membership.members.get(node)?.caches[this.cache] !== undefined
   }
 
   /** The digest of a placement group's shards at a node, as last heard from that node. */

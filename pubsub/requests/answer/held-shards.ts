@@ -1,7 +1,14 @@
 /** Whether this node may answer for a shard: another holder is asked where it may not. */
 import { UnavailableError } from '../../../engine/errors.js'
+import { isSameTopology, type TopologyShape } from '../../../engine/topology/topology.js'
 import { isProven } from '../../../replication/membership/phase-names.js'
+import { begunAnew } from '../../../replication/membership/router.js'
 import type { Replicator } from '../../../replication/replicator.js'
+
+/** @throws UnavailableError when the reader puts keys into other shards than this node does */
+export function assertShape ({ cache, topology }: Replicator, theirs: TopologyShape): void {
+  if (!isSameTopology(topology.shape, theirs)) throw begunAnew(cache, topology.shape)
+}
 
 /** @throws UnavailableError when this node does not hold the shard's placement group */
 export function assertHeld (replicator: Replicator, shard: number): void {

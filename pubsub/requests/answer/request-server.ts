@@ -11,6 +11,7 @@ import { queryPage } from './query-page.js'
 import { getRecords, scanShard } from './get-and-scan.js'
 import { commitCursors, committedCursors } from './committed.js'
 import { digests } from './digests.js'
+import { assertShape } from './held-shards.js'
 import { poll } from './poll.js'
 import { requestWithin, type ReadReply, type ReadRequest } from '../request-protocol.js'
 import type { NodeStatus } from '../status-protocol.js'
@@ -43,6 +44,7 @@ export class RequestServer {
     const request = parsed.output
     if (request.op === 'status') return status()
     const replicator = replicatorOf(request.cache)
+    if ('shape' in request && request.shape !== undefined) assertShape(replicator, request.shape)
     switch (request.op) {
       case 'get':
         return getRecords(replicator, request, limits)
@@ -58,6 +60,8 @@ export class RequestServer {
         return scanShard(replicator, request, limits)
       case 'find':
         return queryPage(replicator, request, limits)
+      case 'held':
+        return replicator.held.all
       case 'forget':
         return replicator.giveUpStore(request.store)
     }

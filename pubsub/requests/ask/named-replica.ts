@@ -1,37 +1,36 @@
 /**
- * The replica that a scan or query reads at a named node. Its placement groups are taken from the
- * view once, at the beginning. The read fails when the node gives one up or goes away: by a later
- * view it would hold less, and the read would end as if it were whole.
+ * The replica that a scan or query reads at a named node. The node is asked for its placement
+ * groups once, at the beginning: the last heartbeat heard may be old. The read fails when the node
+ * gives one up or goes away: by a later answer it would hold less, and the read would seem whole.
  */
+import type { Call } from '../../../engine/calls/call.js'
 import { UnavailableError } from '../../../engine/errors.js'
-import type { Router } from '../../../replication/membership/router.js'
+import type { ReadContext } from '../../context.js'
 
 export class NamedReplica {
   readonly node: string
-  readonly #router: Router
+  readonly #context: ReadContext
   #groups: ReadonlySet<number> | undefined
 
-  constructor (router: Router, node: string) {
-    this.#router = router
+  constructor (context: ReadContext, node: string) {
+    this.#context = context
     this.node = node
   }
 
   /**
-   * Whether the node held the placement group when this was first asked. Ask before each request:
-   * a node that has begun anew with other settings has other keys in the same shards.
-   * @throws UnavailableError when the node is not known to run the cache as it was heard of
+   * The placement groups that the node held when this was first asked.
+   * @throws UnavailableError when the node is not known to run the cache; as RequestClient.ask
    */
-  holds (group: number): boolean {
+  async groups (call: Call): Promise<ReadonlySet<number>> {
     const { node } = this
-    const router = this.#router
+    const { router, requests } = this.#context
+    const { cache, topology: { shape } } = router
     if (!router.knows(node)) {
       throw new UnavailableError(
-        `${node} is not a node that runs cache ${router.cache}, as far as was heard`
+        `${node} is not a node that runs cache ${cache}, as far as was heard`
       )
     }
-    this.#groups ??= new Set(
-      [...router.topology.allGroups()].filter(each => router.isHeldAt(node, each))
-    )
-    return this.#groups.has(group)
+    this.#groups ??= new Set(await requests.ask(node, 'held', { cache, shape }, call))
+    return this.#groups
   }
 }

@@ -75,6 +75,7 @@ export async function readQueryPage (
   if (router.isUnheard) await requests.heard(router, call)
   const { topology } = router
   checkPosition(after, topology)
+  const held = replica === undefined ? undefined : await replica.groups(call)
   const records: FoundRecord[] = []
   let bytes = 0
   let looked = 0
@@ -82,7 +83,7 @@ export async function readQueryPage (
   while (position !== null && records.length < limit && bytes < limits.maxPollReplyBytes) {
     const { shard: from, after: above }: QueryPosition = position
     const group = topology.groupOf(from)
-    if (replica?.holds(group) === false) {
+    if (held?.has(group) === false) {
       position = firstOf(group + 1, topology)
       continue
     }
@@ -90,6 +91,7 @@ export async function readQueryPage (
     const shards = left.slice(0, limits.maxItemsPerRequest)
     const request = {
       cache: router.cache,
+      shape: topology.shape,
       where,
       shards,
       after: above,
@@ -134,7 +136,7 @@ async function* queryPages (
   { limit, node, ...bounds }: QueryRecordsOptions
 ): RecordPages {
   if (limit !== undefined) checkLimit(limit)
-  const named = node === undefined ? {} : { replica: new NamedReplica(context.router, node) }
+  const named = node === undefined ? {} : { replica: new NamedReplica(context, node) }
   let left = limit ?? Infinity
   let after: QueryPosition | null = null
   do {

@@ -2,7 +2,7 @@
  * All records of a cache, from a node or from a client that holds nothing: shard by shard and by
  * key, each page answered by one holder of the shard. No node keeps anything in between.
  */
-import type { CallOptions } from '../../../engine/calls/call.js'
+import type { Call, CallOptions } from '../../../engine/calls/call.js'
 import type { ReadContext } from '../../context.js'
 import { decodeRecords, type FoundRecord } from '../record-bytes.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
@@ -23,18 +23,24 @@ export function scanRecords (
 }
 
 async function* scanPages (
-  { router, requests, limits }: ReadContext,
+  context: ReadContext,
   { node, ...bounds }: ScanRecordsOptions
 ): RecordPages {
-  if (router.isUnheard) await requests.heard(router, requests.begin(bounds))
+  const { router, requests, limits } = context
+  // The first page has one time for all that it needs.
+  let first: Call | undefined = requests.begin(bounds)
+  if (router.isUnheard) await requests.heard(router, first)
   const { cache, topology } = router
-  const replica = node === undefined ? undefined : new NamedReplica(router, node)
+  const { shape } = topology
+  const held = node === undefined ? undefined : await new NamedReplica(context, node).groups(first)
   for (const shard of topology.allShards()) {
     const group = topology.groupOf(shard)
+    if (held?.has(group) === false) continue
     let after: string | null = null
-    for (let isMore = true; isMore && replica?.holds(group) !== false;) {
-      const request: Asked<'scan'> = { cache, shard, after, limit: limits.maxScanPage }
-      const call = requests.begin(bounds)
+    for (let isMore = true; isMore;) {
+      const request: Asked<'scan'> = { cache, shape, shard, after, limit: limits.maxScanPage }
+      const call = first ?? requests.begin(bounds)
+      first = undefined
       const reply: ReadReply<'scan'> = await (node === undefined
         ? requests.askHolder(router, group, 'scan', request, call)
         : requests.ask(node, 'scan', request, call))

@@ -251,19 +251,16 @@ test('one node can be asked for what it holds itself', async t => {
   })
 })
 
-test('a query at a node reads the placement groups that it held at first (SPEC C9)', async t => {
-  const { fill, all, reader, time } = await open(t)
+test('a query at a node fails when the node gives up a placement group (SPEC C9)', async t => {
+  const { fill, reader, time, replicas } = await open(t)
   await fill(300)
-  const whole = await all({ price: { gte: 0 } }, { node: 'b' })
-  t.true(whole.length > 10)
-  const paged = { ...reader, limits: { ...limits, maxQueryPage: 10 } }
+  const { held } = (replicas[1] as Replica).replicator
+  const paged = { ...reader, limits: { ...limits, maxQueryPage: 1 } }
   const records = queryRecords(paged, { price: { gte: 0 } }, { node: 'b' })
   await time.wait(records.next())
-  // The reader's view alone changes, as when the node hands its placement groups over.
-  reader.router.isHeldAt = () => false
-  let count = 1
-  while ((await time.wait(records.next())).done !== true) count++
-  t.is(count, whole.length)
+  held.has = () => false
+  Object.defineProperty(held, 'all', { value: [] })
+  await t.throwsAsync(time.wait(records.next()), { message: /does not hold shard/ })
 })
 
 test('a query that cannot be asked is refused before any node is asked', async t => {
