@@ -41,8 +41,8 @@ export interface CacheRecord<F = Fields> {
 export interface ReadOptions extends CallOptions {
   /**
    * Read the replica of the node of this name, to compare replicas: only the shards that it held
-   * when the read began. The read fails when the node goes away, or gives one of them up.
-   * Default: any holder of each shard, so that all records come.
+   * when the read began, but for `stray` ones. A page fails when the node is away, still fetches
+   * the shard, or has given it up. Default: any holder of each shard, so that all records come.
    */
   readonly node?: string
 }

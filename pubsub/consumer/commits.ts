@@ -37,6 +37,7 @@ export class Commits {
   ): Promise<{ readonly cursors: ShardCursor[], readonly left: number[] }> {
     const { context: { router, requests, limits }, holders, consumerGroup, report, ending } =
       this.#scope
+    const { cache, topology: { shape } } = router
     const cursors: ShardCursor[] = []
     const shardsOf = (some: readonly number[]) =>
       some.flatMap(group => router.topology.shardsOf(group))
@@ -50,7 +51,7 @@ export class Commits {
             const answer = await requests.ask(
               holder,
               'cursors',
-              { cache: router.cache, consumerGroup, groups: asked, from: found.length },
+              { cache, shape, consumerGroup, groups: asked, from: found.length },
               call ?? requests.begin({ signal: ending })
             )
             for (const cursor of answer) found.push(cursor)
@@ -135,9 +136,10 @@ export class Commits {
   }
 
   #commitOf (cursors: readonly ShardCursor[]): Asked<'commit'> {
-    const { context: { router: { cache } }, consumerGroup } = this.#scope
+    const { context: { router: { cache, topology } }, consumerGroup } = this.#scope
     return {
       cache,
+      shape: topology.shape,
       consumerGroup,
       cursors: cursors.map(([shard, cursor]): [number, Uint8Array] => [shard, cursor])
     }

@@ -13,7 +13,7 @@
 import { everyStep } from '../../engine/base/every-step.js'
 import { hintCheckIntervalMs, intervals, stalledPatienceMs } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
-import { noHolder } from '../../replication/membership/router.js'
+import { begunAnew } from '../../replication/membership/router.js'
 import type { ConsumerContext } from '../context.js'
 import type { EndReason } from '../events.js'
 import { ChangeWatch } from '../hints/change-watch.js'
@@ -124,16 +124,23 @@ export class Consumer implements LiveConsumer {
         if (this.#reader.resume(shard, cursor)) committedShards++
       }
       if (left.length === 0 || this.#closed) return committedShards
+      this.#assertSameShards()
       waiting = left
       await this.#wake.sleep(intervals.consumerRetryMs)
     }
   }
 
+  /** @throws UnavailableError when the cache has begun anew: no holder of its old shards comes */
+  #assertSameShards (): void {
+    const { cache, newShape } = this.#scope.context.router
+    if (newShape !== undefined) throw begunAnew(cache, newShape)
+  }
+
   /** The next batch with something in it, or at the end why there is none. */
   async next (): Promise<ConsumedBatch | EndReason> {
     while (!this.#closed) {
-      const { context: { pace, router }, positions, behindShards } = this.#scope
-      if (router.newShape !== undefined) throw noHolder(router, [0]) // its shards are no more
+      const { context: { pace }, positions, behindShards } = this.#scope
+      this.#assertSameShards()
       if (positions.isClean) {
         if (this.#idleLeftMs <= 0) return 'idle'
         await this.#wake.wait(Math.min(this.#idleLeftMs, hintCheckIntervalMs(pace())))

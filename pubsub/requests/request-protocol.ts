@@ -44,6 +44,7 @@ export function requestWithin (limits: Limits) {
     v.object({
       op: v.literal('cursors'),
       cache,
+      shape,
       consumerGroup: v.string(),
       groups: few(group),
       /** How many of them the asker has. */
@@ -52,6 +53,7 @@ export function requestWithin (limits: Limits) {
     v.object({
       op: v.literal('commit'),
       cache,
+      shape,
       consumerGroup: v.string(),
       cursors: few(v.tuple([shard, v.bytes]))
     }),
@@ -77,7 +79,7 @@ export function requestWithin (limits: Limits) {
       after: v.nullable(v.string()),
       limit: upTo(limits.maxQueryPage)
     }),
-    /** The placement groups that the node holds, in any phase. */
+    /** The placement groups that the node is a replica of (answer/held-shards.ts). */
     v.object({ op: v.literal('held'), cache, shape }),
     /** A store will not come back, by its id or the name of its node: nothing waits for it. */
     v.object({ op: v.literal('forget'), cache, store: v.string() }),

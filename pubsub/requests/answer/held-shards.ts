@@ -10,6 +10,14 @@ export function assertShape ({ cache, topology }: Replicator, theirs: TopologySh
   if (!isSameTopology(topology.shape, theirs)) throw begunAnew(cache, topology.shape)
 }
 
+/**
+ * The placement groups that a read at this node goes through. A stray one is left out: it belongs
+ * to other nodes, and this node waits to give it up and will not be able to answer for it.
+ */
+export function replicaGroups ({ held }: Replicator): number[] {
+  return held.all.filter(group => held.phase(group) !== 'stray')
+}
+
 /** @throws UnavailableError when this node does not hold the shard's placement group */
 export function assertHeld (replicator: Replicator, shard: number): void {
   const { topology, held } = replicator

@@ -11,7 +11,7 @@ import { queryPage } from './query-page.js'
 import { getRecords, scanShard } from './get-and-scan.js'
 import { commitCursors, committedCursors } from './committed.js'
 import { digests } from './digests.js'
-import { assertShape } from './held-shards.js'
+import { assertShape, replicaGroups } from './held-shards.js'
 import { poll } from './poll.js'
 import { requestWithin, type ReadReply, type ReadRequest } from '../request-protocol.js'
 import type { NodeStatus } from '../status-protocol.js'
@@ -61,7 +61,7 @@ export class RequestServer {
       case 'find':
         return queryPage(replicator, request, limits)
       case 'held':
-        return replicator.held.all
+        return replicaGroups(replicator)
       case 'forget':
         return replicator.giveUpStore(request.store)
     }

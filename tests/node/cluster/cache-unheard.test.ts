@@ -150,5 +150,7 @@ test('a client hears that a cache has begun anew with other settings', async t =
   // A scan at that node finds no placement group of the old settings, and must not seem empty.
   await t.throwsAsync(cluster.time.wait(cache.scan({ node: 'a' }).next()), { code: 'UNAVAILABLE' })
   await t.throwsAsync(cluster.time.wait(consumer.ended), { message: /connect again/ })
+  const late = consumed(cache, 'late', new AbortController().signal)
+  await t.throwsAsync(cluster.time.wait(late.ended), { message: /connect again/ })
   t.is(await cluster.time.wait((await cluster.client('anew')).get('k')), undefined)
 })
