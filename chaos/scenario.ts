@@ -16,7 +16,7 @@ import type { CrewVerdict } from './crew/crew-process.js'
 import { Evidence, tellsOfTrouble } from './work/evidence.js'
 import { Groups, type GroupFigures } from './work/groups.js'
 import { Load } from './work/load.js'
-import { Neighbour } from './work/neighbour.js'
+import { Neighbour, OTHER_CACHES } from './work/neighbour.js'
 import { problemsOf, type Problem } from './work/problem.js'
 import { Timeline, type LoadSample } from './work/timeline.js'
 import type { FaultSpan, NotedFault, Truth } from './work/truth.js'
@@ -166,7 +166,7 @@ export async function judge (
     })
     const neighbour = members === 0
       ? undefined
-      : await Neighbour.start(await cluster.startNeighbour('others'), load.group)
+      : await Neighbour.start(await cluster.startNeighbour(OTHER_CACHES), load.group)
     const groups = new Groups(scope, {
       rates: members === 0 ? [] : GROUP_RATES,
       ...cluster.crewOrders(),
@@ -200,7 +200,7 @@ export async function judge (
     problems.push(...problemsOf('at the end', crewVerdicts.flatMap(verdict => verdict.problems)))
     problems.push(...await judged('the consumer groups', groups.verdict(cluster.cache)) ?? [])
     groupFigures = groups.figures
-    const crossed = await judged('the other cache', neighbour?.verdict() ?? Promise.resolve([]))
+    const crossed = await judged('the other caches', neighbour?.verdict() ?? Promise.resolve([]))
     problems.push(
       ...problemsOf('at the end', crossed ?? []),
       ...problemsOf('always', cluster.crashes)

@@ -18,6 +18,7 @@ import { lossOf, type NodeLoss } from './losses.js'
 import { answerOf, startMillpond, startNode, stopped, type Ended,
   type MillpondProcess } from './millpond.js'
 import { NatsCluster } from '../network/nats-cluster.js'
+import { startNeighbourNode } from './neighbour-node.js'
 import { afflictions, CHAOS, nodeArgs } from './node-command.js'
 import { Outlook } from './outlook.js'
 import { OwnNetwork } from '../network/own-network.js'
@@ -89,7 +90,7 @@ export class Cluster {
   readonly #networks = new Map<string, OwnNetwork>()
   readonly #links = new Map<string, Link[]>()
   readonly #clients: MillpondClient[] = []
-  /** Nodes of other caches, to which nothing is done. */
+  /** Nodes of other caches, to which no fault is done. */
   readonly #neighbours = new Set<string>()
 
   private constructor (scope: Scope, options: ClusterOptions, folder: string, nats: NatsCluster) {
@@ -240,14 +241,19 @@ export class Cluster {
     await everyStepAtOnce(missing.map(name => () => this.startNode(name)))
   }
 
-  /** Starts a node of another cache, and gives that cache. */
-  async startNeighbour (cache: string): Promise<Cache> {
-    const name = `beside-${cache}`
-    const settings = { name, cache, servers: this.nats.urls, replicas: 1, groups: 8 }
-    // The afflictions see to it that the node ends with this process.
-    await startNode(this.#scope, nodeArgs(settings), [afflictions({ clock: 0, slow: 0 })])
+  /** Starts one node of other caches. @returns those by name, and a way to kill and restart it */
+  async startNeighbour (names: readonly string[]) {
+    const name = 'neighbour'
+    const servers = this.nats.urls
+    const orders = { name, cluster: CHAOS, caches: names, servers, data: this.dataOf(name) }
+    const start = () => startNeighbourNode(this.#scope, orders, how => this.crashes.push(how))
+    let kill = await start()
     this.#neighbours.add(name)
-    return this.client.cache(cache)
+    const restart = async (): Promise<void> => {
+      await kill()
+      kill = await start()
+    }
+    return { caches: new Map(names.map(cache => [cache, this.client.cache(cache)])), restart }
   }
 
   /** Ends a node without warning. */

@@ -22,7 +22,7 @@ const COMMAND = fileOf('../../cli/main.js')
 const LOADERS = COMMAND.pathname.endsWith('.ts') ? process.execArgv : []
 
 /** A node waits for others, and for what they have: on a busy machine a minute and more. */
-const READY_MS = 180_000
+export const READY_MS = 180_000
 const ANSWERED_MS = 30_000
 /** A node that is stopped hands over for 8 s at most. */
 const STOPPED_MS = 60_000
