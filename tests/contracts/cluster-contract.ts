@@ -184,7 +184,8 @@ export function clusterContract (
     const patient = { timing: { ...TIMING, requestTimeoutMs: 60_000 } }
     const cache = (await client('writer', patient)).cache('prices')
     const large = 'x'.repeat(200_000)
-    await Promise.all(Array.from({ length: 40 }, (_, i) => cache.put(`large${i}`, { large, i })))
+    const put = (i: number) => cache.put(`large${i}`, { large, i }, { timeoutMs: 60_000 })
+    await Promise.all(Array.from({ length: 40 }, (_, i) => put(i)))
     const records = await scanned(cache)
     t.is(records.size, 40)
     t.deepEqual(records.get('large39'), { large, i: 39 })

@@ -154,7 +154,7 @@ test('a property of a transport that throws stops no timer (SPEC B4)', async t =
   await time.wait(node.close())
 })
 
-test('a subscription whose close rejects ends no process (SPEC B4)', async t => {
+test.serial('a subscription whose close rejects ends no process (SPEC B4)', async t => {
   const time = new VirtualTime(1)
   const rejections = unhandledRejections(t)
   const { network } = networkWith(() => ({
@@ -299,13 +299,13 @@ test('a store that is refused for its form is closed (SPEC S6)', async t => {
     closed.push('closed')
     return Promise.reject(new Error('gone already'))
   }
-  const odd: Array<[given: unknown, message: RegExp]> = [
-    [{ close }, /it has no getMeta/],
-    [Promise.resolve({ close }), /not a promise/],
-    [Promise.reject(new Error('EIO')), /not a promise/]
+  const odd: Array<[give: () => unknown, message: RegExp]> = [
+    [() => ({ close }), /it has no getMeta/],
+    [() => Promise.resolve({ close }), /not a promise/],
+    [() => Promise.reject(new Error('EIO')), /not a promise/]
   ]
-  for (const [given, message] of odd) {
-    const openStore = () => given as Store
+  for (const [give, message] of odd) {
+    const openStore = () => give() as Store
     await t.throwsAsync(openNode(config, { openStore }), { instanceOf: TypeError, message })
   }
   await new Promise<void>(resolve => {
@@ -362,7 +362,7 @@ test('a store that never commits or closes is given up by name (SPEC B4)', async
   }
 })
 
-test('a promise that rejects where none belongs ends no process (SPEC B4)', async t => {
+test.serial('a promise that rejects where none belongs ends no process (SPEC B4)', async t => {
   const onInside: () => void = untyped(() => Promise.reject(new Error('a mistake')))
   const shards = () => ({
     [Symbol.iterator]: () => ({
