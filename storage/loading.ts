@@ -19,6 +19,8 @@ const BYTES_PER_STEP = 32 * 1024
 
 /** Where the stored shards go. */
 export interface LoadTarget {
+  /** Makes the shard, still empty. */
+  readonly open: (shard: number) => void
   /** Merges an update that this node has stored before. */
   readonly merge: (shard: number, update: Uint8Array) => MergeResult
   readonly restoreFloor: (shard: number, floor: Floor) => void
@@ -68,6 +70,12 @@ function* loadShard (
   context: ShardSetContext,
   target: LoadTarget
 ): Generator<null, void, undefined> {
+  if (snapshot !== null || deltas.length > 0) {
+    // With code that has not run yet, to read, to make and to merge a shard take 50 ms together.
+    yield null
+    target.open(shard)
+    yield null
+  }
   if (snapshot !== null) loadSnapshot(shard, snapshot, context, target)
   let bytes = snapshot?.length ?? 0
   for (const delta of deltas) {

@@ -79,6 +79,7 @@ export class ShardSet extends ShardTable {
   *loading (store: Pick<Store, 'shards'>): Generator<number | null, void, undefined> {
     const loaded: number[] = []
     const shards = loadShards(store, this.#context, {
+      open: shard => this.open(shard),
       merge: (shard, update) => this.#merge(shard, update, true),
       restoreFloor: (shard, floor) => this.open(shard).restoreFloor(floor),
       restoreCursor: (shard, consumerGroup, cursor) => {

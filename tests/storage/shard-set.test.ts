@@ -127,6 +127,20 @@ test('a shard with many deltas is read back in several pieces, and whole (SPEC B
   t.is(again.shards.root(0), a.shards.root(0))
 })
 
+test('a shard is read, made and merged in three pieces (SPEC B6)', t => {
+  const a = openShardSet(1, { shards: 1, groups: 1 })
+  a.put('k', 1)
+  a.shards.flush()
+  const deltas = a.deltas.map(([, delta]) => delta)
+  const { shards } = openShardSet(2, { shards: 1, groups: 1 })
+  const stored = { shard: 0, snapshot: null, deltas, cursors: [], damaged: 0 }
+  const after = Array.from(
+    shards.loading({ shards: () => [stored] }),
+    () => [shards.at(0).state, shards.root(0) === a.shards.root(0)]
+  )
+  t.deepEqual(after, [['absent', false], ['resident', false], ['resident', true]])
+})
+
 test('a dropped group is gone from memory and disk, and the others stay', async t => {
   const disk = new MemoryDisk()
   const a = open(1, disk.open())
