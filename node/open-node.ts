@@ -1,9 +1,11 @@
 /**
  * Opens a node: stores first, so that data of another cluster or shape is found before anything is
  * sent; then the connection; then the node joins (local-node.ts). When a step fails, the steps
- * before it are undone.
+ * before it are undone. The steps give way to each other: in a new process each takes tens of
+ * milliseconds, because its code runs for the first time (SPEC B6).
  */
 import { ConfigError } from '../engine/errors.js'
+import { turnsOf } from '../engine/turns.js'
 import { defaultGroups, type CacheShape } from '../replication/membership/cache-shape.js'
 import { openStore, shelvedCaches, type OpenedStore } from './replica/open-store.js'
 import { checkNodeConfig, type CheckedNodeConfig, type NodeConfig } from './config.js'
@@ -21,6 +23,8 @@ import { surroundingsOf, tellInside, type Wiring } from './wiring.js'
 export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promise<MillpondNode> {
   const surroundings = surroundingsOf(wiring, 'openNode')
   const { limits, ports } = surroundings
+  const turns = turnsOf(ports)
+  turns.isOver() // the checks count for this turn
   const checked = checkNodeConfig(config, limits)
   if (wiring.openStore !== undefined) assertOneStore(config)
   const { cluster, nats, timing } = checked
@@ -29,14 +33,19 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   const undo: Array<() => Promise<void> | void> = []
   try {
     for (const [cache, shape] of shapesOf(checked)) {
-      const opened = await openStore(checked, cache, shape, surroundings, wiring.openStore)
+      const opened = await turns.run(() =>
+        openStore(checked, cache, shape, surroundings, wiring.openStore)
+      )
       own.set(cache, { ...opened, shape })
       undo.push(() => opened.store.close())
     }
     const network = wiring.network ??
       (nats === undefined ? createNetwork(ports, limits) : undefined)
-    const context = await openContext({ cluster, name, timing, nats, network }, surroundings)
+    const context = await turns.run(() =>
+      openContext({ cluster, name, timing, nats, network }, surroundings)
+    )
     undo.push(() => context.messenger.transport.close())
+    if (turns.isOver()) await turns.next()
     const shelved = wiring.openStore === undefined ? shelvedCaches(checked, limits) : undefined
     const node = new LocalNode(name, { ...checked, shelved }, own, context)
     undo.push(() => node.abandon())

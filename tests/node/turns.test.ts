@@ -3,6 +3,7 @@
  * same. Each loop runs until the others had theirs, and fails after so many rounds that they never
  * would; it never looks at the time.
  */
+import { mock } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
 import { openNode, type MillpondEvent, type MillpondNode, type NodeConfig } from '../../index.js'
@@ -12,6 +13,7 @@ import { intervals } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import { guardedPorts } from '../../node/guards/guarded-ports.js'
 import { systemPorts } from '../../node/system-ports.js'
+import { RequestServer } from '../../pubsub/requests/answer/request-server.js'
 import { InProcessNetwork } from '../../replication/transport/in-process/network.js'
 import type { Transport } from '../../replication/transport/transport.js'
 import type { Store } from '../../storage/store.js'
@@ -221,11 +223,19 @@ test(
   }
 )
 
-/** A node whose clock leaps by so many budgets of a turn with each `work()`. */
-async function paced (t: ExecutionContext, shape: NodeConfig['caches'][string] = SHAPE) {
+/** Ports whose clock leaps by so many budgets of a turn with each `work()`. */
+function leaping () {
   let workedMs = 0
   const monotonicMs = (): number => performance.now() + workedMs
-  const ports = { ...systemPorts, clock: { ...systemPorts.clock, monotonicMs } }
+  const work = (budgets: number): void => {
+    workedMs += budgets * intervals.turnBudgetMs
+  }
+  return { ports: { ...systemPorts, clock: { ...systemPorts.clock, monotonicMs } }, work }
+}
+
+/** A node on such ports. */
+async function paced (t: ExecutionContext, shape: NodeConfig['caches'][string] = SHAPE) {
+  const { ports, work } = leaping()
   const node = await openNode(
     { cluster: 'turns', name: 'a', caches: { c: shape }, timing: { joinWaitMs: 1 } },
     { ports, onEvent () {} }
@@ -233,9 +243,6 @@ async function paced (t: ExecutionContext, shape: NodeConfig['caches'][string] =
   t.teardown(() => node.close())
   await node.whenReady()
   await node.cache('c').put('k', { i: 1 })
-  const work = (budgets: number): void => {
-    workedMs += budgets * intervals.turnBudgetMs
-  }
   return { cache: node.cache('c'), work, turns: turnsOf(guardedPorts(ports)) }
 }
 
@@ -257,6 +264,60 @@ function countPerTurn (t: ExecutionContext) {
     }
   }
 }
+
+test.serial('a node gives way between its stores, its connection and its join (B6)', async t => {
+  const { ports, work } = leaping()
+  const perTurn = countPerTurn(t)
+  const step = <T>(result: T): T => {
+    perTurn.add()
+    work(1)
+    return result
+  }
+  const inner = new InProcessNetwork({ limits, ...ports })
+  const connect = (name: string): Transport => {
+    const transport = inner.connect(name)
+    const publish = transport.publish.bind(transport)
+    transport.publish = (subject, bytes, replyTo) => {
+      transport.publish = publish
+      return step(publish(subject, bytes, replyTo))
+    }
+    return step(transport)
+  }
+  const node = await openNode(
+    { cluster: 'turns', name: 'a', caches: { c: SHAPE, d: SHAPE }, timing: { joinWaitMs: 1 } },
+    { ports, network: { connect }, openStore: () => step(new MemoryDisk().open()) }
+  )
+  t.teardown(() => node.close())
+  t.like(perTurn, { all: 4, most: 1 })
+})
+
+test.serial('a scan begins with a small page, and decodes it in another turn (B6)', async t => {
+  const { cache, work } = await paced(t, { shards: 1, groups: 1, replicas: 1 })
+  const records = 3 * limits.maxRecordsPerPiece
+  await Promise.all(Array.from({ length: records - 1 }, (_, i) => cache.put(`k${i}`, { i })))
+  const perTurn = countPerTurn(t)
+  const { answer } = RequestServer.prototype
+  const answers = mock.method(RequestServer.prototype, 'answer', function (
+    this: RequestServer,
+    request: unknown
+  ) {
+    perTurn.add()
+    work(1)
+    return answer.call(this, request)
+  }).mock
+  t.teardown(() => answers.restore())
+  const pages: number[] = []
+  for await (const _ of cache.scan()) {
+    if (pages.length < answers.callCount()) {
+      perTurn.add()
+      work(1)
+      pages.push(0)
+    }
+    pages.push((pages.pop() ?? 0) + 1)
+  }
+  t.deepEqual(pages, [limits.maxRecordsPerPiece, 2 * limits.maxRecordsPerPiece])
+  t.is(perTurn.most, 1)
+})
 
 for (const kind of ['put', 'get', 'increment'] as const) {
   test.serial(`thousands of loops of ${kind} share the budget of a turn (SPEC B6)`, async t => {

@@ -3,6 +3,7 @@
  * key, each page answered by one holder of the shard. No node keeps anything in between.
  */
 import type { Call, CallOptions } from '../../../engine/calls/call.js'
+import { turnsOf } from '../../../engine/turns.js'
 import type { ReadContext } from '../../context.js'
 import { decodeRecords, type FoundRecord } from '../record-bytes.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
@@ -26,25 +27,30 @@ async function* scanPages (
   context: ReadContext,
   { node, ...bounds }: ScanRecordsOptions
 ): RecordPages {
-  const { router, requests, limits } = context
+  const { router, requests, limits, ports } = context
+  const turns = turnsOf(ports)
   // The first page has one time for all that it needs.
   let first: Call | undefined = requests.begin(bounds)
   if (router.isUnheard) await requests.heard(router, first)
   const { cache, topology } = router
   const { shape } = topology
   const held = node === undefined ? undefined : await new NamedReplica(context, node).groups(first)
+  // The first page is small: it may meet code that has not run yet, and is five times slower.
+  let limit = Math.min(limits.maxRecordsPerPiece, limits.maxScanPage)
   for (const shard of topology.allShards()) {
     const group = topology.groupOf(shard)
     if (held?.has(group) === false) continue
     let after: string | null = null
     for (let isMore = true; isMore;) {
-      const request: Asked<'scan'> = { cache, shape, shard, after, limit: limits.maxScanPage }
+      const request: Asked<'scan'> = { cache, shape, shard, after, limit }
       const call = first ?? requests.begin(bounds)
       first = undefined
       const reply: ReadReply<'scan'> = await (node === undefined
         ? requests.askHolder(router, group, 'scan', request, call)
         : requests.ask(node, 'scan', request, call))
-      const records = decodeRecords(reply.records, limits.maxScanPage, limits)
+      if (turns.isOver()) await turns.next() // its own node has answered in this turn
+      const records = decodeRecords(reply.records, limit, limits)
+      if (records.length > 0) limit = limits.maxScanPage
       yield records
       after = records[records.length - 1]?.key ?? after
       isMore = reply.more
