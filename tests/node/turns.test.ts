@@ -296,7 +296,7 @@ test.serial('a scan begins with a small page, and decodes it in another turn (B6
   const records = 3 * limits.maxRecordsPerPiece
   await Promise.all(Array.from({ length: records - 1 }, (_, i) => cache.put(`k${i}`, { i })))
   const perTurn = countPerTurn(t)
-  const { answer } = RequestServer.prototype
+  const answer = Reflect.get(RequestServer.prototype, 'answer')
   const answers = mock.method(RequestServer.prototype, 'answer', function (
     this: RequestServer,
     request: unknown

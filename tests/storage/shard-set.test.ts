@@ -129,7 +129,7 @@ test('a shard with many deltas is read back in several pieces, and whole (SPEC B
 
 test('a shard is read, made and merged in three pieces (SPEC B6)', t => {
   const a = openShardSet(1, { shards: 1, groups: 1 })
-  a.put('k', 1)
+  a.put('k', { n: 1 })
   a.shards.flush()
   const deltas = a.deltas.map(([, delta]) => delta)
   const { shards } = openShardSet(2, { shards: 1, groups: 1 })
