@@ -68,7 +68,7 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
   const surroundings = surroundingsOf(wiring, 'connect')
   const { limits, ports, onEvent } = surroundings
   const name = rest.name ?? `client-${ports.random.uint32().toString(36)}`
-  const { network } = wiring
+  const { network, onInside } = wiring
   const context = await openContext({
     cluster,
     name,
@@ -89,7 +89,7 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
     const clock = new HybridClock(ports.clock, limits, membership.time)
     const caches = new Caches(context, membership, clock)
     open.unshift(() => caches.close())
-    tellInside(wiring, { messenger, membership, caches, replicas: new Map() })
+    tellInside(onInside, { messenger, membership, caches, replicas: new Map() })
     messenger.transport.onConnection(connected => {
       onEvent({ type: 'connection', connected })
       if (connected) membership.hello()

@@ -4,6 +4,7 @@
  * before it are undone. The steps give way to each other: in a new process each takes tens of
  * milliseconds, because its code runs for the first time (SPEC B6).
  */
+import { resolve } from 'node:path'
 import { ConfigError } from '../engine/errors.js'
 import { turnsOf } from '../engine/turns.js'
 import { defaultGroups, type CacheShape } from '../replication/membership/cache-shape.js'
@@ -25,37 +26,41 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   const { limits, ports } = surroundings
   const turns = turnsOf(ports)
   turns.isOver() // the checks count for this turn
-  const checked = checkNodeConfig(config, limits)
-  if (wiring.openStore !== undefined) assertOneStore(config)
+  // As they are now: the program may change its wiring, or its directory, while this gives way.
+  const { openStore: openOwn, network: givenNetwork, onInside } = wiring
+  const checked = withAbsoluteDir(checkNodeConfig(config, limits))
+  if (openOwn !== undefined) assertOneStore(config)
   const { cluster, nats, timing } = checked
   const name = checked.name ?? `node-${ports.random.uint32().toString(36)}`
   const own = new Map<string, OpenedStore & { readonly shape: CacheShape }>()
   const undo: Array<() => Promise<void> | void> = []
   try {
     for (const [cache, shape] of shapesOf(checked)) {
-      const opened = await turns.run(() =>
-        openStore(checked, cache, shape, surroundings, wiring.openStore)
-      )
+      const opened = await turns.run(() => openStore(checked, cache, shape, surroundings, openOwn))
       own.set(cache, { ...opened, shape })
       undo.push(() => opened.store.close())
     }
-    const network = wiring.network ??
+    const network = givenNetwork ??
       (nats === undefined ? createNetwork(ports, limits) : undefined)
     const context = await turns.run(() =>
       openContext({ cluster, name, timing, nats, network }, surroundings)
     )
     undo.push(() => context.messenger.transport.close())
     if (turns.isOver()) await turns.next()
-    const shelved = wiring.openStore === undefined ? shelvedCaches(checked, limits) : undefined
+    const shelved = openOwn === undefined ? shelvedCaches(checked, limits) : undefined
     const node = new LocalNode(name, { ...checked, shelved }, own, context)
     undo.push(() => node.abandon())
-    tellInside(wiring, node.inside)
+    tellInside(onInside, node.inside)
     await node.join()
     return node
   } catch (error) {
     await undoAll(undo.reverse(), ports.timers)
     throw error
   }
+}
+
+function withAbsoluteDir (config: CheckedNodeConfig): CheckedNodeConfig {
+  return config.dataDir === undefined ? config : { ...config, dataDir: resolve(config.dataDir) }
 }
 
 /** @throws ConfigError on a setting of the store that is not opened */

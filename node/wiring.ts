@@ -89,7 +89,7 @@ export function surroundingsOf (wiring: Wiring, call: 'openNode' | 'connect'): S
 }
 
 /** Hands the parts of a node or client to a program that wants them. @throws what it throws */
-export function tellInside ({ onInside }: Wiring, inside: Inside): void {
+export function tellInside (onInside: Wiring['onInside'], inside: Inside): void {
   whenRejected(onInside?.(inside), error => warn(`onInside failed: ${messageOf(error)}`))
 }
 

@@ -1,8 +1,11 @@
 /** The second argument of openNode and connect: each part is checked by name before it is used. */
+import { existsSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import test from 'ava'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect, createNetwork, openNode, type MillpondEvent, type Wiring } from '../../index.js'
-import { systemPorts } from '../../adapters.js'
+import { openMemoryStore, systemPorts } from '../../adapters.js'
 
 const config = { cluster: 'wiring', name: 'a', caches: { offers: { shards: 4, replicas: 1 } } }
 
@@ -60,4 +63,48 @@ test.serial('a listener that fails is told of once and breaks nothing (SPEC B4)'
   await sleep(0)
   t.true(warnings.length >= 2 && warnings.length <= 4, `${warnings.length}: one each`)
   t.regex(String(warnings[0]), /^onEvent failed at an event [\w-]+: a mistake/)
+})
+
+const twoCaches = { ...config, caches: { ...config.caches, orders: { shards: 4, replicas: 1 } } }
+
+test('a node and a client go by the wiring as it was at the call', async t => {
+  const used: string[] = []
+  const network = createNetwork()
+  const wiringOf = (when: string): Wiring => ({
+    network: {
+      connect (name) {
+        used.push(when)
+        return network.connect(name)
+      }
+    },
+    openStore () {
+      used.push(when)
+      return openMemoryStore()
+    },
+    onInside: () => void used.push(when)
+  })
+  const [ofNode, ofClient] = [wiringOf('before'), wiringOf('before')]
+  const opening = openNode(twoCaches, ofNode)
+  Object.assign(ofNode, wiringOf('after'))
+  const node = await opening
+  t.teardown(() => node.close())
+  const connecting = connect({ cluster: config.cluster }, ofClient)
+  Object.assign(ofClient, wiringOf('after'))
+  await (await connecting).close()
+  t.deepEqual(used, Array<string>(6).fill('before'))
+})
+
+test.serial('a relative data directory is the one that it was at the call', async t => {
+  const home = process.cwd()
+  const dir = mkdtempSync(join(tmpdir(), 'millpond-relative-'))
+  t.teardown(() => {
+    process.chdir(home)
+    rmSync(dir, { recursive: true, force: true })
+  })
+  process.chdir(mkdtempSync(join(dir, 'before-')))
+  const expected = join(process.cwd(), 'data', 'orders.sqlite')
+  const opening = openNode({ ...twoCaches, dataDir: 'data' })
+  process.chdir(dir)
+  await (await opening).close()
+  t.true(existsSync(expected))
 })
