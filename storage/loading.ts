@@ -16,6 +16,11 @@ import type { Store, StoredShard } from './store.js'
 
 /** About 300 records. The first of them meet code that is not compiled yet, and take 10 ms. */
 const BYTES_PER_STEP = 32 * 1024
+/**
+ * What a delta counts for at least: each is a transaction of Yjs, however small. A key that changes
+ * all the time leaves hundreds in the bytes of a step, and they took 90 ms.
+ */
+const LEAST_DELTA_BYTES = 1024
 
 /** Where the stored shards go. */
 export interface LoadTarget {
@@ -38,6 +43,7 @@ export function* loadShards (
 ): Generator<number | null, void, undefined> {
   const { topology, persister, onEvent } = context
   let setAside = 0
+  let isFirst = true
   for (const stored of store.shards()) {
     if (stored === null) {
       yield null
@@ -52,6 +58,13 @@ export function* loadShards (
       throw unreadable(shard, 'it is not one of the shards of this cache', setAside)
     }
     persister.restored(stored)
+    if (isFirst && (stored.snapshot !== null || stored.deltas.length > 0)) {
+      // With code that has not run yet, to read, to make and to merge a shard take 50 ms together.
+      isFirst = false
+      yield null
+      target.open(shard)
+      yield null
+    }
     try {
       yield* loadShard(stored, context, target)
     } catch (error) {
@@ -70,12 +83,6 @@ function* loadShard (
   context: ShardSetContext,
   target: LoadTarget
 ): Generator<null, void, undefined> {
-  if (snapshot !== null || deltas.length > 0) {
-    // With code that has not run yet, to read, to make and to merge a shard take 50 ms together.
-    yield null
-    target.open(shard)
-    yield null
-  }
   if (snapshot !== null) loadSnapshot(shard, snapshot, context, target)
   let bytes = snapshot?.length ?? 0
   for (const delta of deltas) {
@@ -84,7 +91,7 @@ function* loadShard (
       bytes = 0
     }
     merge(shard, delta, target)
-    bytes += delta.length
+    bytes += Math.max(delta.length, LEAST_DELTA_BYTES)
   }
   for (const { consumerGroup, cursor } of cursors) {
     target.restoreCursor(shard, consumerGroup, cursor)

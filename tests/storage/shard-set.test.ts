@@ -107,38 +107,52 @@ test('the digest of a shard is computed in the piece that reads it (SPEC B6)', a
   t.deepEqual(computed, Array.from({ length: SHARDS }, (_, i) => i + 1))
 })
 
-test('a shard with many deltas is read back in several pieces, and whole (SPEC B6)', t => {
-  const a = openShardSet(1, { shards: 1, groups: 1 })
-  for (const key of keys) {
-    a.put(key, { text: 'x'.repeat(4000) })
-    a.shards.flush()
-  }
-  const deltas = a.deltas.map(([, delta]) => delta)
-  const again = openShardSet(2, { shards: 1, groups: 1 })
-  const merges = mock.method(Shard.prototype, 'merge').mock
-  const stored = { shard: 0, snapshot: null, deltas, cursors: [], damaged: 0 }
-  const merged = Array.from(again.shards.loading({ shards: () => [stored] }), () => {
-    const count = merges.callCount()
-    merges.resetCalls()
-    return count
+for (const [size, length, count, most] of [['large', 4000, 40, 9], ['tiny', 1, 400, 32]] as const) {
+  test(`a shard with many ${size} deltas is read back in pieces, and whole (SPEC B6)`, t => {
+    const a = openShardSet(1, { shards: 1, groups: 1 })
+    for (let i = 0; i < count; i++) {
+      a.put(`k${i}`, { text: 'x'.repeat(length) })
+      a.shards.flush()
+    }
+    const deltas = a.deltas.map(([, delta]) => delta)
+    const again = openShardSet(2, { shards: 1, groups: 1 })
+    const merges = mock.method(Shard.prototype, 'merge').mock
+    const stored = { shard: 0, snapshot: null, deltas, cursors: [], damaged: 0 }
+    const merged = Array.from(again.shards.loading({ shards: () => [stored] }), () => {
+      const calls = merges.callCount()
+      merges.resetCalls()
+      return calls
+    })
+    merges.restore()
+    t.true(Math.max(...merged) <= most, `pieces of ${merged.join()} deltas`)
+    t.is(again.shards.root(0), a.shards.root(0))
   })
-  merges.restore()
-  t.true(keys.length > 9 && Math.max(...merged) <= 9, `pieces of ${merged.join()} deltas`)
-  t.is(again.shards.root(0), a.shards.root(0))
-})
+}
 
-test('a shard is read, made and merged in three pieces (SPEC B6)', t => {
-  const a = openShardSet(1, { shards: 1, groups: 1 })
-  a.put('k', { n: 1 })
+test('the first shard is read, made and merged in three pieces, the next in one (SPEC B6)', t => {
+  const shape = { shards: 2, groups: 1 }
+  const a = openShardSet(1, shape)
+  for (const key of keys) a.put(key, { n: 1 })
   a.shards.flush()
-  const deltas = a.deltas.map(([, delta]) => delta)
-  const { shards } = openShardSet(2, { shards: 1, groups: 1 })
-  const stored = { shard: 0, snapshot: null, deltas, cursors: [], damaged: 0 }
+  const stored = a.deltas.map(([shard, delta]) => ({
+    shard,
+    snapshot: null,
+    deltas: [delta],
+    cursors: [],
+    damaged: 0
+  }))
+  const { shards } = openShardSet(2, shape)
   const after = Array.from(
-    shards.loading({ shards: () => [stored] }),
-    () => [shards.at(0).state, shards.root(0) === a.shards.root(0)]
+    shards.loading({ shards: () => stored }),
+    () =>
+      stored.map(({ shard }) => shards.known(shard).size > 0 ? 'merged' : shards.at(shard).state)
   )
-  t.deepEqual(after, [['absent', false], ['resident', false], ['resident', true]])
+  t.deepEqual(after.map(states => states.join()), [
+    'absent,absent',
+    'resident,absent',
+    'merged,absent',
+    'merged,merged'
+  ])
 })
 
 test('a dropped group is gone from memory and disk, and the others stay', async t => {
