@@ -17,7 +17,7 @@ import type { Store, StoredShard } from './store.js'
 /** About 300 records. The first of them meet code that is not compiled yet, and take 10 ms. */
 const BYTES_PER_STEP = 32 * 1024
 /**
- * What a delta counts for at least: each is a transaction of Yjs, however small. A key that changes
+ * A delta counts for this at least: each is a transaction of Yjs, however small. A key that changes
  * all the time leaves hundreds in the bytes of a step, and they took 90 ms.
  */
 const LEAST_DELTA_BYTES = 1024

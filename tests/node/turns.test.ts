@@ -292,10 +292,10 @@ test.serial('a node gives way between its stores, its connection and its join (B
 })
 
 test.serial('a scan begins with a small page, and decodes it in another turn (B6)', async t => {
+  const perTurn = countPerTurn(t) // first: it must see a turn begin before the node's timer does
   const { cache, work } = await paced(t, { shards: 1, groups: 1, replicas: 1 })
   const records = 3 * limits.maxRecordsPerPiece
   await Promise.all(Array.from({ length: records - 1 }, (_, i) => cache.put(`k${i}`, { i })))
-  const perTurn = countPerTurn(t)
   const answer = Reflect.get(RequestServer.prototype, 'answer')
   const answers = mock.method(RequestServer.prototype, 'answer', function (
     this: RequestServer,
