@@ -296,6 +296,7 @@ test.serial('a scan begins with a small page, and decodes it in another turn (B6
   const { cache, work } = await paced(t, { shards: 1, groups: 1, replicas: 1 })
   const records = 3 * limits.maxRecordsPerPiece
   await Promise.all(Array.from({ length: records - 1 }, (_, i) => cache.put(`k${i}`, { i })))
+  await cache.flush() // or its timers would begin to count each turn for the scan
   const answer = Reflect.get(RequestServer.prototype, 'answer')
   const answers = mock.method(RequestServer.prototype, 'answer', function (
     this: RequestServer,

@@ -49,6 +49,7 @@ async function* scanPages (
         ? requests.askHolder(router, group, 'scan', request, call)
         : requests.ask(node, 'scan', request, call))
       if (turns.isOver()) await turns.next() // its own node has answered in this turn
+      turns.isOver() // a new turn counts from here, and not from the next request
       const records = decodeRecords(reply.records, limit, limits)
       if (records.length > 0) limit = limits.maxScanPage
       yield records
