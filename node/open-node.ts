@@ -25,7 +25,6 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   const surroundings = surroundingsOf(wiring, 'openNode')
   const { limits, ports } = surroundings
   const turns = turnsOf(ports)
-  turns.isOver() // the checks count for this turn
   // As they are now: the program may change its wiring, or its directory, while this gives way.
   const { openStore: openOwn, network: givenNetwork, onInside } = wiring
   const checked = withAbsoluteDir(checkNodeConfig(config, limits))

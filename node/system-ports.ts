@@ -64,12 +64,6 @@ function upMs (): number {
   }
 }
 
-/**
- * As they were before a program's test mocked them. All nodes of a process wait for one such timer
- * (engine/turns.ts), and would do so for ever where a mock has dropped it.
- */
-const { setImmediate, clearImmediate } = globalThis
-
 function after (delayMs: number, fn: () => void): Timer {
   if (delayMs <= 0) {
     const immediate = setImmediate(fn)

@@ -4,8 +4,6 @@
  */
 import { syncBuiltinESMExports } from 'node:module'
 import os from 'node:os'
-import { mock } from 'node:test'
-import { setImmediate as nextTurn } from 'node:timers/promises'
 import test from 'ava'
 import { HybridClock } from '../../engine/base/hlc.js'
 import { limits } from '../../engine/limits.js'
@@ -93,14 +91,4 @@ test.serial('a clock that was set is told from a machine that was suspended (SPE
   const told = suspendedMs()
   t.true(Math.abs(told - 7_200_000) < 60_000, `${told}`)
   t.is(suspendedMs(), told, 'once and for all')
-})
-
-test.serial('the next turn comes also where a program has mocked its timers (SPEC B6)', async t => {
-  const fired: string[] = []
-  mock.timers.enable()
-  systemPorts.timers.after(0, () => fired.push('wanted'))
-  systemPorts.timers.after(0, () => fired.push('cancelled')).cancel()
-  mock.timers.reset()
-  await nextTurn()
-  t.deepEqual(fired, ['wanted'])
 })

@@ -65,6 +65,17 @@ test.serial('a listener that fails is told of once and breaks nothing (SPEC B4)'
   t.regex(String(warnings[0]), /^onEvent failed at an event [\w-]+: a mistake/)
 })
 
+test('a configuration that is refused sets no timer: a mock might drop it for good', async t => {
+  const delays: number[] = []
+  const after: typeof systemPorts.timers.after = (delayMs, fn) => {
+    delays.push(delayMs)
+    return systemPorts.timers.after(delayMs, fn)
+  }
+  const ports = { ...systemPorts, timers: { after } }
+  await t.throwsAsync(openNode({ ...config, cluster: '!' }, { ports }), { code: 'CONFIG_INVALID' })
+  t.deepEqual(delays, [])
+})
+
 const twoCaches = { ...config, caches: { ...config.caches, orders: { shards: 4, replicas: 1 } } }
 
 test('a node and a client go by the wiring as it was at the call', async t => {
