@@ -35,7 +35,7 @@ async function* scanPages (
   const { cache, topology } = router
   const { shape } = topology
   const held = node === undefined ? undefined : await new NamedReplica(context, node).groups(first)
-  // The first page is small: it may meet code that has not run yet, and is five times slower.
+  // The first page is small: it may meet code that has not run yet.
   let limit = Math.min(limits.maxRecordsPerPiece, limits.maxScanPage)
   for (const shard of topology.allShards()) {
     const group = topology.groupOf(shard)
