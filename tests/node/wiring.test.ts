@@ -65,15 +65,15 @@ test.serial('a listener that fails is told of once and breaks nothing (SPEC B4)'
   t.regex(String(warnings[0]), /^onEvent failed at an event [\w-]+: a mistake/)
 })
 
-test('a configuration that is refused sets no timer: a mock might drop it for good', async t => {
-  const delays: number[] = []
-  const after: typeof systemPorts.timers.after = (delayMs, fn) => {
-    delays.push(delayMs)
-    return systemPorts.timers.after(delayMs, fn)
+test('a configuration that is refused leaves no timer: a mock might drop it for good', async t => {
+  let pending = 0
+  const after = (): { cancel: () => void } => {
+    pending++
+    return { cancel: () => void pending-- }
   }
   const ports = { ...systemPorts, timers: { after } }
   await t.throwsAsync(openNode({ ...config, cluster: '!' }, { ports }), { code: 'CONFIG_INVALID' })
-  t.deepEqual(delays, [])
+  t.is(pending, 0)
 })
 
 const twoCaches = { ...config, caches: { ...config.caches, orders: { shards: 4, replicas: 1 } } }
