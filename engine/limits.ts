@@ -423,8 +423,8 @@ const usual = Object.freeze({
   /** Bytes of deltas waiting to be stored; a writer that outruns the disk is made to wait here. */
   maxUnstoredBytes: 64 * MIB,
   /**
-   * Bytes that a store is given at a time: SQLite writes them in one turn of the event loop, in
-   * about 10 ms. A blob that is larger goes by itself.
+   * Bytes that a store is given at a time: SQLite writes them in about 10 ms, which a setting
+   * may have to wait. A blob that is larger goes by itself. A page that is read back has as many.
    */
   maxCommitBytes: 512 * KIB,
   /**
@@ -439,7 +439,7 @@ const usual = Object.freeze({
   maxQuarantinedBlobs: 1024,
   /**
    * Pages (of 4 KiB) of write-ahead log after which they are moved into the database, as one
-   * piece of a turn: 7 ms with its fsyncs. Twice as many took 14 ms, and no less time in all.
+   * piece of work: 7 ms with its fsyncs. Twice as many took 14 ms, and no less time in all.
    */
   maxWalPages: 250,
   /**

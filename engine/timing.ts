@@ -608,10 +608,15 @@ export const intervals = Object.freeze({
    */
   maxStoreRetryMs: 5000,
   /**
-   * Opening a store waits this long for another process to let go of the file; the event loop
-   * stands still meanwhile.
+   * Opening a store waits this long for another process to let go of the file; its thread stands
+   * still meanwhile.
    */
   storeLockWaitMs: 250,
+  /**
+   * The longest that a setting, a step of a load or the end of the process waits for the thread of
+   * the stores. A disk that works answers sooner, and a thread that has died never does.
+   */
+  storeAnswerWaitMs: 60_000,
   /**
    * How long a client looks for the cluster's nodes, where it does not say. Nodes answer a hello
    * within MAX_ANSWER_REST_MS plus MAX_BEAT_SOON_MS; the rest is for nodes that start at the same

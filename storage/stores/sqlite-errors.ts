@@ -71,6 +71,13 @@ export function openingError (doing: string, path: string, cause: unknown): Stor
   })
 }
 
+export function closedError (doing: string, path: string): StoreError {
+  return new StoreError(`cannot ${doing} the store ${path}: it is closed`, undefined, {
+    changed: 'no',
+    retryable: false
+  })
+}
+
 /**
  * The code by which an error is advised on. Of SQLite's it is without details, such as those of
  * SQLITE_IOERR_WRITE, unless there is advice on these.

@@ -16,7 +16,7 @@ import { StoreError } from '../../engine/errors.js'
 import { isBytes } from '../../engine/checks/plain.js'
 import type { Limits } from '../../engine/limits.js'
 import { openSqliteFile, type FoldedRow, type SqliteFile } from './sqlite-file.js'
-import { openingError, storeError } from './sqlite-errors.js'
+import { closedError, openingError, storeError } from './sqlite-errors.js'
 import { pagesOf } from './wal-pages.js'
 import { mendOrder } from './row-order.js'
 import { SameFile } from './same-file.js'
@@ -125,12 +125,14 @@ class SqliteStore implements Store {
     for (const { shard, isGone } of folded) if (isGone === 0) shards.add(shard)
     if (astray > 0 && shards.size === 0) shards.add(0)
     for (const shard of [...shards].sort((a, b) => a - b)) {
-      const deltas = tails.get(shard) ?? []
+      const deltas = (tails.get(shard) ?? []).sort((a, b) => a.seq - b.seq)
       tails.delete(shard)
-      const stored = this.#opening(
-        'read',
-        () => this.#read(shard, deltas.sort((a, b) => a.seq - b.seq))
-      )
+      const inspection = this.#opening('read', () => this.#inspect(shard, deltas))
+      const { stored } = inspection
+      if (stored.damaged > 0) {
+        yield null // a caller that reads ahead stops here: it may never hand this shard on
+        this.#opening('read', () => this.#setAside(inspection, deltas))
+      }
       yield { ...stored, damaged: stored.damaged + astray }
       astray = 0
     }
@@ -276,17 +278,15 @@ class SqliteStore implements Store {
     }
   }
 
-  #read (shard: number, deltas: readonly DeltaRow[]): StoredShard {
+  #inspect (shard: number, deltas: readonly DeltaRow[]): Inspection {
     const sql = this.#sql
-    const inspection = inspectShard({
+    return inspectShard({
       shard,
       folded: this.#live.foldedOf(shard),
       snapshot: sql.snapshot.get(shard),
       deltas,
       cursors: sql.cursors.all(shard)
     })
-    if (inspection.stored.damaged > 0) this.#setAside(inspection, deltas)
-    return inspection.stored
   }
 
   /**
@@ -327,13 +327,7 @@ class SqliteStore implements Store {
   }
 
   #guard<T> (doing: string, run: () => T, errorOf = storeError): T {
-    if (!this.#db.open) {
-      throw new StoreError(
-        `cannot ${doing} the store ${this.#path}: it is closed`,
-        undefined,
-        { changed: 'no', retryable: false }
-      )
-    }
+    if (!this.#db.open) throw closedError(doing, this.#path)
     try {
       return run()
     } catch (cause) {

@@ -1,0 +1,83 @@
+/** The program of the store thread: it has the SQLite stores of the process open, and answers. */
+import { workerData } from 'node:worker_threads'
+import type { Limits } from '../../../engine/limits.js'
+import type { Store, StoredShard } from '../../store.js'
+import { openSqliteStore } from '../sqlite-store.js'
+import { failureOf, type Numbered, type ShardPage, type StoreReply, type StoreRequest,
+  type ThreadData } from './messages.js'
+
+interface Opened {
+  readonly store: Store
+  readonly limits: Limits
+  readonly readers: Map<number, Reader>
+}
+
+type Reader = Iterator<StoredShard | null, unknown>
+
+const { port, replies } = workerData as ThreadData
+const stores = new Map<number, Opened>()
+
+port.on('message', (request: Numbered<StoreRequest>) => void answer(request))
+
+async function answer ({ id, body }: Numbered<StoreRequest>): Promise<void> {
+  try {
+    reply(id, { value: await serve(body) })
+  } catch (error) {
+    reply(id, { failure: failureOf(error) })
+  }
+}
+
+function reply (id: number, body: StoreReply): void {
+  port.postMessage({ id, body } satisfies Numbered<StoreReply>, [])
+  Atomics.add(replies, 0, 1)
+  Atomics.notify(replies, 0)
+}
+
+function serve (request: StoreRequest): unknown {
+  if (request.type === 'hello') return undefined
+  if (request.type === 'open') {
+    // Upkeep follows its commit at once: this thread has no turns to keep short.
+    const store = openSqliteStore({ ...request.options, pace: async piece => piece() })
+    stores.set(request.store, { store, limits: request.options.limits, readers: new Map() })
+    return undefined
+  }
+  const opened = stores.get(request.store)
+  if (opened === undefined) throw new Error('the store is not open')
+  const { store, limits, readers } = opened
+  switch (request.type) {
+    case 'get':
+      return store.getMeta(request.name)
+    case 'set':
+      return store.setMeta(request.name, request.value)
+    case 'read': {
+      const reader = readers.get(request.reader) ?? store.shards()[Symbol.iterator]()
+      readers.set(request.reader, reader)
+      return pageOf(reader, limits)
+    }
+    case 'stop-reading':
+      readers.get(request.reader)?.return?.()
+      return readers.delete(request.reader)
+    case 'commit':
+      return store.commit(request.batch)
+    case 'close':
+      stores.delete(request.store)
+      // SQLite closes no file while a table is being read.
+      for (const reader of readers.values()) reader.return?.()
+      return store.close()
+  }
+}
+
+/** The shards up to the next null, and about as much as a commit has: a message costs 0.15 ms. */
+function pageOf (reader: Reader, { maxCommitBlobs, maxCommitBytes }: Limits): ShardPage {
+  const shards: StoredShard[] = []
+  for (let blobs = 0, bytes = 0; blobs < maxCommitBlobs && bytes < maxCommitBytes;) {
+    const step = reader.next()
+    if (step.done === true) return { shards, isLast: true }
+    if (step.value === null) break
+    const { snapshot, deltas, cursors } = step.value
+    shards.push(step.value)
+    blobs += 1 + deltas.length + cursors.length
+    bytes += deltas.reduce((sum, delta) => sum + delta.length, snapshot?.length ?? 0)
+  }
+  return { shards, isLast: false }
+}

@@ -1,0 +1,169 @@
+/**
+ * The thread on which the SQLite stores of a process wait for the disk (ADR 28, SPEC S8). All
+ * stores share one, since each thread costs a start and a heap.
+ *
+ *   starting --hello--> serving --error, exit--> ended: the next store starts a new thread
+ *
+ * Invariants:
+ * - Each call gets one reply: the thread's, or a failure once the thread has ended.
+ * - A caller that keeps the event loop cannot hear of that end. It gives up after
+ *   intervals.storeAnswerWaitMs.
+ * - The thread keeps the process alive only while a call waits for its reply.
+ */
+import process from 'node:process'
+import { MessageChannel, receiveMessageOnPort, Worker, type MessagePort } from 'node:worker_threads'
+import { messageOf } from '../../../engine/base/thrown.js'
+import { StoreError } from '../../../engine/errors.js'
+import { intervals } from '../../../engine/timing.js'
+import { errorOfFailure, failureOf, type Numbered, type StoreReply, type StoreRequest,
+  type ThreadData } from './messages.js'
+
+/** A request that was sent. */
+export interface ThreadCall {
+  readonly id: number
+  reply?: StoreReply
+  onReply?: () => void
+  /** Counted by the waits that ran out, so that a process that was stopped gives nothing up. */
+  waitedMs: number
+}
+
+/** One wait of a caller that cannot go on without its reply. */
+const WAIT_MS = 100
+/** Little is made there that lives longer than a request. */
+const YOUNG_HEAP_MIB = 4
+
+let shared: { readonly thread: StoreThread, readonly started: Promise<unknown> } | undefined
+
+/**
+ * The thread of this process, started where there is none.
+ * @throws where it cannot start: threads are not permitted, or a bundler has left main.js behind
+ */
+export async function sharedStoreThread (): Promise<StoreThread> {
+  if (shared === undefined || shared.thread.hasEnded) {
+    const thread = new StoreThread(startMain)
+    shared = { thread, started: thread.result(thread.send({ type: 'hello' })) }
+  }
+  const { thread, started } = shared
+  await started
+  return thread
+}
+
+/** Without the flags of the process: a module that these preload expects to run once. */
+function startMain (workerData: ThreadData): Worker {
+  const here = import.meta.url
+  const isSource = here.endsWith('.ts')
+  return new Worker(new URL(isSource ? 'main.ts' : 'main.js', here), {
+    workerData,
+    transferList: [workerData.port],
+    resourceLimits: { maxYoungGenerationSizeMb: YOUNG_HEAP_MIB },
+    execArgv: isSource ? ['--import', new URL('../../../scripts/thread-loader.mjs', here).href] : []
+  })
+}
+
+export class StoreThread {
+  readonly #worker: Worker
+  readonly #port: MessagePort
+  readonly #replies = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT))
+  /** Bounded by the stores: each has one commit or one read under way. */
+  readonly #unanswered = new Map<number, ThreadCall>()
+  #lastId = 0
+  #end: StoreReply | undefined
+
+  constructor (start: (data: ThreadData) => Worker) {
+    const { port1, port2 } = new MessageChannel()
+    this.#worker = start({ port: port2, replies: this.#replies })
+    this.#worker.on('error', error => this.#ended(error))
+    this.#worker.on('exit', status => this.#ended(new Error(`status ${status}`)))
+    this.#worker.unref()
+    this.#port = port1
+    port1.on('message', ({ id, body }: Numbered<StoreReply>) => this.#settle(id, body))
+    port1.unref()
+    process.on('exit', this.#finish)
+  }
+
+  get hasEnded (): boolean {
+    return this.#end !== undefined
+  }
+
+  /** A number that no other store, reader or call of this thread has. */
+  nextId (): number {
+    return ++this.#lastId
+  }
+
+  /** @param handed buffers that are the thread's from now on */
+  send (body: StoreRequest, handed: ArrayBuffer[] = []): ThreadCall {
+    const call: ThreadCall = { id: this.nextId(), waitedMs: 0 }
+    if (this.#end !== undefined) return { ...call, reply: this.#end }
+    this.#port.postMessage({ id: call.id, body } satisfies Numbered<StoreRequest>, handed)
+    this.#unanswered.set(call.id, call)
+    this.#worker.ref()
+    return call
+  }
+
+  /** @throws StoreError */
+  async result (call: ThreadCall): Promise<unknown> {
+    if (call.reply === undefined) await new Promise<void>(resolve => call.onReply = resolve)
+    return this.resultNow(call)
+  }
+
+  /** Keeps the event loop until the reply is there. @throws StoreError */
+  resultNow (call: ThreadCall): unknown {
+    while (call.reply === undefined) this.waitFor(call, WAIT_MS)
+    if ('failure' in call.reply) throw errorOfFailure(call.reply.failure)
+    return call.reply.value
+  }
+
+  /**
+   * Keeps the event loop until some reply comes, for `waitMs` at most.
+   * @returns whether the call has its reply
+   */
+  waitFor (call: ThreadCall, waitMs: number): boolean {
+    // Before the port is looked at: a reply that comes in between ends the wait at once.
+    const seen = Atomics.load(this.#replies, 0)
+    this.#receive()
+    if (call.reply !== undefined) return true
+    if (Atomics.wait(this.#replies, 0, seen, waitMs) === 'timed-out') call.waitedMs += waitMs
+    this.#receive()
+    if (call.waitedMs >= intervals.storeAnswerWaitMs) {
+      const text = `the thread of the stores has not answered for ${call.waitedMs} ms. Check the ` +
+        'disk and the system log'
+      this.#settle(call.id, { failure: failureOf(new StoreError(text)) })
+    }
+    return call.reply !== undefined
+  }
+
+  #receive (): void {
+    for (;;) {
+      const reply = receiveMessageOnPort(this.#port)?.message as Numbered<StoreReply> | undefined
+      if (reply === undefined) return
+      this.#settle(reply.id, reply.body)
+    }
+  }
+
+  #settle (id: number, reply: StoreReply): void {
+    const call = this.#unanswered.get(id)
+    if (call === undefined) return
+    this.#unanswered.delete(id)
+    if (this.#unanswered.size === 0) this.#worker.unref()
+    call.reply = reply
+    call.onReply?.()
+  }
+
+  #ended (cause: unknown): void {
+    if (this.#end !== undefined) return
+    this.#receive()
+    const text = `the thread of the stores has ended (${messageOf(cause)}). Restart the node; ` +
+      'what was stored before is intact'
+    const end = { failure: failureOf(new StoreError(text, cause, { retryable: false })) }
+    this.#end = end
+    for (const id of this.#unanswered.keys()) this.#settle(id, end)
+    process.off('exit', this.#finish)
+  }
+
+  /** The driver may abort the process when its thread is ended in the middle of a call. */
+  readonly #finish = (): void => {
+    for (const call of this.#unanswered.values()) {
+      while (call.reply === undefined) this.waitFor(call, WAIT_MS)
+    }
+  }
+}

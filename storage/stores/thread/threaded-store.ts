@@ -1,0 +1,87 @@
+/**
+ * A SQLite store whose file is open on the store thread, so that a slow disk does not keep the
+ * event loop (SPEC S8). The file and its promises are those of sqlite-store.ts.
+ *
+ *   open, commit, close   wait for the thread while the event loop goes on.
+ *   shards                gives null while the thread reads. It reads a page of shards at a time.
+ *                         A damaged shard begins a page, so its damage is set aside only when the
+ *                         caller asks for it.
+ *   getMeta, setMeta      keep the event loop, as the port asks, behind the commits before them.
+ */
+import { resolve } from 'node:path'
+import type { Store, StoreBatch, StoredShard } from '../../store.js'
+import { closedError } from '../sqlite-errors.js'
+import { checkSqliteOptions } from '../sqlite-options.js'
+import { packedBatch, type ShardPage, type ThreadedStoreOptions } from './messages.js'
+import type { StoreThread, ThreadCall } from './store-thread.js'
+
+/** Most steps of a read take less. A longer one leaves the rest of the turn to the caller. */
+const READ_WAIT_MS = 1
+
+export class ThreadedStore implements Store {
+  /** The store may be used once this call has succeeded. It fails as openSqliteStore does. */
+  readonly opening: ThreadCall
+  readonly #thread: StoreThread
+  readonly #id: number
+  readonly #path: string
+  #closing: Promise<unknown> | undefined
+
+  /** @throws TypeError naming the option that cannot be */
+  constructor (thread: StoreThread, options: ThreadedStoreOptions) {
+    checkSqliteOptions(options)
+    this.#thread = thread
+    const store = this.#id = thread.nextId()
+    const path = this.#path = resolve(options.path)
+    this.opening = thread.send({ type: 'open', store, options: { ...options, path } })
+  }
+
+  getMeta (name: string): string | undefined {
+    this.#assertOpen('read')
+    const call = this.#thread.send({ type: 'get', store: this.#id, name })
+    return this.#thread.resultNow(call) as string | undefined
+  }
+
+  setMeta (name: string, value: string): void {
+    this.#assertOpen('write a setting to')
+    this.#thread.resultNow(this.#thread.send({ type: 'set', store: this.#id, name, value }))
+  }
+
+  *shards (): Iterable<StoredShard | null> {
+    const thread = this.#thread
+    const reading = { store: this.#id, reader: thread.nextId() }
+    try {
+      for (;;) {
+        this.#assertOpen('read')
+        const call = thread.send({ type: 'read', ...reading })
+        while (!thread.waitFor(call, READ_WAIT_MS)) yield null
+        const { shards, isLast } = thread.resultNow(call) as ShardPage
+        yield null // to receive a page is a step of its own
+        for (const shard of shards) {
+          this.#assertOpen('read')
+          yield shard
+        }
+        if (isLast) return
+      }
+    } finally {
+      if (this.#closing === undefined) thread.send({ type: 'stop-reading', ...reading })
+    }
+  }
+
+  async commit (given: StoreBatch): Promise<void> {
+    this.#assertOpen('write to')
+    const { batch, buffer } = packedBatch(given)
+    const call = this.#thread.send({ type: 'commit', store: this.#id, batch }, [buffer])
+    await this.#thread.result(call)
+  }
+
+  async close (): Promise<void> {
+    const isFirst = this.#closing === undefined
+    this.#closing ??= this.#thread.result(this.#thread.send({ type: 'close', store: this.#id }))
+    // A later call also returns only when the file is free. The first one tells of a failure.
+    await (isFirst ? this.#closing : Promise.allSettled([this.#closing]))
+  }
+
+  #assertOpen (doing: string): void {
+    if (this.#closing !== undefined) throw closedError(doing, this.#path)
+  }
+}

@@ -1,0 +1,65 @@
+/** The store thread ends, falls silent, or is at work while its process ends. */
+import { execFile } from 'node:child_process'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { Worker } from 'node:worker_threads'
+import test, { type ExecutionContext } from 'ava'
+import { StoreError } from '../../../../engine/errors.js'
+import { limits } from '../../../../engine/limits.js'
+import { intervals } from '../../../../engine/timing.js'
+import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
+import { StoreThread } from '../../../../storage/stores/thread/store-thread.js'
+import { ThreadedStore } from '../../../../storage/stores/thread/threaded-store.js'
+import { batch, readAll } from '../../../../testing/store-batches.js'
+import { scriptOf } from '../../../support/script.js'
+import { temporaryFolder } from '../../../support/temporary-folder.js'
+
+/** A thread that does this with its first request, and answers none. */
+function threadThat (t: ExecutionContext, code: string): StoreThread {
+  return new StoreThread(workerData => {
+    const worker = new Worker(
+      `require('node:worker_threads').workerData.port.on('message', () => { ${code} })`,
+      { eval: true, execArgv: [], workerData, transferList: [workerData.port] }
+    )
+    t.teardown(async () => void await worker.terminate())
+    return worker
+  })
+}
+
+for (const [how, code] of [['throws', 'throw Error("broken")'], ['exits', 'process.exit(3)']]) {
+  test(`when the thread ${how}, waiting and later calls fail (SPEC S8)`, async t => {
+    const thread = threadThat(t, code ?? '')
+    const store = new ThreadedStore(thread, { path: 'never.db', limits })
+    const ended = { instanceOf: StoreError, message: /has ended \((broken|status 3)\). Restart/ }
+    t.like(await t.throwsAsync(store.commit(batch({})), ended), { retryable: false })
+    t.true(thread.hasEnded)
+    t.throws(() => store.setMeta('a', 'b'), ended)
+    t.throws(() => readAll(store), ended)
+    await t.throwsAsync(store.close(), ended)
+  })
+}
+
+test('a caller that keeps the event loop gives a silent thread up (SPEC S8)', t => {
+  const thread = threadThat(t, '')
+  const call = thread.send({ type: 'hello' })
+  call.waitedMs = intervals.storeAnswerWaitMs - 1
+  t.throws(() => thread.resultNow(call), { instanceOf: StoreError, message: /has not answered/ })
+})
+
+test('a read gives null for as long as the thread is silent (SPEC S8, B6)', t => {
+  const store = new ThreadedStore(threadThat(t, ''), { path: 'never.db', limits })
+  const [first, second] = store.shards()
+  t.deepEqual([first, second], [null, null])
+})
+
+for (const end of ['exit', 'idle']) {
+  test(`a process that ends by ${end} finishes the commits it began (SPEC S8)`, async t => {
+    const path = join(temporaryFolder(t), 'prices.db')
+    const script = scriptOf('tests/storage/stores/thread/commit-and-end.js')
+    const { stderr } = await promisify(execFile)(process.execPath, [...script, path, '40', end])
+    t.is(stderr, '')
+    const store = openSqliteStore({ path, limits })
+    t.teardown(() => store.close())
+    t.is(readAll(store)[0]?.deltas.length, 40)
+  })
+}
