@@ -16,12 +16,12 @@ import type { OwnStore } from '../../replication/roster/node-stores.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 import { openMemoryStore } from '../../storage/stores/memory-store.js'
 import { settingIn } from '../../storage/stores/sqlite-file.js'
-import { openSqliteStore } from '../../storage/stores/sqlite-store.js'
 import type { Store } from '../../storage/store.js'
 import type { CheckedNodeConfig } from '../config.js'
 import { openGuardedStore } from '../guards/guarded-store.js'
 import { undoAll } from '../undoing.js'
 import type { Surroundings } from '../wiring.js'
+import { openFile } from './open-file.js'
 
 const EXTENSION = '.sqlite'
 
@@ -83,12 +83,7 @@ export async function openStore (
     ? openGuardedStore(open, cache)
     : path === undefined
     ? openMemoryStore()
-    : openSqliteStore({
-      path,
-      durability: config.durability,
-      limits,
-      pace: piece => turnsOf(ports).runAhead(piece)
-    })
+    : await openFile({ path, durability: config.durability, limits }, turnsOf(ports))
   const facts = {
     cluster: config.cluster,
     cache,

@@ -1,0 +1,60 @@
+/** Where the SQLite file of a node is written: on the store thread, or else on the event loop. */
+import { once } from 'node:events'
+import { existsSync, readFileSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import test from 'ava'
+import { limits } from '../../../engine/limits.js'
+import { intervals } from '../../../engine/timing.js'
+import { turnsOf } from '../../../engine/turns.js'
+import { openNode } from '../../../node/open-node.js'
+import { openFile } from '../../../node/replica/open-file.js'
+import { systemPorts } from '../../../node/system-ports.js'
+import { batch, readAll } from '../../../testing/store-batches.js'
+import { temporaryFolder } from '../../support/temporary-folder.js'
+
+/** Linux counts there what the calling thread has written. */
+const OWN_IO = '/proc/thread-self/io'
+const writtenBytes = (): number => Number(/^wchar: (\d+)/m.exec(readFileSync(OWN_IO, 'utf8'))?.[1])
+const onLinux = existsSync(OWN_IO) ? test.serial : test.serial.skip
+
+for (const durability of ['async', 'sync'] as const) {
+  onLinux(`the event loop writes no commit or checkpoint, ${durability} (SPEC S8)`, async t => {
+    const dataDir = temporaryFolder(t)
+    const node = await openNode({ cluster: 'c', name: 'a', caches: { c: {} }, dataDir, durability })
+    const before = writtenBytes()
+    const text = 'x'.repeat(50_000)
+    try {
+      for (let i = 0; i < 50; i++) await node.cache('c').put(`k${i}`, { text }, { ack: 'durable' })
+      t.true(statSync(join(dataDir, 'c.sqlite')).size > 10 * text.length, 'a checkpoint was made')
+    } finally {
+      await node.close()
+    }
+    const bytes = writtenBytes() - before
+    t.true(bytes < text.length, `the event loop wrote ${bytes} bytes`)
+  })
+}
+
+test('without a thread a store warns, and its checkpoint goes ahead (SPEC S8, S7)', async t => {
+  const path = join(temporaryFolder(t), 'c.sqlite')
+  let nowMs = 0
+  const clock = { wallMs: () => nowMs, monotonicMs: () => nowMs }
+  const turns = turnsOf({ ...systemPorts, clock })
+  const warned = once(process, 'warning')
+  const store = await openFile(
+    { path, limits: { ...limits, maxWalPages: 1 } },
+    turns,
+    () => Promise.reject(new Error('threads are not permitted'))
+  )
+  t.teardown(() => store.close())
+  t.regex(String(await warned), /c\.sqlite runs on the event loop.*threads are not permitted/)
+  let served = 0
+  const requests = Array.from({ length: 20 }, () =>
+    turns.run(() => {
+      nowMs += intervals.turnBudgetMs
+      served++
+    }))
+  await store.commit(batch({ deltas: [{ shard: 0, delta: new Uint8Array(8) }] }))
+  t.true(served <= 2, `${served} requests came first`)
+  await Promise.all(requests)
+  t.is(readAll(store).length, 1)
+})
