@@ -618,6 +618,11 @@ export const intervals = Object.freeze({
    */
   storeAnswerWaitMs: 60_000,
   /**
+   * A commit to SQLite that takes longer counts as failed, so that durable writes go to other
+   * holders. A node that stands still is taken for gone after as long, by default.
+   */
+  storeStallMs: 3000,
+  /**
    * How long a client looks for the cluster's nodes, where it does not say. Nodes answer a hello
    * within MAX_ANSWER_REST_MS plus MAX_BEAT_SOON_MS; the rest is for nodes that start at the same
    * time and for processes that are busy.

@@ -20,8 +20,7 @@ export async function openFile (
   } catch (error) {
     warn(
       `the store ${options.path} runs on the event loop, which a slow disk will keep: no thread ` +
-        `can start for it (${messageOf((error as Error).cause ?? error)}). Permit worker ` +
-        'threads, and keep millpond out of bundles'
+        `can start for it (${messageOf((error as Error).cause ?? error)})`
     )
     return openSqliteStore({ ...options, pace: piece => turns.runAhead(piece) })
   }

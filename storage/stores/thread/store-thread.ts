@@ -11,12 +11,15 @@
  * - The thread keeps the process alive only while a call waits for its reply.
  */
 import process from 'node:process'
-import { MessageChannel, receiveMessageOnPort, Worker, type MessagePort } from 'node:worker_threads'
+import { clearInterval, setInterval } from 'node:timers'
+import { MessageChannel, receiveMessageOnPort, type MessagePort,
+  type Worker } from 'node:worker_threads'
 import { messageOf } from '../../../engine/base/thrown.js'
 import { StoreError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
 import { errorOfFailure, failureOf, type Numbered, type StoreReply, type StoreRequest,
   type ThreadData } from './messages.js'
+import { startWorker } from './start-worker.js'
 
 /** A request that was sent. */
 export interface ThreadCall {
@@ -27,37 +30,23 @@ export interface ThreadCall {
   waitedMs: number
 }
 
-/** One wait of a caller that cannot go on without its reply. */
+/** Long waits are made of these, and counted by them. */
 const WAIT_MS = 100
-/** Little is made there that lives longer than a request. */
-const YOUNG_HEAP_MIB = 4
 
 let shared: { readonly thread: StoreThread, readonly started: Promise<unknown> } | undefined
 
 /**
  * The thread of this process, started where there is none.
- * @throws where it cannot start: threads are not permitted, or a bundler has left main.js behind
+ * @throws where it cannot start
  */
 export async function sharedStoreThread (): Promise<StoreThread> {
   if (shared === undefined || shared.thread.hasEnded) {
-    const thread = new StoreThread(startMain)
+    const thread = new StoreThread(startWorker)
     shared = { thread, started: thread.result(thread.send({ type: 'hello' })) }
   }
   const { thread, started } = shared
   await started
   return thread
-}
-
-/** Without the flags of the process: a module that these preload expects to run once. */
-function startMain (workerData: ThreadData): Worker {
-  const here = import.meta.url
-  const isSource = here.endsWith('.ts')
-  return new Worker(new URL(isSource ? 'main.ts' : 'main.js', here), {
-    workerData,
-    transferList: [workerData.port],
-    resourceLimits: { maxYoungGenerationSizeMb: YOUNG_HEAP_MIB },
-    execArgv: isSource ? ['--import', new URL('../../../scripts/thread-loader.mjs', here).href] : []
-  })
 }
 
 export class StoreThread {
@@ -104,6 +93,26 @@ export class StoreThread {
   async result (call: ThreadCall): Promise<unknown> {
     if (call.reply === undefined) await new Promise<void>(resolve => call.onReply = resolve)
     return this.resultNow(call)
+  }
+
+  /**
+   * Waits for the reply, for `mostMs` of this process's own time at most.
+   * @returns whether it came; the call goes on otherwise
+   */
+  async isAnsweredWithin (call: ThreadCall, mostMs: number): Promise<boolean> {
+    if (call.reply !== undefined) return true
+    await new Promise<void>(resolve => {
+      const end = call.onReply = (): void => {
+        clearInterval(timer)
+        resolve()
+      }
+      let waitedMs = 0
+      const timer = setInterval(() => {
+        this.#receive()
+        if ((waitedMs += WAIT_MS) >= mostMs) end()
+      }, WAIT_MS).unref()
+    })
+    return call.reply !== undefined
   }
 
   /** Keeps the event loop until the reply is there. @throws StoreError */
@@ -162,8 +171,7 @@ export class StoreThread {
 
   /** The driver may abort the process when its thread is ended in the middle of a call. */
   readonly #finish = (): void => {
-    for (const call of this.#unanswered.values()) {
-      while (call.reply === undefined) this.waitFor(call, WAIT_MS)
-    }
+    const last = [...this.#unanswered.values()].pop()
+    while (last !== undefined && last.reply === undefined) this.waitFor(last, WAIT_MS)
   }
 }

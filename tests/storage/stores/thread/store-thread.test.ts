@@ -1,5 +1,6 @@
 /** The store thread ends, falls silent, or is at work while its process ends. */
 import { execFile } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { Worker } from 'node:worker_threads'
@@ -8,6 +9,7 @@ import { StoreError } from '../../../../engine/errors.js'
 import { limits } from '../../../../engine/limits.js'
 import { intervals } from '../../../../engine/timing.js'
 import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
+import { startWorker } from '../../../../storage/stores/thread/start-worker.js'
 import { StoreThread } from '../../../../storage/stores/thread/store-thread.js'
 import { ThreadedStore } from '../../../../storage/stores/thread/threaded-store.js'
 import { batch, readAll } from '../../../../testing/store-batches.js'
@@ -50,6 +52,24 @@ test('a read gives null for as long as the thread is silent (SPEC S8, B6)', t =>
   const store = new ThreadedStore(threadThat(t, ''), { path: 'never.db', limits })
   const [first, second] = store.shards()
   t.deepEqual([first, second], [null, null])
+})
+
+test('the main.js beside a bundle is not taken for the thread (SPEC S8)', t => {
+  t.throws(() => new StoreThread(data => startWorker(data, 'file:///app/main.js')), {
+    message: /in a bundle/
+  })
+})
+
+test('a module that NODE_OPTIONS preloads does not run on the thread (SPEC S8)', async t => {
+  const folder = temporaryFolder(t)
+  const preload = join(folder, 'preload.cjs')
+  writeFileSync(preload, "if (require('node:worker_threads').workerData?.replies) throw Error()")
+  const script = scriptOf('tests/storage/stores/thread/commit-and-end.js')
+  await t.notThrowsAsync(
+    promisify(execFile)(process.execPath, [...script, join(folder, 'p.db')], {
+      env: { ...process.env, NODE_OPTIONS: `--require ${JSON.stringify(preload)}` }
+    })
+  )
 })
 
 for (const end of ['exit', 'idle']) {
