@@ -618,10 +618,10 @@ export const intervals = Object.freeze({
    */
   storeAnswerWaitMs: 60_000,
   /**
-   * A commit to SQLite that takes longer counts as failed, so that durable writes go to other
-   * holders. A node that stands still is taken for gone after as long, by default.
+   * A commit to SQLite that takes longer stops the event loop until it is done, so that the others
+   * take the node for gone. With the default failure timeout, a write of 5 s still reaches them.
    */
-  storeStallMs: 3000,
+  storeStallMs: 1000,
   /**
    * How long a client looks for the cluster's nodes, where it does not say. Nodes answer a hello
    * within MAX_ANSWER_REST_MS plus MAX_BEAT_SOON_MS; the rest is for nodes that start at the same

@@ -83,8 +83,7 @@ export interface Store {
   shards(): Iterable<StoredShard | null>
   /**
    * Makes a batch durable; resolves when it is. Batches become durable in the order of the calls.
-   * @throws StoreError when the batch is not known to be stored (a full disk, one that hangs, a
-   *   closed store). A node commits it again; a store may then have it twice, never a part of it
+   * @throws StoreError when nothing of the batch was stored (a full disk, a closed store)
    */
   commit(batch: StoreBatch): Promise<void>
   /** Makes every commit durable and releases the files. Calling it again does nothing. */

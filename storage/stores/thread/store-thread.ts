@@ -6,8 +6,8 @@
  *
  * Invariants:
  * - Each call gets one reply: the thread's, or a failure once the thread has ended.
- * - A caller that keeps the event loop cannot hear of that end. It gives up after
- *   intervals.storeAnswerWaitMs.
+ * - A caller that keeps the event loop cannot hear of that end. It gives up, or lets the loop
+ *   turn, after intervals.storeAnswerWaitMs.
  * - The thread keeps the process alive only while a call waits for its reply.
  */
 import process from 'node:process'
@@ -96,10 +96,24 @@ export class StoreThread {
   }
 
   /**
-   * Waits for the reply, for `mostMs` of this process's own time at most.
-   * @returns whether it came; the call goes on otherwise
+   * As `result`, but keeps the event loop once intervals.storeStallMs have passed. It never gives
+   * up: the loop has a moment after each intervals.storeAnswerWaitMs, to hear of the thread's end.
+   * @throws StoreError
    */
-  async isAnsweredWithin (call: ThreadCall, mostMs: number): Promise<boolean> {
+  async resultOrStandStill (call: ThreadCall): Promise<unknown> {
+    let freeMs: number = intervals.storeStallMs
+    while (!await this.#isAnsweredWithin(call, freeMs)) {
+      call.waitedMs = 0
+      while (call.reply === undefined && call.waitedMs < intervals.storeAnswerWaitMs) {
+        this.#sleep(call, WAIT_MS)
+      }
+      freeMs = WAIT_MS
+    }
+    return this.resultNow(call)
+  }
+
+  /** Counts short waits: the time in which the process was stopped or busy is not the disk's. */
+  async #isAnsweredWithin (call: ThreadCall, mostMs: number): Promise<boolean> {
     if (call.reply !== undefined) return true
     await new Promise<void>(resolve => {
       const end = call.onReply = (): void => {
@@ -108,7 +122,6 @@ export class StoreThread {
       }
       let waitedMs = 0
       const timer = setInterval(() => {
-        this.#receive()
         if ((waitedMs += WAIT_MS) >= mostMs) end()
       }, WAIT_MS).unref()
     })
@@ -127,18 +140,22 @@ export class StoreThread {
    * @returns whether the call has its reply
    */
   waitFor (call: ThreadCall, waitMs: number): boolean {
-    // Before the port is looked at: a reply that comes in between ends the wait at once.
-    const seen = Atomics.load(this.#replies, 0)
-    this.#receive()
-    if (call.reply !== undefined) return true
-    if (Atomics.wait(this.#replies, 0, seen, waitMs) === 'timed-out') call.waitedMs += waitMs
-    this.#receive()
+    this.#sleep(call, waitMs)
     if (call.waitedMs >= intervals.storeAnswerWaitMs) {
       const text = `the thread of the stores has not answered for ${call.waitedMs} ms. Check the ` +
         'disk and the system log'
       this.#settle(call.id, { failure: failureOf(new StoreError(text)) })
     }
     return call.reply !== undefined
+  }
+
+  #sleep (call: ThreadCall, waitMs: number): void {
+    // Before the port is looked at: a reply that comes in between ends the wait at once.
+    const seen = Atomics.load(this.#replies, 0)
+    this.#receive()
+    if (call.reply !== undefined) return
+    if (Atomics.wait(this.#replies, 0, seen, waitMs) === 'timed-out') call.waitedMs += waitMs
+    this.#receive()
   }
 
   #receive (): void {

@@ -8,14 +8,10 @@
  *                         caller asks for it.
  *   getMeta, setMeta      keep the event loop, as the port asks, behind the commits before them.
  *
- * A disk that hangs is a disk that fails. Its node would otherwise stay a holder that confirms
- * nothing and tells nobody. So a commit that is overdue rejects, and later ones are refused until
- * the thread has ended it. The batch may be stored all the same, and again by the next attempt:
- * that changes no record, since an update merges only once.
+ * A commit that is overdue keeps the event loop too, on purpose: a node whose disk hangs must fall
+ * silent, so that others take its place. It would stay a holder that confirms nothing (ADR 28).
  */
 import { resolve } from 'node:path'
-import { StoreError } from '../../../engine/errors.js'
-import { intervals } from '../../../engine/timing.js'
 import type { Store, StoreBatch, StoredShard } from '../../store.js'
 import { closedError } from '../sqlite-errors.js'
 import { checkSqliteOptions } from '../sqlite-options.js'
@@ -32,20 +28,10 @@ export class ThreadedStore implements Store {
   readonly #id: number
   readonly #path: string
   #closing: Promise<unknown> | undefined
-  /** The last commit that was overdue. */
-  #overdue: { readonly call: ThreadCall, readonly error: StoreError } | undefined
-  /** Doubles with each overdue commit in a row: a large batch gets through a slow disk at last. */
-  #patienceMs: number
-  readonly #stallMs: number
 
   /** @throws TypeError naming the option that cannot be */
-  constructor (
-    thread: StoreThread,
-    options: ThreadedStoreOptions,
-    stallMs: number = intervals.storeStallMs
-  ) {
+  constructor (thread: StoreThread, options: ThreadedStoreOptions) {
     checkSqliteOptions(options)
-    this.#patienceMs = this.#stallMs = stallMs
     this.#thread = thread
     const store = this.#id = thread.nextId()
     const path = this.#path = resolve(options.path)
@@ -86,22 +72,9 @@ export class ThreadedStore implements Store {
 
   async commit (given: StoreBatch): Promise<void> {
     this.#assertOpen('write to')
-    if (this.#overdue && this.#overdue.call.reply === undefined) throw this.#overdue.error
     const { batch, buffer } = packedBatch(given)
     const call = this.#thread.send({ type: 'commit', store: this.#id, batch }, [buffer])
-    const patienceMs = this.#patienceMs
-    if (await this.#thread.isAnsweredWithin(call, patienceMs)) {
-      this.#patienceMs = this.#stallMs
-      this.#thread.resultNow(call)
-      return
-    }
-    this.#patienceMs = patienceMs * 2
-    const error = new StoreError(
-      `cannot write to the store ${this.#path}: the disk has not ended a commit within ` +
-        `${patienceMs} ms. Check the disk and the system log`
-    )
-    this.#overdue = { call, error }
-    throw error
+    await this.#thread.resultOrStandStill(call)
   }
 
   async close (): Promise<void> {

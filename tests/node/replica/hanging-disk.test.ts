@@ -1,64 +1,54 @@
-/** The disk of a node hangs. The tests run one after the other: a process has one store thread. */
+/** The disk of a node hangs. It has a file of its own: a process has one store thread. */
+import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
 import { join } from 'node:path'
+import { Worker } from 'node:worker_threads'
 import test from 'ava'
-import { StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { openNode } from '../../../node/open-node.js'
 import { sharedStoreThread } from '../../../storage/stores/thread/store-thread.js'
 import { ThreadedStore } from '../../../storage/stores/thread/threaded-store.js'
-import { batch } from '../../../testing/store-batches.js'
-import { waitFor } from '../../../testing/wait-for.js'
-import { hangDisk } from '../../support/hanging-disk.js'
 import { replace } from '../../support/replaced-adapters.js'
 import { temporaryFolder } from '../../support/temporary-folder.js'
 
-test.serial('a node tells of a hanging disk, and loses or doubles nothing (SPEC S8)', async t => {
-  const config = { cluster: 'c', name: 'a', caches: { c: {} } }
+/** Reads the pipe once the count of turns has stood still for half a second, or after 30 s. */
+const WATCHER = `
+  const { workerData: { turns, pipe }, parentPort } = require('node:worker_threads')
+  let isStill = false
+  for (const end = Date.now() + 30_000; !isStill && Date.now() < end;) {
+    isStill = Atomics.wait(turns, 0, Atomics.load(turns, 0), 500) === 'timed-out'
+  }
+  require('node:fs').readFileSync(pipe)
+  parentPort.postMessage(isStill)
+`
+
+test('a node whose disk hangs stands still, and then ends its commit (SPEC S8)', async t => {
   const dataDir = temporaryFolder(t)
-  const path = join(dataDir, 'c.sqlite')
-  const store = new ThreadedStore(await sharedStoreThread(), { path, limits })
-  const events: string[] = []
-  const node = await openNode(config, {
-    // A roster would keep the event loop, on which this test ends the hang.
-    openStore: () => replace(store, { setMeta: () => {} }),
-    onEvent: ({ type }) => void events.push(type)
+  const thread = await sharedStoreThread()
+  const store = new ThreadedStore(thread, { path: join(dataDir, 'c.sqlite'), limits })
+  const node = await openNode({ cluster: 'c', name: 'a', caches: { c: {} } }, {
+    // A roster would stop the event loop as well.
+    openStore: () => replace(store, { setMeta: () => {} })
   })
   t.teardown(() => node.close())
   await node.whenReady()
-  const cache = node.cache('c')
-  const end = await hangDisk(t)
-  await cache.increment('k', 'n', 1)
-  await t.throwsAsync(cache.put('p', { n: 1 }, { ack: 'durable', timeoutMs: 60_000 }), {
-    code: 'STORE',
-    message: /the disk has not ended a commit within 3000 ms/
-  })
-  t.true(events.includes('store-commit-failed'))
-  await cache.increment('k', 'n', 1)
-  await end()
-  await waitFor(() => events.includes('store-recovered'), 'the store to recover')
-  await node.close()
-  const again = await openNode({ ...config, dataDir })
-  t.teardown(() => again.close())
-  await again.whenReady()
-  t.deepEqual(await again.cache('c').get('k'), { n: 2 })
-  t.deepEqual(await again.cache('c').get('p'), { n: 1 })
-})
 
-test.serial('each overdue commit in a row is given twice the time (SPEC S8)', async t => {
-  const thread = await sharedStoreThread()
-  const store = new ThreadedStore(thread, { path: join(temporaryFolder(t), 'p.db'), limits }, 100)
-  t.teardown(() => store.close())
-  for (const ms of [100, 200, 400]) {
-    const end = await hangDisk(t)
-    const overdue = await t.throwsAsync(store.commit(batch({})), {
-      instanceOf: StoreError,
-      message: new RegExp(`within ${ms} ms`)
-    })
-    await t.throwsAsync(store.commit(batch({})), { is: overdue })
-    await end()
-    store.getMeta('behind the commit')
-  }
-  await store.commit(batch({}))
-  await hangDisk(t)
-  await t.throwsAsync(store.commit(batch({})), { message: /within 100 ms/ })
+  // The thread opens a store whose spare roster is a named pipe, and waits there for a reader.
+  const path = join(dataDir, 'hanging.db')
+  const pipe = `${path}-roster`
+  execFileSync('mkfifo', [pipe])
+  const hanging = new ThreadedStore(thread, { path, limits })
+  t.teardown(() => Promise.allSettled([hanging.close()])) // a pipe takes no fsync
+  const turns = new Int32Array(new SharedArrayBuffer(4))
+  const timer = setInterval(() => {
+    Atomics.add(turns, 0, 1)
+    Atomics.notify(turns, 0)
+  }, 5)
+  t.teardown(() => clearInterval(timer))
+  const watcher = new Worker(WATCHER, { eval: true, execArgv: [], workerData: { turns, pipe } })
+  const watched = once(watcher, 'message')
+
+  await node.cache('c').put('k', { n: 1 }, { ack: 'durable', timeoutMs: 60_000 })
+  t.deepEqual(await watched, [true], 'the event loop stood still')
+  t.true(Atomics.load(turns, 0) > 0, 'and had turned before')
 })
