@@ -23,6 +23,6 @@ export function startWorker (workerData: ThreadData, here = import.meta.url): Wo
     env: { ...process.env, NODE_OPTIONS: '' },
     execArgv: extension === 'js'
       ? []
-      : ['--import', new URL('../../../scripts/thread-loader.mjs', here).href]
+      : ['--import', new URL('../../../scripts/thread/loader.mjs', here).href]
   })
 }

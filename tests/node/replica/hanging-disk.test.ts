@@ -9,7 +9,7 @@ import { openNode } from '../../../node/open-node.js'
 import { sharedStoreThread } from '../../../storage/stores/thread/store-thread.js'
 import { ThreadedStore } from '../../../storage/stores/thread/threaded-store.js'
 import { replace } from '../../support/replaced-adapters.js'
-import { temporaryFolder } from '../../support/temporary-folder.js'
+import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 
 /** Reads the pipe once the count of turns has stood still for half a second, or after 30 s. */
 const WATCHER = `

@@ -10,7 +10,7 @@ import { openNode } from '../../../node/open-node.js'
 import { openFile } from '../../../node/replica/open-file.js'
 import { systemPorts } from '../../../node/system-ports.js'
 import { batch, readAll } from '../../../testing/store-batches.js'
-import { temporaryFolder } from '../../support/temporary-folder.js'
+import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 
 /** Linux counts there what the calling thread has written. */
 const OWN_IO = '/proc/thread-self/io'

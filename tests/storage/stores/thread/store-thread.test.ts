@@ -14,7 +14,7 @@ import { StoreThread } from '../../../../storage/stores/thread/store-thread.js'
 import { ThreadedStore } from '../../../../storage/stores/thread/threaded-store.js'
 import { batch, readAll } from '../../../../testing/store-batches.js'
 import { scriptOf } from '../../../support/script.js'
-import { temporaryFolder } from '../../../support/temporary-folder.js'
+import { temporaryFolder } from '../temporary-folder.js'
 
 /** A thread that does this with its first request, and answers none. */
 function threadThat (t: ExecutionContext, code: string): StoreThread {

@@ -15,7 +15,7 @@ import { ThreadedStore } from '../../../../storage/stores/thread/threaded-store.
 import { batch, bytesOf, readAll } from '../../../../testing/store-batches.js'
 import { storeContract } from '../../../../testing/store-contract.js'
 import { underAva } from '../../../contracts/under-ava.js'
-import { temporaryFolder } from '../../../support/temporary-folder.js'
+import { temporaryFolder } from '../temporary-folder.js'
 
 const thread = await sharedStoreThread()
 
