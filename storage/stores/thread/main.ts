@@ -3,16 +3,16 @@ import { workerData } from 'node:worker_threads'
 import type { Limits } from '../../../engine/limits.js'
 import type { Store, StoredShard } from '../../store.js'
 import { openSqliteStore } from '../sqlite-store.js'
-import { failureOf, type Numbered, type ShardPage, type StoreReply, type StoreRequest,
+import { failureOfError, type Numbered, type ShardPage, type StoreReply, type StoreRequest,
   type ThreadData } from './messages.js'
 
 interface Opened {
   readonly store: Store
   readonly limits: Limits
-  readonly readers: Map<number, Reader>
+  readonly readers: Map<number, ShardSteps>
 }
 
-type Reader = Iterator<StoredShard | null, unknown>
+type ShardSteps = Iterator<StoredShard | null, unknown>
 
 const { port, replies } = workerData as ThreadData
 const stores = new Map<number, Opened>()
@@ -23,7 +23,7 @@ async function answer ({ id, body }: Numbered<StoreRequest>): Promise<void> {
   try {
     reply(id, { value: await serve(body) })
   } catch (error) {
-    reply(id, { failure: failureOf(error) })
+    reply(id, { failure: failureOfError(error) })
   }
 }
 
@@ -68,7 +68,7 @@ function serve (request: StoreRequest): unknown {
 }
 
 /** The shards up to the next null, and about as much as a commit has: a message costs 0.15 ms. */
-function pageOf (reader: Reader, { maxCommitBlobs, maxCommitBytes }: Limits): ShardPage {
+function pageOf (reader: ShardSteps, { maxCommitBlobs, maxCommitBytes }: Limits): ShardPage {
   const shards: StoredShard[] = []
   for (let blobs = 0, bytes = 0; blobs < maxCommitBlobs && bytes < maxCommitBytes;) {
     const step = reader.next()

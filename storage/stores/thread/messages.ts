@@ -48,7 +48,7 @@ export interface Failure {
   readonly cause: { readonly message: string, readonly code: string } | undefined
 }
 
-export function failureOf (thrown: unknown): Failure {
+export function failureOfError (thrown: unknown): Failure {
   const { message, changed, retryable, cause } = thrown instanceof StoreError
     ? thrown
     : new StoreError(`the store failed in an unexpected way: ${messageOf(thrown)}`, thrown)

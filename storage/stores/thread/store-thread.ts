@@ -17,7 +17,7 @@ import { MessageChannel, receiveMessageOnPort, type MessagePort,
 import { messageOf } from '../../../engine/base/thrown.js'
 import { StoreError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
-import { errorOfFailure, failureOf, type Numbered, type StoreReply, type StoreRequest,
+import { errorOfFailure, failureOfError, type Numbered, type StoreReply, type StoreRequest,
   type ThreadData } from './messages.js'
 import { startWorker } from './start-worker.js'
 
@@ -144,7 +144,7 @@ export class StoreThread {
     if (call.waitedMs >= intervals.storeAnswerWaitMs) {
       const text = `the thread of the stores has not answered for ${call.waitedMs} ms. Check the ` +
         'disk and the system log'
-      this.#settle(call.id, { failure: failureOf(new StoreError(text)) })
+      this.#settle(call.id, { failure: failureOfError(new StoreError(text)) })
     }
     return call.reply !== undefined
   }
@@ -180,7 +180,7 @@ export class StoreThread {
     this.#receive()
     const text = `the thread of the stores has ended (${messageOf(cause)}). Restart the node; ` +
       'what was stored before is intact'
-    const end = { failure: failureOf(new StoreError(text, cause, { retryable: false })) }
+    const end = { failure: failureOfError(new StoreError(text, cause, { retryable: false })) }
     this.#end = end
     for (const id of this.#unanswered.keys()) this.#settle(id, end)
     process.off('exit', this.#finish)
