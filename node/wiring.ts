@@ -31,7 +31,7 @@ export interface Wiring {
   /**
    * Time, timers and chance. One that cannot be is a TypeError of openNode or connect; the first
    * failure of each afterwards is a warning of the process, and the system's stands in. Default:
-   * those of the system.
+   * those of the system. With others SQLite runs on the event loop, not on a thread (SPEC S8).
    */
   readonly ports?: Ports
   /**

@@ -11,7 +11,6 @@ import { isToken } from '../../engine/checks/names.js'
 import { ConfigConflictError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
-import { turnsOf } from '../../engine/turns.js'
 import type { OwnStore } from '../../replication/roster/node-stores.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 import { openMemoryStore } from '../../storage/stores/memory-store.js'
@@ -83,7 +82,7 @@ export async function openStore (
     ? openGuardedStore(open, cache)
     : path === undefined
     ? openMemoryStore()
-    : await openFile({ path, durability: config.durability, limits }, turnsOf(ports))
+    : await openFile({ path, durability: config.durability, limits }, ports)
   const facts = {
     cluster: config.cluster,
     cache,

@@ -34,19 +34,24 @@ for (const durability of ['async', 'sync'] as const) {
   })
 }
 
-test('without a thread a store warns, and its checkpoint goes ahead (SPEC S8, S7)', async t => {
+test('where no thread can start, a store warns and works (SPEC S8)', async t => {
   const path = join(temporaryFolder(t), 'c.sqlite')
-  let nowMs = 0
-  const clock = { wallMs: () => nowMs, monotonicMs: () => nowMs }
-  const turns = turnsOf({ ...systemPorts, clock })
   const warned = once(process, 'warning')
-  const store = await openFile(
-    { path, limits: { ...limits, maxWalPages: 1 } },
-    turns,
-    () => Promise.reject(new Error('threads are not permitted'))
-  )
+  const refuse = () => Promise.reject(new Error('threads are not permitted'))
+  const store = await openFile({ path, limits }, systemPorts, refuse)
   t.teardown(() => store.close())
   t.regex(String(await warned), /c\.sqlite runs on the event loop.*threads are not permitted/)
+  await store.commit(batch({ deltas: [{ shard: 0, delta: new Uint8Array(8) }] }))
+  t.is(readAll(store).length, 1)
+})
+
+test('on the event loop a checkpoint goes ahead of waiting requests (SPEC B6, S7)', async t => {
+  const path = join(temporaryFolder(t), 'c.sqlite')
+  let nowMs = 0
+  const ports = { ...systemPorts, clock: { wallMs: () => nowMs, monotonicMs: () => nowMs } }
+  const turns = turnsOf(ports)
+  const store = await openFile({ path, limits: { ...limits, maxWalPages: 1 } }, ports)
+  t.teardown(() => store.close())
   let served = 0
   const requests = Array.from({ length: 20 }, () =>
     turns.run(() => {
