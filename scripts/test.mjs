@@ -99,6 +99,9 @@ async function runAva () {
       env: {
         ...real && { TEST_TOTAL_MS: String(LONG_TOTAL_MS) },
         ...process.env,
+        // Node reads these at each start, in 0.1 s. Tests start hundreds, and only npm needs them.
+        NODE_EXTRA_CA_CERTS: undefined,
+        MILLPOND_REGISTRY_CERTS: process.env.NODE_EXTRA_CA_CERTS,
         PATH,
         AVA_COUNTS: file,
         MILLPOND_CHECKOUT: root

@@ -33,6 +33,7 @@ const env = Object.fromEntries(
     !/^(?:npm_(?:package|lifecycle|config_local_prefix)|INIT_CWD$|NODE_OPTIONS$)/i.test(name)
   )
 )
+env.NODE_EXTRA_CA_CERTS ??= env.MILLPOND_REGISTRY_CERTS // scripts/test.mjs has set them aside
 
 function run (
   command: string,
