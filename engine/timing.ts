@@ -619,7 +619,7 @@ export const intervals = Object.freeze({
   storeAnswerWaitMs: 60_000,
   /**
    * A commit to SQLite that takes longer stops the event loop until it is done, so that the others
-   * take the node for gone. With the default failure timeout, a write of 5 s still reaches them.
+   * take the node for gone. They do so this much later than for a process that is stopped.
    */
   storeStallMs: 1000,
   /**
