@@ -1,16 +1,5 @@
-/** The stories of real processes under faults as tests, each with a seed of its own. */
-import test from 'ava'
-import { summaryOf } from '../../chaos/report/summary.js'
-import { reportText } from '../../chaos/report/text.js'
-import { judge } from '../../chaos/scenario.js'
+/** The stories of real processes under faults that `npm test` has no time for. */
 import { STORIES } from '../../chaos/scenarios/scenarios.js'
-import { pickSeed } from '../support/ports.js'
+import { keepTheirPromises, QUICK_STORIES } from './support/stories.js'
 
-for (const scenario of STORIES) {
-  test.serial(`${scenario.name}: ${scenario.shows}`, async t => {
-    const seed = pickSeed()
-    t.log(`repeat with npm run chaos -- --scenario ${scenario.name} --seed ${seed}`)
-    const verdict = await judge(t, scenario, seed)
-    t.deepEqual(verdict.problems.slice(0, 10), [], reportText(summaryOf(verdict)))
-  })
-}
+keepTheirPromises(STORIES.filter(({ name }) => !QUICK_STORIES.includes(name)))

@@ -1,0 +1,20 @@
+/** Stories of real processes under faults as tests, each with a seed of its own. */
+import test from 'ava'
+import { summaryOf } from '../../../chaos/report/summary.js'
+import { reportText } from '../../../chaos/report/text.js'
+import { judge, type Scenario } from '../../../chaos/scenario.js'
+import { pickSeed } from '../../support/ports.js'
+
+/** `npm test` runs these: each is short, and has a fault that no other test there does for real. */
+export const QUICK_STORIES = ['nodes-still-2', 'writes-in-a-loop']
+
+export function keepTheirPromises (stories: readonly Scenario[]): void {
+  for (const scenario of stories) {
+    test.serial(`${scenario.name}: ${scenario.shows}`, async t => {
+      const seed = pickSeed()
+      t.log(`repeat with npm run chaos -- --scenario ${scenario.name} --seed ${seed}`)
+      const verdict = await judge(t, scenario, seed)
+      t.deepEqual(verdict.problems.slice(0, 10), [], reportText(summaryOf(verdict)))
+    })
+  }
+}
