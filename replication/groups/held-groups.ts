@@ -230,6 +230,11 @@ export class HeldGroups {
     return this.#roster.missing(group).length > 0 || this.#expected(group) > 0
   }
 
+  /** Whether no holder in view is proven, or can be before such stores or nodes have come. */
+  waitsEverywhere (group: number): boolean {
+    return this.waits(group) && this.#peers.provenAt(group).length === 0
+  }
+
   /** A peer's heartbeat said what it holds. */
   heard (peer: Member): void {
     for (const state of this.#held.values()) if (state.phase === 'syncing') state.heard.add(peer.id)

@@ -3,20 +3,29 @@ import { decodeCursor, isStart, type Cursor } from '../../../engine/cursor.js'
 import type { Limits } from '../../../engine/limits.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { asManyAsFit } from '../../../replication/messages/shard-lists.js'
-import { assertHeld } from './held-shards.js'
+import { assertHeld, assertReadable } from './held-shards.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
 
 /**
- * The committed cursors that are here, in any phase: a consumer begins once it has heard of every
- * placement group, and must not wait for one that waits for a lost store. Without its cursor the
- * consumer reads a shard again.
+ * The committed cursors that are here. An old one would let the consumer be shown older records
+ * than its group has committed, so only a proven holder tells them (SPEC C8). One exception: a
+ * consumer begins once it has heard of every placement group, and must not wait for one that waits
+ * for a lost store.
+ * @throws UnavailableError when another holder has to be asked, or this one later
  */
 export function committedCursors (
-  { shards }: Replicator,
+  replicator: Replicator,
   { consumerGroup, groups, from = 0 }: Asked<'cursors'>,
   limits: Limits
 ): ReadReply<'cursors'> {
-  const found = groups.flatMap(group => shards.topology.shardsOf(group)).flatMap(
+  const { shards, held, topology } = replicator
+  for (const group of groups) {
+    const [shard] = topology.shardsOf(group)
+    if (shard === undefined) continue
+    if (held.waitsEverywhere(group)) assertHeld(replicator, shard)
+    else assertReadable(replicator, shard)
+  }
+  const found = groups.flatMap(group => topology.shardsOf(group)).flatMap(
     (shard): ReadReply<'cursors'> => {
       const cursor = shards.cursors.get(shard, consumerGroup)
       return cursor === undefined ? [] : [[shard, cursor]]
