@@ -77,14 +77,23 @@ export class ClusterTime implements SharedTime {
     }${more}`
   }
 
-  /** A heartbeat of another node; one of an older release does not say the time. */
-  heard (id: string, { wallMs, timeMs }: Pick<Heartbeat, 'wallMs' | 'timeMs'>): void {
+  /**
+   * A heartbeat of another node; one of an older release does not say the time.
+   * @param mayBeOld whether it may have waited while this process or its link stood still. There
+   *   may be hundreds of these, so none of them makes a clock look slower
+   */
+  heard (
+    id: string,
+    { wallMs, timeMs }: Pick<Heartbeat, 'wallMs' | 'timeMs'>,
+    mayBeOld = false
+  ): void {
     const { clock, self, limits: { maxMembers } } = this.#options
     const saidMs = self === undefined ? timeMs ?? wallMs : wallMs
     if (saidMs === undefined) return
     const nowMs = clock.monotonicMs()
     const heard = this.#heard.get(id) ?? { offsetsMs: [], heardMs: nowMs }
     const offsetMs = saidMs - goneByMs(clock)
+    if (mayBeOld && offsetMs < Math.max(...heard.offsetsMs)) return
     if (!this.#heard.has(id)) this.#forgetForerunner(offsetMs)
     if (!this.#heard.has(id) && this.#heard.size >= maxMembers) return
     heard.offsetsMs.push(offsetMs)

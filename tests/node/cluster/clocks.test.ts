@@ -2,7 +2,8 @@
 import test, { type ExecutionContext } from 'ava'
 import { MillpondError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
-import { Cluster } from '../../support/cluster.js'
+import type { Transport } from '../../../replication/transport/transport.js'
+import { Cluster, startCluster } from '../../support/cluster.js'
 
 const MINUTE_MS = 60_000
 const DAY_MS = 24 * 60 * MINUTE_MS
@@ -123,6 +124,32 @@ test('a process says by how much its clock is off, and when no more (SPEC T5)', 
   }
   const types = told().map(([node, type]) => `${node} ${type}`)
   t.true(types.length > 0 && types.length <= 2, types.join())
+})
+
+test('heartbeats that waited in its socket set no time of a process back (SPEC T3)', async t => {
+  const cluster = await startCluster(t, ['a', 'b', 'c'])
+  const { time, network, transports } = cluster
+  const cache = await cluster.client('still')
+  const socket = network.connect('socket')
+  const waiting: Array<readonly [subject: string, bytes: Uint8Array]> = []
+  const heard = socket.subscribe('mp.test.hb.*', ({ subject, bytes }) => {
+    waiting.push([subject, bytes.slice()])
+  })
+  for (const node of cluster.nodes.keys()) network.partition(node, 'still', 'one-way')
+  await time.advance(3000)
+  heard.close()
+  await time.advance(70_000)
+  for (const node of cluster.nodes.keys()) network.partition('socket', node)
+  // The answer to a flush comes behind the rest of what has waited.
+  const transport = transports.get('still') as Transport
+  const flush = transport.flush.bind(transport)
+  transport.flush = () => new Promise(() => {})
+  for (const [subject, bytes] of waiting) socket.publish(subject, bytes)
+  await time.advance(1000)
+  t.deepEqual(cluster.eventsOf('clock-differs'), [])
+  transport.flush = flush
+  network.heal()
+  t.deepEqual(await failures(cluster, [() => cache.put('k', { n: 1 })]), [])
 })
 
 test('a client two minutes slow reads back what it wrote (SPEC T2)', async t => {
