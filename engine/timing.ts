@@ -330,7 +330,8 @@ export function flushedMs ({ flushIntervalMs }: Pick<Timing, 'flushIntervalMs'>)
  * event loop waits, is asked less often.
  */
 export function rosterSaveMs (lastTookMs: number): number {
-  return intervals.minRosterSaveMs + lastTookMs * intervals.rosterRestFactor
+  const { minRosterSaveMs, maxRosterSaveMs, rosterRestFactor } = intervals
+  return Math.min(maxRosterSaveMs, minRosterSaveMs + lastTookMs * rosterRestFactor)
 }
 
 /**
@@ -431,6 +432,8 @@ export const intervals = Object.freeze({
   drainLookMs: 50,
   /** Changes of the roster gather at least so long before they are written down (rosterSaveMs). */
   minRosterSaveMs: 100,
+  /** They gather at most so long: a node that crashes meanwhile starts with the roster before. */
+  maxRosterSaveMs: 3000,
   /** A save of the roster is put off by this many times what the last one took. */
   rosterRestFactor: 10,
   /** Pause before a peer is asked again whether it has written down that this node is there. */
@@ -613,15 +616,18 @@ export const intervals = Object.freeze({
    */
   storeLockWaitMs: 250,
   /**
-   * The longest that a setting, a step of a load or the end of the process waits for the thread of
-   * the stores. A disk that works answers sooner, and a thread that has died never does.
+   * The longest that a read or the end of the process waits for the thread of the stores. A disk
+   * that works answers sooner, and a thread that has died never does.
    */
   storeAnswerWaitMs: 60_000,
   /**
    * A commit to SQLite that takes longer stops the event loop until it is done, so that the others
-   * take the node for gone. They do so this much later than for a process that is stopped.
+   * take the node for gone. They do so this much later than for a process that is stopped. A disk
+   * that is only slow must stay below it: its node would leave and join with each commit (ADR 28).
    */
-  storeStallMs: 1000,
+  storeStallMs: 10_000,
+  /** A commit or setting that waits longer for SQLite is told of: healthy ones take a few ms. */
+  storeSlowMs: 1000,
   /**
    * How long a client looks for the cluster's nodes, where it does not say. Nodes answer a hello
    * within MAX_ANSWER_REST_MS plus MAX_BEAT_SOON_MS; the rest is for nodes that start at the same

@@ -7,6 +7,8 @@ export type MillpondEvent =
   | ReplicationEvent
   | PubsubEvent
   | PersisterEvent & { readonly cache: string }
+  /** A write to the file of this cache has waited for the disk for more than a second. */
+  | { readonly type: 'store-slow', readonly cache: string }
   /** The connection to the servers was lost, or is there again. The first one is not reported. */
   | { readonly type: 'connection', readonly connected: boolean }
   /** A trouble of the connection that no call reports: a refused permission, a failed login. */

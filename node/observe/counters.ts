@@ -64,6 +64,7 @@ export const COUNTERS = {
   millpond_store_commits_total: ['commits to the store', ['cache']],
   millpond_store_bytes_total: ['bytes committed to the store', ['cache']],
   millpond_store_failures_total: ['commits that failed and will be tried again', ['cache']],
+  millpond_store_slow_writes_total: ['writes to the store that took over a second', ['cache']],
   millpond_writes_failed_total: ['writes that failed after they were accepted', ['cache']],
   millpond_hints_dropped_total: [
     'hints to consumers that the transport took no more; digests make up for them',
@@ -187,6 +188,8 @@ export function countEvent (event: MillpondEvent, count: Count): void {
       return count('millpond_store_bytes_total', { cache: event.cache }, event.bytes)
     case 'store-commit-failed':
       return count('millpond_store_failures_total', { cache: event.cache })
+    case 'store-slow':
+      return count('millpond_store_slow_writes_total', { cache: event.cache })
     case 'store-recovered':
       return
     case 'write-failed':

@@ -81,6 +81,7 @@ function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'field-kind-conflict':
     case 'shard-reset':
     case 'shard-large':
+    case 'store-slow':
     case 'message-refused':
     case 'repair-failed':
     case 'upkeep-failed':

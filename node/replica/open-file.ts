@@ -10,9 +10,14 @@ import { ThreadedStore } from '../../storage/stores/thread/threaded-store.js'
 import { warn } from '../observe/warnings.js'
 import { systemPorts } from '../system-ports.js'
 
+export interface OpenFileOptions extends ThreadedStoreOptions {
+  /** As for a ThreadedStore. A store on the event loop does not call it. */
+  readonly onSlow?: () => void
+}
+
 /** @throws StoreError as openSqliteStore does */
 export async function openFile (
-  options: ThreadedStoreOptions,
+  { onSlow, ...options }: OpenFileOptions,
   ports: Ports,
   startThread: () => Promise<StoreThread> = sharedStoreThread
 ): Promise<Store> {
@@ -30,7 +35,7 @@ export async function openFile (
     )
     return onEventLoop()
   }
-  const store = new ThreadedStore(thread, options)
+  const store = new ThreadedStore(thread, options, onSlow)
   await thread.result(store.opening)
   return store
 }

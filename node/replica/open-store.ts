@@ -72,17 +72,18 @@ export async function openStore (
   config: CheckedNodeConfig,
   cache: string,
   shape: CacheShape,
-  { limits, ports }: Pick<Surroundings, 'limits' | 'ports'>,
+  { limits, ports, onEvent }: Surroundings,
   open?: (cache: string) => Store
 ): Promise<OpenedStore> {
   const path = config.dataDir === undefined
     ? undefined
     : join(config.dataDir, `${cache}${EXTENSION}`)
+  const onSlow = (): void => onEvent({ type: 'store-slow', cache })
   const store = open !== undefined
     ? openGuardedStore(open, cache)
     : path === undefined
     ? openMemoryStore()
-    : await openFile({ path, durability: config.durability, limits }, ports)
+    : await openFile({ path, durability: config.durability, limits, onSlow }, ports)
   const facts = {
     cluster: config.cluster,
     cache,

@@ -88,6 +88,7 @@ test('pauses double, and end at their longest', t => {
   t.deepEqual([1, 2, 6, 7, 99].map(timing.readRetryMs), [10, 20, 320, 500, 500])
   t.deepEqual([1, 2, 6, 7, 99].map(timing.storeRetryMs), [100, 200, 3200, 5000, 5000])
   t.deepEqual([0, 1, 4, 100].map(timing.flushRestMs), [0, 10, 40, 50])
+  t.deepEqual([0, 20, 2000, 50_000].map(timing.rosterSaveMs), [100, 300, 3000, 3000])
 })
 
 test('pauses can grow, and parts fit into their whole', t => {

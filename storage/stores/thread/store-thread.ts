@@ -6,8 +6,8 @@
  *
  * Invariants:
  * - Each call gets one reply: the thread's, or a failure once the thread has ended.
- * - A caller that keeps the event loop cannot hear of that end. It gives up, or lets the loop
- *   turn, after intervals.storeAnswerWaitMs.
+ * - A write is never given up while the thread runs. Any other wait that keeps the event loop ends
+ *   after intervals.storeAnswerWaitMs.
  * - The thread keeps the process alive only while a call waits for its reply.
  */
 import process from 'node:process'
@@ -30,6 +30,8 @@ export interface ThreadCall {
   waitedMs: number
 }
 
+type StorePatience = Readonly<Record<'storeSlowMs' | 'storeStallMs' | 'storeAnswerWaitMs', number>>
+
 /** Long waits are made of these, and counted by them. */
 const WAIT_MS = 100
 
@@ -50,6 +52,7 @@ export async function sharedStoreThread (): Promise<StoreThread> {
 }
 
 export class StoreThread {
+  readonly #patience: StorePatience
   readonly #worker: Worker
   readonly #port: MessagePort
   readonly #replies = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT))
@@ -58,7 +61,8 @@ export class StoreThread {
   #lastId = 0
   #end: StoreReply | undefined
 
-  constructor (start: (data: ThreadData) => Worker) {
+  constructor (start: (data: ThreadData) => Worker, patience: StorePatience = intervals) {
+    this.#patience = patience
     const { port1, port2 } = new MessageChannel()
     this.#worker = start({ port: port2, replies: this.#replies })
     this.#worker.on('error', error => this.#ended(error))
@@ -96,20 +100,33 @@ export class StoreThread {
   }
 
   /**
-   * As `result`, but keeps the event loop once intervals.storeStallMs have passed. It never gives
-   * up: the loop has a moment after each intervals.storeAnswerWaitMs, to hear of the thread's end.
+   * As `result`, but as `standStill` once intervals.storeStallMs have passed.
+   * @param onSlow is called after intervals.storeSlowMs, while the event loop can still write a log
    * @throws StoreError
    */
-  async resultOrStandStill (call: ThreadCall): Promise<unknown> {
-    let freeMs: number = intervals.storeStallMs
-    while (!await this.#isAnsweredWithin(call, freeMs)) {
-      call.waitedMs = 0
-      while (call.reply === undefined && call.waitedMs < intervals.storeAnswerWaitMs) {
-        this.#sleep(call, WAIT_MS)
-      }
-      freeMs = WAIT_MS
-    }
-    return this.resultNow(call)
+  async resultOrStandStill (call: ThreadCall, onSlow: () => void): Promise<unknown> {
+    const { storeSlowMs, storeStallMs } = this.#patience
+    if (!await this.#isAnsweredWithin(call, storeSlowMs)) onSlow()
+    await this.#isAnsweredWithin(call, storeStallMs - storeSlowMs)
+    this.standStill(call)
+    return await this.result(call)
+  }
+
+  /**
+   * Keeps the event loop until the reply is there, or the thread has ended. It has no other bound:
+   * a single turn would let a heartbeat out, and the peers would wait for this node again.
+   */
+  standStill (call: ThreadCall): void {
+    while (call.reply === undefined && this.#isRunning) this.#sleep(call, WAIT_MS)
+  }
+
+  /**
+   * The event `exit` needs a turn of the event loop, and a thread that runs out of memory sets no
+   * flag. Node gives these figures at once: both 0, or `idle` as -1, for a thread that has ended.
+   */
+  get #isRunning (): boolean {
+    const { active, idle } = this.#worker.performance.eventLoopUtilization()
+    return active > 0 && idle >= 0
   }
 
   /** Counts short waits: the time in which the process was stopped or busy is not the disk's. */
@@ -141,7 +158,7 @@ export class StoreThread {
    */
   waitFor (call: ThreadCall, waitMs: number): boolean {
     this.#sleep(call, waitMs)
-    if (call.waitedMs >= intervals.storeAnswerWaitMs) {
+    if (call.waitedMs >= this.#patience.storeAnswerWaitMs) {
       const text = `the thread of the stores has not answered for ${call.waitedMs} ms. Check the ` +
         'disk and the system log'
       this.#settle(call.id, { failure: failureOfError(new StoreError(text)) })

@@ -12,6 +12,7 @@
  * silent, so that others take its place. Else it stays a holder that confirms nothing (ADR 28).
  */
 import { resolve } from 'node:path'
+import { intervals } from '../../../engine/timing.js'
 import type { Store, StoreBatch, StoredShard } from '../../store.js'
 import { closedError } from '../sqlite-errors.js'
 import { checkSqliteOptions } from '../sqlite-options.js'
@@ -27,12 +28,17 @@ export class ThreadedStore implements Store {
   readonly #thread: StoreThread
   readonly #id: number
   readonly #path: string
+  readonly #onSlow: () => void
   #closing: Promise<unknown> | undefined
 
-  /** @throws TypeError naming the option that cannot be */
-  constructor (thread: StoreThread, options: ThreadedStoreOptions) {
+  /**
+   * @param onSlow hears of each write that takes longer than intervals.storeSlowMs
+   * @throws TypeError naming the option that cannot be
+   */
+  constructor (thread: StoreThread, options: ThreadedStoreOptions, onSlow = (): void => {}) {
     checkSqliteOptions(options)
     this.#thread = thread
+    this.#onSlow = onSlow
     const store = this.#id = thread.nextId()
     const path = this.#path = resolve(options.path)
     this.opening = thread.send({ type: 'open', store, options: { ...options, path } })
@@ -46,7 +52,10 @@ export class ThreadedStore implements Store {
 
   setMeta (name: string, value: string): void {
     this.#assertOpen('write a setting to')
-    this.#thread.resultNow(this.#thread.send({ type: 'set', store: this.#id, name, value }))
+    const call = this.#thread.send({ type: 'set', store: this.#id, name, value })
+    this.#thread.standStill(call)
+    if (call.waitedMs >= intervals.storeSlowMs) this.#onSlow()
+    this.#thread.resultNow(call)
   }
 
   *shards (): Iterable<StoredShard | null> {
@@ -74,7 +83,7 @@ export class ThreadedStore implements Store {
     this.#assertOpen('write to')
     const { batch, buffer } = packedBatch(given)
     const call = this.#thread.send({ type: 'commit', store: this.#id, batch }, [buffer])
-    await this.#thread.resultOrStandStill(call)
+    await this.#thread.resultOrStandStill(call, this.#onSlow)
   }
 
   async close (): Promise<void> {

@@ -109,6 +109,8 @@ const EVENTS: {
     retryMs: 100,
     unstoredBytes: 5
   }, 'millpond_store_failures_total{cache="c"} 1'],
+  'store-slow': [{ type: 'store-slow', cache: 'c' },
+    'millpond_store_slow_writes_total{cache="c"} 1'],
   'store-recovered': [{ type: 'store-recovered', cache: 'c', failures: 1 }, null],
   connection: [{ type: 'connection', connected: false }, 'millpond_connection_losses_total 1'],
   'connection-problem': [{ type: 'connection-problem', error: new Error('no') },

@@ -2,6 +2,7 @@
 import { execFile } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { Worker } from 'node:worker_threads'
 import test, { type ExecutionContext } from 'ava'
@@ -16,16 +17,17 @@ import { batch, readAll } from '../../../../testing/store-batches.js'
 import { scriptOf } from '../../../support/script.js'
 import { temporaryFolder } from '../temporary-folder.js'
 
-/** A thread that does this with its first request, and answers none. */
-function threadThat (t: ExecutionContext, code: string): StoreThread {
+/** A thread that does this with each request, and nothing else. */
+function threadThat (t: ExecutionContext, code: string, patience = {}): StoreThread {
   return new StoreThread(workerData => {
     const worker = new Worker(
-      `require('node:worker_threads').workerData.port.on('message', () => { ${code} })`,
+      `const { port, replies } = require('node:worker_threads').workerData
+      port.on('message', ({ id, body }) => { ${code} })`,
       { eval: true, execArgv: [], workerData, transferList: [workerData.port] }
     )
     t.teardown(async () => void await worker.terminate())
     return worker
-  })
+  }, { ...intervals, ...patience })
 }
 
 for (const [how, code] of [['throws', 'throw Error("broken")'], ['exits', 'process.exit(3)']]) {
@@ -46,6 +48,39 @@ test('a caller that keeps the event loop gives a silent thread up (SPEC S8)', t 
   const call = thread.send({ type: 'hello' })
   call.waitedMs = intervals.storeAnswerWaitMs - 1
   t.throws(() => thread.resultNow(call), { instanceOf: StoreError, message: /has not answered/ })
+})
+
+/** A thread that answers a hello at once, and any other request after 1.5 s and this code. */
+async function lateThread (t: ExecutionContext, code = ''): Promise<StoreThread> {
+  const thread = threadThat(
+    t,
+    `
+    if (body.type !== 'hello' && body.type !== 'open') {
+      Atomics.wait(replies, 0, 0, 1500)
+      ${code}
+    }
+    port.postMessage({ id, body: { value: undefined } })
+  `,
+    { storeSlowMs: 100, storeStallMs: 200, storeAnswerWaitMs: 100 }
+  )
+  await thread.result(thread.send({ type: 'hello' }))
+  await nextTurn()
+  return thread
+}
+
+test.serial('a hanging write is not given up, and lets no heartbeat out (SPEC S8)', async t => {
+  const store = new ThreadedStore(await lateThread(t), { path: 'never.db', limits })
+  t.notThrows(() => store.setMeta('a', 'b'))
+  let beats = 0
+  const timer = setInterval(() => beats++, 100)
+  await store.commit(batch({})).finally(() => clearInterval(timer))
+  t.true(beats <= 3, `${beats} heartbeats; two or three are due before the node stands still`)
+})
+
+test.serial('a node that stands still goes on when its thread has ended (SPEC S8)', async t => {
+  const thread = await lateThread(t, 'process.exit(3)')
+  const store = new ThreadedStore(thread, { path: 'never.db', limits })
+  await t.throwsAsync(store.commit(batch({})), { message: /has ended \(status 3\)/ })
 })
 
 test('a read gives null for as long as the thread is silent (SPEC S8, B6)', t => {
