@@ -279,7 +279,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
    * dropping of tombstones from then on, and its name is free. End its consumers first: one that
    * goes on brings the group back when it commits. Who consumes under the name later begins anew,
    * with all shards that have something in `resets`.
-   * @returns whether there was such a group
+   * @returns whether there was such a group; false needs a proven holder of each placement group
    * @throws TypeError, ConfigError, LimitError, ValueError at once, and FutureVersionError where
    *   the clock of this process is too far ahead; rejects with UnavailableError or TimeoutError
    *   when a placement group has no holder that answers, AbortedError: the call may be repeated

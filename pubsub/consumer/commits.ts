@@ -7,7 +7,7 @@ import { piecesOf } from '../../engine/base/pieces.js'
 import { noHolder } from '../../replication/membership/router.js'
 import { mayGoOn, questionsOf } from '../../replication/messages/shard-lists.js'
 import { BEFORE_OTHERS, mayBeAnswered } from '../requests/ask/request-client.js'
-import type { Asked } from '../requests/request-protocol.js'
+import type { Asked, ReadReply } from '../requests/request-protocol.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 
 const OTHERS = 'cursors of other shards may have been committed'
@@ -33,11 +33,10 @@ export class Commits {
    */
   async read (
     groups: readonly number[],
-    call?: Call
+    call?: Call,
+    demand: Pick<Asked<'cursors'>, 'needsProof'> = {}
   ): Promise<{ readonly cursors: ShardCursor[], readonly left: number[] }> {
-    const { context: { router, requests, limits }, holders, consumerGroup, report, ending } =
-      this.#scope
-    const { cache, topology: { shape } } = router
+    const { context: { router, requests, limits }, holders, report, ending } = this.#scope
     const cursors: ShardCursor[] = []
     const shardsOf = (some: readonly number[]) =>
       some.flatMap(group => router.topology.shardsOf(group))
@@ -46,17 +45,16 @@ export class Commits {
     for (const [holder, ofHolder] of holders.byHolder(groups, group => group)) {
       for (const asked of piecesOf(ofHolder, limits.maxItemsPerRequest)) {
         try {
-          const found: ShardCursor[] = []
-          for (let isWhole = false; !isWhole;) {
-            const answer = await requests.ask(
-              holder,
-              'cursors',
-              { cache, shape, consumerGroup, groups: asked, from: found.length },
-              call ?? requests.begin({ signal: ending })
-            )
-            for (const cursor of answer) found.push(cursor)
-            isWhole = !mayGoOn(answer, limits)
-          }
+          const found = await this.#allPages(
+            asked,
+            question =>
+              requests.ask(
+                holder,
+                'cursors',
+                { ...question, ...demand },
+                call ?? requests.begin({ signal: ending })
+              )
+          )
           for (const cursor of found) cursors.push(cursor)
         } catch (error) {
           if (ending.aborted || !mayBeAnswered(error)) throw error
@@ -67,6 +65,33 @@ export class Commits {
       }
     }
     return { cursors, left }
+  }
+
+  /**
+   * Reads the committed cursors of one placement group at a proven holder, and waits for one.
+   * @throws as RequestClient.askHolder
+   */
+  readProven (group: number, call: Call): Promise<ShardCursor[]> {
+    const { router, requests } = this.#scope.context
+    return this.#allPages(
+      [group],
+      question =>
+        requests.askHolder(router, group, 'cursors', { ...question, needsProof: true }, call)
+    )
+  }
+
+  async #allPages (
+    groups: number[],
+    ask: (question: Asked<'cursors'>) => Promise<ReadReply<'cursors'>>
+  ): Promise<ShardCursor[]> {
+    const { context: { router: { cache, topology: { shape } }, limits }, consumerGroup } =
+      this.#scope
+    const found: ShardCursor[] = []
+    for (;;) {
+      const page = await ask({ cache, shape, consumerGroup, groups, from: found.length })
+      for (const cursor of page) found.push(cursor)
+      if (!mayGoOn(page, limits)) return found
+    }
   }
 
   /**

@@ -11,7 +11,7 @@ import { Commits, type ShardCursor } from './commits.js'
 /**
  * @param version the date of the call: cursors that are committed after it stay
  * @returns whether there was such a group; where there was none, nothing is changed
- * @throws as Commits.write: the call may be repeated
+ * @throws as Commits.write and Commits.readProven: the call may be repeated
  */
 export async function forgetGroup (
   context: ConsumerContext,
@@ -27,15 +27,16 @@ export async function forgetGroup (
   const silent = { ...context, onEvent: () => {} }
   const signal = options.signal ?? new AbortController().signal
   const commits = new Commits(scopeOf(silent, consumerGroup, signal))
-  const { cursors, left } = await commits.read([...topology.allGroups()], call)
-  const isThere = cursors.some(([shard, cursor]) =>
+  const groups = [...topology.allGroups()]
+  const isLive = ([shard, cursor]: ShardCursor): boolean =>
     decodeCursor(cursor, shard, limits).isForgotten !== true
-  )
-  if (!isThere && left.length === 0) return false
+  // Any holder can show that the consumer group is there. Only proven ones show that it is not.
+  const { cursors, left } = await commits.read(groups, call, { needsProof: true })
+  const isThere = cursors.some(isLive) || (await commits.read(left, call)).cursors.some(isLive) ||
+    (await Promise.all(left.map(group => commits.readProven(group, call)))).flat().some(isLive)
+  if (!isThere) return false
   // By placement group: where a holder does not answer, each is tried again by itself.
-  let marks = [...topology.allGroups()].flatMap(group =>
-    topology.shardsOf(group).map(shard => markOf(shard, version))
-  )
+  let marks = groups.flatMap(group => topology.shardsOf(group).map(shard => markOf(shard, version)))
   while (marks.length > 0) {
     const others = await commits.write(marks, call)
     // It was forgotten before, by a clock that is ahead of this one.

@@ -48,7 +48,9 @@ export function requestWithin (limits: Limits) {
       consumerGroup: v.string(),
       groups: few(group),
       /** How many of them the asker has. */
-      from: v.optional(v.count)
+      from: v.optional(v.count),
+      /** Refuses also where a holder waits for a lost store. Default: false. */
+      needsProof: v.optional(v.boolean())
     }),
     v.object({
       op: v.literal('commit'),

@@ -15,14 +15,14 @@ import type { Asked, ReadReply } from '../request-protocol.js'
  */
 export function committedCursors (
   replicator: Replicator,
-  { consumerGroup, groups, from = 0 }: Asked<'cursors'>,
+  { consumerGroup, groups, from = 0, needsProof = false }: Asked<'cursors'>,
   limits: Limits
 ): ReadReply<'cursors'> {
   const { shards, held, topology } = replicator
   for (const group of groups) {
     const [shard] = topology.shardsOf(group)
     if (shard === undefined) continue
-    if (held.waitsEverywhere(group)) assertHeld(replicator, shard)
+    if (!needsProof && held.waitsEverywhere(group)) assertHeld(replicator, shard)
     else assertReadable(replicator, shard)
   }
   const found = groups.flatMap(group => topology.shardsOf(group)).flatMap(

@@ -111,3 +111,30 @@ test('a consumer that goes on is told, and its next commits count (SPEC C11, C14
   await cluster.time.wait(running)
   t.deepEqual(await consume(cluster, cluster.cache('a')), [0, 0])
 })
+
+test('only proven holders say that there is no such group (SPEC C14, R18)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
+  const { time } = cluster
+  await fill(cluster, cluster.cache('a'))
+  await consume(cluster, cluster.cache('a'), 'early')
+  await time.advance(1000)
+  cluster.kill('a')
+  await cluster.untilSettled()
+  await consume(cluster, cluster.cache('b'), 'late')
+  cluster.kill('b')
+  await cluster.start('a')
+  const cache = cluster.cache('a')
+  const error = await t.throwsAsync(time.wait(cache.forgetGroup('late')), { message: /for b/ })
+  t.like(error, { code: 'UNAVAILABLE', changed: 'no' })
+  t.true(await time.wait(cache.forgetGroup('early')), 'a group that it knows needs no proof')
+  const answers = ['late', 'never'].map(name => cache.forgetGroup(name, { timeoutMs: 30_000 }))
+  await cluster.start('b')
+  t.deepEqual(await time.wait(Promise.all(answers)), [true, false])
+})
+
+test('the silence of a holder does not say that there is such a group (SPEC C14)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
+  const client = await cluster.client('client')
+  cluster.kill('a')
+  t.false(await cluster.time.wait(client.forgetGroup('never', { timeoutMs: 30_000 })))
+})
