@@ -269,7 +269,7 @@ export class WriteDispatcher {
     } catch (error) {
       const leftMs = deadlineMs - monotonic.monotonicMs()
       const others = router.holders(router.topology.groupOf(shard)).length - 1
-      const helps = error instanceof StoreError && error.retryable && others > 0 && leftMs > 0 &&
+      const helps = error instanceof StoreError && others > 0 && leftMs > 0 &&
         write.operations === undefined
       if (!helps) throw error
       return await forwarder.submit(shard, write, ack, leftMs, { triedHere: error })

@@ -181,14 +181,14 @@ export class OutgoingWrite {
       : new WriteConcernError(concern.wanted, concern.reached, concern.needed, this.timeoutMs)
     const isStoreAtFault = code === 'STORE' || (code === 'TIMEOUT' && this.concern === 'durable')
     this.#wasTaken ||= isStoreAtFault
-    const isElsewhere = isStoreAtFault && retryable && this.write.operations === undefined &&
+    const isElsewhere = isStoreAtFault && this.write.operations === undefined &&
       ++this.#storesFailed < others.holders
     // Another holder may go by another time, or have more room.
     const isOfHolder = code === 'VERSION_IN_FUTURE' || code === 'COUNTER_FULL'
-    if (isOfHolder && ++this.#refusals < others.holders) {
+    if (isElsewhere || (isOfHolder && ++this.#refusals < others.holders)) {
       return this.failed(error, nowMs, { ...others, isRefusedHere: true })
     }
-    if ((changed === 'no' && retryable) || isElsewhere) return this.failed(error, nowMs, others)
+    if (changed === 'no' && retryable) return this.failed(error, nowMs, others)
     this.#giveUp(error)
     return null
   }

@@ -178,6 +178,13 @@ test('a durable write goes to another holder when the store here fails (SPEC K4)
   }
 })
 
+test('a durable write goes elsewhere when the store here has ended for good (SPEC K4)', async t => {
+  const ended = new StoreError('its thread has ended', undefined, { retryable: false })
+  const two = dispatcherOn('ready', () => Promise.reject(ended), ['here', 'there'])
+  await two.dispatcher.send(fields('k'), { ack: 'durable' })
+  t.deepEqual(two.elsewhere, ['k'])
+})
+
 test('the stamp before that of an event is given to no other write (SPEC E10)', t => {
   const { dispatcher } = dispatcherOn('ready')
   const events = Array.from({ length: 3 }, () => dispatcher.stamp(NOW_MS - 1000).stamp)

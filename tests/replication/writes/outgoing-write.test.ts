@@ -90,6 +90,15 @@ test('a failed store is followed by the other holders, each once (SPEC K4)', asy
   t.like(await t.throwsAsync(write.done), { code: 'STORE', changed: 'maybe' })
 })
 
+test('a store that has failed for good is followed by the others too (SPEC K4)', async t => {
+  const write = outgoing()
+  const others = { isLast: false, holders: 2 }
+  const ended = { ...STORE_FAILED, retryable: false }
+  t.not(write.answered(ended, 10, others), null)
+  t.is(write.answered(ended, 20, others), null)
+  t.like(await t.throwsAsync(write.done), { code: 'STORE', changed: 'maybe' })
+})
+
 test('an operation is not tried elsewhere when the store of a holder failed (SPEC K4)', async t => {
   const write = outgoing({
     key: 'k',
