@@ -32,8 +32,9 @@ export async function forgetGroup (
     decodeCursor(cursor, shard, limits).isForgotten !== true
   // Any holder can show that the consumer group is there. Only proven ones show that it is not.
   const { cursors, left } = await commits.read(groups, call, { needsProof: true })
-  const isThere = cursors.some(isLive) || (await commits.read(left, call)).cursors.some(isLive) ||
-    (await Promise.all(left.map(group => commits.readProven(group, call)))).flat().some(isLive)
+  let isThere = cursors.some(isLive) || (await commits.read(left, call)).cursors.some(isLive)
+  // In turn: a thousand that wait at once would use up the requests of this process.
+  for (const group of left) isThere ||= (await commits.readProven(group, call)).some(isLive)
   if (!isThere) return false
   // By placement group: where a holder does not answer, each is tried again by itself.
   let marks = groups.flatMap(group => topology.shardsOf(group).map(shard => markOf(shard, version)))
