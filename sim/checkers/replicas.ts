@@ -17,8 +17,10 @@ export interface HeldRecord {
   readonly isKnown: boolean
   /** Whether it knows that there was one, which was deleted. */
   readonly isDeleted: boolean
-  /** Whether it takes operations on the record, and says that it has none. */
+  /** Whether it answers reads of the record, and says that it has none. */
   readonly answers: boolean
+  /** Whether it takes operations. One that is giving the placement group up does not (SPEC R7). */
+  readonly operates: boolean
   /** Whether it is still to become whole for the first time. */
   readonly isFetching: boolean
 }
@@ -42,7 +44,8 @@ export function replicasOf (
     const replicator = inside?.replicas.get(cache)?.replicator
     if (replicator === undefined) return []
     const shard = replicator.topology.shardOf(key)
-    const phase = replicator.held.phase(replicator.topology.groupOf(shard))
+    const group = replicator.topology.groupOf(shard)
+    const phase = replicator.held.phase(group)
     if (phase === undefined) return []
     const fields = replicator.shards.record(shard, key)
     const isKnown = heldShard(replicator.shards, shard)?.index.has(key) === true
@@ -51,6 +54,7 @@ export function replicasOf (
       isKnown,
       isDeleted: isKnown && fields === undefined,
       answers: isProven(phase),
+      operates: isProven(phase) && !replicator.held.isParting(group),
       isFetching: phase === 'syncing'
     }]
   })

@@ -67,7 +67,7 @@ export async function ownCounter (writer: Writer, { id, pauseMs }: LoopPlan): Pr
     const body = {
       by: resets ? 0 : random.int(1, 99),
       resets,
-      seen: ownReplica(writer, key) !== undefined
+      seen: ownReplica(writer, key)?.operates === true
     }
     await operate<'own'>(writer, key, body, (cache, options) => {
       if (!resets) return cache.increment(key, 'n', body.by, options)

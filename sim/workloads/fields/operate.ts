@@ -3,10 +3,9 @@
  * does, and of the outcome when the writer does.
  */
 import { MillpondError } from '../../../engine/errors.js'
-import type { Fields } from '../../../engine/base/values.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import { demandOf, type WriteConcern } from '../../../replication/deltas/write-concern.js'
-import { replicasOf } from '../../checkers/replicas.js'
+import { replicasOf, type HeldRecord } from '../../checkers/replicas.js'
 import { keyOf, type Bodies, type FieldKey, type FieldOp } from '../../judges/field-op.js'
 import type { Writer } from '../writer.js'
 
@@ -79,14 +78,8 @@ export function isTyped (writer: Writer, error: unknown, doing: string): error i
   return false
 }
 
-/**
- * The record on the writer's own node, if that node holds a replica that would take an operation
- * now.
- */
-export function ownReplica (
-  writer: Writer,
-  key: string
-): { readonly fields: Fields | undefined } | undefined {
+/** The record on the writer's own node, if that node holds a proven replica. */
+export function ownReplica (writer: Writer, key: string): HeldRecord | undefined {
   const [own] = replicasOf([writer.host], writer.options.cache, key)
   return own?.answers === true ? own : undefined
 }

@@ -76,7 +76,7 @@ async function change (
   add: boolean
 ): Promise<void> {
   const own = ownReplica(writer, key)
-  const seen = own !== undefined && (add || has(own.fields?.[FIELD], elements))
+  const seen = own?.operates === true && (add || has(own.fields?.[FIELD], elements))
   await operate<'set'>(
     writer,
     key,
