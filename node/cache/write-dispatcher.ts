@@ -221,7 +221,7 @@ export class WriteDispatcher {
     const takeHere = (): Promise<void> =>
       local.writes.take(shard, dated, ack, timeoutMs, () => forwarder.takenHere(dated))
     const taken = demandOf(ack, router.shape.replicas).isDurable
-      ? this.#elsewhereIfStoreFails(takeHere, shard, dated, ack, timeoutMs)
+      ? this.#elsewhereIfStoreFails(takeHere, shard, dated, { ack, timeoutMs, signal })
       : takeHere()
     return signal === undefined ? taken : unlessAborted(taken, signal, 'maybe')
   }
@@ -259,8 +259,11 @@ export class WriteDispatcher {
     takeHere: () => Promise<void>,
     shard: number,
     write: Write,
-    ack: WriteConcern,
-    timeoutMs: number
+    { ack, timeoutMs, signal }: {
+      readonly ack: WriteConcern,
+      readonly timeoutMs: number,
+      readonly signal: AbortSignal | undefined
+    }
   ): Promise<unknown> {
     const { monotonic, router, forwarder } = this.#options
     const deadlineMs = monotonic.monotonicMs() + timeoutMs
@@ -270,9 +273,12 @@ export class WriteDispatcher {
       const leftMs = deadlineMs - monotonic.monotonicMs()
       const others = router.holders(router.topology.groupOf(shard)).length - 1
       const helps = error instanceof StoreError && others > 0 && leftMs > 0 &&
-        write.operations === undefined
+        write.operations === undefined && signal?.aborted !== true
       if (!helps) throw error
-      return await forwarder.submit(shard, write, ack, leftMs, { triedHere: error })
+      return await forwarder.submit(shard, write, ack, leftMs, {
+        triedHere: error,
+        ...signal === undefined ? {} : { signal }
+      })
     }
   }
 

@@ -185,6 +185,16 @@ test('a durable write goes elsewhere when the store here has ended for good (SPE
   t.deepEqual(two.elsewhere, ['k'])
 })
 
+test('a durable write that was aborted goes to no other holder (SPEC K4, K5)', async t => {
+  const abort = new AbortController()
+  const failing = (): Promise<void> => Promise.reject(new StoreError('disk full'))
+  const { dispatcher, elsewhere } = dispatcherOn('ready', failing, ['here', 'there'])
+  const sent = dispatcher.send(fields('k'), { ack: 'durable', signal: abort.signal })
+  abort.abort()
+  await t.throwsAsync(sent, { code: 'ABORTED' })
+  t.deepEqual(elsewhere, [])
+})
+
 test('the stamp before that of an event is given to no other write (SPEC E10)', t => {
   const { dispatcher } = dispatcherOn('ready')
   const events = Array.from({ length: 3 }, () => dispatcher.stamp(NOW_MS - 1000).stamp)
