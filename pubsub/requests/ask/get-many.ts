@@ -5,7 +5,7 @@
  * question per placement group.
  */
 import type { Call, CallOptions } from '../../../engine/calls/call.js'
-import { LimitError, TimeoutError } from '../../../engine/errors.js'
+import { LimitError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
 import { groupedBy } from '../../../engine/base/grouped.js'
 import { piecesOf } from '../../../engine/base/pieces.js'
@@ -118,9 +118,7 @@ async function askFor (
   found: Found,
   call: Call
 ): Promise<void> {
-  /** It has the last writes of this process, also where it refused another record. */
-  let first = holder
-  if (holder !== undefined) {
+  if (holder !== undefined && !requests.silentIn(call).includes(holder)) {
     try {
       await takeAll(
         asked,
@@ -131,14 +129,14 @@ async function askFor (
       return
     } catch (error) {
       if (!mayBeAnswered(error)) throw error
-      if (error instanceof TimeoutError) first = undefined
     }
   }
+  // That holder has the last writes of this process, also where it refused another record.
   for (const [group, some] of groupedBy(asked, one => one.group)) {
     await takeAll(
       some,
       found,
-      keys => requests.askHolder(router, group, 'get', { cache: router.cache, keys }, call, first),
+      keys => requests.askHolder(router, group, 'get', { cache: router.cache, keys }, call, holder),
       limits
     )
   }

@@ -58,6 +58,8 @@ export const BEFORE_OTHERS: Share = { nodes: 2 }
 export class RequestClient {
   readonly #options: RequestClientOptions
   readonly #turns: Turns
+  /** By call, the nodes that did not answer one of its questions in time. */
+  readonly #silent = new WeakMap<Call, readonly string[]>()
   /** Polls that wait for an answer. */
   #polls = 0
   #closed = false
@@ -103,14 +105,28 @@ export class RequestClient {
     const answer = op === 'poll'
       ? this.#poll(node, { op, ...request }, waitMs)
       : this.#request(node, { op, ...request }, waitMs, { what, changes, node })
-    const parsed = v.safeParse(
-      ReadReplies[op],
-      await unlessAborted(answer, call.signal, changes ? 'maybe' : 'no')
-    )
+    let reply: unknown
+    try {
+      reply = await unlessAborted(answer, call.signal, changes ? 'maybe' : 'no')
+    } catch (error) {
+      if (error instanceof TimeoutError) {
+        this.#silent.set(call, [...this.silentIn(call).filter(each => each !== node), node])
+      }
+      throw error
+    }
+    const parsed = v.safeParse(ReadReplies[op], reply)
     if (!parsed.success) {
       throw new EnvelopeError('shape', `${node} answered ${op} with something else`)
     }
     return parsed.output
+  }
+
+  /**
+   * The nodes that have let a question of this call go unanswered, the latest last. A call of many
+   * questions that gave such a node its share each time would have no time left for the others.
+   */
+  silentIn (call: Call): readonly string[] {
+    return this.#silent.get(call) ?? []
   }
 
   /**
@@ -188,7 +204,8 @@ export class RequestClient {
    * Asks the holders of a placement group in turn until one answers, which is one round. Where none
    * can, there is another round after a pause (readRetryMs), because a view catches up with nodes
    * that come and go. All of it ends within the call's time: a silent holder leaves
-   * those that were not asked yet an equal part of what is left.
+   * those that were not asked yet an equal part of what is left. Holders that were silent
+   * earlier in the call are asked last.
    * @param first one of the holders, where another one than usual is to be asked first
    * @throws ClosedError, AbortedError; an error that trying again does not mend; else, when the
    *   time is up, the last refusal of a holder, TimeoutError where none answered, or
@@ -207,6 +224,7 @@ export class RequestClient {
     const leftMs = (): number => call.deadlineMs - clock.monotonicMs()
     /** By node, how often it did not answer in time. */
     const asked = new Map<string, number>()
+    const silent = this.silentIn(call)
     let mayStand = false
     const told = (error: MillpondError): MillpondError =>
       mayStand ? besides(error, 'an earlier attempt may have taken effect') : error
@@ -216,7 +234,7 @@ export class RequestClient {
       this.assertOpen()
       let last: MillpondError | undefined
       const holders = [...router.holders(group)].sort((a, b) =>
-        Number(b === first) - Number(a === first)
+        silent.indexOf(a) - silent.indexOf(b) || Number(b === first) - Number(a === first)
       )
       for (const [i, node] of holders.entries()) {
         const silences = asked.get(node) ?? 0

@@ -56,3 +56,16 @@ test('when no holder of a key answers, the call fails and says so', async t => {
   t.like(error, { retryable: true })
   t.regex(String((error as { code?: unknown }).code), /^(TIMEOUT|UNAVAILABLE)$/)
 })
+
+test('a silent holder costs one share of the time, however much it holds (SPEC K5)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, shards: 64, groups: 64 })
+  const { time, network } = cluster
+  const client = await cluster.client('client')
+  const keys = Array.from({ length: 300 }, (_, i) => `k${i}`)
+  await time.wait(Promise.all(keys.map(key => client.put(key, { key }, { ack: 'all' }))))
+  network.partition('a', 'client')
+  t.deepEqual(
+    await time.wait(client.getMany(keys, { timeoutMs: 1000 })),
+    keys.map(key => ({ key }))
+  )
+})
