@@ -18,8 +18,9 @@ export interface ShardList {
 
 export type ConsumerEvent =
   /**
-   * A consumer knows where to begin, and begins to read: `committedShards` of the cache's `shards`
-   * at the cursors its group has committed, the others at their start.
+   * A consumer knows where to begin in every shard: in `committedShards` of the cache's `shards` at
+   * the cursors its group has committed, in the others at their start. It may have read some
+   * placement groups already, while others had no proven holder.
    */
   | { readonly type: 'consumer-started', readonly shards: number, readonly committedShards: number }
   /**

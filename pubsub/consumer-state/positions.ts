@@ -1,6 +1,7 @@
 /**
  * Where one consumer stands: a cursor per shard, and which shards may hold something new.
  *
+ *   unknown --the committed cursors of its placement group are found--> dirty
  *   clean --hint, differing digest--> dirty --polled to its end--> clean
  *
  * Dirty shards are read in the order they became dirty, so no shard waits behind a busy one for
@@ -20,6 +21,7 @@ export class Positions {
   readonly #cursors = new Map<number, Uint8Array | null>()
   readonly #digests = new Map<number, string>()
   readonly #dirty = new Set<number>()
+  #unknownGroups: ReadonlySet<number> = new Set()
 
   constructor (topology: Topology, limits: Limits) {
     this.#topology = topology
@@ -103,7 +105,28 @@ export class Positions {
   }
 
   markDirty (shard: number): void {
-    if (this.#topology.includes(shard)) this.#dirty.add(shard)
+    const topology = this.#topology
+    if (!topology.includes(shard) || this.#unknownGroups.has(topology.groupOf(shard))) return
+    this.#dirty.add(shard)
+  }
+
+  /** Placement groups whose committed cursors are looked for. None of their shards is dirty. */
+  get unknownGroups (): ReadonlySet<number> {
+    return this.#unknownGroups
+  }
+
+  /** Makes every placement group unknown. Call it before any shard is dirty. */
+  awaitCursors (): void {
+    this.#unknownGroups = new Set(this.#topology.allGroups())
+  }
+
+  /** Only these placement groups stay unknown. The shards of the others that were become dirty. */
+  knowAllBut (groups: readonly number[]): void {
+    const before = this.#unknownGroups
+    this.#unknownGroups = new Set(groups)
+    for (const shard of this.#topology.allShards()) {
+      if (before.has(this.#topology.groupOf(shard))) this.markDirty(shard)
+    }
   }
 
   markClean (shard: number): void {

@@ -28,13 +28,13 @@ export class Commits {
 
   /**
    * Reads the committed cursors of these placement groups.
-   * @param call default: one for each question, for as long as the consumer lives
+   * @param call a silent holder leaves some of its time. Default: one for each question
    * @returns the cursors found, and the placement groups that could not be asked about right now
    */
   async read (
     groups: readonly number[],
     call?: Call,
-    demand: Pick<Asked<'cursors'>, 'needsProof'> = {}
+    demand: Pick<Asked<'cursors'>, 'mayBeOld'> = {}
   ): Promise<{ readonly cursors: ShardCursor[], readonly left: number[] }> {
     const { context: { router, requests, limits }, holders, report, ending } = this.#scope
     const cursors: ShardCursor[] = []
@@ -52,7 +52,8 @@ export class Commits {
                 holder,
                 'cursors',
                 { ...question, ...demand },
-                call ?? requests.begin({ signal: ending })
+                call ?? requests.begin({ signal: ending }),
+                call === undefined ? undefined : BEFORE_OTHERS
               )
           )
           for (const cursor of found) cursors.push(cursor)
@@ -75,8 +76,7 @@ export class Commits {
     const { router, requests } = this.#scope.context
     return this.#allPages(
       [group],
-      question =>
-        requests.askHolder(router, group, 'cursors', { ...question, needsProof: true }, call)
+      question => requests.askHolder(router, group, 'cursors', question, call)
     )
   }
 

@@ -19,6 +19,7 @@ import type { EndReason } from '../events.js'
 import { ChangeWatch } from '../hints/change-watch.js'
 import type { ConsumerStatus } from '../requests/status-protocol.js'
 import { Commits, type ShardCursor, type Standing } from './commits.js'
+import { CursorSearch } from './cursor-search.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
 import type { LiveConsumer } from './live-consumers.js'
 import { RateLimit } from './rate-limit.js'
@@ -47,6 +48,7 @@ export class Consumer implements LiveConsumer {
   readonly #wake: Wake
   readonly #reader: ShardReader
   readonly #commits: Commits
+  readonly #search: CursorSearch
   readonly #watch: ChangeWatch
   readonly #closers: Array<() => void> = []
   #idleSinceMs: number
@@ -63,6 +65,14 @@ export class Consumer implements LiveConsumer {
     this.#reader = new ShardReader(this.#scope, this.#commits)
     this.#rate = new RateLimit(clock, options.ratePerSecond)
     this.#wake = new Wake(timers)
+    this.#search = new CursorSearch(this.#scope, {
+      commits: this.#commits,
+      reader: this.#reader,
+      onNews: () => {
+        this.#idleSinceMs = clock.monotonicMs()
+        this.#wake.now()
+      }
+    })
     this.#watch = new ChangeWatch(this.#scope, () => this.#wake.now())
     this.#idleSinceMs = clock.monotonicMs()
   }
@@ -76,13 +86,8 @@ export class Consumer implements LiveConsumer {
     if (this.#options.signal !== undefined) this.#endWith(this.#options.signal)
     await this.#heard()
     if (this.#closed) return
-    const { context: { ports, router: { shape, topology } }, positions, report } = this.#scope
+    this.#search.begin()
     this.#watch.listen()
-    const committedShards = await this.#restore()
-    if (this.#closed) return
-    this.#idleSinceMs = ports.clock.monotonicMs() // to wait for a holder is not to see nothing new
-    report.started(shape.shards, committedShards)
-    for (const shard of topology.allShards()) positions.markDirty(shard)
     this.#watch.lookSoon()
   }
 
@@ -104,32 +109,6 @@ export class Consumer implements LiveConsumer {
     }
   }
 
-  /**
-   * Starts at the group's committed cursors; waits for placement groups without a holder.
-   * @returns how many shards have one
-   */
-  async #restore (): Promise<number> {
-    const { context: { router, ports }, unheld } = this.#scope
-    const turns = turnsOf(ports)
-    let committedShards = 0
-    let waiting: readonly number[] = [...router.topology.allGroups()]
-    for (;;) {
-      unheld.look()
-      const { cursors, left } = await this.#commits.read(waiting).catch((error: unknown) => {
-        if (this.#closed) return { cursors: [], left: [] } // nobody waits for them
-        throw error
-      })
-      for (const [shard, cursor] of cursors) {
-        if (turns.isOverAtLast()) await turns.next()
-        if (this.#reader.resume(shard, cursor)) committedShards++
-      }
-      if (left.length === 0 || this.#closed) return committedShards
-      this.#assertSameShards()
-      waiting = left
-      await this.#wake.sleep(intervals.consumerRetryMs)
-    }
-  }
-
   /** @throws UnavailableError when the cache has begun anew: no holder of its old shards comes */
   #assertSameShards (): void {
     const { cache, newShape } = this.#scope.context.router
@@ -141,6 +120,7 @@ export class Consumer implements LiveConsumer {
     while (!this.#closed) {
       const { context: { pace }, positions, behindShards } = this.#scope
       this.#assertSameShards()
+      this.#search.assertGoing()
       if (positions.isClean) {
         if (this.#idleLeftMs <= 0) return 'idle'
         await this.#wake.wait(Math.min(this.#idleLeftMs, hintCheckIntervalMs(pace())))
@@ -169,7 +149,9 @@ export class Consumer implements LiveConsumer {
 
   /** How much longer this consumer waits for something new before it ends. */
   get #idleLeftMs (): number {
-    const { clock } = this.#scope.context.ports
+    const { context: { ports: { clock } }, positions } = this.#scope
+    // To wait for a holder is not to see nothing new.
+    if (positions.unknownGroups.size > 0) return Infinity
     return this.#idleSinceMs + this.#options.stopWhenIdleMs - clock.monotonicMs()
   }
 

@@ -31,8 +31,9 @@ export async function forgetGroup (
   const isLive = ([shard, cursor]: ShardCursor): boolean =>
     decodeCursor(cursor, shard, limits).isForgotten !== true
   // Any holder can show that the consumer group is there. Only proven ones show that it is not.
-  const { cursors, left } = await commits.read(groups, call, { needsProof: true })
-  let isThere = cursors.some(isLive) || (await commits.read(left, call)).cursors.some(isLive)
+  const { cursors, left } = await commits.read(groups, call)
+  let isThere = cursors.some(isLive) ||
+    (await commits.read(left, call, { mayBeOld: true })).cursors.some(isLive)
   // In turn: a thousand that wait at once would use up the requests of this process.
   for (const group of left) isThere ||= (await commits.readProven(group, call)).some(isLive)
   if (!isThere) return false

@@ -28,8 +28,9 @@ export class LostHints {
    * @throws what the first of these holders failed with
    */
   async look (): Promise<void> {
-    const { context: { router, limits }, holders } = this.#scope
+    const { context: { router, limits }, holders, positions } = this.#scope
     const suspects = [...router.topology.allGroups()].filter(group => {
+      if (positions.unknownGroups.has(group)) return false
       const holder = holders.of(group)
       return holder !== undefined && !this.#asked.has(holder) &&
         this.#isSuspectAgain(group, router.rootAt(holder, group))

@@ -49,8 +49,8 @@ export function requestWithin (limits: Limits) {
       groups: few(group),
       /** How many of them the asker has. */
       from: v.optional(v.count),
-      /** Refuses also where a holder waits for a lost store. Default: false. */
-      needsProof: v.optional(v.boolean())
+      /** Asks also a holder that waits for a lost store. Default: false. */
+      mayBeOld: v.optional(v.boolean())
     }),
     v.object({
       op: v.literal('commit'),

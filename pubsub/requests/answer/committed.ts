@@ -8,21 +8,20 @@ import type { Asked, ReadReply } from '../request-protocol.js'
 
 /**
  * The committed cursors that are here. An old one would let the consumer be shown older records
- * than its group has committed, so only a proven holder tells them (SPEC C8). One exception: a
- * consumer begins once it has heard of every placement group, and must not wait for one that waits
- * for a lost store.
+ * than its group has committed, so only a proven holder tells them (SPEC C8). To see that a
+ * consumer group exists, old ones will do where nothing better can come soon.
  * @throws UnavailableError when another holder has to be asked, or this one later
  */
 export function committedCursors (
   replicator: Replicator,
-  { consumerGroup, groups, from = 0, needsProof = false }: Asked<'cursors'>,
+  { consumerGroup, groups, from = 0, mayBeOld = false }: Asked<'cursors'>,
   limits: Limits
 ): ReadReply<'cursors'> {
   const { shards, held, topology } = replicator
   for (const group of groups) {
     const [shard] = topology.shardsOf(group)
     if (shard === undefined) continue
-    if (!needsProof && held.waitsEverywhere(group)) assertHeld(replicator, shard)
+    if (mayBeOld && held.waitsEverywhere(group)) assertHeld(replicator, shard)
     else assertReadable(replicator, shard)
   }
   const found = groups.flatMap(group => topology.shardsOf(group)).flatMap(

@@ -138,3 +138,13 @@ test('the silence of a holder does not say that there is such a group (SPEC C14)
   cluster.kill('a')
   t.false(await cluster.time.wait(client.forgetGroup('never', { timeoutMs: 30_000 })))
 })
+
+test('a silent holder leaves forgetGroup the time for the others (SPEC C14, K5)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, shards: 64, groups: 64 })
+  const client = await cluster.client('client')
+  await fill(cluster, client)
+  await consume(cluster, client)
+  cluster.network.partition('a', 'client')
+  const answers = ['never', 'test'].map(name => client.forgetGroup(name, { timeoutMs: 1000 }))
+  t.deepEqual(await cluster.time.wait(Promise.all(answers)), [false, true])
+})

@@ -7,8 +7,7 @@ import { startCluster, type Cluster } from '../../support/cluster.js'
 const KEYS = Array.from({ length: 40 }, (_, i) => `k${i}`)
 
 /** Reads and commits until nothing new comes. @returns the rounds of the records that came */
-async function roundsShown (cache: Cache): Promise<unknown[]> {
-  const rounds: unknown[] = []
+async function roundsShown (cache: Cache, rounds: unknown[] = []): Promise<unknown[]> {
   for await (const batch of cache.consume({ group: 'g', stopWhenIdleMs: 1000 })) {
     rounds.push(...batch.changes.map(({ fields }) => fields?.['round']))
     await batch.commit()
@@ -50,11 +49,32 @@ test('a holder that is still fetching takes no consumer group back (SPEC C8, R18
   t.deepEqual(await time.wait(shown), [])
 })
 
-test('a consumer does not wait with its holder for a store that is gone (SPEC C8)', async t => {
+test('a node that is back first takes no consumer group back (SPEC C8, R18)', async t => {
   const cluster = await withOldStore(t)
+  await cluster.time.advance(1000) // a stores the cursors
   cluster.kill('a')
-  await cluster.start('b', 'c')
-  const shown = await cluster.time.wait(roundsShown(cluster.cache('b')))
-  t.is(shown.length, KEYS.length)
-  t.regex(cluster.node('b').waitsFor ?? '', /^b waits for a/)
+  await cluster.start('b')
+  const shown = roundsShown(cluster.cache('b'))
+  await cluster.time.advance(10_000)
+  const [status] = cluster.node('b').status().consumers
+  t.is(status?.phase, 'starting')
+  t.regex(status?.lastError?.message ?? '', /waits for a/)
+  await cluster.start('a')
+  t.deepEqual(await cluster.time.wait(shown), [])
+})
+
+test('a consumer reads the placement groups that wait for no store (SPEC C8)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { replicas: 1 })
+  const { time } = cluster
+  const cache = cluster.cache('b')
+  await time.wait(Promise.all(KEYS.map(key => cache.put(key, { round: 1 }, { ack: 'durable' }))))
+  const { size: here } = await cluster.scan(cache, 'b')
+  t.true(here > 0 && here < KEYS.length)
+  cluster.kill('a')
+  const rounds: unknown[] = []
+  const shown = roundsShown(cache, rounds)
+  await time.advance(20_000)
+  t.is(rounds.length, here)
+  await cluster.start('a')
+  t.is((await time.wait(shown)).length, KEYS.length, 'it did not end as idle before')
 })

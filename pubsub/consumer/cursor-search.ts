@@ -1,0 +1,79 @@
+/**
+ * Looks for the cursors that a consumer's group has committed, when the consumer starts (SPEC C8).
+ *
+ *   a placement group:   unknown --a proven holder tells its cursors--> read from there
+ *
+ * A holder that is not proven may have old cursors and old records, and would take the consumer
+ * group back. The wait for a proven one can last minutes, where a store is away. So the search goes
+ * on beside the reading of the other placement groups.
+ */
+import { intervals } from '../../engine/timing.js'
+import { turnsOf } from '../../engine/turns.js'
+import type { ConsumerScope } from '../consumer-state/scope.js'
+import type { Commits } from './commits.js'
+import type { ShardReader } from './shard-reader.js'
+import { Wake } from './wake.js'
+
+export interface CursorSearchParts {
+  readonly commits: Pick<Commits, 'read'>
+  readonly reader: Pick<ShardReader, 'resume'>
+  /** Is called when more placement groups can be read, and when the search has failed. */
+  readonly onNews: () => void
+}
+
+export class CursorSearch {
+  readonly #scope: ConsumerScope
+  readonly #parts: CursorSearchParts
+  readonly #pauses: Wake
+  #committedShards = 0
+  #failure: { readonly error: unknown } | undefined
+
+  constructor (scope: ConsumerScope, parts: CursorSearchParts) {
+    this.#scope = scope
+    this.#parts = parts
+    this.#pauses = new Wake(scope.context.ports.timers)
+    scope.ending.addEventListener('abort', () => this.#pauses.end(), { once: true })
+  }
+
+  /** Searches until all cursors are known, or the consumer ends. */
+  begin (): void {
+    this.#scope.positions.awaitCursors()
+    this.#search().catch((error: unknown) => {
+      this.#failure = { error }
+      this.#parts.onNews()
+    })
+  }
+
+  /** @throws the error that ended the search: trying again does not mend it */
+  assertGoing (): void {
+    if (this.#failure !== undefined) throw this.#failure.error
+  }
+
+  async #search (): Promise<void> {
+    const { context: { router }, positions, report, unheld, ending } = this.#scope
+    while (!ending.aborted) {
+      unheld.look()
+      await this.#askOnce()
+      if (positions.unknownGroups.size === 0) {
+        report.started(router.topology.shape.shards, this.#committedShards)
+        return
+      }
+      await this.#pauses.sleep(intervals.consumerRetryMs)
+    }
+  }
+
+  async #askOnce (): Promise<void> {
+    const { context: { ports }, positions, ending } = this.#scope
+    const { commits, reader, onNews } = this.#parts
+    const turns = turnsOf(ports)
+    const asked = [...positions.unknownGroups]
+    const { cursors, left } = await commits.read(asked)
+    for (const [shard, cursor] of cursors) {
+      if (turns.isOverAtLast()) await turns.next()
+      if (reader.resume(shard, cursor)) this.#committedShards++
+    }
+    if (left.length === asked.length || ending.aborted) return
+    positions.knowAllBut(left)
+    onNews()
+  }
+}
