@@ -4,6 +4,7 @@
  * the committed cursors.
  */
 import { MillpondError } from '../../engine/errors.js'
+import { CommitWatch } from '../checkers/commits.js'
 import { Deliveries } from '../checkers/deliveries.js'
 import type { Timer } from '../../engine/ports.js'
 import type { SimRandom } from '../random.js'
@@ -20,6 +21,8 @@ export interface ConsumerPlan {
   readonly commitChance: number
   /** The machine its consumers run on; default: any of the cluster. */
   readonly host?: string
+  /** Whether no fault of the world can take commits back (checkers/commits.ts). Default: false. */
+  readonly keepsCommits?: boolean
 }
 
 const RESTART_MS = 50
@@ -32,6 +35,7 @@ export class ConsumerGroup {
   readonly #plan: ConsumerPlan
   readonly #random: SimRandom
   readonly #hosts: () => readonly Host[]
+  readonly #commits = new CommitWatch()
   #running: AbortController | undefined
   #lifeTimer: Timer | undefined
   #lives = 0
@@ -94,7 +98,9 @@ export class ConsumerGroup {
   }
 
   async #consume (host: Host, signal: AbortSignal): Promise<void> {
-    const { cache, group, batchSize, ratePerSecond, commitChance } = this.#plan
+    const { cache, group, batchSize, ratePerSecond, commitChance, keepsCommits = false } =
+      this.#plan
+    this.#commits.begin()
     const take = this.deliveries.begin(this.#world.model)
     const ratePerSecondNow = this.#world.winding ? 5000 : ratePerSecond
     for await (
@@ -105,7 +111,7 @@ export class ConsumerGroup {
         signal
       }) ?? []
     ) {
-      const problem = take(batch.changes, batch.resets)
+      const problem = take(batch.changes, batch.resets) ?? this.#commits.wentBack(batch.changes)
       if (problem !== null) {
         this.#world.fail(
           'consumers see every final value, and never go back',
@@ -116,6 +122,7 @@ export class ConsumerGroup {
       if (this.#random.chance(commitChance)) {
         try {
           await batch.commit()
+          if (keepsCommits) this.#commits.committed(batch.changes, this.#world.scheduler.nowMs)
         } catch (error) {
           if (!(error instanceof MillpondError)) throw error
           this.#world.coverage.hit(`commit ${error.code}`)

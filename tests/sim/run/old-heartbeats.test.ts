@@ -3,6 +3,7 @@
  * nodes that took writes meanwhile are dead. Real processes showed this after 300 seeds had passed.
  */
 import test from 'ava'
+import { ClusterTime } from '../../../replication/membership/cluster-time.js'
 import { Hearing } from '../../../replication/membership/hearing.js'
 import { patch } from '../../../sim/patch.js'
 import { planFor } from '../../../sim/plan/scenario.js'
@@ -36,4 +37,31 @@ test.serial('the story finds a node that trusts old heartbeats', async t => {
     }))
   const { violation } = await runPlan(STORY)
   t.is(violation?.invariant, 'what every holder had is never "not found"')
+})
+
+const LONG_PAUSE = planFor({
+  ms: 16_000,
+  nodes: ['n1', 'n2', 'n3'],
+  writes: [{ kind: 'registers', host: 'n2', pauseMs: 400 }],
+  losesHints: false,
+  faults: [
+    { kind: 'pause', atMs: 2000, forMs: 12_000, machine: 'n1' },
+    { kind: 'break', atMs: 3900, silentMs: 10_200, forMs: 10, machine: 'n1', keepsArrived: true }
+  ]
+})
+
+test.serial('a node that wakes to old heartbeats blames no right clock (SPEC T5)', async t => {
+  const { violation, coverage } = await runPlan(LONG_PAUSE)
+  t.is(violation, undefined, violation?.message)
+  t.false(coverage.counts.has('clock-differs'))
+})
+
+test.serial('the story finds a node that takes the time of old heartbeats', async t => {
+  t.teardown(
+    patch(ClusterTime.prototype, 'heard', original =>
+      function (this: ClusterTime, ...[id, beat]: Parameters<ClusterTime['heard']>) {
+        original.call(this, id, beat)
+      })
+  )
+  t.true((await runPlan(LONG_PAUSE)).coverage.counts.has('clock-differs'))
 })
