@@ -43,7 +43,9 @@ export class Commits {
     const left = groups.filter(group => holders.of(group) === undefined)
     if (left.length > 0) report.goesOnAfter(noHolder(router, left), shardsOf(left))
     for (const [holder, ofHolder] of holders.byHolder(groups, group => group)) {
-      for (const asked of piecesOf(ofHolder, limits.maxItemsPerRequest)) {
+      // A holder refuses a whole question for one placement group in which it is not proven.
+      const alike = groupedBy(ofHolder, group => router.isProvenAt(holder, group)).values()
+      for (const asked of [...alike].flatMap(some => piecesOf(some, limits.maxItemsPerRequest))) {
         try {
           const found = await this.#allPages(
             asked,

@@ -31,9 +31,14 @@ export async function forgetGroup (
   const isLive = ([shard, cursor]: ShardCursor): boolean =>
     decodeCursor(cursor, shard, limits).isForgotten !== true
   // Any holder can show that the consumer group is there. Only proven ones show that it is not.
-  const { cursors, left } = await commits.read(groups, call)
-  let isThere = cursors.some(isLive) ||
-    (await commits.read(left, call, { mayBeOld: true })).cursors.some(isLive)
+  let [isThere, left] = [false, groups]
+  // Each reading goes on to the next holder of the placement groups that are left.
+  for (let holder = 0; holder < router.shape.replicas && !isThere; holder++) {
+    const found = await commits.read(left, call)
+    isThere = found.cursors.some(isLive)
+    left = found.left
+  }
+  isThere ||= (await commits.read(left, call, { mayBeOld: true })).cursors.some(isLive)
   // In turn: a thousand that wait at once would use up the requests of this process.
   for (const group of left) isThere ||= (await commits.readProven(group, call)).some(isLive)
   if (!isThere) return false

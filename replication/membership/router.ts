@@ -144,6 +144,13 @@ export class Router {
     return holders
   }
 
+  /** Whether a node has all of a placement group, as last heard from that node. */
+  isProvenAt (node: string, group: number): boolean {
+    this.#look()
+    const { self } = this.#options
+    return isProven(node === self?.id ? self.phase(group) : this.#phases.get(group)?.get(node))
+  }
+
   /** The placement groups that no node in view holds, ascending. */
   groupsWithoutHolder (): number[] {
     this.#look()

@@ -1,8 +1,8 @@
 /**
  * Reads many records with few questions: keys that one node is to be asked for are gathered, and
  * asked for in pieces. Where large records fill an answer early, the rest is asked for
- * again. A node that turns out not to answer, or no longer to hold all of them, costs its piece one
- * question per placement group.
+ * again. The keys of a node that does not answer are gathered anew, by their next holders. A node
+ * that no longer holds all of them costs its piece one question per placement group.
  */
 import type { Call, CallOptions } from '../../../engine/calls/call.js'
 import { LimitError } from '../../../engine/errors.js'
@@ -113,12 +113,14 @@ function cut (
 }
 
 async function askFor (
-  { router, requests, limits }: ReadContext,
+  readers: ReadContext,
   { holder, asked }: Piece,
   found: Found,
   call: Call
 ): Promise<void> {
-  if (holder !== undefined && !requests.silentIn(call).includes(holder)) {
+  const { router, requests, limits } = readers
+  const answers = (node: string): boolean => !requests.silentIn(call).includes(node)
+  if (holder !== undefined && answers(holder)) {
     try {
       await takeAll(
         asked,
@@ -130,6 +132,11 @@ async function askFor (
     } catch (error) {
       if (!mayBeAnswered(error)) throw error
     }
+  }
+  if (holder !== undefined && !answers(holder)) {
+    const moved = asked.map(one => ({ ...one, holder: router.holders(one.group).find(answers) }))
+    for (const piece of cut(readers, moved)) await askFor(readers, piece, found, call)
+    return
   }
   // That holder has the last writes of this process, also where it refused another record.
   for (const [group, some] of groupedBy(asked, one => one.group)) {

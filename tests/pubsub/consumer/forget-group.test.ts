@@ -140,7 +140,12 @@ test('the silence of a holder does not say that there is such a group (SPEC C14)
 })
 
 test('a silent holder leaves forgetGroup the time for the others (SPEC C14, K5)', async t => {
-  const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, shards: 64, groups: 64 })
+  const cluster = await startCluster(t, ['a', 'b'], {
+    replicas: 2,
+    shards: 64,
+    groups: 64,
+    faults: { delayMs: [20, 20] }
+  })
   const client = await cluster.client('client')
   await fill(cluster, client)
   await consume(cluster, client)

@@ -71,6 +71,7 @@ test('a consumer reads the placement groups that wait for no store (SPEC C8)', a
   const { size: here } = await cluster.scan(cache, 'b')
   t.true(here > 0 && here < KEYS.length)
   cluster.kill('a')
+  await time.advance(5000) // b holds all placement groups by now, and some without a proof
   const rounds: unknown[] = []
   const shown = roundsShown(cache, rounds)
   await time.advance(20_000)

@@ -58,7 +58,12 @@ test('when no holder of a key answers, the call fails and says so', async t => {
 })
 
 test('a silent holder costs one share of the time, however much it holds (SPEC K5)', async t => {
-  const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, shards: 64, groups: 64 })
+  const cluster = await startCluster(t, ['a', 'b'], {
+    replicas: 2,
+    shards: 64,
+    groups: 64,
+    faults: { delayMs: [20, 20] }
+  })
   const { time, network } = cluster
   const client = await cluster.client('client')
   const keys = Array.from({ length: 300 }, (_, i) => `k${i}`)
