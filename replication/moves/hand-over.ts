@@ -113,10 +113,9 @@ export class HandOver {
     const owners = this.#owners(group)
     if (owners === undefined) return false
     const all = content ?? await coverage.contentOf(group)
-    for (const owner of owners) {
-      if ((await coverage.lacking(owner, all)).length > 0) return false
-    }
-    return true
+    // At once: each answer waits for a commit of its store.
+    const lacking = await Promise.all(owners.map(owner => coverage.lacking(owner, all)))
+    return lacking.every(shards => shards.length === 0)
   }
 
   /** The owners, if they are as many as there should be and hold the group ready. */

@@ -4,9 +4,9 @@
  * repairs leave these groups out (Exchange.moving).
  *
  * It goes piece by piece. A write that waits for this node, in a group whose turn is far away, has
- * that group repaired before.
+ * that group repaired before. Pieces grow while they bring little: then the trips are all that it
+ * costs, and among busy nodes a trip takes a tenth of a second.
  */
-import { piecesOf } from '../../engine/base/pieces.js'
 import { asError } from '../../engine/base/thrown.js'
 import { TimeoutError } from '../../engine/errors.js'
 import { isOutOfReach } from '../peers/peer-client.js'
@@ -15,6 +15,8 @@ import type { Exchange } from '../repair/exchange.js'
 /** Each piece costs a few trips. */
 const LEAST_GROUPS = 8
 const MOST_PIECES = 16
+/** A piece may have brought little because a repair had come first. */
+const MOST_GROWTH = 8
 
 /**
  * @param fetched as Exchange.exchange has it
@@ -29,15 +31,22 @@ export async function fetchWhole (
   onFailed: (error: Error) => void
 ): Promise<void> {
   const { moving } = exchange
-  const size = Math.max(LEAST_GROUPS, Math.ceil(groups.length / MOST_PIECES))
+  const least = Math.max(LEAST_GROUPS, Math.ceil(groups.length / MOST_PIECES))
   for (const group of groups) moving.set(group, 'waits')
-  for (const some of piecesOf(groups, size)) {
+  const left = [...groups]
+  for (let size = least; left.length > 0;) {
+    const some = left.splice(0, size)
     for (const group of some) moving.set(group, 'is fetched')
-    const error = await exchange.exchange(peer, some, fetched).then(() => null, asError)
+    const outcome = await exchange.exchange(peer, some, fetched).catch(asError)
     for (const group of some) moving.delete(group)
-    if (error === null) continue
-    onFailed(error)
-    if (isOutOfReach(error) || error instanceof TimeoutError) break // each piece would wait
+    if (typeof outcome === 'number') {
+      const growth = Math.min(MOST_GROWTH, 1 / outcome)
+      size = Math.max(least, Math.floor(size * growth))
+      continue
+    }
+    onFailed(outcome)
+    if (isOutOfReach(outcome) || outcome instanceof TimeoutError) break // each piece would wait
+    size = least
   }
   for (const group of groups) moving.delete(group)
 }

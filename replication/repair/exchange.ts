@@ -41,6 +41,7 @@ export interface ExchangeParts {
 
 interface Fetched {
   readonly merged: number
+  readonly bytes: number
   readonly failed: Set<number>
   readonly refused: Set<number>
   /** Groups in which the peer was not proven when it answered. */
@@ -75,6 +76,7 @@ export class Exchange {
    *   soon as it was: what was fetched stays fetched where the rest fails. It is told whether the
    *   peer had all that was acknowledged of the group, by its own word when it was asked: the
    *   heartbeat by which it was chosen may have been an old one
+   * @returns how much came, in full answers (limits.maxDiffReplyBytes); it may be a fraction
    * @throws UnavailableError when the peer has left; as PeerClient.ask does; LimitError in the end
    *   where a shard is larger than an answer may be
    */
@@ -82,12 +84,12 @@ export class Exchange {
     peer: string,
     groups: readonly number[],
     fetched: (group: number, wasProven: boolean) => void = () => {}
-  ): Promise<void> {
+  ): Promise<number> {
     const { cache, limits, onEvent } = this.#context
     const { client, shards, inbox, rest, named } = this.#parts
     const awake = groups.filter(group => !rest.groupRests(peer, group))
     const asked = client.life(peer)
-    let repaired = 0
+    let [repaired, bytes] = [0, 0]
     const tooLarge: Array<Fetched['tooLarge'][number]> = []
     for (const page of this.#pages(awake)) {
       const answers = await client.ask(asked, 'digests', {
@@ -102,6 +104,7 @@ export class Exchange {
       )
       named.fetched(peer, wanted)
       repaired += merged
+      bytes += rests.bytes
       tooLarge.push(...rests.tooLarge)
       for (const [group, sequence, , wasProven = true] of answers) {
         if (failed.has(group)) rest.failed(peer, group)
@@ -115,10 +118,10 @@ export class Exchange {
     }
     if (repaired > 0) onEvent({ type: 'digest-repaired', cache, node: peer, shards: repaired })
     const [first] = tooLarge
-    if (first === undefined) return
-    const [shard, bytes] = first
+    if (first === undefined) return bytes / limits.maxDiffReplyBytes
+    const [shard, size] = first
     throw new LimitError(
-      `shard ${shard} takes ${bytes} bytes, more than the ${limits.maxUpdateBytes} that can be ` +
+      `shard ${shard} takes ${size} bytes, more than the ${limits.maxUpdateBytes} that can be ` +
         'sent at once; use more shards'
     )
   }
@@ -155,7 +158,7 @@ export class Exchange {
       wanted.filter(shard => !isAwake(shard)).map(shard => topology.groupOf(shard))
     )
     const tooLarge: Array<Fetched['tooLarge'][number]> = []
-    let merged = 0
+    let [merged, bytes] = [0, 0]
     let isStoring = true
     let waiting = wanted.filter(isAwake)
     while (waiting.length > 0 && !this.#closed) {
@@ -172,6 +175,7 @@ export class Exchange {
       }
       for (const group of now.unproven) unproven.add(group)
       for (const diff of diffs) {
+        bytes += diff.update.length
         const outcome = await turns.runAhead(() => this.#merge(diff)) // of megabytes in all
         if (outcome === 'merged') merged++
         else if (outcome === 'below') below.push(diff.shard)
@@ -189,7 +193,7 @@ export class Exchange {
     for (const shard of waiting) failed.add(topology.groupOf(shard)) // closed half-way
     await this.#offer(peer, below)
     const groupsBelow = new Set(below.map(shard => topology.groupOf(shard)))
-    return { merged, failed, refused, unproven, below: groupsBelow, tooLarge }
+    return { merged, bytes, failed, refused, unproven, below: groupsBelow, tooLarge }
   }
 
   /** Waits for the store, as long as it does not fail. @returns whether it keeps up */

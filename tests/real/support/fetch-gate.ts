@@ -20,7 +20,8 @@ patch(
         process.stdout.write('held\n')
         await opened
       }
-      await original.apply(this, args)
+      const answers = await original.apply(this, args)
       hasFetched = true
+      return answers
     }
 )

@@ -4,17 +4,18 @@ import { UnavailableError } from '../../../engine/errors.js'
 import { fetchWhole } from '../../../replication/moves/whole-fetch.js'
 
 /** Fetches 30 groups; the exchange of the piece with group 8 fails with this. */
-async function fetching (failure: Error | null) {
+async function fetching (failure: Error | null, answers = 1) {
   const moving = new Map<number, 'waits' | 'is fetched'>()
   const seen: string[] = []
   const errors: Error[] = []
   const groups = Array.from({ length: 30 }, (_, i) => i)
-  const exchange = async (_: string, some: readonly number[]): Promise<void> => {
+  const exchange = async (_: string, some: readonly number[]): Promise<number> => {
     const marked = (as: string): number[] =>
       [...moving].filter(([, mark]) => mark === as).map(([group]) => group)
     seen.push(`${some.join()} beside ${marked('waits').length}`)
     if (marked('is fetched').join() !== some.join()) throw new Error('they are not marked')
     if (failure !== null && some.includes(8)) throw failure
+    return answers
   }
   await fetchWhole({ exchange, moving }, 'b', groups, () => {}, error => errors.push(error))
   return { seen, errors, left: moving.size }
@@ -34,4 +35,12 @@ test('a piece that fails holds up no other, unless the peer is gone', async t =>
   t.like(await fetching(odd), { errors: [odd], left: 0, seen: { length: 4 } })
   const gone = new UnavailableError('b has left')
   t.like(await fetching(gone), { errors: [gone], left: 0, seen: { length: 2 } })
+})
+
+test('pieces grow until they fill an answer', async t => {
+  const sizes = async (answers: number): Promise<number[]> =>
+    (await fetching(null, answers)).seen.map(piece => piece.split(',').length)
+  t.deepEqual(await sizes(0), [8, 22])
+  t.deepEqual(await sizes(0.5), [8, 16, 6])
+  t.deepEqual(await sizes(9), [8, 8, 8, 6])
 })

@@ -58,10 +58,14 @@ test.serial('a node that wakes to old heartbeats blames no right clock (SPEC T5)
 
 test.serial('the story finds a node that takes the time of old heartbeats', async t => {
   t.teardown(
-    patch(ClusterTime.prototype, 'heard', original =>
-      function (this: ClusterTime, ...[id, beat]: Parameters<ClusterTime['heard']>) {
-        original.call(this, id, beat)
-      })
+    patch(
+      ClusterTime.prototype,
+      'heard',
+      original =>
+        function (this: ClusterTime, ...[id, beat]: Parameters<ClusterTime['heard']>) {
+          original.call(this, id, beat)
+        }
+    )
   )
   t.true((await runPlan(LONG_PAUSE)).coverage.counts.has('clock-differs'))
 })

@@ -1,0 +1,36 @@
+/** Among busy nodes a round trip takes a fifth of a second, as in the storm on two processors. */
+import test, { type ExecutionContext } from 'ava'
+import { startCluster, type Cluster } from '../../support/cluster.js'
+
+const TRIP_MS = 200
+const OTHERS = ['b', 'c', 'd']
+
+async function busyCluster (t: ExecutionContext): Promise<Cluster> {
+  const cluster = await startCluster(t, ['a', ...OTHERS], {
+    replicas: 3,
+    shards: 64,
+    groups: 64,
+    faults: { delayMs: [TRIP_MS / 2, TRIP_MS / 2] },
+    timing: { drainTimeoutMs: 28 * TRIP_MS }
+  })
+  const cache = cluster.cache('b')
+  const puts = Array.from({ length: 300 }, (_, i) => cache.put(`k${i}`, { i }, { ack: 'all' }))
+  await cluster.time.wait(Promise.all(puts))
+  return cluster
+}
+
+test('a node that was cut off is ready after 45 round trips (SPEC R19)', async t => {
+  const cluster = await busyCluster(t)
+  const { network, time } = cluster
+  for (const other of OTHERS) network.partition('a', other)
+  await time.advance(10_000)
+  network.heal()
+  await time.advance(45 * TRIP_MS)
+  t.is(cluster.node('a').waitsFor, undefined)
+})
+
+test('a node hands over within 28 round trips (SPEC R23)', async t => {
+  const cluster = await busyCluster(t)
+  await cluster.close('a')
+  t.deepEqual(cluster.eventsOf('drain-ended'), [])
+})
