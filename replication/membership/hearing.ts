@@ -158,7 +158,7 @@ export class Hearing {
   /**
    * Resolves once everything that has arrived is read, or by then if the network does not answer
    * within `patienceMs`.
-   * @returns whether the network answered
+   * @returns whether the network answered in that time
    */
   async readAll (patienceMs: number): Promise<boolean> {
     const { transport, ports: { timers } } = this.#options
@@ -168,8 +168,10 @@ export class Hearing {
       hasAnswered = true
     }
     await settledWithin(flushed(), timers, patienceMs)
+    // A later answer may follow heartbeats that wait behind this call.
+    const wasInTime = hasAnswered
     await this.#turns.run(() => {}) // behind the work that waits
-    return hasAnswered
+    return wasInTime
   }
 
   close (): void {

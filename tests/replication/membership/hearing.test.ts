@@ -30,3 +30,44 @@ test('heartbeats that wait for their turn are read before silence is judged (R15
   for (const name of ['4', '5', '6', '7', '8']) hear(name)
   t.deepEqual(order.slice(4), ['4', '8'], 'beyond the bound nothing more waits (SPEC B1)')
 })
+
+test('a late answer of the network vouches for no heartbeat that is unread (R19)', async t => {
+  const time = new VirtualTime(1)
+  const { clock, timers } = time.ports('a')
+  let spentMs = 0
+  let answer = (): void => {}
+  const hearing = new Hearing({
+    onWake: () => {},
+    transport: {
+      flush: () =>
+        new Promise(resolve => {
+          answer = resolve
+        })
+    },
+    ports: {
+      // Each turn takes a millisecond, so that the patience ends while work waits.
+      timers: { ...timers, after: (delayMs, call) => timers.after(Math.max(1, delayMs), call) },
+      clock: { ...clock, monotonicMs: () => clock.monotonicMs() + spentMs }
+    },
+    pace: () => ({ heartbeatMs: 500, failureTimeoutMs: 3000 }),
+    maxWaiting: 100,
+    onFailure: error => t.fail(String(error))
+  })
+  let unread = 0
+  const hear = (count: number): void => {
+    for (let index = 0; index < count; index++) {
+      unread++
+      hearing.take(() => {
+        unread--
+        spentMs += intervals.turnBudgetMs
+      })
+    }
+  }
+  hear(20)
+  const told = hearing.readAll(5).then(hasAnswered => ({ hasAnswered, isRead: unread === 0 }))
+  await time.advance(10)
+  hear(10)
+  answer()
+  await time.advance(100)
+  t.deepEqual(await told, { hasAnswered: false, isRead: false })
+})
