@@ -128,7 +128,9 @@ class CrewMember {
     this.#tell()
     process.send?.('ended')
     const [losses] = await once(process, 'message') as [NodeLoss[]] // the cluster has settled
-    process.send?.(await this.#verdict(caches[0] as Cache, firehose, losses))
+    const verdict = await this.#verdict(caches[0] as Cache, firehose, losses)
+    // A verdict with many mistakes does not fit into the pipe, and an exit would cut it off.
+    await new Promise(resolve => process.send?.(verdict, resolve))
     await Promise.all(clients.map(client => client.close()))
   }
 

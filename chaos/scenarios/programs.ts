@@ -1,14 +1,12 @@
 /** Programs that use the library in ways that look harmless (SPEC S7). */
-import { fork } from 'node:child_process'
-import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
-import { fileURLToPath } from 'node:url'
 import { waitFor } from '../../testing/wait-for.js'
 import { fileOf } from '../machines/millpond.js'
+import { SuiteProcess } from '../machines/suite-process.js'
 import type { Scenario } from '../scenario.js'
 import type { LoopOrders } from '../work/loop-process.js'
 
-const FILE = fileURLToPath(fileOf('../work/loop-process.js'))
+const FILE = fileOf('../work/loop-process.js')
 const NAME = 'program'
 const RECORDS = 500
 /** Shorter than the failure timeout: the others have not taken over anything yet. */
@@ -32,8 +30,7 @@ export const programs: readonly Scenario[] = [{
       file,
       records: RECORDS
     }
-    const child = fork(FILE, [JSON.stringify(program)])
-    const ended = once(child, 'exit')
+    const child = new SuiteProcess(FILE, program)
     const written = async (): Promise<ReadonlyArray<readonly [n: number, atMs: number]>> => {
       const text = await readFile(file, 'utf8').catch(() => '')
       return text.split('\n').slice(0, -1).map(line => {
@@ -44,14 +41,13 @@ export const programs: readonly Scenario[] = [{
     await waitFor(async () => {
       const [first, last] = [(await written())[0], (await written()).at(-1)]
       return first !== undefined && last !== undefined && last[1] - first[1] > WRITES_FOR_MS
-    }, 'the program to write').catch((error: unknown) => {
-      child.kill('SIGKILL') // it would write for ever
+    }, 'the program to write').catch(async (error: unknown) => {
+      await child.kill() // it would write for ever
       throw error
     })
     const killedMs = Date.now()
     cluster.onFault(`kill ${NAME}`)
-    child.kill('SIGKILL')
-    await ended
+    await child.kill()
     await cluster.startNode(NAME)
     const acked = (await written()).findLast(([, atMs]) => atMs < killedMs - LATE_MS)?.[0] ?? 0
     const keys = Array.from({ length: RECORDS }, (_, i) => `loop${i}`)

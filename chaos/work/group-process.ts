@@ -98,7 +98,7 @@ function watchOrder (): (changes: readonly Change[], resets: readonly number[]) 
 
 endWithSuite()
 await consume(JSON.parse(process.argv[2] ?? '') as GroupOrders).catch((error: unknown) => {
-  // Another one goes on from what was committed.
-  if (error instanceof MillpondError && error.retryable) process.exit(1)
-  tell({ problems: [`a consumer ended: ${String(error)}`] }, () => process.exit(1))
+  // Another one goes on from what was committed. Any other status than 0 is a crash.
+  if (error instanceof MillpondError && error.retryable) process.exit(0)
+  tell({ problems: [`a consumer ended: ${String(error)}`] }, () => process.exit(0))
 })

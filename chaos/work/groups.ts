@@ -2,20 +2,19 @@
  * Consumer groups at different paces. Their consumers are killed, and others go on elsewhere from
  * what was committed: each group has to be shown every record as it is in the end.
  */
-import { fork, type ChildProcess } from 'node:child_process'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import type { Cache } from '../../node/cache/cache.js'
 import type { SimRandom } from '../../sim/random.js'
 import { fileOf } from '../machines/millpond.js'
+import { SuiteProcess } from '../machines/suite-process.js'
 import type { Scope } from '../scope.js'
 import { isOfCrew } from '../crew/chapter.js'
 import type { GroupNews, GroupOrders } from './group-process.js'
 import { problemsOf, type Problem } from './problem.js'
 import { ShownRecords, stateOf } from './shown.js'
 
-const FILE = fileURLToPath(fileOf('../work/group-process.js'))
+const FILE = fileOf('../work/group-process.js')
 /** How long a consumer lives, at least and at most. */
 const LIFE_MS = [5000, 30_000] as const
 /** A group that was slow catches up at this rate. */
@@ -61,7 +60,7 @@ export class Groups {
   readonly #options: GroupsOptions
   readonly #ending = new AbortController()
   readonly #loops: Array<Promise<void>>
-  readonly #running = new Set<ChildProcess>()
+  readonly #running = new Set<SuiteProcess<GroupNews>>()
 
   constructor (scope: Scope, options: GroupsOptions) {
     this.#options = options
@@ -77,7 +76,7 @@ export class Groups {
         .catch(() => {})
       // One that starts on the other side of a cut may go back (docs/reliability.md).
       while (this.#options.isApart() && !this.#ending.signal.aborted) await sleep(LOOK_MS)
-      this.#kill(consumer)
+      await consumer.kill() // the next one writes into the same file
     }
   }
 
@@ -85,7 +84,7 @@ export class Groups {
     return join(this.#options.folder, `${group}.txt`)
   }
 
-  #start (group: string, name: string, ratePerSecond: number): ChildProcess {
+  #start (group: string, name: string, ratePerSecond: number): SuiteProcess<GroupNews> {
     const { cluster, cache, servers } = this.#options
     const orders: GroupOrders = {
       name,
@@ -96,23 +95,19 @@ export class Groups {
       file: this.#file(group),
       ratePerSecond
     }
-    const consumer = fork(FILE, [JSON.stringify(orders)])
+    const consumer = new SuiteProcess<GroupNews>(FILE, orders)
     this.#running.add(consumer)
-    consumer.once('exit', () => {
-      if (this.#running.delete(consumer) && name.endsWith(LAST)) {
-        this.#start(group, name, ratePerSecond)
-      }
+    void consumer.ended.then(({ how, wasKilled }) => {
+      const isWanted = this.#running.delete(consumer)
+      if (wasKilled) return
+      if (how !== 0) this.#problems.push(`consumer ${name} ended by itself with ${how}`)
+      if (isWanted && name.endsWith(LAST)) this.#start(group, name, ratePerSecond)
     })
-    consumer.on('message', ({ problems = [], behind }: GroupNews) => {
+    consumer.onMessage(({ problems = [], behind }) => {
       this.#problems.push(...problems)
       if (behind !== undefined) this.#behind.set(group, behind)
     })
     return consumer
-  }
-
-  #kill (consumer: ChildProcess): void {
-    this.#running.delete(consumer)
-    consumer.kill('SIGKILL')
   }
 
   /** Shards that may have changes for a group, over all groups. */
@@ -130,7 +125,7 @@ export class Groups {
     }
     const groups = this.#options.rates.map((_, i) => `paced${i}`)
     const late = await Promise.all(groups.map(group => this.#readRest(group, records)))
-    this.#end()
+    await this.#end()
     return [...problemsOf('always', this.#problems), ...problemsOf('eventually', late.flat())]
   }
 
@@ -177,8 +172,10 @@ export class Groups {
     }
   }
 
-  #end (): void {
+  async #end (): Promise<void> {
     this.#ending.abort()
-    for (const consumer of this.#running) this.#kill(consumer)
+    const ends = [...this.#running].map(consumer => consumer.kill())
+    this.#running.clear()
+    await Promise.all(ends)
   }
 }

@@ -1,0 +1,67 @@
+/**
+ * A program of the suite in a process of its own: a writer, a consumer, a node inside a program.
+ * It gets its orders as JSON, talks by messages, and ends with the suite (end-with-suite.ts).
+ * No wait for a message outlasts the process.
+ */
+import { fork, type ChildProcess, type Serializable } from 'node:child_process'
+import { fileURLToPath } from 'node:url'
+
+export interface ProcessEnd {
+  /** The exit status, or the signal. */
+  readonly how: number | NodeJS.Signals | null
+  /** Whether `kill` has ended it. */
+  readonly wasKilled: boolean
+}
+
+export class SuiteProcess<Message = unknown> {
+  /** Resolves after the last message, and never rejects. */
+  readonly ended: Promise<ProcessEnd>
+  readonly #name: string
+  readonly #child: ChildProcess
+
+  constructor (file: URL, orders: { readonly name: string }, v8Flags: readonly string[] = []) {
+    this.#name = orders.name
+    const child = this.#child = fork(fileURLToPath(file), [JSON.stringify(orders)], {
+      execArgv: [...process.execArgv, ...v8Flags]
+    })
+    child.on('error', () => {}) // it is gone, which `ended` says
+    this.ended = new Promise(resolve => {
+      child.once('close', (status, signal) => {
+        resolve({ how: status ?? signal, wasKilled: child.killed && signal === 'SIGKILL' })
+      })
+    })
+  }
+
+  /** Does nothing where the process has ended. */
+  tell (message: Serializable): void {
+    if (this.#child.connected) this.#child.send(message)
+  }
+
+  /** @returns a function that ends the listening */
+  onMessage (listener: (message: Message) => void): () => void {
+    const listen = (message: unknown): void => listener(message as Message)
+    this.#child.on('message', listen)
+    return () => this.#child.off('message', listen)
+  }
+
+  /**
+   * @param isWanted default: any message is
+   * @throws Error when the process ends before it has sent such a message
+   */
+  next (isWanted: (message: Message) => boolean = () => true): Promise<Message> {
+    return new Promise((resolve, reject) => {
+      const stop = this.onMessage(message => {
+        if (!isWanted(message)) return
+        stop()
+        resolve(message)
+      })
+      void this.ended.then(({ how }) => reject(new Error(`${this.#name} ended with ${how}`)))
+    })
+  }
+
+  /** Ends the process without warning, and waits for its end. */
+  async kill (): Promise<void> {
+    this.#child.kill('SIGKILL')
+    await this.ended
+  }
+}
