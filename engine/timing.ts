@@ -507,6 +507,11 @@ export const intervals = Object.freeze({
    */
   clockBeats: 4,
   /**
+   * A process that stands still while it waits to judge silence asks the network anew, 4 times in
+   * all. One that is always late has to notice a dead node as well.
+   */
+  hearingTries: 4,
+  /**
    * How long the clock of a node that has left still counts: longer than a restart takes, or than
    * the network is away as a rule.
    */

@@ -80,7 +80,7 @@ export class ClusterTime implements SharedTime {
   /**
    * A heartbeat of another node; one of an older release does not say the time.
    * @param mayBeOld whether it may have waited while this process or its link stood still. There
-   *   may be hundreds of these, so none of them makes a clock look slower
+   *   may be hundreds of these, so none of them makes a clock look slow
    */
   heard (
     id: string,
@@ -93,7 +93,7 @@ export class ClusterTime implements SharedTime {
     const nowMs = clock.monotonicMs()
     const heard = this.#heard.get(id) ?? { offsetsMs: [], heardMs: nowMs }
     const offsetMs = saidMs - goneByMs(clock)
-    if (mayBeOld && offsetMs < Math.max(...heard.offsetsMs)) return
+    if (mayBeOld && offsetMs < this.#leastOldOffsetMs(id)) return
     if (!this.#heard.has(id)) this.#forgetForerunner(offsetMs)
     if (!this.#heard.has(id) && this.#heard.size >= maxMembers) return
     heard.offsetsMs.push(offsetMs)
@@ -101,6 +101,19 @@ export class ClusterTime implements SharedTime {
     heard.heardMs = nowMs
     this.#heard.set(id, heard)
     this.look()
+  }
+
+  /**
+   * Below this offset a heartbeat that may be old does not count. Its node may have come and gone
+   * meanwhile, and then no new heartbeat puts it right. A client that has heard no node has no
+   * better time.
+   */
+  #leastOldOffsetMs (id: string): number {
+    const { clock, self } = this.#options
+    const heard = this.#heard.get(id)
+    if (heard !== undefined) return Math.max(...heard.offsetsMs)
+    if (self === undefined && !this.isShared) return -Infinity
+    return this.nowMs() - goneByMs(clock) - intervals.clockAgreesMs
   }
 
   /**

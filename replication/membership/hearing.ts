@@ -16,7 +16,7 @@
  */
 import { goneByMs, type Ports } from '../../engine/ports.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
-import { heardLatelyMs, sweepIntervalMs, type Pace } from '../../engine/timing.js'
+import { heardLatelyMs, intervals, sweepIntervalMs, type Pace } from '../../engine/timing.js'
 import { Turns } from '../../engine/turns.js'
 import type { Transport } from '../transport/transport.js'
 
@@ -157,10 +157,21 @@ export class Hearing {
 
   /**
    * Resolves once everything that has arrived is read, or by then if the network does not answer
-   * within `patienceMs`.
+   * within `patienceMs`. A wait that took twice as long begins anew: the process stood still in it,
+   * and more has arrived.
    * @returns whether the network answered in that time
    */
   async readAll (patienceMs: number): Promise<boolean> {
+    const { clock } = this.#options.ports
+    for (let tries = 1;; tries++) {
+      const askedMs = goneByMs(clock)
+      const hasAnswered = await this.#readOnce(patienceMs)
+      const stoodStill = goneByMs(clock) - askedMs > 2 * patienceMs
+      if (!stoodStill || this.#closed || tries === intervals.hearingTries) return hasAnswered
+    }
+  }
+
+  async #readOnce (patienceMs: number): Promise<boolean> {
     const { transport, ports: { timers } } = this.#options
     let hasAnswered = false
     const flushed = async (): Promise<void> => {

@@ -208,3 +208,24 @@ test('a client goes by what the nodes take the time to be, nodes by their clocks
     t.is(time.name, self === undefined ? 'the time of slow' : 'the median clock of a, slow')
   }
 })
+
+test('a node that is known only by old heartbeats sets no time back (SPEC T3)', t => {
+  for (const self of ['a', undefined]) {
+    const { own, time, hear, off } = world({ self })
+    if (self === undefined) hear('a')
+    own.nowMs += 70_000
+    time.heard('b', { wallMs: NOW_MS + 4000 }, true)
+    t.is(off(), 0)
+    hear('b', -66_000)
+    t.is(off(), -66_000, 'a new heartbeat shows that its clock is slow')
+  }
+})
+
+test('a client that waited for its first node goes by the first heartbeat (SPEC T3)', t => {
+  for (const wrongMs of [-120_000, 120_000]) {
+    const { own, time, off } = world({ self: undefined })
+    own.wrongMs = wrongMs
+    time.heard('a', { wallMs: NOW_MS + own.nowMs }, true)
+    t.is(off(), 0)
+  }
+})

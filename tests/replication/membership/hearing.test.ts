@@ -45,8 +45,8 @@ test('a late answer of the network vouches for no heartbeat that is unread (R19)
         })
     },
     ports: {
-      // Each turn takes a millisecond, so that the patience ends while work waits.
-      timers: { ...timers, after: (delayMs, call) => timers.after(Math.max(1, delayMs), call) },
+      // Each turn takes 100 ms, so that the patience ends while work waits.
+      timers: { ...timers, after: (delayMs, call) => timers.after(Math.max(100, delayMs), call) },
       clock: { ...clock, monotonicMs: () => clock.monotonicMs() + spentMs }
     },
     pace: () => ({ heartbeatMs: 500, failureTimeoutMs: 3000 }),
@@ -64,10 +64,31 @@ test('a late answer of the network vouches for no heartbeat that is unread (R19)
     }
   }
   hear(20)
-  const told = hearing.readAll(5).then(hasAnswered => ({ hasAnswered, isRead: unread === 0 }))
-  await time.advance(10)
+  const told = hearing.readAll(1500).then(hasAnswered => ({ hasAnswered, isRead: unread === 0 }))
+  await time.advance(1600)
   hear(10)
   answer()
-  await time.advance(100)
+  await time.advance(2000)
   t.deepEqual(await told, { hasAnswered: false, isRead: false })
+})
+
+test('a process that stands still while it waits for the network asks anew (R15)', async t => {
+  for (const stops of [1, Infinity]) {
+    const time = new VirtualTime(1)
+    const { clock, timers } = time.ports('a')
+    let flushes = 0
+    const stoodMs = (): number => Math.min(flushes, stops) * 4000
+    const hearing = new Hearing({
+      onWake: () => {},
+      transport: { flush: () => ++flushes > stops ? Promise.resolve() : new Promise(() => {}) },
+      ports: { timers, clock: { ...clock, monotonicMs: () => clock.monotonicMs() + stoodMs() } },
+      pace: () => ({ heartbeatMs: 500, failureTimeoutMs: 3000 }),
+      maxWaiting: 100,
+      onFailure: error => t.fail(String(error))
+    })
+    const told: boolean[] = []
+    hearing.caughtUp(500, hasAnswered => told.push(hasAnswered))
+    await time.advance(10_000)
+    t.deepEqual(told, [stops === 1], 'one that is always late judges in the end')
+  }
 })

@@ -50,10 +50,25 @@ const LONG_PAUSE = planFor({
   ]
 })
 
+/** A node comes and goes during the pause: no new heartbeat puts its old ones right. */
+const VISIT = planFor({
+  ms: 18_000,
+  nodes: ['n1'],
+  spares: ['s1'],
+  writes: [{ kind: 'registers', host: 'n1', pauseMs: 400 }],
+  losesHints: false,
+  faults: [
+    { kind: 'pause', atMs: 1000, forMs: 15_000, machine: 'n1' },
+    { kind: 'join', atMs: 1200, forMs: 1000, machine: 's1' }
+  ]
+})
+
 test.serial('a node that wakes to old heartbeats blames no right clock (SPEC T5)', async t => {
-  const { violation, coverage } = await runPlan(LONG_PAUSE)
-  t.is(violation, undefined, violation?.message)
-  t.false(coverage.counts.has('clock-differs'))
+  for (const plan of [LONG_PAUSE, VISIT]) {
+    const { violation, coverage } = await runPlan(plan)
+    t.is(violation, undefined, violation?.message)
+    t.false(coverage.counts.has('clock-differs'))
+  }
 })
 
 test.serial('the story finds a node that takes the time of old heartbeats', async t => {
@@ -67,5 +82,7 @@ test.serial('the story finds a node that takes the time of old heartbeats', asyn
         }
     )
   )
-  t.true((await runPlan(LONG_PAUSE)).coverage.counts.has('clock-differs'))
+  for (const plan of [LONG_PAUSE, VISIT]) {
+    t.true((await runPlan(plan)).coverage.counts.has('clock-differs'))
+  }
 })
