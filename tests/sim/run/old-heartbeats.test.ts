@@ -59,7 +59,9 @@ const VISIT = planFor({
   losesHints: false,
   faults: [
     { kind: 'pause', atMs: 1000, forMs: 15_000, machine: 'n1' },
-    { kind: 'join', atMs: 1200, forMs: 1000, machine: 's1' }
+    { kind: 'join', atMs: 1200, forMs: 16_500, machine: 's1' },
+    { kind: 'crash', atMs: 2500, forMs: 15_000, machine: 's1', disk: 'kept' },
+    { kind: 'break', atMs: 2900, silentMs: 13_200, forMs: 10, machine: 'n1', keepsArrived: true }
   ]
 })
 
