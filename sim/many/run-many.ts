@@ -65,7 +65,7 @@ export async function runMany (
     }
     if (performance.now() - shownMs > PROGRESS_EVERY_MS) {
       shownMs = performance.now()
-      console.log(`seed ${seed}: ${speed()}`)
+      console.log(`seed ${seed}: ${speed()}; ${failures.length} failed`)
     }
   }
   function* wanted (): Generator<number> {
