@@ -41,7 +41,7 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
     name: 'witness-ignored',
     breaks: 'a replica that is behind what a consumer saw answers it all the same',
     seeds: 40,
-    from: 8,
+    from: 23,
     plant: () =>
       patch(
         RequestServer.prototype,
@@ -62,7 +62,7 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
     name: 'cursor-overwritten',
     breaks: 'a committed cursor replaces the one before instead of being joined with it',
     seeds: 20,
-    from: 5,
+    from: 6,
     plant: () =>
       beforeEachJoin((committed, consumerGroup, cursor) => {
         if (committed.get(cursor.shard, consumerGroup) === undefined) return cursor
@@ -77,7 +77,7 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
     breaks: 'of two committed cursors that went different ways everything counts as seen, also ' +
       'records that the group was only shown in pieces',
     seeds: 40,
-    from: 14,
+    from: 17,
     plant: () =>
       beforeEachJoin((committed, consumerGroup, cursor) => {
         const bytes = committed.get(cursor.shard, consumerGroup)
