@@ -10,10 +10,8 @@ import type { Model } from '../model.js'
 export class Deliveries {
   /** Per key, every state of its record that was handed out. */
   readonly #states = new Map<string, Set<string>>()
-  /** Keys that were handed out alive: the shard, and `count` at the last time. */
-  readonly #alive = new Map<string, { readonly shard: number, readonly count: number }>()
-  /** By shard, `count` when a consumer last began that may have found no commit of it. */
-  readonly #uncommitted = new Map<number, number>()
+  /** Keys that were handed out alive, by shard. */
+  readonly #alive = new Map<string, number>()
   readonly #resetShards = new Set<number>()
   count = 0
   resets = 0
@@ -52,7 +50,7 @@ export class Deliveries {
 
   #record ({ key, shard, deleted, fields }: Change): void {
     this.count++
-    if (!deleted) this.#alive.set(key, { shard, count: this.count })
+    if (!deleted) this.#alive.set(key, shard)
     const state = stateOf(deleted ? undefined : fields)
     const states = this.#states.get(key)
     if (states === undefined) this.#states.set(key, new Set([state]))
@@ -71,27 +69,12 @@ export class Deliveries {
     return null
   }
 
-  /** A consumer begins while a proven holder of each of these shards has no commit of the group. */
-  beginsUncommitted (shards: Iterable<number>): void {
-    for (const shard of shards) this.#uncommitted.set(shard, this.count)
-  }
-
-  /**
-   * No tombstone waits for a group without a commit (SPEC C1). So the end of a record is owed no
-   * longer where its tombstone is dropped, and only consumers before such a begin were shown it.
-   */
-  excuseUncommitted (isDropped: (key: string) => boolean): void {
-    for (const [key, { shard, count }] of this.#alive) {
-      if (count <= (this.#uncommitted.get(shard) ?? 0) && isDropped(key)) this.#alive.delete(key)
-    }
-  }
-
   /**
    * A record that is gone, which the group was shown and of whose end the group was never told; or
    * null. To be asked only where no machine lost anything.
    */
   untold (records: ReadonlyMap<string, Fields>): string | null {
-    for (const [key, { shard }] of this.#alive) {
+    for (const [key, shard] of this.#alive) {
       if (
         !records.has(key) && this.#states.get(key)?.has(DELETED) !== true &&
         !this.#resetShards.has(shard)

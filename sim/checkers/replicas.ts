@@ -59,19 +59,3 @@ export function replicasOf (
     }]
   })
 }
-
-/** The shards of which a proven holder has no commit of a consumer group. */
-export function uncommittedShards (
-  hosts: Iterable<{ readonly inside: Inside | undefined }>,
-  cache: string,
-  consumerGroup: string
-): number[] {
-  return [...hosts].flatMap(({ inside }) => {
-    const replicator = inside?.replicas.get(cache)?.replicator
-    if (replicator === undefined) return []
-    const { held, topology, shards } = replicator
-    return held.all.filter(group => isProven(held.phase(group)))
-      .flatMap(group => topology.shardsOf(group))
-      .filter(shard => shards.cursors.get(shard, consumerGroup) === undefined)
-  })
-}

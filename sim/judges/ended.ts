@@ -3,14 +3,12 @@
  * holder knows of the delete: what came before is gone, and every operation after it counts,
  * wherever it was taken. An element that every holder had, and whose removal is certain to survive,
  * is gone, however many holders took its add. An add that was lost before the removal is an
- * exception: the removal never saw it, and a store that was declared lost may bring it back. The
- * other exception is that of all sets: copies of an add, where removals are forgotten early.
+ * exception: the removal never saw it, and a store that was declared lost may bring it back.
  */
 import { outOfReach } from './counters.js'
 import { describe, strangers, type FieldOp, type Judge } from './field-op.js'
-import { mayHaveCopies } from './sets.js'
 
-export const judgeEnded: Judge<'ended'> = (fields, { ops, sure, wasSure, final, forgets }) => {
+export const judgeEnded: Judge<'ended'> = (fields, { ops, sure, wasSure, final }) => {
   const end = ops.find(({ body }) => body.ends === true)
   const isPast = (op: FieldOp<'ended'>): boolean => end !== undefined && op.id < end.id
   const increments = ops
@@ -27,7 +25,7 @@ export const judgeEnded: Judge<'ended'> = (fields, { ops, sure, wasSure, final, 
     const isHeld = held.includes(adds)
     const isRemoved = removal !== undefined && sure.has(removal) &&
       wasSure(add, removal.ackedMs ?? Infinity)
-    if (final && isHeld && isRemoved && !(forgets && mayHaveCopies(add))) {
+    if (final && isHeld && isRemoved) {
       return `element ${adds} is back: ${describe(removal)}, after ${describe(add)}`
     }
     if (!isHeld && removal === undefined && sure.has(add)) {

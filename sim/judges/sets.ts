@@ -72,7 +72,7 @@ function judgeElement (
   if (isHeld) {
     const [add, ...others] = adds
     const removal = removals.find(op => op.body.seen && sure.has(op))
-    const hasCopies = forgets && add !== undefined && mayHaveCopies(add)
+    const hasCopies = forgets && add !== undefined && tookMs(add) > ONE_ATTEMPT_MS
     return add !== undefined && others.length === 0 && removal !== undefined && !hasCopies
       ? `is back: ${describe(removal)} had seen ${describe(add)}`
       : null
@@ -88,7 +88,6 @@ function judgeElement (
     : `is missing: ${describe(lost)}, and no removal can have seen it`
 }
 
-/** Whether an add took so long that it may have been sent to several holders. */
-export function mayHaveCopies ({ submittedMs, endedMs = Infinity }: FieldOp): boolean {
-  return endedMs - submittedMs > ONE_ATTEMPT_MS
+function tookMs ({ submittedMs, endedMs = Infinity }: FieldOp<'set'>): number {
+  return endedMs - submittedMs
 }

@@ -109,20 +109,9 @@ async function settle (world: World, plan: Plan): Promise<void> {
   const deadlineMs = world.scheduler.nowMs + plan.settleMs
   for (;;) {
     await runUntil(world, world.scheduler.nowMs + CHECK_EVERY_MS)
-    const isLate = world.scheduler.nowMs > deadlineMs
-    if (isLate) excuseUncommitted(world) // not before: a reset may still tell the group
     const left = unsettled(world, plan)
     if (left === null) return
-    if (isLate) throw left
-  }
-}
-
-function excuseUncommitted (world: World): void {
-  for (const { deliveries } of world.consumers) {
-    const [cluster = '', cache = ''] = deliveries.place.split('/')
-    deliveries.excuseUncommitted(key =>
-      world.replicasOf(cluster, cache, key).every(({ isKnown }) => !isKnown)
-    )
+    if (world.scheduler.nowMs > deadlineMs) throw left
   }
 }
 

@@ -6,7 +6,6 @@
 import { MillpondError } from '../../engine/errors.js'
 import { CommitWatch } from '../checkers/commits.js'
 import { Deliveries } from '../checkers/deliveries.js'
-import { uncommittedShards } from '../checkers/replicas.js'
 import type { Timer } from '../../engine/ports.js'
 import type { SimRandom } from '../random.js'
 import type { Host, Surroundings } from '../world/surroundings.js'
@@ -102,7 +101,6 @@ export class ConsumerGroup {
     const { cache, group, batchSize, ratePerSecond, commitChance, keepsCommits = false } =
       this.#plan
     this.#commits.begin()
-    this.deliveries.beginsUncommitted(uncommittedShards(this.#hosts(), cache, group))
     const take = this.deliveries.begin(this.#world.model)
     const ratePerSecondNow = this.#world.winding ? 5000 : ratePerSecond
     for await (
