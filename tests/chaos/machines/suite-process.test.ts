@@ -1,15 +1,13 @@
 /** The programs of the chaos suite, each in its process. */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import test, { type ExecutionContext } from 'ava'
 import { SuiteProcess } from '../../../chaos/machines/suite-process.js'
+import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 
 async function started (t: ExecutionContext, program: string): Promise<SuiteProcess<string>> {
-  const folder = await mkdtemp(join(tmpdir(), 'millpond-test-'))
-  t.teardown(() => rm(folder, { recursive: true }))
-  const file = join(folder, 'program.mjs')
+  const file = join(temporaryFolder(t), 'program.mjs')
   await writeFile(file, program)
   const child = new SuiteProcess<string>(pathToFileURL(file), { name: 'writer' })
   t.teardown(() => child.kill())
