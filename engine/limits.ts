@@ -261,6 +261,7 @@ const usual = Object.freeze({
   /**
    * Deletes a shard remembers after their tombstones were dropped, 16 bytes each, or 24 beside
    * deletes with event times. An event older than a remembered delete is known to be deleted.
+   * A shard remembers as many removals from sets besides, about 20 bytes each.
    */
   maxGravesPerShard: 1024,
   /**

@@ -9,6 +9,7 @@
  *   stamps      of these tombstones, where they are not the version: between events of one time
  *               the stamp decides
  *   forgotten   a version: no tombstone whose grave is forgotten was newer
+ *   removals    the graves of the newest removals from sets (removal-graves.ts)
  *
  * The number of graves is bounded, so that a shard of many deletes does not grow for ever.
  * late-writes.ts handles events whose grave may have been forgotten.
@@ -20,12 +21,15 @@ import { covers, decodeStateVector, encodeStateVector, join,
   type StateVector } from '../base/state-vector.js'
 import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
+import { joinRemovalGraves, readRemovalGraves, removalGravesOf, writeRemovalGraves,
+  type RemovalGraves } from './removal-graves.js'
 
 export interface Floor {
   readonly below: StateVector
   readonly graves: ReadonlyMap<number, number>
   readonly stamps: ReadonlyMap<number, number>
   readonly forgotten: number
+  readonly removals: RemovalGraves
   /** The greatest version of a dropped tombstone. */
   readonly newest: number
 }
@@ -42,6 +46,7 @@ export const NO_FLOOR: Floor = {
   graves: new Map(),
   stamps: new Map(),
   forgotten: 0,
+  removals: new Map(),
   newest: 0
 }
 
@@ -85,6 +90,7 @@ export function joinFloors (a: Floor, b: Floor, limits: Limits): Floor {
     below: join(a.below, b.below),
     ...both,
     forgotten: Math.max(a.forgotten, b.forgotten),
+    removals: joinRemovalGraves(a.removals, b.removals, limits),
     newest: Math.max(a.newest, b.newest)
   }, limits)
 }
@@ -127,7 +133,7 @@ export function floorOf (dropped: readonly Entry[]): Floor {
       bury(dug, hash, { version, stamp })
     }
   }
-  return { below, ...dug, forgotten, newest }
+  return { below, ...dug, forgotten, removals: removalGravesOf(dropped), newest }
 }
 
 /**
@@ -197,17 +203,19 @@ function hashOf (key: string, field?: string): number {
 
 /**
  * [state vector, forgotten, newest, number of graves, then hash and version of each, by hash]. The
- * stamp of each follows in the same order, where any is not the version.
+ * stamp of each follows in the same order, where any is not the version, or removals come behind.
  */
-export function encodeFloor ({ below, graves, stamps, forgotten, newest }: Floor): Uint8Array {
+export function encodeFloor (floor: Floor): Uint8Array {
+  const { below, graves, stamps, forgotten, removals, newest } = floor
   const writer = ByteWriter.begin()
   writer.bytes(encodeStateVector(below))
   for (const value of [forgotten, newest, graves.size]) writer.count(value)
   const byHash = [...graves].sort(([a], [b]) => a - b)
   for (const value of byHash.flat()) writer.count(value)
-  if (stamps.size > 0) {
+  if (stamps.size > 0 || removals.size > 0) {
     for (const [hash, version] of byHash) writer.count(stamps.get(hash) ?? version)
   }
+  writeRemovalGraves(writer, removals)
   return writer.end()
 }
 
@@ -235,10 +243,11 @@ export function decodeFloor (bytes: Uint8Array, limits: Limits): Floor {
     const stamp = reader.count()
     if (stamp !== version) stamps.set(hash, stamp)
   }
-  if (reader.left > 0 || (hasStamps && stamps.size === 0)) {
+  const removals = readRemovalGraves(reader, limits)
+  if (reader.left > 0 || (hasStamps && stamps.size === 0 && removals.size === 0)) {
     throw new RangeError('a floor has bytes behind its end')
   }
-  return withoutNarrowGraves({ below, graves, stamps, forgotten, newest })
+  return withoutNarrowGraves({ below, graves, stamps, forgotten, removals, newest })
 }
 
 /** No name is found by the hash that an older build gave it, so its grave counts as forgotten. */

@@ -2,9 +2,9 @@
  * Removals from sets that meet an add only when they are old (SPEC E21, ADR 26).
  *
  * An add that was sent again may have a copy on each side of a cut. A removal on one side takes
- * back both, where it meets them. But a removal leaves no grave, and replicas drop it at different
- * times: one that had dropped it would keep the other copy for ever, under the same state vector.
- * So the replica at which an old removal takes an add back writes that removal once more.
+ * back both, where it meets them. But replicas drop a removal at different times: one that had
+ * dropped it would keep the other copy for ever, under the same state vector. So the replica at
+ * which an add meets an old removal, or the grave of one, writes that removal once more.
  *
  *   old   written more than half of tombstoneMinAgeMs ago: the other half is for the add to spread
  *
@@ -13,7 +13,8 @@
  */
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import type { Claim } from '../fields/kinds.js'
-import { takesBack } from '../fields/set.js'
+import { takesBack, type SetClaim } from '../fields/set.js'
+import { buriedRemovalOf, type RemovalGraves } from '../garbage/removal-graves.js'
 import type { Entry } from '../record/entry.js'
 import { versionOf } from '../record/reading.js'
 import { claimsOf, entriesMeeting } from '../record/record.js'
@@ -27,7 +28,8 @@ export class OldRemovals {
   readonly #state: ShardState
   /** A version-time. */
   readonly #before: number
-  readonly #byKey = new Map<string, Set<Claim>>()
+  /** Each removal once, however many copies of its add it meets. */
+  readonly #byKey = new Map<string, Map<string, Claim>>()
 
   constructor (state: ShardState) {
     this.#state = state
@@ -42,6 +44,16 @@ export class OldRemovals {
       this.#note(entry, other, others)
       this.#note(other, entry, [])
     }
+    this.meets(entry, this.#state.floor.removals)
+  }
+
+  /** Call it with an entry that the replica which dug these graves has not seen. */
+  meets (entry: Entry, graves: RemovalGraves): void {
+    if (graves.size === 0) return
+    for (const claim of claimsOf(entry)) {
+      const removal = claim.kind === 'add' ? buriedRemovalOf(graves, entry.key, claim) : undefined
+      if (removal !== undefined) this.#keep(entry.key, removal)
+    }
   }
 
   /** @param earlier an add that one of these has taken back already does not count */
@@ -52,9 +64,15 @@ export class OldRemovals {
     for (const claim of claimsOf(removing)) {
       if (claim.kind !== 'remove') continue
       if (!claimsOf(adding).some(add => removes(claim, add) && isOpen(add))) continue
-      const { key } = removing
-      this.#byKey.set(key, (this.#byKey.get(key) ?? new Set<Claim>()).add(claim))
+      this.#keep(removing.key, claim)
     }
+  }
+
+  #keep (key: string, removal: SetClaim): void {
+    const ofKey = this.#byKey.get(key) ?? new Map<string, Claim>()
+    const { field, element, writer, sequence, epoch } = removal
+    ofKey.set(JSON.stringify([field, element, writer, sequence, epoch]), removal)
+    this.#byKey.set(key, ofKey)
   }
 
   /**
@@ -73,7 +91,7 @@ export class OldRemovals {
       const head = state.index.get(key)
       const stamp = state.now()
       const version = head === undefined ? stamp : versionOf(head)
-      const copies = [...claims].map(claim => ({ ...claim }))
+      const copies = [...claims.values()].map(claim => ({ ...claim }))
       bufferInPieces(state, { key, version, stamp, row: NO_ROW }, copies, false)
     }
   }

@@ -58,7 +58,10 @@ export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor):
     if (!entry.live || isMute(entry)) continue
     const isMine = entry.clock >= (seen.get(entry.incarnation) ?? 0)
     const isTheirs = entry.clock >= (before.get(entry.incarnation) ?? 0)
-    if (isMine) buryAgain(state, entry, floor)
+    if (isMine) {
+      removals.meets(entry, floor.removals)
+      buryAgain(state, entry, floor)
+    }
     if (theirsToo && isTheirs) buryAgain(state, entry, state.floor)
   }
   state.floor = joinFloors(state.floor, floor, state.limits)

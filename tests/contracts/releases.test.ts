@@ -86,6 +86,17 @@ test('a floor and a snapshot have the same bytes for ever', t => {
   })
 })
 
+test('the grave of a removal has the same bytes for ever', t => {
+  const claims = [
+    { kind: 'remove', field: 'tags', epoch: 9, element: 'x', writer: 5, sequence: 3 } as const
+  ]
+  const removal = new Entry('k', 9, 9, NO_ROW, false, 7, 4, { expires: 0, late: 0, claims })
+  t.is(
+    hex(encodeFloor(floorOf([removal]))),
+    '03010705000901d48efbdea39def05090901e7c5cbdbfaefeb070309'
+  )
+})
+
 test('a node finds the settings of its store again under their names', async t => {
   const settings = new Map<string, string>()
   const store = openMemoryStore()

@@ -192,6 +192,7 @@ test('a floor is the same after a journey as bytes', t => {
     below: new Map([[0xffffffff, 2 ** 40], [7, 3]]),
     graves: new Map([[2 ** 32, 1.6e15], [Number.MAX_SAFE_INTEGER, 0]]),
     stamps: new Map([[2 ** 32, 1.7e15]]),
+    removals: new Map([[7, { sequence: 3, epoch: 1.7e15 }]]),
     forgotten: 12,
     newest: 1.7e15
   }]

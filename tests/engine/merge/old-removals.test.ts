@@ -1,10 +1,12 @@
 /**
  * One add was taken on both sides of a long cut, and removed on one. Seed 904 left a replica with
- * the element, and another one of the same digest without it.
+ * the element, and another one of the same digest without it. In seed 726 all had dropped the
+ * removal, and the element came back.
  */
 import { mock } from 'node:test'
 import test from 'ava'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
+import { decodeFloor, encodeFloor } from '../../../engine/garbage/floor.js'
 import { limits } from '../../../engine/limits.js'
 import { ShardLog } from '../../../engine/log/log.js'
 import { NO_ROW } from '../../../engine/row/row.js'
@@ -135,4 +137,54 @@ test('old removals wait in the buffer, all of them, while the log fails (SPEC E2
   t.is(keeps.merge(adds).outcome, 'merged')
   appends.restore()
   t.is(keeps.pendingEntries, 10)
+})
+
+const AT_THE_GRAVE: typeof MEETINGS = {
+  'the add comes to the grave': ({ apart, dropped }) => patch(apart, dropped),
+  'the add comes in a whole state': ({ apart, dropped }) => {
+    dropped.reset(apart.encode(), apart.floor)
+  },
+  'the grave comes to the add': ({ apart, dropped }) => {
+    apart.reset(dropped.encode(), decodeFloor(encodeFloor(dropped.floor), limits))
+  }
+}
+
+for (const [how, meet] of Object.entries(AT_THE_GRAVE)) {
+  test(`a removal that all have dropped takes a copy back, where ${how} (SPEC E9, E21)`, t => {
+    for (const version of [1, MIN_AGE_MS * VERSION_UNITS_PER_MS]) {
+      const shards = afterCut(MIN_AGE_MS, version)
+      const { apart, dropped } = shards
+      meet(shards)
+      t.is(apart.pendingEntries + dropped.pendingEntries, 1, 'it is written where they meet')
+      patch(apart, dropped)
+      patch(dropped, apart)
+      t.is(apart.digest, dropped.digest)
+      t.deepEqual([apart, dropped].map(dump), [{}, {}], `a copy of version ${version}`)
+      for (const shard of [apart, dropped]) assertWhole(t, shard)
+    }
+  })
+}
+
+test('a grave leaves adds that its removal had not seen (SPEC E16)', t => {
+  const ofOther = { ...change('add', 1), entered: { writer: 8, sequence: 1 } }
+  for (const add of [change('add', 3), ofOther, { ...change('add', 1), key: 'other' }]) {
+    const { apart, dropped } = afterCut(MIN_AGE_MS)
+    apart.write(add)
+    patch(apart, dropped)
+    t.deepEqual(dump(dropped), { [add.key]: { tags: ['x'] } })
+  }
+})
+
+test('a shard keeps the graves of its latest removals only', t => {
+  const few = { ...limits, maxGravesPerShard: 2 }
+  const apart = openShardWithClock(1, () => 100, few, MIN_AGE_MS)
+  const dropped = openShardWithClock(2, () => 100, few, MIN_AGE_MS)
+  for (const i of [10, 20, 30]) {
+    for (const shard of [apart, dropped]) shard.write({ ...change('add', i), key: `k${i}` })
+    dropped.write({ ...change('remove', i + 1), key: `k${i}` })
+  }
+  dropped.flush()
+  dropped.collect(ALL)
+  patch(apart, dropped)
+  t.deepEqual(dump(dropped), { k10: { tags: ['x'] } })
 })

@@ -30,7 +30,7 @@ test('batches of one group that are too much for an answer are left to an exchan
 
 test('an answer has several shards within its bound, or one of any size', async t => {
   const none = new Map<number, number>()
-  const floor = { below: none, graves: none, stamps: none, forgotten: 0, newest: 0 }
+  const floor = { below: none, graves: none, stamps: none, forgotten: 0, removals: none, newest: 0 }
   const shard = (id: number, bytes: number) => ({
     shard: id,
     stateVector: new Map([[7, 1]]),

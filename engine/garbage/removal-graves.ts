@@ -1,0 +1,102 @@
+/**
+ * The graves of removals from sets: a part of the floor (SPEC E21, ADR 26).
+ *
+ * An add that was sent again has a copy at each holder that took it. One of them may be away for
+ * longer than the removal is kept. Its copy then meets the grave, from which the removal is made
+ * anew (merge/old-removals.ts).
+ *
+ *   bound        limits.maxGravesPerShard, apart from the graves of deletes: a busy set pushes none
+ *                of those out. The oldest go first
+ *   invariants   a grave takes back exactly the adds that its removal would have taken back
+ */
+import { hash53 } from '../base/hash.js'
+import type { ByteReader } from '../bytes/byte-reader.js'
+import type { ByteWriter } from '../bytes/byte-writer.js'
+import { takesBack, type SetClaim } from '../fields/set.js'
+import type { Limits } from '../limits.js'
+import type { Entry } from '../record/entry.js'
+import { claimsOf } from '../record/record.js'
+
+type Grave = Pick<SetClaim, 'sequence' | 'epoch'>
+
+/** By the hash of key, field, element and the writer of the add. */
+export type RemovalGraves = ReadonlyMap<number, Grave>
+
+/** The graves of the removals in these entries. */
+export function removalGravesOf (dropped: readonly Entry[]): RemovalGraves {
+  const graves = new Map<number, Grave>()
+  for (const entry of dropped) {
+    for (const claim of claimsOf(entry)) {
+      if (claim.kind !== 'remove') continue
+      bury(graves, hashOf(entry.key, claim), { sequence: claim.sequence, epoch: claim.epoch })
+    }
+  }
+  return graves
+}
+
+export function joinRemovalGraves (
+  a: RemovalGraves,
+  b: RemovalGraves,
+  { maxGravesPerShard }: Limits
+): RemovalGraves {
+  if (b.size === 0) return a
+  const both = new Map(a)
+  for (const [hash, grave] of b) bury(both, hash, grave)
+  if (both.size <= maxGravesPerShard) return both
+  const newestFirst = [...both].sort(([hashA, x], [hashB, y]) => y.epoch - x.epoch || hashA - hashB)
+  return new Map(newestFirst.slice(0, maxGravesPerShard))
+}
+
+/** The dropped removal that takes this add back, where its grave is remembered. */
+export function buriedRemovalOf (
+  graves: RemovalGraves,
+  key: string,
+  add: SetClaim
+): SetClaim | undefined {
+  const grave = graves.get(hashOf(key, add))
+  if (grave === undefined) return undefined
+  const removal: SetClaim = { ...add, ...grave, kind: 'remove' }
+  return takesBack(removal, add) ? removal : undefined
+}
+
+/** Of two removals the grave keeps the one that takes back more. */
+function bury (graves: Map<number, Grave>, hash: number, grave: Grave): void {
+  const before = graves.get(hash)
+  const isLater = before === undefined ||
+    (grave.sequence - before.sequence || grave.epoch - before.epoch) > 0
+  if (isLater) graves.set(hash, grave)
+}
+
+function hashOf (key: string, { field, element, writer }: SetClaim): number {
+  return hash53(JSON.stringify([key, field, element, writer]))
+}
+
+/** [their number, then hash, sequence and epoch of each, by hash]; nothing where there is none. */
+export function writeRemovalGraves (writer: ByteWriter, graves: RemovalGraves): void {
+  if (graves.size === 0) return
+  writer.count(graves.size)
+  for (const [hash, { sequence, epoch }] of [...graves].sort(([a], [b]) => a - b)) {
+    for (const value of [hash, sequence, epoch]) writer.count(value)
+  }
+}
+
+/** @throws RangeError when the bytes are not canonical, or not within limits */
+export function readRemovalGraves (
+  reader: ByteReader,
+  { maxGravesPerShard }: Limits
+): RemovalGraves {
+  const graves = new Map<number, Grave>()
+  if (reader.left === 0) return graves
+  const count = reader.count()
+  if (count === 0 || count > maxGravesPerShard) {
+    throw new RangeError(`${count} removals in a floor, 1 to ${maxGravesPerShard} are allowed`)
+  }
+  let previous = -1
+  for (let i = 0; i < count; i++) {
+    const hash = reader.count()
+    if (hash <= previous) throw new RangeError(`a floor is not canonical at removal ${hash}`)
+    graves.set(hash, { sequence: reader.count(), epoch: reader.count() })
+    previous = hash
+  }
+  return graves
+}
