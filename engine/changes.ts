@@ -14,7 +14,7 @@
  * with the latest changes. A record that is given out ahead like this comes once more when the walk
  * reaches its place.
  */
-import { entriesBelow, isStart, type Cursor, type Round } from './cursor.js'
+import { entriesBelow, isStart, mayLackDeletes, type Cursor, type Round } from './cursor.js'
 import { canPatch } from './garbage/floor.js'
 import { isMute } from './garbage/garbage.js'
 import type { Entry } from './record/entry.js'
@@ -93,7 +93,7 @@ export function pageWithoutLog (
 ): ChangePage | null {
   if (!covers(known, cursor.witness)) return { outcome: 'behind' }
   const seen = join(join(cursor.seen, cursor.retired), floorOfReader(known, cursor))
-  if (!canPatch(floor, seen)) return { outcome: 'reset' }
+  if (!canPatch(floor, seen) || mayLackDeletes(cursor)) return { outcome: 'reset' }
   if (!covers(cursor.seen, stateVector)) return null
   return {
     outcome: 'changes',
@@ -111,14 +111,27 @@ function floorOfReader (known: StateVector, cursor: Cursor): StateVector {
   return isStart(cursor) ? known : cursor.floor
 }
 
+/** The origin of the next cursor. A later generation needs none: its program was told to forget. */
+function originOf ({ known, floor }: ShardVectors, cursor: Cursor): Pick<Cursor, 'origin'> {
+  const { origin, generation, seen, retired } = cursor
+  if (generation > 0) return {}
+  const skipped = new Map(
+    [...floor.below].filter(([incarnation, end]) =>
+      end > Math.max(seen.get(incarnation) ?? 0, retired.get(incarnation) ?? 0)
+    )
+  )
+  if (skipped.size === 0) return origin === undefined ? {} : { origin }
+  const began = origin?.began ?? new Map(floorOfReader(known, cursor))
+  return { origin: { began, skipped: join(origin?.skipped ?? skipped, skipped) } }
+}
+
 /** At the end, what was seen is exactly what is there, so that its digest is the shard's. */
-function atEnd (
-  { stateVector, known, floor }: ShardVectors,
-  { shard, generation }: Cursor
-): Cursor {
+function atEnd (vectors: ShardVectors, cursor: Cursor): Cursor {
+  const { stateVector, known, floor } = vectors
   return {
-    shard,
-    generation,
+    shard: cursor.shard,
+    generation: cursor.generation,
+    ...originOf(vectors, cursor),
     seen: new Map(stateVector),
     witness: new Map(known), // it covers the witness of the cursor, or would not answer it
     floor: new Map(),
@@ -201,6 +214,7 @@ export function changesSince (
       changes,
       cursor: {
         ...cursor,
+        ...originOf(shard, cursor),
         seen,
         witness,
         floor: floorOfReader(witness, cursor),

@@ -11,6 +11,7 @@
  * but for the incarnations that were retired: only `witness` still has these.
  *
  *   round     on the way to the end, where it began: see Round
+ *   origin    where the reader began, once it has passed over dropped tombstones: see Origin
  *
  * Of two cursors, the join takes the whole `seen` that lies further on, and joins the witnesses. To
  * join `seen` clock by clock would promise too much: one reader was shown field x of a record, the
@@ -22,7 +23,7 @@ import { messageOf } from './base/thrown.js'
 import type { Limits } from './limits.js'
 import { checksum32 } from './base/hash.js'
 import { CursorError } from './errors.js'
-import { decodeStateVector, encodeStateVector, join, meet, sameVector,
+import { covers, decodeStateVector, encodeStateVector, join, meet, sameVector,
   type StateVector } from './base/state-vector.js'
 import { ByteReader } from './bytes/byte-reader.js'
 import { ByteWriter } from './bytes/byte-writer.js'
@@ -39,6 +40,18 @@ export interface Round {
   readonly until: StateVector
   /** Up to here the latest changes were looked at, ahead of their turn (changes.ts). */
   readonly looked: StateVector
+}
+
+/**
+ * A reader that begins without a cursor passes over dropped tombstones. That is safe only if no
+ * reader of its group had begun before them, which shows when their cursors are joined (SPEC C15,
+ * docs/adr/0029).
+ */
+export interface Origin {
+  /** Everything that was known to all of these readers when they began. */
+  readonly began: StateVector
+  /** The tombstones that any of them passed over lie below it. */
+  readonly skipped: StateVector
 }
 
 export interface Cursor {
@@ -62,6 +75,8 @@ export interface Cursor {
   readonly retired: StateVector
   /** Left out at the end, where no round is under way. */
   readonly round?: Round
+  /** Left out where nothing was passed over, and after the first generation. */
+  readonly origin?: Origin
   /** Its consumer group was forgotten, and nothing was committed under that name since. */
   readonly isForgotten?: true
 }
@@ -71,7 +86,9 @@ type Position = Pick<Cursor, 'seen' | 'retired'>
 const WITHOUT_ROUND = 2
 const WITH_ROUND = 3
 const FORGOTTEN = 4
-const FORMATS: readonly number[] = [WITHOUT_ROUND, WITH_ROUND, FORGOTTEN]
+const WITH_ORIGIN = 5
+const WITH_BOTH = 6
+const FORMATS: readonly number[] = [WITHOUT_ROUND, WITH_ROUND, FORGOTTEN, WITH_ORIGIN, WITH_BOTH]
 const NONE: StateVector = new Map()
 const NOTHING = new Uint8Array(0)
 
@@ -105,6 +122,11 @@ export function isStart ({ seen, witness, retired }: Cursor): boolean {
   return seen.size === 0 && witness.size === 0 && retired.size === 0
 }
 
+/** Whether its consumer group may have been shown records whose deletes were passed over. */
+export function mayLackDeletes ({ origin }: Cursor): boolean {
+  return origin !== undefined && !covers(origin.began, origin.skipped)
+}
+
 /**
  * Commutative, associative and idempotent: replicas that hear the same cursors in any order end up
  * with the same one.
@@ -120,15 +142,24 @@ export function joinCursors (a: Cursor, b: Cursor): Cursor {
   if (isStart(a) || isStart(b)) return isStart(a) ? b : a
   // The readers may have begun at different times: each knew only of tombstones from before that.
   const floor = meet(a.floor, b.floor)
-  if (order !== 0) return { ...order > 0 ? a : b, witness, floor }
+  const origin = joinOrigins(a, b)
+  if (order !== 0) return { ...order > 0 ? a : b, witness, floor, ...origin }
   const rounds = [a.round, b.round].filter(round => round !== undefined)
   const [round] = rounds.sort(compareRounds)
   return {
     ...a,
     witness,
     floor,
+    ...origin,
     ...round === undefined ? {} : { round }
   }
+}
+
+/** Without an origin, a cursor knows where it began only until it has come to the end. */
+function joinOrigins (a: Cursor, b: Cursor): Pick<Cursor, 'origin'> {
+  if (a.origin === undefined && b.origin === undefined) return {}
+  const began = meet(a.origin?.began ?? a.floor, b.origin?.began ?? b.floor)
+  return { origin: { began, skipped: join(a.origin?.skipped ?? NONE, b.origin?.skipped ?? NONE) } }
 }
 
 /**
@@ -163,22 +194,33 @@ export function entriesBelow (sv: StateVector): number {
 
 /**
  * [format, shard, generation, seen, witness or empty when equal to seen, floor or empty, retired or
- * empty, the round, checksum of the parts before]. A round is [since, until or empty when equal to
- * the witness, looked]; without one it is left out. Of a forgotten group there is nothing between
- * the generation and the checksum. One cursor has one encoding.
+ * empty, the round, the origin, checksum of the parts before]. A round is [since, until or empty
+ * when equal to the witness, looked], an origin [began, skipped]. The format says whether they are
+ * there. Of a forgotten group there is nothing between the generation and the checksum. One cursor
+ * has one encoding.
  */
 export function encodeCursor (cursor: Cursor): Uint8Array {
-  const { round, isForgotten } = cursor
+  const { origin, isForgotten } = cursor
   const body = ByteWriter.begin()
-  body.byte(isForgotten === true ? FORGOTTEN : round === undefined ? WITHOUT_ROUND : WITH_ROUND)
+  body.byte(formatOf(cursor))
   body.count(cursor.shard)
   body.count(cursor.generation)
   if (isForgotten !== true) writeVectors(body, cursor)
+  if (origin !== undefined) {
+    body.bytes(encodeStateVector(origin.began))
+    body.bytes(encodeStateVector(origin.skipped))
+  }
   const parts = body.end()
   const writer = ByteWriter.begin()
   writer.bare(parts)
   writer.count(checksum32(parts))
   return writer.end()
+}
+
+function formatOf ({ round, origin, isForgotten }: Cursor): number {
+  if (isForgotten === true) return FORGOTTEN
+  if (origin === undefined) return round === undefined ? WITHOUT_ROUND : WITH_ROUND
+  return round === undefined ? WITH_ORIGIN : WITH_BOTH
 }
 
 function writeVectors (body: ByteWriter, { seen, witness, floor, retired, round }: Cursor): void {
@@ -213,7 +255,10 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
       : {
         shard: ofShard,
         generation,
-        ...readVectors(reader, format === WITH_ROUND, limits)
+        ...readVectors(reader, format === WITH_ROUND || format === WITH_BOTH, limits),
+        ...format === WITH_ORIGIN || format === WITH_BOTH
+          ? { origin: readOrigin(reader, limits) }
+          : {}
       }
     const body = bytes.subarray(0, bytes.length - reader.left)
     if (reader.count() !== checksum32(body) || reader.left > 0) {
@@ -259,4 +304,9 @@ function readRound (reader: ByteReader, witness: StateVector, limits: Limits): R
     until: until.length === 0 ? witness : decodeStateVector(until, limits),
     looked: decodeStateVector(reader.bytes(), limits)
   }
+}
+
+function readOrigin (reader: ByteReader, limits: Limits): Origin {
+  const began = decodeStateVector(reader.bytes(), limits)
+  return { began, skipped: decodeStateVector(reader.bytes(), limits) }
 }

@@ -60,11 +60,11 @@ export type ConsumerEvent =
   | { readonly type: 'consumer-ended', readonly why: EndReason, readonly error?: unknown }
 
 /**
- * `floor`: tombstones were dropped that the consumer had not come to. `patience`: for too long no
- * replica could continue the consumer's cursor, because entries it had seen were lost. `group`:
- * another consumer of the group had started the shards over, or the group was forgotten, so the
- * last commit did not count there. The next one does. The program has nothing to forget, and
- * `resets` does not name them.
+ * `floor`: tombstones were dropped that the consumer had not come to, or that its group may have
+ * missed (SPEC C15). `patience`: for too long no replica could continue the consumer's cursor,
+ * because entries it had seen were lost. `group`: another consumer of the group had started the
+ * shards over, or the group was forgotten, so the last commit did not count there. The next one
+ * does. The program has nothing to forget, and `resets` does not name them.
  */
 export type ResetReason = 'floor' | 'patience' | 'group'
 

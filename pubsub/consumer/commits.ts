@@ -14,10 +14,10 @@ const OTHERS = 'cursors of other shards may have been committed'
 
 export type ShardCursor = readonly [shard: number, cursor: Uint8Array]
 /**
- * A shard whose cursor did not count, the generation of the one that stands, and whether anything
- * was committed since the start of that generation.
+ * A shard whose cursor did not count, the generation of the one that stands, whether anything was
+ * committed since the start of that generation, and whether the group may lack deletes.
  */
-export type Standing = readonly [shard: number, generation: number, ...isBegun: boolean[]]
+export type Standing = readonly [shard: number, generation: number, ...facts: boolean[]]
 
 export class Commits {
   readonly #scope: ConsumerScope

@@ -25,6 +25,7 @@ import type { LiveConsumer } from './live-consumers.js'
 import { RateLimit } from './rate-limit.js'
 import { scopeOf, type ConsumerScope } from '../consumer-state/scope.js'
 import { ShardReader, type Reading } from './shard-reader.js'
+import { ToldResets, type Starts } from './told-resets.js'
 import { Wake } from './wake.js'
 import { checkCallOptions, type CallOptions } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
@@ -49,6 +50,7 @@ export class Consumer implements LiveConsumer {
   readonly #reader: ShardReader
   readonly #commits: Commits
   readonly #search: CursorSearch
+  readonly #resets: ToldResets
   readonly #watch: ChangeWatch
   readonly #closers: Array<() => void> = []
   #idleSinceMs: number
@@ -65,6 +67,10 @@ export class Consumer implements LiveConsumer {
     this.#reader = new ShardReader(this.#scope, this.#commits)
     this.#rate = new RateLimit(clock, options.ratePerSecond)
     this.#wake = new Wake(timers)
+    this.#resets = new ToldResets(this.#scope, this.#commits, starts => {
+      this.#reader.committed([], [...starts]) // as if another consumer had begun them
+      this.#wake.now()
+    })
     this.#search = new CursorSearch(this.#scope, {
       commits: this.#commits,
       reader: this.#reader,
@@ -169,14 +175,16 @@ export class Consumer implements LiveConsumer {
     if (isStalled) await this.#wake.sleep(intervals.consumerRetryMs)
     if (changes.length === 0 && resets.length === 0) return null
     const cursors = this.#reader.uncommitted()
+    const told = this.#resets.tell(resets)
     const delivered = report.handOut(changes.length)
     const commit = (options?: CallOptions): Promise<void> =>
-      turnsOf(this.#scope.context.ports).atEnd(this.#commit(cursors, delivered, options))
+      turnsOf(this.#scope.context.ports).atEnd(this.#commit(cursors, told, delivered, options))
     return { changes, resets, commit }
   }
 
   async #commit (
     cursors: readonly ShardCursor[],
+    told: Starts,
     delivered: number,
     options: CallOptions = {}
   ): Promise<void> {
@@ -184,7 +192,9 @@ export class Consumer implements LiveConsumer {
     const { context: { requests }, report } = this.#scope
     let others: readonly Standing[]
     try {
-      others = await this.#commits.write(cursors, requests.begin(options))
+      const call = requests.begin(options)
+      const settled = told.size === 0 ? cursors : await this.#resets.settle(told, cursors, call)
+      others = await this.#commits.write(settled, call)
     } catch (error) {
       report.commitFailed(cursors.map(([shard]) => shard), error)
       throw error

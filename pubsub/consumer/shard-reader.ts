@@ -2,9 +2,10 @@
  * Reads dirty shards: polls one holder for those that wait longest, moves their positions on, and
  * goes to another holder where one cannot answer.
  *
- * A shard is started over in two cases. A replica has dropped tombstones that the cursor had not
- * come to: then at once. No replica has seen as much as the cursor, because the node that had was
- * lost: then after a while, once no replica waits for others, since waiting will not help.
+ * A shard is started over in three cases. A replica has dropped tombstones that the cursor had not
+ * come to: then at once. A commit shows that the group has begun twice, and may have missed such
+ * tombstones: then with the next reading. No replica has seen as much as the cursor, because the
+ * node that had was lost: then after a while, once no replica waits for others.
  *
  * The program is told that a shard starts over, and forgets what it has of it. So the start is
  * committed first: a consumer that follows this one would go on from the cursor before it, and the
@@ -54,6 +55,8 @@ export class ShardReader {
   readonly #awaitedSinceMs = new Map<number, number>()
   /** Shards that another consumer of the group has started over, with the generation it began. */
   readonly #startedByOthers = new Map<number, number>()
+  /** Shards of which the group may lack deletes, with the generation that does (SPEC C15). */
+  readonly #lacking = new Map<number, number>()
 
   constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>) {
     this.#scope = scope
@@ -67,6 +70,7 @@ export class ShardReader {
   async read (limit: number): Promise<Reading> {
     const { context: { router, requests, limits }, positions, behindShards, report, ending } =
       this.#scope
+    this.#startLackingOver()
     this.#followOthers()
     const [holder, shards] = this.#pick()
     if (holder === undefined) {
@@ -178,6 +182,17 @@ export class ShardReader {
       this.#scope.positions.startOver(shard)
       this.#unsavedResets.add(shard)
     }
+  }
+
+  /** Not at the commit itself: the page of a poll that is on its way would undo the start. */
+  #startLackingOver (): void {
+    const { positions, report } = this.#scope
+    const shards = [...this.#lacking.keys()].filter(shard =>
+      this.#lacking.get(shard) === positions.generation(shard)
+    )
+    this.#lacking.clear()
+    this.#startOver(shards)
+    report.reset(shards, 'floor')
   }
 
   /** Goes back to the starts of others: before that, no commit of this consumer counts there. */
@@ -295,6 +310,11 @@ export class ShardReader {
    */
   committed (cursors: readonly ShardCursor[], others: readonly Standing[]): void {
     const { positions, report } = this.#scope
+    for (const [shard, generation, , mayLack = false] of others) {
+      if (!mayLack) continue
+      this.#lacking.set(shard, generation)
+      positions.markDirty(shard)
+    }
     const begun = others.filter(other => this.#isBegun(other))
     const waiting = new Set(others.filter(other => !begun.includes(other)).map(([shard]) => shard))
     for (const [shard, cursor] of cursors) {

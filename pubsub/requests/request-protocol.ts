@@ -135,7 +135,8 @@ export const ReadReplies = {
    * Shards where the commit did not count, each with the generation of the cursor that stands:
    * another consumer of the group had started over. Then whether anything was committed since that
    * start: until then, the program of that consumer may still be forgetting what it had. A start
-   * counts only where it takes the place of the group's cursor.
+   * counts only where it takes the place of the group's cursor. Last, whether the group may
+   * lack deletes: this consumer has to start over then (SPEC C15).
    */
   commit: v.array(v.tupleWithRest([shard, v.count], v.boolean())),
   /** Records, as record-bytes.ts has them. */

@@ -27,6 +27,7 @@ function cursor (
 }
 
 const SAMPLE = cursor([[70_000, 12], [5, 900]], [[70_000, 13], [5, 900], [4, 1]])
+const ORIGIN = { began: new Map([[5, 7]]), skipped: new Map([[5, 3]]) }
 const ON_THE_WAY = {
   ...SAMPLE,
   round: {
@@ -40,12 +41,15 @@ function sameCursor (a: Cursor, b: Cursor): boolean {
   return a.shard === b.shard && a.generation === b.generation && sameVector(a.seen, b.seen) &&
     sameVector(a.witness, b.witness) && sameVector(a.floor, b.floor) &&
     sameVector(a.retired, b.retired) && isDeepStrictEqual(a.round, b.round) &&
-    a.isForgotten === b.isForgotten
+    a.isForgotten === b.isForgotten && isDeepStrictEqual(a.origin, b.origin)
 }
 
 test('a cursor reads back as it was written', t => {
   for (
-    const one of [SAMPLE, ON_THE_WAY, {
+    const one of [SAMPLE, ON_THE_WAY, { ...SAMPLE, origin: ORIGIN }, {
+      ...ON_THE_WAY,
+      origin: ORIGIN
+    }, {
       ...SAMPLE,
       round: { since: new Map(), until: SAMPLE.witness, looked: new Map() }
     }, startOf(3), startOf(3, 7), forgottenAt(3, 1_700_000_000_000_000), cursor([[1, 1]])]
@@ -88,10 +92,10 @@ test('bytes behind a cursor, and bytes that are no cursor, are refused', t => {
 
 test('a cursor of a newer format says so', t => {
   const bytes = encodeCursor(SAMPLE)
-  bytes[0] = 5
+  bytes[0] = 7
   t.throws(() => decodeCursor(bytes, 3, limits), {
     instanceOf: CursorError,
-    message: /format 5 is not known here \(2,3,4 are\)/
+    message: /format 7 is not known here \(2,3,4,5,6 are\)/
   })
 })
 
@@ -126,6 +130,7 @@ const cursors = fc.record({
   more: vectors,
   round: fc.option(fc.record({ since: vectors, until: vectors, looked: vectors })),
   floor: vectors,
+  origin: fc.option(fc.tuple(vectors, vectors).map(([began, skipped]) => ({ began, skipped }))),
   retired: vectors.map(vector =>
     new Map([...vector].map(([incarnation, clock]) => [incarnation + 10, clock]))
   )
@@ -134,8 +139,9 @@ const cursors = fc.record({
   ...one,
   floor: one.seen.size === 0 ? new Map<number, number>() : floor
 }))
-  .map(({ more, round, ...one }): Cursor => ({
+  .map(({ more, round, origin, ...one }): Cursor => ({
     ...one,
+    ...origin === null || one.seen.size === 0 ? {} : { origin },
     ...round === null ? {} : { round },
     witness: joinCursors({ ...one, witness: one.seen }, { ...one, witness: more }).witness
   })).map(one =>

@@ -1,5 +1,5 @@
 /** Answers consumers with what their group has committed, and takes what it commits. */
-import { decodeCursor, isStart, type Cursor } from '../../../engine/cursor.js'
+import { decodeCursor, isStart, mayLackDeletes, type Cursor } from '../../../engine/cursor.js'
 import type { Limits } from '../../../engine/limits.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { asManyAsFit } from '../../../replication/messages/shard-lists.js'
@@ -44,7 +44,9 @@ export function commitCursors (
     const cursor = decodeCursor(bytes, shard, limits)
     replicator.writes.commitCursor(shard, consumerGroup, cursor)
     const standing = replicator.shards.cursors.standing(shard, consumerGroup)
-    if (standing !== undefined && !counts(cursor, standing)) {
+    if (standing === undefined) continue
+    if (mayLackDeletes(standing)) others.push([shard, standing.generation, true, true])
+    else if (!counts(cursor, standing)) {
       others.push([shard, standing.generation, !isStart(standing) || standing.isForgotten === true])
     }
   }
