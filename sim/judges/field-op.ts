@@ -98,8 +98,6 @@ export interface Evidence<K extends FieldKey> {
   readonly final: boolean
   /** Also fields that do not end within the run may have ended. */
   readonly endsEarly: boolean
-  /** Removals are forgotten although some holder may not have heard of them. */
-  readonly forgets: boolean
 }
 
 /** @returns the mistake in the record as it is seen now, or null */

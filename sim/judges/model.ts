@@ -35,8 +35,6 @@ export class FieldsModel {
   readonly ops: FieldOp[] = []
   /** Where a node was alone while its clock was far ahead: what lasts may have ended there. */
   readonly endsEarly = new Set<string>()
-  /** Whether tombstones are dropped in this world that some holder has not seen. */
-  forgets = false
   readonly #byKey = new Map<string, Map<string, FieldOp[]>>()
   readonly #ended = new Map<string, readonly string[]>()
   /**
@@ -131,8 +129,7 @@ export class FieldsModel {
       sure,
       wasSure: this.#isGuaranteed,
       final,
-      endsEarly: this.endsEarly.has(place),
-      forgets: this.forgets
+      endsEarly: this.endsEarly.has(place)
     })
     if (problem !== null) return `${key}: ${problem}; it reads as ${seen.slice(0, 200)}`
     this.#judged.set(id, seen)

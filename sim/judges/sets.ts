@@ -4,8 +4,7 @@
  *
  *   an add certain to survive is there, unless a removal was tried that may have seen it
  *   an element whose only add was seen by a removal certain to survive is gone, however many
- *   holders took the add; but where removals are forgotten early, and the add took so long that a
- *   holder which is cut off may have a copy of it (docs/reliability.md)
+ *   holders took the add
  *
  * A removal that ended before the add began, and that only one replica was ever asked for, cannot
  * have seen it.
@@ -14,10 +13,8 @@ import type { Element } from '../../engine/fields/set.js'
 import { describe, strangers, type FieldOp, type Judge } from './field-op.js'
 
 const FIELD = 'tags'
-/** An add that is sent to one holder takes less. */
-const ONE_ATTEMPT_MS = 50
 
-export const judgeSets: Judge<'set'> = (fields, { ops, sure, final, forgets }) => {
+export const judgeSets: Judge<'set'> = (fields, { ops, sure, final }) => {
   const held = fields[FIELD] ?? []
   if (!Array.isArray(held) || held.length === 0 && FIELD in fields) return 'is no set'
   if (new Set(held).size !== held.length) return 'holds an element twice'
@@ -28,7 +25,7 @@ export const judgeSets: Judge<'set'> = (fields, { ops, sure, final, forgets }) =
   if (stranger !== undefined) return `holds ${String(stranger)}, which was never added`
   if (final) {
     for (const [element, changes] of byElement) {
-      const problem = judgeElement(held.includes(element), changes.filter(mayCount), sure, forgets)
+      const problem = judgeElement(held.includes(element), changes.filter(mayCount), sure)
       if (problem !== null) return `element ${String(element)} ${problem}`
     }
   }
@@ -64,16 +61,14 @@ function mayCount ({ outcome }: FieldOp<'set'>): boolean {
 function judgeElement (
   isHeld: boolean,
   changes: ReadonlyArray<FieldOp<'set'>>,
-  sure: ReadonlySet<FieldOp<'set'>>,
-  forgets: boolean
+  sure: ReadonlySet<FieldOp<'set'>>
 ): string | null {
   const adds = changes.filter(({ body }) => body.add)
   const removals = changes.filter(({ body }) => !body.add)
   if (isHeld) {
     const [add, ...others] = adds
     const removal = removals.find(op => op.body.seen && sure.has(op))
-    const hasCopies = forgets && add !== undefined && tookMs(add) > ONE_ATTEMPT_MS
-    return add !== undefined && others.length === 0 && removal !== undefined && !hasCopies
+    return add !== undefined && others.length === 0 && removal !== undefined
       ? `is back: ${describe(removal)} had seen ${describe(add)}`
       : null
   }
@@ -86,8 +81,4 @@ function judgeElement (
   return lost === undefined
     ? null
     : `is missing: ${describe(lost)}, and no removal can have seen it`
-}
-
-function tookMs ({ submittedMs, endedMs = Infinity }: FieldOp<'set'>): number {
-  return endedMs - submittedMs
 }

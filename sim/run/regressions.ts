@@ -75,6 +75,14 @@ export const REGRESSIONS: readonly Regression[] = [
     what: 'A store was declared lost as soon as it was away: its time counted from an earlier cut.'
   },
   {
+    seed: 371,
+    what: 'A consumer group began on both sides of a cut, and was never told of a delete.'
+  },
+  {
+    seed: 726,
+    what: 'A node stood still with a copy of an add until all had dropped its removal.'
+  },
+  {
     seed: 750,
     what: 'Of two processes under one name the wrong one answered, and batches that were missing ' +
       'counted as merged.'

@@ -57,7 +57,6 @@ export class World implements Stage, Watched {
   constructor (plan: Plan, trace: Trace, guestsOf?: (world: World) => Guests) {
     this.limits = limitsOf(plan.limits)
     this.model = guestsOf === undefined ? new Model() : new OpenModel()
-    this.model.fields.forgets = plan.pace === 'forgetting'
     this.#plan = plan
     this.random = new SimRandom(plan.seed)
     this.scheduler = new Scheduler({
