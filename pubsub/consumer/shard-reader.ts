@@ -47,7 +47,7 @@ export class ShardReader {
   readonly #commits: Pick<Commits, 'write'>
   /** Shards that were started over, and whose start is not committed yet. */
   readonly #unsavedResets = new Set<number>()
-  /** Shards that were started over and that no reading has named yet. */
+  /** Shards that were started over and that no reading has named yet: their first page does. */
   readonly #unreportedResets = new Set<number>()
   /** Shards of which the group's cursor was forgotten, and of which nothing was read since. */
   readonly #forgotten = new Set<number>()
@@ -105,9 +105,10 @@ export class ShardReader {
       return NOTHING_READ
     }
     this.#take(pages, shards, holder)
+    // Named without a page, a reset would be all that short-lived consumers ever get.
+    const resets = pages.filter(({ behind, reset }) => !behind && !reset).map(({ shard }) => shard)
+      .filter(shard => this.#unreportedResets.delete(shard))
     await this.#saveResets()
-    const resets = [...this.#unreportedResets]
-    this.#unreportedResets.clear()
     // Two holders that both lack something of one shard would have us go from one to the other, and
     // read its whole group there each time, for as long as patience lasts. So an answer
     // in which some are behind, and nothing has changed, is no progress.

@@ -10,7 +10,7 @@
  *   invariants   no running consumer is told of that later start, so none answers it with another
  */
 import type { Call } from '../../engine/calls/call.js'
-import { decodeCursor, encodeCursor, startOf } from '../../engine/cursor.js'
+import { decodeCursor, encodeCursor, followStart, startOf } from '../../engine/cursor.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { Commits, ShardCursor } from './commits.js'
 
@@ -42,7 +42,8 @@ export class ToldResets {
 
   /**
    * Call it before the cursors of that batch are committed.
-   * @returns the cursors, moved into the later starts: their records came after the forgetting
+   * @returns the cursors to commit. In a later start they cover no record, since another program
+   *   may have forgotten these. They only say that this one has done its forgetting
    * @throws as Commits.write
    */
   async settle (told: Starts, cursors: readonly ShardCursor[], call: Call): Promise<ShardCursor[]> {
@@ -63,7 +64,7 @@ export class ToldResets {
       const generation = later.get(shard)
       if (generation === undefined) return [shard, bytes]
       const cursor = decodeCursor(bytes, shard, this.#scope.context.limits)
-      return [shard, encodeCursor({ ...cursor, generation })]
+      return [shard, encodeCursor(followStart(cursor, generation))]
     })
   }
 }

@@ -104,11 +104,11 @@ test('a shard with dropped tombstones is read anew in a new generation (SPEC C11
     page(1)
   ]])
   const { resets, isStalled } = await reader.read(10)
-  t.deepEqual(resets, [1])
+  t.deepEqual(resets, [], 'its first page names it')
   t.false(isStalled)
   t.deepEqual([...positions.dirty()], [1])
   t.is(decodeCursor(positions.cursor(1) as Uint8Array, 1, limits).generation, 0)
-  t.deepEqual(await reader.read(10), { changes: [], resets: [], isStalled: false })
+  t.deepEqual(await reader.read(10), { changes: [], resets: [1], isStalled: false })
   t.true(positions.isClean)
 })
 
@@ -158,21 +158,25 @@ test('an error that trying again does not mend is thrown', async t => {
 
 test('a shard no replica can continue starts over in the end, named once (SPEC C12)', async t => {
   const behind = whole({ behind: true, cursor: null })
-  const { reader, wait } = reading([behind, behind, behind, whole(), whole()])
+  const { reader, wait, saved } = reading([behind, behind, behind, whole(), whole()])
   t.deepEqual(await reader.read(10), { changes: [], resets: [], isStalled: true })
   wait(1199)
   t.deepEqual((await reader.read(10)).resets, [])
   wait(1)
   t.deepEqual((await reader.read(10)).resets, [], 'it has to say so once more')
+  t.deepEqual(saved, [])
   t.deepEqual([...(await reader.read(10)).resets].sort((a, b) => a - b), [0, 1, 2, 3])
   t.deepEqual((await reader.read(10)).resets, [])
 })
 
 test('each shard is asked of each holder, however few fit into a poll (SPEC C12)', async t => {
   const behind = (shards: readonly number[]): PollPage[] =>
-    shards.map(shard => page(shard, { behind: true, cursor: null }))
-  const { reader, wait } = reading(behind, 1)
+    shards.map(shard =>
+      page(shard, saved.flat().includes(shard) ? {} : { behind: true, cursor: null })
+    )
+  const { reader, wait, saved } = reading(behind, 1)
   for (let polls = 0; polls < 16; polls++) t.deepEqual((await reader.read(10)).resets, [])
+  t.deepEqual(saved, [])
   wait(1200)
   const resets: number[] = []
   for (let polls = 0; polls < 8; polls++) resets.push(...(await reader.read(10)).resets)
@@ -182,11 +186,12 @@ test('each shard is asked of each holder, however few fit into a poll (SPEC C12)
 test('while a holder waits for others no shard starts over (SPEC C12)', async t => {
   const behind = whole({ behind: true, cursor: null })
   const waits = whole({ behind: true, unproven: true, cursor: null })
-  const { reader, wait } = reading([behind, waits, behind, waits, behind, behind, behind, whole()])
+  const { reader, wait, saved } = reading([behind, waits, behind, waits, behind, behind, whole()])
   for (let i = 0; i < 6; i++) {
     t.deepEqual((await reader.read(10)).resets, [])
     wait(1300)
   }
+  t.deepEqual(saved, [])
   t.is((await reader.read(10)).resets.length, 4, 'neither of them waits any more')
 })
 
