@@ -51,6 +51,8 @@ export class Consumer implements LiveConsumer {
   readonly #commits: Commits
   readonly #search: CursorSearch
   readonly #resets: ToldResets
+  /** Shards that the next batch names in `resets`. */
+  readonly #untold = new Set<number>()
   readonly #watch: ChangeWatch
   readonly #closers: Array<() => void> = []
   #idleSinceMs: number
@@ -162,8 +164,8 @@ export class Consumer implements LiveConsumer {
   }
 
   async #read (): Promise<ConsumedBatch | null> {
-    const { context: { ports: { clock } }, report } = this.#scope
-    const { changes, resets, isStalled } = await this.#reader.read(
+    const { context: { ports: { clock } }, positions, report } = this.#scope
+    const { changes, resets: named, isStalled } = await this.#reader.read(
       Math.min(this.#options.batchSize, this.#rate.allowed)
     ).catch((error: unknown) => {
       if (this.#closed) return NOTHING // nobody waits for it
@@ -173,7 +175,12 @@ export class Consumer implements LiveConsumer {
     this.#rate.take(changes.length)
     if (changes.length > 0) this.#idleSinceMs = clock.monotonicMs()
     if (isStalled) await this.#wake.sleep(intervals.consumerRetryMs)
-    if (changes.length === 0 && resets.length === 0) return null
+    for (const shard of named) this.#untold.add(shard)
+    // An empty shard is named to each new consumer: those of one batch would get nothing else.
+    const isMoreToRead = !positions.isClean && !isStalled
+    if (changes.length === 0 && (this.#untold.size === 0 || isMoreToRead)) return null
+    const resets = [...this.#untold]
+    this.#untold.clear()
     const cursors = this.#reader.uncommitted()
     const told = this.#resets.tell(resets)
     const delivered = report.handOut(changes.length)

@@ -147,32 +147,3 @@ test('a late commit covers nothing that another program has forgotten (SPEC C16)
   await time.wait(copy.keep('b'))
   t.deepEqual([...copy.keys].sort(), ['stays', 'too'])
 })
-
-test('consumers of one batch each come through a reset at several holders (SPEC C11)', async t => {
-  const cluster = await startCluster(t, ['a', 'b'], {
-    shards: 16,
-    groups: 16,
-    replicas: 1,
-    timing: TIMING
-  })
-  const { time } = cluster
-  const cache = cluster.cache('a')
-  const keys = Array.from({ length: 100 }, (_, i) => `k${i}`)
-  await time.wait(Promise.all(keys.map(key => cache.put(key, { n: 1 }))))
-  const shown = new Set<string>()
-  const jobs = async (count: number): Promise<void> => {
-    for (let job = 0; job < count; job++) {
-      const batches = cache.consume({ group: 'jobs', stopWhenIdleMs: 100 })
-      const { value: batch } = await batches.next()
-      for (const { key } of batch?.changes ?? []) shown.add(key)
-      await batch?.commit()
-      await batches.return(undefined)
-    }
-  }
-  await time.wait(jobs(2))
-  await time.wait(Promise.all(keys.map(key => cache.delete(`${key} gone`))))
-  await time.advance(4000)
-  shown.clear()
-  await time.wait(jobs(8))
-  t.is(shown.size, keys.length)
-})

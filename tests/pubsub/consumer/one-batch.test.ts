@@ -1,0 +1,58 @@
+/** Consumers that take one batch each, as jobs do. Resets had been all that they ever got. */
+import test from 'ava'
+import { startCluster, type Cluster } from '../../support/cluster.js'
+
+const SHAPE = { shards: 16, groups: 16, replicas: 1 }
+const KEYS = Array.from({ length: 100 }, (_, i) => `k${i}`)
+
+/** @returns the keys that these jobs were shown */
+async function jobs (cluster: Cluster, count: number): Promise<Set<string>> {
+  const { time } = cluster
+  const shown = new Set<string>()
+  for (let job = 0; job < count; job++) {
+    const batches = cluster.cache('a').consume({ group: 'jobs', stopWhenIdleMs: 100 })
+    const { value: batch } = await time.wait(batches.next())
+    if (batch === undefined) break
+    for (const { key } of batch.changes) shown.add(key)
+    await time.wait(batch.commit())
+    await time.wait(batches.return(undefined))
+  }
+  return shown
+}
+
+async function put (cluster: Cluster, keys: readonly string[]): Promise<void> {
+  await cluster.time.wait(Promise.all(keys.map(key => cluster.cache('a').put(key, { n: 1 }))))
+}
+
+test('jobs come through a reset at several holders (SPEC C1, C11)', async t => {
+  const timing = { tombstoneMinAgeMs: 1000, tombstoneMaxAgeMs: 2000, collectIntervalMs: 500 }
+  const cluster = await startCluster(t, ['a', 'b'], { ...SHAPE, timing })
+  await put(cluster, KEYS)
+  await jobs(cluster, 2)
+  await cluster.time.wait(Promise.all(KEYS.map(key => cluster.cache('a').delete(`${key} gone`))))
+  await cluster.time.advance(4000)
+  t.is((await jobs(cluster, 8)).size, KEYS.length)
+})
+
+for (const lost of ['a', 'b']) {
+  test(`jobs go past shards that are empty since ${lost} was lost (SPEC C1, C12)`, async t => {
+    const cluster = await startCluster(t, ['a', 'b'], { ...SHAPE, inMemory: true })
+    await put(cluster, KEYS)
+    const client = await cluster.client('client')
+    const running = (async () => {
+      for await (const batch of client.consume({ group: 'jobs' })) {
+        await batch.commit()
+        if (batch.resets.length > 0) return
+      }
+    })()
+    await cluster.time.advance(1000)
+    cluster.kill(lost)
+    await cluster.start(lost)
+    await cluster.time.wait(running)
+    const found = await cluster.time.wait(cluster.cache('a').getMany(KEYS))
+    const left = KEYS.filter((_, i) => found[i] !== undefined)
+    t.true(left.length > 0 && left.length < KEYS.length)
+    await put(cluster, left)
+    t.is((await jobs(cluster, 4)).size, left.length)
+  })
+}
