@@ -162,6 +162,15 @@ export class LocalWrites {
     flushes.soon()
   }
 
+  /**
+   * Resolves once the store has the cursors committed so far, has failed, or has had
+   * intervals.storeSlowMs for it: a full or slow disk must not stop consumers.
+   */
+  async cursorsStored (): Promise<void> {
+    const { timers } = this.#context.ports
+    await settledWithin(this.#parts.persister.synced(), timers, intervals.storeSlowMs)
+  }
+
   close (): void {
     this.#closed = true
   }

@@ -7,8 +7,7 @@ import { join } from '../../engine/base/state-vector.js'
 import * as v from '../../engine/checks/schema.js'
 import { limits } from '../../engine/limits.js'
 import { LostHints } from '../../pubsub/hints/lost-hints.js'
-import { requestWithin, type PollPage, type ReadReply,
-  type ReadRequest } from '../../pubsub/requests/request-protocol.js'
+import { requestWithin, type PollPage } from '../../pubsub/requests/request-protocol.js'
 import { RequestServer } from '../../pubsub/requests/answer/request-server.js'
 import { Wake } from '../../pubsub/consumer/wake.js'
 import { CommittedCursors } from '../../storage/committed-cursors.js'
@@ -28,7 +27,7 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
         RequestServer.prototype,
         'answer',
         original =>
-          function (this: RequestServer, value: unknown): ReadReply<ReadRequest['op']> {
+          function (this: RequestServer, value: unknown): ReturnType<RequestServer['answer']> {
             const reply = original.call(this, value)
             const parsed = v.safeParse(Request, value)
             return parsed.success && parsed.output.op === 'poll'
@@ -47,7 +46,7 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
         RequestServer.prototype,
         'answer',
         original =>
-          function (this: RequestServer, value: unknown): ReadReply<ReadRequest['op']> {
+          function (this: RequestServer, value: unknown): ReturnType<RequestServer['answer']> {
             const parsed = v.safeParse(Request, value)
             if (!parsed.success || parsed.output.op !== 'poll') return original.call(this, value)
             const shards = parsed.output.shards.map(([shard, cursor]) => [shard, cursor === null

@@ -33,24 +33,32 @@ export function committedCursors (
   return asManyAsFit(found.slice(from), limits)
 }
 
+/**
+ * The answer to a new start waits for the store (SPEC C11). Its program forgets the shard next, and
+ * the cursor from before would be back after a kill.
+ */
 export function commitCursors (
   replicator: Replicator,
   { consumerGroup, cursors }: Asked<'commit'>,
   limits: Limits
-): ReadReply<'commit'> {
+): ReadReply<'commit'> | Promise<ReadReply<'commit'>> {
+  const { cursors: committed } = replicator.shards
+  let startsOver = false
   const others: ReadReply<'commit'> = []
   for (const [shard, bytes] of cursors) {
     assertHeld(replicator, shard)
     const cursor = decodeCursor(bytes, shard, limits)
+    startsOver ||= isStart(cursor) && cursor.isForgotten !== true &&
+      cursor.generation > (committed.standing(shard, consumerGroup)?.generation ?? 0)
     replicator.writes.commitCursor(shard, consumerGroup, cursor)
-    const standing = replicator.shards.cursors.standing(shard, consumerGroup)
+    const standing = committed.standing(shard, consumerGroup)
     if (standing === undefined) continue
     if (mayLackDeletes(standing)) others.push([shard, standing.generation, true, true])
     else if (!counts(cursor, standing)) {
       others.push([shard, standing.generation, !isStart(standing) || standing.isForgotten === true])
     }
   }
-  return others
+  return startsOver ? replicator.writes.cursorsStored().then(() => others) : others
 }
 
 /** Whether a commit had its effect. A start has it only where it took the place of the cursor. */

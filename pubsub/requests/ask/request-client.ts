@@ -2,6 +2,7 @@
  * Asks nodes (see request-protocol.ts) and checks their answers. Where one holder cannot answer the
  * next one is asked, and all of them again for a while.
  */
+import { settledWithin } from '../../../engine/base/settled-within.js'
 import { pause } from '../../../engine/base/pause.js'
 import { AbortedError, ClosedError, EnvelopeError, MillpondError,
   TimeoutError } from '../../../engine/errors.js'
@@ -94,7 +95,10 @@ export class RequestClient {
     this.assertOpen()
     const what = `${op} at ${node}`
     if (node === self?.id) {
-      return await this.inTurn(what, call, () => self.answer({ op, ...request }) as ReadReply<Op>)
+      return await this.inTurn(what, call, () => {
+        const answer = self.answer({ op, ...request })
+        return answer instanceof Promise ? this.#inTime(answer, what, call) : answer
+      }) as ReadReply<Op>
     }
     const leftMs = call.deadlineMs - clock.monotonicMs()
     if (leftMs <= 0) throw new TimeoutError(what, call.timeoutMs, { changed: 'no' })
@@ -153,6 +157,15 @@ export class RequestClient {
       if (this.#options.ports.clock.monotonicMs() < deadlineMs) return
       throw new TimeoutError(what, timeoutMs, { changed: 'no' })
     })
+  }
+
+  /** An answer of this node that waits for its store. @throws TimeoutError, AbortedError */
+  async #inTime (answer: Promise<unknown>, what: string, call: Call): Promise<unknown> {
+    const { clock, timers } = this.#options.ports
+    const leftMs = Math.max(0, call.deadlineMs - clock.monotonicMs())
+    const isThere = await unlessAborted(settledWithin(answer, timers, leftMs), call.signal, 'maybe')
+    if (!isThere) throw new TimeoutError(what, call.timeoutMs)
+    return await answer
   }
 
   async #request (

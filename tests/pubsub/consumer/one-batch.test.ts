@@ -56,3 +56,24 @@ for (const lost of ['a', 'b']) {
     t.is((await jobs(cluster, 4)).size, left.length)
   })
 }
+
+test('a reset that was told outlives the kill of its holder (SPEC C11)', async t => {
+  const timing = { storeIntervalMs: 200 }
+  const cluster = await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1, timing })
+  const { time } = cluster
+  await put(cluster, KEYS)
+  await jobs(cluster, 1)
+  await time.advance(1000)
+  const client = await cluster.client('client')
+  const batches = client.consume({ group: 'jobs', batchSize: 1 })
+  await put(cluster, ['seen, and lost'])
+  await time.wait(batches.next())
+  cluster.kill('a')
+  await cluster.start('a')
+  const { value: batch } = await time.wait(batches.next())
+  t.deepEqual(batch?.resets, [0])
+  cluster.kill('a')
+  await time.wait(batches.return(undefined))
+  await cluster.start('a')
+  t.is((await jobs(cluster, 2)).size, KEYS.length)
+})

@@ -19,6 +19,7 @@ function committing () {
     held: { has: () => true },
     shards: { cursors },
     writes: {
+      cursorsStored: () => Promise.resolve(),
       commitCursor: (_: number, group: string, cursor: Cursor) => cursors.commit(group, cursor)
     }
   } as unknown as Replicator
@@ -30,19 +31,19 @@ function committing () {
     }, limits)
 }
 
-test('a commit behind the start of another consumer is told that it does not count', t => {
+test('a commit behind the start of another is told that it does not count', async t => {
   const commit = committing()
-  t.deepEqual(commit(at(0, 5)), [])
-  t.deepEqual(commit(at(0, 3)), [], 'another one of the group was further on')
-  t.deepEqual(commit(at(1, 0)), [], 'a start takes its place')
-  t.deepEqual(commit(at(0, 9)), [[1, 1, false]], 'and has nothing yet')
-  t.deepEqual(commit(at(1, 2)), [])
+  t.deepEqual(await commit(at(0, 5)), [])
+  t.deepEqual(await commit(at(0, 3)), [], 'another one of the group was further on')
+  t.deepEqual(await commit(at(1, 0)), [], 'a start takes its place')
+  t.deepEqual(await commit(at(0, 9)), [[1, 1, false]], 'and has nothing yet')
+  t.deepEqual(await commit(at(1, 2)), [])
 })
 
-test('a start that does not take the place of the cursor there is told so', t => {
+test('a start that does not take the place of the cursor there is told so', async t => {
   const commit = committing()
-  commit(at(1, 2))
-  t.deepEqual(commit(at(1, 0)), [[1, 1, true]])
-  t.deepEqual(commit(at(2, 0)), [])
-  t.deepEqual(commit(at(2, 0)), [], 'two that start over at once')
+  await commit(at(1, 2))
+  t.deepEqual(await commit(at(1, 0)), [[1, 1, true]])
+  t.deepEqual(await commit(at(2, 0)), [])
+  t.deepEqual(await commit(at(2, 0)), [], 'two that start over at once')
 })
