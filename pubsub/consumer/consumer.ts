@@ -164,7 +164,7 @@ export class Consumer implements LiveConsumer {
   }
 
   async #read (): Promise<ConsumedBatch | null> {
-    const { context: { ports: { clock } }, positions, report } = this.#scope
+    const { context: { ports: { clock } }, positions, behindShards, report } = this.#scope
     const { changes, resets: named, isStalled } = await this.#reader.read(
       Math.min(this.#options.batchSize, this.#rate.allowed)
     ).catch((error: unknown) => {
@@ -177,7 +177,7 @@ export class Consumer implements LiveConsumer {
     if (isStalled) await this.#wake.sleep(intervals.consumerRetryMs)
     for (const shard of named) this.#untold.add(shard)
     // An empty shard is named to each new consumer: those of one batch would get nothing else.
-    const isMoreToRead = !positions.isClean && !isStalled
+    const isMoreToRead = !positions.isClean && (!isStalled || behindShards.isRunningOut)
     if (changes.length === 0 && (this.#untold.size === 0 || isMoreToRead)) return null
     const resets = [...this.#untold]
     this.#untold.clear()

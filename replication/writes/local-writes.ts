@@ -36,6 +36,7 @@ export class LocalWrites {
   readonly #parts: LocalWritesParts
   readonly #deadlines: Deadlines
   readonly #turns: Turns
+  #storingCursors: Promise<void> | undefined
   #closed = false
 
   constructor (context: CacheContext, parts: LocalWritesParts) {
@@ -163,12 +164,20 @@ export class LocalWrites {
   }
 
   /**
-   * Resolves once the store has the cursors committed so far, has failed, or has had
+   * Begins a wait that ends once the store has the cursors committed so far, has failed, or has had
    * intervals.storeSlowMs for it: a full or slow disk must not stop consumers.
    */
-  async cursorsStored (): Promise<void> {
+  storeCursors (): void {
     const { timers } = this.#context.ports
-    await settledWithin(this.#parts.persister.synced(), timers, intervals.storeSlowMs)
+    const stored = settledWithin(this.#parts.persister.synced(), timers, intervals.storeSlowMs)
+    const wait = this.#storingCursors = stored.then(() => {
+      if (this.#storingCursors === wait) this.#storingCursors = undefined
+    })
+  }
+
+  /** The last such wait, until it has ended. It never rejects. */
+  get storingCursors (): Promise<void> | undefined {
+    return this.#storingCursors
   }
 
   close (): void {

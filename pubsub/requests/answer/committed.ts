@@ -16,7 +16,7 @@ export function committedCursors (
   replicator: Replicator,
   { consumerGroup, groups, from = 0, mayBeOld = false }: Asked<'cursors'>,
   limits: Limits
-): ReadReply<'cursors'> {
+): ReadReply<'cursors'> | Promise<ReadReply<'cursors'>> {
   const { shards, held, topology } = replicator
   for (const group of groups) {
     const [shard] = topology.shardsOf(group)
@@ -30,13 +30,10 @@ export function committedCursors (
       return cursor === undefined ? [] : [[shard, cursor]]
     }
   )
-  return asManyAsFit(found.slice(from), limits)
+  const page = asManyAsFit(found.slice(from), limits)
+  return afterStarts(replicator, consumerGroup, page, page)
 }
 
-/**
- * The answer to a new start waits for the store (SPEC C11). Its program forgets the shard next, and
- * the cursor from before would be back after a kill.
- */
 export function commitCursors (
   replicator: Replicator,
   { consumerGroup, cursors }: Asked<'commit'>,
@@ -58,7 +55,25 @@ export function commitCursors (
       others.push([shard, standing.generation, !isStart(standing) || standing.isForgotten === true])
     }
   }
-  return startsOver ? replicator.writes.cursorsStored().then(() => others) : others
+  if (startsOver) replicator.writes.storeCursors()
+  return afterStarts(replicator, consumerGroup, cursors, others)
+}
+
+/**
+ * Any answer about a new start waits for the store (SPEC C11). A program forgets the shard next,
+ * and the cursor from before would be back after a kill.
+ */
+function afterStarts<T> (
+  { shards, writes: { storingCursors } }: Replicator,
+  consumerGroup: string,
+  cursors: ReadReply<'cursors'>,
+  answer: T
+): T | Promise<T> {
+  const waits = storingCursors !== undefined && cursors.some(([shard]) => {
+    const standing = shards.cursors.standing(shard, consumerGroup)
+    return standing !== undefined && standing.generation > 0 && isStart(standing)
+  })
+  return waits ? storingCursors.then(() => answer) : answer
 }
 
 /** Whether a commit had its effect. A start has it only where it took the place of the cursor. */

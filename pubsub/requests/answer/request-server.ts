@@ -35,7 +35,7 @@ export class RequestServer {
    * @throws EnvelopeError, UnavailableError (not held here), CursorError, QueryError,
    * NotIndexedError, LimitError
    */
-  answer (value: unknown): ReadReply<ReadRequest['op']> | Promise<ReadReply<'commit'>> {
+  answer (value: unknown): ReadReply<ReadRequest['op']> | Promise<ReadReply<'commit' | 'cursors'>> {
     const { replicatorOf, status, limits } = this.#options
     const parsed = v.safeParse(this.#request, value)
     if (!parsed.success) {

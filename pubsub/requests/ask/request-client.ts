@@ -97,7 +97,7 @@ export class RequestClient {
     if (node === self?.id) {
       return await this.inTurn(what, call, () => {
         const answer = self.answer({ op, ...request })
-        return answer instanceof Promise ? this.#inTime(answer, what, call) : answer
+        return answer instanceof Promise ? this.#inTime(answer, what, call, CHANGES[op]) : answer
       }) as ReadReply<Op>
     }
     const leftMs = call.deadlineMs - clock.monotonicMs()
@@ -160,11 +160,17 @@ export class RequestClient {
   }
 
   /** An answer of this node that waits for its store. @throws TimeoutError, AbortedError */
-  async #inTime (answer: Promise<unknown>, what: string, call: Call): Promise<unknown> {
+  async #inTime (
+    answer: Promise<unknown>,
+    what: string,
+    call: Call,
+    changes: boolean
+  ): Promise<unknown> {
+    const changed = changes ? 'maybe' : 'no'
     const { clock, timers } = this.#options.ports
     const leftMs = Math.max(0, call.deadlineMs - clock.monotonicMs())
-    const isThere = await unlessAborted(settledWithin(answer, timers, leftMs), call.signal, 'maybe')
-    if (!isThere) throw new TimeoutError(what, call.timeoutMs)
+    const isThere = await unlessAborted(settledWithin(answer, timers, leftMs), call.signal, changed)
+    if (!isThere) throw new TimeoutError(what, call.timeoutMs, { changed })
     return await answer
   }
 

@@ -19,7 +19,7 @@ function committing () {
     held: { has: () => true },
     shards: { cursors },
     writes: {
-      cursorsStored: () => Promise.resolve(),
+      storeCursors: () => {},
       commitCursor: (_: number, group: string, cursor: Cursor) => cursors.commit(group, cursor)
     }
   } as unknown as Replicator
