@@ -111,7 +111,7 @@ function floorOfReader (known: StateVector, cursor: Cursor): StateVector {
   return isStart(cursor) ? known : cursor.floor
 }
 
-/** The origin of the next cursor. A later generation needs none: its program was told to forget. */
+/** The origin of the next cursor. Only the first generation has one (docs/adr/0029). */
 function originOf ({ known, floor }: ShardVectors, cursor: Cursor): Pick<Cursor, 'origin'> {
   const { origin, generation, seen, retired } = cursor
   if (generation > 0) return {}

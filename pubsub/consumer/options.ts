@@ -45,7 +45,8 @@ export interface ConsumedBatch {
   readonly changes: readonly Change[]
   /**
    * Shards that are being read again from the start: forget their keys that do not come again.
-   * Nearly always empty.
+   * The changes of this batch come after that. Nearly always empty; a shard that has had no write
+   * since all of it was lost is named to each new consumer.
    */
   readonly resets: readonly number[]
   /**

@@ -54,6 +54,18 @@ for (const lost of ['a', 'b']) {
     t.true(left.length > 0 && left.length < KEYS.length)
     await put(cluster, left)
     t.is((await jobs(cluster, 4)).size, left.length)
+    // The other node loses what the group then commits: a job has to outlast its patience.
+    await put(cluster, left)
+    const batches = client.consume({ group: 'jobs' })
+    const { value: batch } = await cluster.time.wait(batches.next())
+    const other = lost === 'a' ? 'b' : 'a'
+    cluster.kill(other)
+    await cluster.start(other)
+    await cluster.untilSettled()
+    await cluster.time.wait(Promise.resolve(batch?.commit()))
+    await put(cluster, left)
+    await cluster.time.wait(batches.return(undefined))
+    t.is((await jobs(cluster, 4)).size, left.length)
   })
 }
 

@@ -1,9 +1,10 @@
 /** The answer of a node to a commit: in which shards it did not count (SPEC C11). */
+import { setImmediate } from 'node:timers/promises'
 import test from 'ava'
 import { encodeCursor, startOf, type Cursor } from '../../../../engine/cursor.js'
 import { limits } from '../../../../engine/limits.js'
 import { Topology } from '../../../../engine/topology/topology.js'
-import { commitCursors } from '../../../../pubsub/requests/answer/committed.js'
+import { commitCursors, committedCursors } from '../../../../pubsub/requests/answer/committed.js'
 import type { Replicator } from '../../../../replication/replicator.js'
 import { CommittedCursors } from '../../../../storage/committed-cursors.js'
 
@@ -12,17 +13,25 @@ const at = (generation: number, clock: number): Cursor => {
   return { ...startOf(1, generation), seen, witness: seen }
 }
 
-function committing () {
+/** @param stored resolves when its store has the cursors */
+function holder (stored = Promise.resolve()): Replicator {
   const cursors = new CommittedCursors({ limits, onMoved: () => {}, onEvent: () => {} })
-  const replicator = {
+  const writes = {
+    storingCursors: undefined as Promise<void> | undefined,
+    storeCursors: () => {
+      writes.storingCursors = stored
+    },
+    commitCursor: (_: number, group: string, cursor: Cursor) => cursors.commit(group, cursor)
+  }
+  return {
     topology: new Topology({ shards: 2, groups: 1 }),
-    held: { has: () => true },
+    held: { has: () => true, phase: () => 'ready' },
     shards: { cursors },
-    writes: {
-      storeCursors: () => {},
-      commitCursor: (_: number, group: string, cursor: Cursor) => cursors.commit(group, cursor)
-    }
+    writes
   } as unknown as Replicator
+}
+
+function committing (replicator = holder()) {
   return (cursor: Cursor) =>
     commitCursors(replicator, {
       cache: 'prices',
@@ -46,4 +55,27 @@ test('a start that does not take the place of the cursor there is told so', asyn
   t.deepEqual(await commit(at(1, 0)), [[1, 1, true]])
   t.deepEqual(await commit(at(2, 0)), [])
   t.deepEqual(await commit(at(2, 0)), [], 'two that start over at once')
+})
+
+test('no answer tells of a start before the store has it, and others do not wait', async t => {
+  let store = (): void => {}
+  const replicator = holder(new Promise(resolve => store = resolve))
+  const commit = committing(replicator)
+  const ask = (consumerGroup: string) =>
+    committedCursors(replicator, { cache: 'prices', consumerGroup, groups: [0] }, limits)
+  const answers = {
+    first: commit(at(1, 0)),
+    again: commit(at(1, 0)),
+    next: ask('test'),
+    other: ask('other')
+  }
+  const answered: string[] = []
+  const all = Object.entries(answers).map(async ([name, answer]) => {
+    await answer
+    answered.push(name)
+  })
+  await setImmediate()
+  t.deepEqual(answered, ['other'])
+  store()
+  await Promise.all(all)
 })
