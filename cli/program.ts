@@ -1,22 +1,25 @@
 /**
  * The commands and their flags. commander, which only this file of the product imports, reads the
  * arguments and writes the help, and each of its objections becomes one line and exit status 2.
+ * Commands with many modules of their own are loaded when they run: a node that starts again
+ * should not wait for the chaos suite to be compiled.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { Command, CommanderError, Option } from 'commander'
+import { MOST_MINUTES, USUAL_RATE } from '../chaos/scenarios/storm-size.js'
 import { knownNames } from '../engine/checks/known.js'
 import { describe } from '../engine/checks/plain.js'
 import { ConfigError } from '../engine/errors.js'
 import { limits } from '../engine/limits.js'
-import { MOST_MINUTES, runChaos, USUAL_RATE, type ChaosFlags } from './commands/chaos.js'
-import { runConsume, type ConsumeFlags } from './commands/consume.js'
-import { runDemo, type DemoFlags } from './commands/demo.js'
+import type { ChaosFlags } from './commands/chaos.js'
+import type { ConsumeFlags } from './commands/consume.js'
+import type { DemoFlags } from './commands/demo.js'
 import { runDump, type DumpFlags } from './commands/dump.js'
 import { runForget } from './commands/forget.js'
 import { runForgetGroup } from './commands/forget-group.js'
 import { runGet } from './commands/get.js'
-import { runIngest, type IngestFlags } from './commands/ingest.js'
-import { runNode, type NodeFlags } from './commands/node.js'
+import type { IngestFlags } from './commands/ingest.js'
+import type { NodeFlags } from './commands/node.js'
 import { runStatus, type StatusFlags } from './commands/status.js'
 import { usualSettings } from '../node/config.js'
 import type { LogLevel } from '../node/observe/logger.js'
@@ -91,7 +94,10 @@ function createProgram (end: (status: number) => void): Command {
       fieldsOption()
     )
     .option('--json', 'print the report as one JSON object')
-    .action(async (flags: DemoFlags) => end(await runDemo(flags)))
+    .action(async (flags: DemoFlags) => {
+      const { runDemo } = await import('./commands/demo.js')
+      end(await runDemo(flags))
+    })
 
   withCache(program.command('node').description('run a node until SIGINT or SIGTERM'))
     .option(
@@ -138,7 +144,10 @@ function createProgram (end: (status: number) => void): Command {
       usualSettings.expectNodes
     )
     .addOption(metricsPortOption()).addOption(logLevelOption('info'))
-    .action(async (flags: NodeFlags) => end(await runNode(flags)))
+    .action(async (flags: NodeFlags) => {
+      const { runNode } = await import('./commands/node.js')
+      end(await runNode(flags))
+    })
 
   withCache(
     program.command('ingest').description('write the rows of a CSV or NDJSON file, plain or gzip')
@@ -153,7 +162,10 @@ function createProgram (end: (status: number) => void): Command {
       writeConcern
     )
     .option('--strict', 'stop at the first row that cannot be used, with exit status 1')
-    .action(async (file: string, flags: IngestFlags) => end(await runIngest(file, flags)))
+    .action(async (file: string, flags: IngestFlags) => {
+      const { runIngest } = await import('./commands/ingest.js')
+      end(await runIngest(file, flags))
+    })
 
   withCache(
     program.command('consume').description('print changes as NDJSON, from where the group was')
@@ -170,7 +182,10 @@ function createProgram (end: (status: number) => void): Command {
       wholeNumber('--until-idle', 1)
     )
     .addOption(metricsPortOption()).addOption(logLevelOption('warn'))
-    .action(async (flags: ConsumeFlags) => end(await runConsume(flags)))
+    .action(async (flags: ConsumeFlags) => {
+      const { runConsume } = await import('./commands/consume.js')
+      end(await runConsume(flags))
+    })
 
   withCache(
     program.command('get').description(
@@ -232,7 +247,10 @@ function createProgram (end: (status: number) => void): Command {
     )
     .option('--report <dir>', 'write report.html, .svg, .json, .txt and the log of the run there')
     .option('--json', 'print the verdict as one JSON object')
-    .action(async (flags: ChaosFlags) => end(await runChaos(flags)))
+    .action(async (flags: ChaosFlags) => {
+      const { runChaos } = await import('./commands/chaos.js')
+      end(await runChaos(flags))
+    })
   return program
 }
 

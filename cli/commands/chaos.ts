@@ -12,16 +12,12 @@ import { outcomeOf, reportText } from '../../chaos/report/text.js'
 import { judge, type Scenario, type Verdict } from '../../chaos/scenario.js'
 import { scenarioOf, SCENARIOS } from '../../chaos/scenarios/scenarios.js'
 import { storm } from '../../chaos/scenarios/storm.js'
+import { USUAL_RATE } from '../../chaos/scenarios/storm-size.js'
 import { RunScope } from '../../chaos/scope.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { CommandError, EXIT } from '../failure.js'
 import { writeNdjson, writeText } from '../output.js'
 import { onInterrupt } from '../signals.js'
-
-/** Records that are to last throughout a run live for an hour. */
-export const MOST_MINUTES = 50
-/** Writes per second of a storm: what two processors take beside its faults. */
-export const USUAL_RATE = 6000
 
 const STATUS = { held: EXIT.ok, BROKEN: EXIT.no, 'NOT TRIED': EXIT.unusable } as const
 const STORM_FLAGS = ['minutes', 'nodes', 'rate', 'replicas', 'shards', 'groups',

@@ -1,0 +1,6 @@
+/** The size of a storm. The command line names it without loading the suite. */
+
+/** Records that are to last throughout a run live for an hour. */
+export const MOST_MINUTES = 50
+/** Writes per second of a storm: what two processors take beside its faults. */
+export const USUAL_RATE = 6000
