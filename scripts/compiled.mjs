@@ -27,9 +27,9 @@ export function compileTree (use) {
     }
   }
   const tsc = join(root, 'node_modules', 'typescript', 'bin', 'tsc')
-  // The types were checked before.
+  // The types were checked before. Each process would read comments, and maps that are inline.
   const done = spawnSync(process.execPath, [tsc, '-p', 'tsconfig.json', '--noCheck', '--noEmit',
-    'false', '--rootDir', '.', '--outDir', name, '--inlineSourceMap'], {
+    'false', '--rootDir', '.', '--outDir', name, '--sourceMap', '--removeComments'], {
     cwd: root,
     stdio: ['ignore', 'inherit', 'inherit']
   })
