@@ -28,9 +28,15 @@ export class CommittedCursors {
   readonly #byShard = new Map<number, ShardCursors>()
   /** By consumer group, in how many shards it has a cursor. */
   readonly #shardsOf = new Map<string, number>()
+  #starts = 0
 
   constructor (options: CommittedCursorsOptions) {
     this.#options = options
+  }
+
+  /** Grows whenever a cursor comes to a later generation, in whichever way. */
+  get starts (): number {
+    return this.#starts
   }
 
   /**
@@ -61,6 +67,7 @@ export class CommittedCursors {
     const bytes = encodeCursor(joined)
     if (before !== undefined && Buffer.compare(before.bytes, bytes) === 0) return null
     ofShard.set(consumerGroup, { cursor: joined, bytes })
+    if (joined.generation > (before?.cursor.generation ?? 0)) this.#starts++
     if (isNew) this.#count(consumerGroup, 1)
     else if (isLive(before?.cursor) && !isLive(joined)) this.#count(consumerGroup, -1)
     return bytes

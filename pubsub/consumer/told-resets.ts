@@ -22,6 +22,8 @@ export class ToldResets {
   readonly #commits: Pick<Commits, 'write'>
   readonly #onStarted: (starts: Starts) => void
   readonly #told = new Map<number, number>()
+  /** Later starts that were sent: a repeated commit must not take them for those of another. */
+  readonly #sent = new Map<number, number>()
 
   /** @param onStarted hears of later starts, from which this consumer has to read too */
   constructor (
@@ -36,7 +38,10 @@ export class ToldResets {
 
   /** Notes the resets of a batch. @returns all that its program has forgotten when it commits */
   tell (shards: readonly number[]): Starts {
-    for (const shard of shards) this.#told.set(shard, this.#scope.positions.generation(shard))
+    for (const shard of shards) {
+      this.#told.set(shard, this.#scope.positions.generation(shard))
+      this.#sent.delete(shard)
+    }
     return new Map(this.#told)
   }
 
@@ -49,14 +54,18 @@ export class ToldResets {
   async settle (told: Starts, cursors: readonly ShardCursor[], call: Call): Promise<ShardCursor[]> {
     const isOpen = ([shard, generation]: [number, number]): boolean =>
       this.#told.get(shard) === generation
-    const later = new Map<number, number>()
-    for (let starts = [...told].filter(isOpen); starts.length > 0;) {
+    const open = new Map([...told].filter(isOpen))
+    const later = new Map([...this.#sent].filter(([shard]) => open.has(shard)))
+    for (let starts = [...new Map([...open, ...later])]; starts.length > 0;) {
       const others = await this.#commits.write(
         starts.map(([shard, generation]) => [shard, encodeCursor(startOf(shard, generation))]),
         call
       )
       starts = others.map(([shard, generation]) => [shard, generation + 1])
-      for (const [shard, generation] of starts) later.set(shard, generation)
+      for (const [shard, generation] of starts) {
+        later.set(shard, generation)
+        if (this.#told.get(shard) === told.get(shard)) this.#sent.set(shard, generation)
+      }
     }
     for (const [shard] of [...told].filter(isOpen)) this.#told.delete(shard)
     if (later.size > 0) this.#onStarted(later)

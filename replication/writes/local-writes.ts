@@ -36,7 +36,8 @@ export class LocalWrites {
   readonly #parts: LocalWritesParts
   readonly #deadlines: Deadlines
   readonly #turns: Turns
-  #storingCursors: Promise<void> | undefined
+  /** The last wait for the store until it has ended, and how many starts of cursors it covers. */
+  #storing: { readonly starts: number, wait?: Promise<void> } = { starts: 0 }
   #closed = false
 
   constructor (context: CacheContext, parts: LocalWritesParts) {
@@ -164,20 +165,20 @@ export class LocalWrites {
   }
 
   /**
-   * Begins a wait that ends once the store has the cursors committed so far, has failed, or has had
-   * intervals.storeSlowMs for it: a full or slow disk must not stop consumers.
+   * Waits until the store has the new starts of all cursors that are here, has failed, or has had
+   * intervals.storeSlowMs for it: a full or slow disk must not stop consumers. It never rejects.
+   * @returns undefined where that wait is over
    */
-  storeCursors (): void {
-    const { timers } = this.#context.ports
-    const stored = settledWithin(this.#parts.persister.synced(), timers, intervals.storeSlowMs)
-    const wait = this.#storingCursors = stored.then(() => {
-      if (this.#storingCursors === wait) this.#storingCursors = undefined
-    })
-  }
-
-  /** The last such wait, until it has ended. It never rejects. */
-  get storingCursors (): Promise<void> | undefined {
-    return this.#storingCursors
+  startsStored (): Promise<void> | undefined {
+    const { shards: { cursors: { starts } }, persister } = this.#parts
+    if (starts !== this.#storing.starts) {
+      const { timers } = this.#context.ports
+      const wait = settledWithin(persister.synced(), timers, intervals.storeSlowMs).then(() => {
+        if (this.#storing.starts === starts) this.#storing = { starts }
+      })
+      this.#storing = { starts, wait }
+    }
+    return this.#storing.wait
   }
 
   close (): void {

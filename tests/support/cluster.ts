@@ -19,6 +19,8 @@ import { openNode } from '../../node/open-node.js'
 import type { Faults } from '../../replication/transport/in-process/faults.js'
 import { InProcessNetwork } from '../../replication/transport/in-process/network.js'
 import type { Transport } from '../../replication/transport/transport.js'
+import { pause } from '../../engine/base/pause.js'
+import type { Timers } from '../../engine/ports.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
 import type { Store } from '../../storage/store.js'
 import { describeSeed, pickSeed } from './ports.js'
@@ -52,6 +54,8 @@ export class Cluster {
   readonly events: Array<{ readonly node: string, readonly event: MillpondEvent }> = []
   /** The transport of each connection, for tests that listen in or interfere. */
   readonly transports = new Map<string, Transport>()
+  /** How long a commit takes that begins from now on, at any store. */
+  commitMs = 0
   readonly #options: ClusterOptions
 
   constructor (t: ExecutionContext, options: ClusterOptions = {}) {
@@ -103,6 +107,13 @@ export class Cluster {
     }
   }
 
+  #slowed (store: Store, timers: Timers): Store {
+    const commit = store.commit.bind(store)
+    store.commit = batch =>
+      this.commitMs === 0 ? commit(batch) : pause(timers, this.commitMs).then(() => commit(batch))
+    return store
+  }
+
   /** Starts nodes, all at the same time. */
   async start (...names: string[]): Promise<void> {
     await Promise.all(names.map(name => this.startNode(name)))
@@ -117,11 +128,12 @@ export class Cluster {
       expectNodes = 1,
       inMemory = false
     } = this.#options
+    const wiring = this.#wiring(name)
     const openStore = (cache: string): Store => {
       const path = cache === CACHE ? name : `${name} ${cache}`
       const disk = this.disks.get(path) ?? new MemoryDisk()
       this.disks.set(path, disk)
-      return disk.open()
+      return this.#slowed(disk.open(), wiring.ports.timers)
     }
     const opening = openNode({
       cluster: 'test',
@@ -130,7 +142,7 @@ export class Cluster {
       timing,
       expectNodes,
       ...config
-    }, { ...this.#wiring(name), ...inMemory ? {} : { openStore } })
+    }, { ...wiring, ...inMemory ? {} : { openStore } })
     const node = await this.time.wait(opening, `${name} to open`)
     this.nodes.set(name, node)
     return node

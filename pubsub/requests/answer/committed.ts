@@ -40,13 +40,10 @@ export function commitCursors (
   limits: Limits
 ): ReadReply<'commit'> | Promise<ReadReply<'commit'>> {
   const { cursors: committed } = replicator.shards
-  let startsOver = false
   const others: ReadReply<'commit'> = []
   for (const [shard, bytes] of cursors) {
     assertHeld(replicator, shard)
     const cursor = decodeCursor(bytes, shard, limits)
-    startsOver ||= isStart(cursor) && cursor.isForgotten !== true &&
-      cursor.generation > (committed.standing(shard, consumerGroup)?.generation ?? 0)
     replicator.writes.commitCursor(shard, consumerGroup, cursor)
     const standing = committed.standing(shard, consumerGroup)
     if (standing === undefined) continue
@@ -55,25 +52,25 @@ export function commitCursors (
       others.push([shard, standing.generation, !isStart(standing) || standing.isForgotten === true])
     }
   }
-  if (startsOver) replicator.writes.storeCursors()
   return afterStarts(replicator, consumerGroup, cursors, others)
 }
 
 /**
  * Any answer about a new start waits for the store (SPEC C11). A program forgets the shard next,
- * and the cursor from before would be back after a kill.
+ * and the cursor from before would be back after a kill. The mark of a forgotten group is a start.
  */
 function afterStarts<T> (
-  { shards, writes: { storingCursors } }: Replicator,
+  { shards, writes }: Replicator,
   consumerGroup: string,
   cursors: ReadReply<'cursors'>,
   answer: T
 ): T | Promise<T> {
-  const waits = storingCursors !== undefined && cursors.some(([shard]) => {
+  const tellsOfStart = cursors.some(([shard]) => {
     const standing = shards.cursors.standing(shard, consumerGroup)
     return standing !== undefined && standing.generation > 0 && isStart(standing)
   })
-  return waits ? storingCursors.then(() => answer) : answer
+  const stored = tellsOfStart ? writes.startsStored() : undefined
+  return stored?.then(() => answer) ?? answer
 }
 
 /** Whether a commit had its effect. A start has it only where it took the place of the cursor. */

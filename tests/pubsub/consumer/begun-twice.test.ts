@@ -147,3 +147,22 @@ test('a late commit covers nothing that another program has forgotten (SPEC C16)
   await time.wait(copy.keep('b'))
   t.deepEqual([...copy.keys].sort(), ['stays', 'too'])
 })
+
+test('a late commit that a slow store has made time out can be repeated (SPEC C16)', async t => {
+  const cluster = await filled(t)
+  const { time } = cluster
+  const copy = new Copy(cluster)
+  await time.wait(copy.keep('b'))
+  await deleteAndDrop(cluster)
+  const batches = copy.open('b')
+  const batch = (await time.wait(batches.next())).value as ConsumedBatch
+  await time.wait(copy.keep('b'))
+  copy.keys.clear()
+  cluster.commitMs = 300
+  await t.throwsAsync(time.wait(batch.commit({ timeoutMs: 200 })), { code: 'TIMEOUT' })
+  await time.advance(1000)
+  await time.wait(batch.commit({ timeoutMs: 200 }))
+  await time.wait(batches.return(undefined))
+  await time.wait(copy.keep('b'))
+  t.deepEqual([...copy.keys].sort(), ['stays', 'too'])
+})

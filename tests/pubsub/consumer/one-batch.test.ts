@@ -89,3 +89,22 @@ test('a reset that was told outlives the kill of its holder (SPEC C11)', async t
   await cluster.start('a')
   t.is((await jobs(cluster, 2)).size, KEYS.length)
 })
+
+for (const node of ['a', 'b']) {
+  test(`a reset that ${node} told of a forgotten group outlives all kills (SPEC C11)`, async t => {
+    const cluster = await startCluster(t, ['a', 'b'], { shards: 1, groups: 1, replicas: 2 })
+    const { time } = cluster
+    await put(cluster, KEYS)
+    await jobs(cluster, 1)
+    await time.advance(1000)
+    cluster.commitMs = 400
+    cluster.cache('a').forgetGroup('jobs').catch(() => {})
+    await time.advance(100)
+    const { value: batch } = await time.wait(cluster.cache(node).consume({ group: 'jobs' }).next())
+    t.deepEqual(batch?.resets, [0])
+    for (const name of ['a', 'b']) cluster.kill(name)
+    cluster.commitMs = 0
+    await cluster.start('a', 'b')
+    t.is((await jobs(cluster, 2)).size, KEYS.length)
+  })
+}

@@ -17,10 +17,7 @@ const at = (generation: number, clock: number): Cursor => {
 function holder (stored = Promise.resolve()): Replicator {
   const cursors = new CommittedCursors({ limits, onMoved: () => {}, onEvent: () => {} })
   const writes = {
-    storingCursors: undefined as Promise<void> | undefined,
-    storeCursors: () => {
-      writes.storingCursors = stored
-    },
+    startsStored: () => stored,
     commitCursor: (_: number, group: string, cursor: Cursor) => cursors.commit(group, cursor)
   }
   return {
