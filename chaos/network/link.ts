@@ -138,6 +138,7 @@ class Flow {
     this.direction = direction
     this.#to = to
     this.#pace = pace
+    to.setNoDelay() // as both ends have it: Nagle's algorithm would keep messages for 40 ms
     from.on('data', bytes => this.#take(bytes))
     to.on('drain', () => this.#look())
     from.on('error', () => {}) // its close follows
