@@ -67,7 +67,10 @@ export class ToldResets {
         if (this.#told.get(shard) === told.get(shard)) this.#sent.set(shard, generation)
       }
     }
-    for (const [shard] of [...told].filter(isOpen)) this.#told.delete(shard)
+    for (const [shard] of [...told].filter(isOpen)) {
+      this.#told.delete(shard)
+      this.#sent.delete(shard)
+    }
     if (later.size > 0) this.#onStarted(later)
     return cursors.map(([shard, bytes]) => {
       const generation = later.get(shard)
