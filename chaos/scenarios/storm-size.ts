@@ -2,5 +2,5 @@
 
 /** Records that are to last throughout a run live for an hour. */
 export const MOST_MINUTES = 50
-/** Writes per second of a storm: what two processors take beside its faults. */
+/** Writes per second that a storm offers. They use two processors up. */
 export const USUAL_RATE = 6000
