@@ -24,10 +24,15 @@ if ((only && given.length === 0) || (!only && !real && mode !== undefined)) {
   process.exit(2)
 }
 // A cluster of real processes has the machine for itself, and takes longer than other tests may.
-const LONG = ['tests/**/*.long.js', '--concurrency=1', '--timeout=5m']
-/** They take half an hour on a slow machine. With `npm test`, CI has an hour. */
+const ALONE = ['tests/**/*.long.js', '--concurrency=1', '--timeout=5m']
+/** The nodes of these tests share one process, which leaves a processor for a second file. */
+const PAIRED = 'tests/{engine,node,replication}/**/*.long.js'
+/** For each run of long tests. With `npm test`, CI has an hour. */
 const LONG_TOTAL_MS = 48 * 60_000
-const files = only ? given : real ? [...LONG, ...given] : ['tests/**/*.test.js']
+const longRuns = given.length > 0
+  ? [[...ALONE, ...given]] // an option such as --match may leave one of two runs without tests
+  : [[PAIRED, '--timeout=5m'], [...ALONE, `!${PAIRED}`]]
+const runs = only ? [given] : real ? longRuns : [['tests/**/*.test.js']]
 
 ensureInstalled()
 if (!only && !real) {
@@ -41,9 +46,8 @@ try {
   stop(error.message)
 }
 
-console.log(`== tests: ava ${files.join(' ')}`)
 const started = performance.now()
-const { code, counts } = await runAva()
+const { code, counts } = await runAll()
 const {
   passedTests = 0,
   passedKnownFailingTests = 0,
@@ -57,7 +61,7 @@ const {
   declaredTests = 0,
   selectedTests = 0,
   files: filesRun = 0
-} = counts ?? {}
+} = counts
 
 const passed = passedTests + passedKnownFailingTests
 // Remaining tests were begun and never ended: a timeout, or the end of their process.
@@ -89,13 +93,29 @@ console.log(
 console.log(`${passed} passed, ${failed} failed`)
 process.exitCode = failed > 0 || passed === 0 ? 1 : 0
 
-async function runAva () {
+/** The runs one after the other: the sums of their counts, and the first status that is not 0. */
+async function runAll () {
+  // A few files are not worth compiling all.
+  const cwd = only ? root : compileTree('tests')
+  const all = { code: 0, counts: {} }
+  for (const files of runs) {
+    const run = await runAva(files, cwd)
+    all.code ||= run.code
+    for (const [name, count] of Object.entries(run.counts ?? {})) {
+      if (typeof count === 'number') all.counts[name] = (all.counts[name] ?? 0) + count
+    }
+    if (run.isCancelled || run.counts === undefined) return { ...all, code: all.code || 1 }
+  }
+  return all
+}
+
+async function runAva (files, cwd) {
+  console.log(`== tests: ava ${files.join(' ')}`)
   const directory = mkdtempSync(join(tmpdir(), 'millpond-test-'))
   const file = join(directory, 'counts.json')
   try {
     const ava = spawn(process.execPath, [join(root, 'scripts', 'ava.mjs'), ...files], {
-      // A few files are not worth compiling all.
-      cwd: only ? root : compileTree('tests'),
+      cwd,
       env: {
         ...real && { TEST_TOTAL_MS: String(LONG_TOTAL_MS) },
         ...process.env,
@@ -114,7 +134,7 @@ async function runAva () {
       ava.on('error', () => resolve(1))
       ava.on('close', ended => resolve(ended ?? 1))
     })
-    return { code: status, counts: readCounts(file) }
+    return { code: status, counts: readCounts(file), isCancelled: ava.killed }
   } finally {
     rmSync(directory, { recursive: true, force: true })
   }
