@@ -91,6 +91,6 @@ function run (t: ExecutionContext, seed: number): void {
 
 test('after any history of operations all replicas hold the same bytes (SPEC E1, E2, E18)', t => {
   const seed = pickSeed()
-  t.log(describeSeed(seed), 'npm run test:only -- tests/engine/write/operations-random.test.ts')
+  t.log(describeSeed(seed), 'npm run test:only -- tests/engine/write/operations-random.long.ts')
   for (let i = 0; i < 250; i++) run(t, (seed + i) >>> 0)
 })
