@@ -27,7 +27,7 @@ if ((only && given.length === 0) || (!only && !real && mode !== undefined)) {
 const ALONE = ['tests/**/*.long.js', '--concurrency=1', '--timeout=5m']
 /** The nodes of these tests share one process, which leaves a processor for a second file. */
 const PAIRED = 'tests/{engine,node,replication}/**/*.long.js'
-/** For each run of long tests. With `npm test`, CI has an hour. */
+/** For all runs of long tests together. With `npm test`, CI has an hour. */
 const LONG_TOTAL_MS = 48 * 60_000
 const longRuns = given.length > 0
   ? [[...ALONE, ...given]] // an option such as --match may leave one of two runs without tests
@@ -111,13 +111,14 @@ async function runAll () {
 
 async function runAva (files, cwd) {
   console.log(`== tests: ava ${files.join(' ')}`)
+  const leftMs = Math.max(1, Math.round(started + LONG_TOTAL_MS - performance.now()))
   const directory = mkdtempSync(join(tmpdir(), 'millpond-test-'))
   const file = join(directory, 'counts.json')
   try {
     const ava = spawn(process.execPath, [join(root, 'scripts', 'ava.mjs'), ...files], {
       cwd,
       env: {
-        ...real && { TEST_TOTAL_MS: String(LONG_TOTAL_MS) },
+        ...real && { TEST_TOTAL_MS: String(leftMs) },
         ...process.env,
         // Node reads these at each start, in 0.1 s. Tests start hundreds, and only npm needs them.
         NODE_EXTRA_CA_CERTS: undefined,
