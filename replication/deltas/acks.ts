@@ -101,11 +101,14 @@ export class Acks {
 
   /**
    * Asked before the write is taken, so that a writer who is turned away knows that nothing
-   * changed. @throws BusyError
+   * changed.
+   * @param coming writes that were taken, and are about to wait
+   * @throws BusyError
    */
-  assertRoom (): void {
-    if (this.#count >= this.#context.limits.maxAckWaiters) {
-      throw new BusyError(`${this.#count} writes wait for confirmations already`)
+  assertRoom (coming = 0): void {
+    const count = this.#count + coming
+    if (count >= this.#context.limits.maxAckWaiters) {
+      throw new BusyError(`${count} writes wait for confirmations already`)
     }
   }
 

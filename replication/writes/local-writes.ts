@@ -38,6 +38,8 @@ export class LocalWrites {
   readonly #turns: Turns
   /** The last wait for the store until it has ended, and how many starts of cursors it covers. */
   #storing: { readonly starts: number, wait?: Promise<void> } = { starts: 0 }
+  /** While writes are taken together: what the durable ones do once all are buffered. */
+  #batch: Array<() => void> | undefined
   #closed = false
 
   constructor (context: CacheContext, parts: LocalWritesParts) {
@@ -66,7 +68,7 @@ export class LocalWrites {
     onOwnTaken?: () => void
   ): Promise<void> {
     const { cache, shape, topology, self } = this.#context
-    const { shards, held, acks, persister, remembered } = this.#parts
+    const { shards, held, acks, persister } = this.#parts
     const group = topology.groupOf(shard)
     if (this.#closed || !held.has(group) || held.isParting(group)) {
       throw new UnavailableError(`${self.id} does not hold placement group ${group} of ${cache}`)
@@ -75,29 +77,55 @@ export class LocalWrites {
       throw new UnavailableError(`${held.lack(group)}, and takes no operation until then`)
     }
     const { replicas, isDurable } = demandOf(concern, shape.replicas)
-    if (replicas > 1) acks.assertRoom()
+    if (replicas > 1) acks.assertRoom(this.#batch?.length)
     shards.write(shard, write, replicas > 1)
     onOwnTaken?.()
     if (isDurable) {
-      this.#log(shard)
-      // Another holder stores a put sooner than the next attempt here would (SPEC K4). An operation
-      // that waited for that attempt would keep back the answer to the puts of its batch.
-      if (persister.failure !== undefined && held.owners(group).length > 1) throw persister.failure
-      await Promise.all([
-        this.#within(timeoutMs, persister.synced(), 'the store, which was to make a write durable'),
-        remembered.waiting === undefined ? undefined : this.#within(
-          timeoutMs,
-          remembered.waiting,
-          'the other nodes, which were to write down that this one is there'
-        ),
-        acks.confirmed(group, shard, concern, timeoutMs)
-      ])
+      await this.#afterBatch(() => this.#durable(shard, concern, timeoutMs))
     } else if (replicas > 1) await acks.confirmed(group, shard, concern, timeoutMs)
     else if (persister.backlogged) await this.#brake(timeoutMs)
     else if (this.#isOver(write)) {
       // The next writes of other processes come in messages, which have their own pace.
       await (onOwnTaken === undefined ? this.#turns.next() : this.#turns.nextForCall(timeoutMs))
     }
+  }
+
+  /**
+   * Durable writes that `takeAll` takes are logged when it returns, in one delta per shard (group
+   * commit). Each delta costs every replica a merge and a row.
+   */
+  together<T> (takeAll: () => T): T {
+    const batch: Array<() => void> = this.#batch = []
+    try {
+      return takeAll()
+    } finally {
+      this.#batch = undefined
+      for (const goOn of batch) goOn()
+    }
+  }
+
+  #afterBatch (work: () => Promise<void>): Promise<void> {
+    const batch = this.#batch
+    return batch === undefined ? work() : new Promise(resolve => batch.push(() => resolve(work())))
+  }
+
+  /** Resolves when as many stores as the concern names have all that is buffered in the shard. */
+  async #durable (shard: number, concern: WriteConcern, timeoutMs: number): Promise<void> {
+    const { held, acks, persister, remembered } = this.#parts
+    const group = this.#context.topology.groupOf(shard)
+    this.#log(shard)
+    // Another holder stores a put sooner than the next attempt here would (SPEC K4). An operation
+    // that waited for that attempt would keep back the answer to the puts of its batch.
+    if (persister.failure !== undefined && held.owners(group).length > 1) throw persister.failure
+    await Promise.all([
+      this.#within(timeoutMs, persister.synced(), 'the store, which was to make a write durable'),
+      remembered.waiting === undefined ? undefined : this.#within(
+        timeoutMs,
+        remembered.waiting,
+        'the other nodes, which were to write down that this one is there'
+      ),
+      acks.confirmed(group, shard, concern, timeoutMs)
+    ])
   }
 
   /** An operation may take a hundred times as long as a write of registers. */

@@ -26,7 +26,7 @@ import { WriteBatch, type WriteOutcome, type WriteOutcomes } from './write-proto
 /** The replica that takes the writes of a batch. */
 export interface ServedReplicator {
   readonly topology: Topology
-  readonly writes: Pick<LocalWrites, 'take'>
+  readonly writes: Pick<LocalWrites, 'take' | 'together'>
   readonly shards: Pick<ShardSet, 'standingAbove'>
 }
 
@@ -70,7 +70,7 @@ export class WriteServer {
     replicator: ServedReplicator
   ): Promise<WriteOutcomes> {
     const arrived = arrivedIn(writes, writer, this.#options.limits)
-    return await Promise.all(arrived.map(async each => {
+    const take = async (each: ArrivedWrite): Promise<WriteOutcomes[number]> => {
       try {
         const write = this.#checked(each)
         const { key } = write
@@ -84,7 +84,8 @@ export class WriteServer {
       } catch (error) {
         return outcomeOf(error)
       }
-    }))
+    }
+    return await Promise.all(replicator.writes.together(() => arrived.map(take)))
   }
 
   /** @throws FutureVersionError, LimitError, and as checkKey and checkOperations */

@@ -3,6 +3,7 @@ import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { Write } from '../../../engine/write/write.js'
+import type { WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { InProcessNetwork } from '../../../replication/transport/in-process/network.js'
 import { openReplica } from '../../support/replica.js'
 import { VirtualTime } from '../../support/virtual-time.js'
@@ -55,5 +56,42 @@ test('an owner that fetches a group takes puts of it, and no operation (SPEC R18
   held.phase = () => 'ready'
   await take({ row: NO_ROW, operations: [{ kind: 'max', field: 'm', value: 1 }] }, 3)
   t.deepEqual(replicator.shards.record(shard, 'k'), { n: 1, m: 1 })
+  replica.close()
+})
+
+/** A replica without peers, and so many writes that it takes together. */
+async function takenTogether (count: number, concern: WriteConcern) {
+  const time = new VirtualTime(1)
+  const network = new InProcessNetwork({ limits, ...time.ports('network') })
+  const replica = openReplica(network, time, 'a', SHAPE)
+  const { writes, held, topology } = replica.replicator
+  await time.until(() => held.in('ready').length === SHAPE.groups, 'a to be ready')
+  const take = (key: string): Promise<void> =>
+    writes.take(
+      topology.shardOf(key),
+      { key, version: 1, stamp: 1, row: rowOf({ n: 1 }) },
+      concern,
+      100
+    )
+  const taken = writes.together(() => Array.from({ length: count }, (_, i) => take(`k${i}`)))
+  return { time, replica, outcomes: await time.wait(Promise.allSettled(taken)) }
+}
+
+test('durable writes of one batch make one delta per shard, and are stored', async t => {
+  const { time, replica, outcomes } = await takenTogether(100, 'durable')
+  t.true(outcomes.every(({ status }) => status === 'fulfilled'))
+  t.true(replica.commits() > 0)
+  t.is(replica.persister.unstoredBytes, 0)
+  await time.advance(100)
+  t.is(replica.batches.flatMap(({ batch }) => batch.deltas).length, SHAPE.shards)
+  replica.close()
+})
+
+test('a durable write of a batch that finds no room to wait has changed nothing', async t => {
+  const most = limits.maxAckWaiters
+  const { replica, outcomes } = await takenTogether(most + 1, { durable: 2 })
+  t.like(outcomes[most - 1], { reason: { code: 'WRITE_CONCERN' } })
+  t.like(outcomes[most], { reason: { code: 'TOO_BUSY', changed: 'no' } })
+  t.is(replica.get(`k${most}`), undefined)
   replica.close()
 })

@@ -49,6 +49,7 @@ function forwarding (
     replicatorOf: () => ({
       topology,
       writes: {
+        together: takeAll => takeAll(),
         take: (_, write, __, timeoutMs) => take(write, timeoutMs)
       },
       shards: { standingAbove: (_, write) => above(write) }
