@@ -228,6 +228,10 @@ const usual = Object.freeze({
    * many bytes of cursors or state vectors go in one request.
    */
   maxDiffReplyBytes: 4 * MIB,
+  /** Small diffs or batches that a repair merges at once: a quarter of the largest delta ... */
+  maxMergedAtOnceBytes: 128 * KIB,
+  /** ... and so many of them, since each may open a shard. */
+  maxMergedAtOnce: 32,
   /**
    * Items of one request between nodes or to one: shards, placement groups, committed cursors, keys
    * of a get.
@@ -272,7 +276,7 @@ const usual = Object.freeze({
    */
   maxWaitingTombstones: 10_000,
   /** Leaving placement groups one step of hand-over looks at: each costs its owners a request. */
-  maxHandOversPerStep: 16,
+  maxHandOversPerStep: 32,
   /**
    * How often a holder is asked in one step for what it published while a placement group was
    * fetched: each answer leaves what came during one trip. The next step goes on.

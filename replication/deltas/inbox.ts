@@ -157,6 +157,12 @@ export class Inbox {
     return this.#buffered(this.#position(node, incarnation, group)) !== undefined
   }
 
+  /** The size of what is left of that batch; 0 where it is not here. */
+  bufferedBytes (node: string, incarnation: number, group: number): number {
+    const deltas = this.#buffered(this.#position(node, incarnation, group)) ?? []
+    return deltas.reduce((sum, [, delta]) => sum + delta.length, 0)
+  }
+
   /** Tries again what is left of that batch. @returns whether the position has moved */
   mergeBuffered (node: string, incarnation: number, group: number): boolean {
     const position = this.#position(node, incarnation, group)

@@ -8,7 +8,7 @@
  * Always a pull: the node that lacks something asks, at its own pace, and merges the answer itself;
  * so flow control is the asking. When exchanges are worth their trips is decided in repairs.ts.
  */
-import { piecesOf } from '../../engine/base/pieces.js'
+import { packed, piecesOf } from '../../engine/base/pieces.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
 import { decodeStateVector, encodeStateVector } from '../../engine/base/state-vector.js'
 import { canPatch, decodeFloor } from '../../engine/garbage/floor.js'
@@ -148,8 +148,7 @@ export class Exchange {
    */
   async #fetch (peer: NodeLife, wanted: readonly number[]): Promise<Fetched> {
     const { client, rest, persister } = this.#parts
-    const { topology, limits, ports } = this.#context
-    const turns = turnsOf(ports)
+    const { topology, limits } = this.#context
     const failed = new Set<number>()
     const unproven = new Set<number>()
     const below: number[] = []
@@ -174,9 +173,9 @@ export class Exchange {
         failed.add(topology.groupOf(each[0]))
       }
       for (const group of now.unproven) unproven.add(group)
-      for (const diff of diffs) {
+      await this.#inPieces(diffs, diff => {
         bytes += diff.update.length
-        const outcome = await turns.runAhead(() => this.#merge(diff)) // of megabytes in all
+        const outcome = this.#merge(diff)
         if (outcome === 'merged') merged++
         else if (outcome === 'below') below.push(diff.shard)
         else if (outcome !== 'known') {
@@ -184,7 +183,7 @@ export class Exchange {
           const unmerged = outcome === 'refused' ? refused : failed
           unmerged.add(topology.groupOf(diff.shard))
         }
-      }
+      })
       if (unsent.length === page.length) {
         throw new Error(`${peer.id} sends none of ${unsent.length} shards`)
       }
@@ -194,6 +193,18 @@ export class Exchange {
     await this.#offer(peer, below)
     const groupsBelow = new Set(below.map(shard => topology.groupOf(shard)))
     return { merged, bytes, failed, refused, unproven, below: groupsBelow, tooLarge }
+  }
+
+  /** Diffs may be megabytes in all. Small ones share a piece: a busy node has few turns. */
+  async #inPieces (diffs: readonly ShardDiff[], merge: (diff: ShardDiff) => void): Promise<void> {
+    const { limits, ports } = this.#context
+    const room = { maxBytes: limits.maxMergedAtOnceBytes, maxItems: limits.maxMergedAtOnce }
+    // The work on a floor grows with the shard, however small the diff is.
+    const roomOf = ({ update, floor, retired }: ShardDiff): number =>
+      floor === null && retired.length === 0 ? update.length : room.maxBytes
+    for (const { items } of packed(diffs, roomOf, room)) {
+      await turnsOf(ports).runAhead(() => items.forEach(diff => merge(diff)))
+    }
   }
 
   /** Waits for the store, as long as it does not fail. @returns whether it keeps up */

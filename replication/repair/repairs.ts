@@ -135,14 +135,15 @@ export class Repairs {
 
   /** Asks for batches again. Groups where that is not enough are left as differing. */
   async #resend (peer: string, work: RepairWork): Promise<void> {
-    const { membership, cache, limits, onEvent } = this.#context
+    const { membership, cache, limits, ports, onEvent } = this.#context
     const { client, inbox } = this.#parts
     const groups = [...work.missing]
     work.missing.clear()
     if (!membership.members.has(peer)) return
     const life = client.life(peer)
-    for (const group of groups) {
-      if (inbox.hasBuffered(peer, life.incarnation, group)) await this.#mergeBuffered(life, group)
+    const buffered = groups.filter(group => inbox.hasBuffered(peer, life.incarnation, group))
+    while (buffered.length > 0 && !this.#closed) {
+      await turnsOf(ports).runAhead(() => this.#mergeSome(life, buffered))
     }
     const ask: Array<[group: number, from: number]> = []
     let missed = 0
@@ -178,12 +179,20 @@ export class Repairs {
     if (batches > 0) onEvent({ type: 'gap-repaired', cache, node: peer, batches })
   }
 
-  /** Until one is not there or cannot be merged. They may be megabytes. */
-  async #mergeBuffered ({ id, incarnation }: NodeLife, group: number): Promise<void> {
-    const turns = turnsOf(this.#context.ports)
-    const mergeNext = (): boolean =>
-      !this.#closed && this.#parts.inbox.mergeBuffered(id, incarnation, group)
-    while (await turns.runAhead(mergeNext));
+  /**
+   * Merges one piece of the batches that came behind gaps: they may be megabytes.
+   * @param groups loses those whose next batch is not there, or cannot be merged
+   */
+  #mergeSome ({ id, incarnation }: NodeLife, groups: number[]): void {
+    const { maxMergedAtOnce, maxMergedAtOnceBytes } = this.#context.limits
+    const { inbox } = this.#parts
+    for (let batches = 0, bytes = 0; batches < maxMergedAtOnce && !this.#closed; batches++) {
+      const [group] = groups
+      if (group === undefined) return
+      bytes += inbox.bufferedBytes(id, incarnation, group)
+      if (batches > 0 && bytes > maxMergedAtOnceBytes) return
+      if (!inbox.mergeBuffered(id, incarnation, group)) groups.shift()
+    }
   }
 
   close (): void {

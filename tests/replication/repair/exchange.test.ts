@@ -60,7 +60,8 @@ test('an exchange closed half-way claims nothing that it did not fetch (SPEC R3)
   t.deepEqual(caughtUp, [1])
 })
 
-test('diffs are merged turn by turn, none once the exchange is closed (SPEC R3, B6)', async t => {
+/** Closes an exchange at the third of four diffs of this size. */
+async function merging (bytes: number) {
   const [merged, failed]: [number[], number[]] = [[], []]
   let turns = 0
   const isOver = { now: false }
@@ -69,7 +70,7 @@ test('diffs are merged turn by turn, none once the exchange is closed (SPEC R3, 
     if (!isOver.now) setImmediate(count)
   }
   const diff = {
-    update: new Uint8Array(),
+    update: new Uint8Array(bytes),
     known: encodeStateVector(new Map()),
     floor: null,
     retired: []
@@ -110,9 +111,18 @@ test('diffs are merged turn by turn, none once the exchange is closed (SPEC R3, 
   } as unknown as ExchangeParts)
   await exchange.exchange('b', [0, 1])
   isOver.now = true
+  return { merged, failed, turns }
+}
+
+test('diffs are merged turn by turn, none once the exchange is closed (SPEC R3, B6)', async t => {
+  const { merged, failed, turns } = await merging(limits.maxMergedAtOnceBytes)
   t.is(merged.length, 3)
   t.is(failed.length, 1, 'the group of the shard that was not merged')
   t.true(turns >= 2, `${turns} turns`)
+})
+
+test('small diffs share a turn: a busy node has few of them', async t => {
+  t.like(await merging(100), { merged: { length: 3 }, failed: { length: 1 }, turns: 0 })
 })
 
 test('all committed cursors are fetched, in answers of a bounded size (SPEC C3)', async t => {

@@ -2,6 +2,8 @@
 import test from 'ava'
 import { RemoteError, UnavailableError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
+import { intervals } from '../../../engine/timing.js'
+import { systemPorts } from '../../../node/system-ports.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { ReplicationEvent } from '../../../replication/events.js'
 import { Repairs, type RepairsParts } from '../../../replication/repair/repairs.js'
@@ -56,4 +58,36 @@ test('groups whose batches cannot come again are compared as a whole (SPEC R4)',
 test('nothing is asked of a peer that has left', async t => {
   const { exchanged, events } = await repairing(new UnavailableError('b has left'))
   t.deepEqual([exchanged, events], [[], []])
+})
+
+/** By turn of a busy event loop, how many of 40 batches of this size are merged behind a gap. */
+async function mergedByTurn (bytes: number): Promise<number[]> {
+  const counts: number[] = []
+  let [left, nowMs, isNewTurn] = [40, 0, true]
+  const repairs = new Repairs({
+    limits,
+    ports: { ...systemPorts, clock: { monotonicMs: () => nowMs += intervals.turnBudgetMs } },
+    membership: { members: new Map([['b', {}]]) }
+  } as unknown as CacheContext, {
+    client: { life: (id: string) => ({ id, incarnation: 7 }) },
+    inbox: {
+      hasBuffered: () => true,
+      bufferedBytes: () => bytes,
+      missing: () => ({ state: 'none' }),
+      mergeBuffered: () => {
+        counts.push(1 + (isNewTurn ? 0 : counts.pop() ?? 0))
+        isNewTurn = false
+        queueMicrotask(() => isNewTurn = true)
+        return --left > 0
+      }
+    }
+  } as unknown as RepairsParts)
+  await repairs.now('b', [0])
+  return counts
+}
+
+test('batches behind a gap are merged in pieces of a bounded size (SPEC B6)', async t => {
+  t.deepEqual(await mergedByTurn(1), [32, 8])
+  t.deepEqual(await mergedByTurn(limits.maxMergedAtOnceBytes / 16), [16, 16, 8])
+  t.is((await mergedByTurn(limits.maxDeltaBytes)).length, 40)
 })
