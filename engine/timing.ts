@@ -511,6 +511,8 @@ export const intervals = Object.freeze({
    * all. One that is always late has to notice a dead node as well.
    */
   hearingTries: 4,
+  /** Heartbeats that have waited for a whole interval, and are taken in as one piece of work. */
+  overdueBeatsAtOnce: 8,
   /**
    * How long the clock of a node that has left still counts: longer than a restart takes, or than
    * the network is away as a rule.

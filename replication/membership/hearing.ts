@@ -39,7 +39,8 @@ export interface HearingOptions {
 export class Hearing {
   readonly #options: HearingOptions
   readonly #turns: Turns
-  #waiting = 0
+  /** The work that waits, in its order, and since when on the monotonic clock. */
+  readonly #waiting = new Map<() => void, number>()
   /** How often the work that waited was dropped. */
   #drops = 0
   /** When the last heartbeat arrived, or the connection came back (goneByMs). */
@@ -122,16 +123,31 @@ export class Hearing {
 
   /** Does a piece of work at once, or in the first turn that has room for it, in their order. */
   take (work: () => void): void {
-    if (this.#waiting >= this.#options.maxWaiting) {
+    const { maxWaiting, ports: { clock }, onFailure } = this.#options
+    if (this.#waiting.size >= maxWaiting) {
       work()
       return
     }
-    this.#waiting++
     const drops = this.#drops
+    const once = (): void => {
+      if (this.#waiting.delete(once) && !this.#closed && drops === this.#drops) work()
+    }
+    this.#waiting.set(once, clock.monotonicMs())
     void this.#turns.run(() => {
-      this.#waiting--
-      if (!this.#closed && drops === this.#drops) work()
-    }).catch(this.#options.onFailure)
+      if (!this.#waiting.has(once)) return // it was overdue
+      once()
+      this.#takeOverdue()
+    }).catch(onFailure)
+  }
+
+  /** A busy node may have fewer turns than heartbeats come, and time for one in each. */
+  #takeOverdue (): void {
+    const { ports: { clock }, pace } = this.#options
+    let left = intervals.overdueBeatsAtOnce
+    for (const [once, sinceMs] of this.#waiting) {
+      if (left-- === 0 || clock.monotonicMs() - sinceMs < pace().heartbeatMs) return
+      once()
+    }
   }
 
   /**

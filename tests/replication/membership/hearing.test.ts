@@ -49,7 +49,7 @@ test('a late answer of the network vouches for no heartbeat that is unread (R19)
       timers: { ...timers, after: (delayMs, call) => timers.after(Math.max(100, delayMs), call) },
       clock: { ...clock, monotonicMs: () => clock.monotonicMs() + spentMs }
     },
-    pace: () => ({ heartbeatMs: 500, failureTimeoutMs: 3000 }),
+    pace: () => ({ heartbeatMs: 5000, failureTimeoutMs: 30_000 }), // nothing is overdue
     maxWaiting: 100,
     onFailure: error => t.fail(String(error))
   })
@@ -91,4 +91,34 @@ test('a process that stands still while it waits for the network asks anew (R15)
     await time.advance(10_000)
     t.deepEqual(told, [stops === 1], 'one that is always late judges in the end')
   }
+})
+
+test('a node with fewer turns than heartbeats does not fall ever further behind (B6)', async t => {
+  const time = new VirtualTime(1)
+  const { clock, timers } = time.ports('a')
+  let spentMs = 0
+  const hearing = new Hearing({
+    onWake: () => {},
+    transport: { flush: async () => {} },
+    ports: {
+      timers: { ...timers, after: (delayMs, call) => timers.after(Math.max(300, delayMs), call) },
+      clock: { ...clock, monotonicMs: () => clock.monotonicMs() + spentMs }
+    },
+    pace: () => ({ heartbeatMs: 500, failureTimeoutMs: 3000 }),
+    maxWaiting: 1000,
+    onFailure: error => t.fail(String(error))
+  })
+  const heard: number[] = []
+  let isJudged = false
+  for (let beat = 0; beat < 200; beat++) {
+    if (beat === 180) hearing.caughtUp(1000, () => isJudged = true)
+    hearing.take(() => {
+      heard.push(beat)
+      spentMs += intervals.turnBudgetMs
+    })
+    await time.advance(100)
+  }
+  t.true(heard.length >= 190, `${heard.length} of 200`)
+  t.deepEqual(heard, [...heard.keys()], 'each once, in their order')
+  t.true(isJudged, 'silence is judged meanwhile')
 })
