@@ -91,6 +91,7 @@ export class GroupMoves {
   /** Exchanges the groups that were cut off with each holder that was met again. */
   async #reunite (): Promise<void> {
     const { held, held: { reunions }, peers } = this.#parts
+    const grown = { groups: 0 }
     for (const [peer, awaited] of reunions.apart()) {
       if (this.#closed || !peers.has(peer)) continue // it has not been heard yet
       if (reunions.needsRoster(peer, awaited) && await this.#learnRoster(peer)) reunions.told(peer)
@@ -99,7 +100,7 @@ export class GroupMoves {
       const { contactLosses } = held
       const fetch = async (some: readonly number[]): Promise<number[]> => {
         const fetched: number[] = []
-        await this.#exchange(peer, some, group => fetched.push(group))
+        await this.#exchange(peer, some, group => fetched.push(group), grown)
         return fetched
       }
       const whole = await this.#whole(await fetch(groups), contactLosses, fetch)
@@ -314,10 +315,11 @@ export class GroupMoves {
   async #exchange (
     peer: string,
     groups: readonly number[],
-    fetched: (group: number, wasProven: boolean) => void
+    fetched: (group: number, wasProven: boolean) => void,
+    grown?: { groups: number }
   ): Promise<void> {
     const { exchange } = this.#parts
-    await fetchWhole(exchange, peer, groups, fetched, error => this.#failed(peer, error))
+    await fetchWhole(exchange, peer, groups, fetched, error => this.#failed(peer, error), grown)
   }
 
   /** From now on no group is given up here: the node is about to close. */

@@ -22,28 +22,31 @@ const MOST_GROWTH = 8
  * @param fetched as Exchange.exchange has it
  * @param onFailed hears of each piece that was not fetched whole. The others are, where the peer is
  *   still there and answers
+ * @param grown the size that pieces have reached, for fetches of the same groups from several peers
  */
 export async function fetchWhole (
   exchange: Pick<Exchange, 'exchange' | 'moving'>,
   peer: string,
   groups: readonly number[],
   fetched: (group: number, wasProven: boolean) => void,
-  onFailed: (error: Error) => void
+  onFailed: (error: Error) => void,
+  grown = { groups: 0 }
 ): Promise<void> {
   const { moving } = exchange
   const least = Math.max(LEAST_GROUPS, Math.ceil(groups.length / MOST_PIECES))
   for (const group of groups) moving.set(group, 'waits')
   const left = [...groups]
-  for (let size = least; left.length > 0;) {
+  for (let size = Math.max(least, grown.groups); left.length > 0;) {
     const some = left.splice(0, size)
     for (const group of some) moving.set(group, 'is fetched')
     const outcome = await exchange.exchange(peer, some, fetched).catch(asError)
     for (const group of some) moving.delete(group)
     if (typeof outcome === 'number') {
       const growth = Math.min(MOST_GROWTH, 1 / outcome)
-      size = Math.max(least, Math.floor(size * growth))
+      size = grown.groups = Math.max(least, Math.floor(some.length * growth))
       continue
     }
+    grown.groups = 0
     onFailed(outcome)
     if (isOutOfReach(outcome) || outcome instanceof TimeoutError) break // each piece would wait
     size = least

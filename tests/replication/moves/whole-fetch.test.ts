@@ -4,7 +4,7 @@ import { UnavailableError } from '../../../engine/errors.js'
 import { fetchWhole } from '../../../replication/moves/whole-fetch.js'
 
 /** Fetches 30 groups; the exchange of the piece with group 8 fails with this. */
-async function fetching (failure: Error | null, answers = 1) {
+async function fetching (failure: Error | null, answers = 1, grown = { groups: 0 }) {
   const moving = new Map<number, 'waits' | 'is fetched'>()
   const seen: string[] = []
   const errors: Error[] = []
@@ -17,7 +17,7 @@ async function fetching (failure: Error | null, answers = 1) {
     if (failure !== null && some.includes(8)) throw failure
     return answers
   }
-  await fetchWhole({ exchange, moving }, 'b', groups, () => {}, error => errors.push(error))
+  await fetchWhole({ exchange, moving }, 'b', groups, () => {}, error => errors.push(error), grown)
   return { seen, errors, left: moving.size }
 }
 
@@ -43,4 +43,12 @@ test('pieces grow until they fill an answer', async t => {
   t.deepEqual(await sizes(0), [8, 22])
   t.deepEqual(await sizes(0.5), [8, 16, 6])
   t.deepEqual(await sizes(9), [8, 8, 8, 6])
+})
+
+test('the next peer is asked in one piece only where the last one had little', async t => {
+  for (const [answers, pieces] of [[0, 1], [9, 4]] as const) {
+    const grown = { groups: 0 }
+    await fetching(null, answers, grown)
+    t.is((await fetching(null, answers, grown)).seen.length, pieces)
+  }
 })
