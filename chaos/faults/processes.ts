@@ -104,6 +104,7 @@ export const processFaults: readonly Fault[] = [
     run: async arena => {
       const name = anyNode(arena)
       arena.cluster.programs.burden(name, 500)
+      await arena.cluster.programs.obeyed(name)
       await arena.sleep(4000)
       arena.cluster.programs.burden(name, 0)
     }

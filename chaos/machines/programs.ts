@@ -1,6 +1,6 @@
 /** The faults that happen inside the process of a node: orders to its afflictions.ts. */
 import type { FaultStep } from './fault-step.js'
-import type { MillpondProcess } from './millpond.js'
+import { answerOf, type MillpondProcess } from './millpond.js'
 
 export interface ProgramsParts {
   /** Undefined where the node does not run: it is left alone then. */
@@ -37,6 +37,12 @@ export class Programs {
   burden (name: string, mebibytes: number): void {
     this.#parts.onFault(`${name} needs ${mebibytes} MiB more`, mebibytes === 0 ? 'mend' : 'harm')
     this.#afflict(name, `burden ${mebibytes}`)
+  }
+
+  /** Resolves when a node has carried out all orders so far: memory may take seconds to get. */
+  async obeyed (name: string): Promise<void> {
+    const node = this.#parts.processOf(name)
+    if (node !== undefined) await answerOf(node, 'timers')
   }
 
   #afflict (name: string, line: string): void {
