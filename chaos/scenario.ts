@@ -89,7 +89,7 @@ export interface Verdict {
 }
 
 /** Records per second that consumer groups read beside a crew: both fall behind. */
-const GROUP_RATES = [2000, 200]
+const GROUP_RATES = [1000, 200]
 /** So much of the history is in memory at a time. */
 const CHAPTER_MS = 90_000
 /** With fewer calls the cluster was away nearly all the time, and the verdict shows nothing. */

@@ -37,18 +37,18 @@ export interface ChapterOptions {
 const LOOPS: ReadonlyArray<
   readonly [kind: WritesPlan['kind'], loops: number, pauseMs: number, keys: number]
 > = [
-  ['inserts', 2, 200, 0],
-  ['registers', 2, 60, 40],
-  ['revive', 1, 60, 20],
-  ['pieces', 2, 40, 0],
-  ['hot', 1, 60, 0],
-  ['counters', 2, 60, 200],
-  ['sets', 1, 120, 10],
-  ['bounds', 1, 60, 10],
-  ['sequenced', 1, 60, 10],
-  ['indexed', 1, 60, 40],
-  ['expiring', 1, 300, 0],
-  ['reads', 1, 150, 0]
+  ['inserts', 2, 600, 0],
+  ['registers', 2, 180, 40],
+  ['revive', 1, 180, 20],
+  ['pieces', 2, 120, 0],
+  ['hot', 1, 180, 0],
+  ['counters', 2, 180, 200],
+  ['sets', 1, 360, 10],
+  ['bounds', 1, 180, 10],
+  ['sequenced', 1, 180, 10],
+  ['indexed', 1, 180, 40],
+  ['expiring', 1, 900, 0],
+  ['reads', 1, 450, 0]
 ]
 const CACHE = 'c'
 export const WRITE_TIMEOUT_MS = 8000

@@ -16,9 +16,12 @@ import type { CrewOrders, CrewTally, CrewVerdict } from './crew-process.js'
 const FILE = fileOf('../crew/crew-process.js')
 /** Memory that could be freed is, before a process of the crew has taken a gibibyte. */
 const HEAP_MEBIBYTES = 768
-/** The calls of a burst live for a second: in a small young generation each is copied twice. */
+/**
+ * The calls of a burst live for a second. In a small young generation each is copied twice, and a
+ * small old one is full of them every few seconds.
+ */
 const V8_FLAGS = [`--max-old-space-size=${HEAP_MEBIBYTES}`, '--min-semi-space-size=32',
-  '--max-semi-space-size=32']
+  '--max-semi-space-size=32', '--heap-growing-percent=300']
 
 export interface CrewOptions extends Omit<CrewOrders, 'name'> {
   readonly members: number

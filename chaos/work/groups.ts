@@ -15,8 +15,10 @@ import { problemsOf, type Problem } from './problem.js'
 import { ShownRecords, stateOf } from './shown.js'
 
 const FILE = fileOf('../work/group-process.js')
-/** How long a consumer lives, at least and at most. */
+/** How long a consumer lives, at least and at most ... */
 const LIFE_MS = [5000, 30_000] as const
+/** ... times the number of its life, up to this one: a start takes seconds of a processor. */
+const LONGEST_LIFE = 4
 /** A group that was slow catches up at this rate. */
 const FAST_PER_SECOND = 20_000
 /**
@@ -72,8 +74,8 @@ export class Groups {
     const random = this.#options.random.fork(group)
     for (let life = 1; !this.#ending.signal.aborted; life++) {
       const consumer = this.#start(group, `${group}-${life}`, ratePerSecond)
-      await sleep(random.between(...LIFE_MS), undefined, { signal: this.#ending.signal })
-        .catch(() => {})
+      const lifeMs = random.between(...LIFE_MS) * Math.min(life, LONGEST_LIFE)
+      await sleep(lifeMs, undefined, { signal: this.#ending.signal }).catch(() => {})
       // One that starts on the other side of a cut may go back (docs/reliability.md).
       while (this.#options.isApart() && !this.#ending.signal.aborted) await sleep(LOOK_MS)
       await consumer.kill() // the next one writes into the same file

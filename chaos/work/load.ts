@@ -31,6 +31,8 @@ const NEW_EVERY = 10
 /** Every call has its own bound, which is far below. */
 const ENDED_MS = 120_000
 const PAUSE_MS = 4
+/** Writers that hardly pause would take all the time that a crew leaves to the nodes. */
+const PAUSE_BESIDE_CREW_MS = 400
 /** Between two reads, and between two writes that wait for every holder. */
 const LONG_PAUSE_MS = 20
 /** Records that change, and whose writes wait for every holder. */
@@ -107,7 +109,7 @@ export class Load {
   }
 
   async #write (writer: number): Promise<void> {
-    const { chance } = this.#options
+    const { chance, isBesideCrew } = this.#options
     const cache = this.#cacheOf(writer)
     for (let i = 0; !this.#isOver; i++) {
       const kind = Math.floor(chance.fraction() * 3)
@@ -116,7 +118,7 @@ export class Load {
       if (kind === 2) {
         this.#trace(cache, `s${writer % 4}.${this.#turn(SET_FOR_MS)}`, `e${writer}.${i}`)
       }
-      await this.#pause(chance.fraction() * PAUSE_MS)
+      await this.#pause(chance.fraction() * (isBesideCrew ? PAUSE_BESIDE_CREW_MS : PAUSE_MS))
     }
   }
 
