@@ -37,8 +37,10 @@ export async function fetchWhole (
   for (const group of groups) moving.set(group, 'waits')
   const left = [...groups]
   for (let size = Math.max(least, grown.groups); left.length > 0;) {
+    // This peer may have much more than the last one: no write is to wait for all of it.
+    const isGuess = left.length === groups.length && size > least
     const some = left.splice(0, size)
-    for (const group of some) moving.set(group, 'is fetched')
+    for (const group of some) moving.set(group, isGuess ? 'waits' : 'is fetched')
     const outcome = await exchange.exchange(peer, some, fetched).catch(asError)
     for (const group of some) moving.delete(group)
     if (typeof outcome === 'number') {

@@ -46,9 +46,13 @@ test('pieces grow until they fill an answer', async t => {
 })
 
 test('the next peer is asked in one piece only where the last one had little', async t => {
-  for (const [answers, pieces] of [[0, 1], [9, 4]] as const) {
-    const grown = { groups: 0 }
-    await fetching(null, answers, grown)
-    t.is((await fetching(null, answers, grown)).seen.length, pieces)
-  }
+  const [much, little] = [{ groups: 0 }, { groups: 0 }]
+  await fetching(null, 9, much)
+  t.is((await fetching(null, 9, much)).seen.length, 4)
+  await fetching(null, 0, little)
+  const moving = new Map<number, 'waits' | 'is fetched'>()
+  const marks: string[] = []
+  const exchange = async (): Promise<number> => marks.push([...new Set(moving.values())].join())
+  await fetchWhole({ exchange, moving }, 'c', [...Array(30).keys()], () => {}, () => {}, little)
+  t.deepEqual(marks, ['waits'], 'a write that waits still has its group repaired')
 })
