@@ -13,7 +13,7 @@ import { peakMebibytes } from './machines/usage.js'
 import type { Scope } from './scope.js'
 import { Crew } from './crew/crew.js'
 import type { CrewVerdict } from './crew/crew-process.js'
-import { Evidence, tellsOfTrouble } from './work/evidence.js'
+import { Evidence, troublesIn } from './work/evidence.js'
 import { Groups, type GroupFigures } from './work/groups.js'
 import { Load } from './work/load.js'
 import { Neighbour, OTHER_CACHES } from './work/neighbour.js'
@@ -81,8 +81,14 @@ export interface Verdict {
   readonly rests: readonly number[]
   /** All records that there were in the end. */
   readonly records: number
-  /** Pairs of replicas of a shard whose canonical encodings were compared in the end. */
+  /** Pairs of replicas of a shard in the end ... */
+  readonly pairedShards: number
+  /** ... and those with equal floors and state vectors: their encodings were compared. */
   readonly comparedShards: number
+  /** Committed cursors that were held against what they were after an earlier fault. */
+  readonly comparedCursors: number
+  /** Nodes that ended before others had all of their placement groups (SPEC R23). */
+  readonly lateHandOvers: number
   readonly samples: readonly LoadSample[]
   readonly groups: readonly GroupFigures[]
   readonly crew: ReadonlyArray<Omit<CrewVerdict, 'problems'>>
@@ -130,12 +136,13 @@ export async function judge (
   })
   const { truth } = load
   const evidence = new Evidence(cluster.folder, () => truth.nowMs)
+  truth.log.onLine = line => evidence.noteCall(line)
   cluster.onFault = (what, step) => {
     truth.note(what, step)
     evidence.note('fault', what)
   }
   cluster.onLog = (who, text) => {
-    if (tellsOfTrouble(text)) truth.told()
+    for (const event of troublesIn(text)) truth.told(who, event)
     evidence.note(who, text)
   }
   const problems: Problem[] = []
@@ -217,6 +224,10 @@ export async function judge (
   const refused = [...errors.keys()].filter(code => !excused.includes(code))
   const found: ReadonlyArray<readonly [isWrong: boolean, problem: Problem]> = [
     [refused.length > 0, { check: 'always', what: `calls were refused as ${refused.join()}` }],
+    [refusesNothing && truth.lateHandOvers > 0, {
+      check: 'eventually',
+      what: 'a node ended before it had handed over'
+    }],
     [settledMs !== null && settledMs > MOST_SETTLING_MS, {
       check: 'eventually',
       what: `replicas were the same only ${settledMs} ms after the last call`
@@ -253,7 +264,10 @@ export async function judge (
     settledMs,
     records,
     rests: truth.rests,
+    pairedShards: load.pairedShards,
     comparedShards: load.comparedShards,
+    comparedCursors: truth.cursors.compared,
+    lateHandOvers: truth.lateHandOvers,
     samples: timeline.samples,
     groups: groupFigures,
     crew: crewVerdicts.map(({ problems: _, ...figures }) => figures)

@@ -31,11 +31,15 @@ export interface FinalRecords {
 
 export interface BurstsVerdict {
   readonly problems: readonly string[]
+  /** Reads that did not show the last acknowledged write of a record. */
+  readonly missed: number
   /** Acknowledged writes that are gone, and whose level allowed that; by level. */
   readonly allowedLosses: Readonly<Record<string, number>>
 }
 
 const PLACE = 'firehose'
+/** No holder answers for so long without a write that two had: the longest cut takes 17 s. */
+const MOST_MISSED_MS = 60_000
 
 /** @param name the keys of the records begin with it */
 export async function judgeBursts (
@@ -45,6 +49,14 @@ export async function judgeBursts (
 ): Promise<BurstsVerdict> {
   const model = new Model()
   model.losses = losses.map(loss => ({ ...loss, place: PLACE }))
+  const isGuaranteed = (burst: Burst, record: number): boolean =>
+    model.isGuaranteed({
+      ...burst,
+      place: PLACE,
+      needed: demandOf(burst.concern, replicas).replicas,
+      outcome: 'acked',
+      ackedMs: ackedMsOf(burst, record)
+    })
   const problems: string[] = []
   const allowedLosses: Record<string, number> = {}
   /** The records that no call accounts for so far, in words. */
@@ -55,13 +67,13 @@ export async function judgeBursts (
       if (fields !== undefined) unexplained.set(key, `${key} is ${JSON.stringify(fields)}`)
     }
   }
-  for await (const { block, round, concern, submittedMs, answers } of bursts) {
-    const call = {
-      place: PLACE,
-      concern,
-      needed: demandOf(concern, replicas).replicas,
-      submittedMs
-    }
+  const reads = new MissedReads(
+    name,
+    (burst, record) => demandOf(burst.concern, replicas).replicas > 1 && isGuaranteed(burst, record)
+  )
+  for await (const burst of bursts) {
+    const { block, round, concern, submittedMs, answers } = burst
+    problems.push(...reads.judge(burst))
     for (const [record, answer] of answers.entries()) {
       const fields = blocks[block]?.[record]
       const shown = roundOf(fields)
@@ -69,9 +81,9 @@ export async function judgeBursts (
       const key = keyOf(name, block, record)
       if (shown === round && fields?.['record'] === record) unexplained.delete(key)
       if (shown === round || answer === 'unknown') continue
-      const ackedMs = submittedMs + answer
+      const ackedMs = ackedMsOf(burst, record)
       const level = textOf(concern)
-      if (model.isGuaranteed({ ...call, outcome: 'acked', ackedMs })) {
+      if (isGuaranteed(burst, record)) {
         problems.push(
           `${key} is stale: it shows round ${shown}; round ${round} (concern ${level}) was ` +
             `submitted at ${submittedMs.toFixed(1)}, and acked at ${ackedMs.toFixed(1)}`
@@ -80,7 +92,43 @@ export async function judgeBursts (
     }
   }
   for (const what of unexplained.values()) problems.push(`${what}, which no call may have written`)
-  return { problems, allowedLosses }
+  return { problems, allowedLosses, missed: reads.count }
+}
+
+/** The reads before bursts that missed a write, though it may be there in the end. */
+class MissedReads {
+  count = 0
+  readonly #name: string
+  readonly #isDue: (burst: Burst, record: number) => boolean
+  /** By block and record, the last burst that was acknowledged and is no mistake yet. */
+  readonly #acked: Array<Array<Burst | undefined>> = []
+
+  /** @param isDue whether some holder that runs has this write, whatever was done to the others */
+  constructor (name: string, isDue: (burst: Burst, record: number) => boolean) {
+    this.#name = name
+    this.#isDue = isDue
+  }
+
+  /** Takes the bursts in their order. @returns the mistakes, in words */
+  *judge (burst: Burst): Generator<string> {
+    const acked = this.#acked[burst.block] ??= []
+    for (const [record, answer] of burst.answers.entries()) {
+      if (typeof answer === 'number') acked[record] = burst
+      if (answer !== 'left out') continue
+      this.count++
+      const last = acked[record]
+      if (last === undefined) continue
+      const ageMs = Math.round(burst.submittedMs - ackedMsOf(last, record))
+      if (ageMs <= MOST_MISSED_MS || !this.#isDue(last, record)) continue
+      acked[record] = undefined
+      yield `${keyOf(this.#name, burst.block, record)} was read without round ${last.round} ` +
+        `(concern ${textOf(last.concern)}), ${ageMs} ms after that was acknowledged`
+    }
+  }
+}
+
+function ackedMsOf ({ submittedMs, answers }: Burst, record: number): number {
+  return submittedMs + Number(answers[record])
 }
 
 export function keyOf (name: string, block: number, record: number): string {

@@ -183,7 +183,7 @@ class CrewMember {
     while (blocks.length < BLOCKS) {
       blocks.push(await cache.getMany(keysOfBlock(name, blocks.length)))
     }
-    const { problems, allowedLosses } = await judgeBursts(name, this.#history.readBursts(), {
+    const { problems, ...figures } = await judgeBursts(name, this.#history.readBursts(), {
       blocks,
       losses,
       replicas
@@ -192,7 +192,7 @@ class CrewMember {
       problems: [this.#problems, firehose.problems, problems].flatMap(some =>
         some.slice(0, MOST_PROBLEMS)
       ),
-      allowedLosses,
+      ...figures,
       calls: this.#calls + firehose.calls,
       readBack: firehose.readBack,
       chapters: this.#history.chapters,

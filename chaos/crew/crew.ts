@@ -90,7 +90,15 @@ export class Crew {
         ) as CrewVerdict
       } catch (error) {
         const problems = [`nobody judged what it wrote: ${messageOf(error)}`]
-        return { problems, allowedLosses: {}, calls: 0, readBack: 0, chapters: 0, peakMebibytes: 0 }
+        return {
+          problems,
+          allowedLosses: {},
+          calls: 0,
+          readBack: 0,
+          missed: 0,
+          chapters: 0,
+          peakMebibytes: 0
+        }
       }
     })
     this.#tell(losses)

@@ -12,6 +12,8 @@ import { anyNode, type Fault } from './fault.js'
 /** The status of a node that could not start. */
 const REFUSED = 'ended with 2 '
 const COMMIT_FAILED = 'store-commit-failed'
+/** Together they are more than a small disk holds. */
+const BALLAST = { records: 500, chars: 200_000 }
 
 export const diskFaults: readonly Fault[] = [
   {
@@ -28,11 +30,15 @@ export const diskFaults: readonly Fault[] = [
     name: 'disk-full',
     shows: 'a node whose disk was full for a while stores again, and nothing is lost',
     run: async arena => {
-      const { cluster, sleep } = arena
+      const { cluster, sleep, truth } = arena
       const name = smallDisk(cluster)
       if (name === undefined) return false
+      const told = cluster.eventsOf(name, COMMIT_FAILED)
       await cluster.disks.fill(name)
-      await sleep(4000) // SQLite goes on for a while, in pages that it had freed
+      const ballast = await useUpPages(arena, () => cluster.eventsOf(name, COMMIT_FAILED) > told)
+      await sleep(3000)
+      isTold(arena, name, told)
+      await Promise.all(ballast.map(key => truth.outcomeOf(cluster.cache.delete(key))))
       await cluster.disks.empty(name)
       return true
     }
@@ -119,6 +125,24 @@ export const diskFaults: readonly Fault[] = [
     }
   }
 ]
+
+/**
+ * SQLite goes on for long in pages that it had freed: large records are written until it does not.
+ * @returns their keys
+ */
+async function useUpPages (
+  { cluster, truth, sleep }: Arena,
+  isFull: () => boolean
+): Promise<string[]> {
+  const keys: string[] = []
+  while (!isFull() && keys.length < BALLAST.records) {
+    const key = `ballast${keys.length}`
+    keys.push(key)
+    await truth.outcomeOf(cluster.cache.put(key, { text: 'b'.repeat(BALLAST.chars) }))
+    await sleep(50)
+  }
+  return keys
+}
 
 /** A node that runs and has a disk of its own. */
 function smallDisk ({ options: { smallDisks = [] }, nodes }: Cluster): string | undefined {

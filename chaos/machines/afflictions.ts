@@ -10,6 +10,7 @@
  *   burden 500      the program keeps 500 MiB more, until it is told another number
  *   timers          answered: the timers and handles that keep the process alive
  *   heap            answered: the bytes of the heap and of buffers that a whole collection leaves
+ *   cursors         answered: how far each committed cursor is (chaos/work/cursor-watch.ts)
  *   encodings       answered: per shard, floor and state vector, a digest of its canonical encoding
  *                   (SPEC E2). Each replica drops tombstones and retires lives in its own time
  */
@@ -17,7 +18,9 @@ import { createInterface } from 'node:readline'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { digest64 } from '../../engine/base/hash.js'
-import { encodeStateVector } from '../../engine/base/state-vector.js'
+import { encodeStateVector, join } from '../../engine/base/state-vector.js'
+import { decodeCursor, entriesBelow } from '../../engine/cursor.js'
+import { limits } from '../../engine/limits.js'
 import { encodeFloor } from '../../engine/garbage/floor.js'
 import { patch } from '../../sim/patch.js'
 import { heldShard } from '../../sim/checkers/shard-contents.js'
@@ -74,6 +77,14 @@ function encodings (): Record<string, string> {
   return digests
 }
 
+function cursors (): Record<string, [generation: number, entries: number]> {
+  const committed = [...shardSets].flatMap(set => set.cursors.of([...set.topology.allShards()]))
+  return Object.fromEntries(committed.map(([shard, group, bytes]) => {
+    const { generation, seen, retired } = decodeCursor(bytes, shard, limits)
+    return [`${group} in shard ${shard}`, [generation, entriesBelow(join(seen, retired))]]
+  }))
+}
+
 function liveBytes (): number {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as () => void
@@ -99,6 +110,7 @@ orders.on('line', line => {
   if (what === 'suspend') suspendedMs += Number(number)
   if (what === 'timers') answer(what, process.getActiveResourcesInfo().length)
   if (what === 'heap') answer(what, liveBytes())
+  if (what === 'cursors') answer(what, cursors())
   if (what === 'encodings') answer(what, encodings())
   if (what === 'burden') {
     burden.length = 0

@@ -6,6 +6,8 @@ export interface FaultSummary {
   readonly times: number
   /** From its beginning until the first trouble in the log of a node; null where there is none. */
   readonly slowestToldMs: number | null
+  /** The events that were the first, each with its node. */
+  readonly toldAs: readonly string[]
   /**
    * From the moment from which nothing stood in the way until no node lacked anything, or until the
    * next fault began ...
@@ -19,12 +21,16 @@ export interface FaultSummary {
 
 export interface Summary extends Omit<Verdict, 'samples'> {
   readonly faultKinds: readonly FaultSummary[]
+  /** Calls that failed outside all faults and recoveries, by code. */
+  readonly failedBetween: Readonly<Record<string, number>>
   /**
    * Writes that were acknowledged, per second, over all the time and over that without faults in
    * which calls were refused. A fault that only holds calls up counts.
    */
   readonly writtenPerSecond: number
   readonly writtenPerQuietSecond: number
+  /** How long the latter time was. */
+  readonly quietMs: number
   /** How long 99 of 100 writes of a crew took then: the median of the samples. */
   readonly p99QuietMs: number
   /** Acknowledged writes of firehoses that are gone, and whose level allowed that; by level. */
@@ -45,6 +51,7 @@ export function summaryOf ({ samples, ...verdict }: Verdict): Summary {
       kind,
       fromMs,
       until,
+      toldAs: span.toldAs,
       toldMs: toldMs === undefined ? null : toldMs - fromMs,
       recoveryMs: Math.round((isOvertaken ? nextMs : whole.askedMs) - mendMs),
       isOvertaken,
@@ -56,10 +63,10 @@ export function summaryOf ({ samples, ...verdict }: Verdict): Summary {
   const refusing = lived.filter(({ failed }) =>
     Object.keys(failed).some(code => !LATE.includes(code))
   )
-  const isQuiet = ({ atMs }: Samples[number]): boolean =>
-    !refusing.some(({ fromMs, until }) => atMs >= fromMs && atMs <= until)
+  const isOutside = (faults: typeof lived) => ({ atMs }: Samples[number]): boolean =>
+    !faults.some(({ fromMs, until }) => atMs >= fromMs && atMs <= until)
   const written = samples.filter(({ atMs }) => atMs <= verdict.writtenMs)
-  const quiet = written.filter(isQuiet)
+  const quiet = written.filter(isOutside(refusing))
   return {
     ...verdict,
     faultKinds: kinds.map((kind): FaultSummary => {
@@ -69,12 +76,15 @@ export function summaryOf ({ samples, ...verdict }: Verdict): Summary {
         kind,
         times: ofKind.length,
         slowestToldMs: slowest(ofKind.map(({ toldMs }) => toldMs)),
+        toldAs: [...new Set(ofKind.flatMap(({ toldAs }) => toldAs ?? []))],
         slowestRecoveryMs: worst.recoveryMs,
         isOvertaken: worst.isOvertaken,
         failed: added(ofKind.map(({ failed }) => failed))
       }
     }),
     allowedLosses: added(verdict.crew.map(({ allowedLosses }) => allowedLosses)),
+    failedBetween: failedIn(samples.filter(isOutside(lived))),
+    quietMs: msOf(quiet),
     writtenPerSecond: rateOf(written),
     writtenPerQuietSecond: rateOf(quiet),
     p99QuietMs: quiet.map(({ p99Ms }) => p99Ms).sort((a, b) => a - b)[quiet.length >> 1] ?? 0
@@ -98,8 +108,11 @@ function added (counts: ReadonlyArray<Readonly<Record<string, number>>>): Record
   return sums
 }
 
+function msOf (samples: Samples): number {
+  return samples.reduce((sum, { forMs }) => sum + forMs, 0)
+}
+
 function rateOf (samples: Samples): number {
-  const ms = samples.reduce((sum, { forMs }) => sum + forMs, 0)
   const written = samples.reduce((sum, sample) => sum + sample.written, 0)
-  return Math.round(written * 1000 / Math.max(1, ms))
+  return Math.round(written * 1000 / Math.max(1, msOf(samples)))
 }

@@ -12,22 +12,32 @@ export function reportText (summary: Summary): string {
     ...problems.slice(0, MOST_PROBLEMS).map(({ check, what }) => `  ${check}: ${what}`),
     ...problems.length > MOST_PROBLEMS ? [`  and ${problems.length - MOST_PROBLEMS} more`] : [],
     `  ${calls} calls; writes acknowledged per second: ${summary.writtenPerSecond}, and ` +
-    `${summary.writtenPerQuietSecond} while no fault refused any${
+    `${summary.writtenPerQuietSecond} in the ${Math.round(summary.quietMs / 1000)} s ` +
+    `in which no fault refused any${
       summary.p99QuietMs === 0 ? '' : ` (median of p99s: ${summary.p99QuietMs} ms)`
     }`,
     `  ${summary.judgedReads} records were read while they changed, and judged by their age`,
     `  calls that failed: ${counted(errors)}`,
+    ...faultKinds.length === 0 ? [] : [
+      `  of these, outside faults and recoveries: ${counted(summary.failedBetween)}`
+    ],
+    ...summary.lateHandOvers === 0 ? [] : [
+      `  ${summary.lateHandOvers} nodes ended before they had handed over (drain-ended)`
+    ],
     `  all replicas were the same ${
       after(settledMs)
     } the last call, with ${summary.records} records`,
-    `  ${summary.comparedShards} pairs of replicas were compared by their encodings`,
+    `  ${summary.comparedShards} of ${summary.pairedShards} pairs of replicas ` +
+    'had dropped the same, and were compared by their encodings',
+    `  ${summary.comparedCursors} committed cursors were held against earlier ones`,
     ...rests.length === 0 ? [] : [
       `  in ${rests.length} rests between faults they were the same after ${
         Math.max(...rests)
       } ms at most`
     ],
-    ...crew.map(({ calls: ofOne, readBack, peakMebibytes }) =>
-      `  a writing process: ${ofOne} calls, ${readBack} read back, ${peakMebibytes} MiB at most`
+    ...crew.map(({ calls: ofOne, readBack, missed, peakMebibytes }) =>
+      `  a writing process: ${ofOne} calls, ${readBack} read back, ` +
+      `${missed} reads that missed a write, ${peakMebibytes} MiB at most`
     ),
     ...crew.length === 0 ? [] : [
       `  writes of the firehoses that were lost as their level allows: ${
@@ -38,15 +48,16 @@ export function reportText (summary: Summary): string {
       `  consumer group ${group}: ${shown} changes under faults, ${resets} shards began anew`
     ),
     ...faultKinds.length === 0 ? [] : [
-      "  per kind of fault, at most: first trouble in a node's log, all as before once mended, " +
-      'and calls that failed meanwhile'
+      `  ${faultKinds.length} kinds of faults; for each, at most: first trouble in a node's log, ` +
+      'all nodes ready once mended, and calls that failed meanwhile'
     ],
-    ...faultKinds.map(({ kind, times, slowestToldMs, slowestRecoveryMs, isOvertaken, failed }) =>
+    ...faultKinds.map(({ kind, times, slowestToldMs, slowestRecoveryMs, isOvertaken, ...fault }) =>
       [
         `  ${kind.padEnd(22)} ${String(times).padStart(3)} times`,
         (slowestToldMs === null ? 'not told' : `${slowestToldMs} ms`).padStart(9),
         `${isOvertaken ? '>' : ''}${slowestRecoveryMs} ms`.padStart(9),
-        ` ${counted(failed)}`
+        ` ${counted(fault.failed)}`,
+        ...fault.toldAs.map(what => `(${what})`)
       ].join(' ')
     ),
     ...summary.impossible.map(kind => `  ${kind.padEnd(22)} cannot be done on this machine`),

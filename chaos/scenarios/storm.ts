@@ -7,7 +7,9 @@ import { FAULTS } from '../faults/faults.js'
 import type { Fault } from '../faults/fault.js'
 import { undoFaults } from '../faults/undo.js'
 import type { ClusterOptions } from '../machines/cluster.js'
+import { answerOf } from '../machines/millpond.js'
 import type { Arena, Scenario } from '../scenario.js'
+import type { NodeCursors } from '../work/cursor-watch.js'
 
 const TIMES_ALONE = 2
 /** From the end of a fault: a node that it has started is ready by then, and has fetched. */
@@ -107,7 +109,8 @@ export const alone: readonly Scenario[] = FAULTS.map(fault => ({
 }))
 
 /** Waits until no node lacks anything, and judges how long after the last fault that was. */
-async function whole ({ cluster, truth, sleep, expect }: Arena): Promise<void> {
+async function whole (arena: Arena): Promise<void> {
+  const { cluster, truth, sleep, expect } = arena
   const { kind = 'the start', toMs = truth.nowMs } = truth.spans.at(-1) ?? {}
   const untilMs = truth.nowMs + WHOLE_MS
   let last = { lacks: '', atMs: toMs }
@@ -123,7 +126,23 @@ async function whole ({ cluster, truth, sleep, expect }: Arena): Promise<void> {
       `${last.atMs - toMs} ms after it ${last.lacks}`,
     'eventually'
   )
+  if (truth.nowMs < untilMs) await judgeCursors(arena, `after ${kind}, at ${truth.nowMs}`)
   await sleep(NOTED_MS)
+}
+
+async function judgeCursors ({ cluster, truth, expect }: Arena, when: string): Promise<void> {
+  try {
+    const told = await Promise.all(
+      [...cluster.nodes.values()].map(node => answerOf(node, 'cursors'))
+    )
+    const back = truth.cursors.look(told as NodeCursors[])
+    expect(
+      back.length === 0,
+      `no committed cursor goes back ${when}; ${back.length} did: ${back[0]}`
+    )
+  } catch (error) {
+    expect(false, `nodes tell their cursors ${when}; ${messageOf(error)}`, 'eventually')
+  }
 }
 
 /**

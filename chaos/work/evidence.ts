@@ -7,12 +7,15 @@ import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 
 const LOG = 'events.log'
+const CALLS = 'calls.log'
+const CALLS_PER_WRITE = 1000
 /** Nodes log the ends of troubles as warnings too (node/observe/logger.ts). */
 const GOOD_NEWS = /"connected":true|"msg":"[a-z]+-(?:allowed|agrees|held|recovered)"/
 
 export class Evidence {
   readonly #folder: string
   readonly #nowMs: () => number
+  readonly #calls: string[] = []
 
   /** @param folder has the stores of the nodes, and the history of writers and consumers */
   constructor (folder: string, nowMs: () => number) {
@@ -23,8 +26,19 @@ export class Evidence {
 
   note (who: string, text: string): void {
     const lines = text.trimEnd().split('\n').map(line => `${this.#nowMs()} ${who}: ${line}\n`)
+    this.#append(LOG, lines)
+  }
+
+  /** Writes down a line of the log of calls (call-log.ts). */
+  noteCall (line: string): void {
+    if (this.#calls.push(`${line}\n`) === CALLS_PER_WRITE) {
+      this.#append(CALLS, this.#calls.splice(0))
+    }
+  }
+
+  #append (file: string, lines: readonly string[]): void {
     try {
-      appendFileSync(join(this.#folder, LOG), lines.join(''))
+      appendFileSync(join(this.#folder, file), lines.join(''))
     } catch {
       // Connections still end when the folder is gone.
     }
@@ -44,12 +58,14 @@ export class Evidence {
     const evidence = join(folder, 'evidence')
     await rm(evidence, { recursive: true, force: true }) // of an earlier run
     if (!isBroken) return
+    this.#append(CALLS, this.#calls.splice(0))
     await cp(this.#folder, evidence, { recursive: true })
     for (const [node, disk] of disks) await cp(disk, join(evidence, node), { recursive: true })
   }
 }
 
-/** @param text lines of the log of a node */
-export function tellsOfTrouble (text: string): boolean {
-  return text.split('\n').some(line => line.includes('"level":') && !GOOD_NEWS.test(line))
+/** The events that tell of troubles. @param text lines of the log of a node */
+export function troublesIn (text: string): string[] {
+  return text.split('\n').filter(line => !GOOD_NEWS.test(line))
+    .flatMap(line => /"msg":"([^"]*)"/.exec(line)?.[1] ?? [])
 }

@@ -60,7 +60,8 @@ export class Load {
   settledMs: number | undefined
   /** How many records there are in the end; set by the verdict. */
   records = 0
-  /** Pairs of replicas of a shard that could be compared (SPEC E2). */
+  /** Pairs of replicas of a shard, and those of them that could be compared (SPEC E2). */
+  pairedShards = 0
   comparedShards = 0
   readonly #cluster: Cluster
   readonly #options: LoadOptions
@@ -142,7 +143,12 @@ export class Load {
     const at = this.#turn(COUNTERS_FOR_MS) * COUNTERS_AT_A_TIME
     const key = `c${(at + Math.floor(chance.fraction() * COUNTERS_AT_A_TIME)) % COUNTERS}`
     const by = 1 + Math.floor(chance.fraction() * 3)
-    const outcome = await this.truth.outcomeOf(cache.increment(key, 'n', by, { ack }))
+    const outcome = await this.truth.write(
+      key,
+      `+${by}`,
+      ack,
+      cache.increment(key, 'n', by, { ack })
+    )
     this.truth.added(key, by, outcome)
   }
 
@@ -159,10 +165,9 @@ export class Load {
     const { readsBack } = this.#options
     const state = (this.truth.series.get(key)?.last ?? -1) + 1
     this.truth.reached(key, state, 'maybe') // what readers see while it is under way
-    const call = isDelete(state)
-      ? cache.delete(key, { ack })
-      : cache.put(key, { state }, { ack })
-    const outcome = await this.truth.outcomeOf(call)
+    const outcome = await (isDelete(key, state)
+      ? this.truth.write(key, `delete ${state}`, ack, cache.delete(key, { ack }))
+      : this.truth.write(key, `put ${state}`, ack, cache.put(key, { state }, { ack })))
     if (outcome !== 'maybe') this.truth.reached(key, state, outcome, ack === BY_ALL)
     if (readsBack) await this.truth.outcomeOf(this.#readBack(cache, key))
   }
@@ -187,14 +192,16 @@ export class Load {
     // A removal takes back what its holder has seen (SPEC E16): every holder has to have seen it,
     // also one that is about to fetch or to hand over, which no write waits for.
     let calledMs = truth.nowMs
-    const added = await truth.outcomeOf(cache.addToSet(key, 'tags', [element], { ack: BY_ALL }))
+    const add = cache.addToSet(key, 'tags', [element], { ack: BY_ALL })
+    const added = await truth.write(key, `add ${element}`, BY_ALL, add)
     truth.element(key, element, 'added', added, calledMs)
     if (chance.fraction() < 0.3) return
     const ackedMs = truth.nowMs
     await sleep(chance.fraction() * 3000)
     if (this.#isOver) return
     calledMs = truth.nowMs
-    const removed = await truth.outcomeOf(cache.removeFromSet(key, 'tags', [element], { ack }))
+    const removal = cache.removeFromSet(key, 'tags', [element], { ack })
+    const removed = await truth.write(key, `remove ${element}`, ack, removal)
     const isSeen = truth.inContactMs(ackedMs, calledMs) >= LAG_MS
     const outcome = removed === 'done' && !isSeen ? 'maybe' : removed
     truth.element(key, element, 'removed', outcome, calledMs)
@@ -211,7 +218,7 @@ export class Load {
   async #keep (cache: Cache, i: number): Promise<void> {
     const key = `kept${KEPT + i}`
     const put = cache.put(key, { i }, { ack: BY_ALL })
-    if (await this.truth.outcomeOf(put) === 'done') this.truth.keeps(key, { i })
+    if (await this.truth.write(key, 'put', BY_ALL, put) === 'done') this.truth.keeps(key, { i })
   }
 
   /** One consumer never sees a record go back; where it fails, another one goes on. */
@@ -291,14 +298,17 @@ export class Load {
       if (other !== undefined) problems.push(`${node} reads ${other[0]} in another way`)
     }
     const encodings = new Map<string, string>()
+    const shards: number[] = []
     for (const node of nodes.keys()) {
       for (const [shard, digest] of Object.entries(await this.#cluster.encodingsOf(node))) {
+        shards.push(Number.parseInt(shard, 10))
         if (encodings.has(shard)) this.comparedShards++
         const other = encodings.get(shard) ?? digest
         encodings.set(shard, digest)
         if (other !== digest) problems.push(`${node} has other bytes of shard ${shard}`)
       }
     }
+    this.pairedShards = shards.length - new Set(shards).size
     const least = Math.min(replicas, nodes.size)
     if (least > 1 && this.comparedShards === 0) problems.push('no encodings could be compared')
     // Records of others may expire meanwhile.
@@ -313,7 +323,7 @@ export class Load {
   async #writeOnceMore (): Promise<void> {
     const outcomes = await Promise.all(Array.from({ length: COUNTERS_AT_A_TIME }, async (_, i) => {
       const call = this.#cacheOf(i).increment(`c${i}`, 'n', 1, { ack: BY_ALL })
-      const outcome = await this.truth.outcomeOf(call)
+      const outcome = await this.truth.write(`c${i}`, '+1', BY_ALL, call)
       this.truth.added(`c${i}`, 1, outcome)
       return outcome
     }))

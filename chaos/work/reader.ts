@@ -26,6 +26,8 @@ export class Reader {
     const changing = this.#some([...truth.series.keys()])
     const due = changing.map(key => truth.lag.due(key, nowMs, wasApart))
     const records = await cache.getMany([...kept, ...changing])
+    const states = changing.map((key, i) => [key, records[kept.length + i]?.['state'] ?? null])
+    truth.log.note('read', `(called at ${nowMs}): ${JSON.stringify(Object.fromEntries(states))}`)
     const missed = kept.filter((_, i) => records[i] === undefined)
     if (missed.length > 0 && !wasApart && !truth.isApart) {
       truth.wrong.push(`not found: ${missed.join()}`)
@@ -38,8 +40,11 @@ export class Reader {
       const since = atMs === undefined ? '' : `; state ${state} was acknowledged at ${atMs}`
       const last = truth.faults.at(-1)
       truth.wrong.push(
-        `read ${key} as ${JSON.stringify(record)} from ${nowMs} to ${truth.nowMs}${since}` +
-          (last === undefined ? '' : `; last step at ${last.atMs}: ${last.what}`)
+        truth.log.withStory(
+          key,
+          `read ${key} as ${JSON.stringify(record)} from ${nowMs} to ${truth.nowMs}${since}` +
+            (last === undefined ? '' : `; last step at ${last.atMs}: ${last.what}`)
+        )
       )
     })
   }

@@ -7,15 +7,23 @@
  */
 import type { Fields } from '../../engine/base/values.js'
 import { MillpondError } from '../../engine/errors.js'
+import { textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
 import type { FaultStep } from '../machines/fault-step.js'
 import type { CrewTally } from '../crew/crew-process.js'
+import { CallLog } from './call-log.js'
+import { CursorWatch } from './cursor-watch.js'
 import { Lag } from './lag.js'
 import { stateOf } from './shown.js'
 
 type Outcome = 'done' | 'maybe' | 'not'
 
-/** State n of a record: every fifth is a delete, the others are a put of n. */
-export const isDelete = (state: number): boolean => state % 5 === 4
+/**
+ * State n of a record: every fifth is a delete, the others are a put of n. Records with an odd
+ * number are never deleted: a delete within the lag would excuse each "not found".
+ */
+export function isDelete (key: string, state: number): boolean {
+  return state % 5 === 4 && !/[13579]$/.test(key)
+}
 
 /** After a cut, servers connect again, and nodes exchange what they have before they answer. */
 const HEALED_MS = 2000
@@ -48,6 +56,8 @@ export interface FaultSpan {
   toMs: number | undefined
   /** When a node told of it first, in its log. */
   toldMs: number | undefined
+  /** The node and its event: on a busy machine that may be of another trouble. */
+  toldAs?: string
   /** The last step that mended something; the end, where there is none. */
   mendMs: number | undefined
 }
@@ -71,6 +81,10 @@ export class Truth {
   readonly sets = new Map<string, Map<string, ElementState>>()
   readonly #kept = new Map<string, Kept>()
   readonly lag = new Lag()
+  readonly cursors = new CursorWatch()
+  readonly log = new CallLog(() => this.nowMs)
+  /** Nodes that ended before others had all of their placement groups (SPEC R23). */
+  lateHandOvers = 0
   /** Answers to readers and consumers that cannot be. */
   readonly wrong: string[] = []
   readonly faults: NotedFault[] = []
@@ -105,9 +119,12 @@ export class Truth {
   }
 
   /** A node has told of a trouble in its log. */
-  told (): void {
+  told (node: string, event: string): void {
+    if (event === 'drain-ended') this.lateHandOvers++
     const span = this.spans.at(-1)
-    if (span !== undefined && span.toMs === undefined) span.toldMs ??= this.nowMs
+    if (span === undefined || span.toMs !== undefined) return
+    span.toldMs ??= this.nowMs
+    span.toldAs ??= `${event} at ${node}`
   }
 
   /** A kind of fault begins, which may do several things. */
@@ -150,6 +167,19 @@ export class Truth {
       this.errors.set(code, (this.errors.get(code) ?? 0) + 1)
       return changed === 'no' ? 'not' : 'maybe'
     }
+  }
+
+  /** As outcomeOf, for a write that has just been called: it goes into the log with its promise. */
+  async write (
+    key: string,
+    what: string,
+    ack: WriteConcern,
+    call: Promise<unknown>
+  ): Promise<Outcome> {
+    const calledMs = this.nowMs
+    const outcome = await this.outcomeOf(call)
+    this.log.note(key, `${what} (ack ${textOf(ack)}, called at ${calledMs}): ${outcome}`)
+    return outcome
   }
 
   /** Counts what a crew was told since it last said so. */
@@ -248,11 +278,11 @@ export class Truth {
     const sure = least ?? series.sure
     if (fields !== undefined) {
       const state = fields['state'] as number
-      return state >= sure && state <= last && !isDelete(state) && refused?.has(state) !== true
+      return state >= sure && state <= last && !isDelete(key, state) && refused?.has(state) !== true
     }
     if (sure === -1) return true
     for (let state = sure; state <= last; state++) {
-      if (isDelete(state) && refused?.has(state) !== true) return true
+      if (isDelete(key, state) && refused?.has(state) !== true) return true
     }
     return false
   }
@@ -268,14 +298,13 @@ export class Truth {
     for (const [key, { sure, unsure }] of this.counters) {
       const n = (records.get(key)?.['n'] ?? 0) as number
       if (n < sure || n > sure + unsure) {
-        problems.push(`${key} is ${n}, not ${sure} to ${sure + unsure}`)
+        problems.push(this.log.withStory(key, `${key} is ${n}, not ${sure} to ${sure + unsure}`))
       }
     }
     for (const [key, { sure, last }] of this.series) {
       if (!this.isPossible(key, records.get(key))) {
-        problems.push(
-          `${key} is ${JSON.stringify(records.get(key))}; acknowledged ${sure}, tried ${last}`
-        )
+        const is = `${key} is ${JSON.stringify(records.get(key))}`
+        problems.push(this.log.withStory(key, `${is}; acknowledged ${sure}, tried ${last}`))
       }
     }
     for (const [key, elements] of this.sets) {

@@ -47,7 +47,7 @@ const losesOne = (key: string, { round }: Fields): boolean => key === KEY && rou
 
 test('where nothing is lost, each write but the last of a record is read back', async t => {
   const { firehose, judge } = await pour('majority', () => false)
-  t.deepEqual(await judge(), { problems: [], allowedLosses: {} })
+  t.deepEqual(await judge(), { problems: [], allowedLosses: {}, missed: 0 })
   t.is(firehose.readBack, firehose.calls - BLOCKS * keysOfBlock('f', 0).length)
 })
 
@@ -60,7 +60,8 @@ test('one write that was lost long before the end is found', async t => {
 
 test('a buffered write may go with a node that is killed, and is counted then', async t => {
   const { judge } = await pour('buffered', losesOne)
-  t.deepEqual(await judge([KILLED]), { problems: [], allowedLosses: { buffered: 1 } })
+  const { problems, allowedLosses } = await judge([KILLED])
+  t.deepEqual([problems, allowedLosses], [[], { buffered: 1 }])
   t.is((await judge()).problems.length, 1)
 })
 
@@ -76,4 +77,16 @@ test('a record shows no write that was refused, and none of another record', asy
     }
   )
   t.deepEqual(problems.map(problem => problem.split(' ')[0]), ['f.s.0.0', 'f.s.0.1'])
+})
+
+test('a write of two holders that reads miss for minutes is a mistake', async t => {
+  const judge = (concern: WriteConcern, readMs: number) =>
+    judgeBursts('f', [
+      { block: 0, round: 1, concern, submittedMs: 0, answers: [5] },
+      { block: 0, round: 2, concern, submittedMs: readMs, answers: ['left out'] }
+    ], { blocks: [[{ round: 1, record: 0 }]], losses: [], replicas: 3 })
+  t.regex((await judge('majority', 120_005)).problems.join(), /without round 1 .* 120000 ms after/)
+  const counted = { problems: [], allowedLosses: {}, missed: 1 }
+  t.deepEqual(await judge('majority', 9000), counted)
+  t.deepEqual(await judge('durable', 120_000), counted, 'its one holder may be away')
 })

@@ -26,7 +26,8 @@ const span = (kind: string, fromMs: number, toMs: number, mendMs = toMs): Span =
   fromMs,
   toMs,
   mendMs,
-  toldMs: fromMs + 5
+  toldMs: fromMs + 5,
+  toldAs: 'member-left at a'
 })
 
 const verdict = (samples: readonly Sample[], spans: readonly Span[]): Verdict => ({
@@ -45,7 +46,10 @@ const verdict = (samples: readonly Sample[], spans: readonly Span[]): Verdict =>
   settledMs: 12,
   records: 5,
   rests: [],
+  pairedShards: 3,
   comparedShards: 2,
+  comparedCursors: 0,
+  lateHandOvers: 0,
   samples,
   groups: [],
   crew: []
@@ -72,6 +76,7 @@ test('a fault is over for its callers once nodes that were asked after it lack n
     kind: 'node-killed',
     times: 1,
     slowestToldMs: 5,
+    toldAs: ['member-left at a'],
     slowestRecoveryMs: 1100,
     isOvertaken: false,
     failed: { UNAVAILABLE: 3, TIMEOUT: 1 }
@@ -103,4 +108,10 @@ test('a page shows the run and asks for nothing else, whatever names it has', t 
   t.true(page.includes('<svg') && page.includes('disk-full') && page.includes('storm &lt;1>'))
   t.true(page.includes(reportText(summaryOf(one)).split('\n')[2] as string))
   t.notRegex(page, /(?:src|href)=|url\(|@import|<script/)
+})
+
+test('a report tells what its figures leave out', t => {
+  const samples = [sample(500), sample(1000, { failed: { TIMEOUT: 3 } })]
+  const text = reportText(summaryOf({ ...verdict(samples, [span('a', 0, 9)]), lateHandOvers: 6 }))
+  t.regex(text, /in the 1 s .*recoveries: TIMEOUT 3\n +6 nodes ended before .* 2 of 3 pairs/s)
 })

@@ -3,7 +3,7 @@ import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import { Evidence, tellsOfTrouble } from '../../../chaos/work/evidence.js'
+import { Evidence, troublesIn } from '../../../chaos/work/evidence.js'
 
 test('the log of a run is kept, and its stores only after a mistake', async t => {
   const run = await mkdtemp(join(tmpdir(), 'millpond-run-'))
@@ -12,7 +12,9 @@ test('the log of a run is kept, and its stores only after a mistake', async t =>
   await writeFile(join(run, 'store'), '')
   const evidence = new Evidence(run, () => 7)
   evidence.note('a', 'one\ntwo\n')
+  evidence.noteCall('a call')
   await evidence.keep(kept, true)
+  t.is(await readFile(join(kept, 'evidence', 'calls.log'), 'utf8'), 'a call\n')
   t.regex(await readFile(join(kept, 'events.log'), 'utf8'), /\n7 a: one\n7 a: two\n$/)
   t.true((await readdir(join(kept, 'evidence'))).includes('store'))
   await evidence.keep(kept, false)
@@ -22,6 +24,6 @@ test('the log of a run is kept, and its stores only after a mistake', async t =>
 test('the end of a trouble is no trouble', t => {
   const logged = (event: object): string => `${JSON.stringify({ level: 'warn', ...event })}\n`
   const good = logged({ connected: true, msg: 'connection' }) + logged({ msg: 'clock-agrees' })
-  t.false(tellsOfTrouble(good))
-  t.true(tellsOfTrouble(good + logged({ connected: false, msg: 'connection' })))
+  t.deepEqual(troublesIn(good), [])
+  t.deepEqual(troublesIn(good + logged({ connected: false, msg: 'connection' })), ['connection'])
 })

@@ -51,14 +51,28 @@ test('a fault is told of, mended and over at times of its own', t => {
   const truth = new Truth()
   truth.begins('node-killed')
   truth.note('kill a')
-  truth.told()
+  truth.told('b', 'member-left')
   truth.note('start a', 'mend')
   truth.ends('node-killed')
-  truth.told()
+  truth.told('c', 'drain-ended')
   const [span] = truth.spans
+  t.deepEqual([span?.toldAs, truth.lateHandOvers], ['member-left at b', 1])
   const times = [span?.fromMs, span?.toldMs, span?.mendMs, span?.toMs].map(Number)
   t.deepEqual(times, times.toSorted((a, b) => a - b))
   truth.begins('node-slow')
   truth.ends('node-slow')
   t.is(truth.spans[1]?.mendMs, truth.spans[1]?.toMs, 'nothing had to be mended')
+})
+
+test('no number of changes excuses "not found" for a record that is never deleted', t => {
+  const truth = new Truth()
+  for (const key of ['r0', 'r1']) truth.reached(key, 20, 'done')
+  t.deepEqual(['r0', 'r1'].map(key => truth.isPossible(key, undefined, 0)), [true, false])
+})
+
+test('a wrong counter is told with its last calls', t => {
+  const truth = new Truth()
+  truth.added('c', 5, 'done')
+  for (let call = 0; call < 20; call++) truth.log.note('c', `call ${call}`)
+  t.regex(judge(truth, {}).join(), /^c is 0, not 5 to 5\n +\d+ c call 12\n.* c call 19$/s)
 })

@@ -1,0 +1,42 @@
+/**
+ * Committed cursors never go back (SPEC C8). The nodes are asked for them whenever the cluster is
+ * whole. Commits may be on their way then: so the holder that is furthest on has to have what the
+ * last one had the time before.
+ */
+
+/** A later generation lies further on, however little of it was read (engine/cursor.ts). */
+export type CursorPlace = readonly [generation: number, entries: number]
+
+/** The committed cursors of one node, by consumer group and shard in words. */
+export type NodeCursors = Readonly<Record<string, CursorPlace>>
+
+const compare = (a: CursorPlace, b: CursorPlace): number => a[0] - b[0] || a[1] - b[1]
+
+export class CursorWatch {
+  /** Cursors that could have gone back. */
+  compared = 0
+  #least = new Map<string, CursorPlace>()
+
+  /** @returns the cursors that went back since the last look, in words */
+  look (nodes: readonly NodeCursors[]): string[] {
+    const inOrder = (name: string): CursorPlace[] =>
+      nodes.map(cursors => cursors[name]).filter(each => each !== undefined).sort(compare)
+    const wentBack = [...this.#least].flatMap(([name, before]) => {
+      const now = inOrder(name).at(-1)
+      if (now !== undefined && compare(now, before) >= 0) return []
+      return [
+        `${name} was at ${inWords(before)}, and is ${
+          now === undefined ? 'gone' : `at ${inWords(now)}`
+        }`
+      ]
+    })
+    this.compared += this.#least.size
+    const names = nodes.flatMap(cursors => Object.keys(cursors))
+    this.#least = new Map(names.map(name => [name, inOrder(name)[0] as CursorPlace]))
+    return wentBack
+  }
+}
+
+function inWords ([generation, entries]: CursorPlace): string {
+  return `entry ${entries} of generation ${generation}`
+}

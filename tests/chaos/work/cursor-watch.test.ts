@@ -1,0 +1,20 @@
+/** One cursor that goes back once is found. */
+import test from 'ava'
+import { CursorWatch, type NodeCursors } from '../../../chaos/work/cursor-watch.js'
+
+function after (...nodes: readonly NodeCursors[]): string {
+  const watch = new CursorWatch()
+  watch.look([{ g: [1, 7] }, { g: [1, 5] }, {}])
+  return watch.look(nodes).join()
+}
+
+test('a cursor that every holder had goes neither back nor away (SPEC C8)', t => {
+  t.regex(after({ g: [1, 4] }), /^g was at entry 5 of generation 1, and is at entry 4 /)
+  t.regex(after({ g: [0, 9] }), /generation 0$/)
+  t.regex(after({}), /is gone$/)
+})
+
+test('a commit on its way, and a shard that began anew, are no mistakes', t => {
+  t.is(after({ g: [1, 4] }, { g: [1, 5] }), '')
+  t.is(after({ g: [2, 0] }), '')
+})
