@@ -60,8 +60,9 @@ test('one write that was lost long before the end is found', async t => {
 
 test('a buffered write may go with a node that is killed, and is counted then', async t => {
   const { judge } = await pour('buffered', losesOne)
-  const { problems, allowedLosses } = await judge([KILLED])
-  t.deepEqual([problems, allowedLosses], [[], { buffered: 1 }])
+  const { missed, ...verdict } = await judge([KILLED])
+  t.deepEqual(verdict, { problems: [], allowedLosses: { buffered: 1 } })
+  t.true(missed > 0)
   t.is((await judge()).problems.length, 1)
 })
 
