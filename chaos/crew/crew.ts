@@ -18,7 +18,7 @@ const FILE = fileOf('../crew/crew-process.js')
 const HEAP_MEBIBYTES = 768
 /**
  * The calls of a burst live for a second. In a small young generation each is copied twice, and a
- * small old one is full of them every few seconds.
+ * small old one is soon full of them.
  */
 const V8_FLAGS = [`--max-old-space-size=${HEAP_MEBIBYTES}`, '--min-semi-space-size=32',
   '--max-semi-space-size=32', '--heap-growing-percent=300']

@@ -1,7 +1,7 @@
 /**
- * Committed cursors never go back (SPEC C8). The nodes are asked for them whenever the cluster is
- * whole. Commits may be on their way then: so the holder that is furthest on has to have what the
- * last one had the time before.
+ * Committed cursors never go back (SPEC C8). The nodes are asked for them after a recovery.
+ * Commits may be on their way then: so the holder that is furthest on has to have what the holder
+ * that was furthest behind had the time before.
  */
 
 /** A later generation lies further on, however little of it was read (engine/cursor.ts). */

@@ -92,7 +92,7 @@ export class LocalWrites {
 
   /**
    * Durable writes that `takeAll` takes are logged when it returns, in one delta per shard (group
-   * commit). Each delta costs every replica a merge and a row.
+   * commit). Each delta costs every replica a merge.
    */
   together<T> (takeAll: () => T): T {
     const batch: Array<() => void> = this.#batch = []
