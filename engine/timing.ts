@@ -456,6 +456,10 @@ export const intervals = Object.freeze({
    * 50 ms on a slow machine too. It is large beside the few microseconds that a turn costs.
    */
   turnBudgetMs: 5,
+  /** A turn that took longer was made long by what has no budget: messages, or the program. */
+  longTurnMs: 50,
+  /** After such a turn commits and repairs get this much at most: a fifth of a usual heartbeat. */
+  maxTurnCreditMs: 100,
   /**
    * How often fields that have expired are written down, for consumers to hear of it; reads leave
    * them out on time without that.

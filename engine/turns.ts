@@ -16,8 +16,12 @@
  * of many pieces, and would wait behind all requests with each of them: it goes ahead. Puts and
  * gets of the program take microseconds, and wait behind neither (calls/paced-queue.ts).
  *
- * A piece is never cut: the longest turn is the budget and one piece, whose size has bounds of its
- * own (limits.ts).
+ * Messages that arrive have no budget. Where they make a turn long, one budget is a fiftieth of the
+ * time, and a recovery takes as many turns as it has pieces. So after a long turn the work that
+ * goes ahead has credit: half the time for which it had to wait (ADR 31).
+ *
+ * A piece is never cut: the longest turn is the budget or the credit, and one piece, whose size has
+ * bounds of its own (limits.ts).
  */
 import { PacedQueue } from './calls/paced-queue.js'
 import type { Ports } from './ports.js'
@@ -57,6 +61,10 @@ export class Turns {
   readonly #behind = new TurnQueue()
   /** Whether work that goes ahead has used this turn up: the others begin the next one then. */
   #isFilledAhead = false
+  /** When the last piece ended that went ahead. */
+  #wentAheadMs = -Infinity
+  /** Until then work goes ahead although the turn is over. */
+  #creditEndsMs = -Infinity
 
   constructor (ports: TurnPorts) {
     this.#ports = ports
@@ -83,6 +91,7 @@ export class Turns {
 
   #begin (nowMs: number): number {
     this.#ports.timers.after(0, () => {
+      this.#giveCredit(Math.max(nowMs, this.#wentAheadMs))
       this.#beganMs = undefined
       this.#isFull = false
       if (this.#isFilledAhead) this.#behind.wake()
@@ -92,6 +101,14 @@ export class Turns {
       if (!this.#calls.isEmpty) void this.#letCallsGo()
     })
     return nowMs
+  }
+
+  #giveCredit (waitsSinceMs: number): void {
+    const nowMs = this.#ports.clock.monotonicMs()
+    const waitedMs = nowMs - waitsSinceMs
+    this.#creditEndsMs = waitedMs > intervals.longTurnMs
+      ? nowMs + Math.min(waitedMs / 2, intervals.maxTurnCreditMs)
+      : -Infinity
   }
 
   /** For a budget after the pieces that have waited: these may use up every turn. */
@@ -158,8 +175,10 @@ export class Turns {
    * @throws what the piece throws
    */
   async runAhead<T> (piece: () => T): Promise<T> {
-    while (this.isOver()) await this.#ahead.wait()
+    const { clock } = this.#ports
+    while (this.isOver() && clock.monotonicMs() >= this.#creditEndsMs) await this.#ahead.wait()
     const result = piece()
+    this.#wentAheadMs = clock.monotonicMs()
     this.#isFilledAhead ||= this.isOver()
     return result
   }

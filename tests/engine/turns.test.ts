@@ -118,6 +118,47 @@ test('work that goes ahead and fills its turns leaves every other one to the que
   t.is(await orderOf(intervals.turnBudgetMs), 'a1b2c3def')
 })
 
+/** The milliseconds that endless work gets in the turn after each of these times of messages. */
+async function sharesBeside (
+  messagesMs: readonly number[],
+  way: 'run' | 'runAhead',
+  followUpMs = 0
+) {
+  const { ports, work, turn } = loop()
+  const turns = new Turns(ports)
+  const shares: number[] = []
+  let doneMs = 0
+  const piece = (): void => {
+    work(1)
+    doneMs++
+  }
+  void (async () => {
+    for (;;) {
+      await turns[way](piece)
+      work(followUpMs)
+    }
+  })()
+  await settled()
+  for (const ms of messagesMs) {
+    work(ms)
+    doneMs = 0
+    turn()
+    await settled()
+    shares.push(doneMs)
+  }
+  return shares
+}
+
+test('after a long turn work goes ahead for half as long, and only then (SPEC B6)', async t => {
+  const messagesMs = [10, 120, 120, 5000, 10, 10]
+  t.deepEqual(await sharesBeside(messagesMs, 'runAhead'), [5, 60, 60, 100, 5, 5])
+  t.deepEqual(await sharesBeside(messagesMs, 'run'), [5, 5, 5, 5, 5, 5])
+})
+
+test('what follows from its own pieces earns work no credit (SPEC B6)', async t => {
+  t.deepEqual(await sharesBeside([5000, 0, 0], 'runAhead', 9), [10, 1, 1])
+})
+
 test('all work of one event loop shares its turns', t => {
   const { ports } = loop()
   t.is(turnsOf(ports), turnsOf(ports))
