@@ -282,6 +282,8 @@ const usual = Object.freeze({
    * fetched: each answer leaves what came during one trip. The next step goes on.
    */
   maxCatchUpRounds: 5,
+  /** Holders that are asked side by side after a cut: each may send maxDiffReplyBytes at once. */
+  maxPeersAtOnce: 4,
   /**
    * How often the owners of a placement group are asked for the same content before it is given up
    * there: what they lack at first is on its way. The next step asks anew.

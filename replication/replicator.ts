@@ -146,7 +146,7 @@ export class Replicator {
     const brought = this.#brought = new Brought(context, client)
     const readiness = this.readiness = new CacheReadiness(context, { held, brought, persister })
     const digests = new DigestWatch()
-    const repairs = new Repairs(context, { client, inbox, exchange, rest, digests })
+    const repairs = new Repairs(context, { client, inbox, exchange, rest, digests, held, shards })
     const feed = new DeltaFeed(context, { peers, inbox, repairs })
     held.listen({
       taken: group => feed.follow(group),

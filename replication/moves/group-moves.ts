@@ -2,7 +2,7 @@
  * The work on placement groups that come or go. A group that may lack something is fetched, and
  * thereby proven. A group that goes is given up once its owners have proved that they cover it.
  *
- *   stale    from each holder that was met again
+ *   stale    from each holder that was met again (reunite.ts)
  *   syncing  from one proven holder, which takes what this node brought (brought.ts); where there
  *            is none, from every holder
  *   both     and then what holders published meanwhile (catch-up.ts)
@@ -27,6 +27,7 @@ import type { HeldGroups } from '../groups/held-groups.js'
 import { isProven } from '../membership/phase-names.js'
 import type { NodeStore } from '../roster/node-stores.js'
 import type { Roster } from '../roster/roster.js'
+import { reunite } from './reunite.js'
 import type { RollCall } from './roll-call.js'
 import type { RosterWatch } from './roster-watch.js'
 import { fetchWhole } from './whole-fetch.js'
@@ -88,24 +89,20 @@ export class GroupMoves {
     this.#timer = ports.timers.after(timing.heartbeatMs, () => this.step())
   }
 
-  /** Exchanges the groups that were cut off with each holder that was met again. */
-  async #reunite (): Promise<void> {
-    const { held, held: { reunions }, peers } = this.#parts
+  #reunite (): Promise<void> {
+    const { held, peers } = this.#parts
     const grown = { groups: 0 }
-    for (const [peer, awaited] of reunions.apart()) {
-      if (this.#closed || !peers.has(peer)) continue // it has not been heard yet
-      if (reunions.needsRoster(peer, awaited) && await this.#learnRoster(peer)) reunions.told(peer)
-      const groups = reunions.waitingFor(peer, awaited)
-      if (groups.length === 0 || reunions.needsRoster(peer, groups)) continue
-      const { contactLosses } = held
-      const fetch = async (some: readonly number[]): Promise<number[]> => {
+    return reunite({
+      held,
+      canAsk: peer => !this.#closed && peers.has(peer),
+      learnRoster: peer => this.#learnRoster(peer),
+      fetch: async (peer, groups) => {
         const fetched: number[] = []
-        await this.#exchange(peer, some, group => fetched.push(group), grown)
+        await this.#exchange(peer, groups, group => fetched.push(group), grown)
         return fetched
-      }
-      const whole = await this.#whole(await fetch(groups), contactLosses, fetch)
-      for (const group of whole) reunions.exchanged(group, peer)
-    }
+      },
+      whole: (fetched, contactLosses, again) => this.#whole(fetched, contactLosses, again)
+    }, this.#context.limits)
   }
 
   async #step (): Promise<void> {

@@ -24,7 +24,7 @@ export interface BeatComparisonParts {
   readonly acks: Pick<Acks, 'confirm' | 'waiting'>
   readonly digests: Pick<DigestWatch, 'differs'>
   readonly named: Pick<NamedShards, 'of'>
-  readonly repairs: Pick<Repairs, 'missing' | 'differing' | 'isMoving'>
+  readonly repairs: Pick<Repairs, 'missing' | 'differing' | 'isMoving' | 'isNeedless'>
   readonly flushes: Pick<FlushSchedule, 'soon'>
 }
 
@@ -55,7 +55,7 @@ export class BeatComparison {
       if (theirs.root === root && member.weight > 0) {
         acks.confirm(member.id, group, outbox.sequence(group), isStored)
       }
-      const differs = !repairs.isMoving(group) &&
+      const differs = !repairs.isMoving(group) && !repairs.isNeedless(group) &&
         digests.differs(member.id, group, theirs, root, shards.cursorRoot(group))
       if (differs || named.of(member.id, group).length > 0) {
         repairs.differing(member.id, group)

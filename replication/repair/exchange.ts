@@ -17,6 +17,7 @@ import type { MergeResult } from '../../engine/shard.js'
 import { intervals } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import { asManyAsFit, mayGoOn, questionsOf } from '../messages/shard-lists.js'
+import type { NamedCursor } from '../../storage/committed-cursors.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
@@ -200,11 +201,18 @@ export class Exchange {
     const { limits, ports } = this.#context
     const room = { maxBytes: limits.maxMergedAtOnceBytes, maxItems: limits.maxMergedAtOnce }
     // The work on a floor grows with the shard, however small the diff is.
-    const roomOf = ({ update, floor, retired }: ShardDiff): number =>
-      floor === null && retired.length === 0 ? update.length : room.maxBytes
+    const roomOf = (diff: ShardDiff): number =>
+      diff.floor === null && !this.#retiresMore(diff) ? diff.update.length : room.maxBytes
     for (const { items } of packed(diffs, roomOf, room)) {
       await turnsOf(ports).runAhead(() => items.forEach(diff => merge(diff)))
     }
+  }
+
+  /** A peer names all the lives that it has retired, each time: it cannot tell which are news. */
+  #retiresMore ({ shard, retired }: ShardDiff): boolean {
+    if (retired.length === 0 || this.#closed) return false
+    const listed = this.#parts.shards.stateVector(shard)
+    return retired.some(([incarnation]) => listed.has(incarnation))
   }
 
   /** Waits for the store, as long as it does not fail. @returns whether it keeps up */
@@ -240,7 +248,8 @@ export class Exchange {
     return this.#holds(diff.shard) ? this.#apply(diff) : 'known'
   }
 
-  #apply ({ shard, update, known, floor, retired }: ShardDiff): MergeResult['outcome'] | 'below' {
+  #apply (diff: ShardDiff): MergeResult['outcome'] | 'below' {
+    const { shard, update, known, floor, retired } = diff
     const { shards } = this.#parts
     const { limits } = this.#context
     const theirs = decodeStateVector(known, limits)
@@ -250,7 +259,7 @@ export class Exchange {
     const { outcome } = floor === null
       ? shards.merge(shard, update)
       : shards.reset(shard, update, decodeFloor(floor, limits))
-    if (retired.length > 0) {
+    if (this.#retiresMore(diff)) {
       // The peer keeps no tombstone of these lives, so no replica or consumer needs one that is
       // still here.
       shards.collect(shard, {
@@ -265,20 +274,25 @@ export class Exchange {
 
   /** In as many requests as that takes, and no more than there can be cursors. */
   async #fetchCursors (peer: NodeLife, groups: number[]): Promise<void> {
-    const { client, shards } = this.#parts
+    const { client } = this.#parts
     const { topology, limits, ports } = this.#context
     const turns = turnsOf(ports)
     const most = groups.flatMap(group => topology.shardsOf(group)).length *
       (limits.maxConsumerGroups + limits.maxForgottenGroups)
     for (let from = 0; from < most;) {
       const cursors = await client.ask(peer, 'cursors', { groups, from })
-      for (const [shard, consumerGroup, cursor] of cursors) {
-        if (turns.isOverAtLast()) await turns.next()
-        if (this.#closed) return
-        if (this.#holds(shard)) shards.cursors.merge(shard, consumerGroup, cursor)
+      for (const some of piecesOf(cursors, limits.maxMergedAtOnce)) {
+        await turns.runAhead(() => this.#mergeCursors(some))
       }
-      if (!mayGoOn(cursors, limits)) return
+      if (this.#closed || !mayGoOn(cursors, limits)) return
       from += cursors.length
+    }
+  }
+
+  #mergeCursors (cursors: readonly NamedCursor[]): void {
+    if (this.#closed) return
+    for (const [shard, consumerGroup, cursor] of cursors) {
+      if (this.#holds(shard)) this.#parts.shards.cursors.merge(shard, consumerGroup, cursor)
     }
   }
 

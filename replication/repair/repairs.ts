@@ -15,8 +15,10 @@ import { gapPatienceMs } from '../../engine/timing.js'
 import { asError } from '../../engine/base/thrown.js'
 import { RemoteError } from '../../engine/errors.js'
 import { turnsOf } from '../../engine/turns.js'
+import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { Inbox } from '../deltas/inbox.js'
+import type { HeldGroups } from '../groups/held-groups.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import type { DigestWatch } from './digest-watch.js'
 import type { Exchange } from './exchange.js'
@@ -37,6 +39,8 @@ export interface RepairsParts {
   readonly exchange: Exchange
   readonly rest: RepairRest
   readonly digests: DigestWatch
+  readonly held: Pick<HeldGroups, 'phase'>
+  readonly shards: Pick<ShardSet, 'stateVector'>
 }
 
 export class Repairs {
@@ -72,6 +76,16 @@ export class Repairs {
   /** Whether the group is fetched whole. Heartbeats show what is missing then. */
   isMoving (group: number): boolean {
     return this.#parts.exchange.moving.has(group)
+  }
+
+  /**
+   * Whether the group has nothing here, and only waits to be given up. A node that was alone for a
+   * while has taken every group, and would fetch each of them whole, from each of its holders.
+   */
+  isNeedless (group: number): boolean {
+    const { held, shards } = this.#parts
+    return held.phase(group) === 'stray' &&
+      this.#context.topology.shardsOf(group).every(shard => shards.stateVector(shard).size === 0)
   }
 
   /**
@@ -137,7 +151,7 @@ export class Repairs {
   async #resend (peer: string, work: RepairWork): Promise<void> {
     const { membership, cache, limits, ports, onEvent } = this.#context
     const { client, inbox } = this.#parts
-    const groups = [...work.missing]
+    const groups = [...work.missing].filter(group => !this.isNeedless(group))
     work.missing.clear()
     if (!membership.members.has(peer)) return
     const life = client.life(peer)

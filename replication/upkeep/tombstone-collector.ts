@@ -117,7 +117,7 @@ export class TombstoneCollector {
     const stable = this.#seenByConsumers(shard, byReplicas)
     shards.collect(shard, { stable, ...ages, mayWait: this.#mayWait(shard) })
     // A consumer that has not read an incarnation to its end would have to start over.
-    const isCrowded = this.#listed(shard) > this.#context.limits.maxWaitingIncarnations
+    const isCrowded = shards.stateVector(shard).size > this.#context.limits.maxWaitingIncarnations
     shards.retire(shard, isCrowded ? byReplicas : stable, this.#inUse(shard))
   }
 
@@ -129,19 +129,6 @@ export class TombstoneCollector {
     return residency.state === 'resident' && residency.shard.liveEntries > maxWaitingTombstones
       ? Math.max(maxWaitingTombstones, residency.shard.countRecords() * TOMBSTONES_PER_RECORD)
       : maxWaitingTombstones
-  }
-
-  /** The process lives in the state vector of a shard; those that were retired are not. */
-  #listed (shard: number): number {
-    const residency = this.#parts.shards.at(shard)
-    switch (residency.state) {
-      case 'resident':
-        return residency.shard.stateVector.size
-      case 'cold':
-        return residency.facts.stateVector.size
-      case 'absent':
-        return 0
-    }
   }
 
   #isWorthIt (shard: number, before: number): boolean {

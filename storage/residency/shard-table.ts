@@ -141,6 +141,19 @@ export abstract class ShardTable {
     }
   }
 
+  /** The same without the incarnations that were retired. */
+  stateVector (shard: number): StateVector {
+    const residency = this.at(shard)
+    switch (residency.state) {
+      case 'resident':
+        return residency.shard.stateVector
+      case 'cold':
+        return residency.facts.stateVector
+      case 'absent':
+        return NOTHING
+    }
+  }
+
   /** Every tombstone of the shard that was dropped here lies below it. */
   floor (shard: number): Floor {
     const residency = this.at(shard)

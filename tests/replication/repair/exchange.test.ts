@@ -60,8 +60,9 @@ test('an exchange closed half-way claims nothing that it did not fetch (SPEC R3)
   t.deepEqual(caughtUp, [1])
 })
 
-/** Closes an exchange at the third of four diffs of this size. */
-async function merging (bytes: number) {
+/** Closes an exchange at the third of four diffs of this size. Only life 1 is listed here. */
+async function merging (bytes: number, retired: Array<[life: number, end: number]> = []) {
+  let walks = 0
   const [merged, failed]: [number[], number[]] = [[], []]
   let turns = 0
   const isOver = { now: false }
@@ -73,7 +74,7 @@ async function merging (bytes: number) {
     update: new Uint8Array(bytes),
     known: encodeStateVector(new Map()),
     floor: null,
-    retired: []
+    retired
   }
   const exchange: Exchange = new Exchange(contextOf(), {
     persister,
@@ -93,6 +94,9 @@ async function merging (bytes: number) {
       digest: () => 'digest',
       known: () => new Map(),
       floor: () => NO_FLOOR,
+      stateVector: () => new Map([[1, 5]]),
+      collect: () => walks++,
+      retire: () => {},
       merge: (shard: number) => {
         merged.push(shard)
         if (merged.length === 3) exchange.close()
@@ -111,7 +115,7 @@ async function merging (bytes: number) {
   } as unknown as ExchangeParts)
   await exchange.exchange('b', [0, 1])
   isOver.now = true
-  return { merged, failed, turns }
+  return { merged, failed, turns, walks }
 }
 
 test('diffs are merged turn by turn, none once the exchange is closed (SPEC R3, B6)', async t => {
@@ -123,6 +127,13 @@ test('diffs are merged turn by turn, none once the exchange is closed (SPEC R3, 
 
 test('small diffs share a turn: a busy node has few of them', async t => {
   t.like(await merging(100), { merged: { length: 3 }, failed: { length: 1 }, turns: 0 })
+})
+
+test('a life that both have retired costs no turn, and no walk of a shard (SPEC B6)', async t => {
+  t.like(await merging(100, [[2, 5]]), { turns: 0, walks: 0 })
+  const { turns, walks } = await merging(100, [[2, 5], [1, 5]])
+  t.is(walks, 2, 'the third merge closes it')
+  t.true(turns >= 2, `${turns} turns`)
 })
 
 test('all committed cursors are fetched, in answers of a bounded size (SPEC C3)', async t => {

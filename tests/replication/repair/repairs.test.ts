@@ -9,7 +9,8 @@ import type { ReplicationEvent } from '../../../replication/events.js'
 import { Repairs, type RepairsParts } from '../../../replication/repair/repairs.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
-async function repairing (error: Error): Promise<{ exchanged: number[], events: string[] }> {
+/** Of the groups, only 2 has entries here. */
+async function repairing (error: Error, phase = 'ready') {
   const time = new VirtualTime(1)
   const exchanged: number[] = []
   const events: string[] = []
@@ -17,6 +18,7 @@ async function repairing (error: Error): Promise<{ exchanged: number[], events: 
     cache: 'prices',
     limits,
     ports: time.ports('a'),
+    topology: { shardsOf: (group: number) => [group] },
     timing: { flushIntervalMs: 10 },
     membership: { members: new Map([['b', {}]]) },
     onEvent: ({ type }: ReplicationEvent) => events.push(type)
@@ -37,6 +39,8 @@ async function repairing (error: Error): Promise<{ exchanged: number[], events: 
         exchanged.push(...groups)
       }
     },
+    held: { phase: () => phase },
+    shards: { stateVector: (shard: number) => new Map(shard === 2 ? [[7, 1]] : []) },
     rest: { groupRests: () => false },
     digests: { repairFailed: () => {} }
   } as unknown as RepairsParts)
@@ -55,6 +59,11 @@ test('groups whose batches cannot come again are compared as a whole (SPEC R4)',
   t.deepEqual(await repairing(tooLarge), { exchanged: [1, 2], events: [] })
 })
 
+test('a stray group that has nothing is not fetched before it is given up', async t => {
+  const refused = new RemoteError('LIMIT_EXCEEDED', 'no', { changed: 'no', retryable: false })
+  t.deepEqual((await repairing(refused, 'stray')).exchanged, [2])
+})
+
 test('nothing is asked of a peer that has left', async t => {
   const { exchanged, events } = await repairing(new UnavailableError('b has left'))
   t.deepEqual([exchanged, events], [[], []])
@@ -69,6 +78,7 @@ async function mergedByTurn (bytes: number): Promise<number[]> {
     ports: { ...systemPorts, clock: { monotonicMs: () => nowMs += intervals.turnBudgetMs } },
     membership: { members: new Map([['b', {}]]) }
   } as unknown as CacheContext, {
+    held: { phase: () => 'ready' },
     client: { life: (id: string) => ({ id, incarnation: 7 }) },
     inbox: {
       hasBuffered: () => true,
