@@ -10,7 +10,7 @@ import { messageOf } from '../engine/base/thrown.js'
 import { assertKnown } from '../engine/checks/known.js'
 import { describe } from '../engine/checks/plain.js'
 import type { Cache } from '../node/cache/cache.js'
-import { supervised } from './guests.js'
+import { noticingUse, supervised } from './guests.js'
 import { describeFault } from './plan/plan.js'
 import { CACHE, programsPlan, type WorldShape } from './plan/programs.js'
 import type { SimRandom } from './random.js'
@@ -40,13 +40,15 @@ export interface SimulationOptions extends WorldShape {
   /** Called before each seed: clears what outlives processes, such as a database. */
   readonly begin?: () => void
   /**
-   * The programs by name, in lower case. Each runs in a process of its own, which may be killed,
-   * cut off or stand still. One that rejects with an error of the library is started again.
+   * The programs by name, in lower case. Each runs in a process of its own, which every seed kills,
+   * and which may be cut off or stand still. One that rejects with an error of the library is
+   * started again, unless its call was refused for good. At least one; each has to use its cache.
    */
   readonly programs: Readonly<Record<string, (process: SimulatedProcess) => Promise<void>>>
   /**
    * The promise: called with the final records once the faults are over, again and again until it
-   * holds. @returns the mistake in words; undefined when there is none
+   * holds. A check that throws does not hold.
+   * @returns the mistake in words; undefined when there is none
    */
   readonly check: (records: ReadonlyMap<string, Fields>) => string | undefined
 }
@@ -85,18 +87,22 @@ function assertOptions (options: SimulationOptions): void {
       `${name} of simulate must be a whole number from ${least} to ${most}, got ${describe(given)}`
     )
   }
+  if (Object.keys(options.programs).length === 0) {
+    throw new TypeError('programs of simulate must have at least one program, got none')
+  }
 }
 
 /**
  * Runs programs under simulated faults. They must not wait for anything but calls of their cache
  * and `sleep`: real timers and files know nothing of the virtual time.
  * @throws SimulationError with the seed, when the check does not hold 20 virtual seconds after the
- *   last fault, or a program throws anything but an error of the library; TypeError on options
- *   there are not, and on values that cannot be
+ *   last fault, or a program throws an error of its own, is refused for good, or uses its cache in
+ *   no seed; TypeError on options there are not, and on values that cannot be
  */
 export async function simulate (options: SimulationOptions): Promise<void> {
   assertOptions(options)
   const { seeds = 10, from = 1, begin = () => {}, programs, check } = options
+  const idle = new Set(Object.keys(programs))
   for (let seed = from; seed < from + seeds; seed++) {
     begin()
     const plan = programsPlan(seed, Object.keys(programs), options)
@@ -106,7 +112,7 @@ export async function simulate (options: SimulationOptions): Promise<void> {
         const { process, cacheOf } = host
         if (program === undefined || process === undefined || cacheOf === undefined) return
         const given: SimulatedProcess = {
-          cache: cacheOf(CACHE),
+          cache: noticingUse(cacheOf(CACHE), () => idle.delete(host.name)),
           random: world.random.fork(`program ${host.name} ${host.life}`),
           life: host.life,
           sleep: ms => process.sleep(ms),
@@ -121,4 +127,9 @@ export async function simulate (options: SimulationOptions): Promise<void> {
       throw new SimulationError(seed, problem, plan.faults.map(describeFault))
     }
   }
+  const [name] = idle
+  if (name === undefined) return
+  const problem = `${name} never used its cache, so the check proves nothing: wait with sleep ` +
+    'instead of real timers or files, and give it time with faultsMs'
+  throw new SimulationError(from, problem, [])
 }

@@ -173,7 +173,9 @@ export type Fault =
     | {
       readonly kind: 'crash',
       readonly machine: string,
-      readonly disk: 'kept' | 'bit-flip' | 'old-copy' | 'wiped'
+      readonly disk: 'kept' | 'bit-flip' | 'old-copy' | 'wiped',
+      /** The crash of a client waits until the client is open. */
+      readonly onceUp?: boolean
     }
     | { readonly kind: 'crash-all', readonly cluster: string }
     /**

@@ -24,6 +24,23 @@ const SETTLE_MS = 20_000
 const KINDS = ['links', 'partition', 'clog', 'break', 'crash', 'crash-all', 'pause', 'stall',
   'flap', 'slow-disk', 'leave', 'join'] as const satisfies ReadonlyArray<Fault['kind']>
 
+/**
+ * The shares of the time of faults between which each program is killed. Chance alone hardly ever
+ * picks a program. The first crash comes as the program begins, since its work may be short.
+ */
+const CRASHES = [[0, 0], [0.2, 0.5], [0.6, 0.9]] as const
+
+function crashesOf (random: SimRandom, machine: string, faultsMs: number): Fault[] {
+  return CRASHES.map(([from, to]) => ({
+    kind: 'crash',
+    atMs: random.between(from, to) * faultsMs,
+    forMs: random.between(10, 200),
+    machine,
+    disk: 'kept',
+    onceUp: true
+  }))
+}
+
 /** @param clients the machines of the programs */
 export function programsPlan (
   seed: number,
@@ -38,6 +55,10 @@ export function programsPlan (
     caches: { [CACHE]: { shards: 8, groups: 4, replicas } }
   }
   const random = new SimRandom(seed).fork('faults')
+  const drawn = faultsOf(random, cluster, faultsMs, KINDS).map((fault): Fault =>
+    fault.kind === 'crash' ? { ...fault, disk: 'kept' } : fault
+  )
+  const crashes = clients.flatMap(name => crashesOf(random.fork(`crash ${name}`), name, faultsMs))
   return {
     seed,
     pace: 'fast',
@@ -49,9 +70,7 @@ export function programsPlan (
     writes: [],
     concerns: [],
     consumers: [],
-    faults: faultsOf(random, cluster, faultsMs, KINDS).map(fault =>
-      fault.kind === 'crash' ? { ...fault, disk: 'kept' } : fault
-    ),
+    faults: [...drawn, ...crashes].sort((a, b) => a.atMs - b.atMs),
     slowStarts: [],
     slowBeats: [],
     losesHints: false

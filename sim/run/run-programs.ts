@@ -49,8 +49,13 @@ function problemOf (
       const nodes = world.nodesOf(name)
       const difference = notConverged(nodes, cache)
       if (difference !== null) return `the cluster does not come to rest: ${difference}`
-      const problem = check(finalRecords(world.model, `${name}/${cache}`, nodes, cache))
-      if (problem !== undefined) return problem
+      const records = finalRecords(world.model, `${name}/${cache}`, nodes, cache)
+      try {
+        const problem = check(records)
+        if (problem !== undefined) return problem
+      } catch (error) {
+        return `the check threw ${stackOf(error)}`
+      }
     }
   }
   return undefined

@@ -1,5 +1,6 @@
 /** How each kind of fault changes the world, and how it ends. */
 import type { Fault } from '../plan/plan.js'
+import { crashAtWork } from './crash-at-work.js'
 import { NodeMachine } from './node-machine.js'
 import type { SimRandom } from '../random.js'
 import { roll } from './rolling.js'
@@ -32,7 +33,9 @@ export function applyFault (
       network.breakConnections(fault.machine, fault.silentMs, fault.forMs, fault.keepsArrived)
       return undefined
     case 'crash':
-      return crash(stage, fault)
+      if (fault.onceUp !== true) return crash(stage, fault)
+      crashAtWork(stage, fault)
+      return undefined
     case 'crash-all':
       return crashAll(stage, fault.cluster)
     case 'crash-at-ack': {

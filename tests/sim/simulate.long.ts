@@ -10,7 +10,7 @@ async function write ({ cache, random, sleep, isOver }: SimulatedProcess): Promi
   }
 }
 
-test('a consumer that commits before it has done its work is found, with a seed', async t => {
+test('a consumer that commits before it has done its work is found within ten seeds', async t => {
   const database = new Map<string, unknown>()
   const simulated = (from: number, seeds: number): Promise<void> =>
     simulate({
@@ -30,7 +30,7 @@ test('a consumer that commits before it has done its work is found, with a seed'
       check: records =>
         [...records.keys()].find(key => database.get(key) !== records.get(key)?.['n'])
     })
-  const error = await t.throwsAsync(simulated(1, 100), { instanceOf: SimulationError })
+  const error = await t.throwsAsync(simulated(1, 10), { instanceOf: SimulationError })
   const { seed, problem, message } = error
   t.log(`seed ${seed}`)
   t.regex(message, new RegExp(`repeat with { from: ${seed}, seeds: 1 }`))

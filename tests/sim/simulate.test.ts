@@ -1,0 +1,81 @@
+/** A simulation of programs (millpond/sim) passes only when it has put them to the test. */
+import test from 'ava'
+import { OutcomeUnknownError, UnavailableError } from '../../engine/errors.js'
+import { simulate, SimulationError, type SimulatedProcess,
+  type SimulationOptions } from '../../sim/index.js'
+
+async function writer ({ cache, random, sleep, isOver }: SimulatedProcess): Promise<void> {
+  while (!isOver()) {
+    await cache.put(`k${random.uint32()}`, { n: 1 })
+    await sleep(100)
+  }
+}
+
+const briefly = (options: Partial<SimulationOptions>): Promise<void> =>
+  simulate({
+    seeds: 1,
+    nodes: 1,
+    faultsMs: 3000,
+    programs: { writer },
+    check: () => undefined,
+    ...options
+  })
+
+test.serial('every seed kills each program after it has begun', async t => {
+  for (let from = 1; from <= 4; from++) {
+    const lives = { a: new Set<number>(), b: new Set<number>() }
+    const noting = (seen: Set<number>) => (process: SimulatedProcess) => {
+      seen.add(process.life)
+      return writer(process)
+    }
+    await briefly({ from, programs: { a: noting(lives.a), b: noting(lives.b) } })
+    t.true(lives.a.size > 1 && lives.b.size > 1, `seed ${from}`)
+  }
+})
+
+test.serial('a program that is refused for good ends the run', async t => {
+  const refused = async ({ cache }: SimulatedProcess): Promise<void> => {
+    await cache.put('x'.repeat(100_000), { n: 1 })
+  }
+  await t.throwsAsync(briefly({ programs: { refused } }), {
+    instanceOf: SimulationError,
+    message: /refused goes on: .*LIMIT_EXCEEDED/
+  })
+})
+
+test.serial('a program that fails by a fault is started again', async t => {
+  const errors = [new UnavailableError('away'), new OutcomeUnknownError('k', new Error('lost'))]
+  const unlucky = (process: SimulatedProcess): Promise<void> => {
+    const error = errors.pop()
+    return error === undefined ? writer(process) : Promise.reject(error)
+  }
+  await t.notThrowsAsync(briefly({ programs: { unlucky } }))
+})
+
+test.serial('a program that never gets past a real timer is named', async t => {
+  const late = async (process: SimulatedProcess): Promise<void> => {
+    await new Promise(resolve => setTimeout(resolve, 600_000).unref())
+    await writer(process)
+  }
+  await t.throwsAsync(briefly({ programs: { writer, late } }), {
+    instanceOf: SimulationError,
+    message: /late never used its cache/
+  })
+})
+
+test.serial('a run without programs is refused', async t => {
+  await t.throwsAsync(briefly({ programs: {} }), { instanceOf: TypeError, message: /^programs / })
+})
+
+test.serial('a check that throws is asked again, and fails with its seed', async t => {
+  let calls = 0
+  const check = (): never => {
+    calls++
+    throw new Error('not equal')
+  }
+  await t.throwsAsync(briefly({ from: 3, check }), {
+    instanceOf: SimulationError,
+    message: /^seed 3: the check threw .*not equal/
+  })
+  t.true(calls > 1)
+})
