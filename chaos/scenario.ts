@@ -13,6 +13,7 @@ import { peakMebibytes } from './machines/usage.js'
 import type { Scope } from './scope.js'
 import { Crew } from './crew/crew.js'
 import type { CrewVerdict } from './crew/crew-process.js'
+import type { ComparedPairs } from '../sim/judges/encodings.js'
 import { Evidence, troublesIn } from './work/evidence.js'
 import { Groups, type GroupFigures } from './work/groups.js'
 import { Load } from './work/load.js'
@@ -81,10 +82,8 @@ export interface Verdict {
   readonly rests: readonly number[]
   /** All records that there were in the end. */
   readonly records: number
-  /** Pairs of replicas of a shard in the end ... */
-  readonly pairedShards: number
-  /** ... and those with equal floors and state vectors: their encodings were compared. */
-  readonly comparedShards: number
+  /** Pairs of replicas of a shard in the end, and those whose encodings were compared. */
+  readonly pairs: Readonly<ComparedPairs>
   /** Committed cursors that were held against what they were after an earlier fault. */
   readonly comparedCursors: number
   /** Nodes that ended before others had all of their placement groups (SPEC R23). */
@@ -156,6 +155,12 @@ export async function judge (
       return undefined
     }
   }
+  const keep = async (): Promise<void> => {
+    if (keepIn === undefined) return
+    const disks = new Map(scenario.smallDisks?.map(node => [node, cluster.dataOf(node)]))
+    await evidence.keep(keepIn, problems.length > 0, disks)
+      .catch((error: unknown) => scope.log(`not all evidence was kept: ${messageOf(error)}`))
+  }
   let writtenMs = Infinity
   let crewVerdicts: readonly CrewVerdict[] = []
   let groupFigures: readonly GroupFigures[] = []
@@ -212,6 +217,11 @@ export async function judge (
       ...problemsOf('at the end', crossed ?? []),
       ...problemsOf('always', cluster.crashes)
     )
+  } catch (error) {
+    problems.push(...problemsOf('always', truth.wrong))
+    for (const { what } of problems) scope.log(`found until then: ${what}`)
+    await keep()
+    throw error
   } finally {
     load.end()
     timeline?.end()
@@ -243,11 +253,7 @@ export async function judge (
     }]
   ]
   problems.push(...found.filter(([isWrong]) => isWrong).map(([, problem]) => problem))
-  if (keepIn !== undefined) {
-    const disks = new Map(scenario.smallDisks?.map(node => [node, cluster.dataOf(node)]))
-    await evidence.keep(keepIn, problems.length > 0, disks)
-      .catch((error: unknown) => scope.log(`not all evidence was kept: ${messageOf(error)}`))
-  }
+  await keep()
   return {
     scenario: name,
     shows,
@@ -264,8 +270,7 @@ export async function judge (
     settledMs,
     records,
     rests: truth.rests,
-    pairedShards: load.pairedShards,
-    comparedShards: load.comparedShards,
+    pairs: load.pairs,
     comparedCursors: truth.cursors.compared,
     lateHandOvers: truth.lateHandOvers,
     samples: timeline.samples,

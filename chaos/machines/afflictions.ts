@@ -11,20 +11,20 @@
  *   timers          answered: the timers and handles that keep the process alive
  *   heap            answered: the bytes of the heap and of buffers that a whole collection leaves
  *   cursors         answered: how far each committed cursor is (chaos/work/cursor-watch.ts)
- *   encodings       answered: per shard, floor and state vector, a digest of its canonical encoding
- *                   (SPEC E2). Each replica drops tombstones and retires lives in its own time
+ *   encodings       answered: digests of the canonical encodings (sim/judges/encodings.ts)
  */
 import { createInterface } from 'node:readline'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { digest64 } from '../../engine/base/hash.js'
-import { encodeStateVector, join } from '../../engine/base/state-vector.js'
+import { join } from '../../engine/base/state-vector.js'
 import { decodeCursor, entriesBelow } from '../../engine/cursor.js'
 import { limits } from '../../engine/limits.js'
-import { encodeFloor } from '../../engine/garbage/floor.js'
+import { Turns } from '../../engine/turns.js'
+import { systemPorts } from '../../node/system-ports.js'
 import { patch } from '../../sim/patch.js'
 import { heldShard } from '../../sim/checkers/shard-contents.js'
 import { ShardSet } from '../../storage/shard-set.js'
+import { encodingsOf, type ShardEncodings } from '../../sim/judges/encodings.js'
 
 const PIECE_BYTES = 1024 * 1024
 /** Of so much time a slow process gets a tenth. */
@@ -62,27 +62,28 @@ patch(
     }
 )
 
-function encodings (): Record<string, string> {
-  const digests: Record<string, string> = {}
+/** Turn by turn: a node that looks at all of its shards at once may be taken for gone. */
+async function ofEachShard<T> (look: (set: ShardSet, shard: number) => T[]): Promise<T[]> {
+  const turns = new Turns(systemPorts)
+  const found: T[] = []
   for (const set of shardSets) {
-    for (const number of set.topology.allShards()) {
-      const shard = heldShard(set, number)
-      if (shard === undefined) continue
-      const premises = [encodeFloor(shard.floor), encodeStateVector(shard.stateVector)]
-      digests[[number, ...premises.map(bytes => digest64(bytes))].join(' ')] = digest64(
-        shard.encode()
-      )
+    for (const shard of set.topology.allShards()) {
+      found.push(...await turns.runAhead(() => look(set, shard)))
     }
   }
-  return digests
+  return found
 }
 
-function cursors (): Record<string, [generation: number, entries: number]> {
-  const committed = [...shardSets].flatMap(set => set.cursors.of([...set.topology.allShards()]))
-  return Object.fromEntries(committed.map(([shard, group, bytes]) => {
+function encodings (set: ShardSet, number: number): ShardEncodings[] {
+  const shard = heldShard(set, number)
+  return shard === undefined ? [] : [encodingsOf(shard)]
+}
+
+function cursors (set: ShardSet, shard: number): Array<[name: string, place: number[]]> {
+  return set.cursors.of([shard]).map(([, group, bytes]) => {
     const { generation, seen, retired } = decodeCursor(bytes, shard, limits)
     return [`${group} in shard ${shard}`, [generation, entriesBelow(join(seen, retired))]]
-  }))
+  })
 }
 
 function liveBytes (): number {
@@ -110,8 +111,10 @@ orders.on('line', line => {
   if (what === 'suspend') suspendedMs += Number(number)
   if (what === 'timers') answer(what, process.getActiveResourcesInfo().length)
   if (what === 'heap') answer(what, liveBytes())
-  if (what === 'cursors') answer(what, cursors())
-  if (what === 'encodings') answer(what, encodings())
+  if (what === 'cursors') {
+    void ofEachShard(cursors).then(all => answer(what, Object.fromEntries(all)))
+  }
+  if (what === 'encodings') void ofEachShard(encodings).then(all => answer(what, all))
   if (what === 'burden') {
     burden.length = 0
     for (let left = Number(number); left > 0; left--) burden.push(Buffer.alloc(PIECE_BYTES, left))

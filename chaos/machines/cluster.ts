@@ -23,6 +23,7 @@ import { afflictions, CHAOS, nodeArgs } from './node-command.js'
 import { Outlook } from './outlook.js'
 import { OwnNetwork } from '../network/own-network.js'
 import type { FaultStep } from './fault-step.js'
+import type { ShardEncodings } from '../../sim/judges/encodings.js'
 import { Programs } from './programs.js'
 import { usageOf, type Usage } from './usage.js'
 
@@ -109,8 +110,7 @@ export class Cluster {
   /** Starts a cluster; it ends with the scope. */
   static async start (scope: Scope, options: ClusterOptions): Promise<Cluster> {
     const folder = await mkdtemp(join(tmpdir(), 'millpond-chaos-'))
-    const remove = (): void => rmSync(folder, { recursive: true, force: true })
-    removeInTheEnd(scope, remove)
+    removeInTheEnd(scope, () => rmSync(folder, { recursive: true, force: true }))
     const nats = await NatsCluster.start(scope, options.servers ?? 1)
     const cluster = new Cluster(scope, options, folder, nats)
     const { nodes, smallDisks = [], cabled, clients = [{ name: 'client' }] } = options
@@ -259,7 +259,7 @@ export class Cluster {
   /** Ends a node without warning. */
   async kill (name: string): Promise<void> {
     this.onFault(`kill ${name}`)
-    await this.#take(name).end('SIGKILL')
+    await this.leaveOut(name).end('SIGKILL')
     this.loses(name, false)
   }
 
@@ -268,16 +268,18 @@ export class Cluster {
     this.losses.push(lossOf(machine, destroyed))
   }
 
-  /** Ends a node as its operator would. One that does not end is killed, and has crashed. */
+  /** Ends a node as its operator would. One that does not end well, or in time, has crashed. */
   async stop (name: string): Promise<Ended> {
     this.onFault(`stop ${name}`)
-    const ended = await stopped(this.#take(name))
-    if (ended.signal === 'SIGKILL') this.#crashed(name, 'did not end in time when stopped')
+    const ended = await stopped(this.leaveOut(name))
+    const how = ended.signal === 'SIGKILL' ? 'too late' : `with ${ended.status ?? ended.signal}`
+    if (ended.status !== 0) this.#crashed(name, `was stopped, and ended ${how}`)
     return ended
   }
 
   /** Removes the data of a node, which must not run. */
   async wipe (name: string): Promise<void> {
+    this.onFault(`wipe ${name}`)
     this.loses(name, true)
     const folder = this.dataOf(name)
     // The folder itself stays: it may be a disk of its own.
@@ -309,19 +311,14 @@ export class Cluster {
     return usageOf(this.#running(name), this.dataOf(name))
   }
 
-  /** Digests of the canonical encodings of shards at a node, by what they can be compared by. */
-  async encodingsOf (name: string): Promise<Readonly<Record<string, string>>> {
-    return await answerOf(this.#running(name), 'encodings') as Record<string, string>
+  /** Digests of the canonical encodings of shards at a node. */
+  async encodingsOf (name: string): Promise<readonly ShardEncodings[]> {
+    return await answerOf(this.#running(name), 'encodings') as ShardEncodings[]
   }
 
   /** How often a node wrote an event into its log. */
   eventsOf (name: string, event: string): number {
     return (this.nodes.get(name)?.stderr ?? '').split(`"${event}"`).length - 1
-  }
-
-  /** A node is no longer one that should run; its process goes on. */
-  leaveOut (name: string): MillpondProcess {
-    return this.#take(name)
   }
 
   #running (name: string): MillpondProcess {
@@ -330,7 +327,8 @@ export class Cluster {
     return node
   }
 
-  #take (name: string): MillpondProcess {
+  /** A node is no longer one that should run; its process goes on. */
+  leaveOut (name: string): MillpondProcess {
     const node = this.#running(name)
     this.nodes.delete(name)
     return node

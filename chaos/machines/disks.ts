@@ -64,6 +64,7 @@ export class Disks {
 
   /** The node must not run: everything that was not synced is gone. */
   async losePower (node: string): Promise<void> {
+    this.#parts.onFault(`the disk of ${node} loses its power`, 'harm')
     await this.#of(node).losePower()
   }
 }

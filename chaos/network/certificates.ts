@@ -4,11 +4,12 @@
  * because of its date.
  */
 import { execFile } from 'node:child_process'
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { rmSync } from 'node:fs'
+import { mkdtemp, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import type { Scope } from '../scope.js'
+import { removeInTheEnd, type Scope } from '../scope.js'
 
 const run = promisify(execFile)
 const KEY = '-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes'
@@ -44,7 +45,7 @@ export class Certificates {
   /** They are gone when the scope is. @returns undefined where there is no openssl */
   static async make (scope: Scope): Promise<Certificates | undefined> {
     const cwd = await mkdtemp(join(tmpdir(), 'millpond-certificates-'))
-    scope.teardown(() => rm(cwd, { recursive: true, force: true }))
+    removeInTheEnd(scope, () => rmSync(cwd, { recursive: true, force: true }))
     const openssl = (args: string): Promise<unknown> => run('openssl', args.split(' '), { cwd })
     try {
       await writeFile(join(cwd, 'authority.conf'), AUTHORITY)

@@ -7,8 +7,8 @@
  * which would take any server for ours.
  */
 import { spawn, type ChildProcess } from 'node:child_process'
-import { accessSync, constants } from 'node:fs'
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { accessSync, constants, rmSync } from 'node:fs'
+import { mkdtemp, writeFile } from 'node:fs/promises'
 import { createServer, type AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
@@ -117,7 +117,7 @@ async function start (
   })
   ended.then(() => {
     running.delete(child)
-    return folder === undefined ? undefined : rm(folder, { recursive: true, force: true })
+    if (folder !== undefined) rmSync(folder, { recursive: true, force: true })
   }).catch(() => undefined)
 
   const { log, ready } = await startLog(child, ended)

@@ -1,21 +1,22 @@
 /** A report for a terminal. */
+import { groupedBy } from '../../engine/base/grouped.js'
 import type { Verdict } from '../scenario.js'
 import type { Summary } from './summary.js'
 
-const MOST_PROBLEMS = 20
+/** Of each class of checks: wrong reads come first, and would hide the loss that they are of. */
+const MOST_PROBLEMS = 8
 
 export function reportText (summary: Summary): string {
   const { scenario, shows, seed, problems, calls, errors, faultKinds, crew, settledMs, rests } =
     summary
   return [
     `${outcomeOf(summary)}: ${shows} (scenario ${scenario}, seed ${seed})`,
-    ...problems.slice(0, MOST_PROBLEMS).map(({ check, what }) => `  ${check}: ${what}`),
-    ...problems.length > MOST_PROBLEMS ? [`  and ${problems.length - MOST_PROBLEMS} more`] : [],
-    `  ${calls} calls; writes acknowledged per second: ${summary.writtenPerSecond}, and ` +
-    `${summary.writtenPerQuietSecond} in the ${Math.round(summary.quietMs / 1000)} s ` +
-    `in which no fault refused any${
-      summary.p99QuietMs === 0 ? '' : ` (median of p99s: ${summary.p99QuietMs} ms)`
-    }`,
+    ...[...groupedBy(problems, ({ check }) => check)].flatMap(([check, found]) => [
+      ...found.slice(0, MOST_PROBLEMS).map(({ what }) => `  ${check}: ${what}`),
+      ...found.length > MOST_PROBLEMS ? [`  and ${found.length - MOST_PROBLEMS} more`] : []
+    ]),
+    `  ${calls} calls; writes acknowledged per second: ${summary.writtenPerSecond}` +
+    quietRate(summary),
     `  ${summary.judgedReads} records were read while they changed, and judged by their age`,
     `  calls that failed: ${counted(errors)}`,
     ...faultKinds.length === 0 ? [] : [
@@ -27,8 +28,8 @@ export function reportText (summary: Summary): string {
     `  all replicas were the same ${
       after(settledMs)
     } the last call, with ${summary.records} records`,
-    `  ${summary.comparedShards} of ${summary.pairedShards} pairs of replicas ` +
-    'had dropped the same, and were compared by their encodings',
+    `  ${summary.pairs.collected} of ${summary.pairs.all} pairs of replicas were compared by ` +
+    `their encodings without tombstones, and ${summary.pairs.asItIs} with them`,
     `  ${summary.comparedCursors} committed cursors were held against earlier ones`,
     ...rests.length === 0 ? [] : [
       `  in ${rests.length} rests between faults they were the same after ${
@@ -74,6 +75,13 @@ export function outcomeOf (
 ): 'held' | 'BROKEN' | 'NOT TRIED' {
   if (problems.length > 0) return 'BROKEN'
   return impossible.length > 0 && spans.length === 0 ? 'NOT TRIED' : 'held'
+}
+
+/** A story does not say when its faults begin and end. */
+function quietRate ({ spans, writtenPerQuietSecond, quietMs, p99QuietMs }: Summary): string {
+  if (spans.length === 0) return ''
+  return `, and ${writtenPerQuietSecond} in the ${Math.round(quietMs / 1000)} s in which no ` +
+    `fault refused any${p99QuietMs === 0 ? '' : ` (median of p99s: ${p99QuietMs} ms)`}`
 }
 
 function counted (counts: Readonly<Record<string, number>>): string {

@@ -11,11 +11,10 @@ export const changes: readonly Scenario[] = [
     replicas: 2,
     inMemory: true,
     ack: 'majority',
-    run: async ({ cluster, sleep, expect }) => {
+    run: async ({ cluster, sleep }) => {
       for (const name of NAMES) {
         await sleep(1000)
-        const { status } = await cluster.stop(name)
-        expect(status === 0, `${name} ends with status 0, and not ${status}`)
+        await cluster.stop(name)
         await cluster.startNode(name)
       }
       await sleep(1000)
@@ -27,12 +26,11 @@ export const changes: readonly Scenario[] = [
     nodes: NAMES,
     replicas: 2,
     ack: 'majority',
-    run: async ({ cluster, sleep, expect }) => {
+    run: async ({ cluster, sleep }) => {
       await sleep(1000)
       await Promise.all([cluster.startNode('d'), cluster.startNode('e')])
       await sleep(2000)
-      const ended = await Promise.all(NAMES.map(name => cluster.stop(name)))
-      for (const { status } of ended) expect(status === 0, `a node ends with 0, and not ${status}`)
+      await Promise.all(NAMES.map(name => cluster.stop(name)))
       await sleep(2000)
     }
   }

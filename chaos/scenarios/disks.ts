@@ -16,9 +16,7 @@ export const disks: readonly Scenario[] = [{
     const { cluster, truth, sleep } = arena
     for (const round of ['first', 'second']) {
       await sleep(1000)
-      const told = cluster.eventsOf('a', 'store-commit-failed')
-      await cluster.disks.fill('a')
-      await waitFor(() => cluster.eventsOf('a', 'store-commit-failed') > told, 'a to miss room')
+      await fillUp(arena)
       await writeDurably(arena, round)
       if (round === 'second') break
       await cluster.disks.empty('a')
@@ -34,7 +32,35 @@ export const disks: readonly Scenario[] = [{
     await Promise.all(NAMES.map(name => cluster.startNode(name, NAMES.length)))
     await sleep(1000)
   }
+}, {
+  name: 'full-and-one-wiped',
+  shows: 'a store that is full does not count among two: their writes outlive the loss of a disk',
+  nodes: NAMES,
+  smallDisks: ['a'],
+  replicas: 2,
+  ack: { durable: 2 },
+  run: async arena => {
+    const { cluster, truth, sleep } = arena
+    await sleep(3000)
+    await fillUp(arena)
+    await Promise.all(Array.from({ length: RECORDS }, async (_, i) => {
+      const [key, ack] = [`twice${i}`, { durable: 2 }]
+      const put = cluster.cache.put(key, { i }, { ack, timeoutMs: 2000 })
+      if (await truth.write(key, 'put', ack, put) === 'done') truth.keeps(key, { i })
+    }))
+    await Promise.all(NAMES.map(name => cluster.kill(name)))
+    await cluster.disks.empty('a')
+    await cluster.wipe('b')
+    await Promise.all(NAMES.map(name => cluster.startNode(name, NAMES.length)))
+    await sleep(1000)
+  }
 }]
+
+async function fillUp ({ cluster }: Arena): Promise<void> {
+  const told = cluster.eventsOf('a', 'store-commit-failed')
+  await cluster.disks.fill('a')
+  await waitFor(() => cluster.eventsOf('a', 'store-commit-failed') > told, 'a to miss room')
+}
 
 /** Each of them has to succeed, whichever node is asked first, and to be there at the end. */
 async function writeDurably ({ cluster, truth }: Arena, round: string): Promise<void> {

@@ -88,6 +88,7 @@ export const schedule: Scenario = {
     for (const name of SCHEDULE) {
       await arena.sleep(1500)
       await begin(arena, FAULTS.find(fault => fault.name === name) as Fault)
+      await whole(arena, 0)
     }
     await arena.sleep(1500)
   }
@@ -109,7 +110,7 @@ export const alone: readonly Scenario[] = FAULTS.map(fault => ({
 }))
 
 /** Waits until no node lacks anything, and judges how long after the last fault that was. */
-async function whole (arena: Arena): Promise<void> {
+async function whole (arena: Arena, notedMs = NOTED_MS): Promise<void> {
   const { cluster, truth, sleep, expect } = arena
   const { kind = 'the start', toMs = truth.nowMs } = truth.spans.at(-1) ?? {}
   const untilMs = truth.nowMs + WHOLE_MS
@@ -127,7 +128,7 @@ async function whole (arena: Arena): Promise<void> {
     'eventually'
   )
   if (truth.nowMs < untilMs) await judgeCursors(arena, `after ${kind}, at ${truth.nowMs}`)
-  await sleep(NOTED_MS)
+  await sleep(notedMs)
 }
 
 async function judgeCursors ({ cluster, truth, expect }: Arena, when: string): Promise<void> {

@@ -2,12 +2,15 @@
  * The traces of a run, for the one who has to explain its verdict: a log of the faults, the links
  * and the warnings of all nodes, by one clock. The folder of a cluster is gone with the run.
  */
-import { appendFileSync } from 'node:fs'
-import { cp, rm } from 'node:fs/promises'
+import { appendFileSync, existsSync } from 'node:fs'
+import { cp, mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 
 const LOG = 'events.log'
 const CALLS = 'calls.log'
+const EVIDENCE = 'evidence'
+/** Only a folder that has this file is ever removed. */
+const MARK = '.millpond-chaos'
 const CALLS_PER_WRITE = 1000
 /** Nodes log the ends of troubles as warnings too (node/observe/logger.ts). */
 const GOOD_NEWS = /"connected":true|"msg":"[a-z]+-(?:allowed|agrees|held|recovered)"/
@@ -54,13 +57,25 @@ export class Evidence {
     isBroken: boolean,
     disks: ReadonlyMap<string, string> = new Map()
   ): Promise<void> {
+    await makeRoomIn(folder)
     await cp(join(this.#folder, LOG), join(folder, LOG))
-    const evidence = join(folder, 'evidence')
+    const evidence = join(folder, EVIDENCE)
     await rm(evidence, { recursive: true, force: true }) // of an earlier run
     if (!isBroken) return
+    await mkdir(evidence)
+    await writeFile(join(evidence, MARK), '')
     this.#append(CALLS, this.#calls.splice(0))
     await cp(this.#folder, evidence, { recursive: true })
     for (const [node, disk] of disks) await cp(disk, join(evidence, node), { recursive: true })
+  }
+}
+
+/** Makes the folder of a report. @throws Error where it cannot, or has another's `evidence` */
+export async function makeRoomIn (folder: string): Promise<void> {
+  await mkdir(folder, { recursive: true })
+  const evidence = join(folder, EVIDENCE)
+  if (existsSync(evidence) && !existsSync(join(evidence, MARK))) {
+    throw new Error(`${evidence} is not of an earlier run, and would be replaced`)
   }
 }
 

@@ -12,6 +12,9 @@ import type { SimRandom } from '../../sim/random.js'
 import { SOON_TTL_MS } from '../../sim/workloads/fields/dated.js'
 import type { Cluster } from '../machines/cluster.js'
 import { LAG_MS } from './lag.js'
+import { compareEncodings, type ComparedPairs,
+  type ShardEncodings } from '../../sim/judges/encodings.js'
+import { offerOf, wrongQueries } from './final-reads.js'
 import { problemsOf, type Problem } from './problem.js'
 import { Reader } from './reader.js'
 import { isDelete, Truth } from './truth.js'
@@ -61,8 +64,7 @@ export class Load {
   /** How many records there are in the end; set by the verdict. */
   records = 0
   /** Pairs of replicas of a shard, and those of them that could be compared (SPEC E2). */
-  pairedShards = 0
-  comparedShards = 0
+  pairs: ComparedPairs = { all: 0, asItIs: 0, collected: 0 }
   readonly #cluster: Cluster
   readonly #options: LoadOptions
   readonly #loops: Array<Promise<void>> = []
@@ -98,8 +100,8 @@ export class Load {
       await cache.delete(`c${i}`, { ack })
     }))
     await Promise.all(Array.from({ length: KEPT }, async (_, i) => {
-      await cache.put(`kept${i}`, { i }, { ack })
-      this.truth.keeps(`kept${i}`, { i })
+      await cache.put(`kept${i}`, offerOf(i), { ack })
+      this.truth.keeps(`kept${i}`, offerOf(i))
     }))
     const { isBesideCrew } = this.#options
     const writers = isBesideCrew ? WRITERS_BESIDE_CREW : WRITERS_ALONE
@@ -296,21 +298,15 @@ export class Load {
         JSON.stringify(fields) !== JSON.stringify(records.get(key))
       )
       if (other !== undefined) problems.push(`${node} reads ${other[0]} in another way`)
+      problems.push(...await wrongQueries(this.#cache, node, held))
     }
-    const encodings = new Map<string, string>()
-    const shards: number[] = []
-    for (const node of nodes.keys()) {
-      for (const [shard, digest] of Object.entries(await this.#cluster.encodingsOf(node))) {
-        shards.push(Number.parseInt(shard, 10))
-        if (encodings.has(shard)) this.comparedShards++
-        const other = encodings.get(shard) ?? digest
-        encodings.set(shard, digest)
-        if (other !== digest) problems.push(`${node} has other bytes of shard ${shard}`)
-      }
-    }
-    this.pairedShards = shards.length - new Set(shards).size
+    const encodings = new Map<string, readonly ShardEncodings[]>()
+    for (const node of nodes.keys()) encodings.set(node, await this.#cluster.encodingsOf(node))
+    const compared = compareEncodings(encodings)
+    this.pairs = compared.pairs
+    problems.push(...compared.problems)
     const least = Math.min(replicas, nodes.size)
-    if (least > 1 && this.comparedShards === 0) problems.push('no encodings could be compared')
+    if (least > 1 && this.pairs.collected === 0) problems.push('no encodings could be compared')
     // Records of others may expire meanwhile.
     const few = this.truth.keys().find(key => records.has(key) && (holders.get(key) ?? 0) < least)
     if (few !== undefined) {

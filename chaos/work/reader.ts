@@ -8,10 +8,13 @@ import { LAG_MS } from './lag.js'
 import type { Truth } from './truth.js'
 
 const KEYS_PER_READ = 10
+/** One of so many reads asks for its records one by one, and for fewer. */
+const SINGLY_EVERY = 4
 
 export class Reader {
   readonly #truth: Truth
   readonly #chance: SimRandom
+  #reads = 0
 
   constructor (truth: Truth, chance: SimRandom) {
     this.#truth = truth
@@ -22,15 +25,19 @@ export class Reader {
   async read (cache: Cache): Promise<void> {
     const truth = this.#truth
     const { nowMs, isApart: wasApart } = truth
-    const kept = this.#some(truth.keptBefore(nowMs - LAG_MS))
-    const changing = this.#some([...truth.series.keys()])
+    const isSingly = ++this.#reads % SINGLY_EVERY === 0
+    const count = isSingly ? 1 : KEYS_PER_READ
+    const kept = this.#some(truth.keptBefore(nowMs - LAG_MS), count)
+    const changing = this.#some([...truth.series.keys()], count)
     const due = changing.map(key => truth.lag.due(key, nowMs, wasApart))
-    const records = await cache.getMany([...kept, ...changing])
+    const keys = [...kept, ...changing]
+    const records =
+      await (isSingly ? Promise.all(keys.map(key => cache.get(key))) : cache.getMany(keys))
     const states = changing.map((key, i) => [key, records[kept.length + i]?.['state'] ?? null])
     truth.log.note('read', `(called at ${nowMs}): ${JSON.stringify(Object.fromEntries(states))}`)
-    const missed = kept.filter((_, i) => records[i] === undefined)
-    if (missed.length > 0 && !wasApart && !truth.isApart) {
-      truth.wrong.push(`not found: ${missed.join()}`)
+    const missed = kept.find((_, i) => records[i] === undefined)
+    if (missed !== undefined && !wasApart && !truth.isApart) {
+      truth.wrong.push(truth.log.withStory(missed, `not found: ${missed}, read at ${nowMs}`))
     }
     changing.forEach((key, i) => {
       const record = records[kept.length + i]
@@ -49,8 +56,8 @@ export class Reader {
     })
   }
 
-  #some (keys: readonly string[]): string[] {
+  #some (keys: readonly string[], length: number): string[] {
     if (keys.length === 0) return []
-    return Array.from({ length: KEYS_PER_READ }, () => this.#chance.pick(keys))
+    return Array.from({ length }, () => this.#chance.pick(keys))
   }
 }

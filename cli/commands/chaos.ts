@@ -1,8 +1,9 @@
 /**
  * `millpond chaos`: starts a cluster of real processes on this machine, does faults to it under a
- * load, and judges every answer. Exit status 1 says that a promise was broken.
+ * load, and judges every answer. Exit status 1 says that a promise was broken, and 2 that there is
+ * no verdict.
  */
-import { mkdir, writeFile } from 'node:fs/promises'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { natsServerPath } from '../../chaos/network/nats-server.js'
 import { chartOf } from '../../chaos/report/chart.js'
@@ -14,7 +15,9 @@ import { scenarioOf, SCENARIOS } from '../../chaos/scenarios/scenarios.js'
 import { storm } from '../../chaos/scenarios/storm.js'
 import { USUAL_RATE } from '../../chaos/scenarios/storm-size.js'
 import { RunScope } from '../../chaos/scope.js'
+import { makeRoomIn } from '../../chaos/work/evidence.js'
 import { messageOf } from '../../engine/base/thrown.js'
+import { usualSettings } from '../../node/config.js'
 import { CommandError, EXIT } from '../failure.js'
 import { writeNdjson, writeText } from '../output.js'
 import { onInterrupt } from '../signals.js'
@@ -50,7 +53,12 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
     throw new CommandError(EXIT.unusable, (error as Error).message, error)
   }
   // A folder that cannot be made is told of now, and not after half an hour.
-  if (flags.report !== undefined) await mkdir(flags.report, { recursive: true })
+  if (flags.report !== undefined) {
+    await makeRoomIn(flags.report).catch((error: unknown) => {
+      const text = `--report ${JSON.stringify(flags.report)}: ${messageOf(error)}`
+      throw new CommandError(EXIT.unusable, `${text}; give another folder`, error)
+    })
+  }
   const interrupt = onInterrupt()
   process.once('SIGHUP', hungUp)
   try {
@@ -59,7 +67,7 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
     return STATUS[outcomeOf(verdict)]
   } catch (error) {
     if (!interrupt.signal.aborted) throw error
-    throw new CommandError(EXIT.no, 'ended before the verdict', error)
+    throw new CommandError(EXIT.unusable, 'ended before the verdict', error)
   } finally {
     process.off('SIGHUP', hungUp)
     interrupt.end()
@@ -68,7 +76,7 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
 
 function scenarioFor (flags: ChaosFlags): Scenario {
   const { scenario } = flags
-  if (scenario === undefined) return stormFor(flags)
+  if (scenario === undefined || scenario === 'storm') return stormFor(flags)
   const given = STORM_FLAGS.filter(flag => flags[flag] !== undefined).map(flag => `--${flag}`)
   if (given.length > 0) {
     throw new CommandError(
@@ -88,12 +96,15 @@ function stormFor (flags: ChaosFlags): Scenario {
       `--replicas ${replicas}: there are ${nodes} nodes; give fewer replicas, or more --nodes`
     )
   }
+  if (groups !== undefined && groups > (shards ?? usualSettings.shards)) {
+    throw new CommandError(EXIT.unusable, `--groups ${groups}: give at least as many --shards`)
+  }
   return storm({ minutes, nodes, ratePerSecond: rate, replicas, shards, groups, durability })
 }
 
 /** The terminal was closed: whatever is mounted ends with the process, not with the signal. */
 function hungUp (): never {
-  process.exit(EXIT.no)
+  process.exit(EXIT.unusable)
 }
 
 async function judgeAndReport (
@@ -116,8 +127,8 @@ async function judgeAndReport (
   }
 }
 
-async function tell (verdict: Verdict, { report, json }: ChaosFlags): Promise<void> {
-  const summary = summaryOf(verdict)
+async function tell (verdict: Verdict, { report, json, ...flags }: ChaosFlags): Promise<void> {
+  const summary = { outcome: outcomeOf(verdict), flags, ...summaryOf(verdict) }
   const text = reportText(summary)
   if (report !== undefined) {
     const samples = verdict.samples

@@ -62,6 +62,8 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['chaos', '--scenario', 'node-kiled'], /scenario "node-kiled" does not exist; .*node-killed/],
   [['chaos', '--scenario', 'node-killed', '--minutes', '3'],
     /--scenario "node-killed": it has a time, .* leave out --minutes$/],
+  [['chaos', '--shards', '4', '--groups', '9'], /--groups 9: give at least as many --shards/],
+  [['chaos', '--report', '/dev/null/x'], /--report "\/dev\/null\/x": .*give another folder/],
   [['chaos', '--replicas', '5'], /--replicas 5: there are 4 nodes; give fewer replicas/],
   [['chaos', '--replicas', '1'], /--replicas "1": give a whole number from 2 to 9/],
   [['chaos', '--nodes', '1'], /--nodes "1": give a whole number from 2 to 9/],

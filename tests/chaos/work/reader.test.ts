@@ -38,3 +38,13 @@ test('a read shows no state that nobody wrote, and finds what stays', async t =>
   t.regex(await mistakesOf({ k: {}, r: { state: 3 } }), /read r as/)
   t.regex(await mistakesOf({ r: { state: 2 } }), /not found: k/)
 })
+
+test('records are also read one by one', async t => {
+  const truth = new TimedTruth()
+  truth.keeps('k', {})
+  truth.atMs = LAG_MS
+  const cache = { getMany: (keys: string[]) => keys.map(() => ({})), get: () => undefined }
+  const reader = new Reader(truth, new SimRandom(1))
+  for (let i = 0; i < 4; i++) await reader.read(cache as unknown as Cache)
+  t.regex(truth.wrong.join(), /not found: k/)
+})
