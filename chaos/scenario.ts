@@ -218,7 +218,7 @@ export async function judge (
       ...problemsOf('always', cluster.crashes)
     )
   } catch (error) {
-    problems.push(...problemsOf('always', truth.wrong))
+    problems.push(...problemsOf('always', [...cluster.crashes, ...truth.wrong]))
     for (const { what } of problems) scope.log(`found until then: ${what}`)
     await keep()
     throw error

@@ -11,6 +11,7 @@ import { asError } from '../../engine/base/thrown.js'
 import { TimeoutError } from '../../engine/errors.js'
 import { isOutOfReach } from '../peers/peer-client.js'
 import type { Exchange } from '../repair/exchange.js'
+import type { FetchMark } from '../repair/moving-groups.js'
 
 /** Each piece costs a few trips. */
 const LEAST_GROUPS = 8
@@ -32,9 +33,9 @@ export async function fetchWhole (
   onFailed: (error: Error) => void,
   grown = { groups: 0 }
 ): Promise<void> {
-  const { moving } = exchange
+  const moving = new Map<number, FetchMark>(groups.map(group => [group, 'waits']))
+  exchange.moving.fetches.add(moving)
   const least = Math.max(LEAST_GROUPS, Math.ceil(groups.length / MOST_PIECES))
-  for (const group of groups) moving.set(group, 'waits')
   const left = [...groups]
   for (let size = Math.max(least, grown.groups); left.length > 0;) {
     // This peer may have much more than the last one: no write is to wait for all of it.
@@ -53,5 +54,5 @@ export async function fetchWhole (
     if (isOutOfReach(outcome) || outcome instanceof TimeoutError) break // each piece would wait
     size = least
   }
-  for (const group of groups) moving.delete(group)
+  exchange.moving.fetches.delete(moving)
 }

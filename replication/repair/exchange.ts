@@ -28,6 +28,7 @@ import { isProven } from '../membership/phase-names.js'
 import type { PeerClient } from '../peers/peer-client.js'
 import type { ShardDiff } from '../peers/peer-protocol.js'
 import type { NamedShards } from '../peers/named-shards.js'
+import { MovingGroups } from './moving-groups.js'
 import type { RepairRest } from './repair-rest.js'
 
 export interface ExchangeParts {
@@ -56,11 +57,7 @@ interface Fetched {
 }
 
 export class Exchange {
-  /**
-   * Groups that are fetched whole (moves/whole-fetch.ts): a repair beside it would fetch them
-   * again.
-   */
-  readonly moving = new Map<number, 'waits' | 'is fetched'>()
+  readonly moving = new MovingGroups()
   readonly #context: CacheContext
   readonly #parts: ExchangeParts
   #closed = false

@@ -122,6 +122,7 @@ export class Repairs {
   async #repair (peer: string, work: RepairWork): Promise<void> {
     try {
       let failure: Error | undefined
+      for (const group of work.missing) if (this.isNeedless(group)) work.missing.delete(group)
       if (work.missing.size > 0) {
         await this.#resend(peer, work).catch((error: unknown) => {
           failure = asError(error)
@@ -151,7 +152,7 @@ export class Repairs {
   async #resend (peer: string, work: RepairWork): Promise<void> {
     const { membership, cache, limits, ports, onEvent } = this.#context
     const { client, inbox } = this.#parts
-    const groups = [...work.missing].filter(group => !this.isNeedless(group))
+    const groups = [...work.missing]
     work.missing.clear()
     if (!membership.members.has(peer)) return
     const life = client.life(peer)

@@ -2,23 +2,23 @@
 import test from 'ava'
 import { UnavailableError } from '../../../engine/errors.js'
 import { fetchWhole } from '../../../replication/moves/whole-fetch.js'
+import { MovingGroups } from '../../../replication/repair/moving-groups.js'
 
 /** Fetches 30 groups; the exchange of the piece with group 8 fails with this. */
 async function fetching (failure: Error | null, answers = 1, grown = { groups: 0 }) {
-  const moving = new Map<number, 'waits' | 'is fetched'>()
+  const moving = new MovingGroups()
   const seen: string[] = []
   const errors: Error[] = []
   const groups = Array.from({ length: 30 }, (_, i) => i)
   const exchange = async (_: string, some: readonly number[]): Promise<number> => {
-    const marked = (as: string): number[] =>
-      [...moving].filter(([, mark]) => mark === as).map(([group]) => group)
+    const marked = (as: string): number[] => groups.filter(group => moving.get(group) === as)
     seen.push(`${some.join()} beside ${marked('waits').length}`)
     if (marked('is fetched').join() !== some.join()) throw new Error('they are not marked')
     if (failure !== null && some.includes(8)) throw failure
     return answers
   }
   await fetchWhole({ exchange, moving }, 'b', groups, () => {}, error => errors.push(error), grown)
-  return { seen, errors, left: moving.size }
+  return { seen, errors, left: moving.fetches.size }
 }
 
 test('groups are fetched in pieces, and left to repairs after their turn', async t => {
@@ -50,9 +50,22 @@ test('the next peer is asked in one piece only where the last one had little', a
   await fetching(null, 9, much)
   t.is((await fetching(null, 9, much)).seen.length, 4)
   await fetching(null, 0, little)
-  const moving = new Map<number, 'waits' | 'is fetched'>()
+  const moving = new MovingGroups()
   const marks: string[] = []
-  const exchange = async (): Promise<number> => marks.push([...new Set(moving.values())].join())
+  const exchange = async (_: string, some: readonly number[]): Promise<number> =>
+    marks.push([...new Set(some.map(group => moving.get(group)))].join())
   await fetchWhole({ exchange, moving }, 'c', [...Array(30).keys()], () => {}, () => {}, little)
   t.deepEqual(marks, ['waits'], 'a write that waits still has its group repaired')
+})
+
+test('a group stays marked until the last of its fetches has ended', async t => {
+  const moving = new MovingGroups()
+  const fetch = (exchange: () => Promise<number>): Promise<void> =>
+    fetchWhole({ exchange, moving }, 'b', [1], () => {}, () => {})
+  await fetch(async () => {
+    await fetch(() => Promise.resolve(0))
+    t.is(moving.get(1), 'is fetched')
+    return 0
+  })
+  t.false(moving.has(1))
 })
