@@ -19,9 +19,16 @@ import type { Shard } from '../../engine/shard.js'
 import { ColdShardError, type ColdShard, type Present, type Residency,
   type ShardCounts } from './residency.js'
 
+type ShardSummary = Pick<ColdShard, 'known' | 'stateVector' | 'floor' | 'digest'>
+
 const ABSENT: Residency = { state: 'absent' }
 const NOTHING: StateVector = new Map()
-const EMPTY_DIGEST = digestOf(NOTHING)
+const EMPTY: ShardSummary = {
+  known: NOTHING,
+  stateVector: NOTHING,
+  floor: NO_FLOOR,
+  digest: digestOf(NOTHING)
+}
 
 export abstract class ShardTable {
   readonly #incarnation: number
@@ -128,56 +135,36 @@ export abstract class ShardTable {
     return head === undefined ? undefined : found?.versionOf(head)
   }
 
-  /** The entries of a shard that this node has seen, retired incarnations included. */
-  known (shard: number): StateVector {
+  #summary (shard: number): ShardSummary {
     const residency = this.at(shard)
     switch (residency.state) {
       case 'resident':
-        return residency.shard.known
+        return residency.shard
       case 'cold':
-        return residency.facts.known
+        return residency.facts
       case 'absent':
-        return NOTHING
+        return EMPTY
     }
+  }
+
+  /** The entries of a shard that this node has seen, retired incarnations included. */
+  known (shard: number): StateVector {
+    return this.#summary(shard).known
   }
 
   /** The same without the incarnations that were retired. */
   stateVector (shard: number): StateVector {
-    const residency = this.at(shard)
-    switch (residency.state) {
-      case 'resident':
-        return residency.shard.stateVector
-      case 'cold':
-        return residency.facts.stateVector
-      case 'absent':
-        return NOTHING
-    }
+    return this.#summary(shard).stateVector
   }
 
   /** Every tombstone of the shard that was dropped here lies below it. */
   floor (shard: number): Floor {
-    const residency = this.at(shard)
-    switch (residency.state) {
-      case 'resident':
-        return residency.shard.floor
-      case 'cold':
-        return residency.facts.floor
-      case 'absent':
-        return NO_FLOOR
-    }
+    return this.#summary(shard).floor
   }
 
   /** The digest of all that one shard has seen. */
   digest (shard: number): string {
-    const residency = this.at(shard)
-    switch (residency.state) {
-      case 'resident':
-        return residency.shard.digest
-      case 'cold':
-        return residency.facts.digest
-      case 'absent':
-        return EMPTY_DIGEST
-    }
+    return this.#summary(shard).digest
   }
 
   /** The entry of a newer release that a shard cannot get past (ADR 12); null for none. */
