@@ -8,8 +8,8 @@ import { LAG_MS } from './lag.js'
 import type { Truth } from './truth.js'
 
 const KEYS_PER_READ = 10
-/** One of so many reads asks for its records one by one, and for fewer. */
-const SINGLY_EVERY = 4
+/** One of so many reads asks for its records one by one, and for fewer. Odd: clients take turns. */
+const SINGLY_EVERY = 3
 
 export class Reader {
   readonly #truth: Truth

@@ -45,6 +45,6 @@ test('records are also read one by one', async t => {
   truth.atMs = LAG_MS
   const cache = { getMany: (keys: string[]) => keys.map(() => ({})), get: () => undefined }
   const reader = new Reader(truth, new SimRandom(1))
-  for (let i = 0; i < 4; i++) await reader.read(cache as unknown as Cache)
+  for (let i = 0; i < 3; i++) await reader.read(cache as unknown as Cache)
   t.regex(truth.wrong.join(), /not found: k/)
 })
