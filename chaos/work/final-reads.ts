@@ -1,5 +1,5 @@
 /**
- * Once nothing changes any more, every way to read gives what a scan gives. Under the load a query
+ * Once nothing changes any more, a query gives all that a scan finds for it. Under the load a query
  * is judged only by the records that it shows, and not by those that it leaves out.
  */
 import type { Fields } from '../../engine/base/values.js'

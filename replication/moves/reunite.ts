@@ -3,6 +3,7 @@
  *
  * Among busy nodes a trip takes up to half a second, so a few holders are asked side by side. One
  * of them is fetched from first: the others have mostly the same, and need not send it then.
+ * Repairs that run beside this may still fetch it from each of them (repair/repairs.ts).
  *
  *   first    roster -> fetch -> catch up
  *   others   roster ----------> fetch -> catch up
