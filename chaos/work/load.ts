@@ -17,6 +17,7 @@ import { compareEncodings, type ComparedPairs,
 import { offerOf, wrongQueries } from './final-reads.js'
 import { problemsOf, type Problem } from './problem.js'
 import { Reader } from './reader.js'
+import { RegisterCopy } from './register-copy.js'
 import { isDelete, Truth } from './truth.js'
 
 /** Every answer to them is judged at once: beside a crew a few are enough. */
@@ -69,7 +70,7 @@ export class Load {
   readonly #options: LoadOptions
   readonly #loops: Array<Promise<void>> = []
   readonly #traces = new Set<Promise<void>>()
-  readonly #seen = new Map<string, number>()
+  readonly #copy = new RegisterCopy()
   readonly #end = new AbortController()
   /** The loops wait for it between their calls. */
   #rest: Promise<unknown> = Promise.resolve()
@@ -229,20 +230,11 @@ export class Load {
   }
 
   async #consumeOnce (): Promise<void> {
-    const shown = new Map<string, number>()
+    this.#copy.beginsAnew()
     for await (
       const batch of this.#cache.consume({ group: this.group, signal: this.#end.signal })
     ) {
-      if (batch.resets.length > 0) shown.clear()
-      for (const { key, deleted, fields } of batch.changes) {
-        if (!key.startsWith('r') || deleted) this.#seen.delete(key)
-        if (!key.startsWith('r') || deleted || fields === undefined) continue
-        const state = fields['state'] as number
-        const before = shown.get(key) ?? -1
-        if (state < before) this.truth.wrong.push(`${key} went back from ${before} to ${state}`)
-        shown.set(key, state)
-        this.#seen.set(key, state)
-      }
+      this.truth.wrong.push(...this.#copy.take(batch))
       await this.truth.outcomeOf(batch.commit())
     }
   }
@@ -269,10 +261,7 @@ export class Load {
     const records = await this.#recordsOf()
     this.records = records.size
     const atTheEnd = [...this.truth.judge(records), ...await this.#differences(records)]
-    const unseen = (): string[] =>
-      [...this.truth.series.keys()].filter(key =>
-        records.get(key)?.['state'] !== this.#seen.get(key)
-      )
+    const unseen = (): string[] => this.#copy.wrong(this.truth.series.keys(), records)
     const isSeen = await waitFor(() => unseen().length === 0, 'the consumer', SEEN_MS)
       .then(() => true, () => false)
     this.end()
@@ -281,7 +270,7 @@ export class Load {
       ...problemsOf('always', this.truth.wrong),
       ...problemsOf('at the end', atTheEnd),
       ...isSeen ? [] : problemsOf('eventually', [
-        `the consumer has not seen ${unseen().slice(0, 5).join()} as they are`
+        `the consumer has not seen these as they are: ${unseen().slice(0, 5).join(', ')}`
       ])
     ]
   }

@@ -1,0 +1,35 @@
+import test from 'ava'
+import { RegisterCopy } from '../../../chaos/work/register-copy.js'
+
+const put = (key: string, shard: number, state: number) => ({
+  key,
+  shard,
+  deleted: false,
+  fields: { state }
+})
+
+test('a record that was lost is right in the copy only after a reset (SPEC C2, C12)', t => {
+  const copy = new RegisterCopy()
+  copy.take({ resets: [], changes: [put('r1', 1, 0)] })
+  copy.take({ resets: [2], changes: [] })
+  t.deepEqual(copy.wrong(['r1'], new Map()), ['r1 (shown 0, is absent)'])
+  copy.take({ resets: [1], changes: [] })
+  t.deepEqual(copy.wrong(['r1'], new Map()), [])
+})
+
+test('a record that is still there has to come again after a reset (SPEC C1)', t => {
+  const copy = new RegisterCopy()
+  const records = new Map([['r1', { state: 3 }], ['r2', { state: 3 }]])
+  copy.take({ resets: [], changes: [put('r1', 1, 3), put('r2', 1, 3)] })
+  copy.take({ resets: [1], changes: [put('r2', 1, 3)] })
+  t.deepEqual(copy.wrong(records.keys(), records), ['r1 (shown absent, is 3)'])
+})
+
+test('a record may go back only with its own shard, or for another consumer (SPEC C2)', t => {
+  const copy = new RegisterCopy()
+  copy.take({ resets: [], changes: [put('r1', 1, 5), { ...put('r1', 1, 6), deleted: true }] })
+  t.deepEqual(copy.take({ resets: [2], changes: [put('r1', 1, 4)] }), ['r1 went back from 5 to 4'])
+  t.deepEqual(copy.take({ resets: [1], changes: [put('r1', 1, 3)] }), [])
+  copy.beginsAnew()
+  t.deepEqual(copy.take({ resets: [], changes: [put('r1', 1, 2)] }), [])
+})
