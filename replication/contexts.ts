@@ -73,8 +73,11 @@ export interface View {
   onBeat(listener: BeatListener): void
   onLeft(listener: LeftListener): void
   onBack(listener: BackListener): void
-  /** Whether a node that was lost sight of still has time to be heard (BackListener). */
-  isAwaited(id: string): boolean
+  /**
+   * Whether a node that was lost sight of still has time to be heard (BackListener).
+   * @param id default: any node
+   */
+  isAwaited(id?: string): boolean
 }
 
 /** A cache of which this node holds replicas. */

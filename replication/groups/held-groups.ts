@@ -85,6 +85,14 @@ export class HeldGroups {
     return this.owners(group).includes(this.#context.self.id)
   }
 
+  /**
+   * Whether the group is not to be fetched yet. A node that was alone has taken every group, and
+   * hears its peers again one by one: it would fetch groups whole that the next one takes back.
+   */
+  isDeferred (group: number): boolean {
+    return this.phase(group) === 'syncing' && this.#context.membership.isAwaited()
+  }
+
   /** Whether the group is given up here once its owners have all of it. */
   isGoing (group: number): boolean {
     const phase = this.phase(group)
@@ -194,7 +202,8 @@ export class HeldGroups {
       shelved: missing.filter(store => this.#roster.isShelved(store)),
       expected: this.#expected(group),
       conflicts: this.#peers.conflicts(),
-      hasSilent: this.#hasSilent
+      // With a proven holder in view nobody asks any more, and the last answer may be an old one.
+      hasSilent: this.#hasSilent && this.#peers.provenAt(group).length === 0
     })
   }
 

@@ -120,9 +120,12 @@ export class LostTouch {
     this.#lost.set(member.id, { member, waitedMs: known?.waitedMs ?? 0 })
   }
 
-  /** Whether there is a connection, and the member still has time to be heard. */
-  isAwaited (id: string): boolean {
-    return this.#timer !== undefined && this.#lost.has(id)
+  /**
+   * Whether there is a connection, and the member still has time to be heard.
+   * @param id default: any member
+   */
+  isAwaited (id?: string): boolean {
+    return this.#timer !== undefined && (id === undefined || this.#lost.has(id))
   }
 
   heard (id: string): void {

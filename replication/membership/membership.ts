@@ -170,7 +170,7 @@ export class Membership implements View {
     this.#backListeners.add(listener)
   }
 
-  isAwaited (id: string): boolean {
+  isAwaited (id?: string): boolean {
     return this.#lostTouch.isAwaited(id)
   }
 

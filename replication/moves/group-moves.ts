@@ -227,6 +227,7 @@ export class GroupMoves {
     const { held, peers } = this.#parts
     const all = peers.all()
     const bySource = groupedBy(held.in('syncing'), group => {
+      if (held.isDeferred(group)) return undefined
       // One that came from the other side of a cut has to hear the others first.
       const proven = peers.provenAt(group, all).filter(({ isApart }) => isApart !== true)
       return proven[(this.#failures.get(group) ?? 0) % Math.max(1, proven.length)]?.id

@@ -39,7 +39,7 @@ export interface RepairsParts {
   readonly exchange: Exchange
   readonly rest: RepairRest
   readonly digests: DigestWatch
-  readonly held: Pick<HeldGroups, 'phase'>
+  readonly held: Pick<HeldGroups, 'phase' | 'isDeferred'>
   readonly shards: Pick<ShardSet, 'stateVector'>
 }
 
@@ -79,11 +79,12 @@ export class Repairs {
   }
 
   /**
-   * Whether the group has nothing here, and only waits to be given up. A node that was alone for a
-   * while has taken every group, and would fetch each of them whole, from each of its holders.
+   * Whether the group is deferred, or has nothing here and only waits to be given up. A node that
+   * was alone has taken every group, and would fetch each of them whole, from each of its holders.
    */
   isNeedless (group: number): boolean {
     const { held, shards } = this.#parts
+    if (held.isDeferred(group)) return true
     return held.phase(group) === 'stray' &&
       this.#context.topology.shardsOf(group).every(shard => shards.stateVector(shard).size === 0)
   }

@@ -39,7 +39,7 @@ async function repairing (error: Error, phase = 'ready') {
         exchanged.push(...groups)
       }
     },
-    held: { phase: () => phase },
+    held: { phase: () => phase, isDeferred: () => false },
     shards: { stateVector: (shard: number) => new Map(shard === 2 ? [[7, 1]] : []) },
     rest: { groupRests: () => false },
     digests: { repairFailed: () => {} }
