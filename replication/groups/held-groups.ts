@@ -88,9 +88,11 @@ export class HeldGroups {
   /**
    * Whether the group is not to be fetched yet. A node that was alone has taken every group, and
    * hears its peers again one by one: it would fetch groups whole that the next one takes back.
+   * With two replicas nothing waits: one peer that is dead leaves a single copy.
    */
   isDeferred (group: number): boolean {
-    return this.phase(group) === 'syncing' && this.#context.membership.isAwaited()
+    const { shape, membership } = this.#context
+    return shape.replicas > 2 && this.phase(group) === 'syncing' && membership.isAwaited()
   }
 
   /** Whether the group is given up here once its owners have all of it. */

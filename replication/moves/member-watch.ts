@@ -90,7 +90,7 @@ export class MemberWatch {
    * with what it has.
    */
   #wereLost (members: readonly Member[], how: Parameters<BackListener>[1]): void {
-    const { held, flush } = this.#parts
+    const { held, flush, moves, peers } = this.#parts
     if (this.#state !== 'running') return
     flush()
     for (const member of members) {
@@ -98,6 +98,8 @@ export class MemberWatch {
       else if (how === 'gone') held.leftBehind(member)
       else held.reunions.goOnWithout(member.id)
     }
+    // No heartbeat of others will cause the next step.
+    if (how !== 'back' && peers.all().length === 0) moves.step()
   }
 
   #reportConflict ({ id, caches }: Member): void {
