@@ -31,6 +31,8 @@ export const memberFaults: readonly Fault[] = [
     run: async arena => {
       const { cluster, sleep } = arena
       const name = anyNode(arena)
+      // Right after an outage the others would wait for its store, and so would the newcomer (R19).
+      await cluster.outlook.whole()
       await cluster.kill(name)
       await cluster.startNode('newcomer')
       await sleep(1000)
@@ -44,6 +46,7 @@ export const memberFaults: readonly Fault[] = [
     run: async arena => {
       const { cluster, sleep, expect, truth } = arena
       const name = anyNode(arena)
+      await cluster.outlook.whole() // as above: the second process has another store
       cluster.signal(name, 'SIGSTOP')
       await sleep(4000)
       const first = cluster.leaveOut(name)
