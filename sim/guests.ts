@@ -16,13 +16,16 @@ export class OpenModel extends Model {
   }
 }
 
-/** The same cache, which tells of each use. */
+/** The same cache, which tells of each call. */
 export function noticingUse (cache: Cache, onUse: () => void): Cache {
   return new Proxy(cache, {
     get (target, name): unknown {
-      onUse()
       const member: unknown = Reflect.get(target, name)
-      return typeof member === 'function' ? member.bind(target) : member
+      if (typeof member !== 'function') return member
+      return (...args: unknown[]): unknown => {
+        onUse()
+        return Reflect.apply(member, target, args)
+      }
     }
   })
 }

@@ -3,7 +3,7 @@
  * of the product, on a simulated network and clock, and a promise is checked once all is well
  * again. A seed gives one run, always.
  *
- *   begin --> programs run, and faults come and go --> no more faults --> check holds in the end
+ *   begin --> programs run, and faults come and go --> no more faults --> rest --> check
  */
 import type { Fields } from '../engine/base/values.js'
 import { messageOf } from '../engine/base/thrown.js'
@@ -12,9 +12,10 @@ import { describe } from '../engine/checks/plain.js'
 import type { Cache } from '../node/cache/cache.js'
 import { noticingUse, supervised } from './guests.js'
 import { describeFault } from './plan/plan.js'
-import { CACHE, programsPlan, type WorldShape } from './plan/programs.js'
+import { CACHE, NODE_NAMES, programsPlan, type WorldShape } from './plan/programs.js'
 import type { SimRandom } from './random.js'
 import { runPrograms } from './run/run-programs.js'
+import { stackOf } from './violation.js'
 
 /** The process that a program runs in: time and chance come from it, and from nowhere else. */
 export interface SimulatedProcess {
@@ -37,8 +38,8 @@ export interface SimulationOptions extends WorldShape {
   readonly seeds?: number
   /** The first seed, from 0 up. An error names the one that repeats it. Default: 1. */
   readonly from?: number
-  /** Called before each seed: clears what outlives processes, such as a database. */
-  readonly begin?: () => void
+  /** Awaited before each seed: clears what outlives processes, such as a database. */
+  readonly begin?: () => unknown
   /**
    * The programs by name, in lower case. Each runs in a process of its own, which every seed kills,
    * and which may be cut off or stand still. One that rejects with an error of the library is
@@ -46,11 +47,14 @@ export interface SimulationOptions extends WorldShape {
    */
   readonly programs: Readonly<Record<string, (process: SimulatedProcess) => Promise<void>>>
   /**
-   * The promise: called with the final records once the faults are over, again and again until it
-   * holds. A check that throws does not hold.
+   * The promise: awaited once for each seed, with the final records. Programs have had 20 virtual
+   * seconds without faults by then, and the records are as they were 5 s before. A check that
+   * throws does not hold.
    * @returns the mistake in words; undefined when there is none
    */
-  readonly check: (records: ReadonlyMap<string, Fields>) => string | undefined
+  readonly check: (
+    records: ReadonlyMap<string, Fields>
+  ) => string | undefined | Promise<string | undefined>
 }
 
 /** Seeds are numbers of 32 bits. */
@@ -87,26 +91,56 @@ function assertOptions (options: SimulationOptions): void {
       `${name} of simulate must be a whole number from ${least} to ${most}, got ${describe(given)}`
     )
   }
-  if (Object.keys(options.programs).length === 0) {
+  assertFunctions(options)
+}
+
+function assertFunctions ({ programs, check, begin = () => {} }: Partial<SimulationOptions>): void {
+  const named = Object.entries(programs ?? {})
+  if (named.length === 0) {
     throw new TypeError('programs of simulate must have at least one program, got none')
   }
+  const [taken] = named.find(([name]) => NODE_NAMES.test(name)) ?? []
+  if (taken !== undefined) {
+    throw new TypeError(`programs of simulate has ${taken}, the name of a node: give it another`)
+  }
+  for (const [name, given] of [...named, ...Object.entries({ check, begin })]) {
+    if (typeof given === 'function') continue
+    throw new TypeError(`${name} of simulate must be a function, got ${describe(given)}`)
+  }
+}
+
+async function mistakeOf (
+  check: SimulationOptions['check'],
+  records: ReadonlyMap<string, Fields>
+): Promise<string | undefined> {
+  let answer: unknown
+  try {
+    answer = await check(records)
+  } catch (error) {
+    return `the check threw ${stackOf(error)}`
+  }
+  if (answer === undefined || (typeof answer === 'string' && answer !== '')) return answer
+  throw new TypeError(
+    `check of simulate must return a mistake in words or undefined, got ${describe(answer)}`
+  )
 }
 
 /**
  * Runs programs under simulated faults. They must not wait for anything but calls of their cache
  * and `sleep`: real timers and files know nothing of the virtual time.
- * @throws SimulationError with the seed, when the check does not hold 20 virtual seconds after the
- *   last fault, or a program throws an error of its own, is refused for good, or uses its cache in
- *   no seed; TypeError on options there are not, and on values that cannot be
+ * @throws SimulationError with the seed, when the check does not hold, records do not come to rest
+ *   or are written in no seed, or a program throws an error of its own, is refused for good, or
+ *   calls its cache in no seed; TypeError on options there are not, and on values that cannot be
  */
 export async function simulate (options: SimulationOptions): Promise<void> {
   assertOptions(options)
   const { seeds = 10, from = 1, begin = () => {}, programs, check } = options
   const idle = new Set(Object.keys(programs))
+  let wasWritten = false
   for (let seed = from; seed < from + seeds; seed++) {
-    begin()
+    await begin()
     const plan = programsPlan(seed, Object.keys(programs), options)
-    const problem = await runPrograms(plan, world => ({
+    const end = await runPrograms(plan, world => ({
       wentUp (host) {
         const program = programs[host.name]
         const { process, cacheOf } = host
@@ -122,14 +156,17 @@ export async function simulate (options: SimulationOptions): Promise<void> {
           world.fail(`${host.name} goes on`, messageOf(error))
         )
       }
-    }), check)
+    }))
+    wasWritten ||= 'records' in end && end.wasWritten
+    const problem = 'records' in end ? await mistakeOf(check, end.records) : end.problem
     if (problem !== undefined) {
       throw new SimulationError(seed, problem, plan.faults.map(describeFault))
     }
   }
   const [name] = idle
-  if (name === undefined) return
-  const problem = `${name} never used its cache, so the check proves nothing: wait with sleep ` +
-    'instead of real timers or files, and give it time with faultsMs'
+  if (name === undefined && wasWritten) return
+  const lack = name === undefined ? 'no program wrote a record' : `${name} never used its cache`
+  const problem = `${lack}, so the check proves nothing: wait with sleep instead of real timers ` +
+    'or files, and give the programs time with faultsMs'
   throw new SimulationError(from, problem, [])
 }

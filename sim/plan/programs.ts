@@ -15,7 +15,10 @@ export interface WorldShape {
   readonly faultsMs?: number
 }
 
+export const CLUSTER = 'simulated'
 export const CACHE = 'cache'
+/** The names of the machines that run no program. */
+export const NODE_NAMES = /^(?:node\d+|spare)$/
 const SETTLE_MS = 20_000
 /**
  * The kinds of faults through which the library keeps its promises by itself. A broken disk or a
@@ -48,7 +51,7 @@ export function programsPlan (
   { nodes = 3, replicas = Math.min(2, nodes), faultsMs = 10_000 }: WorldShape
 ): Plan {
   const cluster = {
-    name: 'simulated',
+    name: CLUSTER,
     nodes: Array.from({ length: nodes }, (_, i) => `node${i + 1}`),
     spares: ['spare'],
     clients,

@@ -1,62 +1,71 @@
-/** One run of a world with programs of others, and the promise that is theirs to check. */
+/**
+ * One run of a world with programs of others. They get all the time to settle that the plan has: a
+ * promise that holds right after the faults may be broken by work that is still to come.
+ */
+import { isDeepStrictEqual } from 'node:util'
 import type { Fields } from '../../engine/base/values.js'
 import { notConverged } from '../checkers/convergence.js'
+import { heldShards } from '../checkers/shard-contents.js'
 import { finalRecords } from '../checkers/truth.js'
 import type { Guests } from '../guests.js'
 import type { Plan } from '../plan/plan.js'
+import { CACHE, CLUSTER } from '../plan/programs.js'
 import { stackOf, Violation } from '../violation.js'
 import { World } from '../world/world.js'
 import { Trace } from './trace.js'
 
-const CHECK_EVERY_MS = 250
+/** Records that are the same after so long are at rest. */
+const QUIET_MS = 5000
+/** Records may expire late: so many times as long is waited for a rest. */
+const MOST_LOOKS = 4
 
-/** @returns the promise that was broken, in words; undefined when all held */
+export type ProgramsEnd =
+  | { readonly problem: string }
+  | { readonly records: ReadonlyMap<string, Fields>, readonly wasWritten: boolean }
+
+/** @returns the final records, or what went wrong before there were any */
 export async function runPrograms (
   plan: Plan,
-  guestsOf: (world: World) => Guests,
-  check: (records: ReadonlyMap<string, Fields>) => string | undefined
-): Promise<string | undefined> {
+  guestsOf: (world: World) => Guests
+): Promise<ProgramsEnd> {
   const world = new World(plan, new Trace(0), guestsOf)
   const { scheduler } = world
+  const endAfter = async (forMs: number): Promise<ProgramsEnd> => {
+    const untilMs = scheduler.nowMs + forMs
+    await scheduler.run(() => scheduler.nowMs >= untilMs)
+    return endOf(world)
+  }
   const rejected = (reason: unknown): void =>
     world.fail('no promise is left to fail', stackOf(reason))
   process.on('unhandledRejection', rejected)
   try {
     await scheduler.run(() => scheduler.nowMs >= plan.safetyMs)
     world.heal()
-    const deadlineMs = scheduler.nowMs + plan.settleMs
-    for (;;) {
-      const untilMs = scheduler.nowMs + CHECK_EVERY_MS
-      await scheduler.run(() => scheduler.nowMs >= untilMs)
-      const problem = problemOf(world, plan, check)
-      if (problem === undefined || scheduler.nowMs >= deadlineMs) return problem
+    let before = await endAfter(plan.settleMs - QUIET_MS)
+    for (let look = 0; look < MOST_LOOKS; look++) {
+      const now = await endAfter(QUIET_MS)
+      if ('records' in now && isDeepStrictEqual(now, before)) return now
+      before = now
     }
+    const why = 'problem' in before ? before.problem : 'records still change'
+    return { problem: `the cluster does not come to rest: ${why}; writers have to heed isOver()` }
   } catch (error) {
-    if (error instanceof Violation) return error.message
+    if (error instanceof Violation) return { problem: error.message }
     throw error
   } finally {
     process.off('unhandledRejection', rejected)
   }
 }
 
-function problemOf (
-  world: World,
-  { clusters }: Plan,
-  check: (records: ReadonlyMap<string, Fields>) => string | undefined
-): string | undefined {
-  for (const { name, caches } of clusters) {
-    for (const cache of Object.keys(caches)) {
-      const nodes = world.nodesOf(name)
-      const difference = notConverged(nodes, cache)
-      if (difference !== null) return `the cluster does not come to rest: ${difference}`
-      const records = finalRecords(world.model, `${name}/${cache}`, nodes, cache)
-      try {
-        const problem = check(records)
-        if (problem !== undefined) return problem
-      } catch (error) {
-        return `the check threw ${stackOf(error)}`
-      }
-    }
+function endOf (world: World): ProgramsEnd {
+  const nodes = world.nodesOf(CLUSTER)
+  const problem = notConverged(nodes, CACHE)
+  if (problem !== null) return { problem }
+  const shards = nodes.flatMap((
+    { inside }
+  ) => [...heldShards(inside?.replicas.get(CACHE)?.replicator.shards)])
+  return {
+    records: finalRecords(world.model, `${CLUSTER}/${CACHE}`, nodes, CACHE),
+    wasWritten: shards.some(({ known }) => known.size > 0)
   }
-  return undefined
 }

@@ -67,15 +67,47 @@ test.serial('a run without programs is refused', async t => {
   await t.throwsAsync(briefly({ programs: {} }), { instanceOf: TypeError, message: /^programs / })
 })
 
-test.serial('a check that throws is asked again, and fails with its seed', async t => {
-  let calls = 0
-  const check = (): never => {
-    calls++
+test.serial('a check that throws or rejects fails with its seed', async t => {
+  const throws = (): never => {
     throw new Error('not equal')
   }
-  await t.throwsAsync(briefly({ from: 3, check }), {
-    instanceOf: SimulationError,
-    message: /^seed 3: the check threw .*not equal/
-  })
-  t.true(calls > 1)
+  for (const check of [throws, () => Promise.resolve().then(throws)]) {
+    await t.throwsAsync(briefly({ from: 3, check }), {
+      instanceOf: SimulationError,
+      message: /^seed 3: the check threw .*not equal/
+    })
+  }
+})
+
+test.serial('a promise that is broken seconds after the faults is found', async t => {
+  const late = async (process: SimulatedProcess): Promise<void> => {
+    await writer(process)
+    await process.sleep(8000)
+    await process.cache.put('wrong', { n: 1 })
+  }
+  await t.throwsAsync(
+    briefly({ programs: { late }, check: records => records.has('wrong') ? 'it is' : undefined }),
+    { message: /^seed 1: it is/ }
+  )
+})
+
+test.serial('a run does not pass where nothing is written, or the writing has no end', async t => {
+  const reader = async ({ cache }: SimulatedProcess): Promise<void> => {
+    await cache.get('k')
+  }
+  await t.throwsAsync(briefly({ programs: { reader } }), { message: /no program wrote/ })
+  const endless = (process: SimulatedProcess) => writer({ ...process, isOver: () => false })
+  await t.throwsAsync(briefly({ programs: { endless } }), { message: /heed isOver/ })
+})
+
+test.serial('begin is awaited, and wrong functions and names are refused', async t => {
+  await t.throwsAsync(briefly({ begin: () => Promise.reject(new Error('no')) }), { message: 'no' })
+  for (
+    const options of [{ check: undefined }, { check: () => null }, { programs: { node1: writer } }]
+  ) {
+    await t.throwsAsync(briefly(options as Partial<SimulationOptions>), {
+      instanceOf: TypeError,
+      message: /^(?:check|programs) of simulate /
+    })
+  }
 })
