@@ -1,12 +1,20 @@
 /**
- * Once nothing changes any more, a query gives all that a scan finds for it. Under the load a query
- * is judged only by the records that it shows, and not by those that it leaves out.
+ * Once nothing changes any more, all replicas have the same records and bytes, and a query gives
+ * all that a scan finds for it. Under the load a query is judged only by the records that it shows.
  */
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Fields } from '../../engine/base/values.js'
 import type { Where } from '../../engine/query/query.js'
 import type { Cache } from '../../node/cache/cache.js'
+import { compareEncodings, type ShardEncodings } from '../../sim/judges/encodings.js'
 import { strangersTo } from '../../sim/judges/matching.js'
 import { COUNTRIES } from '../../sim/workloads/fields/dated.js'
+import type { Cluster } from '../machines/cluster.js'
+import { stateOf } from './shown.js'
+
+/** A node may write by itself between the looks at two replicas, as where a record expires. */
+const ENCODING_LOOKS = 5
+const LOOK_MS = 1000
 
 /** They use both indexes of the nodes. */
 const QUESTIONS: readonly Where[] = [...COUNTRIES.map(country => ({ country })), {
@@ -28,11 +36,43 @@ export async function wrongQueries (
   for (const where of QUESTIONS) {
     const asked = `the query ${JSON.stringify(where)} at ${node}`
     const due = new Map([...held].filter(([, fields]) => strangersTo(fields, where) === null))
-    for await (const { key } of cache.query(where, { node })) {
+    for await (const { key, fields } of cache.query(where, { node })) {
       if (!due.delete(key)) problems.push(`${asked} gives ${key}, once too often`)
+      else if (stateOf(fields) !== stateOf(held.get(key) ?? {})) {
+        problems.push(`${asked} gives ${key} as ${JSON.stringify(fields)}`)
+      }
     }
     const [missed] = due.keys()
     if (missed !== undefined) problems.push(`${asked} misses ${due.size}, such as ${missed}`)
   }
   return problems
+}
+
+/** @param problems is told of records that come twice */
+export async function scanned (
+  cache: Pick<Cache, 'scan'>,
+  problems: string[],
+  node?: string
+): Promise<Map<string, Fields>> {
+  const records = new Map<string, Fields>()
+  for await (const { key, fields } of cache.scan(node === undefined ? {} : { node })) {
+    if (records.has(key)) problems.push(`a scan of ${node ?? 'the cache'} gives ${key} twice`)
+    records.set(key, fields)
+  }
+  return records
+}
+
+/** Compares every pair of replicas by their encodings: one that cannot be compared differs. */
+export async function finalEncodings (cluster: Pick<Cluster, 'nodes' | 'encodingsOf'>) {
+  for (let look = 1;; look++) {
+    const encodings = new Map<string, readonly ShardEncodings[]>()
+    for (const node of cluster.nodes.keys()) encodings.set(node, await cluster.encodingsOf(node))
+    const { pairs, problems } = compareEncodings(encodings)
+    const left = pairs.all - pairs.collected
+    if (left > 0 && look === ENCODING_LOOKS) {
+      problems.push(`${left} of ${pairs.all} pairs of replicas have not seen the same writes`)
+    }
+    if (left === 0 || problems.length > 0) return { pairs, problems }
+    await sleep(LOOK_MS)
+  }
 }

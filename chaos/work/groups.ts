@@ -155,16 +155,17 @@ export class Groups {
         nearerMs = performance.now()
       }
       if (wrong.length > 0 && !isStuck()) continue
-      for (const problem of shown.problems) {
+      for (const problem of await shown.withStories(shown.problems)) {
         this.#problems.push(`group ${group} was shown ${problem}`)
       }
+      const examples = await shown.withStories(wrong.slice(0, 5))
       const most = shown.size * TIMES_SHOWN
       return [
         ...wrong.length === 0
           ? []
           : [
             `group ${group} was never shown ${wrong.length} records as they are: ${
-              wrong.slice(0, 5).join()
+              examples.join('\n  ')
             }`
           ],
         ...shown.shownLast <= most

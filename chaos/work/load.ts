@@ -10,11 +10,11 @@ import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import { waitFor } from '../../testing/wait-for.js'
 import type { SimRandom } from '../../sim/random.js'
 import { SOON_TTL_MS } from '../../sim/workloads/fields/dated.js'
+import { isOfCrew } from '../crew/chapter.js'
 import type { Cluster } from '../machines/cluster.js'
 import { LAG_MS } from './lag.js'
-import { compareEncodings, type ComparedPairs,
-  type ShardEncodings } from '../../sim/judges/encodings.js'
-import { offerOf, wrongQueries } from './final-reads.js'
+import type { ComparedPairs } from '../../sim/judges/encodings.js'
+import { finalEncodings, offerOf, scanned, wrongQueries } from './final-reads.js'
 import { problemsOf, type Problem } from './problem.js'
 import { Reader } from './reader.js'
 import { RegisterCopy } from './register-copy.js'
@@ -34,6 +34,8 @@ const KEPT = 200
 const NEW_EVERY = 10
 /** Every call has its own bound, which is far below. */
 const ENDED_MS = 120_000
+/** The first records are written at once, to nodes that are cold. */
+const BEGUN_MS = 60_000
 const PAUSE_MS = 4
 /** Writers that hardly pause would take all the time that a crew leaves to the nodes. */
 const PAUSE_BESIDE_CREW_MS = 400
@@ -70,7 +72,7 @@ export class Load {
   readonly #options: LoadOptions
   readonly #loops: Array<Promise<void>> = []
   readonly #traces = new Set<Promise<void>>()
-  readonly #copy = new RegisterCopy()
+  readonly #copy = new RegisterCopy(this.truth.log)
   readonly #end = new AbortController()
   /** The loops wait for it between their calls. */
   #rest: Promise<unknown> = Promise.resolve()
@@ -95,13 +97,14 @@ export class Load {
   async begin (): Promise<void> {
     const cache = this.#cache
     const { options: { replicas = 2 }, nodes } = this.#cluster
-    const ack = Math.min(replicas, nodes.size)
+    const options = { ack: Math.min(replicas, nodes.size), timeoutMs: BEGUN_MS }
     await Promise.all(Array.from({ length: COUNTERS }, async (_, i) => {
-      await cache.increment(`c${i}`, 'n', 7, { ack })
-      await cache.delete(`c${i}`, { ack })
+      await cache.increment(`c${i}`, 'n', 7, options)
+      await cache.delete(`c${i}`, options)
+      this.truth.counters.set(`c${i}`, { sure: 0, unsure: 0 })
     }))
     await Promise.all(Array.from({ length: KEPT }, async (_, i) => {
-      await cache.put(`kept${i}`, offerOf(i), { ack })
+      await cache.put(`kept${i}`, offerOf(i), options)
       this.truth.keeps(`kept${i}`, offerOf(i))
     }))
     const { isBesideCrew } = this.#options
@@ -230,12 +233,18 @@ export class Load {
   }
 
   async #consumeOnce (): Promise<void> {
+    const { truth, group } = this
+    truth.log.note(group, 'begins')
     this.#copy.beginsAnew()
     for await (
-      const batch of this.#cache.consume({ group: this.group, signal: this.#end.signal })
+      const batch of this.#cache.consume({ group, signal: this.#end.signal })
     ) {
-      this.truth.wrong.push(...this.#copy.take(batch))
-      await this.truth.outcomeOf(batch.commit())
+      for (const shard of batch.resets) truth.log.note(group, `reset ${shard}`)
+      for (const { key, version, deleted } of batch.changes) {
+        if (!isOfCrew(key)) truth.log.note(key, `shown ${version}${deleted ? ', deleted' : ''}`)
+      }
+      truth.wrong.push(...this.#copy.take(batch))
+      truth.log.note(group, `commit: ${await truth.outcomeOf(batch.commit())}`)
     }
   }
 
@@ -258,7 +267,7 @@ export class Load {
     // Fields that end between two looks would read in two ways.
     if (this.#options.isBesideCrew) await sleep(EXPIRED_MS)
     await this.#writeOnceMore()
-    const records = await this.#recordsOf()
+    const records = await scanned(this.#cache, this.truth.wrong)
     this.records = records.size
     const atTheEnd = [...this.truth.judge(records), ...await this.#differences(records)]
     const unseen = (): string[] => this.#copy.wrong(this.truth.series.keys(), records)
@@ -269,9 +278,7 @@ export class Load {
     return [
       ...problemsOf('always', this.truth.wrong),
       ...problemsOf('at the end', atTheEnd),
-      ...isSeen ? [] : problemsOf('eventually', [
-        `the consumer has not seen these as they are: ${unseen().slice(0, 5).join(', ')}`
-      ])
+      ...isSeen ? [] : problemsOf('eventually', unseen().map(is => `the consumer lacks ${is}`))
     ]
   }
 
@@ -281,7 +288,7 @@ export class Load {
     const { nodes, options: { replicas = 2 } } = this.#cluster
     const holders = new Map<string, number>()
     for (const node of nodes.keys()) {
-      const held = await this.#recordsOf(node)
+      const held = await scanned(this.#cache, problems, node)
       for (const key of held.keys()) holders.set(key, (holders.get(key) ?? 0) + 1)
       const other = [...held].find(([key, fields]) =>
         JSON.stringify(fields) !== JSON.stringify(records.get(key))
@@ -289,9 +296,7 @@ export class Load {
       if (other !== undefined) problems.push(`${node} reads ${other[0]} in another way`)
       problems.push(...await wrongQueries(this.#cache, node, held))
     }
-    const encodings = new Map<string, readonly ShardEncodings[]>()
-    for (const node of nodes.keys()) encodings.set(node, await this.#cluster.encodingsOf(node))
-    const compared = compareEncodings(encodings)
+    const compared = await finalEncodings(this.#cluster)
     this.pairs = compared.pairs
     problems.push(...compared.problems)
     const least = Math.min(replicas, nodes.size)
@@ -321,13 +326,5 @@ export class Load {
   end (): void {
     this.#isOver = true
     this.#end.abort()
-  }
-
-  async #recordsOf (node?: string): Promise<Map<string, Fields>> {
-    const records = new Map<string, Fields>()
-    for await (
-      const { key, fields } of this.#cache.scan(node === undefined ? {} : { node })
-    ) records.set(key, fields)
-    return records
   }
 }

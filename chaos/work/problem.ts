@@ -16,3 +16,10 @@ export function problemsOf (check: Problem['check'], found: readonly string[]): 
   if (found.length > told.length) told.push(`and ${found.length - told.length} more like these`)
   return told.map(what => ({ check, what }))
 }
+
+export const EXCERPT_LINES = 8
+
+/** A mistake in words, and below it the last lines of the history that led to it. */
+export function withExcerpt (mistake: string, lines: readonly string[]): string {
+  return [mistake, ...lines.slice(-EXCERPT_LINES)].join('\n    ')
+}

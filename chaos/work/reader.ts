@@ -39,6 +39,12 @@ export class Reader {
     if (missed !== undefined && !wasApart && !truth.isApart) {
       truth.wrong.push(truth.log.withStory(missed, `not found: ${missed}, read at ${nowMs}`))
     }
+    kept.forEach((key, i) => {
+      const record = records[i]
+      if (record === undefined || truth.isAsKept(key, record)) return
+      const as = JSON.stringify(record).slice(0, 100)
+      truth.wrong.push(truth.log.withStory(key, `read ${key} as ${as} at ${nowMs}`))
+    })
     changing.forEach((key, i) => {
       const record = records[kept.length + i]
       const { state = -1, atMs } = due[i] ?? {}

@@ -14,9 +14,11 @@
  * Each line ends with a full stop: a consumer may be killed within one.
  */
 import { createReadStream } from 'node:fs'
+import { createInterface } from 'node:readline'
 import { digest64 } from '../../engine/base/hash.js'
 import type { Fields } from '../../engine/base/values.js'
 import { kindOfKey } from '../../sim/judges/field-op.js'
+import { EXCERPT_LINES, withExcerpt } from './problem.js'
 
 const GONE = '-'
 const END = ' .'
@@ -183,6 +185,22 @@ export class ShownRecords {
     this.#uncommitted.push({ shard, undo, shown: [key, now], isUnsure: false })
     this.shownLast++
     this.shownInAll++
+  }
+
+  /** @param mistakes each begins with a key @returns each with the last lines about its record */
+  async withStories (mistakes: readonly string[]): Promise<string[]> {
+    if (mistakes.length === 0) return []
+    const keyOf = (mistake: string): string => mistake.split(' ', 1).join()
+    const stories = new Map(mistakes.map(mistake => [keyOf(mistake), [] as string[]]))
+    let number = 0
+    for await (const text of createInterface({ input: createReadStream(this.#file) })) {
+      number++
+      const story = stories.get(text.split(' ')[4] ?? '')
+      if (story !== undefined && story.push(`line ${number}: ${text}`) > EXCERPT_LINES) {
+        story.shift()
+      }
+    }
+    return mistakes.map(mistake => withExcerpt(mistake, stories.get(keyOf(mistake)) ?? []))
   }
 
   /** How many records the group was ever shown, deleted ones included. */

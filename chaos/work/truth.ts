@@ -71,7 +71,7 @@ interface ElementState {
 
 /** A record that every reader has to find, and since when. */
 interface Kept {
-  readonly fields: Fields
+  readonly state: string
   readonly sinceMs: number
 }
 
@@ -228,7 +228,11 @@ export class Truth {
 
   /** The record has been acknowledged, and is not written any more. */
   keeps (key: string, fields: Fields): void {
-    this.#kept.set(key, { fields, sinceMs: this.nowMs })
+    this.#kept.set(key, { state: stateOf(fields), sinceMs: this.nowMs })
+  }
+
+  isAsKept (key: string, fields: Fields): boolean {
+    return stateOf(fields) === this.#kept.get(key)?.state
   }
 
   /** The records that are kept since then at least: a holder may still lack the newest. */
@@ -297,7 +301,8 @@ export class Truth {
     const problems: string[] = []
     for (const [key, { sure, unsure }] of this.counters) {
       const n = (records.get(key)?.['n'] ?? 0) as number
-      if (n < sure || n > sure + unsure) {
+      const isBack = sure + unsure === 0 && records.has(key)
+      if (isBack || !Number.isInteger(n) || n < sure || n > sure + unsure) {
         problems.push(this.log.withStory(key, `${key} is ${n}, not ${sure} to ${sure + unsure}`))
       }
     }
@@ -308,7 +313,11 @@ export class Truth {
       }
     }
     for (const [key, elements] of this.sets) {
-      const there = new Set((records.get(key)?.['tags'] ?? []) as string[])
+      const tags = (records.get(key)?.['tags'] ?? []) as string[]
+      const there = new Set(tags)
+      if (there.size < tags.length) problems.push(`${key} has an element twice`)
+      const stranger = tags.find(element => !elements.has(element))
+      if (stranger !== undefined) problems.push(`${key} has ${stranger}, which nobody added`)
       for (const [element, { added, removed, story }] of elements) {
         if (added === 'not' && there.has(element)) problems.push(`${key} has ${element}:${story}`)
         if (added !== 'done') continue
@@ -319,12 +328,11 @@ export class Truth {
         }
       }
     }
-    for (const [key, { fields }] of this.#kept) {
+    for (const key of this.#kept.keys()) {
       const found = records.get(key)
-      if (found === undefined) problems.push(`${key} is gone`)
-      else if (stateOf(found) !== stateOf(fields)) {
-        problems.push(`${key} is ${JSON.stringify(found).slice(0, 100)}`)
-      }
+      if (found !== undefined && this.isAsKept(key, found)) continue
+      const is = found === undefined ? 'gone' : JSON.stringify(found).slice(0, 100)
+      problems.push(this.log.withStory(key, `${key} is ${is}`))
     }
     return problems
   }

@@ -1,17 +1,41 @@
 /** A query that leaves a record out is found. */
 import test from 'ava'
-import { wrongQueries } from '../../../chaos/work/final-reads.js'
+import { finalEncodings, scanned, wrongQueries } from '../../../chaos/work/final-reads.js'
+import type { Cluster } from '../../../chaos/machines/cluster.js'
 import type { Where } from '../../../engine/query/query.js'
 import type { Cache } from '../../../node/cache/cache.js'
 
-async function mistakesOf (french: readonly string[]): Promise<string> {
-  const query = ({ country }: Where) => country === 'France' ? french.map(key => ({ key })) : []
+async function mistakesOf (
+  french: readonly string[],
+  fields: object = { country: 'France' }
+): Promise<string> {
+  const query = ({ country }: Where) =>
+    country === 'France' ? french.map(key => ({ key, fields })) : []
   const held = new Map([['a', { country: 'France' }], ['b', { country: 'Peru' }]])
   return (await wrongQueries({ query } as unknown as Cache, 'n', held)).join()
 }
 
 test('in the end a query gives all records that a scan finds for it, once (SPEC C9)', async t => {
   t.is(await mistakesOf(['a']), '')
+  t.regex(await mistakesOf(['a'], {}), /gives a as {}$/)
   t.regex(await mistakesOf([]), /"France"} at n misses 1, such as a$/)
   t.regex(await mistakesOf(['a', 'a', 'b']), /gives a, once too often.*gives b,/)
+})
+
+test('a scan gives no record twice', async t => {
+  const problems: string[] = []
+  const scan = () => ['a', 'b', 'a'].map(key => ({ key, fields: {} }))
+  await scanned({ scan } as unknown as Cache, problems, 'n')
+  t.deepEqual(problems, ['a scan of n gives a twice'])
+})
+
+test('replicas that cannot be compared do not pass for the same (SPEC E2)', async t => {
+  const encodingsOf = (node: string) =>
+    ['shared', node].map((premise, shard) => {
+      const digest = { premise, bytes: '' }
+      return { shard, asItIs: digest, collected: digest }
+    })
+  const cluster = { nodes: new Set(['a', 'b']), encodingsOf } as unknown as Cluster
+  const { problems } = await finalEncodings(cluster)
+  t.deepEqual(problems, ['1 of 2 pairs of replicas have not seen the same writes'])
 })

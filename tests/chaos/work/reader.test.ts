@@ -36,6 +36,7 @@ test('a read may miss a write that is younger than the lag, and no older one (R2
 
 test('a read shows no state that nobody wrote, and finds what stays', async t => {
   t.regex(await mistakesOf({ k: {}, r: { state: 3 } }), /read r as/)
+  t.regex(await mistakesOf({ k: { n: 1 }, r: { state: 2 } }), /read k as {"n":1}/)
   t.regex(await mistakesOf({ r: { state: 2 } }), /not found: k/)
 })
 

@@ -1,4 +1,5 @@
 import test from 'ava'
+import { CallLog } from '../../../chaos/work/call-log.js'
 import { RegisterCopy } from '../../../chaos/work/register-copy.js'
 
 const put = (key: string, shard: number, state: number) => ({
@@ -9,7 +10,7 @@ const put = (key: string, shard: number, state: number) => ({
 })
 
 test('a record that was lost is right in the copy only after a reset (SPEC C2, C12)', t => {
-  const copy = new RegisterCopy()
+  const copy = new RegisterCopy(new CallLog(() => 0))
   copy.take({ resets: [], changes: [put('r1', 1, 0)] })
   copy.take({ resets: [2], changes: [] })
   t.deepEqual(copy.wrong(['r1'], new Map()), ['r1 (shown 0, is absent)'])
@@ -18,7 +19,7 @@ test('a record that was lost is right in the copy only after a reset (SPEC C2, C
 })
 
 test('a record that is still there has to come again after a reset (SPEC C1)', t => {
-  const copy = new RegisterCopy()
+  const copy = new RegisterCopy(new CallLog(() => 0))
   const records = new Map([['r1', { state: 3 }], ['r2', { state: 3 }]])
   copy.take({ resets: [], changes: [put('r1', 1, 3), put('r2', 1, 3)] })
   copy.take({ resets: [1], changes: [put('r2', 1, 3)] })
@@ -26,10 +27,24 @@ test('a record that is still there has to come again after a reset (SPEC C1)', t
 })
 
 test('a record may go back only with its own shard, or for another consumer (SPEC C2)', t => {
-  const copy = new RegisterCopy()
+  const copy = new RegisterCopy(new CallLog(() => 0))
   copy.take({ resets: [], changes: [put('r1', 1, 5), { ...put('r1', 1, 6), deleted: true }] })
   t.deepEqual(copy.take({ resets: [2], changes: [put('r1', 1, 4)] }), ['r1 went back from 5 to 4'])
   t.deepEqual(copy.take({ resets: [1], changes: [put('r1', 1, 3)] }), [])
   copy.beginsAnew()
   t.deepEqual(copy.take({ resets: [], changes: [put('r1', 1, 2)] }), [])
+})
+
+test('a deleted state does not come back, and a delete is not an empty record', t => {
+  const log = new CallLog(() => 7)
+  const copy = new RegisterCopy(log)
+  log.note('r1', 'delete 4')
+  const changes = [put('r1', 1, 3), { ...put('r1', 1, 4), deleted: true }, put('r1', 1, 3), {
+    ...put('r2', 1, 4),
+    fields: {}
+  }]
+  t.deepEqual(copy.take({ resets: [], changes }), [
+    'r1 is back with 3 after its delete\n    7 r1 delete 4',
+    'r2 was shown as {}'
+  ])
 })

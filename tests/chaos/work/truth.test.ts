@@ -76,3 +76,18 @@ test('a wrong counter is told with its last calls', t => {
   for (let call = 0; call < 20; call++) truth.log.note('c', `call ${call}`)
   t.regex(judge(truth, {}).join(), /^c is 0, not 5 to 5\n +\d+ c call 12\n.* c call 19$/s)
 })
+
+test('a counter that was deleted stays away, and one that counts is a whole number', t => {
+  const truth = new Truth()
+  truth.added('c', 1, 'not')
+  t.deepEqual(judge(truth, {}), [])
+  for (const n of [0, 7]) t.is(judge(truth, { c: { n } }).length, 1)
+  truth.added('c', 1, 'done')
+  for (const n of [NaN, '1']) t.is(judge(truth, { c: { n } }).length, 1)
+})
+
+test('a set has no element twice, and none that nobody added', t => {
+  const truth = new Truth()
+  truth.element('s', 'x', 'added', 'done', 0)
+  for (const more of ['x', 'z']) t.is(judge(truth, { s: { tags: ['x', more] } }).length, 1)
+})
