@@ -52,7 +52,9 @@ const LOOPS: ReadonlyArray<
 ]
 const CACHE = 'c'
 export const WRITE_TIMEOUT_MS = 8000
-const LOOK_MS = 20
+/** An increment with an id makes four calls at most, one after the other. */
+const ENDED_MS = 5 * WRITE_TIMEOUT_MS
+const LOOK_MS = 100
 
 /** The names of all chapters, and so the keys of their records, begin with it. */
 export const CREW = 'crew'
@@ -146,18 +148,30 @@ export class Chapter implements Workplace {
     return `${this.#name}/${CACHE}`
   }
 
-  /** Ends the writing; resolves when every call has its answer. */
+  /**
+   * Ends the writing; resolves when every call has its answer, or is overdue. A loop finishes its
+   * burst first, which takes several timeouts in an outage: so each write has a time of its own.
+   */
   async end (): Promise<void> {
     this.winding = true
-    const isOpen = ({ outcome }: { readonly outcome: string }): boolean => outcome === 'open'
-    const allEnded = Promise.all(this.#loops).then(async () => {
-      while (this.model.ops.some(isOpen) || this.model.fields.ops.some(isOpen)) await sleep(LOOK_MS)
-      this.#isEnded = true
-    })
-    const late = sleep(5 * WRITE_TIMEOUT_MS, 'late', { ref: false })
-    if (await Promise.race([allEnded, late]) === 'late') {
-      this.fail('a call ends within its time (K1)', 'calls of this chapter have not ended')
+    const loopsEnded = Promise.all(this.#loops).then(() => true)
+    let busyMs = nowModelMs()
+    for (;;) {
+      const haveEnded = await Promise.race([loopsEnded, sleep(0, false)])
+      const open = [...this.model.ops, ...this.model.fields.ops]
+        .filter(({ outcome }) => outcome === 'open')
+      if (haveEnded && open.length === 0) break
+      const nowMs = nowModelMs()
+      if (open.length > 0) busyMs = nowMs
+      const late = open.find(({ submittedMs }) => nowMs - submittedMs > ENDED_MS)
+      if (late !== undefined || nowMs - busyMs > ENDED_MS) {
+        const call = late === undefined ? `a read of ${this.#name}` : `a write of ${late.key}`
+        this.fail('a call ends within its time (K1)', `${call} has not ended after ${ENDED_MS} ms`)
+        break
+      }
+      await sleep(LOOK_MS)
     }
+    this.#isEnded = true
   }
 
   get scheduler (): { readonly nowMs: number } {
