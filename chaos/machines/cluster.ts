@@ -188,6 +188,7 @@ export class Cluster {
     const { inMemory = false, durability = 'async', clocks = {}, imports = [] } = this.options
     this.onFault(`start ${name}`, 'mend')
     this.#starting.add(name)
+    const { clock, under } = this.programs.clockOf(name, clocks[name], this.dataOf(`${name}.clock`))
     const node = await startNode(
       this.#scope,
       nodeArgs({
@@ -198,8 +199,8 @@ export class Cluster {
         data: inMemory ? undefined : this.dataOf(name, folder),
         durability: this.disks.has(name) ? 'sync' : durability
       }),
-      [afflictions({ clock: clocks[name] ?? 0, slow: slowMs }), ...imports],
-      [...this.nats.trusting, ...this.#networks.get(name)?.command ?? []]
+      [afflictions({ clock, slow: slowMs }), ...imports],
+      [...this.nats.trusting, ...this.#networks.get(name)?.command ?? [], ...under]
     ).finally(() => this.#starting.delete(name))
     this.nodes.set(name, node)
     node.child.stderr.on('data', text => this.onLog(name, String(text)))

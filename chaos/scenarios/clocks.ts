@@ -15,7 +15,7 @@ export const clocks: readonly Scenario[] = [{
   name: 'clocks-wrong',
   shows: 'clocks that are ahead, slow and jump refuse no write, and end no record before its time',
   nodes: ['ahead', 'slow', 'jumps', 'right', 'right2'],
-  clocks: { ahead: HOUR_MS, slow: -2 * MINUTE_MS },
+  clocks: { ahead: HOUR_MS, slow: -2 * MINUTE_MS, jumps: 0 },
   clients: [{ name: 'client' }, { name: 'slow-client', clockMs: -2 * MINUTE_MS }],
   replicas: 2,
   ack: 'all',
