@@ -18,7 +18,7 @@ import { Evidence, troublesIn } from './work/evidence.js'
 import { Groups, type GroupFigures } from './work/groups.js'
 import { Load } from './work/load.js'
 import { Neighbour, OTHER_CACHES } from './work/neighbour.js'
-import { problemsOf, type Problem } from './work/problem.js'
+import { problemsOf, withExcerpt, type Problem } from './work/problem.js'
 import { Timeline, type LoadSample } from './work/timeline.js'
 import type { FaultSpan, NotedFault, Truth } from './work/truth.js'
 
@@ -60,6 +60,8 @@ export interface Verdict {
   readonly shows: string
   readonly seed: number
   readonly problems: readonly Problem[]
+  /** Why a run without problems would not show that the promises hold, in words. */
+  readonly doubts: readonly string[]
   readonly calls: number
   /** Records that were read while they changed, and could have been too old (SPEC R27). */
   readonly judgedReads: number
@@ -196,7 +198,7 @@ export async function judge (
       },
       restFor: work => crew.restFor(load.restFor(work)),
       expect: (holds, what, check = 'always') => {
-        if (!holds) problems.push({ check, what: `not so: ${what}` })
+        if (!holds) problems.push({ check, what: withSteps(`not so: ${what}`, truth.faults) })
       }
     }
     // To its end, or nodes would be started after the scope has ended.
@@ -241,17 +243,14 @@ export async function judge (
     [settledMs !== null && settledMs > MOST_SETTLING_MS, {
       check: 'eventually',
       what: `replicas were the same only ${settledMs} ms after the last call`
-    }],
-    [calls - failures < LEAST_CALLS, {
-      check: 'at the end',
-      what: `only ${calls - failures} calls were done: they show nothing`
-    }],
-    [judgedReads === 0, { check: 'at the end', what: 'no read could have been too old' }],
-    [mostMebibytes > MOST_JUDGE_MEBIBYTES, {
-      check: 'at the end',
-      what: `a process of the suite took ${mostMebibytes} MiB`
     }]
   ]
+  const doubts = [
+    calls - failures < LEAST_CALLS && `only ${calls - failures} calls were done`,
+    judgedReads === 0 && 'no read could have been too old',
+    truth.cursors.isBlind && 'no node told of a committed cursor',
+    mostMebibytes > MOST_JUDGE_MEBIBYTES && `a process of the suite took ${mostMebibytes} MiB`
+  ].filter(doubt => doubt !== false)
   problems.push(...found.filter(([isWrong]) => isWrong).map(([, problem]) => problem))
   await keep()
   return {
@@ -259,6 +258,7 @@ export async function judge (
     shows,
     seed,
     problems,
+    doubts,
     calls,
     judgedReads,
     errors: Object.fromEntries(errors),
@@ -277,6 +277,10 @@ export async function judge (
     groups: groupFigures,
     crew: crewVerdicts.map(({ problems: _, ...figures }) => figures)
   }
+}
+
+function withSteps (mistake: string, faults: readonly NotedFault[]): string {
+  return withExcerpt(mistake, faults.map(({ atMs, what }) => `${atMs} ${what}`))
 }
 
 /** Rejects after so long that whatever is judged has no end. */

@@ -238,7 +238,10 @@ function createProgram (end: (status: number) => void): Command {
     .option('--shards <n>', 'as for a node', wholeNumber('--shards', 1, limits.maxShards))
     .option('--groups <n>', 'as for a node', wholeNumber('--groups', 1, limits.maxGroups))
     .option('--durability <mode>', 'as for a node', durability)
-    .option('--scenario <name>', 'one scenario instead, as --list names them')
+    .option(
+      '--scenario <name>',
+      'one scenario of --list instead; a single fault takes the flags above, but for --minutes'
+    )
     .option('--list', 'print the scenarios, and what each shows')
     .option(
       '--seed <n>',

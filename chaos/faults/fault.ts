@@ -11,6 +11,11 @@ export interface Fault {
   readonly shows: string
   /** Whether no call may be refused, where this fault is the only one. Default: false. */
   readonly refusesNothing?: boolean
+  /**
+   * Whether it waits for a new store to be ready while an old one is away. Right after an outage
+   * that has no end, for all nodes wait for the old store (SPEC R19). Default: false.
+   */
+  readonly needsWholeCluster?: boolean
   /** @returns false where this machine cannot do it */
   readonly run: (arena: Arena) => Promise<unknown>
 }

@@ -12,3 +12,7 @@ import { serverFaults } from './servers.js'
 export const FAULTS: readonly Fault[] = Object.freeze([...processFaults, ...memberFaults,
   ...diskFaults, ...serverFaults, ...linkFaults, ...clockFaults, ...messageFaults,
   ...intruderFaults])
+
+export function faultOf (name: string): Fault | undefined {
+  return FAULTS.find(fault => fault.name === name)
+}

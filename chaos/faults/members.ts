@@ -28,11 +28,10 @@ export const memberFaults: readonly Fault[] = [
   {
     name: 'join-in-outage',
     shows: 'a node that joins while another is away holds what the others have',
+    needsWholeCluster: true,
     run: async arena => {
       const { cluster, sleep } = arena
       const name = anyNode(arena)
-      // Right after an outage the others would wait for its store, and so would the newcomer (R19).
-      await cluster.outlook.whole()
       await cluster.kill(name)
       await cluster.startNode('newcomer')
       await sleep(1000)
@@ -43,10 +42,10 @@ export const memberFaults: readonly Fault[] = [
   {
     name: 'name-taken',
     shows: 'of two processes under one name the earlier one hands over and ends',
+    needsWholeCluster: true,
     run: async arena => {
       const { cluster, sleep, expect, truth } = arena
       const name = anyNode(arena)
-      await cluster.outlook.whole() // as above: the second process has another store
       cluster.signal(name, 'SIGSTOP')
       await sleep(4000)
       const first = cluster.leaveOut(name)

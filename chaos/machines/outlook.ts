@@ -64,21 +64,12 @@ export class Outlook {
    * @returns how long that took, in milliseconds
    * @throws Error that says what is lacking after 90 s
    */
-  settled (): Promise<number> {
-    return this.#until(({ lacks, surplus, differing: [group] }) =>
-      lacks || surplus || (group === undefined ? '' : `the replicas of group ${group} differ`)
-    )
-  }
-
-  /** As `settled`, but only until no node lacks anything: that comes about under a load, too. */
-  whole (): Promise<number> {
-    return this.#until(({ lacks }) => lacks)
-  }
-
-  async #until (whyNot: (look: ClusterLook) => string): Promise<number> {
+  async settled (): Promise<number> {
     const fromMs = performance.now()
     for (;;) {
-      const why = whyNot(await this.look())
+      const { lacks, surplus, differing: [group] } = await this.look()
+      const why = lacks || surplus ||
+        (group === undefined ? '' : `the replicas of group ${group} differ`)
       const tookMs = performance.now() - fromMs
       if (why === '') return tookMs
       if (tookMs > SETTLED_MS) throw new Error(`after ${SETTLED_MS} ms ${why}`)

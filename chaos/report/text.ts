@@ -15,6 +15,7 @@ export function reportText (summary: Summary): string {
       ...found.slice(0, MOST_PROBLEMS).map(({ what }) => `  ${check}: ${what}`),
       ...found.length > MOST_PROBLEMS ? [`  and ${found.length - MOST_PROBLEMS} more`] : []
     ]),
+    ...summary.doubts.map(doubt => `  in doubt: ${doubt}`),
     `  ${calls} calls; writes acknowledged per second: ${summary.writtenPerSecond}` +
     quietRate(summary),
     `  ${summary.judgedReads} records were read while they changed, and judged by their age`,
@@ -71,10 +72,11 @@ export function reportText (summary: Summary): string {
 
 /** A run in which this machine could do none of the faults shows nothing. */
 export function outcomeOf (
-  { problems, impossible, spans }: Verdict | Summary
-): 'held' | 'BROKEN' | 'NOT TRIED' {
+  { problems, doubts, impossible, spans }: Verdict | Summary
+): 'held' | 'BROKEN' | 'NOT TRIED' | 'NO VERDICT' {
   if (problems.length > 0) return 'BROKEN'
-  return impossible.length > 0 && spans.length === 0 ? 'NOT TRIED' : 'held'
+  if (impossible.length > 0 && spans.length === 0) return 'NOT TRIED'
+  return doubts.length > 0 ? 'NO VERDICT' : 'held'
 }
 
 /** A story does not say when its faults begin and end. */

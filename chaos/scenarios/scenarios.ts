@@ -2,6 +2,7 @@
 import { ConfigError } from '../../engine/errors.js'
 import { describe } from '../../engine/checks/plain.js'
 import { knownNames } from '../../engine/checks/known.js'
+import { FAULTS } from '../faults/faults.js'
 import type { Scenario } from '../scenario.js'
 import { changes } from './changes.js'
 import { clocks } from './clocks.js'
@@ -11,13 +12,14 @@ import { disks } from './disks.js'
 import { programs } from './programs.js'
 import { servers } from './servers.js'
 import { silences } from './silence.js'
-import { alone, schedule } from './storm.js'
+import { alone, joinAfterOutage, schedule } from './storm.js'
 
 /** Several faults in an order that matters: the tests run each of them. */
 export const STORIES: readonly Scenario[] = Object.freeze([...changes, ...deaths, ...silences,
   ...clocks, ...disks, ...servers, ...programs, ...cycles])
 
-export const SCENARIOS: readonly Scenario[] = Object.freeze([...STORIES, schedule, ...alone])
+export const SCENARIOS: readonly Scenario[] = Object.freeze([...STORIES, schedule, joinAfterOutage,
+  ...FAULTS.map(fault => alone(fault))])
 
 /** @throws ConfigError that lists the scenarios */
 export function scenarioOf (name: string): Scenario {

@@ -4,3 +4,5 @@
 export const MOST_MINUTES = 50
 /** Writes per second that a storm offers. They use two processors up. */
 export const USUAL_RATE = 6000
+/** One more than there are replicas, so that placement groups move. */
+export const USUAL_NODES = 4

@@ -3,13 +3,14 @@
  * three nats-servers, four nodes and three replicas; a write counts once two stores have it.
  */
 import { messageOf } from '../../engine/base/thrown.js'
-import { FAULTS } from '../faults/faults.js'
+import { faultOf, FAULTS } from '../faults/faults.js'
 import type { Fault } from '../faults/fault.js'
 import { undoFaults } from '../faults/undo.js'
 import type { ClusterOptions } from '../machines/cluster.js'
 import { answerOf } from '../machines/millpond.js'
 import type { Arena, Scenario } from '../scenario.js'
 import type { NodeCursors } from '../work/cursor-watch.js'
+import { USUAL_NODES } from './storm-size.js'
 
 const TIMES_ALONE = 2
 /** From the end of a fault: a node that it has started is ready by then, and has fetched. */
@@ -23,13 +24,13 @@ const NOTED_MS = 2500
 /** Of the faults after which the cluster is waited for, so many are followed by a rest. */
 const RESTS = 0.25
 
-export interface StormOptions extends Pick<ClusterOptions, 'shards' | 'groups' | 'durability'> {
-  readonly minutes: number
+/** The cluster and the load, as a user may set them. */
+export interface ChaosSettings extends Pick<ClusterOptions, 'shards' | 'groups' | 'durability'> {
   readonly nodes: number
   /** From 2, for faults destroy a disk, to `nodes`. Default: 3, or `nodes` where that is less. */
   readonly replicas?: number | undefined
-  /** Writes per second of the firehoses, at most. */
-  readonly ratePerSecond: number
+  /** Writes per second of the firehoses, at most. Without it there is no crew. */
+  readonly ratePerSecond?: number | undefined
 }
 
 const clusterOf = (nodes: number, replicas = Math.min(3, nodes)) => ({
@@ -43,14 +44,18 @@ const clusterOf = (nodes: number, replicas = Math.min(3, nodes)) => ({
   concerns: ['buffered', 'durable', 'majority', { durable: Math.min(2, nodes) }] as const
 })
 
+const setUp = ({ nodes, replicas, ratePerSecond, ...settings }: ChaosSettings) => ({
+  ...clusterOf(nodes, replicas),
+  ...settings,
+  ...ratePerSecond === undefined ? {} : { crew: 2, ratePerSecond }
+})
+
 /** Every kind comes once before any comes twice. */
-export function storm ({ minutes, nodes, replicas, ...settings }: StormOptions): Scenario {
+export function storm (minutes: number, settings: ChaosSettings): Scenario {
   return {
     name: 'storm',
     shows: 'faults of all kinds, one after the other, lose and mislead nobody',
-    ...clusterOf(nodes, replicas),
-    ...settings,
-    crew: 2,
+    ...setUp(settings),
     run: async arena => {
       const endsMs = performance.now() + minutes * 60_000
       let left: Fault[] = []
@@ -87,27 +92,42 @@ export const schedule: Scenario = {
   run: async arena => {
     for (const name of SCHEDULE) {
       await arena.sleep(1500)
-      await begin(arena, FAULTS.find(fault => fault.name === name) as Fault)
+      await begin(arena, faultOf(name) as Fault)
       await whole(arena, 0)
     }
     await arena.sleep(1500)
   }
 }
 
-export const alone: readonly Scenario[] = FAULTS.map(fault => ({
-  name: fault.name,
-  shows: fault.shows,
-  ...clusterOf(4),
-  refusesNothing: fault.refusesNothing === true,
+/** A storm once drew these two in a row, and waited for minutes for a node that it had killed. */
+export const joinAfterOutage: Scenario = {
+  name: 'join-after-outage',
+  shows: 'nodes recover from an outage of NATS, and then take a new one in while another is away',
+  ...clusterOf(USUAL_NODES),
   run: async arena => {
-    for (let times = 0; times < TIMES_ALONE; times++) {
-      await arena.sleep(1500)
-      await begin(arena, fault)
-      await whole(arena)
-      await same(arena)
+    for (const name of ['certificate-expired', 'join-in-outage']) {
+      await begin(arena, faultOf(name) as Fault)
+    }
+    await whole(arena)
+  }
+}
+
+export function alone (fault: Fault, settings: ChaosSettings = { nodes: USUAL_NODES }): Scenario {
+  return {
+    name: fault.name,
+    shows: fault.shows,
+    ...setUp(settings),
+    refusesNothing: fault.refusesNothing === true,
+    run: async arena => {
+      for (let times = 0; times < TIMES_ALONE; times++) {
+        await arena.sleep(1500)
+        await begin(arena, fault)
+        await whole(arena)
+        await same(arena)
+      }
     }
   }
-}))
+}
 
 /** Waits until no node lacks anything, and judges how long after the last fault that was. */
 async function whole (arena: Arena, notedMs = NOTED_MS): Promise<void> {
@@ -163,8 +183,12 @@ async function same ({ cluster, truth, restFor, expect }: Arena): Promise<void> 
 }
 
 /** A fault that breaks off is a mistake, and the next ones find the cluster as it should be. */
-async function begin (arena: Arena, { name, run }: Fault): Promise<void> {
+async function begin (
+  arena: Arena,
+  { name, run, needsWholeCluster = false }: Fault
+): Promise<void> {
   const { truth, cluster, expect } = arena
+  if (needsWholeCluster && truth.spans.length > 0) await whole(arena, 0)
   truth.begins(name)
   const goesOn = (what: string) => (error: unknown): void => {
     if ((error as { name?: unknown }).name === 'AbortError') throw error

@@ -15,6 +15,8 @@ const compare = (a: CursorPlace, b: CursorPlace): number => a[0] - b[0] || a[1] 
 export class CursorWatch {
   /** Cursors that could have gone back. */
   compared = 0
+  /** Whether the last look found no cursor: then none could go back. */
+  isBlind = false
   #least = new Map<string, CursorPlace>()
 
   /** @returns the cursors that went back since the last look, in words */
@@ -33,6 +35,7 @@ export class CursorWatch {
     this.compared += this.#least.size
     const names = nodes.flatMap(cursors => Object.keys(cursors))
     this.#least = new Map(names.map(name => [name, inOrder(name)[0] as CursorPlace]))
+    this.isBlind = names.length === 0
     return wentBack
   }
 }

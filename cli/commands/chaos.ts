@@ -5,6 +5,7 @@
  */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { faultOf } from '../../chaos/faults/faults.js'
 import { natsServerPath } from '../../chaos/network/nats-server.js'
 import { chartOf } from '../../chaos/report/chart.js'
 import { pageOf } from '../../chaos/report/page.js'
@@ -12,8 +13,8 @@ import { summaryOf } from '../../chaos/report/summary.js'
 import { outcomeOf, reportText } from '../../chaos/report/text.js'
 import { judge, type Scenario, type Verdict } from '../../chaos/scenario.js'
 import { scenarioOf, SCENARIOS } from '../../chaos/scenarios/scenarios.js'
-import { storm } from '../../chaos/scenarios/storm.js'
-import { USUAL_RATE } from '../../chaos/scenarios/storm-size.js'
+import { alone, storm, type ChaosSettings } from '../../chaos/scenarios/storm.js'
+import { USUAL_NODES, USUAL_RATE } from '../../chaos/scenarios/storm-size.js'
 import { RunScope } from '../../chaos/scope.js'
 import { makeRoomIn } from '../../chaos/work/evidence.js'
 import { messageOf } from '../../engine/base/thrown.js'
@@ -22,7 +23,12 @@ import { CommandError, EXIT } from '../failure.js'
 import { writeNdjson, writeText } from '../output.js'
 import { onInterrupt } from '../signals.js'
 
-const STATUS = { held: EXIT.ok, BROKEN: EXIT.no, 'NOT TRIED': EXIT.unusable } as const
+const STATUS = {
+  held: EXIT.ok,
+  BROKEN: EXIT.no,
+  'NOT TRIED': EXIT.unusable,
+  'NO VERDICT': EXIT.unusable
+} as const
 const STORM_FLAGS = ['minutes', 'nodes', 'rate', 'replicas', 'shards', 'groups',
   'durability'] as const
 
@@ -66,8 +72,8 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
     const verdict = await judgeAndReport(scenario, seed, interrupt.signal, flags)
     return STATUS[outcomeOf(verdict)]
   } catch (error) {
-    if (!interrupt.signal.aborted) throw error
-    throw new CommandError(EXIT.unusable, 'ended before the verdict', error)
+    const why = interrupt.signal.aborted ? '' : `: ${messageOf(error)}`
+    throw new CommandError(EXIT.unusable, `ended before the verdict${why}`, error)
   } finally {
     process.off('SIGHUP', hungUp)
     interrupt.end()
@@ -75,21 +81,23 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
 }
 
 function scenarioFor (flags: ChaosFlags): Scenario {
-  const { scenario } = flags
-  if (scenario === undefined || scenario === 'storm') return stormFor(flags)
-  const given = STORM_FLAGS.filter(flag => flags[flag] !== undefined).map(flag => `--${flag}`)
-  if (given.length > 0) {
-    throw new CommandError(
-      EXIT.unusable,
-      `--scenario ${JSON.stringify(scenario)}: it has a time, a cluster and a load of its own; ` +
-        `leave out ${given.join(', ')}`
-    )
-  }
-  return scenarioOf(scenario)
+  const { scenario: name = 'storm', minutes = 5, rate = USUAL_RATE } = flags
+  if (name === 'storm') return storm(minutes, settingsOf({ ...flags, rate }))
+  const fault = faultOf(name)
+  const scenario = fault === undefined ? scenarioOf(name) : alone(fault, settingsOf(flags))
+  const [fixed, own] = fault === undefined
+    ? [STORM_FLAGS, 'a time, a cluster and a load']
+    : [['minutes'] as const, 'a time']
+  const given = fixed.filter(flag => flags[flag] !== undefined).map(flag => `--${flag}`)
+  if (given.length === 0) return scenario
+  throw new CommandError(
+    EXIT.unusable,
+    `--scenario ${JSON.stringify(name)}: it has ${own} of its own; leave out ${given.join(', ')}`
+  )
 }
 
-function stormFor (flags: ChaosFlags): Scenario {
-  const { minutes = 5, nodes = 4, rate = USUAL_RATE, replicas, shards, groups, durability } = flags
+function settingsOf (flags: ChaosFlags): ChaosSettings {
+  const { nodes = USUAL_NODES, rate, replicas, shards, groups, durability } = flags
   if (replicas !== undefined && replicas > nodes) {
     throw new CommandError(
       EXIT.unusable,
@@ -99,7 +107,7 @@ function stormFor (flags: ChaosFlags): Scenario {
   if (groups !== undefined && groups > (shards ?? usualSettings.shards)) {
     throw new CommandError(EXIT.unusable, `--groups ${groups}: give at least as many --shards`)
   }
-  return storm({ minutes, nodes, ratePerSecond: rate, replicas, shards, groups, durability })
+  return { nodes, ratePerSecond: rate, replicas, shards, groups, durability }
 }
 
 /** The terminal was closed: whatever is mounted ends with the process, not with the signal. */

@@ -61,7 +61,7 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
     /--rate "1e-9": give a number of at least 0\.001/],
   [['chaos', '--scenario', 'node-kiled'], /scenario "node-kiled" does not exist; .*node-killed/],
   [['chaos', '--scenario', 'node-killed', '--minutes', '3'],
-    /--scenario "node-killed": it has a time, .* leave out --minutes$/],
+    /--scenario "node-killed": it has a time of its own; leave out --minutes$/],
   [['chaos', '--shards', '4', '--groups', '9'], /--groups 9: give at least as many --shards/],
   [['chaos', '--report', '/dev/null/x'], /--report "\/dev\/null\/x": .*give another folder/],
   [['chaos', '--replicas', '5'], /--replicas 5: there are 4 nodes; give fewer replicas/],

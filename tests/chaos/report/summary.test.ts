@@ -35,6 +35,7 @@ const verdict = (samples: readonly Sample[], spans: readonly Span[]): Verdict =>
   shows: 'something',
   seed: 1,
   problems: [],
+  doubts: [],
   calls: 10,
   judgedReads: 4,
   errors: {},
@@ -113,4 +114,11 @@ test('a report tells what its figures leave out', t => {
   const samples = [sample(500), sample(1000, { failed: { TIMEOUT: 3 } })]
   const text = reportText(summaryOf({ ...verdict(samples, [span('a', 0, 9)]), lateHandOvers: 6 }))
   t.regex(text, /in the 1 s .*recoveries: TIMEOUT 3\n +6 nodes ended before .* 2 of 3 pairs/s)
+})
+
+test('a run that shows too little has neither held nor broken a promise', t => {
+  const thin = { ...verdict([sample(500)], []), doubts: ['only 3 calls were done'] }
+  t.regex(reportText(summaryOf(thin)), /^NO VERDICT: .*\n {2}in doubt: only 3 calls/)
+  const problems = [{ check: 'always', what: 'not found: k' }] as const
+  t.regex(reportText(summaryOf({ ...thin, problems })), /^BROKEN: /)
 })

@@ -14,7 +14,11 @@ export function keepTheirPromises (stories: readonly Scenario[]): void {
       const seed = pickSeed()
       t.log(`repeat with npm run chaos -- --scenario ${scenario.name} --seed ${seed}`)
       const verdict = await judge(t, scenario, seed)
-      t.deepEqual(verdict.problems.slice(0, 10), [], reportText(summaryOf(verdict)))
+      t.deepEqual(
+        [...verdict.problems.slice(0, 10), ...verdict.doubts],
+        [],
+        reportText(summaryOf(verdict))
+      )
     })
   }
 }
