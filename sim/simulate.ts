@@ -10,9 +10,10 @@ import { messageOf } from '../engine/base/thrown.js'
 import { assertKnown } from '../engine/checks/known.js'
 import { describe } from '../engine/checks/plain.js'
 import type { Cache } from '../node/cache/cache.js'
-import { noticingUse, supervised } from './guests.js'
+import { GuestWatch, supervised } from './guests.js'
 import { describeFault } from './plan/plan.js'
-import { CACHE, NODE_NAMES, programsPlan, type WorldShape } from './plan/programs.js'
+import { CACHE, LEAST_SETTLE_MS, NODE_NAMES, programsPlan,
+  type WorldShape } from './plan/programs.js'
 import type { SimRandom } from './random.js'
 import { runPrograms } from './run/run-programs.js'
 import { stackOf } from './violation.js'
@@ -47,9 +48,9 @@ export interface SimulationOptions extends WorldShape {
    */
   readonly programs: Readonly<Record<string, (process: SimulatedProcess) => Promise<void>>>
   /**
-   * The promise: awaited once for each seed, with the final records. Programs have had 20 virtual
-   * seconds without faults by then, and the records are as they were 5 s before. A check that
-   * throws does not hold.
+   * The promise: awaited once for each seed, with the final records. That is when programs and
+   * records have been at rest for 5 virtual seconds, or after `settleMs`. A check that throws does
+   * not hold.
    * @returns the mistake in words; undefined when there is none
    */
   readonly check: (
@@ -62,7 +63,7 @@ const MOST_SEEDS = 2 ** 32 - 1
 /** Each node takes about as much time as a real one. */
 const MOST_NODES = 20
 /** A day of virtual time. */
-const MOST_FAULTS_MS = 86_400_000
+const MOST_PHASE_MS = 86_400_000
 
 /** A promise was broken, and the seed says how to see it again. */
 export class SimulationError extends Error {
@@ -76,15 +77,20 @@ export class SimulationError extends Error {
 }
 
 const KNOWN: ReadonlySet<string> = new Set<keyof SimulationOptions>(['seeds', 'from', 'begin',
-  'programs', 'check', 'nodes', 'replicas', 'faultsMs'])
+  'programs', 'check', 'nodes', 'replicas', 'faultsMs', 'settleMs'])
 
 /** A run of no seeds, or of a cluster without nodes, would pass whatever the promise is. */
 function assertOptions (options: SimulationOptions): void {
   assertKnown(options, KNOWN, 'simulate')
-  const { seeds = 1, from = 0, nodes = 3, replicas = 1, faultsMs = 1 } = options
+  const { seeds = 1, from = 0, nodes = 3, replicas = 1, faultsMs = 1, settleMs = LEAST_SETTLE_MS } =
+    options
   const ranges = [['seeds', seeds, 1, MOST_SEEDS], ['from', from, 0, MOST_SEEDS], ['nodes', nodes,
-    1, MOST_NODES], ['replicas', replicas, 1, nodes], ['faultsMs', faultsMs, 1,
-    MOST_FAULTS_MS]] as const
+    1, MOST_NODES], ['replicas', replicas, 1, nodes], ['faultsMs', faultsMs, 1, MOST_PHASE_MS], [
+    'settleMs',
+    settleMs,
+    LEAST_SETTLE_MS,
+    MOST_PHASE_MS
+  ]] as const
   for (const [name, given, least, most] of ranges) {
     if (Number.isInteger(given) && given >= least && given <= most) continue
     throw new TypeError(
@@ -128,9 +134,9 @@ async function mistakeOf (
 /**
  * Runs programs under simulated faults. They must not wait for anything but calls of their cache
  * and `sleep`: real timers and files know nothing of the virtual time.
- * @throws SimulationError with the seed, when the check does not hold, records do not come to rest
- *   or are written in no seed, or a program throws an error of its own, is refused for good, or
- *   calls its cache in no seed; TypeError on options there are not, and on values that cannot be
+ * @throws SimulationError with the seed, when the check does not hold, nothing is written in any
+ *   seed, or a program throws an error of its own, is refused for good, still writes or fails after
+ *   `settleMs`, or calls its cache in no seed; TypeError on options and values that cannot be
  */
 export async function simulate (options: SimulationOptions): Promise<void> {
   assertOptions(options)
@@ -140,27 +146,33 @@ export async function simulate (options: SimulationOptions): Promise<void> {
   for (let seed = from; seed < from + seeds; seed++) {
     await begin()
     const plan = programsPlan(seed, Object.keys(programs), options)
-    const end = await runPrograms(plan, world => ({
+    const watch = new GuestWatch()
+    const end = await runPrograms(plan, watch, world => ({
       wentUp (host) {
         const program = programs[host.name]
         const { process, cacheOf } = host
         if (program === undefined || process === undefined || cacheOf === undefined) return
         const given: SimulatedProcess = {
-          cache: noticingUse(cacheOf(CACHE), () => idle.delete(host.name)),
+          cache: watch.watched(cacheOf(CACHE), host.name, world),
           random: world.random.fork(`program ${host.name} ${host.life}`),
           life: host.life,
-          sleep: ms => process.sleep(ms),
+          sleep: ms => {
+            watch.note('work', `${host.name} still works`)
+            return process.sleep(ms)
+          },
           isOver: () => world.winding
         }
-        void supervised(host, () => program(given)).catch((error: unknown) =>
+        void supervised(host, watch, () => program(given)).catch((error: unknown) =>
           world.fail(`${host.name} goes on`, messageOf(error))
         )
       }
     }))
+    for (const name of watch.callers) idle.delete(name)
     wasWritten ||= 'records' in end && end.wasWritten
     const problem = 'records' in end ? await mistakeOf(check, end.records) : end.problem
     if (problem !== undefined) {
-      throw new SimulationError(seed, problem, plan.faults.map(describeFault))
+      const hint = 'unfinished' in end ? `; ${end.unfinished}` : ''
+      throw new SimulationError(seed, problem + hint, plan.faults.map(describeFault))
     }
   }
   const [name] = idle

@@ -13,13 +13,19 @@ export interface WorldShape {
    * at once. Default: 10,000.
    */
   readonly faultsMs?: number
+  /**
+   * How long programs get at most to finish after the faults, from 20,000 ms to a day of virtual
+   * time. One that polls for ever uses all of it. Default: 60,000.
+   */
+  readonly settleMs?: number
 }
 
 export const CLUSTER = 'simulated'
 export const CACHE = 'cache'
 /** The names of the machines that run no program. */
 export const NODE_NAMES = /^(?:node\d+|spare)$/
-const SETTLE_MS = 20_000
+/** Calls that were on their way have ended by then. */
+export const LEAST_SETTLE_MS = 20_000
 /**
  * The kinds of faults through which the library keeps its promises by itself. A broken disk or a
  * wrong clock takes more (docs/reliability.md).
@@ -48,7 +54,7 @@ function crashesOf (random: SimRandom, machine: string, faultsMs: number): Fault
 export function programsPlan (
   seed: number,
   clients: readonly string[],
-  { nodes = 3, replicas = Math.min(2, nodes), faultsMs = 10_000 }: WorldShape
+  { nodes = 3, replicas = Math.min(2, nodes), faultsMs = 10_000, settleMs = 60_000 }: WorldShape
 ): Plan {
   const cluster = {
     name: CLUSTER,
@@ -66,7 +72,7 @@ export function programsPlan (
     seed,
     pace: 'fast',
     safetyMs: faultsMs,
-    settleMs: SETTLE_MS,
+    settleMs,
     limits: 'usual',
     maxMessageBytes: 900 * 1024,
     clusters: [cluster],

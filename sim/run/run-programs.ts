@@ -1,5 +1,5 @@
 /**
- * One run of a world with programs of others. They get all the time to settle that the plan has: a
+ * One run of a world with programs of others. It goes on until programs and records are at rest: a
  * promise that holds right after the faults may be broken by work that is still to come.
  */
 import { isDeepStrictEqual } from 'node:util'
@@ -7,25 +7,30 @@ import type { Fields } from '../../engine/base/values.js'
 import { notConverged } from '../checkers/convergence.js'
 import { heldShards } from '../checkers/shard-contents.js'
 import { finalRecords } from '../checkers/truth.js'
-import type { Guests } from '../guests.js'
+import type { Guests, GuestWatch } from '../guests.js'
 import type { Plan } from '../plan/plan.js'
-import { CACHE, CLUSTER } from '../plan/programs.js'
+import { CACHE, CLUSTER, LEAST_SETTLE_MS } from '../plan/programs.js'
 import { stackOf, Violation } from '../violation.js'
 import { World } from '../world/world.js'
 import { Trace } from './trace.js'
 
-/** Records that are the same after so long are at rest. */
+/** Programs that do nothing for so long, beside records that stay the same, are at rest. */
 const QUIET_MS = 5000
-/** Records may expire late: so many times as long is waited for a rest. */
-const MOST_LOOKS = 4
+/** While records expire, replicas are the same only now and then. */
+const LOOK_MS = 10
 
 export type ProgramsEnd =
   | { readonly problem: string }
-  | { readonly records: ReadonlyMap<string, Fields>, readonly wasWritten: boolean }
+  | {
+    readonly records: ReadonlyMap<string, Fields>,
+    readonly wasWritten: boolean,
+    readonly unfinished?: string
+  }
 
 /** @returns the final records, or what went wrong before there were any */
 export async function runPrograms (
   plan: Plan,
+  watch: GuestWatch,
   guestsOf: (world: World) => Guests
 ): Promise<ProgramsEnd> {
   const world = new World(plan, new Trace(0), guestsOf)
@@ -41,17 +46,24 @@ export async function runPrograms (
   try {
     await scheduler.run(() => scheduler.nowMs >= plan.safetyMs)
     world.heal()
-    let before = await endAfter(plan.settleMs - QUIET_MS)
-    for (let look = 0; look < MOST_LOOKS; look++) {
-      const now = await endAfter(QUIET_MS)
-      if ('records' in now && isDeepStrictEqual(now, before)) return now
-      before = now
+    const deadlineMs = scheduler.nowMs + plan.settleMs
+    let end = await endAfter(LEAST_SETTLE_MS - QUIET_MS)
+    let doings = watch.take()
+    while (scheduler.nowMs < deadlineMs) {
+      const before = end
+      end = await endAfter(QUIET_MS)
+      doings = watch.take()
+      const isIdle = (doings.unrest ?? doings.work) === undefined
+      if (isIdle && 'records' in end && isDeepStrictEqual(end, before)) return end
     }
-    const why = 'problem' in before ? before.problem : 'records still change'
-    return { problem: `the cluster does not come to rest: ${why}; writers have to heed isOver()` }
+    const late = `${plan.settleMs} ms after the faults (settleMs)`
+    if (doings.unrest !== undefined) return { problem: `${late} ${doings.unrest}` }
+    const lastMs = scheduler.nowMs + QUIET_MS
+    while ('problem' in end && scheduler.nowMs < lastMs) end = await endAfter(LOOK_MS)
+    if ('problem' in end) return { problem: `${late} replicas still differ: ${end.problem}` }
+    return { ...end, unfinished: `${late} ${doings.work ?? 'records still change'}` }
   } catch (error) {
-    if (error instanceof Violation) return { problem: error.message }
-    throw error
+    return { problem: error instanceof Violation ? error.message : stackOf(error) }
   } finally {
     process.off('unhandledRejection', rejected)
   }

@@ -111,3 +111,39 @@ test.serial('begin is awaited, and wrong functions and names are refused', async
     })
   }
 })
+
+test.serial('records that expire after the faults are no mistake of their writer', async t => {
+  const expiring = async ({ cache }: SimulatedProcess): Promise<void> => {
+    await Promise.all(
+      Array.from({ length: 90 }, (_, i) => cache.put(`k${i}`, { i }, { ttlMs: 1000 * (i + 1) }))
+    )
+  }
+  await t.notThrowsAsync(briefly({ programs: { expiring } }))
+})
+
+test.serial('a slow program is waited for, and is named where its time was too short', async t => {
+  const slow = async ({ cache, sleep }: SimulatedProcess): Promise<void> => {
+    await cache.get('k')
+    for (let step = 0; step < 40; step++) await sleep(1000)
+    await cache.put('done', { n: 1 })
+  }
+  const options: SimulationOptions = {
+    programs: { slow },
+    check: records => records.has('done') ? undefined : 'not done'
+  }
+  await t.notThrowsAsync(briefly(options))
+  await t.throwsAsync(briefly({ ...options, settleMs: 20_000 }), {
+    message: /not done; .*settleMs.* slow still works/
+  })
+})
+
+test.serial('a program that fails for ever, or lets no time pass, ends the run', async t => {
+  const failing = () => Promise.reject(new UnavailableError('away'))
+  await t.throwsAsync(briefly({ programs: { writer, failing } }), {
+    message: /failing still fails with UNAVAILABLE/
+  })
+  const spinning = async ({ cache, isOver }: SimulatedProcess): Promise<void> => {
+    while (!isOver()) await cache.flush()
+  }
+  await t.throwsAsync(briefly({ programs: { spinning } }), { message: /loop of flush/ })
+})
