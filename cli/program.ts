@@ -231,7 +231,7 @@ function createProgram (end: (status: number) => void): Command {
     .option('--nodes <n>', 'nodes of that cluster (default: 4)', wholeNumber('--nodes', 2, 9))
     .option(
       '--rate <n>',
-      `writes per second at most, from 1000 (default: ${USUAL_RATE})`,
+      `writes per second at most, from 1000 (default: ${USUAL_RATE}; hundreds for one fault)`,
       wholeNumber('--rate', 1000, 1_000_000)
     )
     .option('--replicas <n>', 'of each record (default: 3)', wholeNumber('--replicas', 2, 9))

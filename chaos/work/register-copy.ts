@@ -6,6 +6,7 @@
 import type { Fields } from '../../engine/base/values.js'
 import type { Change } from '../../engine/changes.js'
 import type { CallLog } from './call-log.js'
+import { DELETE_EVERY, isDelete } from './truth.js'
 
 interface CopiedBatch {
   readonly resets: readonly number[]
@@ -16,7 +17,7 @@ interface CopiedRegister {
   readonly shard: number
   /** Undefined where the record is deleted. */
   readonly state: number | undefined
-  /** The last state that the present consumer was shown; a half more for a delete after it. */
+  /** The last state that the present consumer was shown; of deletes the first that fits. */
   reached: number
 }
 
@@ -33,7 +34,7 @@ export class RegisterCopy {
     for (const register of this.#registers.values()) register.reached = -1
   }
 
-  /** @returns the records that went back or have no state, in words */
+  /** @returns the records that went back or never were so, in words */
   take ({ resets, changes }: CopiedBatch): string[] {
     for (const [key, { shard }] of this.#registers) {
       if (resets.includes(shard)) this.#registers.delete(key)
@@ -43,12 +44,11 @@ export class RegisterCopy {
       if (!/^r[\d.]/.test(key)) continue
       const tell = (what: string) => mistakes.push(this.#log.withStory(key, `${key} ${what}`))
       const state = deleted ? undefined : fields['state'] as number | undefined
-      if (!deleted && !Number.isInteger(state)) tell(`was shown as ${JSON.stringify(fields)}`)
       const before = this.#registers.get(key)?.reached ?? -1
-      const last = Math.floor(before)
-      const reached = state ?? last + 0.5
-      if (reached < last) tell(`went back from ${last} to ${reached}`)
-      else if (reached < before) tell(`is back with ${reached} after its delete`)
+      const reached = state ?? deleteFrom(before)
+      if (isDelete(key, reached) !== deleted || !(deleted || Number.isInteger(state))) {
+        tell(`was shown as ${deleted ? 'deleted' : JSON.stringify(fields)}`)
+      } else if (reached < before) tell(`went back from ${before} to ${reached}`)
       this.#registers.set(key, { shard, state, reached })
     }
     return mistakes
@@ -64,4 +64,9 @@ export class RegisterCopy {
         : [this.#log.withStory(key, `${key} (shown ${shown}, is ${state})`)]
     })
   }
+}
+
+/** The first state from this one on that may be a delete. */
+function deleteFrom (state: number): number {
+  return (Math.floor(Math.max(0, state) / DELETE_EVERY) + 1) * DELETE_EVERY - 1
 }

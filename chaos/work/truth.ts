@@ -17,12 +17,14 @@ import { stateOf } from './shown.js'
 
 type Outcome = 'done' | 'maybe' | 'not'
 
+export const DELETE_EVERY = 5
+
 /**
  * State n of a record: every fifth is a delete, the others are a put of n. Records with an odd
  * number are never deleted: a delete within the lag would excuse each "not found".
  */
 export function isDelete (key: string, state: number): boolean {
-  return state % 5 === 4 && !/[13579]$/.test(key)
+  return (state + 1) % DELETE_EVERY === 0 && !/[13579]$/.test(key)
 }
 
 /** After a cut, servers connect again, and nodes exchange what they have before they answer. */

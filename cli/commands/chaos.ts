@@ -128,6 +128,7 @@ async function judgeAndReport (
   try {
     const verdict = await judge(scope, scenario, seed, flags.report)
     await tell(verdict, flags)
+      .catch((error: unknown) => scope.log(`the report is not complete: ${messageOf(error)}`))
     return verdict
   } finally {
     // The verdict counts, and has been told, whatever is left behind.
@@ -138,13 +139,16 @@ async function judgeAndReport (
 async function tell (verdict: Verdict, { report, json, ...flags }: ChaosFlags): Promise<void> {
   const summary = { outcome: outcomeOf(verdict), flags, ...summaryOf(verdict) }
   const text = reportText(summary)
-  if (report !== undefined) {
-    const samples = verdict.samples
-    await writeFile(join(report, 'report.json'), JSON.stringify({ ...summary, samples }))
-    await writeFile(join(report, 'report.txt'), text)
-    await writeFile(join(report, 'report.html'), pageOf([verdict]))
-    await writeFile(join(report, 'report.svg'), chartOf(verdict))
+  try {
+    if (report !== undefined) {
+      const samples = verdict.samples
+      await writeFile(join(report, 'report.json'), JSON.stringify({ ...summary, samples }))
+      await writeFile(join(report, 'report.txt'), text)
+      await writeFile(join(report, 'report.html'), pageOf([verdict]))
+      await writeFile(join(report, 'report.svg'), chartOf(verdict))
+    }
+  } finally {
+    if (json === true) await writeNdjson([summary])
+    else await writeText(text)
   }
-  if (json === true) await writeNdjson([summary])
-  else await writeText(text)
 }

@@ -28,7 +28,7 @@ test('a record that is still there has to come again after a reset (SPEC C1)', t
 
 test('a record may go back only with its own shard, or for another consumer (SPEC C2)', t => {
   const copy = new RegisterCopy(new CallLog(() => 0))
-  copy.take({ resets: [], changes: [put('r1', 1, 5), { ...put('r1', 1, 6), deleted: true }] })
+  copy.take({ resets: [], changes: [put('r1', 1, 5)] })
   t.deepEqual(copy.take({ resets: [2], changes: [put('r1', 1, 4)] }), ['r1 went back from 5 to 4'])
   t.deepEqual(copy.take({ resets: [1], changes: [put('r1', 1, 3)] }), [])
   copy.beginsAnew()
@@ -38,13 +38,16 @@ test('a record may go back only with its own shard, or for another consumer (SPE
 test('a deleted state does not come back, and a delete is not an empty record', t => {
   const log = new CallLog(() => 7)
   const copy = new RegisterCopy(log)
-  log.note('r1', 'delete 4')
-  const changes = [put('r1', 1, 3), { ...put('r1', 1, 4), deleted: true }, put('r1', 1, 3), {
+  log.note('r0', 'delete 4')
+  const gone = (key: string) => ({ ...put(key, 1, 0), deleted: true })
+  const changes = [put('r0', 1, 1), gone('r0'), gone('r0'), put('r0', 1, 2), put('r0', 1, 5), {
     ...put('r2', 1, 4),
     fields: {}
-  }]
+  }, gone('r3'), put('r4', 1, 4)]
   t.deepEqual(copy.take({ resets: [], changes }), [
-    'r1 is back with 3 after its delete\n    7 r1 delete 4',
-    'r2 was shown as {}'
+    'r0 went back from 4 to 2\n    7 r0 delete 4',
+    'r2 was shown as {}',
+    'r3 was shown as deleted',
+    'r4 was shown as {"state":4}'
   ])
 })
