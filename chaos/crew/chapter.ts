@@ -53,7 +53,7 @@ const LOOPS: ReadonlyArray<
 const CACHE = 'c'
 export const WRITE_TIMEOUT_MS = 8000
 /** An increment with an id makes four calls at most, one after the other. */
-const ENDED_MS = 5 * WRITE_TIMEOUT_MS
+export const ENDED_MS = 5 * WRITE_TIMEOUT_MS
 const LOOK_MS = 100
 
 /** The names of all chapters, and so the keys of their records, begin with it. */

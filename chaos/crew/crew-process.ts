@@ -13,7 +13,7 @@ import { SimRandom } from '../../sim/random.js'
 import type { NodeLoss } from '../machines/losses.js'
 import { peakMebibytes } from '../machines/usage.js'
 import { judgeBursts, type BurstsVerdict } from './bursts.js'
-import { Chapter, modelMs } from './chapter.js'
+import { Chapter, ENDED_MS, modelMs } from './chapter.js'
 import { BLOCKS, Firehose, keysOfBlock } from './firehose.js'
 import { History } from './history.js'
 import { endWithSuite } from '../end-with-suite.js'
@@ -76,6 +76,7 @@ class CrewMember {
     },
     onDone: (tookMs: number): void => {
       this.#tookMs.push(tookMs)
+      if (tookMs > ENDED_MS) this.#problems.push(`a write took ${Math.round(tookMs)} ms (K1)`)
     },
     onFailed: (code: string): void => {
       this.#failed[code] = (this.#failed[code] ?? 0) + 1

@@ -6,6 +6,7 @@
  * thus either read back, or still the last one of its record when bursts.ts judges it.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { Fields } from '../../engine/base/values.js'
 import { MillpondError } from '../../engine/errors.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
@@ -33,14 +34,16 @@ export const RECORDS_PER_BLOCK = 1000
 const MOST_OPEN_BURSTS = 6
 
 export class Firehose {
-  /** Errors that are none of Millpond, in words. */
+  /** Errors that are none of Millpond, and values that nobody wrote, in words. */
   readonly problems: string[] = []
   calls = 0
   /** Acknowledged writes that a read has shown. */
   readBack = 0
   readonly #options: FirehoseOptions
-  /** By block and record, the round of the last acknowledged write that no read has shown. */
-  readonly #unread = Array.from({ length: BLOCKS }, () => new Int32Array(RECORDS_PER_BLOCK))
+  /** By block and record, the round of the last acknowledged write ... */
+  readonly #acked = Array.from({ length: BLOCKS }, () => new Int32Array(RECORDS_PER_BLOCK))
+  /** ... and of the last one that was read back. It may still be lost after that. */
+  readonly #read = Array.from({ length: BLOCKS }, () => new Int32Array(RECORDS_PER_BLOCK))
   /** By block. */
   readonly #open = new Map<number, Promise<void>>()
 
@@ -75,19 +78,25 @@ export class Firehose {
     // Each block meets every concern, however many there are.
     const concern = concerns[(round + Math.floor(round / BLOCKS)) % concerns.length] as WriteConcern
     const options = { ack: concern, timeoutMs: WRITE_TIMEOUT_MS }
-    const unread = this.#unread[block] as Int32Array
+    const acked = this.#acked[block] as Int32Array
+    const read = this.#read[block] as Int32Array
     const submittedMs = nowModelMs()
     const answers = await Promise.all(keys.map(async (key, record): Promise<Answer> => {
-      if (roundOf(records[record]) < (unread[record] as number)) return 'left out'
-      if (unread[record] !== 0) this.readBack++
-      unread[record] = 0
+      const fields = records[record]
+      if (fields !== undefined && !isOfEarlierBurst(fields, record, round)) {
+        this.problems.push(`${key} was read as ${JSON.stringify(fields)} before round ${round}`)
+      }
+      const due = acked[record] as number
+      if (roundOf(fields) < due) return 'left out'
+      if (read[record] !== due) this.readBack++
+      read[record] = due
       this.calls++
       try {
         await cache.put(key, { round, record }, options)
       } catch (error) {
         return this.#failed(error)
       }
-      unread[record] = round
+      acked[record] = round
       const tookMs = nowModelMs() - submittedMs
       this.#options.onDone(tookMs)
       return Math.ceil(tookMs)
@@ -103,6 +112,11 @@ export class Firehose {
     this.#options.onFailed(error.code)
     return error.changed === 'no' ? 'unchanged' : 'unknown'
   }
+}
+
+function isOfEarlierBurst (fields: Fields, record: number, round: number): boolean {
+  const roundsAgo = round - roundOf(fields)
+  return fields['record'] === record && roundsAgo > 0 && roundsAgo % BLOCKS === 0
 }
 
 export function keysOfBlock (name: string, block: number): string[] {

@@ -3,6 +3,7 @@ import test from 'ava'
 import { judgeBursts, type Burst, type FinalRecords } from '../../../chaos/crew/bursts.js'
 import { BLOCKS, Firehose, keysOfBlock } from '../../../chaos/crew/firehose.js'
 import type { Fields } from '../../../engine/base/values.js'
+import { UnavailableError } from '../../../engine/errors.js'
 import type { WriteConcern } from '../../../replication/deltas/write-concern.js'
 
 const KEY = 'f.s.1.7'
@@ -10,7 +11,10 @@ const LOST_ROUND = BLOCKS + 1
 const KILLED = { machine: 'a', fromMs: -Infinity, atMs: Infinity, destroyed: false }
 
 /** Writes each record three times. @param loses whether an acknowledged put is without effect */
-async function pour (concern: WriteConcern, loses: (key: string, fields: Fields) => boolean) {
+async function pour (
+  concern: WriteConcern,
+  loses: (key: string, fields: Fields, records: Map<string, Fields>) => boolean
+) {
   const records = new Map<string, Fields>()
   const bursts: Burst[] = []
   const end = new AbortController()
@@ -19,7 +23,7 @@ async function pour (concern: WriteConcern, loses: (key: string, fields: Fields)
     caches: [{
       getMany: keys => Promise.resolve([...keys].map(key => records.get(key))),
       put (key, fields) {
-        if (!loses(key, fields)) records.set(key, fields)
+        if (!loses(key, fields, records)) records.set(key, fields)
         return Promise.resolve()
       }
     }],
@@ -90,4 +94,23 @@ test('a write of two holders that reads miss for minutes is a mistake', async t 
   const counted = { problems: [], allowedLosses: {}, missed: 1 }
   t.deepEqual(await judge('majority', 9000), counted)
   t.deepEqual(await judge('durable', 120_000), counted, 'its one holder may be away')
+})
+
+test('a write that is lost after it was read back is found, where the next put failed', async t => {
+  const { judge } = await pour({ durable: 2 }, (key, fields, records) => {
+    if (!losesOne(key, fields)) return false
+    records.delete(key)
+    throw new UnavailableError('away')
+  })
+  t.regex((await judge()).problems.join(), /f\.s\.1\.7 is stale: it shows round 0; round 1 /)
+})
+
+test('a value that nobody wrote does not pass for a write that was read back', async t => {
+  for (const wrong of [{ round: 9985 }, { round: LOST_ROUND + 1 }, { record: 8 }]) {
+    const { firehose } = await pour('majority', (key, fields, records) => {
+      records.set(key, losesOne(key, fields) ? { ...fields, ...wrong } : fields)
+      return true
+    })
+    t.regex(firehose.problems.join(), /^f\.s\.1\.7 was read as /)
+  }
 })
