@@ -72,6 +72,7 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
     const verdict = await judgeAndReport(scenario, seed, interrupt.signal, flags)
     return STATUS[outcomeOf(verdict)]
   } catch (error) {
+    if (error instanceof CommandError) throw error
     const why = interrupt.signal.aborted ? '' : `: ${messageOf(error)}`
     throw new CommandError(EXIT.unusable, `ended before the verdict${why}`, error)
   } finally {
@@ -127,8 +128,10 @@ async function judgeAndReport (
   scope.log(`${scenario.name}, seed ${seed}: ${scenario.shows}`)
   try {
     const verdict = await judge(scope, scenario, seed, flags.report)
-    await tell(verdict, flags)
-      .catch((error: unknown) => scope.log(`the report is not complete: ${messageOf(error)}`))
+    await tell(verdict, flags).catch((error: unknown) => {
+      const status = outcomeOf(verdict) === 'BROKEN' ? EXIT.no : EXIT.unusable
+      throw new CommandError(status, `the report is not complete: ${messageOf(error)}`, error)
+    })
     return verdict
   } finally {
     // The verdict counts, and has been told, whatever is left behind.
