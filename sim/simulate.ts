@@ -44,13 +44,13 @@ export interface SimulationOptions extends WorldShape {
   /**
    * The programs by name, in lower case. Each runs in a process of its own, which every seed kills,
    * and which may be cut off or stand still. One that rejects with an error of the library is
-   * started again, unless its call was refused for good. At least one; each has to use its cache.
+   * called again in the same process and life, unless its call was refused for good: loops that it
+   * had begun go on. At least one; each has to use its cache.
    */
   readonly programs: Readonly<Record<string, (process: SimulatedProcess) => Promise<void>>>
   /**
-   * The promise: awaited once for each seed, with the final records. That is when programs and
-   * records have been at rest for 5 virtual seconds, or after `settleMs`. A check that throws does
-   * not hold.
+   * The promise: awaited once for each seed, with the final records (see `settleMs`). A check that
+   * throws does not hold.
    * @returns the mistake in words; undefined when there is none
    */
   readonly check: (
@@ -147,7 +147,7 @@ export async function simulate (options: SimulationOptions): Promise<void> {
     await begin()
     const plan = programsPlan(seed, Object.keys(programs), options)
     const watch = new GuestWatch()
-    const end = await runPrograms(plan, watch, world => ({
+    const end = await runPrograms(plan, options.settleMs ?? LEAST_SETTLE_MS, watch, world => ({
       wentUp (host) {
         const program = programs[host.name]
         const { process, cacheOf } = host

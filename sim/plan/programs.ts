@@ -14,8 +14,9 @@ export interface WorldShape {
    */
   readonly faultsMs?: number
   /**
-   * How long programs get at most to finish after the faults, from 20,000 ms to a day of virtual
-   * time. One that polls for ever uses all of it. Default: 60,000.
+   * How long after the faults the check comes, from 20,000 ms to a day of virtual time. Set it
+   * above the TTLs and pauses that are to end. Default: once programs and records were at rest for
+   * 5 s, between 20,000 and 60,000.
    */
   readonly settleMs?: number
 }

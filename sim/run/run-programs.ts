@@ -9,7 +9,7 @@ import { heldShards } from '../checkers/shard-contents.js'
 import { finalRecords } from '../checkers/truth.js'
 import type { Guests, GuestWatch } from '../guests.js'
 import type { Plan } from '../plan/plan.js'
-import { CACHE, CLUSTER, LEAST_SETTLE_MS } from '../plan/programs.js'
+import { CACHE, CLUSTER } from '../plan/programs.js'
 import { stackOf, Violation } from '../violation.js'
 import { World } from '../world/world.js'
 import { Trace } from './trace.js'
@@ -30,6 +30,7 @@ export type ProgramsEnd =
 /** @returns the final records, or what went wrong before there were any */
 export async function runPrograms (
   plan: Plan,
+  leastSettleMs: number,
   watch: GuestWatch,
   guestsOf: (world: World) => Guests
 ): Promise<ProgramsEnd> {
@@ -47,7 +48,7 @@ export async function runPrograms (
     await scheduler.run(() => scheduler.nowMs >= plan.safetyMs)
     world.heal()
     const deadlineMs = scheduler.nowMs + plan.settleMs
-    let end = await endAfter(LEAST_SETTLE_MS - QUIET_MS)
+    let end = await endAfter(leastSettleMs - QUIET_MS)
     let doings = watch.take()
     while (scheduler.nowMs < deadlineMs) {
       const before = end

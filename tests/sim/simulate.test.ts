@@ -147,3 +147,9 @@ test.serial('a program that fails for ever, or lets no time pass, ends the run',
   }
   await t.throwsAsync(briefly({ programs: { spinning } }), { message: /loop of flush/ })
 })
+
+test.serial('settleMs is waited for in full, so that records expire before the check', async t => {
+  const expiring = ({ cache }: SimulatedProcess) => cache.put('k', { n: 1 }, { ttlMs: 60_000 })
+  const check: SimulationOptions['check'] = records => [...records.keys()][0]
+  await t.notThrowsAsync(briefly({ programs: { expiring }, check, settleMs: 70_000 }))
+})
