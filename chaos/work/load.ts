@@ -222,6 +222,7 @@ export class Load {
   }
 
   async #keep (cache: Cache, i: number): Promise<void> {
+    if (this.#isOver) return // a run that was interrupted has closed its clients
     const key = `kept${KEPT + i}`
     const put = cache.put(key, { i }, { ack: BY_ALL })
     if (await this.truth.write(key, 'put', BY_ALL, put) === 'done') this.truth.keeps(key, { i })
