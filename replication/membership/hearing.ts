@@ -62,14 +62,13 @@ export class Hearing {
 
   /** A heartbeat has arrived: the work on it is taken as any other. */
   arrived (work: () => void): void {
-    const { ports: { clock }, pace, onWake } = this.#options
     const sinceMs = this.#arrivedMs
-    const wasDeaf = goneByMs(clock) - sinceMs > pace().failureTimeoutMs
+    const wasDeaf = this.isDeaf
     this.#doubtIfLate()
     if (wasDeaf) {
       this.#hasWoken = true
       this.#deafMs += this.#arrivedMs - sinceMs
-      onWake(sinceMs)
+      this.#options.onWake(sinceMs)
     }
     this.take(work)
   }
@@ -79,9 +78,13 @@ export class Hearing {
    * heartbeats came for longer than the failure timeout. That time is no absence (SPEC R22).
    */
   get deafMs (): number {
+    return this.#deafMs + (this.isDeaf ? goneByMs(this.#options.ports.clock) - this.#arrivedMs : 0)
+  }
+
+  /** Whether no heartbeat has come for longer than the failure timeout. */
+  get isDeaf (): boolean {
     const { ports: { clock }, pace } = this.#options
-    const silentMs = goneByMs(clock) - this.#arrivedMs
-    return this.#deafMs + (silentMs > pace().failureTimeoutMs ? silentMs : 0)
+    return goneByMs(clock) - this.#arrivedMs > pace().failureTimeoutMs
   }
 
   /** Whether heartbeats that are read now may have waited for longer than the failure timeout. */

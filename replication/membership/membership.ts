@@ -40,7 +40,7 @@ export class Membership implements View {
   #lastBeganMs: number | undefined
   readonly #hearing: Hearing
   readonly #lostTouch: LostTouch
-  /** Whether the network did not answer when silence was judged last. */
+  /** Whether this process was out of touch when silence was judged last. */
   #isCutOff = false
   readonly #beatListeners = new Set<BeatListener>()
   readonly #leftListeners = new Set<LeftListener>()
@@ -295,7 +295,8 @@ export class Membership implements View {
     this.#ownClock.look()
     if (this.#members.silent(this.pace.failureTimeoutMs).length > 0) {
       this.#hearing.caughtUp(sweepIntervalMs(this.pace), hasAnswered => {
-        this.#isCutOff = !hasAnswered
+        // A node that wakes may have this answer before its own next heartbeat.
+        this.#isCutOff = !hasAnswered || (this.#beats.beating && this.#hearing.isDeaf)
         this.#judge()
       })
     } else this.#judge()

@@ -414,3 +414,21 @@ test('a machine that was suspended has not heard the others meanwhile (SPEC R19)
   await time.advance(100)
   t.deepEqual(away, [false, true])
 })
+
+test('a node that wakes knows of its outage, whichever timer comes first (SPEC R19)', async t => {
+  for (let offsetMs = 0; offsetMs < timing.heartbeatMs; offsetMs += 10) {
+    const { time, open } = world()
+    const [a, b] = [open('a', 'a'), open('b', 'b', 2)]
+    await time.advance(offsetMs) // between its sweeps and its heartbeats
+    a.membership.start()
+    b.membership.start()
+    await time.advance(200)
+    const told: string[] = []
+    a.membership.onBack((members, how) => told.push(`${members[0]?.id} ${how}`))
+    b.messenger.send = () => {} // it dies without a word
+    await time.advance(130)
+    time.suspend('a', 60_000)
+    await time.advance(5000)
+    t.deepEqual(told, ['b back', 'b gone'], `${offsetMs} ms`)
+  }
+})
