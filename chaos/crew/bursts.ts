@@ -19,6 +19,8 @@ export interface Burst {
   readonly submittedMs: number
   /** By record. */
   readonly answers: readonly Answer[]
+  /** By record that was left out, the round that it showed. Default: 0, for none. */
+  readonly shown?: Readonly<Record<number, number>>
 }
 
 export interface FinalRecords {
@@ -67,10 +69,7 @@ export async function judgeBursts (
       if (fields !== undefined) unexplained.set(key, `${key} is ${JSON.stringify(fields)}`)
     }
   }
-  const reads = new MissedReads(
-    name,
-    (burst, record) => demandOf(burst.concern, replicas).replicas > 1 && isGuaranteed(burst, record)
-  )
+  const reads = new MissedReads(name, replicas, isGuaranteed)
   for await (const burst of bursts) {
     const { block, round, concern, submittedMs, answers } = burst
     problems.push(...reads.judge(burst))
@@ -99,25 +98,28 @@ export async function judgeBursts (
 class MissedReads {
   count = 0
   readonly #name: string
+  readonly #replicas: number
   readonly #isDue: (burst: Burst, record: number) => boolean
-  /** By block and record, the last burst that was acknowledged and is no mistake yet. */
+  /** By block and record, the last burst that two holders confirmed and is no mistake yet. */
   readonly #acked: Array<Array<Burst | undefined>> = []
 
   /** @param isDue whether some holder that runs has this write, whatever was done to the others */
-  constructor (name: string, isDue: (burst: Burst, record: number) => boolean) {
+  constructor (name: string, replicas: number, isDue: (burst: Burst, record: number) => boolean) {
     this.#name = name
+    this.#replicas = replicas
     this.#isDue = isDue
   }
 
   /** Takes the bursts in their order. @returns the mistakes, in words */
   *judge (burst: Burst): Generator<string> {
     const acked = this.#acked[burst.block] ??= []
+    const isOfTwo = demandOf(burst.concern, this.#replicas).replicas > 1
     for (const [record, answer] of burst.answers.entries()) {
-      if (typeof answer === 'number') acked[record] = burst
+      if (isOfTwo && typeof answer === 'number') acked[record] = burst
       if (answer !== 'left out') continue
       this.count++
       const last = acked[record]
-      if (last === undefined) continue
+      if (last === undefined || (burst.shown?.[record] ?? 0) >= last.round) continue
       const ageMs = Math.round(burst.submittedMs - ackedMsOf(last, record))
       if (ageMs <= MOST_MISSED_MS || !this.#isDue(last, record)) continue
       acked[record] = undefined

@@ -44,6 +44,8 @@ export class Firehose {
   readonly #acked = Array.from({ length: BLOCKS }, () => new Int32Array(RECORDS_PER_BLOCK))
   /** ... and of the last one that was read back. It may still be lost after that. */
   readonly #read = Array.from({ length: BLOCKS }, () => new Int32Array(RECORDS_PER_BLOCK))
+  /** By key, the last round of which the writer was told that nothing changed (SPEC K3). */
+  readonly #refused = new Map<string, number>()
   /** By block. */
   readonly #open = new Map<number, Promise<void>>()
 
@@ -80,28 +82,35 @@ export class Firehose {
     const options = { ack: concern, timeoutMs: WRITE_TIMEOUT_MS }
     const acked = this.#acked[block] as Int32Array
     const read = this.#read[block] as Int32Array
+    const shown: Record<number, number> = {}
     const submittedMs = nowModelMs()
     const answers = await Promise.all(keys.map(async (key, record): Promise<Answer> => {
       const fields = records[record]
-      if (fields !== undefined && !isOfEarlierBurst(fields, record, round)) {
+      const wasRefused = this.#refused.get(key) === roundOf(fields)
+      if (wasRefused || (fields !== undefined && !isOfEarlierBurst(fields, record, round))) {
         this.problems.push(`${key} was read as ${JSON.stringify(fields)} before round ${round}`)
       }
       const due = acked[record] as number
-      if (roundOf(fields) < due) return 'left out'
+      if (roundOf(fields) < due) {
+        shown[record] = roundOf(fields)
+        return 'left out'
+      }
       if (read[record] !== due) this.readBack++
       read[record] = due
       this.calls++
       try {
         await cache.put(key, { round, record }, options)
       } catch (error) {
-        return this.#failed(error)
+        const answer = this.#failed(error)
+        if (answer === 'unchanged') this.#refused.set(key, round)
+        return answer
       }
       acked[record] = round
       const tookMs = nowModelMs() - submittedMs
       this.#options.onDone(tookMs)
       return Math.ceil(tookMs)
     }))
-    await onBurst({ block, round, concern, submittedMs, answers })
+    await onBurst({ block, round, concern, submittedMs, answers, shown })
   }
 
   #failed (error: unknown): Answer {

@@ -114,3 +114,24 @@ test('a value that nobody wrote does not pass for a write that was read back', a
     t.regex(firehose.problems.join(), /^f\.s\.1\.7 was read as /)
   }
 })
+
+test('a put that was refused and took effect is found (SPEC K3)', async t => {
+  const { firehose } = await pour('majority', (key, fields, records) => {
+    if (!losesOne(key, fields)) return false
+    records.set(key, fields)
+    throw new UnavailableError('away')
+  })
+  t.regex(firehose.problems.join(), /^f\.s\.1\.7 was read as {"round":17,/)
+})
+
+test('a buffered write does not excuse reads that miss the write before it', async t => {
+  const weak = { block: 0, concern: 'buffered', submittedMs: 0, answers: [5] } as const
+  const judge = (round: number) =>
+    judgeBursts('f', [
+      { ...weak, round: 1, concern: 'majority' },
+      { ...weak, round: 2 },
+      { ...weak, round: 3, submittedMs: 120_000, answers: ['left out'], shown: { 0: round } }
+    ], { blocks: [[{ round: 2, record: 0 }]], losses: [], replicas: 3 })
+  t.regex((await judge(0)).problems.join(), /without round 1 /)
+  t.deepEqual((await judge(1)).problems, [])
+})
