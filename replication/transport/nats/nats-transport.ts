@@ -15,11 +15,13 @@
  */
 import { connect, createInbox, DebugEvents, ErrorCode, Events, NatsError, type Msg,
   type NatsConnection } from 'nats'
+import { NodeTransport } from 'nats/lib/src/node_transport.js'
 import { ClosedError, ConnectionError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
 import { ConnectionListeners } from '../connection-listeners.js'
 import { cannotConnect, loginRefused, messagesTooSmall, notConfirmed, reportedBy,
   type ServerError } from './nats-errors.js'
+import { closeAbandonedDials } from './abandoned-dials.js'
 import { Flushes } from './flushes.js'
 import { checkNatsOptions, clientOptions, type NatsOptions } from './nats-options.js'
 import { RefusedSubscriptions } from './refused-subscriptions.js'
@@ -47,6 +49,7 @@ export async function connectNats (options: NatsOptions): Promise<Transport> {
   const gate: Gate = { leaving: false }
   const { random, timers, name, connectTimeoutMs = intervals.natsConnectTimeoutMs } = options
   const fraction = (): number => random.uint32() / 2 ** 32
+  closeAbandonedDials(NodeTransport.prototype)
   const dialling = connect(clientOptions(options, servers, fraction, () => {
     if (gate.leaving) throw new ClosedError(name)
   }))

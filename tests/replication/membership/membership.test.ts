@@ -425,7 +425,7 @@ test('a node that wakes knows of its outage, whichever timer comes first (SPEC R
     await time.advance(200)
     const told: string[] = []
     a.membership.onBack((members, how) => told.push(`${members[0]?.id} ${how}`))
-    b.messenger.send = () => {} // it dies without a word
+    b.messenger.send = () => true // it dies without a word
     await time.advance(130)
     time.suspend('a', 60_000)
     await time.advance(5000)

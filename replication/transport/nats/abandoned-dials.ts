@@ -1,0 +1,39 @@
+/**
+ * Closes the socket of a dial that the NATS client has given up (SPEC K2).
+ *
+ * The client (nats 2.29.3) ignores the close of a socket that the server has not greeted yet. Where
+ * the greeting comes late, and that socket ends, the client takes this for the end of its present
+ * connection. It dials again and keeps the present one, so two sockets feed one parser: messages
+ * are damaged, and then none comes until the pings run out.
+ *
+ * The first dials come before there is a connection to change. So the class is changed, and with it
+ * other users of this copy of the client in the process.
+ */
+
+/** The part of the client's class of sockets that is changed. */
+interface ClientDial {
+  readonly connected: boolean
+  readonly socket?: { readonly destroy: () => unknown }
+  peekInfo: () => unknown
+  setupHandlers: () => unknown
+  close: (error?: Error) => Promise<void>
+}
+
+let isMended = false
+
+/** Call it before a dial; further calls do nothing. */
+export function closeAbandonedDials (prototype: ClientDial): void {
+  if (isMended) return
+  isMended = true
+  const { close } = prototype
+  prototype.close = function (this: ClientDial, error?: Error): Promise<void> {
+    if (!this.connected) {
+      // There is no socket before TCP has connected. The client destroys one whose step throws.
+      this.peekInfo = this.setupHandlers = (): never => {
+        throw new Error('the dial was given up')
+      }
+      this.socket?.destroy()
+    }
+    return close.call(this, error)
+  }
+}

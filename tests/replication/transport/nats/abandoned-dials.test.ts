@@ -1,0 +1,45 @@
+/** A server that takes a connection, and greets only after the client has gone to another one. */
+import { once } from 'node:events'
+import { createServer, type AddressInfo, type Socket } from 'node:net'
+import test from 'ava'
+import { Link } from '../../../../chaos/network/link.js'
+import { limits } from '../../../../engine/limits.js'
+import { systemPorts } from '../../../../node/system-ports.js'
+import { connectNats } from '../../../../replication/transport/nats/nats-transport.js'
+import { waitFor } from '../../../../testing/wait-for.js'
+import { startNatsServer } from '../../../support/nats-server.js'
+import { seededRandom } from '../../../support/ports.js'
+
+const PATIENT_MS = 30_000
+
+// Seed 2 of the storm found it, after link-half-open.
+test('the end of a dial that was given up leaves the next connection alone (SPEC K2)', async t => {
+  const server = await startNatsServer()
+  t.teardown(() => server.kill())
+  const link = await Link.to(t, Number(new URL(server.url).port))
+  const dials: Socket[] = []
+  const mute = createServer(socket => dials.push(socket.on('error', () => {}).resume()))
+  await once(mute.listen(0, '127.0.0.1'), 'listening')
+  t.teardown(() => void mute.close())
+  const transport = await connectNats({
+    servers: [link.url, `nats://127.0.0.1:${(mute.address() as AddressInfo).port}`],
+    limits,
+    name: 'test',
+    connectTimeoutMs: PATIENT_MS,
+    timers: systemPorts.timers,
+    random: seededRandom(1)
+  })
+  t.teardown(() => transport.close())
+  const changes: boolean[] = []
+  transport.onConnection(connected => changes.push(connected))
+  const before = dials.length
+  link.cut()
+  await waitFor(() => dials.length > before, 'a dial of the mute server', PATIENT_MS)
+  link.mend()
+  await waitFor(() => changes.includes(true), 'another connection', PATIENT_MS)
+
+  for (const dial of dials) dial.end('INFO {"proto":1,"headers":true,"max_payload":1048576}\r\n')
+  await waitFor(() => dials.every(({ closed }) => closed), 'the dials to end', PATIENT_MS)
+  await transport.flush()
+  t.deepEqual(changes, [false, true])
+})
