@@ -13,7 +13,11 @@
 /** The part of the client's class of sockets that is changed. */
 interface ClientDial {
   readonly connected: boolean
-  readonly socket?: { readonly destroy: () => unknown }
+  readonly socket?: {
+    readonly destroy: () => unknown,
+    readonly on: (event: 'error', listener: () => void) => unknown
+  }
+  startTLS: () => unknown
   peekInfo: () => unknown
   setupHandlers: () => unknown
   close: (error?: Error) => Promise<void>
@@ -25,7 +29,12 @@ let isMended = false
 export function closeAbandonedDials (prototype: ClientDial): void {
   if (isMended) return
   isMended = true
-  const { close } = prototype
+  const { close, startTLS } = prototype
+  prototype.startTLS = function (this: ClientDial): unknown {
+    // Nobody listens while the client reads certificates: a reset would end the process.
+    this.socket?.on('error', () => {})
+    return startTLS.call(this)
+  }
   prototype.close = function (this: ClientDial, error?: Error): Promise<void> {
     if (!this.connected) {
       // There is no socket before TCP has connected. The client destroys one whose step throws.

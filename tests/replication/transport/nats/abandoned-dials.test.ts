@@ -1,6 +1,7 @@
 /** A server that takes a connection, and greets only after the client has gone to another one. */
 import { once } from 'node:events'
 import { createServer, type AddressInfo, type Socket } from 'node:net'
+import { fileURLToPath } from 'node:url'
 import test from 'ava'
 import { Link } from '../../../../chaos/network/link.js'
 import { limits } from '../../../../engine/limits.js'
@@ -42,4 +43,26 @@ test('the end of a dial that was given up leaves the next connection alone (SPEC
   await waitFor(() => dials.every(({ closed }) => closed), 'the dials to end', PATIENT_MS)
   await transport.flush()
   t.deepEqual(changes, [false, true])
+})
+
+test('a reset while certificates are read fails the dial, and not the process', async t => {
+  const server = createServer(socket => {
+    socket.on('error', () => {})
+    socket.write('INFO {"proto":1,"tls_required":true,"max_payload":1048576}\r\n')
+    // Two turns on, the client has read the greeting; a file takes it four.
+    setImmediate(() => setImmediate(() => socket.resetAndDestroy()))
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  t.teardown(() => void server.close())
+  await t.throwsAsync(
+    connectNats({
+      servers: `nats://127.0.0.1:${(server.address() as AddressInfo).port}`,
+      tls: { caFile: fileURLToPath(import.meta.url) }, // no handshake comes to use it
+      limits,
+      name: 'test',
+      timers: systemPorts.timers,
+      random: seededRandom(1)
+    }),
+    { code: 'CONNECTION' }
+  )
 })
