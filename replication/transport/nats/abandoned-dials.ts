@@ -31,7 +31,7 @@ export function closeAbandonedDials (prototype: ClientDial): void {
   isMended = true
   const { close, startTLS } = prototype
   prototype.startTLS = function (this: ClientDial): unknown {
-    // Nobody listens while the client reads certificates: a reset would end the process.
+    // The client has no listener while it reads certificates: a reset would end the process.
     this.socket?.on('error', () => {})
     return startTLS.call(this)
   }
