@@ -14,7 +14,7 @@ import type { NodeLoss } from '../machines/losses.js'
 import { peakMebibytes } from '../machines/usage.js'
 import { judgeBursts, type BurstsVerdict } from './bursts.js'
 import { Chapter, ENDED_MS, modelMs } from './chapter.js'
-import { BLOCKS, Firehose, keysOfBlock } from './firehose.js'
+import { BLOCKS, Firehose, keysOfBlock, MOST_PROBLEMS } from './firehose.js'
 import { History } from './history.js'
 import { endWithSuite } from '../end-with-suite.js'
 
@@ -56,7 +56,6 @@ const TALLY_MS = 500
 /** Two chapters fit into the memory of a process: one is written down while the next goes on. */
 const MOST_CALLS_PER_CHAPTER = 250_000
 const LOOK_MS = 200
-const MOST_PROBLEMS = 20
 
 class CrewMember {
   readonly #orders: CrewOrders

@@ -32,6 +32,8 @@ export const BLOCKS = 16
 export const RECORDS_PER_BLOCK = 1000
 /** A cluster that is behind by so many is given no more. */
 const MOST_OPEN_BURSTS = 6
+/** A cluster that gets every record wrong would fill the memory with millions. */
+export const MOST_PROBLEMS = 20
 
 export class Firehose {
   /** Errors that are none of Millpond, and values that nobody wrote, in words. */
@@ -88,7 +90,7 @@ export class Firehose {
       const fields = records[record]
       const wasRefused = this.#refused.get(key) === roundOf(fields)
       if (wasRefused || (fields !== undefined && !isOfEarlierBurst(fields, record, round))) {
-        this.problems.push(`${key} was read as ${JSON.stringify(fields)} before round ${round}`)
+        this.#tell(`${key} was read as ${JSON.stringify(fields)} before round ${round}`)
       }
       const due = acked[record] as number
       if (roundOf(fields) < due) {
@@ -113,9 +115,13 @@ export class Firehose {
     await onBurst({ block, round, concern, submittedMs, answers, shown })
   }
 
+  #tell (problem: string): void {
+    if (this.problems.length < MOST_PROBLEMS) this.problems.push(problem)
+  }
+
   #failed (error: unknown): Answer {
     if (!(error instanceof MillpondError)) {
-      this.problems.push(`no error of ours: ${String(error)}`)
+      this.#tell(`no error of ours: ${String(error)}`)
       return 'unknown'
     }
     this.#options.onFailed(error.code)
