@@ -21,7 +21,7 @@ import { intervals } from '../../../engine/timing.js'
 import { ConnectionListeners } from '../connection-listeners.js'
 import { cannotConnect, loginRefused, messagesTooSmall, notConfirmed, reportedBy,
   type ServerError } from './nats-errors.js'
-import { closeAbandonedDials } from './abandoned-dials.js'
+import { patchClient } from './client-patches.js'
 import { Flushes } from './flushes.js'
 import { checkNatsOptions, clientOptions, type NatsOptions } from './nats-options.js'
 import { RefusedSubscriptions } from './refused-subscriptions.js'
@@ -49,7 +49,7 @@ export async function connectNats (options: NatsOptions): Promise<Transport> {
   const gate: Gate = { leaving: false }
   const { random, timers, name, connectTimeoutMs = intervals.natsConnectTimeoutMs } = options
   const fraction = (): number => random.uint32() / 2 ** 32
-  closeAbandonedDials(NodeTransport.prototype)
+  patchClient(NodeTransport.prototype)
   const dialling = connect(clientOptions(options, servers, fraction, () => {
     if (gate.leaving) throw new ClosedError(name)
   }))

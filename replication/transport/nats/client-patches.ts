@@ -1,5 +1,6 @@
 /**
- * Closes the socket of a dial that the NATS client has given up (SPEC K2).
+ * Two patches of the NATS client: a dial that it gives up is closed (SPEC K2), and a reset before
+ * TLS ends no process. Both use its internals: after an upgrade, try their tests without them.
  *
  * The client (nats 2.29.3) ignores the close of a socket that the server has not greeted yet. Where
  * the greeting comes late, and that socket ends, the client takes this for the end of its present
@@ -26,7 +27,7 @@ interface ClientDial {
 let isMended = false
 
 /** Call it before a dial; further calls do nothing. */
-export function closeAbandonedDials (prototype: ClientDial): void {
+export function patchClient (prototype: ClientDial): void {
   if (isMended) return
   isMended = true
   const { close, startTLS } = prototype

@@ -1,4 +1,4 @@
-/** A server that takes a connection, and greets only after the client has gone to another one. */
+/** Servers that take a connection, and then greet too late or reset it. */
 import { once } from 'node:events'
 import { createServer, type AddressInfo, type Socket } from 'node:net'
 import { fileURLToPath } from 'node:url'
