@@ -22,13 +22,15 @@ import { covers } from '../base/state-vector.js'
 
 /** @param runs the peer's whole state; `floor` is the peer's too */
 export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor): MergeResult {
+  const before = new Map(state.known)
+  // An entry that is new here is as the peer has it. For a new replica that is each of them.
+  const isNew = ({ incarnation, clock }: Entry): boolean => clock >= (before.get(incarnation) ?? 0)
   const live = new Map<string, Content>()
   const seen = new Map(floor.below)
   for (const { incarnation, clock, length, entries } of runs) {
     seen.set(incarnation, clock + length)
-    for (const entry of entries ?? []) live.set(dotOf(entry), contentOf(entry))
+    for (const entry of entries ?? []) if (!isNew(entry)) live.set(dotOf(entry), contentOf(entry))
   }
-  const before = state.known
   const ended: TakenOnField[] = []
   const removals = new OldRemovals(state)
   const result = mergeRuns(state, runs, ended, removals)
@@ -36,7 +38,7 @@ export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor):
   const entries = [...state.index.values()].flatMap(entriesOf)
   let dropped = 0
   for (const entry of entries) {
-    if (!entry.live || entry.clock >= (seen.get(entry.incarnation) ?? 0)) continue
+    if (!entry.live || isNew(entry) || entry.clock >= (seen.get(entry.incarnation) ?? 0)) continue
     const theirs = live.get(dotOf(entry))
     if (
       theirs === undefined ||
@@ -57,12 +59,11 @@ export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor):
   for (const entry of entries) {
     if (!entry.live || isMute(entry)) continue
     const isMine = entry.clock >= (seen.get(entry.incarnation) ?? 0)
-    const isTheirs = entry.clock >= (before.get(entry.incarnation) ?? 0)
     if (isMine) {
       removals.meets(entry, floor.removals)
       buryAgain(state, entry, floor)
     }
-    if (theirsToo && isTheirs) buryAgain(state, entry, state.floor)
+    if (theirsToo && isNew(entry)) buryAgain(state, entry, state.floor)
   }
   state.floor = joinFloors(state.floor, floor, state.limits)
   forgetRetired(state)
