@@ -95,6 +95,15 @@ export class HeldGroups {
     return shape.replicas > 2 && this.phase(group) === 'syncing' && membership.isAwaited()
   }
 
+  /** Whether each owner is a peer that is ready in the group, or will be after a reunion. */
+  isWithItsOwners (group: number): boolean {
+    const holders = this.#peers.all().filter(peer => {
+      const phase = this.#peers.groupAt(peer, group)?.phase
+      return this.owners(group).includes(peer.id) && (phase === 'ready' || phase === 'stale')
+    })
+    return holders.length >= this.#context.shape.replicas
+  }
+
   /** Whether the group is given up here once its owners have all of it. */
   isGoing (group: number): boolean {
     const phase = this.phase(group)

@@ -100,16 +100,20 @@ export class Reunions {
     return this.#stale(group)
   }
 
-  /** By holder that is waited for: the groups to exchange with it before they are ready. */
-  apart (): Map<string, number[]> {
+  /**
+   * By holder that is waited for: the groups to exchange with it before they are ready.
+   * @param busy holders that are being asked. They are left out, and their time does not run out
+   */
+  apart (busy: ReadonlyMap<string, unknown>): Map<string, number[]> {
     const apart = new Map<string, number[]>()
     const nowMs = this.#context.ports.clock.monotonicMs()
     for (const group of this.#staleGroups) {
       for (const [peer, { untilMs }] of [...this.#stale(group)?.apart ?? []]) {
+        if (busy.has(peer)) continue
         if (nowMs >= untilMs && !this.#hasNoOtherWay(group)) this.#lose(group, peer)
       }
       for (const peer of this.#stale(group)?.apart.keys() ?? []) {
-        apart.set(peer, [...apart.get(peer) ?? [], group])
+        if (!busy.has(peer)) apart.set(peer, [...apart.get(peer) ?? [], group])
       }
     }
     return apart

@@ -27,7 +27,7 @@ import type { HeldGroups } from '../groups/held-groups.js'
 import { isProven } from '../membership/phase-names.js'
 import type { NodeStore } from '../roster/node-stores.js'
 import type { Roster } from '../roster/roster.js'
-import { reunite } from './reunite.js'
+import { Reuniter } from './reunite.js'
 import type { RollCall } from './roll-call.js'
 import type { RosterWatch } from './roster-watch.js'
 import { fetchWhole } from './whole-fetch.js'
@@ -56,7 +56,7 @@ export class GroupMoves {
   readonly #failures = new Map<number, number>()
   /** Groups that have waited for a holder that does not answer, and wait for it no longer. */
   readonly #waited = new Set<number>()
-  readonly #reunions = new OneAtATime(() => this.#reported(this.#reunite()))
+  readonly #reuniter: Reuniter
   readonly #steps = new OneAtATime(() => this.#reported(this.#step()))
   #timer: Timer | undefined
   #keepsAll = false
@@ -65,14 +65,27 @@ export class GroupMoves {
   constructor (context: CacheContext, parts: GroupMovesParts) {
     this.#context = context
     this.#parts = parts
+    this.#reuniter = new Reuniter({
+      held: parts.held,
+      canAsk: peer => !this.#closed && parts.peers.has(peer),
+      learnRoster: peer => this.#learnRoster(peer),
+      fetch: async (peer, groups, grown) => {
+        const fetched: number[] = []
+        await this.#exchange(peer, groups, group => fetched.push(group), grown)
+        return fetched
+      },
+      whole: (fetched, contactLosses, again) => this.#whole(fetched, contactLosses, again),
+      onFailed: error => this.#failed(context.self.id, error),
+      onEnded: () => this.#plan()
+    }, context.limits)
   }
 
   /** Call it at every heartbeat, and when placement changed. */
   step (): void {
     if (this.#closed) return
-    this.#timer?.cancel()
-    this.#reunions.ask()
+    this.#reuniter.step()
     this.#steps.ask()
+    this.#plan()
   }
 
   async #reported (work: Promise<void>): Promise<void> {
@@ -87,22 +100,6 @@ export class GroupMoves {
     this.#timer?.cancel()
     if (this.#closed || held.in('syncing').length + held.in('stale').length === 0) return
     this.#timer = ports.timers.after(timing.heartbeatMs, () => this.step())
-  }
-
-  #reunite (): Promise<void> {
-    const { held, peers } = this.#parts
-    const grown = { groups: 0 }
-    return reunite({
-      held,
-      canAsk: peer => !this.#closed && peers.has(peer),
-      learnRoster: peer => this.#learnRoster(peer),
-      fetch: async (peer, groups) => {
-        const fetched: number[] = []
-        await this.#exchange(peer, groups, group => fetched.push(group), grown)
-        return fetched
-      },
-      whole: (fetched, contactLosses, again) => this.#whole(fetched, contactLosses, again)
-    }, this.#context.limits)
   }
 
   async #step (): Promise<void> {
@@ -198,7 +195,7 @@ export class GroupMoves {
     fetchAgain?: FetchAgain
   ): Promise<Set<number>> {
     const { held, catchUp } = this.#parts
-    const complete = await catchUp.whole(
+    const complete = held.contactLosses !== contactLosses ? new Set(fetched) : await catchUp.whole(
       fetched,
       group => !this.#waited.has(group),
       (peer, error) => this.#failed(peer, error),

@@ -36,7 +36,14 @@ export function peerQuestionWithin (limits: Limits) {
     v.pipe(v.array(item), v.maxLength(limits.maxItemsPerRequest))
   return v.variant('op', [
     v.object({ op: v.literal('resend'), cache, to, groups: few(v.tuple([group, v.count])) }),
-    v.object({ op: v.literal('digests'), cache, to, groups: few(v.tuple([group, v.string()])) }),
+    v.object({
+      op: v.literal('digests'),
+      cache,
+      to,
+      groups: few(v.tuple([group, v.string()])),
+      /** Whether the answer may have the committed cursors too: that saves a trip. */
+      withCursors: v.optional(v.boolean())
+    }),
     v.object({ op: v.literal('diffs'), cache, to, shards: few(v.tuple([shard, v.bytes])) }),
     v.object({
       op: v.literal('covers'),
@@ -94,19 +101,24 @@ const ShardDiff = v.object({
 })
 export type ShardDiff = v.InferOutput<typeof ShardDiff>
 
+/**
+ * Per group held: the last sequence published, the digests of its shards, or null when the roots
+ * are equal, and whether this node is proven in it, which older releases leave out.
+ */
+const HeldDigests = v.array(
+  v.tupleWithRest([group, v.count, v.nullable(v.array(v.string()))], v.boolean())
+)
+export type HeldDigests = v.InferOutput<typeof HeldDigests>
+const ShardCursors = v.array(v.tuple([shard, v.string(), v.bytes]))
+
 export const PeerAnswers = {
   /**
    * Per group the batches asked for, or null when they are no longer kept, or too large for one
    * answer; groups that did not fit are left out.
    */
   resend: v.array(v.tuple([group, v.nullable(v.array(DeltaBatch))])),
-  /**
-   * Per group held: the last sequence published, the digests of its shards, or null when the roots
-   * are equal, and whether this node is proven in it, which older releases leave out.
-   */
-  digests: v.array(
-    v.tupleWithRest([group, v.count, v.nullable(v.array(v.string()))], v.boolean())
-  ),
+  /** With all committed cursors of the groups, where they were asked for and fit. */
+  digests: v.union([HeldDigests, v.object({ digests: HeldDigests, cursors: ShardCursors })]),
   /**
    * Updates, each to be applied whole; `rest` did not fit into this answer. Of the groups that were
    * asked about, `gone` are held no longer, and `unproven` without a proof now: they may have been
@@ -123,7 +135,7 @@ export const PeerAnswers = {
   vectors: v.array(v.tuple([shard, v.bytes])),
   covers: v.object({ lacking: v.array(shard) }),
   takes: v.object({ lacking: v.array(shard) }),
-  cursors: v.array(v.tuple([shard, v.string(), v.bytes])),
+  cursors: ShardCursors,
   /** As roster-text.ts writes it. */
   roster: v.string(),
   /** False where the node that asks was not heard yet. */

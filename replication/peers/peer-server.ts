@@ -11,7 +11,7 @@ import { canPatch, encodeFloor } from '../../engine/garbage/floor.js'
 import type { Shard } from '../../engine/shard.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { Present } from '../../storage/residency/residency.js'
-import { asManyAsFit } from '../messages/shard-lists.js'
+import { asManyAsFit, mayGoOn } from '../messages/shard-lists.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
@@ -21,7 +21,7 @@ import type { Roster } from '../roster/roster.js'
 import { isProven } from '../membership/phase-names.js'
 import type { NamedShards } from './named-shards.js'
 import { NO_ANSWER } from '../messages/request-reply.js'
-import { peerQuestionWithin, type PeerAnswer, type PeerOp, type PeerQuestion,
+import { peerQuestionWithin, type HeldDigests, type PeerAnswer, type PeerOp, type PeerQuestion,
   type ShardDiff } from './peer-protocol.js'
 
 export interface PeerServerParts {
@@ -72,7 +72,7 @@ export class PeerServer {
       case 'resend':
         return this.#resend(question.groups)
       case 'digests':
-        return this.#digests(question.groups)
+        return this.#digestsAndCursors(question)
       case 'diffs':
         return this.#diffs(question.shards)
       case 'covers':
@@ -125,7 +125,15 @@ export class PeerServer {
     return answer
   }
 
-  #digests (groups: ReadonlyArray<readonly [number, string]>): PeerAnswer<'digests'> {
+  #digestsAndCursors (question: Extract<PeerQuestion, { op: 'digests' }>): PeerAnswer<'digests'> {
+    const digests = this.#digests(question.groups)
+    if (question.withCursors !== true) return digests
+    const groups = digests.map(([group]) => group)
+    const cursors = this.#cursors({ ...question, op: 'cursors', groups, from: 0 })
+    return mayGoOn(cursors, this.#context.limits) ? digests : { digests, cursors }
+  }
+
+  #digests (groups: ReadonlyArray<readonly [number, string]>): HeldDigests {
     const { topology } = this.#context
     const { shards, outbox, held } = this.#parts
     return groups.filter(([group]) => held.has(group)).map(([group, root]) => {

@@ -2,8 +2,8 @@
  * One exchange of anti-entropy (D5): fetches from a peer everything that it has of some placement
  * groups and that is lacking here.
  *
- *   digests (trip 1) -> the shards that differ -> diffs above our state vectors (trip 2, repeated
- *   while the peer says that some did not fit) -> committed cursors
+ *   digests and committed cursors (trip 1; many cursors take trips of their own) -> the shards that
+ *   differ -> diffs above our state vectors (trip 2, repeated while some did not fit)
  *
  * Always a pull: the node that lacks something asks, at its own pace, and merges the answer itself;
  * so flow control is the asking. When exchanges are worth their trips is decided in repairs.ts.
@@ -90,12 +90,15 @@ export class Exchange {
     let [repaired, bytes] = [0, 0]
     const tooLarge: Array<Fetched['tooLarge'][number]> = []
     for (const page of this.#pages(awake)) {
-      const answers = await client.ask(asked, 'digests', {
-        groups: page.map(group => [group, shards.root(group)])
+      const answer = await client.ask(asked, 'digests', {
+        groups: page.map(group => [group, shards.root(group)]),
+        withCursors: true
       })
+      const answers = Array.isArray(answer) ? answer : answer.digests
       const wanted = answers.flatMap(([group, , digests]) => this.#wanted(peer, group, digests))
       // First: the answers with diffs say whether the peer still holds the groups.
-      await this.#fetchCursors(asked, answers.map(([group]) => group))
+      if (Array.isArray(answer)) await this.#fetchCursors(asked, answers.map(([group]) => group))
+      else await this.#takeCursors(answer.cursors)
       const { merged, failed, refused, unproven, below, ...rests } = await this.#fetch(
         asked,
         wanted
@@ -224,8 +227,8 @@ export class Exchange {
   }
 
   /**
-   * Asks the peer to fetch these shards from here. Where that fails, it finds the difference
-   * itself.
+   * Asks the peer to fetch these shards from here. Where that fails, the next exchange asks
+   * again.
    */
   async #offer (peer: NodeLife, offered: readonly number[]): Promise<void> {
     const { self, limits } = this.#context
@@ -272,17 +275,21 @@ export class Exchange {
   /** In as many requests as that takes, and no more than there can be cursors. */
   async #fetchCursors (peer: NodeLife, groups: number[]): Promise<void> {
     const { client } = this.#parts
-    const { topology, limits, ports } = this.#context
-    const turns = turnsOf(ports)
+    const { topology, limits } = this.#context
     const most = groups.flatMap(group => topology.shardsOf(group)).length *
       (limits.maxConsumerGroups + limits.maxForgottenGroups)
     for (let from = 0; from < most;) {
       const cursors = await client.ask(peer, 'cursors', { groups, from })
-      for (const some of piecesOf(cursors, limits.maxMergedAtOnce)) {
-        await turns.runAhead(() => this.#mergeCursors(some))
-      }
+      await this.#takeCursors(cursors)
       if (this.#closed || !mayGoOn(cursors, limits)) return
       from += cursors.length
+    }
+  }
+
+  async #takeCursors (cursors: readonly NamedCursor[]): Promise<void> {
+    const { limits, ports } = this.#context
+    for (const some of piecesOf(cursors, limits.maxMergedAtOnce)) {
+      await turnsOf(ports).runAhead(() => this.#mergeCursors(some))
     }
   }
 

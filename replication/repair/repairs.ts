@@ -39,7 +39,7 @@ export interface RepairsParts {
   readonly exchange: Exchange
   readonly rest: RepairRest
   readonly digests: DigestWatch
-  readonly held: Pick<HeldGroups, 'phase' | 'isDeferred'>
+  readonly held: Pick<HeldGroups, 'phase' | 'isDeferred' | 'isWithItsOwners'>
   readonly shards: Pick<ShardSet, 'stateVector'>
 }
 
@@ -79,13 +79,15 @@ export class Repairs {
   }
 
   /**
-   * Whether the group is deferred, or has nothing here and only waits to be given up. A node that
-   * was alone has taken every group, and would fetch each of them whole, from each of its holders.
+   * Whether the group is deferred, or only waits to be given up. A node that was alone has taken
+   * every group, and would fetch each of them whole, from each of its holders. A stray that has
+   * something is repaired while an owner is still fetching: it confirms writes in that one's place.
    */
   isNeedless (group: number): boolean {
     const { held, shards } = this.#parts
     if (held.isDeferred(group)) return true
-    return held.phase(group) === 'stray' &&
+    if (held.phase(group) !== 'stray') return false
+    return held.isWithItsOwners(group) ||
       this.#context.topology.shardsOf(group).every(shard => shards.stateVector(shard).size === 0)
   }
 

@@ -34,3 +34,23 @@ test('a node hands over within 28 round trips (SPEC R23)', async t => {
   await cluster.close('a')
   t.deepEqual(cluster.eventsOf('drain-ended'), [])
 })
+
+test('nodes that come back one by one under load need 18 round trips (SPEC R19)', async t => {
+  const cluster = await busyCluster(t)
+  const { network, time } = cluster
+  const names = ['a', ...OTHERS]
+  for (const name of names) network.disconnect(name)
+  await time.advance(4000)
+  cluster.events.length = 0
+  const puts: Array<Promise<unknown>> = []
+  const lacks = (): boolean => names.some(name => cluster.node(name).waitsFor !== undefined)
+  let trips = 0
+  for (; trips < 100 && lacks(); trips++) {
+    const back = names[trips / 2]
+    if (back !== undefined) network.reconnect(back)
+    for (let i = 0; i < 20; i++) puts.push(cluster.cache('c').put(`k${puts.length}`, { trips }))
+    await time.advance(TRIP_MS)
+  }
+  await time.wait(Promise.all(puts))
+  t.true(trips <= 18, `${trips} round trips`)
+})

@@ -10,7 +10,7 @@ import { Repairs, type RepairsParts } from '../../../replication/repair/repairs.
 import { VirtualTime } from '../../support/virtual-time.js'
 
 /** Of the groups, only 2 has entries here. */
-async function repairing (error: Error, phase = 'ready') {
+async function repairing (error: Error, phase = 'ready', isWithItsOwners = false) {
   const time = new VirtualTime(1)
   const exchanged: number[] = []
   const events: string[] = []
@@ -39,7 +39,7 @@ async function repairing (error: Error, phase = 'ready') {
         exchanged.push(...groups)
       }
     },
-    held: { phase: () => phase, isDeferred: () => false },
+    held: { phase: () => phase, isDeferred: () => false, isWithItsOwners: () => isWithItsOwners },
     shards: { stateVector: (shard: number) => new Map(shard === 2 ? [[7, 1]] : []) },
     rest: { groupRests: () => false },
     digests: { repairFailed: () => {} }
@@ -59,9 +59,10 @@ test('groups whose batches cannot come again are compared as a whole (SPEC R4)',
   t.deepEqual(await repairing(tooLarge), { exchanged: [1, 2], events: [] })
 })
 
-test('a stray group that has nothing is not fetched before it is given up', async t => {
+test('a stray group is not fetched where it has nothing, or its owners have it', async t => {
   const refused = new RemoteError('LIMIT_EXCEEDED', 'no', { changed: 'no', retryable: false })
   t.deepEqual((await repairing(refused, 'stray')).exchanged, [2])
+  t.deepEqual((await repairing(refused, 'stray', true)).exchanged, [])
 })
 
 test('nothing is asked of a peer that has left', async t => {
