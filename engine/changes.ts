@@ -18,7 +18,7 @@ import { entriesBelow, isStart, mayLackDeletes, type Cursor, type Round } from '
 import { canPatch } from './garbage/floor.js'
 import { isMute } from './garbage/garbage.js'
 import type { Entry } from './record/entry.js'
-import { currentRow } from './record/reading.js'
+import { currentRow, joinedRow } from './record/reading.js'
 import { claimsOf } from './record/record.js'
 import type { Shard } from './shard.js'
 import { hash32 } from './base/hash.js'
@@ -304,12 +304,18 @@ function sizeOf ({ key, row, changed }: ChangedRecord): number {
   return key.length + sizeOfRow(row) + names.reduce((sum, name) => sum + name.length, 0)
 }
 
-function changeOf (shard: Shard, head: Entry, seen: StateVector): ChangedRecord {
+/** @param head of a record that has an entry above `seen` */
+export function changeOf (
+  shard: Pick<Shard, 'now' | 'versionOf'>,
+  head: Entry,
+  seen: StateVector
+): ChangedRecord {
   const { key } = head
-  if (head.isPlain) { // all of it is above the cursor, or it would not have been met
-    const { row } = head
+  // All of a plain one is above the cursor, or it would not have been met.
+  const whole = head.isPlain ? head.row : isAbove(head, seen) ? joinedRow(head) : undefined
+  if (whole !== undefined) {
     const version = shard.versionOf(head)
-    return { key, deleted: row === NO_ROW, row, changed: row.shape.names, version }
+    return { key, deleted: whole === NO_ROW, row: whole, changed: whole.shape.names, version }
   }
   const row = currentRow(head, shard.now)
   const changed: string[] = []
@@ -328,4 +334,11 @@ function changeOf (shard: Shard, head: Entry, seen: StateVector): ChangedRecord 
     changed: [...new Set(changed)],
     version: shard.versionOf(head)
   }
+}
+
+function isAbove (head: Entry, seen: StateVector): boolean {
+  for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
+    if (entry.clock < (seen.get(entry.incarnation) ?? 0)) return false
+  }
+  return true
 }

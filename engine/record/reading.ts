@@ -7,12 +7,15 @@
  */
 import { kindThere, valuesOf } from '../fields/claims.js'
 import type { Claim, FieldKind } from '../fields/kinds.js'
-import { eachValue, fieldsIn, rowOf, type Row } from '../row/row.js'
+import { eachValue, fieldsIn, NO_ROW, rowOf, type Row } from '../row/row.js'
 import { NO_NAMES } from '../row/shape.js'
 import { lastOf } from './crowds.js'
 import type { Entry } from './entry.js'
 import { claimsAbout, claimsOf, plainEntriesOf } from './record.js'
 import type { Fields, Value } from '../base/values.js'
+
+/** Each order of a record's entries is a shape, and more entries have too many orders. */
+const MOST_JOINED = 4
 
 /**
  * The current fields of a record as a fresh object, for a reader that comes once; undefined when
@@ -21,6 +24,8 @@ import type { Fields, Value } from '../base/values.js'
  */
 export function fieldsOf (head: Entry, now = 0): Fields | undefined {
   if (head.isPlain) return head.shape === NO_NAMES ? undefined : fieldsIn(head) as Fields
+  const row = joinedRow(head)
+  if (row !== undefined) return row === NO_ROW ? undefined : fieldsIn(row) as Fields
   const merged: Record<string, Value> = {}
   let any = false
   const claims: Claim[] = []
@@ -44,7 +49,21 @@ export function fieldsOf (head: Entry, now = 0): Fields | undefined {
 
 /** The same as a row, which is that of the entry where there is only one; NO_ROW for none. */
 export function currentRow (head: Entry, now = 0): Row {
-  return head.isPlain ? head.row : rowOf(fieldsOf(head, now) ?? {})
+  return head.isPlain ? head.row : joinedRow(head) ?? rowOf(fieldsOf(head, now) ?? {})
+}
+
+/** The rows of a few entries behind each other; undefined where one is more than its values. */
+export function joinedRow (head: Entry): Row | undefined {
+  let shape = NO_NAMES
+  let bytes = ''
+  let count = 0
+  for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
+    if (entry.extra !== null || ++count > MOST_JOINED) return undefined
+    if (entry.shape === NO_NAMES) continue
+    shape = shape === NO_NAMES ? entry.shape : shape.followedBy(entry.shape)
+    bytes += entry.bytes
+  }
+  return shape === NO_NAMES ? NO_ROW : { shape, bytes }
 }
 
 /** The kind of a field of a record, or undefined when the record has no such field. */

@@ -48,7 +48,33 @@ export function admit (index: Index, entry: Entry, sinks: AdmitSinks): void {
     bury(head, sinks)
     return
   }
-  admitSlowly(index, head, entry, sinks)
+  if (comesLast(head, entry)) admitLast(index, head, entry, sinks)
+  else admitSlowly(index, head, entry, sinks)
+}
+
+/** Whether it is the latest write of a record of registers alone, as that of a second feed is. */
+function comesLast (head: Entry, entry: Entry): boolean {
+  let last = head
+  while (!last.hasClaims && last.next !== null) last = last.next
+  return !last.hasClaims && !entry.hasClaims && holdsSomething(entry) && entry.isLaterThan(last) &&
+    crowdOf(head) === undefined
+}
+
+/** As admitSlowly, without its lists: the entry loses nothing. */
+function admitLast (index: Index, head: Entry, entry: Entry, sinks: AdmitSinks): void {
+  let first = entry
+  let last: Entry | null = null
+  for (let other: Entry | null = head, next: Entry | null; other !== null; other = next) {
+    next = other.next
+    meet(entry, other, sinks)
+    if (holdsSomething(other)) {
+      if (last === null) first = other
+      else last.next = other
+      last = other
+    } else bury(other, sinks)
+  }
+  if (last !== null) last.next = entry
+  if (first !== head) index.set(entry.key, first)
 }
 
 /**
@@ -258,9 +284,7 @@ function bury (entry: Entry, sinks: AdmitSinks): void {
 }
 
 /** Takes the names that another entry has won. */
-function takeFrom (loser: Entry, { names }: Shape): void {
-  if (names.some(name => loser.shape.has(name))) {
-    const taken = new Set(names)
-    loser.row = keepOf(loser.row, name => !taken.has(name))
-  }
+function takeFrom (loser: Entry, won: Shape): void {
+  if (loser.shape === won) loser.row = NO_ROW
+  else if (won.meets(loser.shape)) loser.row = keepOf(loser.row, name => !won.has(name))
 }

@@ -13,6 +13,8 @@
 const MOST_STEPS = 65_536
 /** So many are compared one by one: it is quicker than to look them up. */
 const FEW_NAMES = 12
+/** Other shapes of which one remembers whether it meets them; then it begins anew. */
+const MOST_PAIRS = 16
 
 export class Shape {
   /** Also the names that are unset, behind the others. */
@@ -25,6 +27,8 @@ export class Shape {
 
   /** Only of shapes with many names. */
   #places: Map<string, number> | undefined
+  #pairs: WeakMap<Shape, { joined?: Shape } | null> | undefined
+  #pairCount = 0
   #text: string | undefined
   #nameBytes: number | undefined
 
@@ -52,6 +56,29 @@ export class Shape {
     if (this.names.length <= FEW_NAMES) return this.names.indexOf(name)
     this.#places ??= new Map(this.names.map((each, place) => [each, place]))
     return this.#places.get(name) ?? -1
+  }
+
+  /** Whether it has some name of another one. */
+  meets (other: Shape): boolean {
+    return this.#with(other) === null
+  }
+
+  /** Its names, then those of another one. Both have values only, and do not meet. */
+  followedBy (other: Shape): Shape {
+    const pair = this.#with(other)
+    if (pair === null) throw new TypeError(`the shapes ${this.text} and ${other.text} meet`)
+    return pair.joined ??= shapeOf([...this.names, ...other.names])
+  }
+
+  /** Null where they meet. The feeds of a record bring the same pair again and again. */
+  #with (other: Shape): { joined?: Shape } | null {
+    let pair = this.#pairs?.get(other)
+    if (pair === undefined) {
+      pair = this.names.some(name => other.has(name)) ? null : {}
+      if (this.#pairCount++ % MOST_PAIRS === 0) this.#pairs = new WeakMap()
+      this.#pairs?.set(other, pair)
+    }
+    return pair
   }
 
   /** Whether it has every name of another one. */
