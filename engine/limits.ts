@@ -409,7 +409,7 @@ const usual = Object.freeze({
 
   /**
    * Deltas a shard may have in its store before they are folded into a snapshot, whatever their
-   * size.
+   * size. A large shard may have more (storage/write-behind/tail-sizes.ts).
    */
   maxStoredDeltas: 512,
   /**
@@ -422,11 +422,19 @@ const usual = Object.freeze({
    * that are not: what is needed of the rows that hold them is copied together.
    */
   minDeadDeltaBytes: 4 * MIB,
-  /**
-   * Snapshots one flush writes. Encoding a large shard takes milliseconds, and writers wait for the
-   * flush.
-   */
+  /** Shards whose folds one flush works on: writers wait for the flush. */
   maxSnapshotsPerFlush: 8,
+  /**
+   * Bytes of a block of a snapshot; a larger entry is a block by itself. The driver reads no part
+   * of a blob, so a get from disk reads so many. A fold makes a block in about a millisecond.
+   */
+  maxBlockBytes: 64 * KIB,
+  /** Bytes waiting to be stored at which a fold waits too: durable writes stand behind them. */
+  maxFoldAheadBytes: MIB,
+  /** Blocks and key pages after which a page of changes from disk ends: each takes 0.2 ms. */
+  maxBlockLooksPerPage: 32,
+  /** Fields with claims that a snapshot names. With more it says that any field may have some. */
+  maxClaimedFields: 64,
   /** Bytes of deltas waiting to be stored; a writer that outruns the disk is made to wait here. */
   maxUnstoredBytes: 64 * MIB,
   /**
@@ -441,7 +449,7 @@ const usual = Object.freeze({
   maxCommitBlobs: 128,
   /**
    * Damaged blobs, and blobs behind them, that a store keeps as evidence. The oldest go first. They
-   * take no more space than before they were damaged.
+   * take no more space than before they were damaged. All blobs of the last shard stay.
    */
   maxQuarantinedBlobs: 1024,
   /**
@@ -613,7 +621,7 @@ export function assertLimits (l: Limits): void {
     [l.maxIncarnationsPerShard <= l.maxKnownIncarnations,
       'a shard has seen every incarnation that it lists'],
     [l.maxQuarantinedBlobs > l.maxStoredDeltas,
-      'the quarantine must hold everything one shard has stored'],
+      'the quarantine must hold everything a small shard has stored'],
     [l.idMemoryMs > intervals.maxCallTimeoutMs,
       'an id must be remembered for longer than a call may take'],
     [l.maxWriteBytesAhead + l.maxReplyAheadBytes <= l.maxUnflushedBytes / 2,

@@ -12,6 +12,9 @@ import { StoreError, type Store, type StoreBatch, type StoredShard } from '../ad
 /** Blobs in base64, which JSON can carry; cursors by consumer group. */
 interface Shard {
   readonly snapshot: string | null
+  readonly blocks: readonly string[]
+  /** The blocks of the next snapshot. */
+  readonly given: readonly string[]
   readonly deltas: readonly string[]
   readonly cursors: ReadonlyArray<readonly [consumerGroup: string, cursor: string]>
 }
@@ -21,7 +24,7 @@ interface Contents {
   readonly shards: ReadonlyMap<number, Shard>
 }
 
-const NOTHING: Shard = { snapshot: null, deltas: [], cursors: [] }
+const NOTHING: Shard = { snapshot: null, blocks: [], given: [], deltas: [], cursors: [] }
 
 export class JsonFileStore implements Store {
   readonly #path: string
@@ -70,6 +73,7 @@ export class JsonFileStore implements Store {
       yield {
         shard,
         snapshot: stored.snapshot === null ? null : bytesOf(stored.snapshot),
+        blocks: stored.blocks.map(bytesOf),
         deltas: stored.deltas.map(bytesOf),
         cursors: stored.cursors.map(([consumerGroup, cursor]) => ({
           consumerGroup,
@@ -80,8 +84,14 @@ export class JsonFileStore implements Store {
     }
   }
 
+  async readBlock (shard: number, index: number): Promise<Uint8Array | undefined> {
+    this.#assertOpen()
+    const block = this.#contents.shards.get(shard)?.blocks[index]
+    return block === undefined ? undefined : bytesOf(block)
+  }
+
   // Nothing in here waits, so batches become durable in the order of the calls.
-  async commit ({ drops, deltas, snapshots, cursors }: StoreBatch): Promise<void> {
+  async commit ({ drops, deltas, blocks, snapshots, cursors }: StoreBatch): Promise<void> {
     this.#assertOpen()
     const shards = new Map(this.#contents.shards)
     const change = (shard: number, to: (before: Shard) => Partial<Shard>): void => {
@@ -92,8 +102,11 @@ export class JsonFileStore implements Store {
     for (const { shard, delta } of deltas) {
       change(shard, before => ({ deltas: [...before.deltas, textOf(delta)] }))
     }
+    for (const { shard, index, block } of blocks) {
+      change(shard, ({ given }) => ({ given: [...given.slice(0, index), textOf(block)] }))
+    }
     for (const { shard, snapshot } of snapshots) {
-      change(shard, () => ({ snapshot: textOf(snapshot), deltas: [] }))
+      change(shard, ({ given }) => ({ snapshot: textOf(snapshot), blocks: given, deltas: [] }))
     }
     for (const { shard, consumerGroup, cursor } of cursors) {
       change(shard, before => {

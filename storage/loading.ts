@@ -1,6 +1,6 @@
 /**
- * Reads a cache back from its store, shard by shard: its snapshot, then the deltas behind it,
- * then the committed cursors.
+ * Reads a cache back from its store, shard by shard: the blocks of its snapshot, then the deltas
+ * behind it, then the committed cursors.
  *
  * A damaged shard comes back as far as it is whole. The missing rest is fetched from peers like
  * anything else that is missing. Intact bytes that this node cannot read end the start: a newer
@@ -9,7 +9,10 @@
  */
 import { NewerReleaseError, StoreError } from '../engine/errors.js'
 import type { Floor } from '../engine/garbage/floor.js'
-import { decodeSnapshot } from '../engine/snapshot.js'
+import { checksum32 } from '../engine/base/hash.js'
+import { decodeBlock } from '../engine/blocks/block.js'
+import type { FoldedShard } from '../engine/blocks/fold.js'
+import { decodeSnapshot, isKeyPage } from '../engine/blocks/snapshot.js'
 import type { MergeResult } from '../engine/shard.js'
 import type { ShardSetContext } from './shard-set-context.js'
 import type { Store, StoredShard } from './store.js'
@@ -79,12 +82,12 @@ function isEmpty ({ snapshot, deltas, cursors }: StoredShard): boolean {
 }
 
 function* loadShard (
-  { shard, snapshot, deltas, cursors }: StoredShard,
+  { shard, snapshot, blocks, deltas, cursors }: StoredShard,
   context: ShardSetContext,
   target: LoadTarget
 ): Generator<null, void, undefined> {
-  if (snapshot !== null) loadSnapshot(shard, snapshot, context, target)
-  let bytes = snapshot?.length ?? 0
+  if (snapshot !== null) yield* loadSnapshot(shard, { snapshot, blocks }, context, target)
+  let bytes = blocks.at(-1)?.length ?? 0
   for (const delta of deltas) {
     if (bytes >= BYTES_PER_STEP) {
       yield null
@@ -98,16 +101,23 @@ function* loadShard (
   }
 }
 
-function loadSnapshot (
+function* loadSnapshot (
   shard: number,
-  bytes: Uint8Array,
+  { snapshot: bytes, blocks }: FoldedShard,
   { limits }: ShardSetContext,
   target: LoadTarget
-): void {
+): Generator<null, void, undefined> {
   const snapshot = decodeSnapshot(bytes, limits)
   if (snapshot === null) throw new Unreadable('its snapshot is not one of this release')
-  const outcome = merge(shard, snapshot.update, target)
-  if (outcome === 'merged' || outcome === 'known') target.restoreFloor(shard, snapshot.floor)
+  for (const [index, checksum] of snapshot.checksums.entries()) {
+    if (isKeyPage(snapshot, index)) continue
+    if (index > 0) yield null
+    const block = blocks[index]
+    const isMerged = block !== undefined && checksum32(block) === checksum &&
+      merge(shard, decodeBlock(block).update, target) !== 'gap'
+    if (!isMerged) throw new Unreadable(`the store did not give block ${index} of its snapshot`)
+  }
+  target.restoreFloor(shard, snapshot.floor)
 }
 
 /** @throws Unreadable when the update is refused */

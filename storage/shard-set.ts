@@ -16,7 +16,6 @@ import type { StateVector } from '../engine/base/state-vector.js'
 import type { Floor } from '../engine/garbage/floor.js'
 import type { CollectOptions } from '../engine/garbage/garbage.js'
 import { Shard, type MergeResult } from '../engine/shard.js'
-import { encodeSnapshot } from '../engine/snapshot.js'
 import type { Topology } from '../engine/topology/topology.js'
 import { DecodedRecords } from '../engine/record/decoded-records.js'
 import { RecentOperations } from '../engine/write/recent-operations.js'
@@ -31,6 +30,7 @@ import { ShardIndexes } from './shard-indexes.js'
 import type { ShardSetContext, ShardSetListener } from './shard-set-context.js'
 import type { Store } from './store.js'
 import { FlushQueue } from './flush-queue.js'
+import { Folds } from './folds.js'
 
 export class ShardSet extends ShardTable {
   readonly topology: Topology
@@ -40,6 +40,7 @@ export class ShardSet extends ShardTable {
   readonly #listener: ShardSetListener
   readonly #digests: GroupDigests
   readonly #queue: FlushQueue
+  readonly #folds: Folds
   readonly #recent: RecentOperations
   readonly #decoded: DecodedRecords
   readonly #clock: ClockFollowing
@@ -67,7 +68,9 @@ export class ShardSet extends ShardTable {
     })
     this.#recent = new RecentOperations(limits)
     this.#decoded = new DecodedRecords(limits)
-    this.#queue = new FlushQueue({ table: this, persister, limits, onPending: listener.onPending })
+    const { onPending } = listener
+    this.#folds = new Folds({ table: this, persister, limits, onPending })
+    this.#queue = new FlushQueue({ table: this, folds: this.#folds, onPending })
   }
 
   /**
@@ -95,7 +98,7 @@ export class ShardSet extends ShardTable {
       yield shard
     }
     for (const shard of loaded) {
-      this.#queue.foldSoon(shard) // the last life may have ended before it did
+      this.#folds.grown(shard, 0) // the last life may have ended before its fold
       if (this.at(shard).state !== 'absent') this.#listener.onChange(shard)
     }
   }
@@ -186,7 +189,7 @@ export class ShardSet extends ShardTable {
     const result = found.reset(snapshot, floor)
     if (result.outcome !== 'merged') return result
     this.#clock.merged(shard, result.maxStamp)
-    this.#context.persister.snapshot(shard, encodeSnapshot(found))
+    this.#folds.now(found)
     this.#changed(shard)
     this.#queue.flushSoon(shard)
     return result
@@ -194,7 +197,7 @@ export class ShardSet extends ShardTable {
 
   #store (shard: number, update: Uint8Array): void {
     this.#context.persister.delta(shard, update)
-    this.#queue.foldSoon(shard)
+    this.#folds.grown(shard, update.length)
   }
 
   #changed (shard: number): void {
@@ -227,8 +230,9 @@ export class ShardSet extends ShardTable {
 
   /** Drops tombstones that no replica and no consumer needs any more. @returns how many */
   collect (shard: number, options: CollectOptions): number {
+    if (this.#folds.isUnderWay(shard)) return 0 // the next round comes back to it
     const dropped = this.withRecords(shard)?.collect(options) ?? 0
-    if (dropped > 0) this.#queue.snapshotSoon(shard)
+    if (dropped > 0) this.#folds.soon(shard)
     return dropped
   }
 
@@ -237,10 +241,11 @@ export class ShardSet extends ShardTable {
    * replica has seen everything.
    */
   retire (shard: number, stable: StateVector, inUse: ReadonlySet<number>): void {
+    if (this.#folds.isUnderWay(shard)) return
     const retired = this.withRecords(shard)?.retire(stable, inUse) ?? []
     if (retired.length === 0) return
     this.#digests.changed(shard)
-    this.#queue.snapshotSoon(shard)
+    this.#folds.soon(shard)
   }
 
   /** One digest over all shards of a group, buffered writes included (they are logged). */

@@ -3,8 +3,8 @@
  * (testing/store-contract.ts): memory and SQLite.
  *
  * A shard is stored as a snapshot followed by the deltas that came after it, in order, so that a
- * flush appends a few bytes instead of rewriting the shard. The store does not look inside
- * snapshots, deltas or cursors.
+ * flush appends a few bytes instead of rewriting the shard. A snapshot is small: the records are in
+ * its blocks, which may come in many commits before it. The store looks inside none of these.
  *
  *   commit(batch) is atomic: after a crash all of a batch is there or none, and no batch that came
  *   after a missing one.
@@ -20,7 +20,17 @@ export interface StoreBatch {
   /** Deltas to append behind the shard's stored ones, in this order. */
   readonly deltas: ReadonlyArray<{ readonly shard: number, readonly delta: Uint8Array }>
   /**
+   * Blocks for the next snapshot of a shard, before the snapshots of this batch. Each shard has a
+   * list of given blocks: a block cuts that list to `index` blocks, and is appended. After a drop,
+   * and after the store was opened, the first index is 0. The stored snapshot keeps its own blocks.
+   * Others need not be durable: a store that is nearly full had better keep them in memory.
+   */
+  readonly blocks: ReadonlyArray<
+    { readonly shard: number, readonly index: number, readonly block: Uint8Array }
+  >
+  /**
    * Snapshots that replace a shard's snapshot and all deltas it has, including those of this batch.
+   * The blocks of each are a copy of the shard's list of given blocks, which stays as it is.
    */
   readonly snapshots: ReadonlyArray<{ readonly shard: number, readonly snapshot: Uint8Array }>
   /**
@@ -31,7 +41,7 @@ export interface StoreBatch {
     { readonly shard: number, readonly consumerGroup: string, readonly cursor: Uint8Array | null }
   >
   /**
-   * Shards to forget: snapshot, deltas and cursors. Applied before everything else in the batch.
+   * Shards to forget: snapshot, blocks, deltas and cursors. Applied before all else in the batch.
    */
   readonly drops: readonly number[]
 }
@@ -41,13 +51,15 @@ export interface StoredShard {
   /** Its number, from 0 to one below the shards of the cache: another one fails openNode. */
   readonly shard: number
   readonly snapshot: Uint8Array | null
+  /** Of the snapshot, by their index; none without a snapshot. */
+  readonly blocks: readonly Uint8Array[]
   /** The deltas since the snapshot, in the order in which they were committed. */
   readonly deltas: readonly Uint8Array[]
   readonly cursors: ReadonlyArray<{ readonly consumerGroup: string, readonly cursor: Uint8Array }>
   /**
    * Blobs that failed their checksum and were left out. A damaged snapshot leaves out the deltas
    * behind it as well, a damaged delta those after it: the blobs handed out are always a prefix of
-   * the blobs stored.
+   * the blobs stored. A damaged block counts as a damaged snapshot.
    */
   readonly damaged: number
 }
@@ -82,10 +94,24 @@ export interface Store {
    */
   shards(): Iterable<StoredShard | null>
   /**
+   * One block of a shard's snapshot; undefined when there is none of that index, or it is damaged.
+   * @throws StoreError when the store cannot be read
+   */
+  readBlock(shard: number, index: number): Promise<Uint8Array | undefined>
+  /**
    * Makes a batch durable; resolves when it is. Batches become durable in the order of the calls.
    * @throws StoreError when nothing of the batch was stored (a full disk, a closed store)
    */
   commit(batch: StoreBatch): Promise<void>
   /** Makes every commit durable and releases the files. Calling it again does nothing. */
   close(): Promise<void>
+}
+
+export function bytesInBatch ({ deltas, blocks, snapshots, cursors }: StoreBatch): number {
+  let bytes = 0
+  for (const { delta } of deltas) bytes += delta.length
+  for (const { block } of blocks) bytes += block.length
+  for (const { snapshot } of snapshots) bytes += snapshot.length
+  for (const { cursor } of cursors) bytes += cursor?.length ?? 0
+  return bytes
 }

@@ -7,7 +7,7 @@ export function bytesOf (...values: number[]): Uint8Array {
 
 /** A batch with the parts given and nothing else. */
 export function batch (parts: Partial<StoreBatch>): StoreBatch {
-  return { deltas: [], snapshots: [], cursors: [], drops: [], ...parts }
+  return { deltas: [], blocks: [], snapshots: [], cursors: [], drops: [], ...parts }
 }
 
 export function readAll (store: Store): StoredShard[] {

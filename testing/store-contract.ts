@@ -9,6 +9,7 @@
 import assert from 'node:assert/strict'
 import { StoreError } from '../engine/errors.js'
 import type { Store } from '../storage/store.js'
+import { blockContract } from './block-contract.js'
 import type { DeclareTest } from './runner.js'
 import { batch, bytesOf, readAll } from './store-batches.js'
 
@@ -33,10 +34,10 @@ export interface StoreContractOptions {
 }
 
 /** The shard that holds nothing, but for its number. */
-const EMPTY = { snapshot: null, deltas: [], cursors: [], damaged: 0 }
+const EMPTY = { snapshot: null, blocks: [], deltas: [], cursors: [], damaged: 0 }
 
 /**
- * Declares about 15 tests of a Store: what it keeps, in which order, for how long, and how it
+ * Declares about 20 tests of a Store: what it keeps, in which order, for how long, and how it
  * refuses. Each takes well under a second and a few megabytes.
  */
 export function storeContract ({ test, name, createPlace }: StoreContractOptions): void {
@@ -58,6 +59,8 @@ export function storeContract ({ test, name, createPlace }: StoreContractOptions
       }
     })
   }
+
+  blockContract(contract)
 
   contract('a new store has no shards and no settings', async store => {
     assert.deepEqual(readAll(store), [])
@@ -232,6 +235,7 @@ export function storeContract ({ test, name, createPlace }: StoreContractOptions
     assert.deepEqual(first, {
       shard: 0,
       snapshot: bytesOf(),
+      blocks: [],
       deltas: [bytesOf()],
       cursors: [{ consumerGroup: '', cursor: bytesOf() }],
       damaged: 0
@@ -297,6 +301,7 @@ export function storeContract ({ test, name, createPlace }: StoreContractOptions
     assert.deepEqual(readAll(again), [{
       shard: 5,
       snapshot: bytesOf(1),
+      blocks: [],
       deltas: [bytesOf(2), bytesOf(4)],
       cursors: [{ consumerGroup: 'etl', cursor: bytesOf(3) }],
       damaged: 0
@@ -320,6 +325,7 @@ export function storeContract ({ test, name, createPlace }: StoreContractOptions
       assert.throws(() => store.getMeta('x'), refusedBecause(/closed/))
       assert.throws(() => store.setMeta('x', '1'), refusedBecause(/closed/))
       assert.throws(() => [...reader], refusedBecause(/closed/))
+      await assert.rejects(store.readBlock(0, 0), refusedBecause(/closed/))
       await assert.rejects(store.commit(batch({})), refusedBecause(/closed/))
     }
   )

@@ -76,6 +76,12 @@ export class ByteReader {
     return this.#bytes.subarray(from, this.#at)
   }
 
+  list<T> (read: () => T): T[] {
+    const length = this.count()
+    if (length > this.left) throw new RangeError(`${length} items, with ${this.left} bytes left`)
+    return Array.from({ length }, read)
+  }
+
   /** Goes past a number of bytes and the bytes. @returns where they begin */
   #skip (): number {
     const length = this.count()

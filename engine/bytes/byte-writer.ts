@@ -111,6 +111,12 @@ export class ByteWriter {
     this.bare(bytes)
   }
 
+  /** Items behind their number. Each takes a byte at least. */
+  list<T> (items: readonly T[], write: (item: T) => void): void {
+    this.count(items.length)
+    for (const item of items) write(item)
+  }
+
   /** Bytes that lie last, or whose end the reader knows. */
   bare (bytes: Uint8Array): void {
     this.#reserve(bytes.length)

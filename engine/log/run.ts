@@ -49,3 +49,9 @@ export function runFrom (run: Run, clock: number): Run | null {
     entries: run.entries === null ? null : run.entries.slice(skip)
   }
 }
+
+export function entriesIn (runs: readonly Run[]): Entry[] {
+  const all: Entry[] = []
+  for (const { entries } of runs) for (const entry of entries ?? []) all.push(entry)
+  return all
+}

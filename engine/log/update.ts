@@ -21,10 +21,10 @@ import { ByteWriter } from '../bytes/byte-writer.js'
 import { isIncarnation } from '../checks/decoded-values.js'
 import { UpdateRefusedError } from '../errors.js'
 import type { Limits } from '../limits.js'
-import { readEntry, writeEntry } from '../record/entry-bytes.js'
+import { readEntry, skipEntry, writeEntry } from '../record/entry-bytes.js'
 import type { Entry } from '../record/entry.js'
 import { readShapes, ShapeTable } from '../row/shape-table.js'
-import type { Run } from './run.js'
+import { entriesIn, type Run } from './run.js'
 
 /** Raised with every change of the form. */
 const FORM = 0xe2
@@ -78,6 +78,18 @@ function sectionsOf (runs: readonly Run[]): Run[][] {
  * @throws UpdateRefusedError when the bytes are not of this form; NewerReleaseError
  */
 export function decodeUpdate (bytes: Uint8Array, limits: Limits): Run[] {
+  return decode(bytes, limits, undefined)
+}
+
+/** Is asked of each live entry, by its place among them, from 0. */
+type WantsEntry = (place: number) => boolean
+
+/** Live entries of an update. Others than the wanted are not looked at. @throws as decodeUpdate */
+export function decodeEntries (bytes: Uint8Array, limits: Limits, wants?: WantsEntry): Entry[] {
+  return entriesIn(decode(bytes, limits, wants))
+}
+
+function decode (bytes: Uint8Array, limits: Limits, wants: WantsEntry | undefined): Run[] {
   if (bytes.length > limits.maxUpdateBytes) {
     throw new UpdateRefusedError(
       'too-large',
@@ -90,7 +102,7 @@ export function decodeUpdate (bytes: Uint8Array, limits: Limits): Run[] {
     if (form !== FORM) {
       throw new UpdateRefusedError('form', `it begins with ${form}, this release reads ${FORM}`)
     }
-    const runs = readSections(reader, limits)
+    const runs = readSections(reader, limits, wants)
     if (reader.left > 0) throw new UpdateRefusedError('trailing-bytes', 'bytes follow its end')
     return runs
   } catch (error) {
@@ -99,7 +111,7 @@ export function decodeUpdate (bytes: Uint8Array, limits: Limits): Run[] {
   }
 }
 
-function readSections (reader: ByteReader, limits: Limits): Run[] {
+function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | undefined): Run[] {
   const shapes = readShapes(reader, limits)
   const base = reader.count()
   const sections = reader.count()
@@ -108,6 +120,7 @@ function readSections (reader: ByteReader, limits: Limits): Run[] {
   }
   const runs: Run[] = []
   let previous = Infinity
+  let place = 0
   for (let i = 0; i < sections; i++) {
     const incarnation = reader.count()
     let clock = reader.count()
@@ -131,6 +144,10 @@ function readSections (reader: ByteReader, limits: Limits): Run[] {
       }
       const entries: Entry[] | null = isLive ? [] : null
       for (let k = 0; entries !== null && k < length; k++) {
+        if (wants?.(place++) === false) {
+          skipEntry(reader)
+          continue
+        }
         const entry = readEntry(reader, { of: incarnation, clock: clock + k }, base, shapes, limits)
         if (entry === null) {
           throw new UpdateRefusedError(

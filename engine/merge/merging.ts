@@ -86,7 +86,7 @@ export function mergeUpdate (
  * Merges an update, and writes nothing.
  * @param ended is given the operations that were ended although they are dated later: the caller
  *   has to take them again
- * @param removals is shown each new entry with claims
+ * @param removals is shown each new entry with claims; undefined for an update from our own store
  * @param late is given new entries that tombstones dropped here may have hidden, each with the
  *   fields of which it is known that none has
  */
@@ -122,7 +122,9 @@ export function mergeRuns (
   const unknown = [...ends.keys()].filter(each => !stateVector.has(each)).length
   // Our own incarnation keeps its place: our writes cannot be refused.
   const own = stateVector.has(incarnation) ? 0 : 1
-  if (unknown > 0 && stateVector.size + unknown + own > state.limits.maxIncarnationsPerShard) {
+  // A store may still list lives that were retired: the fold that says so had not ended.
+  const most = removals === undefined ? Infinity : state.limits.maxIncarnationsPerShard
+  if (unknown > 0 && stateVector.size + unknown + own > most) {
     return refuse(state, 'too-many-incarnations', `${unknown} more`)
   }
   try {

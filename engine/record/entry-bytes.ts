@@ -105,6 +105,20 @@ export function readEntry (
   return new Entry(key, version, stamp, row, clears, dot.of, dot.clock, extra)
 }
 
+/** Goes past an entry by its lengths. @throws RangeError when the bytes end too early */
+export function skipEntry (reader: ByteReader): void {
+  const marks = reader.byte()
+  if (marks > ALL_MARKS) throw new RangeError(`an entry is marked ${marks}`)
+  reader.piece()
+  reader.difference()
+  if ((marks & HAS_STAMP) !== 0) reader.difference()
+  if ((marks & HAS_ROW) !== 0) {
+    reader.count()
+    reader.piece()
+  }
+  if ((marks & HAS_EXTRA) !== 0) reader.piece()
+}
+
 /** Undefined when no writer could have made it. */
 function readExtra (bytes: Uint8Array, key: string, dot: Dot, limits: Limits): Extra | undefined {
   const raw = decodePlain(bytes, limits.maxValueDepth + 4)

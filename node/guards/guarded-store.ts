@@ -11,7 +11,7 @@ import type { Store, StoreBatch, StoredShard } from '../../storage/store.js'
 import { assertHas, closeAnything, disregard, hasCode, isPromise, mayReachCaller,
   refused } from './checks.js'
 
-const METHODS = ['getMeta', 'setMeta', 'shards', 'commit', 'close'] as const
+const METHODS = ['getMeta', 'setMeta', 'shards', 'readBlock', 'commit', 'close'] as const
 
 /**
  * @throws StoreError, or another error with a code, as the program gives it; TypeError when what it
@@ -88,6 +88,15 @@ class GuardedStore implements Store {
     }
   }
 
+  async readBlock (shard: number, index: number): Promise<Uint8Array | undefined> {
+    const block = await this.#awaited('readBlock', () => this.#inner.readBlock(shard, index))
+    if (block === undefined || isBytes(block)) return block
+    throw new TypeError(
+      `readBlock of the store of cache ${this.#cache} must give a Uint8Array, or undefined where ` +
+        `there is none, got ${refused(block)}`
+    )
+  }
+
   async commit (batch: StoreBatch): Promise<void> {
     await this.#awaited('commit', () => this.#inner.commit(batch))
   }
@@ -96,9 +105,9 @@ class GuardedStore implements Store {
     await this.#awaited('close', () => this.#inner.close())
   }
 
-  async #awaited (method: string, call: () => Promise<void>): Promise<void> {
+  async #awaited (method: string, call: () => Promise<unknown>): Promise<unknown> {
     try {
-      await call()
+      return await call()
     } catch (cause) {
       throw withCode(this.#cache, method, cause)
     }
@@ -166,19 +175,21 @@ function checkedRow (given: unknown, what: string): StoredShard {
     shard,
     snapshot,
     damaged: lists.damaged,
+    blocks: listOf(lists.blocks),
     deltas: listOf(lists.deltas),
     cursors: listOf(lists.cursors)
   }
   const parts: Array<[name: keyof StoredShard, isRight: boolean, must: string]> = [
     ['shard', Number.isSafeInteger(shard), 'a whole number'],
     ['snapshot', snapshot === null || isBytes(snapshot), 'a Uint8Array or null'],
+    ['blocks', row.blocks?.every(isBytes) === true, 'an array of Uint8Arrays'],
     ['deltas', row.deltas?.every(isBytes) === true, 'an array of Uint8Arrays'],
     ['cursors', row.cursors?.every(isCursor) === true, 'an array of { consumerGroup, cursor }'],
     ['damaged', isCount(row.damaged), 'a whole number from 0 up']
   ]
   for (const [name, isRight, must] of parts) {
     if (isRight) continue
-    const value: unknown = name === 'deltas' || name === 'cursors' ? lists[name] : row[name]
+    const value: unknown = name === 'shard' || name === 'snapshot' ? row[name] : lists[name]
     throw new TypeError(`${what} gave one whose ${name} is ${refused(value)}; it must be ${must}`)
   }
   return row as StoredShard

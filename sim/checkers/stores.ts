@@ -5,7 +5,10 @@
  */
 import type { Limits } from '../../engine/limits.js'
 import { Shard } from '../../engine/shard.js'
-import { decodeSnapshot, encodeSnapshot } from '../../engine/snapshot.js'
+import { decodeBlock } from '../../engine/blocks/block.js'
+import { foldWhole, type FoldedShard } from '../../engine/blocks/fold.js'
+import { decodeSnapshot, isKeyPage } from '../../engine/blocks/snapshot.js'
+import { sameVector } from '../../engine/base/state-vector.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
 
@@ -14,7 +17,7 @@ export function checkStores (machines: readonly NodeMachine[], cache: string): v
     const { limits } = machine.world
     const replicator = machine.inside?.replicas.get(cache)?.replicator
     if (replicator === undefined) continue
-    for (const { shard, snapshot, deltas, cursors } of machine.disk(cache).held()) {
+    for (const { shard, snapshot, blocks, deltas, cursors } of machine.disk(cache).held()) {
       const where = `${machine.name}: shard ${shard} of ${cache}`
       const empty = snapshot === undefined && deltas.length === 0 && cursors === 0
       if (!empty && !replicator.held.has(replicator.shards.topology.groupOf(shard))) {
@@ -25,43 +28,61 @@ export function checkStores (machines: readonly NodeMachine[], cache: string): v
       }
       const beforeLast = deltas.slice(0, -1).reduce((sum, { length }) => sum + length, 0)
       const deltaBytes = beforeLast + (deltas.at(-1)?.length ?? 0)
-      const allowed = Math.max(limits.minStoredDeltaBytes, snapshot?.length ?? 0)
-      if (beforeLast > allowed || deltas.length > limits.maxStoredDeltas) {
+      const bytes = snapshot === undefined ? 0 : sizeOf({ snapshot, blocks })
+      const allowed = Math.max(limits.minStoredDeltaBytes, bytes)
+      const most = Math.max(limits.maxStoredDeltas, Math.floor(bytes / 256))
+      if (beforeLast > allowed || deltas.length > most) {
         throw new Violation(
           'a store follows the live records',
-          `${where} has ${deltas.length} deltas of ${deltaBytes} bytes behind a snapshot of ${
-            snapshot?.length ?? 0
-          }; ${limits.maxStoredDeltas} of ${allowed} are allowed`
+          `${where} has ${deltas.length} deltas of ${deltaBytes} bytes behind a snapshot of ` +
+            `${bytes}; ${most} of ${allowed} are allowed`
         )
       }
-      if (snapshot !== undefined) checkSnapshot(where, snapshot, limits)
+      if (snapshot !== undefined) checkSnapshot(where, { snapshot, blocks }, limits)
     }
   }
 }
 
-/** A snapshot that is read into an empty shard and written again holds live entries only. */
-function checkSnapshot (where: string, snapshot: Uint8Array, limits: Limits): void {
+function sizeOf ({ snapshot, blocks }: FoldedShard): number {
+  return blocks.reduce((sum, { length }) => sum + length, snapshot.length)
+}
+
+/** A new shard with all that the blocks have; null unless they are what their snapshot says. */
+export function unfolded (folded: FoldedShard, limits: Limits, now = 0): Shard | null {
+  const unheard = { onDelta: () => {}, onEvent: () => {} }
   const shard = new Shard({
     limits,
     shard: 0,
-    incarnation: 1,
-    onDelta: () => {},
-    onEvent: () => {}
+    incarnation: 2 ** 32 - 1,
+    now: () => now,
+    ...unheard
   })
-  const decoded = decodeSnapshot(snapshot, limits)
-  if (decoded === null || shard.merge(decoded.update).outcome === 'refused') {
+  const snapshot = decodeSnapshot(folded.snapshot, limits)
+  if (snapshot === null) return null
+  for (const [index, block] of folded.blocks.entries()) {
+    if (isKeyPage(snapshot, index)) continue
+    if (shard.merge(decodeBlock(block).update, true).outcome === 'refused') return null
+  }
+  shard.restoreFloor(snapshot.floor)
+  const isSame = sameVector(shard.stateVector, snapshot.stateVector) &&
+    shard.liveEntries === snapshot.facts.liveEntries && shard.index.size === snapshot.facts.keys
+  return isSame ? shard : null
+}
+
+/** A snapshot that is read into an empty shard and written again holds live entries only. */
+function checkSnapshot (where: string, folded: FoldedShard, limits: Limits): void {
+  const shard = unfolded(folded, limits)
+  if (shard === null) {
     throw new Violation(
       'a store follows the live records',
-      `${where} has a snapshot that cannot be read`
+      `${where} has a snapshot that cannot be read, or blocks that do not add up to it`
     )
   }
-  shard.restoreFloor(decoded.floor)
-  const slim = encodeSnapshot(shard)
-  const allowed = slim.length * 2 + limits.minStoredDeltaBytes
-  if (snapshot.length > allowed) {
+  const slim = sizeOf(foldWhole(shard, limits))
+  if (sizeOf(folded) > slim * 2 + limits.minStoredDeltaBytes) {
     throw new Violation(
       'a store follows the live records',
-      `${where} has a snapshot of ${snapshot.length} bytes, its live records take ${slim.length}`
+      `${where} has a snapshot of ${sizeOf(folded)} bytes, its live records take ${slim}`
     )
   }
 }

@@ -11,7 +11,7 @@
  * store is read.
  */
 import { StoreError } from '../../engine/errors.js'
-import { blobChecksum, cursorChecksum, inspectShard, snapshotChecksum,
+import { blobChecksum, blockChecksum, cursorChecksum, inspectShard, snapshotChecksum,
   type BlobRow } from '../../storage/stores/stored-blobs.js'
 import type { Store, StoreBatch, StoredShard } from '../../storage/store.js'
 import type { SimProcess } from './process.js'
@@ -19,6 +19,9 @@ import type { SimRandom } from '../random.js'
 
 interface Rows {
   snapshot: BlobRow | undefined
+  blocks: BlobRow[]
+  /** For the next snapshot. */
+  given: BlobRow[]
   deltas: Array<BlobRow & { seq: number }>
   cursors: Map<string, BlobRow>
 }
@@ -54,13 +57,15 @@ export class SimDisk {
     {
       readonly shard: number,
       readonly snapshot: Uint8Array | undefined,
+      readonly blocks: readonly Uint8Array[],
       readonly deltas: readonly Uint8Array[],
       readonly cursors: number
     }
   > {
-    return [...this.#image].map(([shard, { snapshot, deltas, cursors }]) => ({
+    return [...this.#image].map(([shard, { snapshot, blocks, deltas, cursors }]) => ({
       shard,
       snapshot: snapshot?.data,
+      blocks: blocks.map(({ data }) => data),
       deltas: deltas.map(({ data }) => data),
       cursors: cursors.size
     }))
@@ -69,8 +74,8 @@ export class SimDisk {
   /** Whether the key of a record stands in the rows of its shard. */
   names (shard: number, key: string): boolean {
     const rows = this.#image.get(shard)
-    return [rows?.snapshot, ...rows?.deltas ?? []].some(row =>
-      row !== undefined && Buffer.from(row.data.buffer, row.data.byteOffset, row.data.length)
+    return [...rows?.blocks ?? [], ...rows?.deltas ?? []].some(row =>
+      Buffer.from(row.data.buffer, row.data.byteOffset, row.data.length)
         .includes(key)
     )
   }
@@ -87,6 +92,7 @@ export class SimDisk {
         this.#meta.set(name, value)
       },
       shards: () => this.#read(),
+      readBlock: async (shard, index) => this.#blocksOf(shard)[index],
       commit: batch => this.#commit(process, batch),
       close: async () => {
         if (this.#process === process) this.#process = undefined
@@ -131,7 +137,7 @@ export class SimDisk {
   #tear ({ deltas }: StoreBatch): void {
     const last = deltas[deltas.length - 1]
     if (last === undefined) return
-    apply(this.#image, { deltas: [last], snapshots: [], cursors: [], drops: [] })
+    apply(this.#image, { deltas: [last], blocks: [], snapshots: [], cursors: [], drops: [] })
     const rows = this.#image.get(last.shard)
     const row = rows?.deltas.pop()
     if (rows !== undefined && row !== undefined) {
@@ -142,8 +148,8 @@ export class SimDisk {
   /** Flips one bit somewhere. @returns false when there is nothing to damage */
   flipBit (): boolean {
     const blobs: Array<{ data: Uint8Array }> = [...this.#image.values()].flatMap(
-      rows => [...rows.snapshot === undefined ? [] : [rows.snapshot], ...rows.deltas,
-        ...rows.cursors.values()]
+      rows => [...rows.snapshot === undefined ? [] : [rows.snapshot], ...rows.blocks,
+        ...rows.deltas, ...rows.cursors.values()]
     ).filter(({ data }) => data.length > 0)
     if (blobs.length === 0) return false
     const { data } = this.#random.pick(blobs)
@@ -169,6 +175,13 @@ export class SimDisk {
     this.#copy = undefined
   }
 
+  /** Undefined for one that is damaged. */
+  #blocksOf (shard: number): Array<Uint8Array | undefined> {
+    return (this.#image.get(shard)?.blocks ?? []).map(({ data, checksum }, index) =>
+      checksum === blockChecksum(data, shard, index) ? data.slice() : undefined
+    )
+  }
+
   *#read (): Iterable<StoredShard> {
     for (const shard of [...this.#image.keys()].sort((a, b) => a - b)) {
       const rows = this.#image.get(shard)
@@ -176,12 +189,17 @@ export class SimDisk {
       const { stored, snapshotLost, deltasKept, consumerGroupsLost } = inspectShard({
         shard,
         snapshot: rows.snapshot,
+        blocks: this.#blocksOf(shard),
         deltas: rows.deltas,
         cursors: [...rows.cursors].sort(([a], [b]) => a < b ? -1 : 1).map((
           [consumerGroup, row]
         ) => ({ consumerGroup, ...row }))
       })
-      if (snapshotLost) rows.snapshot = undefined
+      if (snapshotLost) {
+        rows.snapshot = undefined
+        rows.blocks = []
+      }
+      rows.given = []
       rows.deltas = rows.deltas.slice(0, deltasKept)
       for (const name of consumerGroupsLost) rows.cursors.delete(name)
       yield {
@@ -202,7 +220,10 @@ function apply (image: Image, batch: StoreBatch): void {
   const rowsOf = (shard: number): Rows => {
     let rows = image.get(shard)
     if (rows === undefined) {
-      image.set(shard, rows = { snapshot: undefined, deltas: [], cursors: new Map() })
+      image.set(
+        shard,
+        rows = { snapshot: undefined, blocks: [], given: [], deltas: [], cursors: new Map() }
+      )
     }
     return rows
   }
@@ -211,9 +232,14 @@ function apply (image: Image, batch: StoreBatch): void {
     const seq = (deltas[deltas.length - 1]?.seq ?? 0) + 1
     deltas.push({ seq, data: delta, checksum: blobChecksum(delta, shard, seq) })
   }
+  for (const { shard, index, block: data } of batch.blocks) {
+    const checksum = blockChecksum(data, shard, index)
+    rowsOf(shard).given.splice(index, Infinity, { data, checksum })
+  }
   for (const { shard, snapshot } of batch.snapshots) {
     const rows = rowsOf(shard)
     rows.snapshot = { data: snapshot, checksum: snapshotChecksum(snapshot, shard, 0) }
+    rows.blocks = [...rows.given]
     rows.deltas = []
   }
   for (const { shard, consumerGroup, cursor } of batch.cursors) {
@@ -227,9 +253,10 @@ function apply (image: Image, batch: StoreBatch): void {
 }
 
 /** A disk shares no memory with the process that writes to it. */
-function copyOf ({ deltas, snapshots, cursors, drops }: StoreBatch): StoreBatch {
+function copyOf ({ deltas, blocks, snapshots, cursors, drops }: StoreBatch): StoreBatch {
   return {
     deltas: deltas.map(({ shard, delta }) => ({ shard, delta: new Uint8Array(delta) })),
+    blocks: blocks.map(given => ({ ...given, block: new Uint8Array(given.block) })),
     snapshots: snapshots.map(({ shard, snapshot }) => ({
       shard,
       snapshot: new Uint8Array(snapshot)
@@ -245,8 +272,10 @@ function copyOf ({ deltas, snapshots, cursors, drops }: StoreBatch): StoreBatch 
 
 function copyImage (image: Image): Image {
   const row = ({ data, checksum }: BlobRow): BlobRow => ({ data: new Uint8Array(data), checksum })
-  return new Map([...image].map(([shard, { snapshot, deltas, cursors }]) => [shard, {
+  return new Map([...image].map(([shard, { snapshot, blocks, deltas, cursors }]) => [shard, {
     snapshot: snapshot === undefined ? undefined : row(snapshot),
+    blocks: blocks.map(row),
+    given: [],
     deltas: deltas.map(delta => ({ seq: delta.seq, ...row(delta) })),
     cursors: new Map([...cursors].map(([group, cursor]) => [group, row(cursor)]))
   }]))

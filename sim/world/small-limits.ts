@@ -29,6 +29,8 @@ const SMALL: Limits = limitsWith({
   maxStoredDeltas: 12,
   minStoredDeltaBytes: 2 * KIB,
   maxSnapshotsPerFlush: 1,
+  maxBlockBytes: 320,
+  maxFoldAheadBytes: 512,
   maxCommitBytes: KIB,
   maxShardsPerPoll: 3,
   maxShardsPerHint: 2,

@@ -8,7 +8,7 @@
  * lost, its number is missing: so the tail does not pass for a continuation of older deltas. A row
  * goes once no delta in it is live.
  *
- *   appended --its shards are folded, one by one--> dead --with the next commit--> deleted
+ *   appended --its shards are folded, one by one--> dead --some with each commit--> deleted
  *      ^                                             ^
  *      +--- what is live in rows that are mostly dead is copied into one new row
  *
@@ -45,7 +45,8 @@ interface Use {
 export class LiveDeltas {
   readonly #tails = new Map<number, StoredTail>()
   readonly #uses = new Map<number, Use>()
-  readonly #dead = new Set<number>()
+  /** With the bytes of each. */
+  readonly #dead = new Map<number, number>()
   #lastId = 0
   #bytes = 0
   #liveBytes = 0
@@ -104,7 +105,7 @@ export class LiveDeltas {
     }
     this.#lastId = Math.max(this.#lastId, id)
     if (use.live === 0) {
-      this.#dead.add(id)
+      this.#dead.set(id, use.bytes)
       return
     }
     this.#uses.set(id, use)
@@ -129,12 +130,19 @@ export class LiveDeltas {
     if (use.live > 0) return
     this.#uses.delete(id)
     this.#bytes -= use.bytes
-    this.#dead.add(id)
+    this.#dead.set(id, use.bytes)
   }
 
-  /** Rows that are to be deleted. */
-  get dead (): readonly number[] {
-    return [...this.#dead]
+  /** Rows that are to be deleted, of about so many bytes: a large fold leaves thousands. */
+  dead (bytes: number): number[] {
+    const ids: number[] = []
+    let left = bytes
+    for (const [id, length] of this.#dead) {
+      if (left <= 0) break
+      ids.push(id)
+      left -= length
+    }
+    return ids
   }
 
   deleted (ids: readonly number[]): void {
@@ -169,11 +177,12 @@ export class LiveDeltas {
   /** The copy is in the file, in place of the rows. */
   copied (ids: readonly number[], copy: CommitRow): void {
     const gone = new Set(ids)
-    for (const { shard } of placesIn(copy.places)) {
-      const { rows, lengths } = this.#tails.get(shard) as StoredTail
-      const at = rows.findIndex(id => gone.has(id))
-      const [id] = rows.splice(at, 1) as [number]
-      this.#lose(id, ...lengths.splice(at, 1) as [number])
+    for (const shard of new Set(Array.from(placesIn(copy.places), place => place.shard))) {
+      const tail = this.#tails.get(shard) as StoredTail
+      const { rows, lengths } = tail
+      rows.forEach((id, i) => gone.has(id) && this.#lose(id, lengths[i] as number))
+      tail.lengths = lengths.filter((_, i) => !gone.has(rows[i] as number))
+      tail.rows = rows.filter(id => !gone.has(id))
     }
     this.deleted(ids)
     this.found(copy)
@@ -182,9 +191,9 @@ export class LiveDeltas {
   /** The live deltas in a row, each a copy. */
   ofRow ({ places, data }: Pick<CommitRow, 'places' | 'data'>): StoredDelta[] {
     const live: StoredDelta[] = []
-    for (const { from, length, ...place } of placesIn(places)) {
-      if (place.seq <= (this.#tails.get(place.shard)?.folded ?? 0)) continue
-      live.push({ ...place, data: new Uint8Array(data.subarray(from, from + length)) })
+    for (const { shard, seq, checksum, from, length } of placesIn(places)) {
+      if (seq <= this.foldedOf(shard)) continue
+      live.push({ shard, seq, checksum, data: new Uint8Array(data.subarray(from, from + length)) })
     }
     return live
   }

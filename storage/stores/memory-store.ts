@@ -12,6 +12,9 @@ import type { Store, StoreBatch, StoredShard } from '../store.js'
 
 interface ShardBlobs {
   snapshot: Uint8Array | null
+  blocks: readonly Uint8Array[]
+  /** For the next snapshot. */
+  readonly given: Uint8Array[]
   deltas: Uint8Array[]
   readonly cursors: Map<string, Uint8Array>
 }
@@ -81,6 +84,7 @@ class MemoryStore implements Store {
       yield {
         shard,
         snapshot: stored.snapshot === null ? null : stored.snapshot.slice(),
+        blocks: stored.blocks.map(block => block.slice()),
         deltas: stored.deltas.map(delta => delta.slice()),
         cursors: [...stored.cursors].map(([consumerGroup, cursor]) => ({
           consumerGroup,
@@ -91,15 +95,24 @@ class MemoryStore implements Store {
     }
   }
 
+  async readBlock (shard: number, index: number): Promise<Uint8Array | undefined> {
+    this.#assertOpen()
+    return this.byShard.get(shard)?.blocks[index]?.slice()
+  }
+
   // Nothing in here waits, so a batch is applied whole before any other code runs. Async, so that
   // an error rejects.
   async commit (batch: StoreBatch): Promise<void> {
     this.#assertOpen()
     for (const shard of batch.drops) this.byShard.delete(shard)
     for (const { shard, delta } of batch.deltas) this.#shard(shard).deltas.push(copyOf(delta))
+    for (const { shard, index, block } of batch.blocks) {
+      this.#shard(shard).given.splice(index, Infinity, copyOf(block))
+    }
     for (const { shard, snapshot } of batch.snapshots) {
       const stored = this.#shard(shard)
       stored.snapshot = copyOf(snapshot)
+      stored.blocks = [...stored.given]
       stored.deltas = []
     }
     for (const { shard, consumerGroup, cursor } of batch.cursors) {
@@ -121,7 +134,10 @@ class MemoryStore implements Store {
   #shard (shard: number): ShardBlobs {
     let stored = this.byShard.get(shard)
     if (stored === undefined) {
-      this.byShard.set(shard, stored = { snapshot: null, deltas: [], cursors: new Map() })
+      this.byShard.set(
+        shard,
+        stored = { snapshot: null, blocks: [], given: [], deltas: [], cursors: new Map() }
+      )
     }
     return stored
   }

@@ -67,30 +67,13 @@ function cursorsOf ({ cursorIds, hasCursor }: Statements): TableInOrder<CursorId
 /**
  * Snapshots and cursors keep their ids, which have the numbers of their shards. Rows are set aside
  * whose checksums say otherwise. Nothing may be written between the steps.
- * @param guard runs each step, and throws what the store throws
- * @returns how many rows were set aside
+ * @returns how many rows were set aside. A block counts later, with the snapshot that misses it
  */
-export function* mendOrder (
-  file: SqliteFile,
-  guard: <T>(step: () => T) => T,
-  limits: Limits
-): Generator<null, number, undefined> {
-  const steps = mending(file, limits)
-  try {
-    for (;;) {
-      const { done, value } = guard(() => steps.next())
-      if (done === true) return value
-      yield null
-    }
-  } finally {
-    steps.return(0) // or a reader that gives up would leave the table open
-  }
-}
-
-function* mending (file: SqliteFile, limits: Limits): Generator<null, number, undefined> {
+export function* mendOrder (file: SqliteFile, limits: Limits): Generator<null, number, undefined> {
   const { sql } = file
   const commits = numbered(sql.commitIds, sql.hasCommit, SQL.commitsAnew)
   const snapshots = numbered(sql.snapshotIds, sql.hasSnapshot, SQL.snapshotsAnew)
+  yield* mended(file, numbered(sql.blockIds, sql.blockBytes, SQL.blocksAnew), limits)
   return (yield* mended(file, commits, limits)) + (yield* mended(file, snapshots, limits)) +
     (yield* mended(file, cursorsOf(sql), limits))
 }

@@ -14,7 +14,7 @@ import { openingError } from './sqlite-errors.js'
 import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION } from './sqlite-schema.js'
 import { SpareRoster } from './spare-roster.js'
 import { SQL } from './sqlite-statements.js'
-import { cursorChecksum, placeChecksum, type BlobRow } from './stored-blobs.js'
+import { blockChecksum, cursorChecksum, placeChecksum, type BlobRow } from './stored-blobs.js'
 
 export interface SqliteFile {
   readonly path: string
@@ -123,6 +123,12 @@ function addChecks (db: Database.Database): void {
       Number(place === placeChecksum(shard, folded, checksum))
   )
   db.function(
+    'is_block',
+    { deterministic: true },
+    (id: number, shard: number, data: unknown, checksum: number) =>
+      Number(isBytes(data) && checksum === blockChecksum(data, shard, id))
+  )
+  db.function(
     'is_cursor',
     { deterministic: true },
     (shard: number, consumerGroup: string, data: unknown, checksum: number) =>
@@ -147,6 +153,13 @@ export interface Statements {
   readonly hasCommit: Database.Statement<[number], number>
   readonly snapshotIds: Database.Statement<[], number>
   readonly hasSnapshot: Database.Statement<[number], number>
+  readonly blockIds: Database.Statement<[], number>
+  readonly blockBytes: Database.Statement<[number], number>
+  readonly blocksOfShard: Database.Statement<[number], number>
+  readonly block: Database.Statement<[number], BlobRow>
+  readonly putBlock: Database.Statement<[number, number, number, Uint8Array]>
+  readonly dropBlock: Database.Statement<[number]>
+  readonly keepBlock: Database.Statement<[number]>
   readonly cursorIds: Database.Statement<[], { shard: number, consumerGroup: string }>
   readonly hasCursor: Database.Statement<[number, string], number>
   readonly folded: Database.Statement<[number], FoldedRow>
@@ -179,6 +192,13 @@ function prepareStatements (db: Database.Database): Statements {
     hasCommit: db.prepare<[number], number>(SQL.hasCommit).pluck(),
     snapshotIds: db.prepare<[], number>(SQL.snapshotIds).pluck(),
     hasSnapshot: db.prepare<[number], number>(SQL.hasSnapshot).pluck(),
+    blockIds: db.prepare<[], number>(SQL.blockIds).pluck(),
+    blockBytes: db.prepare<[number], number>(SQL.blockBytes).pluck(),
+    blocksOfShard: db.prepare<[number], number>(SQL.blocksOfShard).pluck(),
+    block: db.prepare(SQL.block),
+    putBlock: db.prepare(SQL.putBlock),
+    dropBlock: db.prepare(SQL.dropBlock),
+    keepBlock: db.prepare(SQL.keepBlock),
     cursorIds: db.prepare(SQL.cursorIds),
     hasCursor: db.prepare<[number, string], number>(SQL.hasCursor).pluck(),
     folded: db.prepare(SQL.folded),

@@ -6,12 +6,14 @@
  * delta a shard is folded, which `row_checksum` vouches for without the data. A dropped shard has
  * a row without data, for as long as the file lives: its old deltas may still be there.
  *
+ * `blocks` has the records of the snapshots, whose rows list their ids (blocks/block-lists.ts).
+ *
  * `quarantine` holds damaged blobs together with the deltas that lay behind them, for people to
  * read.
  */
 
 /** Raised with every change of the tables. */
-export const SCHEMA_VERSION = 4
+export const SCHEMA_VERSION = 5
 
 /** Tells our files from other programs' SQLite files ('mill' in ASCII). */
 export const APPLICATION_ID = 0x6d696c6c
@@ -21,6 +23,10 @@ export const COMMITS = '(id INTEGER PRIMARY KEY, places BLOB NOT NULL, data BLOB
 export const SNAPSHOTS = `(
     shard INTEGER PRIMARY KEY, folded INTEGER NOT NULL, checksum INTEGER NOT NULL,
     row_checksum INTEGER NOT NULL, data BLOB
+  ) STRICT`
+
+export const BLOCKS = `(
+    id INTEGER PRIMARY KEY, shard INTEGER NOT NULL, checksum INTEGER NOT NULL, data BLOB NOT NULL
   ) STRICT`
 
 export const CURSORS = `(
@@ -34,6 +40,7 @@ export const SCHEMA = `
     name TEXT PRIMARY KEY, value TEXT NOT NULL, checksum INTEGER NOT NULL
   ) STRICT, WITHOUT ROWID;
   CREATE TABLE snapshots ${SNAPSHOTS};
+  CREATE TABLE blocks ${BLOCKS};
   CREATE TABLE commits ${COMMITS};
   CREATE TABLE cursors ${CURSORS};
   CREATE TABLE quarantine (

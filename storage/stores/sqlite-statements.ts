@@ -2,7 +2,7 @@
  * Every statement of the SQLite store, as text. Text only: the driver is imported by
  * sqlite-file.ts and nowhere else. The tables are in sqlite-schema.ts.
  */
-import { COMMITS, CURSORS, SNAPSHOTS } from './sqlite-schema.js'
+import { BLOCKS, COMMITS, CURSORS, SNAPSHOTS } from './sqlite-schema.js'
 
 /**
  * Rows that are read before other work may have a turn. Each lies on a page of the file of its own.
@@ -38,8 +38,23 @@ export const SQL = {
       SELECT 'snapshot', shard, data, checksum FROM snapshots
         WHERE NOT is_placed(shard, folded, checksum, row_checksum) OR
           TYPEOF(data) NOT IN ('blob', 'null');
+    INSERT INTO quarantine (kind, shard, seq, data, checksum)
+      SELECT 'block', shard, id, data, checksum FROM blocks
+        WHERE shard NOT IN (SELECT shard FROM anew);
     DROP TABLE snapshots;
     ALTER TABLE anew RENAME TO snapshots`,
+
+  blockIds: 'SELECT id FROM blocks',
+  blockBytes: 'SELECT IFNULL(LENGTH(data), 0) FROM blocks WHERE id = ?',
+  blocksAnew: `
+    CREATE TABLE anew ${BLOCKS};
+    INSERT OR IGNORE INTO anew SELECT id, shard, checksum, data FROM blocks
+      WHERE is_block(id, shard, data, checksum);
+    INSERT INTO quarantine (kind, shard, seq, data, checksum)
+      SELECT 'block', shard, id, data, checksum FROM blocks
+        WHERE NOT is_block(id, shard, data, checksum);
+    DROP TABLE blocks;
+    ALTER TABLE anew RENAME TO blocks`,
 
   cursorIds: 'SELECT shard, consumer_group AS consumerGroup FROM cursors',
   hasCursor: 'SELECT 1 FROM cursors WHERE shard = ? AND consumer_group = ?',
@@ -61,6 +76,7 @@ export const SQL = {
   readCommit: 'SELECT id, places, data FROM commits WHERE id > ? ORDER BY id LIMIT 1',
   shardsOfCursors: 'SELECT DISTINCT shard FROM cursors',
   snapshot: 'SELECT data, checksum FROM snapshots WHERE shard = ? AND data IS NOT NULL',
+  block: 'SELECT data, checksum FROM blocks WHERE id = ?',
   cursors: `
     SELECT consumer_group AS consumerGroup, data, checksum FROM cursors
       WHERE shard = ? ORDER BY consumer_group`,
@@ -72,6 +88,8 @@ export const SQL = {
     INSERT OR REPLACE INTO snapshots (shard, folded, checksum, row_checksum, data)
       VALUES (?, ?, ?, ?, ?)`,
   dropSnapshot: 'DELETE FROM snapshots WHERE shard = ?',
+  putBlock: 'INSERT INTO blocks (id, shard, checksum, data) VALUES (?, ?, ?, ?)',
+  dropBlock: 'DELETE FROM blocks WHERE id = ?',
   putCursor: `
     INSERT OR REPLACE INTO cursors (shard, consumer_group, data, checksum) VALUES (?, ?, ?, ?)`,
   dropCursors: 'DELETE FROM cursors WHERE shard = ?',
@@ -79,6 +97,10 @@ export const SQL = {
   keepSnapshot: `
     INSERT INTO quarantine (kind, shard, data, checksum)
       SELECT 'snapshot', shard, data, checksum FROM snapshots WHERE shard = ?`,
+  blocksOfShard: 'SELECT id FROM blocks WHERE shard = ?',
+  keepBlock: `
+    INSERT INTO quarantine (kind, shard, seq, data, checksum)
+      SELECT 'block', shard, id, data, checksum FROM blocks WHERE id = ?`,
   keepDelta: `
     INSERT INTO quarantine (kind, shard, seq, data, checksum) VALUES ('delta', ?, ?, ?, ?)`,
   keepPlaces: "INSERT INTO quarantine (kind, data) VALUES ('places', ?)",

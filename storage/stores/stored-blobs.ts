@@ -24,6 +24,8 @@ export interface ShardRows {
   /** The number of the snapshot, or of the drop of the shard. Default: 0. */
   readonly folded?: number
   readonly snapshot: BlobRow | undefined
+  /** Of the snapshot; undefined for one that is missing or damaged. */
+  readonly blocks: ReadonlyArray<Uint8Array | undefined>
   /** In ascending order of `seq`. */
   readonly deltas: readonly DeltaRow[]
   readonly cursors: ReadonlyArray<BlobRow & { readonly consumerGroup: string }>
@@ -31,7 +33,7 @@ export interface ShardRows {
 
 export interface Inspection {
   readonly stored: StoredShard
-  /** The snapshot is damaged; all deltas are lost with it. */
+  /** The snapshot or one of its blocks is damaged; all deltas are lost with it. */
   readonly snapshotLost: boolean
   /** Deltas that are intact and have nothing missing before them; those behind are lost. */
   readonly deltasKept: number
@@ -49,6 +51,11 @@ export function blobChecksum (bytes: Uint8Array, shard: number, seq: number): nu
 /** @param folded its number */
 export function snapshotChecksum (bytes: Uint8Array, shard: number, folded: number): number {
   return blobChecksum(bytes, shard, -2 - folded)
+}
+
+/** @param id of its row */
+export function blockChecksum (bytes: Uint8Array, shard: number, id: number): number {
+  return blobChecksum(bytes, -2 - shard, id)
 }
 
 export function cursorChecksum (bytes: Uint8Array, shard: number, consumerGroup: string): number {
@@ -77,11 +84,13 @@ function checksumOf (...values: readonly unknown[]): number {
  * intact cursor.
  */
 export function inspectShard (
-  { shard, folded = 0, snapshot, deltas, cursors }: ShardRows
+  { shard, folded = 0, snapshot, blocks, deltas, cursors }: ShardRows
 ): Inspection {
-  const snapshotLost = snapshot !== undefined &&
+  const intactBlocks = blocks.filter(block => block !== undefined)
+  const isRotten = snapshot !== undefined &&
     snapshot.checksum !== snapshotChecksum(snapshot.data, shard, folded)
-  let damaged = snapshotLost ? 1 : 0
+  let damaged = (isRotten ? 1 : 0) + blocks.length - intactBlocks.length
+  const snapshotLost = damaged > 0
 
   const intact: Uint8Array[] = []
   let whole = !snapshotLost
@@ -104,6 +113,7 @@ export function inspectShard (
     stored: {
       shard,
       snapshot: snapshot === undefined || snapshotLost ? null : bytesOf(snapshot.data),
+      blocks: snapshotLost ? [] : intactBlocks,
       deltas: intact,
       cursors: cursors
         .filter(row => !lostCursors.includes(row))
@@ -117,6 +127,6 @@ export function inspectShard (
 }
 
 /** The driver returns Buffers, whose `slice` shares memory where that of a Uint8Array copies. */
-function bytesOf (data: Uint8Array): Uint8Array {
+export function bytesOf (data: Uint8Array): Uint8Array {
   return new Uint8Array(data.buffer, data.byteOffset, data.byteLength)
 }

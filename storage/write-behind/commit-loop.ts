@@ -120,6 +120,11 @@ export class CommitLoop {
     return this.#failures === 0 && this.unstoredBytes > this.#options.limits.maxUnstoredBytes
   }
 
+  /** Whether a fold may hand in more. While commits fail it must: its snapshot makes room. */
+  get takesBlocks (): boolean {
+    return this.#failures > 0 || this.unstoredBytes < this.#options.limits.maxFoldAheadBytes
+  }
+
   /**
    * Sees to it that the queue gets its commit. The end of a running commit, or the pause after a
    * failure, comes first.
@@ -132,7 +137,8 @@ export class CommitLoop {
     }
     // An urgent commit still waits for the end of this turn of the event loop: everything that is
     // handed in until then shares it.
-    const isUrgent = this.#waiters !== undefined || this.backlogged
+    const foldWaits = this.#queue.hasBlocks && !this.takesBlocks
+    const isUrgent = this.#waiters !== undefined || foldWaits || this.backlogged
     this.#arm(isUrgent ? 0 : this.#options.storeIntervalMs)
   }
 

@@ -2,7 +2,7 @@
  * Write-behind: takes deltas, snapshots and cursors of a cache, leaves out what a later one
  * overwrites (unstored.ts), and commits them in the background (commit-loop.ts).
  *
- *   delta, snapshot, cursor, drop --> Unstored --> commits --> Store
+ *   delta, block, snapshot, cursor, drop --> Unstored --> commits --> Store
  *                 |
  *                 +--> TailSizes: when does a shard's next snapshot pay?
  *
@@ -30,6 +30,7 @@ export class Persister extends CommitLoop {
   /** Takes note of the blobs that the store already has of a shard, as read at the start. */
   restored (stored: StoredShard): void {
     this.#tails.drop(stored.shard)
+    stored.blocks.forEach(({ length }, index) => this.#tails.block(stored.shard, index, length))
     if (stored.snapshot !== null) this.#tails.snapshot(stored.shard, stored.snapshot.length)
     for (const delta of stored.deltas) this.#tails.delta(stored.shard, delta.length)
   }
@@ -37,6 +38,12 @@ export class Persister extends CommitLoop {
   delta (shard: number, delta: Uint8Array): void {
     this.enqueue(unstored => unstored.delta(shard, delta))
     this.#tails.delta(shard, delta.length)
+  }
+
+  /** A block for the next snapshot of the shard. Their indexes are 0, 1, 2, ... for each. */
+  block (shard: number, index: number, block: Uint8Array): void {
+    this.enqueue(unstored => unstored.block({ shard, index, block }))
+    this.#tails.block(shard, index, block.length)
   }
 
   snapshot (shard: number, snapshot: Uint8Array): void {

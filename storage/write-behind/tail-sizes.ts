@@ -9,6 +9,20 @@
 
 import type { Limits } from '../../engine/limits.js'
 
+/** A large shard may have a delta for so many of its bytes: a few hundred do not pay a fold. */
+const SNAPSHOT_BYTES_PER_DELTA = 256
+
+/** The most that may lie behind a snapshot of so many bytes, its blocks included. */
+function longestTail (
+  snapshotBytes: number,
+  { maxStoredDeltas, minStoredDeltaBytes }: Limits
+): Pick<Tail, 'deltas' | 'deltaBytes'> {
+  return {
+    deltas: Math.max(maxStoredDeltas, Math.floor(snapshotBytes / SNAPSHOT_BYTES_PER_DELTA)),
+    deltaBytes: Math.max(minStoredDeltaBytes, snapshotBytes)
+  }
+}
+
 interface Tail {
   snapshotBytes: number
   deltas: number
@@ -18,6 +32,8 @@ interface Tail {
 export class TailSizes {
   readonly #limits: Limits
   readonly #tails = new Map<number, Tail>()
+  /** Bytes of the blocks that wait for their snapshot. */
+  readonly #given = new Map<number, number>()
 
   constructor (limits: Limits) {
     this.#limits = limits
@@ -32,11 +48,18 @@ export class TailSizes {
     tail.deltaBytes += bytes
   }
 
+  block (shard: number, index: number, bytes: number): void {
+    this.#given.set(shard, bytes + (index === 0 ? 0 : this.#given.get(shard) ?? 0))
+  }
+
   snapshot (shard: number, bytes: number): void {
-    this.#tails.set(shard, { snapshotBytes: bytes, deltas: 0, deltaBytes: 0 })
+    const snapshotBytes = bytes + (this.#given.get(shard) ?? 0)
+    this.#given.delete(shard)
+    this.#tails.set(shard, { snapshotBytes, deltas: 0, deltaBytes: 0 })
   }
 
   drop (shard: number): void {
+    this.#given.delete(shard)
     this.#tails.delete(shard)
   }
 
@@ -44,7 +67,7 @@ export class TailSizes {
   wantsSnapshot (shard: number): boolean {
     const tail = this.#tails.get(shard)
     if (tail === undefined) return false
-    if (tail.deltas >= this.#limits.maxStoredDeltas) return true
-    return tail.deltaBytes > Math.max(this.#limits.minStoredDeltaBytes, tail.snapshotBytes)
+    const { deltas, deltaBytes } = longestTail(tail.snapshotBytes, this.#limits)
+    return tail.deltas >= deltas || tail.deltaBytes > deltaBytes
   }
 }

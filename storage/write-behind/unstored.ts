@@ -3,7 +3,8 @@
  * overwrite are not kept.
  *
  *   drop      forgets everything queued for the shard
- *   snapshot  forgets the shard's queued deltas and its older snapshot
+ *   snapshot  forgets the shard's queued deltas and its older snapshot, with the blocks of that
+ *   block     waits for the next snapshot; the one of index 0 forgets the others that do
  *   delta     goes behind everything queued for the shard
  *   cursor    replaces the one of the same shard and consumer group
  *
@@ -21,8 +22,14 @@ const NOTHING = new Uint8Array(0)
 
 type Mutable<Items extends readonly unknown[]> = Array<Items[number]>
 
+type GivenBlock = StoreBatch['blocks'][number]
+
 interface ShardQueue {
   drop: boolean
+  /** The last ones of the snapshot: the store has the others. */
+  blocks: GivenBlock[]
+  /** Of a snapshot that is still to come. */
+  nextBlocks: GivenBlock[]
   snapshot: Uint8Array | undefined
   /** Behind the snapshot, if there is one. */
   deltas: Uint8Array[]
@@ -34,9 +41,10 @@ export class Unstored {
   /** Batches of an earlier toBatches() that were not stored, to be tried again. */
   static fromBatches (batches: readonly StoreBatch[]): Unstored {
     const unstored = new Unstored()
-    for (const { drops, deltas, snapshots, cursors } of batches) {
+    for (const { drops, deltas, blocks, snapshots, cursors } of batches) {
       for (const shard of drops) unstored.drop(shard)
       for (const { shard, delta } of deltas) unstored.delta(shard, delta)
+      for (const block of blocks) unstored.block(block)
       for (const { shard, snapshot } of snapshots) unstored.snapshot(shard, snapshot)
       for (const { shard, consumerGroup, cursor } of cursors) {
         unstored.cursor(shard, consumerGroup, cursor)
@@ -47,6 +55,8 @@ export class Unstored {
 
   readonly #shards = new Map<number, ShardQueue>()
   #bytes = 0
+  /** Whether a fold has handed something in. */
+  hasBlocks = false
 
   get bytes (): number {
     return this.#bytes
@@ -61,9 +71,19 @@ export class Unstored {
     this.#bytes += delta.length
   }
 
+  block (given: GivenBlock): void {
+    const { nextBlocks } = this.#queue(given.shard)
+    if (given.index === 0) this.#bytes -= sizeOfBlocks(nextBlocks.splice(0))
+    nextBlocks.push(given)
+    this.hasBlocks = true
+    this.#bytes += given.block.length
+  }
+
   snapshot (shard: number, snapshot: Uint8Array): void {
     const queue = this.#queue(shard)
     this.#bytes += snapshot.length - (queue.snapshot?.length ?? 0) - sizeOf(queue.deltas)
+    this.#bytes -= sizeOfBlocks(queue.blocks)
+    queue.blocks = queue.nextBlocks.splice(0)
     queue.snapshot = snapshot
     queue.deltas = []
   }
@@ -78,6 +98,7 @@ export class Unstored {
     const queue = this.#queue(shard)
     this.#bytes -= (queue.snapshot?.length ?? 0) + sizeOf(queue.deltas) +
       sizeOf(queue.cursors.values())
+    this.#bytes -= sizeOfBlocks(queue.blocks.splice(0)) + sizeOfBlocks(queue.nextBlocks.splice(0))
     queue.drop = true
     queue.snapshot = undefined
     queue.deltas = []
@@ -86,9 +107,11 @@ export class Unstored {
 
   /** Puts `later`, which came after all of this, behind it. `later` must not be used any more. */
   append (later: Unstored): void {
-    for (const [shard, { drop, snapshot, deltas, cursors }] of later.#shards) {
+    for (const [shard, { drop, blocks, snapshot, nextBlocks, deltas, cursors }] of later.#shards) {
       if (drop) this.drop(shard)
+      for (const block of blocks) this.block(block)
       if (snapshot !== undefined) this.snapshot(shard, snapshot)
+      for (const block of nextBlocks) this.block(block)
       for (const delta of deltas) this.delta(shard, delta)
       for (const [consumerGroup, cursor] of cursors) this.cursor(shard, consumerGroup, cursor)
     }
@@ -103,12 +126,13 @@ export class Unstored {
     const batches = new Batches(limits)
     const queues = [...this.#shards]
     for (const [shard, { drop }] of queues) if (drop) batches.last.drops.push(shard)
-    for (const [shard, { snapshot, deltas }] of queues) {
+    for (const [shard, { blocks, snapshot, deltas }] of queues) {
+      batches.addBlocks(blocks)
       if (snapshot !== undefined) batches.roomFor(snapshot).snapshots.push({ shard, snapshot })
       else batches.addDeltas(shard, deltas)
     }
-    const behind = queues.filter(([, { snapshot, deltas }]) =>
-      snapshot !== undefined && deltas.length > 0
+    const behind = queues.filter(([, { snapshot, deltas, nextBlocks }]) =>
+      snapshot !== undefined && deltas.length + nextBlocks.length > 0
     )
     if (behind.length > 0) batches.begin()
     for (const [shard, { deltas }] of behind) batches.addDeltas(shard, deltas)
@@ -117,6 +141,7 @@ export class Unstored {
         batches.roomFor(cursor).cursors.push({ shard, consumerGroup, cursor })
       }
     }
+    for (const [, { nextBlocks }] of queues) batches.addBlocks(nextBlocks)
     return batches.all
   }
 
@@ -125,7 +150,14 @@ export class Unstored {
     if (queue === undefined) {
       this.#shards.set(
         shard,
-        queue = { drop: false, snapshot: undefined, deltas: [], cursors: new Map() }
+        queue = {
+          drop: false,
+          blocks: [],
+          nextBlocks: [],
+          snapshot: undefined,
+          deltas: [],
+          cursors: new Map()
+        }
       )
     }
     return queue
@@ -147,7 +179,7 @@ class Batches {
   }
 
   begin (): MutableBatch {
-    this.last = { drops: [], deltas: [], snapshots: [], cursors: [] }
+    this.last = { drops: [], deltas: [], blocks: [], snapshots: [], cursors: [] }
     this.all.push(this.last)
     this.#bytes = 0
     this.#blobs = 0
@@ -161,6 +193,10 @@ class Batches {
   addDeltas (shard: number, deltas: readonly Uint8Array[]): void {
     this.#makeRoom(sizeOf(deltas), 0)
     for (const delta of deltas) this.#take(delta, 0).deltas.push({ shard, delta })
+  }
+
+  addBlocks (blocks: readonly GivenBlock[]): void {
+    for (const given of blocks) this.#take(given.block, 0).blocks.push(given)
   }
 
   /** The last batch, or a new one if this blob would make it too large. */
@@ -186,4 +222,8 @@ function sizeOf (blobs: Iterable<Uint8Array | null>): number {
   let bytes = 0
   for (const blob of blobs) bytes += blob?.length ?? 0
   return bytes
+}
+
+function sizeOfBlocks (blocks: readonly GivenBlock[]): number {
+  return sizeOf(blocks.map(({ block }) => block))
 }

@@ -9,7 +9,7 @@ import { encodeCursor, startOf } from '../../engine/cursor.js'
 import { encodeFloor, floorOf } from '../../engine/garbage/floor.js'
 import { limits } from '../../engine/limits.js'
 import { Entry } from '../../engine/record/entry.js'
-import { encodeSnapshot } from '../../engine/snapshot.js'
+import { foldWhole } from '../../engine/blocks/fold.js'
 import { intervals } from '../../engine/timing.js'
 import { enteredAs } from '../../engine/write/write.js'
 import { openNode } from '../../index.js'
@@ -74,15 +74,23 @@ test('a floor and a snapshot have the same bytes for ever', t => {
     new Entry('other', 900, 900, rowOf({ price: undefined }), false, 300, 1)]
   const shard = openShard(7)
   shard.write(put('k', 1000, { price: 2.5 }))
-  shard.flush()
+  shard.write(put('k', 1001, { stock: 3 }))
+  const { snapshot, blocks } = foldWhole(shard, { ...limits, maxBlockBytes: 64 })
   t.deepEqual({
     floor: hex(encodeFloor(floorOf(deletes))),
     stamped: hex(encodeFloor(floorOf([new Entry('k', 1000, 1001, NO_ROW, true, 7, 4)]))),
-    snapshot: hex(encodeSnapshot(shard))
+    snapshot: hex(snapshot),
+    blocks: blocks.map(hex)
   }, {
     floor: '0602ac0202070500e80703daf2b0a3e3e1d5038407e3b6aca8aca4c609e807eca48997ecd4f10a8407',
     stamped: '0301070500e80701e3b6aca8aca4c609e807e907',
-    snapshot: '050100000000e2010101057072696365e807010700010304016b000003f94100'
+    snapshot: '01030107020501000000000102e907ffffffffffffff0fffffffffffffff0f0100' +
+      '020700000701010103b6a490980d9df8bcbf02cdaff9b10a',
+    blocks: [
+      '0100e2010101057072696365e807010700010304016b000003f94100',
+      '0100e20101010573746f636be907010701010304016b00000103',
+      'bf50e0b000000000bf50e0b001000000'
+    ]
   })
 })
 

@@ -10,6 +10,11 @@ import { limits } from '../../engine/limits.js'
 import { isDeepStrictEqual } from 'node:util'
 import { encodeCbor } from '../../engine/bytes/cbor.js'
 import { fromYjsUpdate, toYjsUpdate } from '../../engine/log/yjs-update.js'
+import { decodeBlock } from '../../engine/blocks/block.js'
+import { foldWhole, type FoldedShard } from '../../engine/blocks/fold.js'
+import { decodeSnapshot, encodeSnapshot } from '../../engine/blocks/snapshot.js'
+import { decodeEntries } from '../../engine/log/update.js'
+import { openShard } from '../engine/shards.js'
 import { decodeCursor, encodeCursor } from '../../engine/cursor.js'
 import { CursorError, EnvelopeError, UpdateRefusedError } from '../../engine/errors.js'
 import { checksum32 } from '../../engine/base/hash.js'
@@ -81,7 +86,38 @@ function attempt<T> (
   return 'understood'
 }
 
+function drawFolded (random: SimRandom): FoldedShard {
+  const shard = openShard(1)
+  for (const update of drawUpdates(random, [3, 2])) shard.merge(update)
+  return foldWhole(shard, { ...limits, maxBlockBytes: 1024 })
+}
+
 export const decoders: readonly Decoder[] = [
+  {
+    name: 'a snapshot',
+    sample: random => drawFolded(random).snapshot,
+    take (bytes) {
+      const snapshot = decodeSnapshot(bytes, limits)
+      if (snapshot === null) return 'refused'
+      const again = decodeSnapshot(encodeSnapshot(snapshot), limits)
+      demand(isDeepStrictEqual(again, snapshot), 'it reads differently once written again')
+      return 'understood'
+    }
+  },
+  {
+    name: 'a block',
+    sample: random => drawFolded(random).blocks[0] as Uint8Array,
+    take (bytes) {
+      try {
+        decodeEntries(decodeBlock(bytes).update, limits, place => place % 2 === 1)
+        return 'understood'
+      } catch (error) {
+        const isRefusal = error instanceof RangeError || error instanceof UpdateRefusedError
+        demand(isRefusal, `it threw ${String(error)}`)
+        return 'refused'
+      }
+    }
+  },
   {
     name: 'an update of Yjs',
     mutations: foreignMutations,

@@ -63,6 +63,7 @@ function world () {
     await store.commit({
       drops: [],
       deltas: [{ shard: 3, delta: new Uint8Array([9, 9, 9]) }],
+      blocks: [],
       snapshots: [],
       cursors: []
     })

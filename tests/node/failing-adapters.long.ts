@@ -242,7 +242,7 @@ test('a network that never connects is given up in the time of the client', asyn
 })
 
 test('a store that fails as it is read, or gives what it must not, is named', async t => {
-  const row = { shard: 0, snapshot: null, deltas: [], cursors: [], damaged: 0 }
+  const row = { shard: 0, snapshot: null, blocks: [], deltas: [], cursors: [], damaged: 0 }
   const rows = (...given: unknown[]) => ({ shards: () => given })
   const onlyLikeBytes: unknown = Object.create(Uint8Array.prototype)
   const cases: Array<[parts: object, expected: object, message: RegExp]> = [

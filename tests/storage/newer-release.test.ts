@@ -82,6 +82,7 @@ test('a start that is refused tells of the damage that was set aside before', as
     damaged,
     deltas,
     snapshot: null,
+    blocks: [],
     cursors: []
   })
   const store = {

@@ -117,7 +117,7 @@ for (const [size, length, count, most] of [['large', 4000, 40, 9], ['tiny', 1, 4
     const deltas = a.deltas.map(([, delta]) => delta)
     const again = openShardSet(2, { shards: 1, groups: 1 })
     const merges = mock.method(Shard.prototype, 'merge').mock
-    const stored = { shard: 0, snapshot: null, deltas, cursors: [], damaged: 0 }
+    const stored = { shard: 0, snapshot: null, blocks: [], deltas, cursors: [], damaged: 0 }
     const merged = Array.from(again.shards.loading({ shards: () => [stored] }), () => {
       const calls = merges.callCount()
       merges.resetCalls()
@@ -137,6 +137,7 @@ test('the first shard is read, made and merged in three pieces, the next in one 
   const stored = a.deltas.map(([shard, delta]) => ({
     shard,
     snapshot: null,
+    blocks: [],
     deltas: [delta],
     cursors: [],
     damaged: 0
@@ -189,10 +190,9 @@ test('a shard whose log fails is stored anew once the log takes entries again', 
   const a = open(1)
   const shard = TOPOLOGY.shardOf('k0')
   const resident = a.shards.open(shard)
-  const encode = resident.encode.bind(resident)
-  resident.encode = () => {
+  const failing = mock.getter(resident, 'log', () => {
     throw new LogError('planned', undefined)
-  }
+  })
   a.put('k0', 1)
   a.shards.flush()
   for (let i = 0; !a.persister.wantsSnapshot(shard); i++) {
@@ -202,7 +202,7 @@ test('a shard whose log fails is stored anew once the log takes entries again', 
   a.put('k1', 1)
   t.notThrows(() => a.shards.flush())
   t.true(a.persister.wantsSnapshot(shard))
-  resident.encode = encode
+  failing.mock.restore()
   a.shards.flush()
   t.false(a.persister.wantsSnapshot(shard))
   await a.close()

@@ -35,6 +35,7 @@ function storeLike (store: Store, replaced: Partial<Store>): Store {
     getMeta: name => store.getMeta(name),
     setMeta: (name, value) => store.setMeta(name, value),
     shards: () => store.shards(),
+    readBlock: (shard, index) => store.readBlock(shard, index),
     commit: batch => store.commit(batch),
     close: () => store.close(),
     ...replaced
@@ -50,7 +51,7 @@ test('the store suite finds a store that applies drops last', async t => {
     storeLike(store, {
       commit: async ({ drops, ...batch }) => {
         await store.commit({ ...batch, drops: [] })
-        await store.commit({ deltas: [], snapshots: [], cursors: [], drops })
+        await store.commit({ deltas: [], blocks: [], snapshots: [], cursors: [], drops })
       }
     })
   )

@@ -12,7 +12,7 @@ interface Opened {
   readonly readers: Map<number, ShardSteps>
 }
 
-type ShardSteps = Iterator<StoredShard | null, unknown>
+type ShardSteps = Iterator<ShardPage['shards'][number] | null, void>
 
 const { port, replies } = workerData as ThreadData
 const stores = new Map<number, Opened>()
@@ -50,13 +50,15 @@ function serve (request: StoreRequest): unknown {
     case 'set':
       return store.setMeta(request.name, request.value)
     case 'read': {
-      const reader = readers.get(request.reader) ?? store.shards()[Symbol.iterator]()
+      const reader = readers.get(request.reader) ?? piecesOf(store, limits)
       readers.set(request.reader, reader)
       return pageOf(reader, limits)
     }
     case 'stop-reading':
       readers.get(request.reader)?.return?.()
       return readers.delete(request.reader)
+    case 'block':
+      return store.readBlock(request.shard, request.index)
     case 'commit':
       return store.commit(request.batch)
     case 'close':
@@ -67,6 +69,30 @@ function serve (request: StoreRequest): unknown {
   }
 }
 
+/** A message is copied in one turn of its receiver, so a large shard takes several. */
+function* piecesOf (store: Store, { maxCommitBlobs, maxCommitBytes }: Limits): ShardSteps {
+  for (const stored of store.shards()) {
+    if (stored === null) {
+      yield null
+      continue
+    }
+    let piece: Record<'blocks' | 'deltas', Uint8Array[]> = { blocks: [], deltas: [] }
+    let bytes = 0
+    for (const kind of ['blocks', 'deltas'] as const) {
+      for (const blob of stored[kind]) {
+        if (bytes >= maxCommitBytes || piece[kind].length >= maxCommitBlobs) {
+          yield { ...stored, ...piece, snapshot: null, cursors: [], isCut: true }
+          piece = { blocks: [], deltas: [] }
+          bytes = 0
+        }
+        piece[kind].push(blob)
+        bytes += blob.length
+      }
+    }
+    yield { ...stored, ...piece }
+  }
+}
+
 /** The shards up to the next null, and about as much as a commit has: a message costs 0.15 ms. */
 function pageOf (reader: ShardSteps, { maxCommitBlobs, maxCommitBytes }: Limits): ShardPage {
   const shards: StoredShard[] = []
@@ -74,10 +100,10 @@ function pageOf (reader: ShardSteps, { maxCommitBlobs, maxCommitBytes }: Limits)
     const step = reader.next()
     if (step.done === true) return { shards, isLast: true }
     if (step.value === null) break
-    const { snapshot, deltas, cursors } = step.value
+    const { snapshot, blocks, deltas, cursors } = step.value
     shards.push(step.value)
     blobs += 1 + deltas.length + cursors.length
-    bytes += deltas.reduce((sum, delta) => sum + delta.length, snapshot?.length ?? 0)
+    bytes += [...blocks, ...deltas].reduce((sum, blob) => sum + blob.length, snapshot?.length ?? 0)
   }
   return { shards, isLast: false }
 }

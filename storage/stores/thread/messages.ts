@@ -5,7 +5,7 @@
 import type { MessagePort } from 'node:worker_threads'
 import { errorCodeOf, messageOf } from '../../../engine/base/thrown.js'
 import { StoreError, type Changed } from '../../../engine/errors.js'
-import type { StoreBatch, StoredShard } from '../../store.js'
+import { bytesInBatch, type StoreBatch, type StoredShard } from '../../store.js'
 import type { SqliteStoreOptions } from '../sqlite-options.js'
 
 export type ThreadedStoreOptions = Omit<SqliteStoreOptions, 'pace'>
@@ -19,11 +19,18 @@ export type StoreRequest =
   /** Its value is the next ShardPage. */
   | { readonly type: 'read', readonly store: number, readonly reader: number }
   | { readonly type: 'stop-reading', readonly store: number, readonly reader: number }
+  | {
+    readonly type: 'block',
+    readonly store: number,
+    readonly shard: number,
+    readonly index: number
+  }
   | { readonly type: 'commit', readonly store: number, readonly batch: StoreBatch }
   | { readonly type: 'close', readonly store: number }
 
 export interface ShardPage {
-  readonly shards: readonly StoredShard[]
+  /** A large shard is cut into several, each with the next of its blocks and deltas. */
+  readonly shards: ReadonlyArray<StoredShard & { readonly isCut?: true }>
   readonly isLast: boolean
 }
 
@@ -73,11 +80,7 @@ export function errorOfFailure ({ message, changed, retryable, cause }: Failure)
  * and a message would copy all that lies around it.
  */
 export function packedBatch (given: StoreBatch): { batch: StoreBatch, buffer: ArrayBuffer } {
-  let bytes = 0
-  for (const { delta } of given.deltas) bytes += delta.length
-  for (const { snapshot } of given.snapshots) bytes += snapshot.length
-  for (const { cursor } of given.cursors) bytes += cursor?.length ?? 0
-  const all = new Uint8Array(bytes)
+  const all = new Uint8Array(bytesInBatch(given))
   let at = 0
   const put = (blob: Uint8Array): Uint8Array => {
     all.set(blob, at)
@@ -85,6 +88,7 @@ export function packedBatch (given: StoreBatch): { batch: StoreBatch, buffer: Ar
   }
   const batch: StoreBatch = {
     deltas: given.deltas.map(({ shard, delta }) => ({ shard, delta: put(delta) })),
+    blocks: given.blocks.map(row => ({ ...row, block: put(row.block) })),
     snapshots: given.snapshots.map(({ shard, snapshot }) => ({ shard, snapshot: put(snapshot) })),
     cursors: given.cursors.map(row => ({ ...row, cursor: row.cursor && put(row.cursor) })),
     drops: given.drops

@@ -2,7 +2,7 @@
  * A SQLite store whose file is open on the store thread, so that a slow disk does not keep the
  * event loop (SPEC S8). The file and its promises are those of sqlite-store.ts.
  *
- *   open, commit, close   wait for the thread while the event loop goes on.
+ *   open, commit, close   wait for the thread while the event loop goes on. So does readBlock.
  *   shards                gives null while the thread reads. It reads a page of shards at a time.
  *                         A damaged shard begins a page, so its damage is set aside only when the
  *                         caller asks for it.
@@ -61,6 +61,8 @@ export class ThreadedStore implements Store {
   *shards (): Iterable<StoredShard | null> {
     const thread = this.#thread
     const reading = { store: this.#id, reader: thread.nextId() }
+    const blocks: Uint8Array[] = []
+    const deltas: Uint8Array[] = []
     try {
       for (;;) {
         this.#assertOpen('read')
@@ -68,15 +70,23 @@ export class ThreadedStore implements Store {
         while (!thread.waitFor(call, READ_WAIT_MS)) yield null
         const { shards, isLast } = thread.resultNow(call) as ShardPage
         yield null // to receive a page is a step of its own
-        for (const shard of shards) {
+        for (const { isCut, ...piece } of shards) {
           this.#assertOpen('read')
-          yield shard
+          for (const block of piece.blocks) blocks.push(block)
+          for (const delta of piece.deltas) deltas.push(delta)
+          if (isCut !== true) yield { ...piece, blocks: blocks.splice(0), deltas: deltas.splice(0) }
         }
         if (isLast) return
       }
     } finally {
       if (this.#closing === undefined) thread.send({ type: 'stop-reading', ...reading })
     }
+  }
+
+  async readBlock (shard: number, index: number): Promise<Uint8Array | undefined> {
+    this.#assertOpen('read')
+    const call = this.#thread.send({ type: 'block', store: this.#id, shard, index })
+    return await this.#thread.result(call) as Uint8Array | undefined
   }
 
   async commit (given: StoreBatch): Promise<void> {

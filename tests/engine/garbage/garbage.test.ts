@@ -11,7 +11,8 @@ import { changesSince } from '../../../engine/changes.js'
 import { startOf, type Cursor } from '../../../engine/cursor.js'
 import { digestOf, join, meet, type StateVector } from '../../../engine/base/state-vector.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
-import { decodeSnapshot, encodeSnapshot } from '../../../engine/snapshot.js'
+import { foldWhole } from '../../../engine/blocks/fold.js'
+import { decodeSnapshot } from '../../../engine/blocks/snapshot.js'
 import { assertWhole, del, dump, openShard, openShardWithClock, put, replace,
   type TestShard } from '../shards.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
@@ -659,6 +660,6 @@ test('a shard that more lives wrote to than it may list is stored and read back 
     shard.retire(shard.known, new Set([1]))
   }
   t.is(shard.stateVector.size, 1)
-  const stored = decodeSnapshot(encodeSnapshot(shard), narrow)
+  const stored = decodeSnapshot(foldWhole(shard, narrow).snapshot, narrow)
   t.is(stored?.floor.below.size, 38)
 })

@@ -89,7 +89,10 @@ test('an adapter that is none is a TypeError that says what is missing', async t
     await t.throwsAsync(connect({ cluster: config.cluster }, { network }), wrong)
   }
   const stores: Array<[store: unknown, message: RegExp]> = [
-    [{}, /^openStore must return a Store: it has no getMeta, setMeta, shards, commit, close$/],
+    [{}, new RegExp(
+      '^openStore must return a Store: it has no ' +
+        'getMeta, setMeta, shards, readBlock, commit, close$'
+    )],
     [Promise.resolve(openMemoryStore()), /^openStore must return a Store, not a promise of one$/]
   ]
   for (const [store, message] of stores) {

@@ -14,7 +14,7 @@ const config = {
   timing: { joinWaitMs: 0, settleMs: 0 }
 }
 const rejecting = (): Promise<never> => Promise.reject(new Error('EIO'))
-const row = { shard: 0, snapshot: null, deltas: [], cursors: [], damaged: 0 }
+const row = { shard: 0, snapshot: null, blocks: [], deltas: [], cursors: [], damaged: 0 }
 const iterable = (next: () => unknown) => ({ [Symbol.iterator]: () => ({ next }) })
 
 test.serial('a store that answers with promises is refused (SPEC B4)', async t => {

@@ -20,6 +20,7 @@ for (let n = Number(after) + 1;; n++) {
   await store.commit({
     deltas: isSnapshot ? [] : shards.map(shard => ({ shard, delta: blob })),
     snapshots: isSnapshot ? shards.map(shard => ({ shard, snapshot: blob })) : [],
+    blocks: [],
     cursors: [],
     drops: []
   })

@@ -86,7 +86,7 @@ function editDeltas (
 ): void {
   const db = new Database(path)
   for (const row of db.prepare<[], CommitRow>('SELECT * FROM commits').all()) {
-    const deltas = [...placesIn(row.places)].map(({ from, length, ...place }) => ({
+    const deltas = placesIn(row.places).map(({ from, length, ...place }) => ({
       ...place,
       data: row.data.subarray(from, from + length)
     }))
@@ -123,7 +123,14 @@ async function createFilled (t: ExecutionContext): Promise<string> {
   return path
 }
 
-const SHARD_2 = { shard: 2, snapshot: null, deltas: [bytesOf(5)], cursors: [], damaged: 0 }
+const SHARD_2 = {
+  shard: 2,
+  snapshot: null,
+  blocks: [],
+  deltas: [bytesOf(5)],
+  cursors: [],
+  damaged: 0
+}
 const CURSORS_1 = [{ consumerGroup: 'etl', cursor: bytesOf(6) }]
 
 test('a damaged delta is set aside with those behind it; the shard goes on (SPEC S2)', async t => {
@@ -134,6 +141,7 @@ test('a damaged delta is set aside with those behind it; the shard goes on (SPEC
   t.deepEqual(readAll(store), [{
     shard: 1,
     snapshot: bytesOf(10),
+    blocks: [],
     deltas: [bytesOf(1), bytesOf(2)],
     cursors: CURSORS_1,
     damaged: 1
@@ -142,6 +150,7 @@ test('a damaged delta is set aside with those behind it; the shard goes on (SPEC
   t.deepEqual(readAll(store)[0], {
     shard: 1,
     snapshot: bytesOf(10),
+    blocks: [],
     deltas: [bytesOf(1), bytesOf(2), bytesOf(7)],
     cursors: CURSORS_1,
     damaged: 0
@@ -160,6 +169,7 @@ test('a damaged snapshot takes all deltas of its shard with it, and no cursor', 
   t.deepEqual(readAll(store), [{
     shard: 1,
     snapshot: null,
+    blocks: [],
     deltas: [],
     cursors: CURSORS_1,
     damaged: 1
@@ -167,6 +177,7 @@ test('a damaged snapshot takes all deltas of its shard with it, and no cursor', 
   t.deepEqual(readAll(store)[0], {
     shard: 1,
     snapshot: null,
+    blocks: [],
     deltas: [],
     cursors: CURSORS_1,
     damaged: 0
@@ -175,6 +186,37 @@ test('a damaged snapshot takes all deltas of its shard with it, and no cursor', 
   t.is(quarantined(path).length, 5)
 })
 
+for (
+  const [what, damage, kept] of [
+    ['a block that is damaged', "UPDATE blocks SET data = x'63' WHERE id = 2", 3],
+    ['a block that is gone', 'DELETE FROM blocks WHERE id = 2', 2],
+    ['a block whose id has rotted', 'UPDATE blocks SET id = -5 WHERE id = 2', 3],
+    ['a damaged list of blocks', "UPDATE snapshots SET data = x'63' WHERE shard = 1", 3]
+  ] as const
+) {
+  test(`${what} sets its shard aside, and no other (SPEC S2)`, async t => {
+    const path = createPath(t)
+    const foldOf = (shard: number) =>
+      batch({
+        blocks: [0, 1, 2].map(index => ({ shard, index, block: bytesOf(shard, index) })),
+        snapshots: [{ shard, snapshot: bytesOf(shard) }]
+      })
+    let store = openSqliteStore({ path, limits })
+    for (const shard of [1, 2]) await store.commit(foldOf(shard))
+    const whole = readAll(store)
+    await store.commit(batch({ deltas: [{ shard: 1, delta: bytesOf(7) }] }))
+    await store.close()
+    edit(path, damage)
+    store = openSqliteStore({ path, limits })
+    t.is(await store.readBlock(1, 1), undefined)
+    t.deepEqual(readAll(store), [{ ...whole[0], snapshot: null, blocks: [], damaged: 1 }, whole[1]])
+    await store.commit(foldOf(1))
+    t.deepEqual(readAll(store), whole)
+    await store.close()
+    t.is(quarantined(path).length, kept + 2)
+  })
+}
+
 test('a damaged cursor is left out alone', async t => {
   const path = await createFilled(t)
   edit(path, 'UPDATE cursors SET data = ?', bytesOf(99))
@@ -182,6 +224,7 @@ test('a damaged cursor is left out alone', async t => {
   t.deepEqual(readAll(store)[0], {
     shard: 1,
     snapshot: bytesOf(10),
+    blocks: [],
     deltas: [1, 2, 3, 4].map(n => bytesOf(n)),
     cursors: [],
     damaged: 1
@@ -217,6 +260,7 @@ test('a byte that flips in the file itself is found', async t => {
   t.deepEqual(readAll(again), [{
     shard: 1,
     snapshot: null,
+    blocks: [],
     deltas: [bytesOf(1)],
     cursors: [],
     damaged: 1
@@ -275,6 +319,7 @@ test('a damaged place costs its delta alone, whichever byte of it rots (SPEC S2)
     t.deepEqual(readAll(store)[0], {
       shard: 1,
       snapshot: bytesOf(10),
+      blocks: [],
       deltas: [bytesOf(1), bytesOf(2), bytesOf(7)],
       cursors: CURSORS_1,
       damaged: 0
@@ -350,7 +395,7 @@ test('a file from a newer version is refused and left as it is', async t => {
   db.close()
   t.throws(() => openSqliteStore({ path, limits }), {
     instanceOf: StoreError,
-    message: /schema version 7.*reads 4/
+    message: /schema version 7.*reads 5/
   })
   const after = new Database(path)
   t.is(after.pragma('user_version', { simple: true }), 7)
@@ -455,7 +500,14 @@ test('a full disk fails the whole batch, keeps what was there, and takes smaller
     snapshots: [{ shard: 3, snapshot: new Uint8Array(2 * 1024 * 1024) }]
   })
   await t.throwsAsync(store.commit(tooMuch), { instanceOf: StoreError, message: /no space left/ })
-  const intact = [{ shard: 1, snapshot: null, deltas: [bytesOf(1)], cursors: [], damaged: 0 }]
+  const intact = [{
+    shard: 1,
+    snapshot: null,
+    blocks: [],
+    deltas: [bytesOf(1)],
+    cursors: [],
+    damaged: 0
+  }]
   t.deepEqual(readAll(store), intact)
   await store.commit(batch({ deltas: [{ shard: 4, delta: bytesOf(4) }] }))
   await store.close()
@@ -463,6 +515,7 @@ test('a full disk fails the whole batch, keeps what was there, and takes smaller
   t.deepEqual(readAll(again), [...intact, {
     shard: 4,
     snapshot: null,
+    blocks: [],
     deltas: [bytesOf(4)],
     cursors: [],
     damaged: 0

@@ -72,6 +72,9 @@ class TestStore implements Store {
   shards () {
     return this.#memory.shards()
   }
+  readBlock (shard: number, index: number) {
+    return this.#memory.readBlock(shard, index)
+  }
   close () {
     return this.#memory.close()
   }
@@ -245,6 +248,7 @@ test('a snapshot replaces the queued deltas of its shard, and later ones are kep
   t.deepEqual(readAll(store)[0], {
     shard: 1,
     snapshot: bytesOf(11),
+    blocks: [],
     deltas: [bytesOf(3)],
     cursors: [{ consumerGroup: 'etl', cursor: bytesOf(4) }],
     damaged: 0
@@ -284,6 +288,7 @@ test('a drop forgets what is queued and stored, and its batch can begin anew', a
   t.deepEqual(readAll(store), [{
     shard: 1,
     snapshot: null,
+    blocks: [],
     deltas: [bytesOf(3)],
     cursors: [],
     damaged: 0
@@ -514,7 +519,8 @@ test('a shard wants a snapshot when it has too many deltas, counting those found
   const deltas = Array.from({ length: limits.maxStoredDeltas - 1 }, () => bytesOf(1))
   persister.restored({
     shard: 3,
-    snapshot: new Uint8Array(1_000_000),
+    snapshot: new Uint8Array(100_000),
+    blocks: [],
     deltas,
     cursors: [],
     damaged: 0
@@ -524,6 +530,21 @@ test('a shard wants a snapshot when it has too many deltas, counting those found
   t.true(persister.wantsSnapshot(3))
   persister.snapshot(3, bytesOf(1))
   t.false(persister.wantsSnapshot(3))
+})
+
+test('a large shard may have a delta for each 256 bytes of its blocks (SPEC S3)', t => {
+  const { persister } = create()
+  persister.block(3, 0, new Uint8Array(256_000))
+  persister.snapshot(3, bytesOf(1))
+  let deltas = 0
+  for (; !persister.wantsSnapshot(3); deltas++) persister.delta(3, bytesOf(1))
+  t.is(deltas, 1000)
+})
+
+test('a fold that waits for the store does not wait for the interval too', t => {
+  const { persister, timers } = create()
+  persister.block(3, 0, new Uint8Array(limits.maxFoldAheadBytes))
+  t.deepEqual(timers.pendingDelaysMs, [0])
 })
 
 test('closing stores what is queued, leaves the store open and takes nothing more', async t => {

@@ -2,10 +2,10 @@
  * Reads the rows of commits out of a SQLite file. Places in them that are damaged are set aside and
  * taken out of the file: a number that rotted would pass for one that a shard has come to.
  */
-import { isBytes } from '../../engine/checks/plain.js'
-import type { Limits } from '../../engine/limits.js'
-import { countPlaces, wholePlaces, type CommitRow } from './commit-row.js'
-import type { SqliteFile } from './sqlite-file.js'
+import { isBytes } from '../../../engine/checks/plain.js'
+import type { Limits } from '../../../engine/limits.js'
+import { countPlaces, wholePlaces, type CommitRow } from '../commit-row.js'
+import type { SqliteFile } from '../sqlite-file.js'
 
 const NOTHING = new Uint8Array(0)
 

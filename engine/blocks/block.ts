@@ -1,0 +1,86 @@
+/**
+ * A block: a stretch of a shard's log that can be decoded by itself.
+ *
+ *   block   places, update
+ *
+ * `places` counts from 0 which of its entries are not alone in their records. For all others a
+ * poll needs no further block. Blocks are merged all or none: an entry may stand as superseded in
+ * one, because of an entry in another.
+ *
+ *   invariants   a block has at most limits.maxBlockBytes, or a single entry
+ */
+import type { StateVector } from '../base/state-vector.js'
+import { ByteReader } from '../bytes/byte-reader.js'
+import { ByteWriter, MOST_BYTES_PER_UNIT } from '../bytes/byte-writer.js'
+import type { Limits } from '../limits.js'
+import type { ShardLog } from '../log/log.js'
+import { runsOf, type Run } from '../log/run.js'
+import { encodeUpdate } from '../log/update.js'
+import { encodeEntry } from '../record/entry-bytes.js'
+import type { Entry } from '../record/entry.js'
+import type { Shape } from '../row/shape.js'
+
+/** The most that the numbers of an entry take, with its place and two runs; or of a section. */
+const HEAD_BYTES = 44
+/** The most that an extra without claims takes. */
+const EXTRA_BYTES = 24
+
+export interface Block {
+  readonly notAlone: readonly number[]
+  readonly update: Uint8Array
+}
+
+/** The runs of the next block: from `from` on, in dot order, and not beyond `until`. */
+export function cutBlock (
+  log: ShardLog,
+  from: StateVector,
+  until: StateVector,
+  { maxBlockBytes }: Limits
+): Run[] {
+  const runs: Run[] = []
+  const shapes = new Set<Shape>()
+  let room = maxBlockBytes - HEAD_BYTES
+  const open = [...until].filter(([incarnation, end]) => (from.get(incarnation) ?? 0) < end)
+  for (const [incarnation, last] of open.sort(([a], [b]) => b - a)) {
+    room -= HEAD_BYTES
+    if (room < 0 && runs.length > 0) break
+    const start = from.get(incarnation) ?? 0
+    const live: Entry[] = []
+    let end = last
+    log.eachLive(incarnation, start, entry => {
+      if (entry.clock >= last) return false
+      room -= mostBytesOf(entry, shapes)
+      const fits = room >= 0 || runs.length + live.length === 0
+      if (fits) live.push(entry)
+      else end = entry.clock
+      return fits
+    })
+    for (const run of runsOf(incarnation, start, end, live)) runs.push(run)
+  }
+  return runs
+}
+
+/** @param shapes those of the block so far; it is given that of the entry */
+function mostBytesOf (entry: Entry, shapes: Set<Shape>): number {
+  if (entry.hasClaims) return HEAD_BYTES + encodeEntry(entry).length
+  const { key, bytes, shape, extra } = entry
+  const size = HEAD_BYTES + key.length * MOST_BYTES_PER_UNIT + bytes.length +
+    (extra === null ? 0 : EXTRA_BYTES)
+  if (shapes.has(shape)) return size
+  shapes.add(shape)
+  return size + shape.nameBytes
+}
+
+export function encodeBlock (runs: readonly Run[], notAlone: readonly number[]): Uint8Array {
+  const writer = ByteWriter.begin()
+  writer.list(notAlone, place => writer.count(place))
+  writer.bare(encodeUpdate(runs))
+  return writer.end()
+}
+
+/** The update is checked where it is decoded. @throws RangeError when the bytes end too early */
+export function decodeBlock (bytes: Uint8Array): Block {
+  const reader = new ByteReader(bytes)
+  const notAlone = reader.list(() => reader.count())
+  return { notAlone, update: bytes.subarray(bytes.length - reader.left) }
+}

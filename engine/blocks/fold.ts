@@ -1,0 +1,142 @@
+/**
+ * A fold makes the blocks and the snapshot of a shard, a block at a time, while the shard goes on
+ * taking writes and updates (SPEC S9, ADR 32).
+ *
+ *   indexed blocks -----------> key pages -----------> late blocks -----------> snapshot
+ *   the log as far as it went   of the indexed blocks,  what was logged since,
+ *   when the fold began         if these are several    until nothing is left
+ *
+ * A block may have an entry that is superseded later. The entry that supersedes it is in a late
+ * block then, so the blocks together merge to the shard as it is at the last step.
+ *
+ *   invariants   between two steps the shard collects no tombstone, retires no incarnation and is
+ *                not reset: an earlier block may have what the tombstone hides
+ */
+import { checksum32 } from '../base/hash.js'
+import { covers, type StateVector } from '../base/state-vector.js'
+import { isMute } from '../garbage/garbage.js'
+import type { Limits } from '../limits.js'
+import { entriesIn, type Run } from '../log/run.js'
+import type { Entry } from '../record/entry.js'
+import { entriesOf } from '../record/record.js'
+import type { Shard } from '../shard.js'
+import { cutBlock, encodeBlock } from './block.js'
+import { noFacts, noteEntry, noteTombstone } from './facts.js'
+import { KeyPages } from './key-pages.js'
+import { encodeSnapshot, type BlockStart } from './snapshot.js'
+
+export interface FoldStep {
+  /** Of the block, from 0. */
+  readonly index: number
+  readonly block: Uint8Array
+  /** With the last block. It has every delta that the shard has emitted or merged so far. */
+  readonly snapshot: Uint8Array | null
+}
+
+export class Fold {
+  readonly #shard: Shard
+  readonly #limits: Limits
+  /** Where the indexed blocks end. */
+  readonly #began: StateVector
+  readonly #written = new Map<number, number>()
+  readonly #facts = noFacts()
+  readonly #directory: BlockStart[] = []
+  readonly #checksums: number[] = []
+  #keys: KeyPages | undefined
+  #indexedEntries = 0
+  #pagesMade = 0
+
+  /** @throws LogError */
+  constructor (shard: Shard, limits: Limits) {
+    this.#shard = shard
+    this.#limits = limits
+    this.#began = new Map(shard.stateVector)
+  }
+
+  /** Not to be called after the last one. @throws LogError: the step can be tried again */
+  step (): FoldStep {
+    const { stateVector } = this.#shard.log
+    const block = this.#directory.length === 0 || !covers(this.#written, this.#began)
+      ? this.#indexedBlock()
+      : this.#keyPage() ?? this.#lateBlock(stateVector)
+    const index = this.#checksums.push(checksum32(block)) - 1
+    const isLast = this.#pagesMade === (this.#keys?.length ?? 0) &&
+      covers(this.#written, stateVector)
+    return { index, block, snapshot: isLast ? this.#snapshot() : null }
+  }
+
+  #indexedBlock (): Uint8Array {
+    const { runs, entries } = this.#cut(this.#began)
+    const { incarnation = 0, clock = 0 } = runs[0] ?? {}
+    this.#directory.push({ incarnation, clock, entriesBefore: this.#indexedEntries })
+    if (!covers(this.#written, this.#began)) {
+      this.#keys ??= new KeyPages(this.#shard.liveEntries, this.#limits)
+    }
+    const notAlone: number[] = []
+    entries.forEach((entry, place) => {
+      this.#keys?.add(entry.key, this.#indexedEntries + place)
+      if (!this.#isAlone(entry)) notAlone.push(place)
+    })
+    this.#indexedEntries += entries.length
+    return encodeBlock(runs, notAlone)
+  }
+
+  #keyPage (): Uint8Array | undefined {
+    const keys = this.#keys
+    return keys !== undefined && this.#pagesMade < keys.length
+      ? keys.encode(this.#pagesMade++)
+      : undefined
+  }
+
+  #lateBlock (until: StateVector): Uint8Array {
+    const { runs, entries } = this.#cut(until)
+    // An entry of an earlier block may have lost its last value to these, and be a tombstone now.
+    for (const key of new Set(entries.filter(each => !this.#isAlone(each)).map(each => each.key))) {
+      for (const entry of entriesOf(this.#shard.index.get(key))) {
+        if (isMute(entry)) noteTombstone(this.#facts, entry)
+      }
+    }
+    return encodeBlock(runs, [])
+  }
+
+  #cut (until: StateVector): { readonly runs: Run[], readonly entries: Entry[] } {
+    const runs = cutBlock(this.#shard.log, this.#written, until, this.#limits)
+    for (const run of runs) this.#written.set(run.incarnation, run.clock + run.length)
+    const entries = entriesIn(runs)
+    for (const entry of entries) noteEntry(this.#facts, entry, this.#limits)
+    return { runs, entries }
+  }
+
+  #isAlone (entry: Entry): boolean {
+    const { index, liveEntries } = this.#shard
+    return liveEntries === index.size || (entry.next === null && index.get(entry.key) === entry)
+  }
+
+  #snapshot (): Uint8Array {
+    const { stateVector, floor, index, liveEntries } = this.#shard
+    return encodeSnapshot({
+      stateVector,
+      floor,
+      facts: { ...this.#facts, keys: index.size, liveEntries },
+      directory: this.#directory,
+      keyPages: this.#pagesMade,
+      checksums: this.#checksums
+    })
+  }
+}
+
+export interface FoldedShard {
+  readonly snapshot: Uint8Array
+  readonly blocks: readonly Uint8Array[]
+}
+
+/** All steps at once. @throws LogError */
+export function foldWhole (shard: Shard, limits: Limits): FoldedShard {
+  const fold = new Fold(shard, limits)
+  const blocks: Uint8Array[] = []
+  for (;;) {
+    const { block, snapshot } = fold.step()
+    blocks.push(block)
+    if (snapshot !== null) return { snapshot, blocks }
+  }
+}

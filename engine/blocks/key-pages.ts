@@ -1,0 +1,56 @@
+/**
+ * Key pages: a hash table on disk, from a key to its entries in the indexed blocks of a snapshot.
+ *
+ *   page   (hash of the key, number of the entry), ...       4 bytes each, the low byte first
+ *
+ * The hash also chooses the page, so that one page has all entries of a record. A page is not
+ * sorted: to look through it takes less time than to read it. Two keys may have one hash.
+ */
+import { hash32 } from '../base/hash.js'
+import type { Limits } from '../limits.js'
+
+/** Not that of routing: the keys of one shard have much of that hash in common. */
+const SEED = 0x6b657973
+const PAIR_BYTES = 8
+
+export class KeyPages {
+  /** Hashes and numbers in turn. With a sign, V8 keeps a hash in the array itself. */
+  readonly #pages: number[][]
+
+  /** @param entries how many will be added, at most. A page gets about a quarter of a block */
+  constructor (entries: number, { maxBlockBytes }: Limits) {
+    const length = Math.max(1, Math.ceil(entries * PAIR_BYTES * 4 / maxBlockBytes))
+    this.#pages = Array.from({ length }, () => [])
+  }
+
+  get length (): number {
+    return this.#pages.length
+  }
+
+  add (key: string, entry: number): void {
+    const hash = hash32(key, SEED)
+    this.#pages[hash % this.#pages.length]?.push(hash | 0, entry)
+  }
+
+  encode (page: number): Uint8Array {
+    const numbers = this.#pages[page] ?? []
+    const view = new DataView(new ArrayBuffer(numbers.length * 4))
+    numbers.forEach((number, i) => view.setInt32(i * 4, number, true))
+    return new Uint8Array(view.buffer)
+  }
+}
+
+export function pageOfKey (key: string, pages: number): number {
+  return hash32(key, SEED) % pages
+}
+
+/** The numbers of the entries that may be those of the key, ascending. */
+export function entriesInPage (page: Uint8Array, key: string): number[] {
+  const hash = hash32(key, SEED)
+  const view = new DataView(page.buffer, page.byteOffset, page.length)
+  const found: number[] = []
+  for (let at = 0; at + PAIR_BYTES <= page.length; at += PAIR_BYTES) {
+    if (view.getUint32(at, true) === hash) found.push(view.getUint32(at + 4, true))
+  }
+  return found
+}

@@ -1,0 +1,123 @@
+/**
+ * The shards that are to be stored anew. They are folded one after the other, some blocks with each
+ * flush (engine/blocks/fold.ts).
+ *
+ *   wanted --its turn--> under way --the last block--> stored
+ *
+ * A fold goes as fast as the store takes its blocks. It also has to overtake the writers of its
+ * shard, while the deltas of the shards behind it pile up. So each byte of a delta makes two bytes
+ * of blocks due, and these do not wait for the store.
+ *
+ * A shard becomes cold only with nothing to fold, so shards that are not in memory are passed over.
+ */
+import { Fold, foldWhole } from '../engine/blocks/fold.js'
+import type { Limits } from '../engine/limits.js'
+import type { Shard } from '../engine/shard.js'
+import { unlessLogFails } from '../engine/write/flushing.js'
+import { onlyIfResident } from './residency/residency.js'
+import type { ShardTable } from './residency/shard-table.js'
+import type { Persister } from './write-behind/persister.js'
+
+/** With 2, the late blocks of a snapshot are at most about as large as its others. */
+const DUE_PER_DELTA_BYTE = 2
+/** Of the bytes that are due, a flush makes this share however late it is: they cannot pile up. */
+const LEAST_SHARE = 0.25
+
+export interface FoldsOptions {
+  readonly table: ShardTable
+  readonly persister: Persister
+  readonly limits: Limits
+  /** There is something to do: flush within the flush interval. */
+  readonly onPending: () => void
+}
+
+export class Folds {
+  readonly #options: FoldsOptions
+  /** In the order in which they came; with its fold, where that is under way. */
+  readonly #wanted = new Map<number, Fold | undefined>()
+  #dueBytes = 0
+
+  constructor (options: FoldsOptions) {
+    this.#options = options
+  }
+
+  get isIdle (): boolean {
+    return this.#wanted.size === 0
+  }
+
+  /** Until its fold ends, the shard must not collect tombstones or retire incarnations. */
+  isUnderWay (shard: number): boolean {
+    return this.#wanted.get(shard) !== undefined
+  }
+
+  /** The shard is to be stored anew. Asks for a flush: on a node that only merges no write does. */
+  soon (shard: number): void {
+    if (this.#wanted.has(shard)) return
+    this.#wanted.set(shard, undefined)
+    this.#options.onPending()
+  }
+
+  /** The shard's stored deltas have grown by so many bytes, perhaps beyond its snapshot. */
+  grown (shard: number, bytes: number): void {
+    this.#dueBytes = this.isIdle ? 0 : this.#dueBytes + bytes * DUE_PER_DELTA_BYTE
+    if (this.#options.persister.wantsSnapshot(shard)) this.soon(shard)
+  }
+
+  /** Folds a whole shard at once: its next delta would not continue what is stored. */
+  now (found: Shard): void {
+    const { persister, limits } = this.#options
+    const { shard } = found
+    this.#wanted.set(shard, undefined) // should the log fail, it stays wanted
+    const { snapshot, blocks } = foldWhole(found, limits)
+    blocks.forEach((block, index) => persister.block(shard, index, block))
+    persister.snapshot(shard, snapshot)
+    this.forget(shard)
+  }
+
+  /**
+   * @param isOver asked after each block
+   * @returns false when blocks are due that there was no time for
+   */
+  work (isOver: () => boolean): boolean {
+    const { persister, limits } = this.#options
+    const leastBytes = this.#dueBytes * LEAST_SHARE
+    let shards = 0
+    let madeBytes = 0
+    for (const shard of this.#wanted.keys()) {
+      if (shards++ >= limits.maxSnapshotsPerFlush) break
+      let isLogging = true
+      while (isLogging && this.#wanted.has(shard)) {
+        if (madeBytes > leastBytes && isOver()) return this.#dueBytes === 0
+        const hasRoom = persister.takesBlocks && madeBytes < limits.maxCommitBytes
+        if (this.#dueBytes === 0 && !hasRoom) return true
+        isLogging = unlessLogFails(() => madeBytes += this.#step(shard))
+      }
+    }
+    this.#dueBytes = 0
+    return true
+  }
+
+  /** @returns the bytes of the block. @throws LogError */
+  #step (shard: number): number {
+    const { table, persister, limits } = this.#options
+    const found = onlyIfResident(table.at(shard))
+    if (found === undefined) {
+      this.forget(shard)
+      return 0
+    }
+    const fold = this.#wanted.get(shard) ?? new Fold(found, limits)
+    this.#wanted.set(shard, fold)
+    const { index, block, snapshot } = fold.step()
+    persister.block(shard, index, block)
+    this.#dueBytes = Math.max(0, this.#dueBytes - block.length)
+    if (snapshot !== null) {
+      persister.snapshot(shard, snapshot)
+      this.forget(shard)
+    }
+    return block.length
+  }
+
+  forget (shard: number): void {
+    this.#wanted.delete(shard)
+  }
+}

@@ -1,0 +1,117 @@
+/**
+ * Which rows of the table `blocks` belong to which shard. Rows are appended, and only the row of a
+ * snapshot says whose they are: an index by shard would cost a page more with each fold.
+ *
+ *   given --a snapshot takes it--> current --the next snapshot, a drop--> dead --> deleted
+ *     +--its index is given again, a drop, the store is closed------------^
+ *
+ *   invariants   nothing changes here before the transaction is in the file
+ */
+import { ByteReader } from '../../../engine/bytes/byte-reader.js'
+import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
+import type { StoreBatch } from '../../store.js'
+
+/** Ids of rows, by the index of the block. */
+export interface ShardBlockIds {
+  readonly current: readonly number[]
+  readonly given: readonly number[]
+}
+
+/** All that one batch changes. */
+export interface BlockPlan {
+  /** Of the blocks of the batch, in their order. */
+  readonly ids: readonly number[]
+  readonly shards: ReadonlyMap<number, ShardBlockIds>
+  readonly dying: readonly number[]
+}
+
+const NO_IDS: ShardBlockIds = { current: [], given: [] }
+
+export class BlockLists {
+  /** Given blocks for which the file had no room, by id: those of unfinished folds at most. */
+  readonly held = new Map<number, Uint8Array>()
+  readonly #shards = new Map<number, ShardBlockIds>()
+  readonly #dead = new Set<number>()
+  /** Only snapshots raise it at the start: the id of another row may have rotted. */
+  #lastId = 0
+
+  /** A row is in the file. It is dead unless `named` says otherwise, later. */
+  found (id: number): void {
+    this.#dead.add(id)
+  }
+
+  /** A snapshot in the file has these rows. */
+  named (shard: number, ids: readonly number[]): void {
+    this.#shards.set(shard, { current: ids, given: ids })
+    for (const id of ids) {
+      this.#dead.delete(id)
+      this.#lastId = Math.max(this.#lastId, id)
+    }
+  }
+
+  currentOf (shard: number): readonly number[] {
+    return this.#shards.get(shard)?.current ?? []
+  }
+
+  plan ({ drops, blocks, snapshots }: Omit<StoreBatch, 'deltas' | 'cursors'>): BlockPlan {
+    const shards = new Map(drops.map(shard => [shard, NO_IDS]))
+    const of = (shard: number) => shards.get(shard) ?? this.#shards.get(shard) ?? NO_IDS
+    let id = this.#lastId
+    const ids = blocks.map(({ shard, index }) => {
+      do id++
+      while (this.#dead.has(id))
+      const { current, given } = of(shard)
+      shards.set(shard, { current, given: given.slice(0, index).concat(id) })
+      return id
+    })
+    for (const { shard } of snapshots) shards.set(shard, { ...of(shard), current: of(shard).given })
+    const dying = new Set(ids)
+    for (const [shard, { current, given }] of shards) {
+      const before = this.#shards.get(shard) ?? NO_IDS
+      // An id never changes its index.
+      for (const list of [before.current, before.given]) {
+        list.forEach((each, i) => current[i] === each || given[i] === each || dying.add(each))
+      }
+      for (const each of given) dying.delete(each)
+    }
+    return { ids, shards, dying: [...dying] }
+  }
+
+  /** The given blocks that no snapshot has once a plan is done. */
+  *waitingWith ({ shards }: BlockPlan): Generator<[shard: number, id: number], void, undefined> {
+    for (const [shard, { current, given }] of new Map([...this.#shards, ...shards])) {
+      for (const [index, id] of given.entries()) if (current[index] !== id) yield [shard, id]
+    }
+  }
+
+  /** The rows that may be deleted in the transaction of a plan, the oldest first. */
+  *deadWith ({ dying }: BlockPlan): Generator<number, void, undefined> {
+    yield* this.#dead
+    yield* dying
+  }
+
+  done ({ ids, shards, dying }: BlockPlan, deleted: readonly number[]): void {
+    for (const [shard, lists] of shards) {
+      if (lists === NO_IDS) this.#shards.delete(shard)
+      else this.#shards.set(shard, lists)
+    }
+    for (const id of dying) if (!this.held.delete(id)) this.#dead.add(id)
+    for (const id of deleted) this.#dead.delete(id)
+    this.#lastId = ids.at(-1) ?? this.#lastId
+  }
+}
+
+/** The data of a snapshot's row: the ids of its blocks, then the snapshot. */
+export function withIds (ids: readonly number[], snapshot: Uint8Array): Uint8Array {
+  const writer = ByteWriter.begin()
+  writer.list(ids, id => writer.count(id))
+  writer.bare(snapshot)
+  return writer.end()
+}
+
+/** @param data whose checksum holds */
+export function splitIds (data: Uint8Array): { ids: number[], snapshot: Uint8Array } {
+  const reader = new ByteReader(data)
+  const ids = reader.list(() => reader.count())
+  return { ids, snapshot: new Uint8Array(data.subarray(data.length - reader.left)) }
+}

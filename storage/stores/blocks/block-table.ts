@@ -1,0 +1,90 @@
+/** The table `blocks` of a SQLite store: its rows are read, appended and deleted here. */
+import { isBytes } from '../../../engine/checks/plain.js'
+import type { StoreBatch } from '../../store.js'
+import type { FoldedRow, Statements } from '../sqlite-file.js'
+import { ROWS_PER_STEP } from '../sqlite-statements.js'
+import { blockChecksum, bytesOf, snapshotChecksum } from '../stored-blobs.js'
+import { BlockLists, splitIds, type BlockPlan } from './block-lists.js'
+
+/** A row that is deleted counts for this at least: it may lie on a page of its own. */
+const LEAST_ROW_BYTES = 2048
+
+/** Reads which rows there are, and whose; null between the steps. */
+export function* readBlockLists (
+  sql: Statements,
+  folded: readonly FoldedRow[]
+): Generator<null, BlockLists, undefined> {
+  const lists = new BlockLists()
+  let rows = 0
+  for (const id of sql.blockIds.iterate()) {
+    lists.found(id)
+    if (++rows % (ROWS_PER_STEP * ROWS_PER_STEP) === 0) yield null // mendOrder has read the pages
+  }
+  for (const { shard, folded: upTo } of folded) {
+    const { data, checksum } = sql.snapshot.get(shard) ?? {}
+    if (isBytes(data) && checksum === snapshotChecksum(data, shard, upTo)) {
+      lists.named(shard, splitIds(data).ids)
+    }
+    if (++rows % (ROWS_PER_STEP * ROWS_PER_STEP) === 0) yield null
+  }
+  return lists
+}
+
+/** Undefined when the row is missing or damaged. */
+export function readBlockRow (sql: Statements, shard: number, id: number): Uint8Array | undefined {
+  const { data, checksum } = sql.block.get(id) ?? {}
+  return isBytes(data) && checksum === blockChecksum(data, shard, id) ? bytesOf(data) : undefined
+}
+
+/**
+ * The part of a transaction that deletes and appends blocks.
+ * @param freeBytes how much of the dead rows to delete. With Infinity the file is full: blocks that
+ *   wait for their snapshot leave it for the memory, so that they take the room of nothing else
+ * @returns a function to call once the transaction is in the file
+ */
+export function writeBlocks (
+  { sql, lists }: { readonly sql: Statements, readonly lists: BlockLists },
+  batch: StoreBatch,
+  plan: BlockPlan,
+  freeBytes: number
+): () => void {
+  const deleted = dropDead(sql, lists.deadWith(plan), freeBytes)
+  const fresh = new Map(
+    batch.blocks.map(({ shard, block }, i) => [plan.ids[i] as number, { shard, block }])
+  )
+  for (const id of plan.dying) fresh.delete(id)
+  for (const { shard } of batch.snapshots) {
+    for (const id of plan.shards.get(shard)?.current ?? []) {
+      const block = lists.held.get(id)
+      if (block !== undefined) fresh.set(id, { shard, block })
+    }
+  }
+  const held = new Map<number, Uint8Array>()
+  for (const [shard, id] of freeBytes === Infinity ? lists.waitingWith(plan) : []) {
+    const block = fresh.get(id)?.block ?? readBlockRow(sql, shard, id)
+    if (block === undefined) continue
+    held.set(id, new Uint8Array(block))
+    if (!fresh.delete(id)) sql.dropBlock.run(id)
+  }
+  for (const [id, { shard, block }] of fresh) {
+    sql.putBlock.run(id, shard, blockChecksum(block, shard, id), block)
+  }
+  return () => {
+    for (const id of fresh.keys()) lists.held.delete(id)
+    for (const [id, block] of held) lists.held.set(id, block)
+    lists.done(plan, deleted)
+  }
+}
+
+/** Deletes rows until so many bytes are free. @returns their ids */
+function dropDead (sql: Statements, dead: Iterable<number>, bytes: number): number[] {
+  const deleted: number[] = []
+  let left = bytes
+  for (const id of dead) {
+    if (left <= 0) break
+    left -= Math.max(LEAST_ROW_BYTES, sql.blockBytes.get(id) ?? 0)
+    sql.dropBlock.run(id)
+    deleted.push(id)
+  }
+  return deleted
+}

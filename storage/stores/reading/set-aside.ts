@@ -1,0 +1,50 @@
+/**
+ * Sets aside the damaged blobs of a shard, and the deltas behind them: left in place, these would
+ * pass for a continuation of the intact ones. Those before them are stored again, renumbered.
+ */
+import { putSnapshot, type FileContents } from '../sqlite-contents.js'
+import type { DeltaRow, Inspection } from '../stored-blobs.js'
+
+export function setAside (
+  contents: FileContents,
+  { stored, snapshotLost, deltasKept, consumerGroupsLost }: Inspection,
+  deltas: readonly DeltaRow[]
+): void {
+  const { db, sql, live, lists, limits } = contents
+  const { shard, snapshot } = stored
+  const isWhole = !snapshotLost && deltasKept === deltas.length
+  const kept = isWhole || snapshotLost ? [] : stored.deltas.map(delta => ({ shard, delta }))
+  const row = kept.length === 0 ? undefined : live.next(kept, [shard])
+  const blocks = snapshotLost ? blocksOf(contents, shard) : []
+  const plan = lists.plan({ drops: snapshotLost ? [shard] : [], blocks: [], snapshots: [] })
+  const free = new Set(blocks.length === 0 ? [] : lists.deadWith(plan))
+  const moved = blocks.filter(id => free.has(id)) // the number of a shard may have rotted
+  let folded = 0
+  db.transaction(() => {
+    if (snapshotLost) sql.keepSnapshot.run(shard)
+    for (const id of moved) {
+      sql.keepBlock.run(id)
+      sql.dropBlock.run(id)
+    }
+    for (const { seq, data, checksum } of deltas.slice(deltasKept)) {
+      sql.keepDelta.run(shard, seq, data, checksum)
+    }
+    for (const consumerGroup of consumerGroupsLost) {
+      sql.keepCursor.run(shard, consumerGroup)
+      sql.dropCursor.run(shard, consumerGroup)
+    }
+    const own = 1 + moved.length + deltas.length - deltasKept + consumerGroupsLost.length
+    sql.trimQuarantine.run(Math.max(limits.maxQuarantinedBlobs, own))
+    if (!isWhole) folded = putSnapshot(contents, shard, snapshot)
+    if (row !== undefined) sql.putCommit.run(row.id, row.places, row.data)
+  })()
+  if (!isWhole) live.folded(shard, folded)
+  if (row !== undefined) live.found(row)
+  lists.done(plan, moved)
+}
+
+/** A damaged snapshot names none: then the whole table is looked through. */
+function blocksOf ({ sql, lists }: FileContents, shard: number): readonly number[] {
+  const named = lists.currentOf(shard)
+  return named.length > 0 ? named : sql.blocksOfShard.all(shard)
+}

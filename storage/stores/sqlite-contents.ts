@@ -1,0 +1,105 @@
+/**
+ * The contents of an open SQLite file, and how a batch changes them. Which deltas and blocks are
+ * still needed is kept in memory, and changes only once a transaction is in the file.
+ */
+import { errorCodeOf } from '../../engine/base/thrown.js'
+import { isBytes } from '../../engine/checks/plain.js'
+import type { Limits } from '../../engine/limits.js'
+import { bytesInBatch, type StoreBatch } from '../store.js'
+import { withIds, type BlockLists } from './blocks/block-lists.js'
+import { writeBlocks } from './blocks/block-table.js'
+import { wholePlaces, type CommitRow } from './commit-row.js'
+import type { LiveDeltas } from './live-deltas.js'
+import type { SqliteFile } from './sqlite-file.js'
+import { cursorChecksum, placeChecksum, snapshotChecksum } from './stored-blobs.js'
+
+export interface FileContents extends Pick<SqliteFile, 'db' | 'sql'> {
+  readonly live: LiveDeltas
+  readonly lists: BlockLists
+  readonly limits: Limits
+}
+
+/** Stands in the checksum of a row without a snapshot. */
+export const NO_SNAPSHOT = new Uint8Array()
+
+export function writeBatch (contents: FileContents, batch: StoreBatch): void {
+  try {
+    // Not all that is dead goes at once: SQLite reads every page of a row to delete it.
+    write(contents, batch, bytesInBatch(batch) + contents.limits.maxCommitBytes)
+  } catch (error) {
+    if (errorCodeOf(error) !== 'SQLITE_FULL') throw error
+    write(contents, batch, Infinity)
+  }
+}
+
+/** @param freeBytes as in writeBlocks, and as many of dead commits */
+function write (contents: FileContents, batch: StoreBatch, freeBytes: number): void {
+  const { db, sql, live, lists } = contents
+  const dead = live.dead(freeBytes)
+  const replaced = new Set(batch.snapshots.map(({ shard }) => shard))
+  const deltas = batch.deltas.filter(({ shard }) => !replaced.has(shard))
+  const row = deltas.length === 0 ? undefined : live.next(deltas, batch.drops)
+  const plan = lists.plan(batch)
+  const folded = new Map<number, number>()
+  const noteBlocks = db.transaction(() => {
+    // First: a store that is full has room only for as much as goes.
+    for (const id of dead) sql.dropCommit.run(id)
+    for (const { shard } of batch.snapshots) sql.dropSnapshot.run(shard)
+    const note = writeBlocks(contents, batch, plan, freeBytes)
+    for (const shard of batch.drops) {
+      folded.set(shard, putSnapshot(contents, shard, null))
+      sql.dropCursors.run(shard)
+    }
+    for (const { shard, snapshot } of batch.snapshots) {
+      const data = withIds(plan.shards.get(shard)?.current ?? [], snapshot)
+      folded.set(shard, putSnapshot(contents, shard, data))
+    }
+    if (row !== undefined) sql.putCommit.run(row.id, row.places, row.data)
+    for (const { shard, consumerGroup, cursor } of batch.cursors) {
+      if (cursor === null) {
+        sql.dropCursor.run(shard, consumerGroup)
+        continue
+      }
+      sql.putCursor.run(shard, consumerGroup, cursor, cursorChecksum(cursor, shard, consumerGroup))
+    }
+    return note
+  })()
+  for (const [shard, upTo] of folded) live.folded(shard, upTo)
+  if (row !== undefined) live.found(row)
+  live.deleted(dead)
+  noteBlocks()
+}
+
+/**
+ * @param data as withIds makes them; null for a shard that has no snapshot, or was dropped
+ * @returns its number, for LiveDeltas.folded
+ */
+export function putSnapshot (
+  { sql, live }: FileContents,
+  shard: number,
+  data: Uint8Array | null
+): number {
+  const folded = data === null ? live.nextDropOf(shard) : live.lastOf(shard) + 1
+  if (folded === 0) return 0
+  const checksum = snapshotChecksum(data ?? NO_SNAPSHOT, shard, folded)
+  sql.putSnapshot.run(shard, folded, checksum, placeChecksum(shard, folded, checksum), data)
+  return folded
+}
+
+/** Copies what is live in these rows of commits into one, and deletes them. */
+export function copyRests ({ db, sql, live }: FileContents, ids: readonly number[]): void {
+  const rows: CommitRow[] = []
+  for (const id of ids) {
+    const row = sql.readCommit.get(id - 1)
+    const isWhole = row?.id === id && isBytes(row.data) && wholePlaces(row.places) === row.places
+    if (isWhole) rows.push(row)
+    else live.damaged(id)
+  }
+  if (rows.length < ids.length) return
+  const copy = live.copyOf(rows)
+  db.transaction(() => {
+    sql.putCommit.run(copy.id, copy.places, copy.data)
+    for (const id of ids) sql.dropCommit.run(id)
+  })()
+  live.copied(ids, copy)
+}

@@ -1,0 +1,33 @@
+/** A real node on a real file is killed again and again, and each life checks the one before. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { createInterface } from 'node:readline'
+import test from 'ava'
+import { SimRandom } from '../../sim/random.js'
+import { describeSeed, pickSeed } from '../support/ports.js'
+import { scriptOf } from '../support/script.js'
+import { temporaryFolder } from './stores/temporary-folder.js'
+
+const CHILD = scriptOf('tests/storage/write-until-killed.js')
+const KILLS = 100
+
+test('100 kills among writes and folds lose no durable write (SPEC S1, S9)', async t => {
+  const seed = pickSeed()
+  t.log(describeSeed(seed))
+  const random = new SimRandom(seed)
+  const folder = temporaryFolder(t)
+  let printed = 0
+  for (let life = 0; life <= KILLS; life++) {
+    const child = spawn(process.execPath, [...CHILD, folder, String(printed)], {
+      stdio: ['ignore', 'pipe', 'inherit']
+    })
+    t.teardown(() => child.kill('SIGKILL'))
+    const exited = once(child, 'exit')
+    const last = printed + random.int(1, 25)
+    for await (const line of createInterface({ input: child.stdout })) {
+      printed = Number(line)
+      if (printed === last) setTimeout(() => child.kill('SIGKILL'), random.int(0, 10))
+    }
+    t.deepEqual(await exited, [null, 'SIGKILL'], `life ${life}`)
+  }
+})
