@@ -2,12 +2,13 @@
 import { CONSUMER_MUTANTS } from './consumer-mutants.js'
 import { ENGINE_MUTANTS } from './engine-mutants.js'
 import { FIELD_MUTANTS } from './field-mutants.js'
+import { FORM_MUTANTS } from './form-mutants.js'
 import type { Mutant } from './mutant.js'
 import { REPLICATION_MUTANTS } from './replication-mutants.js'
 import { SILENCE_MUTANTS } from './silence-mutants.js'
 import { STORAGE_MUTANTS } from './storage-mutants.js'
 
-export const MUTANTS: readonly Mutant[] = [...STORAGE_MUTANTS, ...ENGINE_MUTANTS,
+export const MUTANTS: readonly Mutant[] = [...STORAGE_MUTANTS, ...ENGINE_MUTANTS, ...FORM_MUTANTS,
   ...REPLICATION_MUTANTS, ...CONSUMER_MUTANTS, ...FIELD_MUTANTS, ...SILENCE_MUTANTS]
 
 /** @throws TypeError when there is none of that name */
