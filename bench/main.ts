@@ -5,6 +5,8 @@
 import { Argument, Command } from 'commander'
 import { runEngine } from './engine/engine.js'
 import { engineTable } from './engine/engine-table.js'
+import { formTable, runForm } from './form/form.js'
+import { runStorage, storageTable } from './storage/storage.js'
 import { runTurns, turnsTable } from './turns/turns.js'
 import { runVersions, versionsTable } from './versions/versions.js'
 
@@ -24,6 +26,14 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
   engine: async ({ quick }) => {
     const report = await runEngine(quick)
     return { report, text: engineTable(report) }
+  },
+  form: async ({ quick }) => {
+    const report = await runForm(quick)
+    return { report, text: formTable(report) }
+  },
+  storage: async ({ quick, only }) => {
+    const report = await runStorage(quick, only)
+    return { report, text: storageTable(report) }
   },
   turns: async ({ quick, records }) => {
     const report = await runTurns(quick, records === undefined ? undefined : Number(records))
@@ -45,7 +55,11 @@ await new Command('bench')
     false
   )
   .option('--base <commit>', 'the commit that `versions` holds this tree against', 'HEAD')
-  .option('--only <text>', 'measure only what has this text in its name (`versions`)', '')
+  .option(
+    '--only <text>',
+    'measure only what has this text in its name (`versions`, `storage`)',
+    ''
+  )
   .option('--records <number>', 'how many records `turns` works on (default: 200000)')
   .action(async (suite: string, options: Options) => {
     const { report, text } = await (SUITES[suite] as (options: Options) => Promise<Measured>)(

@@ -94,3 +94,10 @@ export function table (rows: readonly (readonly string[])[]): string {
     ).join('  ').trimEnd()
   ).join('\n')
 }
+
+export function targetsTable (targets: readonly Target[]): string {
+  return table(targets.map(({ name, value, atLeast: least, atMost: most, pass }) => {
+    const bound = least === undefined ? `at most ${most}` : `at least ${least}`
+    return [name, short(value), bound, pass ? 'ok' : 'MISSED']
+  }))
+}

@@ -78,7 +78,7 @@ export interface EngineFigures {
 export interface EngineReport extends EngineFigures {
   readonly suite: 'engine'
   readonly node: string
-  /** With which every side ran. */
+  /** With which every side ran, except for the pauses. */
   readonly nodeOptions: readonly string[]
   readonly quick: boolean
   readonly batchSize: number
@@ -126,7 +126,7 @@ export function targetsOf (
   }
   return [
     ...targets,
-    atMost('p99 of a flush of 1,000 entries at 100k live, ms', pauses.flush.p99, 10),
-    atMost('heap / live data after 100 overwrites per record', heap.toLive, 1.3)
+    atMost('p99 of a flush of 1,000 entries at 100k live, ms', pauses.flush.p99, 5),
+    atMost('heap / live data after 100 overwrites per record', heap.toLive, 0.9)
   ]
 }

@@ -23,18 +23,22 @@ export const NODE_FLAGS = ['--max-semi-space-size=8'] as const
  */
 export const PROGRAM = fileURLToPath(import.meta.url.replace('engine-rounds', 'engine-process'))
 
-/** A replica in a process of its own (engine-process.ts). */
-class ReplicaProcess {
+/** A side in a process of its own, which answers each message with one. */
+export class BenchProcess<Asked extends { readonly type: string } = Request, Answer = Reply> {
   readonly #child: ChildProcess
 
-  constructor (program: string) {
+  constructor (
+    program: string,
+    args: readonly string[] = [],
+    flags: readonly string[] = NODE_FLAGS
+  ) {
     // The loader that runs this file runs the child as well. Of two values of a flag the later one
     // counts: the one that was given by hand.
-    const execArgv = [...NODE_FLAGS, ...process.execArgv, '--expose-gc']
-    this.#child = fork(program, [], { execArgv, serialization: 'advanced' })
+    const execArgv = [...flags, ...process.execArgv, '--expose-gc']
+    this.#child = fork(program, args, { execArgv, serialization: 'advanced' })
   }
 
-  ask (request: Request): Promise<Reply> {
+  ask (request: Asked): Promise<Answer> {
     return new Promise((resolve, reject) => {
       const died = (status: number | null): void => {
         reject(
@@ -44,9 +48,9 @@ class ReplicaProcess {
         )
       }
       this.#child.once('exit', died)
-      this.#child.once('message', (reply: Reply) => {
+      this.#child.once('message', reply => {
         this.#child.off('exit', died)
-        resolve(reply)
+        resolve(reply as Answer)
       })
       this.#child.send(request)
     })
@@ -74,8 +78,8 @@ export interface Round {
 
 /** A writer and a receiver of one side, holding the same `live` records. */
 export class Pair {
-  readonly #writer: ReplicaProcess
-  readonly #receiver: ReplicaProcess
+  readonly #writer: BenchProcess
+  readonly #receiver: BenchProcess
 
   constructor (
     readonly side: SideName,
@@ -84,8 +88,8 @@ export class Pair {
     readonly batchesPerRound: number,
     program = PROGRAM
   ) {
-    this.#writer = new ReplicaProcess(program)
-    this.#receiver = new ReplicaProcess(program)
+    this.#writer = new BenchProcess(program)
+    this.#receiver = new BenchProcess(program)
   }
 
   async fill (): Promise<void> {
@@ -124,7 +128,7 @@ export class Pair {
 
 /** One replica that does one thing, again and again. */
 export class Solo {
-  readonly #process: ReplicaProcess
+  readonly #process: BenchProcess
 
   /**
    * @param values whether its records have values of their own, as where events come in, or share
@@ -135,9 +139,10 @@ export class Solo {
     readonly live: number,
     readonly batchSize: number,
     readonly values: 'shared' | 'own' = 'shared',
-    program = PROGRAM
+    program = PROGRAM,
+    flags: readonly string[] = NODE_FLAGS
   ) {
-    this.#process = new ReplicaProcess(program)
+    this.#process = new BenchProcess(program, [], flags)
   }
 
   async fill (): Promise<void> {

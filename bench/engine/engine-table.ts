@@ -2,7 +2,7 @@
  * The report of the engine benchmark for people.
  */
 import type { EngineReport, Pause, Speeds } from './engine-report.js'
-import { short, table } from '../measure.js'
+import { short, table, targetsTable } from '../measure.js'
 
 export function engineTable (report: EngineReport): string {
   const {
@@ -68,13 +68,7 @@ export function engineTable (report: EngineReport): string {
           short(side.median)
         )]
     ]),
-    table(
-      report.targets.map((
-        { name, value, atLeast: least, atMost: most, pass }
-      ) => [name, short(value), least === undefined ? `at most ${most}` : `at least ${least}`,
-        pass ? 'ok' : 'MISSED']
-      )
-    )
+    targetsTable(report.targets)
   ].join('\n\n')
 }
 

@@ -11,8 +11,9 @@
  */
 import { targetsOf, type EngineReport, type Heap, type Metadata, type Pause, type Pauses,
   type PerSide, type ReadSpeeds, type Speeds } from './engine-report.js'
-import { NODE_FLAGS, Pair, Solo, takeTurns, type Rate } from './engine-rounds.js'
+import { NODE_FLAGS, Pair, PROGRAM, Solo, takeTurns, type Rate } from './engine-rounds.js'
 import { ALL_SIDES, SIDES, type AnySideName, type SideName } from './engine-sides.js'
+import { runForm } from '../form/form.js'
 import { median, medianRatio, quantile } from '../measure.js'
 
 const BATCH_SIZE = 1000
@@ -70,7 +71,7 @@ export async function runEngine (quick: boolean): Promise<EngineReport> {
     metadata: await measureMetadata(plan.metadataRecords),
     heap: await measureHeap(plan.heapRecords)
   }
-  const targets = targetsOf(figures, quick)
+  const targets = [...targetsOf(figures, quick), ...quick ? [] : (await runForm(false)).targets]
   const pass = targets.every(target => target.pass)
   return {
     suite: 'engine',
@@ -162,7 +163,7 @@ function speedsOf (played: readonly Played[]): Speeds[] {
 
 /**
  * One side after the other: in a process that waits for its turn the collector does what it put
- * off.
+ * off. V8 has its own settings here, as in a program that embeds a node.
  */
 async function measurePauses ({ sizes, pausedBatches }: Plan): Promise<Pauses> {
   const live = sizes[sizes.length - 1]?.live ?? 0
@@ -170,7 +171,7 @@ async function measurePauses ({ sizes, pausedBatches }: Plan): Promise<Pauses> {
     alone(side, live, async solo => {
       await solo.fill()
       return await solo.pauses(pausedBatches)
-    }))
+    }, []))
   return {
     live,
     batch: {
@@ -221,9 +222,10 @@ async function measureHeap (records: number): Promise<Heap> {
 async function alone<R> (
   side: AnySideName,
   live: number,
-  play: (solo: Solo) => Promise<R>
+  play: (solo: Solo) => Promise<R>,
+  flags: readonly string[] = NODE_FLAGS
 ): Promise<R> {
-  const solo = new Solo(side, live, BATCH_SIZE)
+  const solo = new Solo(side, live, BATCH_SIZE, 'shared', PROGRAM, flags)
   try {
     return await play(solo)
   } finally {

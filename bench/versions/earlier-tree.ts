@@ -13,6 +13,7 @@ const PROGRAMS = ['bench/engine/engine-process.ts', 'bench/engine-process.ts']
 
 export interface EarlierTree {
   readonly commit: string
+  readonly folder: string
   /** The program of a replica's process. */
   readonly program: string
   remove(): void
@@ -34,7 +35,7 @@ export function earlierTree (commit: string): EarlierTree {
     symlinkSync(join(root, 'node_modules'), join(tree, 'node_modules'))
     const program = PROGRAMS.map(path => join(tree, path)).find(existsSync)
     if (program === undefined) throw new Error(`${found} has no benchmark of the engine`)
-    return { commit: found, program, remove }
+    return { commit: found, folder: tree, program, remove }
   } catch (error) {
     remove()
     throw error

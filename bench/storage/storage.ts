@@ -1,0 +1,94 @@
+/** The benchmark of storage: appending, write amplification, and one large shard. Linux only. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { rowOf, type Row } from '../../engine/row/row.js'
+import { atMost, median, medianRatio, quantile, short, table, targetsTable,
+  type Target } from '../measure.js'
+import { retailRecords } from '../retail.js'
+import { amplificationOf } from './amplification.js'
+import { appendCost, openAsOnThread, openBareRows } from './appending.js'
+import { largeShardTimes } from './large-shard.js'
+
+export interface StorageReport {
+  readonly suite: 'storage'
+  /** Those that have no bound. */
+  readonly figures: Readonly<Record<string, number>>
+  readonly targets: readonly Target[]
+  readonly pass: boolean
+}
+
+interface StorageRun {
+  /** All amounts are divided by it. */
+  readonly scale: number
+  readonly rows: readonly Row[]
+  readonly figures: Record<string, number>
+  readonly targets: Target[]
+}
+
+const PARTS = { appending, amplification, 'large shard': largeShard }
+
+/** @param only a part of the name of one of PARTS; '' for all */
+export async function runStorage (quick: boolean, only: string): Promise<StorageReport> {
+  const rows = (await retailRecords(quick)).map(rowOf)
+  const run: StorageRun = { scale: quick ? 200 : 1, rows, figures: {}, targets: [] }
+  for (const [name, part] of Object.entries(PARTS)) if (name.includes(only)) await part(run)
+  const { figures, targets } = run
+  if (targets.length === 0) throw new Error(`the parts are: ${Object.keys(PARTS).join(', ')}`)
+  return { suite: 'storage', figures, targets, pass: quick || targets.every(({ pass }) => pass) }
+}
+
+async function withFile<T> (work: (path: string) => Promise<T>): Promise<T> {
+  const folder = mkdtempSync(join(tmpdir(), 'millpond-bench-'))
+  try {
+    return await work(join(folder, 'bench.sqlite'))
+  } finally {
+    rmSync(folder, { recursive: true, force: true })
+  }
+}
+
+async function appending ({ scale, figures, targets }: StorageRun): Promise<void> {
+  for (const shards of [64, 30_000]) {
+    const rounds = []
+    for (let round = 0; round < 5; round++) {
+      rounds.push({
+        bare: await withFile(path => appendCost(openBareRows(path), shards, 1400 / scale)),
+        store: await withFile(path => appendCost(openAsOnThread(path), shards, 1400 / scale))
+      })
+    }
+    for (const unit of ['microseconds', 'bytes'] as const) {
+      const name = `${shards} shards: ${unit} per record`
+      const store = rounds.map(round => round.store[unit])
+      const bare = rounds.map(round => round.bare[unit])
+      figures[name] = median(store)
+      targets.push(atMost(`${name} / bare rows`, medianRatio(store, bare), 1.5))
+    }
+  }
+}
+
+/** Enough puts that an average shard is folded more than once. */
+async function amplification ({ scale, rows, targets }: StorageRun): Promise<void> {
+  for (const [shards, records, puts] of [[64, 1e5, 1e6], [30_000, 1e6, 3e6]] as const) {
+    for (const keys of ['uniform', 'Zipf'] as const) {
+      const load = { shards, keys, records: records / scale, puts: puts / scale }
+      const value = await withFile(path => amplificationOf(path, rows, load))
+      targets.push(atMost(`${shards} shards, ${keys} keys: write amplification`, value, 4))
+    }
+  }
+}
+
+async function largeShard ({ scale, rows, figures, targets }: StorageRun): Promise<void> {
+  const times = await withFile(path => largeShardTimes(path, rows, 1_000_000 / scale))
+  figures['large shard: the fold in one turn, ms'] = median(times.atOnce)
+  for (const [what, mostMs] of [['fold', 10], ['get', 20], ['page', 20]] as const) {
+    const name = `large shard: ${what === 'fold' ? 'a turn of the fold' : `a ${what} from disk`}`
+    figures[`${name}, p50, ms`] = median(times[what])
+    figures[`${name}, longest, ms`] = quantile(times[what], 1)
+    targets.push(atMost(`${name}, p99, ms`, quantile(times[what], 0.99), mostMs))
+  }
+}
+
+export function storageTable ({ figures, targets }: StorageReport): string {
+  const rows = Object.entries(figures).map(([name, value]) => [name, short(value)])
+  return [table(rows), targetsTable(targets)].join('\n\n')
+}
