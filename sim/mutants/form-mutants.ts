@@ -50,6 +50,7 @@ export const FORM_MUTANTS: readonly Mutant[] = [
     name: 'late-blocks-empty',
     breaks: 'a fold leaves out the entries that were logged while it was under way',
     seeds: 40,
+    from: 8,
     plant: () => {
       const began = new WeakMap<Fold, StateVector>()
       const stepping: Fold[] = []

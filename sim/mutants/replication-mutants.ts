@@ -109,7 +109,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     name: 'proof-skipped',
     breaks: 'a placement group is given up without proof that its owners have all of it',
     seeds: 40,
-    from: 4008,
+    from: 4031,
     plant: () => patch(Coverage.prototype, 'lacking', () => async () => [])
   },
   {
