@@ -10,7 +10,7 @@
  *
  * A shard becomes cold only with nothing to fold, so shards that are not in memory are passed over.
  */
-import { Fold, foldWhole } from '../engine/blocks/fold.js'
+import { ShardFold, foldWhole } from '../engine/blocks/fold.js'
 import type { Limits } from '../engine/limits.js'
 import type { Shard } from '../engine/shard.js'
 import { unlessLogFails } from '../engine/write/flushing.js'
@@ -34,7 +34,7 @@ export interface FoldsOptions {
 export class Folds {
   readonly #options: FoldsOptions
   /** In the order in which they came; with its fold, where that is under way. */
-  readonly #wanted = new Map<number, Fold | undefined>()
+  readonly #wanted = new Map<number, ShardFold | undefined>()
   #dueBytes = 0
 
   constructor (options: FoldsOptions) {
@@ -105,7 +105,7 @@ export class Folds {
       this.forget(shard)
       return 0
     }
-    const fold = this.#wanted.get(shard) ?? new Fold(found, limits)
+    const fold = this.#wanted.get(shard) ?? new ShardFold(found, limits)
     this.#wanted.set(shard, fold)
     const { index, block, snapshot } = fold.step()
     persister.block(shard, index, block)

@@ -33,7 +33,7 @@ export interface FoldStep {
   readonly snapshot: Uint8Array | null
 }
 
-export class Fold {
+export class ShardFold {
   readonly #shard: Shard
   readonly #limits: Limits
   /** Where the indexed blocks end. */
@@ -132,7 +132,7 @@ export interface FoldedShard {
 
 /** All steps at once. @throws LogError */
 export function foldWhole (shard: Shard, limits: Limits): FoldedShard {
-  const fold = new Fold(shard, limits)
+  const fold = new ShardFold(shard, limits)
   const blocks: Uint8Array[] = []
   for (;;) {
     const { block, snapshot } = fold.step()

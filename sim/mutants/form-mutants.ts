@@ -1,6 +1,6 @@
 /** Planted bugs of the form: an update or a block has more, less or other than its shard. */
 import type { StateVector } from '../../engine/base/state-vector.js'
-import { Fold, type FoldStep } from '../../engine/blocks/fold.js'
+import { ShardFold, type FoldStep } from '../../engine/blocks/fold.js'
 import { ShardLog } from '../../engine/log/log.js'
 import { Entry } from '../../engine/record/entry.js'
 import { ShapeTable } from '../../engine/row/shape-table.js'
@@ -52,11 +52,11 @@ export const FORM_MUTANTS: readonly Mutant[] = [
     seeds: 40,
     from: 8,
     plant: () => {
-      const began = new WeakMap<Fold, StateVector>()
-      const stepping: Fold[] = []
+      const began = new WeakMap<ShardFold, StateVector>()
+      const stepping: ShardFold[] = []
       return all(
-        patch(Fold.prototype, 'step', original =>
-          function (this: Fold): FoldStep {
+        patch(ShardFold.prototype, 'step', original =>
+          function (this: ShardFold): FoldStep {
             stepping.push(this)
             try {
               return original.call(this)

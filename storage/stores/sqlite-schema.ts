@@ -25,7 +25,7 @@ export const SNAPSHOTS = `(
     row_checksum INTEGER NOT NULL, data BLOB
   ) STRICT`
 
-export const BLOCKS = `(
+export const BLOCK_COLUMNS = `(
     id INTEGER PRIMARY KEY, shard INTEGER NOT NULL, checksum INTEGER NOT NULL, data BLOB NOT NULL
   ) STRICT`
 
@@ -40,7 +40,7 @@ export const SCHEMA = `
     name TEXT PRIMARY KEY, value TEXT NOT NULL, checksum INTEGER NOT NULL
   ) STRICT, WITHOUT ROWID;
   CREATE TABLE snapshots ${SNAPSHOTS};
-  CREATE TABLE blocks ${BLOCKS};
+  CREATE TABLE blocks ${BLOCK_COLUMNS};
   CREATE TABLE commits ${COMMITS};
   CREATE TABLE cursors ${CURSORS};
   CREATE TABLE quarantine (

@@ -2,7 +2,7 @@
  * Every statement of the SQLite store, as text. Text only: the driver is imported by
  * sqlite-file.ts and nowhere else. The tables are in sqlite-schema.ts.
  */
-import { BLOCKS, COMMITS, CURSORS, SNAPSHOTS } from './sqlite-schema.js'
+import { BLOCK_COLUMNS, COMMITS, CURSORS, SNAPSHOTS } from './sqlite-schema.js'
 
 /**
  * Rows that are read before other work may have a turn. Each lies on a page of the file of its own.
@@ -47,7 +47,7 @@ export const SQL = {
   blockIds: 'SELECT id FROM blocks',
   blockBytes: 'SELECT IFNULL(LENGTH(data), 0) FROM blocks WHERE id = ?',
   blocksAnew: `
-    CREATE TABLE anew ${BLOCKS};
+    CREATE TABLE anew ${BLOCK_COLUMNS};
     INSERT OR IGNORE INTO anew SELECT id, shard, checksum, data FROM blocks
       WHERE is_block(id, shard, data, checksum);
     INSERT INTO quarantine (kind, shard, seq, data, checksum)

@@ -102,7 +102,7 @@ export function inspectShard (
       damaged++
       whole = false
     }
-    if (whole) intact.push(bytesOf(data))
+    if (whole) intact.push(plainBytes(data))
   }
 
   const lostCursors = cursors.filter(({ consumerGroup, data, checksum }) =>
@@ -112,12 +112,12 @@ export function inspectShard (
   return {
     stored: {
       shard,
-      snapshot: snapshot === undefined || snapshotLost ? null : bytesOf(snapshot.data),
+      snapshot: snapshot === undefined || snapshotLost ? null : plainBytes(snapshot.data),
       blocks: snapshotLost ? [] : intactBlocks,
       deltas: intact,
       cursors: cursors
         .filter(row => !lostCursors.includes(row))
-        .map(({ consumerGroup, data }) => ({ consumerGroup, cursor: bytesOf(data) })),
+        .map(({ consumerGroup, data }) => ({ consumerGroup, cursor: plainBytes(data) })),
       damaged
     },
     snapshotLost,
@@ -127,6 +127,6 @@ export function inspectShard (
 }
 
 /** The driver returns Buffers, whose `slice` shares memory where that of a Uint8Array copies. */
-export function bytesOf (data: Uint8Array): Uint8Array {
+export function plainBytes (data: Uint8Array): Uint8Array {
   return new Uint8Array(data.buffer, data.byteOffset, data.byteLength)
 }

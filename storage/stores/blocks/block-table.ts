@@ -3,7 +3,7 @@ import { isBytes } from '../../../engine/checks/plain.js'
 import type { StoreBatch } from '../../store.js'
 import type { FoldedRow, Statements } from '../sqlite-file.js'
 import { ROWS_PER_STEP } from '../sqlite-statements.js'
-import { blockChecksum, bytesOf, snapshotChecksum } from '../stored-blobs.js'
+import { blockChecksum, plainBytes, snapshotChecksum } from '../stored-blobs.js'
 import { BlockLists, splitIds, type BlockPlan } from './block-lists.js'
 
 /** A row that is deleted counts for this at least: it may lie on a page of its own. */
@@ -33,7 +33,7 @@ export function* readBlockLists (
 /** Undefined when the row is missing or damaged. */
 export function readBlockRow (sql: Statements, shard: number, id: number): Uint8Array | undefined {
   const { data, checksum } = sql.block.get(id) ?? {}
-  return isBytes(data) && checksum === blockChecksum(data, shard, id) ? bytesOf(data) : undefined
+  return isBytes(data) && checksum === blockChecksum(data, shard, id) ? plainBytes(data) : undefined
 }
 
 /**

@@ -4,7 +4,7 @@ import test from 'ava'
 import fc from 'fast-check'
 import type { StateVector } from '../../../engine/base/state-vector.js'
 import { decodeBlock } from '../../../engine/blocks/block.js'
-import { Fold, foldWhole, type FoldedShard } from '../../../engine/blocks/fold.js'
+import { ShardFold, foldWhole, type FoldedShard } from '../../../engine/blocks/fold.js'
 import { SnapshotReader } from '../../../engine/blocks/snapshot-reader.js'
 import { decodeSnapshot, isKeyPage, type Snapshot } from '../../../engine/blocks/snapshot.js'
 import { changesSince, type ChangedRecord } from '../../../engine/changes.js'
@@ -43,7 +43,7 @@ function race ({ steps, stampsCollide, before, between, maxBlockBytes }: FoldRac
     }
   }
   merge(before)
-  const fold = new Fold(shard, limitsWith({ maxBlockBytes }))
+  const fold = new ShardFold(shard, limitsWith({ maxBlockBytes }))
   for (const blocks: Uint8Array[] = [];;) {
     const { index, block, snapshot } = fold.step()
     blocks.push(block)
