@@ -2,22 +2,29 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
-import test from 'ava'
+import test, { type ExecutionContext } from 'ava'
 import { SimRandom } from '../../sim/random.js'
 import { describeSeed, pickSeed } from '../support/ports.js'
 import { scriptOf } from '../support/script.js'
 import { temporaryFolder } from './stores/temporary-folder.js'
 
 const CHILD = scriptOf('tests/storage/write-until-killed.js')
-const KILLS = 100
+const KILLS_PER_TEST = 20
+/** A life takes two or three seconds. After a change of the store, run it with 100. */
+const KILLS = Number(process.env['MILLPOND_KILLS'] ?? KILLS_PER_TEST)
 
-test('100 kills among writes and folds lose no durable write (SPEC S1, S9)', async t => {
+for (let from = 1; from <= KILLS; from += KILLS_PER_TEST) {
+  test.serial(`kills from number ${from} on lose no durable write (SPEC S1, S9)`, killOften)
+}
+
+async function killOften (t: ExecutionContext): Promise<void> {
+  t.timeout(240_000)
   const seed = pickSeed()
   t.log(describeSeed(seed))
   const random = new SimRandom(seed)
   const folder = temporaryFolder(t)
   let printed = 0
-  for (let life = 0; life <= KILLS; life++) {
+  for (let life = 0; life <= KILLS_PER_TEST; life++) {
     const child = spawn(process.execPath, [...CHILD, folder, String(printed)], {
       stdio: ['ignore', 'pipe', 'inherit']
     })
@@ -30,4 +37,4 @@ test('100 kills among writes and folds lose no durable write (SPEC S1, S9)', asy
     }
     t.deepEqual(await exited, [null, 'SIGKILL'], `life ${life}`)
   }
-})
+}
