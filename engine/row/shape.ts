@@ -13,7 +13,7 @@
 const MOST_STEPS = 65_536
 /** So many are compared one by one: it is quicker than to look them up. */
 const FEW_NAMES = 12
-/** Other shapes of which one remembers whether it meets them; then it begins anew. */
+/** Other shapes of which one remembers whether it meets them. Later ones are compared anew. */
 const MOST_PAIRS = 16
 
 export class Shape {
@@ -75,8 +75,7 @@ export class Shape {
     let pair = this.#pairs?.get(other)
     if (pair === undefined) {
       pair = this.names.some(name => other.has(name)) ? null : {}
-      if (this.#pairCount++ % MOST_PAIRS === 0) this.#pairs = new WeakMap()
-      this.#pairs?.set(other, pair)
+      if (this.#pairCount++ < MOST_PAIRS) (this.#pairs ??= new WeakMap()).set(other, pair)
     }
     return pair
   }
