@@ -8,7 +8,6 @@ import { assertNoOptions, type CallOptions } from '../../engine/calls/call.js'
 import { ConfigError, type NameTakenError } from '../../engine/errors.js'
 import { HybridClock } from '../../engine/base/hlc.js'
 import { Topology } from '../../engine/topology/topology.js'
-import { turnsOf } from '../../engine/turns.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 import { Membership } from '../../replication/membership/membership.js'
 import type { Replicator } from '../../replication/replicator.js'
@@ -138,7 +137,7 @@ export class LocalNode implements MillpondNode {
       })
     })
     const clock = this.#clock = new HybridClock(ports.clock, limits, membership.time)
-    const readiness = this.#readiness = new Readiness(ports.timers, () => this.waitsFor)
+    const readiness = this.#readiness = new Readiness(ports, () => this.waitsFor)
     membership.onBeat(() => readiness.look()) // it may run without a cache that is waited for
     const requests = new RequestServer({
       replicatorOf: cache => replicatorOf(replicators, name, cache),
@@ -263,7 +262,7 @@ export class LocalNode implements MillpondNode {
   }
 
   whenReady (options: CallOptions = {}): Promise<void> {
-    return turnsOf(this.#context.ports).atEnd(this.#readiness.when(options))
+    return this.#readiness.when(options)
   }
 
   statusOf (node: string, options?: CallOptions): Promise<NodeStatus> {

@@ -6,6 +6,7 @@ import { abortedBy, checkCallOptions, type CallOptions } from '../../engine/call
 import { onAbort } from '../../engine/calls/on-abort.js'
 import { ClosedError, TimeoutError } from '../../engine/errors.js'
 import type { Timer, Timers } from '../../engine/ports.js'
+import { turnsOf, type TurnPorts, type Turns } from '../../engine/turns.js'
 
 interface ReadyWaiter {
   readonly resolve: () => void
@@ -14,14 +15,16 @@ interface ReadyWaiter {
 
 export class Readiness {
   readonly #timers: Timers
+  readonly #turns: Turns
   readonly #lack: () => string | undefined
   readonly #waiting = new Set<ReadyWaiter>()
   #timer: Timer | undefined
   #closed = false
 
   /** @param lack what the node waits for, in words; undefined when it is ready */
-  constructor (timers: Timers, lack: () => string | undefined) {
-    this.#timers = timers
+  constructor (ports: TurnPorts, lack: () => string | undefined) {
+    this.#timers = ports.timers
+    this.#turns = turnsOf(ports)
     this.#lack = lack
   }
 
@@ -38,26 +41,35 @@ export class Readiness {
     })
   }
 
-  /** @throws TypeError; rejects with TimeoutError, AbortedError, ClosedError */
+  /**
+   * Resolves in the turn in which the node was found ready. So it gives way before it looks, and
+   * not after: a turn later a holder may have been met again.
+   * @throws TypeError; rejects with TimeoutError, AbortedError, ClosedError
+   */
   when (options: CallOptions): Promise<void> {
     checkCallOptions(options, 'whenReady')
-    return this.#when(options)
+    return this.#when(options).catch(async (error: unknown) => {
+      await this.#turns.giveWay(0)
+      throw error
+    })
   }
 
   async #when ({ timeoutMs, signal }: CallOptions): Promise<void> {
     if (this.#closed) throw new ClosedError('node')
     if (signal?.aborted === true) throw abortedBy(signal, 'no')
-    if (this.#lack() === undefined) return
+    if (this.#lack() === undefined && !this.#turns.isOver()) return
     let end = (): void => {}
     try {
       await new Promise<void>((resolve, reject) => {
         const waiting = { resolve, reject }
         this.#waiting.add(waiting)
+        this.look()
         const timer = timeoutMs === undefined ? undefined : this.#timers.after(
           timeoutMs,
           () => {
-            const what = `being ready (${this.#lack() ?? 'ready'})`
-            reject(new TimeoutError(what, timeoutMs, { changed: 'no' }))
+            const lack = this.#lack()
+            if (lack === undefined) resolve()
+            else reject(new TimeoutError(`being ready (${lack})`, timeoutMs, { changed: 'no' }))
           }
         )
         const stop = signal === undefined

@@ -2,6 +2,8 @@
 import test from 'ava'
 import { Readiness } from '../../../node/life/readiness.js'
 import { StoreError } from '../../../engine/errors.js'
+import { intervals } from '../../../engine/timing.js'
+import { turnsOf } from '../../../engine/turns.js'
 import type { Store } from '../../../storage/store.js'
 import { MemoryDisk } from '../../../storage/stores/memory-store.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
@@ -61,7 +63,7 @@ test('a node is not ready before its store has what was fetched (SPEC R24)', asy
 test('waiting to be ready ends with its time, its signal, or the node (SPEC R24)', async t => {
   const time = new VirtualTime(1)
   let lack: string | undefined = 'a waits for b'
-  const readiness = new Readiness(time.ports('node').timers, () => lack)
+  const readiness = new Readiness(time.ports('node'), () => lack)
   t.throws(() => readiness.when({ timeoutMS: 5 } as object), { instanceOf: TypeError })
   const controller = new AbortController()
   const ended = Promise.allSettled([
@@ -84,7 +86,7 @@ test('waiting to be ready ends with its time, its signal, or the node (SPEC R24)
 test('a node that gets more to hold within a turn is not ready in between (SPEC R24)', async t => {
   const time = new VirtualTime(1)
   let lack: string | undefined
-  const readiness = new Readiness(time.ports('node').timers, () => lack)
+  const readiness = new Readiness(time.ports('node'), () => lack)
   lack = 'one cache is fetched'
   let isReady = false
   const ready = readiness.when({}).then(() => {
@@ -93,6 +95,28 @@ test('a node that gets more to hold within a turn is not ready in between (SPEC 
   lack = undefined
   readiness.look()
   lack = 'another cache got more placement groups'
+  await time.advance(10)
+  t.false(isReady)
+  lack = undefined
+  readiness.look()
+  await time.wait(ready)
+  t.true(isReady)
+})
+
+test('a node that has to give way says that it is ready only while it is (SPEC R24)', async t => {
+  const time = new VirtualTime(1)
+  const { clock, ...others } = time.ports('node')
+  let workedMs = 0
+  const ports = { ...others, clock: { ...clock, monotonicMs: () => time.nowMs + workedMs } }
+  let lack: string | undefined
+  const readiness = new Readiness(ports, () => lack)
+  turnsOf(ports).isOver()
+  workedMs += intervals.turnBudgetMs
+  let isReady = false
+  const ready = readiness.when({}).then(() => {
+    isReady = true
+  })
+  lack = 'a holder was met again'
   await time.advance(10)
   t.false(isReady)
   lack = undefined
