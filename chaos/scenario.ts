@@ -19,6 +19,7 @@ import { Groups, type GroupFigures } from './work/groups.js'
 import { Load } from './work/load.js'
 import { Neighbour, OTHER_CACHES } from './work/neighbour.js'
 import { problemsOf, withExcerpt, type Problem } from './work/problem.js'
+import { progressLine } from './work/progress.js'
 import { Timeline, type LoadSample } from './work/timeline.js'
 import type { FaultSpan, NotedFault, Truth } from './work/truth.js'
 
@@ -31,6 +32,8 @@ export interface Arena {
   readonly sleep: (ms: number) => Promise<void>
   /** The load rests until this work has ended. */
   readonly restFor: <T>(work: Promise<T>) => Promise<T>
+  /** A line for the user who waits for the verdict. */
+  readonly tell: (what: string) => void
   /** Something that has to be so, in words for the case that it is not. Default check: always. */
   readonly expect: (holds: boolean, what: string, check?: Problem['check']) => void
 }
@@ -189,6 +192,7 @@ export async function judge (
     })
     timeline = new Timeline({ outlook: cluster.outlook, truth, behind: () => groups.behind })
     timeline.start()
+    const tell = (what: string): void => scope.log(progressLine(truth, what))
     const arena: Arena = {
       cluster,
       chance,
@@ -197,8 +201,11 @@ export async function judge (
         await sleep(ms, undefined, signal === undefined ? {} : { signal })
       },
       restFor: work => crew.restFor(load.restFor(work)),
+      tell,
       expect: (holds, what, check = 'always') => {
-        if (!holds) problems.push({ check, what: withSteps(`not so: ${what}`, truth.faults) })
+        if (holds) return
+        tell(`not so: ${what}`)
+        problems.push({ check, what: withSteps(`not so: ${what}`, truth.faults) })
       }
     }
     // To its end, or nodes would be started after the scope has ended.
@@ -207,6 +214,7 @@ export async function judge (
       problems.push({ check: 'eventually', what: `the faults broke off: ${messageOf(error)}` })
     })
     truth.note('all faults are over', 'mend')
+    tell('all faults are over; the history is judged')
     writtenMs = truth.nowMs
     await judged('the crew', crew.end())
     problems.push(...await judged('the load', load.verdict()) ?? [])

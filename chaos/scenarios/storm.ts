@@ -131,7 +131,7 @@ export function alone (fault: Fault, settings: ChaosSettings = { nodes: USUAL_NO
 
 /** Waits until no node lacks anything, and judges how long after the last fault that was. */
 async function whole (arena: Arena, notedMs = NOTED_MS): Promise<void> {
-  const { cluster, truth, sleep, expect } = arena
+  const { cluster, truth, sleep, tell, expect } = arena
   const { kind = 'the start', toMs = truth.nowMs } = truth.spans.at(-1) ?? {}
   const untilMs = truth.nowMs + WHOLE_MS
   let last = { lacks: '', atMs: toMs }
@@ -141,6 +141,7 @@ async function whole (arena: Arena, notedMs = NOTED_MS): Promise<void> {
     last = { lacks, atMs: truth.nowMs }
     await sleep(LOOK_MS)
   }
+  if (last.lacks !== '') tell(`the last lack, ${last.atMs - toMs} ms after ${kind}: ${last.lacks}`)
   expect(
     last.atMs - toMs <= RECOVERED_MS,
     `no node lacks anything ${RECOVERED_MS} ms after ${kind}, which ended at ${toMs}; ` +
@@ -187,9 +188,10 @@ async function begin (
   arena: Arena,
   { name, run, needsWholeCluster = false }: Fault
 ): Promise<void> {
-  const { truth, cluster, expect } = arena
+  const { truth, cluster, tell, expect } = arena
   if (needsWholeCluster && truth.spans.length > 0) await whole(arena, 0)
   truth.begins(name)
+  tell(name)
   const goesOn = (what: string) => (error: unknown): void => {
     if ((error as { name?: unknown }).name === 'AbortError') throw error
     expect(false, `${what}: ${messageOf(error)}`)

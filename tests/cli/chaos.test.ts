@@ -16,6 +16,7 @@ test('a cluster under faults keeps its promises, and the report says so', async 
   const [summary] = parseLines<Summary>(stdout)
   t.deepEqual(summary?.problems, [], `${stderr}${stdout}`)
   t.is(status, 0)
+  t.regex(stderr, /^\d+:\d\d, [\d,]+ writes: disk-lost$/m, 'each fault is told when it begins')
   t.like(summary, { outcome: 'held', scenario: 'schedule', seed: 3 })
   t.true((summary?.comparedCursors ?? 0) > 0)
   t.deepEqual(summary?.faultKinds.map(({ kind, times }) => [kind, times]), [['node-killed', 1], [
