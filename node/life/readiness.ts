@@ -55,6 +55,7 @@ export class Readiness {
   }
 
   async #when ({ timeoutMs, signal }: CallOptions): Promise<void> {
+    await Promise.resolve() // a listener of events calls from the middle of a change
     if (this.#closed) throw new ClosedError('node')
     if (signal?.aborted === true) throw abortedBy(signal, 'no')
     if (this.#lack() === undefined && !this.#turns.isOver()) return

@@ -124,3 +124,12 @@ test('a node that has to give way says that it is ready only while it is (SPEC R
   await time.wait(ready)
   t.true(isReady)
 })
+
+test('a node that is asked while a member leaves counts what that leaves to it (R24)', async t => {
+  const time = new VirtualTime(1)
+  const lacks: string[] = []
+  const readiness = new Readiness(time.ports('node'), () => lacks[0])
+  const ready = readiness.when({ timeoutMs: 50 }) // as from a listener of `member-left`
+  lacks.push('a waits for c')
+  await t.throwsAsync(time.wait(ready), { code: 'TIMEOUT', message: /a waits for c/ })
+})
