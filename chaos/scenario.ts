@@ -19,7 +19,7 @@ import { Groups, type GroupFigures } from './work/groups.js'
 import { Load } from './work/load.js'
 import { Neighbour, OTHER_CACHES } from './work/neighbour.js'
 import { problemsOf, withExcerpt, type Problem } from './work/problem.js'
-import { progressLine } from './work/progress.js'
+import { Progress } from './work/progress.js'
 import { Timeline, type LoadSample } from './work/timeline.js'
 import type { FaultSpan, NotedFault, Truth } from './work/truth.js'
 
@@ -192,7 +192,11 @@ export async function judge (
     })
     timeline = new Timeline({ outlook: cluster.outlook, truth, behind: () => groups.behind })
     timeline.start()
-    const tell = (what: string): void => scope.log(progressLine(truth, what))
+    const progress = new Progress({
+      truth,
+      mistakes: () => [...problems.map(({ what }) => what), ...cluster.crashes, ...truth.wrong],
+      print: line => scope.log(line)
+    })
     const arena: Arena = {
       cluster,
       chance,
@@ -201,11 +205,9 @@ export async function judge (
         await sleep(ms, undefined, signal === undefined ? {} : { signal })
       },
       restFor: work => crew.restFor(load.restFor(work)),
-      tell,
+      tell: what => progress.tell(what),
       expect: (holds, what, check = 'always') => {
-        if (holds) return
-        tell(`not so: ${what}`)
-        problems.push({ check, what: withSteps(`not so: ${what}`, truth.faults) })
+        if (!holds) problems.push({ check, what: withSteps(`not so: ${what}`, truth.faults) })
       }
     }
     // To its end, or nodes would be started after the scope has ended.
@@ -214,7 +216,7 @@ export async function judge (
       problems.push({ check: 'eventually', what: `the faults broke off: ${messageOf(error)}` })
     })
     truth.note('all faults are over', 'mend')
-    tell('all faults are over; the history is judged')
+    progress.tell('all faults are over; the history is judged')
     writtenMs = truth.nowMs
     await judged('the crew', crew.end())
     problems.push(...await judged('the load', load.verdict()) ?? [])

@@ -17,6 +17,8 @@ export interface Burst {
   readonly concern: WriteConcern
   /** By the clock of the model. */
   readonly submittedMs: number
+  /** When the read before the puts began. Default: `submittedMs`. */
+  readonly readMs?: number
   /** By record. */
   readonly answers: readonly Answer[]
   /** By record that was left out, the round that it showed. Default: 0, for none. */
@@ -42,6 +44,8 @@ export interface BurstsVerdict {
 const PLACE = 'firehose'
 /** No holder answers for so long without a write that two had: the longest cut takes 17 s. */
 const MOST_MISSED_MS = 60_000
+/** Of the writes of a record that two holders confirmed: at the usual rate, those of 3 minutes. */
+const MOST_REMEMBERED = 16
 
 /** @param name the keys of the records begin with it */
 export async function judgeBursts (
@@ -100,8 +104,8 @@ class MissedReads {
   readonly #name: string
   readonly #replicas: number
   readonly #isDue: (burst: Burst, record: number) => boolean
-  /** By block and record, the last burst that two holders confirmed and is no mistake yet. */
-  readonly #acked: Array<Array<Burst | undefined>> = []
+  /** By block and record, the last bursts that two holders confirmed and are no mistake yet. */
+  readonly #acked: Burst[][][] = []
 
   /** @param isDue whether some holder that runs has this write, whatever was done to the others */
   constructor (name: string, replicas: number, isDue: (burst: Burst, record: number) => boolean) {
@@ -115,16 +119,23 @@ class MissedReads {
     const acked = this.#acked[burst.block] ??= []
     const isOfTwo = demandOf(burst.concern, this.#replicas).replicas > 1
     for (const [record, answer] of burst.answers.entries()) {
-      if (isOfTwo && typeof answer === 'number') acked[record] = burst
+      const ofRecord = acked[record] ??= []
+      if (isOfTwo && typeof answer === 'number' && ofRecord.push(burst) > MOST_REMEMBERED) {
+        ofRecord.shift()
+      }
       if (answer !== 'left out') continue
       this.count++
-      const last = acked[record]
-      if (last === undefined || (burst.shown?.[record] ?? 0) >= last.round) continue
-      const ageMs = Math.round(burst.submittedMs - ackedMsOf(last, record))
-      if (ageMs <= MOST_MISSED_MS || !this.#isDue(last, record)) continue
-      acked[record] = undefined
-      yield `${keyOf(this.#name, burst.block, record)} was read without round ${last.round} ` +
-        `(concern ${textOf(last.concern)}), ${ageMs} ms after that was acknowledged`
+      const ageMs = (write: Burst): number =>
+        Math.round((burst.readMs ?? burst.submittedMs) - ackedMsOf(write, record))
+      // The newest write may be too young to be due, or have gone with its holders.
+      const missed = ofRecord.findLast(write =>
+        write.round > (burst.shown?.[record] ?? 0) && ageMs(write) > MOST_MISSED_MS &&
+        this.#isDue(write, record)
+      )
+      if (missed === undefined) continue
+      acked[record] = []
+      yield `${keyOf(this.#name, burst.block, record)} was read without round ${missed.round} ` +
+        `(concern ${textOf(missed.concern)}), ${ageMs(missed)} ms after that was acknowledged`
     }
   }
 }

@@ -14,7 +14,7 @@ import type { NodeLoss } from '../machines/losses.js'
 import { peakMebibytes } from '../machines/usage.js'
 import { judgeBursts, type BurstsVerdict } from './bursts.js'
 import { Chapter, ENDED_MS, modelMs } from './chapter.js'
-import { BLOCKS, Firehose, keysOfBlock, MOST_PROBLEMS } from './firehose.js'
+import { BLOCKS, Firehose, keysOfBlock } from './firehose.js'
 import { History } from './history.js'
 import { endWithSuite } from '../end-with-suite.js'
 
@@ -40,6 +40,8 @@ export interface CrewTally {
   readonly failed: Readonly<Record<string, number>>
   /** Of a hundred acknowledged writes 99 took no longer; 0 where there was none. */
   readonly p99Ms: number
+  /** Answers that may never be given, in words. */
+  readonly wrong: readonly string[]
 }
 
 export interface CrewVerdict extends BurstsVerdict {
@@ -56,15 +58,18 @@ const TALLY_MS = 500
 /** Two chapters fit into the memory of a process: one is written down while the next goes on. */
 const MOST_CALLS_PER_CHAPTER = 250_000
 const LOOK_MS = 200
+/** A cluster that gets every record wrong would fill the memory with millions. */
+const MOST_PROBLEMS = 20
 
 class CrewMember {
   readonly #orders: CrewOrders
   readonly #history: History
-  readonly #problems: string[] = []
+  readonly #wrong: string[] = []
   readonly #names: string[] = []
   readonly #ending = new AbortController()
   #isResting = false
   #calls = 0
+  #wrongInAll = 0
   #tookMs: number[] = []
   #failed: Record<string, number> = {}
 
@@ -75,10 +80,13 @@ class CrewMember {
     },
     onDone: (tookMs: number): void => {
       this.#tookMs.push(tookMs)
-      if (tookMs > ENDED_MS) this.#problems.push(`a write took ${Math.round(tookMs)} ms (K1)`)
+      if (tookMs > ENDED_MS) this.#ears.onWrong(`a write took ${Math.round(tookMs)} ms (K1)`)
     },
     onFailed: (code: string): void => {
       this.#failed[code] = (this.#failed[code] ?? 0) + 1
+    },
+    onWrong: (mistake: string): void => {
+      if (this.#wrongInAll++ < MOST_PROBLEMS) this.#wrong.push(mistake)
     }
   }
 
@@ -153,7 +161,7 @@ class CrewMember {
   /** Ends a chapter, and writes its history down. */
   async #write (chapter: Chapter): Promise<void> {
     await chapter.end()
-    this.#problems.push(...chapter.problems)
+    for (const mistake of chapter.problems) this.#ears.onWrong(mistake)
     this.#calls += chapter.calls
     await this.#history.write(chapter.model)
   }
@@ -161,7 +169,8 @@ class CrewMember {
   #tell (): void {
     const tookMs = this.#tookMs.sort((a, b) => a - b)
     const p99Ms = Math.round(tookMs[Math.floor(tookMs.length * 0.99)] ?? 0)
-    const tally: CrewTally = { done: tookMs.length, failed: this.#failed, p99Ms }
+    const wrong = this.#wrong.splice(0)
+    const tally: CrewTally = { done: tookMs.length, failed: this.#failed, p99Ms, wrong }
     this.#tookMs = []
     this.#failed = {}
     process.send?.(tally)
@@ -178,7 +187,7 @@ class CrewMember {
       fromMs: modelMs(fromMs),
       atMs: modelMs(atMs)
     }))
-    await this.#judgeChapters(cache, losses)
+    const ofChapters = await this.#judgeChapters(cache, losses)
     const blocks: Array<Array<Fields | undefined>> = []
     while (blocks.length < BLOCKS) {
       blocks.push(await cache.getMany(keysOfBlock(name, blocks.length)))
@@ -189,9 +198,7 @@ class CrewMember {
       replicas
     })
     return {
-      problems: [this.#problems, firehose.problems, problems].flatMap(some =>
-        some.slice(0, MOST_PROBLEMS)
-      ),
+      problems: [this.#wrong, ofChapters, problems].flatMap(some => some.slice(0, MOST_PROBLEMS)),
       ...figures,
       calls: this.#calls + firehose.calls,
       readBack: firehose.readBack,
@@ -200,7 +207,8 @@ class CrewMember {
     }
   }
 
-  async #judgeChapters (cache: Cache, losses: readonly NodeLoss[]): Promise<void> {
+  async #judgeChapters (cache: Cache, losses: readonly NodeLoss[]): Promise<string[]> {
+    const problems: string[] = []
     const records = new Map<string, Map<string, Fields>>()
     for await (const { key, fields } of cache.scan()) {
       const [owner = ''] = key.split('.', 1)
@@ -216,10 +224,11 @@ class CrewMember {
       for (const key of new Set([...model.keys(place), ...found.keys()])) {
         const problem = model.judge(place, key, found.get(key), true)
         if (problem === null) continue
-        this.#problems.push([problem, ...model.story(place, key)].join('\n    '))
+        problems.push([problem, ...model.story(place, key)].join('\n    '))
       }
       await sleep(0)
     }
+    return problems
   }
 }
 

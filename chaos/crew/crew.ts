@@ -45,14 +45,12 @@ export class Crew {
       const orders: CrewOrders = { ...rest, name, folder: join(folder, name) }
       const member: CrewProcess = new SuiteProcess(FILE, orders, V8_FLAGS)
       scope.teardown(() => member.kill())
-      return member
-    }))
-    await Promise.all(crew.#members.map(member => member.next(said => said === 'begun')))
-    for (const member of crew.#members) {
       member.onMessage(said => {
         if (typeof said !== 'string' && 'done' in said) onTally(said)
       })
-    }
+      return member
+    }))
+    await Promise.all(crew.#members.map(member => member.next(said => said === 'begun')))
     return crew
   }
 

@@ -25,6 +25,8 @@ export interface FirehoseOptions {
   readonly mayGoOn: () => Promise<void>
   readonly onDone: (tookMs: number) => void
   readonly onFailed: (code: string) => void
+  /** Hears of errors that are none of Millpond, and of values that no read may show. */
+  readonly onWrong: (mistake: string) => void
   readonly onBurst: (burst: Burst) => Promise<void>
 }
 
@@ -32,12 +34,8 @@ export const BLOCKS = 16
 export const RECORDS_PER_BLOCK = 1000
 /** A cluster that is behind by so many is given no more. */
 const MOST_OPEN_BURSTS = 6
-/** A cluster that gets every record wrong would fill the memory with millions. */
-export const MOST_PROBLEMS = 20
 
 export class Firehose {
-  /** Errors that are none of Millpond, and values that nobody wrote, in words. */
-  readonly problems: string[] = []
   calls = 0
   /** Acknowledged writes that a read has shown. */
   readBack = 0
@@ -46,8 +44,8 @@ export class Firehose {
   readonly #acked = Array.from({ length: BLOCKS }, () => new Int32Array(RECORDS_PER_BLOCK))
   /** ... and of the last one that was read back. It may still be lost after that. */
   readonly #read = Array.from({ length: BLOCKS }, () => new Int32Array(RECORDS_PER_BLOCK))
-  /** By key, the last round of which the writer was told that nothing changed (SPEC K3). */
-  readonly #refused = new Map<string, number>()
+  /** By round and record, 1 where the writer was told that nothing changed (SPEC K3). */
+  readonly #refused = new Map<number, Uint8Array>()
   /** By block. */
   readonly #open = new Map<number, Promise<void>>()
 
@@ -74,9 +72,10 @@ export class Firehose {
   }
 
   async #burst (block: number, round: number): Promise<void> {
-    const { name, caches, concerns, onBurst } = this.#options
+    const { name, caches, concerns, onWrong, onBurst } = this.#options
     const cache = caches[round % caches.length] as FirehoseOptions['caches'][number]
     const keys = keysOfBlock(name, block)
+    const readMs = nowModelMs()
     const records = await cache.getMany(keys).catch((error: unknown) => void this.#failed(error))
     if (records === undefined) return
     // Each block meets every concern, however many there are.
@@ -88,9 +87,9 @@ export class Firehose {
     const submittedMs = nowModelMs()
     const answers = await Promise.all(keys.map(async (key, record): Promise<Answer> => {
       const fields = records[record]
-      const wasRefused = this.#refused.get(key) === roundOf(fields)
-      if (wasRefused || (fields !== undefined && !isOfEarlierBurst(fields, record, round))) {
-        this.#tell(`${key} was read as ${JSON.stringify(fields)} before round ${round}`)
+      const why = fields === undefined ? null : this.#whyNot(fields, record, round)
+      if (why !== null) {
+        onWrong(`${key} was read as ${JSON.stringify(fields)} before round ${round}; ${why}`)
       }
       const due = acked[record] as number
       if (roundOf(fields) < due) {
@@ -103,25 +102,29 @@ export class Firehose {
       try {
         await cache.put(key, { round, record }, options)
       } catch (error) {
-        const answer = this.#failed(error)
-        if (answer === 'unchanged') this.#refused.set(key, round)
-        return answer
+        return this.#failed(error)
       }
       acked[record] = round
       const tookMs = nowModelMs() - submittedMs
       this.#options.onDone(tookMs)
       return Math.ceil(tookMs)
     }))
-    await onBurst({ block, round, concern, submittedMs, answers, shown })
+    if (answers.includes('unchanged')) {
+      this.#refused.set(round, Uint8Array.from(answers, answer => Number(answer === 'unchanged')))
+    }
+    await onBurst({ block, round, concern, readMs, submittedMs, answers, shown })
   }
 
-  #tell (problem: string): void {
-    if (this.problems.length < MOST_PROBLEMS) this.problems.push(problem)
+  /** Why no read before this round may show these fields; null where one may. */
+  #whyNot (fields: Fields, record: number, round: number): string | null {
+    if (!isOfEarlierBurst(fields, record, round)) return 'no put had these fields'
+    const wasRefused = this.#refused.get(roundOf(fields))?.[record] === 1
+    return wasRefused ? `the put of round ${roundOf(fields)} was refused` : null
   }
 
   #failed (error: unknown): Answer {
     if (!(error instanceof MillpondError)) {
-      this.#tell(`no error of ours: ${String(error)}`)
+      this.#options.onWrong(`no error of ours: ${String(error)}`)
       return 'unknown'
     }
     this.#options.onFailed(error.code)

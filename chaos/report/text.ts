@@ -59,7 +59,7 @@ export function reportText (summary: Summary): string {
         (slowestToldMs === null ? 'not told' : `${slowestToldMs} ms`).padStart(9),
         `${isOvertaken ? '>' : ''}${slowestRecoveryMs} ms`.padStart(9),
         ` ${counted(fault.failed)}`,
-        ...fault.toldAs.map(what => `(${what})`)
+        ...fault.toldAs.length === 0 ? [] : [`(first trouble: ${fault.toldAs.join(', ')})`]
       ].join(' ')
     ),
     ...summary.impossible.map(kind => `  ${kind.padEnd(22)} cannot be done on this machine`),

@@ -141,14 +141,16 @@ async function whole (arena: Arena, notedMs = NOTED_MS): Promise<void> {
     last = { lacks, atMs: truth.nowMs }
     await sleep(LOOK_MS)
   }
-  if (last.lacks !== '') tell(`the last lack, ${last.atMs - toMs} ms after ${kind}: ${last.lacks}`)
   expect(
     last.atMs - toMs <= RECOVERED_MS,
     `no node lacks anything ${RECOVERED_MS} ms after ${kind}, which ended at ${toMs}; ` +
       `${last.atMs - toMs} ms after it ${last.lacks}`,
     'eventually'
   )
-  if (truth.nowMs < untilMs) await judgeCursors(arena, `after ${kind}, at ${truth.nowMs}`)
+  if (truth.nowMs < untilMs) {
+    tell(`recovered${last.lacks === '' ? '' : `; the last lack after ${last.atMs - toMs} ms`}`)
+    await judgeCursors(arena, `after ${kind}, at ${truth.nowMs}`)
+  } else tell(`the cluster has not recovered: ${last.lacks}`)
   await sleep(notedMs)
 }
 
@@ -198,8 +200,10 @@ async function begin (
   }
   try {
     await cluster.startMissing() // one that has crashed
-    if (await run(arena) === false) truth.cannotDo(name)
-    else truth.ends(name)
+    if (await run(arena) === false) {
+      truth.cannotDo(name)
+      tell('skipped: this machine cannot do it')
+    } else truth.ends(name)
   } catch (error) {
     goesOn(`${name} goes to its end`)(error)
     await undoFaults(cluster).catch(goesOn(`the cluster is as before ${name}`))

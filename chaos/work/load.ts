@@ -258,7 +258,10 @@ export class Load {
     const ended = Promise.all([...this.#loops.slice(0, -1), ...this.#traces])
     const late = sleep(ENDED_MS, 'late', { ref: false })
     const isLate = await Promise.race([ended, late]) === 'late'
-    if (isLate) return problemsOf('eventually', ['calls do not end'])
+    if (isLate) {
+      return [...problemsOf('eventually', ['calls do not end']),
+        ...problemsOf('always', this.truth.wrong)]
+    }
     try {
       this.settledMs = await this.#cluster.outlook.settled()
     } catch (error) {

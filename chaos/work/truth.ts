@@ -185,7 +185,8 @@ export class Truth {
   }
 
   /** Counts what a crew was told since it last said so. */
-  take ({ done, failed, p99Ms }: CrewTally): void {
+  take ({ done, failed, p99Ms, wrong }: CrewTally): void {
+    this.wrong.push(...wrong)
     this.calls += done
     this.written += done
     this.#p99Ms = Math.max(this.#p99Ms, p99Ms)

@@ -10,13 +10,15 @@ const KEY = 'f.s.1.7'
 const LOST_ROUND = BLOCKS + 1
 const KILLED = { machine: 'a', fromMs: -Infinity, atMs: Infinity, destroyed: false }
 
-/** Writes each record three times. @param loses whether an acknowledged put is without effect */
+/** Writes each record so many times. @param loses whether an acknowledged put is without effect */
 async function pour (
   concern: WriteConcern,
-  loses: (key: string, fields: Fields, records: Map<string, Fields>) => boolean
+  loses: (key: string, fields: Fields, records: Map<string, Fields>) => boolean,
+  times = 3
 ) {
   const records = new Map<string, Fields>()
   const bursts: Burst[] = []
+  const wrong: string[] = []
   const end = new AbortController()
   const firehose = new Firehose({
     name: 'f',
@@ -32,8 +34,9 @@ async function pour (
     mayGoOn: () => Promise.resolve(),
     onDone () {},
     onFailed () {},
+    onWrong: mistake => wrong.push(mistake),
     onBurst (burst) {
-      if (bursts.push(burst) === 3 * BLOCKS) end.abort()
+      if (bursts.push(burst) === times * BLOCKS) end.abort()
       return Promise.resolve()
     }
   })
@@ -44,7 +47,7 @@ async function pour (
   )
   const judge = (losses: FinalRecords['losses'] = []) =>
     judgeBursts('f', bursts, { blocks, losses, replicas: 3 })
-  return { firehose, judge }
+  return { firehose, wrong, judge }
 }
 
 const losesOne = (key: string, { round }: Fields): boolean => key === KEY && round === LOST_ROUND
@@ -106,22 +109,22 @@ test('a write that is lost after it was read back is found, where the next put f
 })
 
 test('a value that nobody wrote does not pass for a write that was read back', async t => {
-  for (const wrong of [{ round: 9985 }, { round: LOST_ROUND + 1 }, { record: 8 }]) {
-    const { firehose } = await pour('majority', (key, fields, records) => {
-      records.set(key, losesOne(key, fields) ? { ...fields, ...wrong } : fields)
+  for (const forged of [{ round: 9985 }, { round: LOST_ROUND + 1 }, { record: 8 }]) {
+    const { wrong } = await pour('majority', (key, fields, records) => {
+      records.set(key, losesOne(key, fields) ? { ...fields, ...forged } : fields)
       return true
     })
-    t.regex(firehose.problems.join(), /^f\.s\.1\.7 was read as /)
+    t.regex(wrong.join(), /^f\.s\.1\.7 was read as /)
   }
 })
 
 test('a put that was refused and took effect is found (SPEC K3)', async t => {
-  const { firehose } = await pour('majority', (key, fields, records) => {
+  const { wrong } = await pour('majority', (key, fields, records) => {
     if (!losesOne(key, fields)) return false
     records.set(key, fields)
     throw new UnavailableError('away')
   })
-  t.regex(firehose.problems.join(), /^f\.s\.1\.7 was read as {"round":17,/)
+  t.regex(wrong.join(), /^f\.s\.1\.7 was read as {"round":17,/)
 })
 
 test('a buffered write does not excuse reads that miss the write before it', async t => {
@@ -134,4 +137,33 @@ test('a buffered write does not excuse reads that miss the write before it', asy
     ], { blocks: [[{ round: 2, record: 0 }]], losses: [], replicas: 3 })
   t.regex((await judge(0)).problems.join(), /without round 1 /)
   t.deepEqual((await judge(1)).problems, [])
+})
+
+test('a refused put that shows after a second refusal is found (SPEC K3)', async t => {
+  const { wrong } = await pour('majority', (key, fields, records) => {
+    if (key !== KEY || fields['round'] === 1) return false
+    if (fields['round'] === LOST_ROUND + BLOCKS) records.set(key, { ...fields, round: LOST_ROUND })
+    throw new UnavailableError('away')
+  }, 4)
+  t.regex(wrong.join(), /"round":17,.* the put of round 17 was refused/)
+})
+
+test('a younger write of two holders does not excuse reads that miss an old one', async t => {
+  const { problems } = await judgeBursts('f', [
+    { block: 0, round: 1, concern: { durable: 2 }, submittedMs: 0, answers: [5] },
+    { block: 0, round: 2, concern: 'majority', submittedMs: 100_000, answers: [5] },
+    { block: 0, round: 3, concern: 'majority', submittedMs: 105_000, answers: ['left out'] },
+    { block: 0, round: 4, concern: 'majority', submittedMs: 110_000, answers: ['left out'] }
+  ], { blocks: [[{ round: 2, record: 0 }]], losses: [], replicas: 3 })
+  t.is(problems.length, 1)
+  t.regex(problems.join(), /without round 1 /)
+})
+
+test('the age of a missed write counts until the read began', async t => {
+  const burst = { block: 0, concern: 'majority' } as const
+  const { problems } = await judgeBursts('f', [
+    { ...burst, round: 1, submittedMs: 0, answers: [5] },
+    { ...burst, round: 2, readMs: 1000, submittedMs: 90_000, answers: ['left out'] }
+  ], { blocks: [[{ round: 1, record: 0 }]], losses: [], replicas: 3 })
+  t.deepEqual(problems, [])
 })
