@@ -28,6 +28,7 @@ import { isProven } from '../membership/phase-names.js'
 import type { PeerClient } from '../peers/peer-client.js'
 import type { ShardDiff } from '../peers/peer-protocol.js'
 import type { NamedShards } from '../peers/named-shards.js'
+import { AskedShards } from './asked-shards.js'
 import { MovingGroups } from './moving-groups.js'
 import type { RepairRest } from './repair-rest.js'
 
@@ -60,11 +61,13 @@ export class Exchange {
   readonly moving = new MovingGroups()
   readonly #context: CacheContext
   readonly #parts: ExchangeParts
+  readonly #asked: AskedShards
   #closed = false
 
   constructor (context: CacheContext, parts: ExchangeParts) {
     this.#context = context
     this.#parts = parts
+    this.#asked = new AskedShards(context)
   }
 
   /**
@@ -148,7 +151,7 @@ export class Exchange {
    *   peer has given up; in those of `refused` it was refused, now or a short while ago
    */
   async #fetch (peer: NodeLife, wanted: readonly number[]): Promise<Fetched> {
-    const { client, rest, persister } = this.#parts
+    const { client, held, rest, persister } = this.#parts
     const { topology, limits } = this.#context
     const failed = new Set<number>()
     const unproven = new Set<number>()
@@ -159,14 +162,8 @@ export class Exchange {
     )
     const tooLarge: Array<Fetched['tooLarge'][number]> = []
     let [merged, bytes] = [0, 0]
-    let isStoring = true
-    let waiting = wanted.filter(isAwake)
-    while (waiting.length > 0 && !this.#closed) {
-      // Writes wait behind what is not stored yet, and a store is slower than the network.
-      if (isStoring && persister.unstoredBytes > limits.maxDiffReplyBytes) {
-        isStoring = await this.#isStored()
-      }
-      const page = asManyAsFit(this.#vectors(waiting), limits)
+    /** @returns the shards that did not fit into the answer */
+    const mergePage = async (page: Array<[shard: number, known: Uint8Array]>) => {
       const { diffs, rest: unsent, ...now } = await client.ask(peer, 'diffs', { shards: page })
       for (const group of now.gone) failed.add(group)
       for (const each of now.tooLarge) {
@@ -185,10 +182,31 @@ export class Exchange {
           unmerged.add(topology.groupOf(diff.shard))
         }
       })
+      return unsent
+    }
+    let isStoring = true
+    let waiting = wanted.filter(isAwake)
+    while (waiting.length > 0 && !this.#closed) {
+      // Writes wait behind what is not stored yet, and a store is slower than the network.
+      if (isStoring && persister.unstoredBytes > limits.maxDiffReplyBytes) {
+        isStoring = await this.#isStored()
+      }
+      const free = waiting.filter(shard => !this.#asked.isTaken(shard))
+      const taken = waiting.filter(shard => this.#asked.isTaken(shard))
+      if (free.length === 0) {
+        await this.#asked.freed(taken)
+        continue
+      }
+      const page = asManyAsFit(this.#vectors(free), limits)
+      const merging = mergePage(page)
+      const isSyncing = (shard: number): boolean =>
+        held.phase(topology.groupOf(shard)) === 'syncing'
+      this.#asked.take(free.slice(0, page.length).filter(isSyncing), merging)
+      const unsent = await merging
       if (unsent.length === page.length) {
         throw new Error(`${peer.id} sends none of ${unsent.length} shards`)
       }
-      waiting = unsent.concat(waiting.slice(page.length))
+      waiting = unsent.concat(free.slice(page.length), taken)
     }
     for (const shard of waiting) failed.add(topology.groupOf(shard)) // closed half-way
     await this.#offer(peer, below)

@@ -19,6 +19,7 @@ function contextOf (): CacheContext {
   return {
     cache: 'prices',
     limits,
+    timing: { requestTimeoutMs: 3000 },
     topology: new Topology({ shards: 4, groups: 2 }),
     onEvent: () => {},
     ports: {

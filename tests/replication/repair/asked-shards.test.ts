@@ -1,0 +1,93 @@
+/** A node that fetches a placement group is not sent all of it by each of its holders at once. */
+import test from 'ava'
+import { decodeStateVector, encodeStateVector } from '../../../engine/base/state-vector.js'
+import { NO_FLOOR } from '../../../engine/garbage/floor.js'
+import { limits } from '../../../engine/limits.js'
+import { Topology } from '../../../engine/topology/topology.js'
+import type { CacheContext } from '../../../replication/contexts.js'
+import { NamedShards } from '../../../replication/peers/named-shards.js'
+import { Exchange, type ExchangeParts } from '../../../replication/repair/exchange.js'
+import { VirtualTime } from '../../support/virtual-time.js'
+
+const TRIP_MS = 100
+const TIMEOUT_MS = 3000
+const ALL = new Map([[1, 1000]])
+
+/** Group 0 has shard 0, and group 1 shard 1. The peer `silent` answers no question for diffs. */
+function fetcher (phase: string) {
+  const time = new VirtualTime(1)
+  const ports = time.ports('a')
+  const topology = new Topology({ shards: 2, groups: 2 })
+  const merged = new Set<number>()
+  const sentWhole: string[] = []
+  const diffs = async (peer: string, shards: ReadonlyArray<[number, Uint8Array]>) => {
+    if (peer === 'silent') await new Promise(() => {})
+    await new Promise<void>(resolve => ports.timers.after(TRIP_MS, resolve))
+    const empty = shards.filter(([, known]) => decodeStateVector(known, limits).size === 0)
+    sentWhole.push(...empty.map(([shard]) => `${shard} by ${peer}`))
+    const diff = { update: new Uint8Array(), known: encodeStateVector(ALL), floor: null }
+    return empty.map(([shard]) => ({ ...diff, shard, retired: [] }))
+  }
+  const context = {
+    limits,
+    topology,
+    ports,
+    timing: { requestTimeoutMs: TIMEOUT_MS },
+    onEvent () {}
+  }
+  const exchange = new Exchange(context as unknown as CacheContext, {
+    persister: { unstoredBytes: 0 },
+    client: {
+      life: (id: string) => ({ id, incarnation: 7 }),
+      ask: async ({ id }: { id: string }, op: string, { groups = [], shards = [] }) =>
+        op === 'digests'
+          ? { digests: groups.map(asked => [asked[0], 5, ['another']]), cursors: [] }
+          : { diffs: await diffs(id, shards), rest: [], gone: [], unproven: [], tooLarge: [] }
+    },
+    shards: {
+      root: () => 'root',
+      digest: () => 'digest',
+      known: (shard: number) => merged.has(shard) ? ALL : new Map(),
+      floor: () => NO_FLOOR,
+      merge (shard: number) {
+        merged.add(shard)
+        return { outcome: 'merged' }
+      }
+    },
+    held: { has: () => true, phase: () => phase },
+    rest: { groupRests: () => false, shardRests: () => false, fetched () {} },
+    inbox: { caughtUp () {} },
+    named: new NamedShards(topology)
+  } as unknown as ExchangeParts)
+  return { time, exchange, sentWhole }
+}
+
+test('holders that are asked at once send a syncing shard whole only once (SPEC R3)', async t => {
+  const { time, exchange, sentWhole } = fetcher('syncing')
+  const fetched: string[] = []
+  const asked = [['b', [0]], ['c', [0, 1]], ['d', [0, 1]]] as const
+  await time.wait(
+    Promise.all(
+      asked.map(([peer, groups]) =>
+        exchange.exchange(peer, groups, group => fetched.push(`${group} of ${peer}`))
+      )
+    )
+  )
+  t.deepEqual(sentWhole, ['0 by b', '1 by c'])
+  t.deepEqual(fetched.sort(), ['0 of b', '0 of c', '0 of d', '1 of c', '1 of d'])
+})
+
+test('a silent holder keeps others from a shard for the time of a request (SPEC R3)', async t => {
+  const { time, exchange, sentWhole } = fetcher('syncing')
+  void exchange.exchange('silent', [0])
+  await time.wait(exchange.exchange('c', [0, 1]))
+  t.deepEqual(sentWhole, ['1 by c', '0 by c'])
+  t.is(time.nowMs, TIMEOUT_MS + TRIP_MS)
+})
+
+test('the repair of a group that is ready waits for no other holder (SPEC R3)', async t => {
+  const { time, exchange } = fetcher('ready')
+  void exchange.exchange('silent', [0])
+  await time.wait(exchange.exchange('c', [0]))
+  t.is(time.nowMs, TRIP_MS)
+})
