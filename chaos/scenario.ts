@@ -227,6 +227,7 @@ export async function judge (
     const crossed = await judged('the other caches', neighbour?.verdict() ?? Promise.resolve([]))
     problems.push(
       ...problemsOf('at the end', crossed ?? []),
+      ...problemsOf('always', truth.wrong),
       ...problemsOf('always', cluster.crashes)
     )
   } catch (error) {

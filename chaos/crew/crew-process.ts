@@ -69,7 +69,8 @@ class CrewMember {
   readonly #ending = new AbortController()
   #isResting = false
   #calls = 0
-  #wrongInAll = 0
+  /** Each kind has its own bound: one burst of late writes would hide all wrong reads. */
+  readonly #wrongInAll = { late: 0, chapter: 0, firehose: 0 }
   #tookMs: number[] = []
   #failed: Record<string, number> = {}
 
@@ -80,13 +81,10 @@ class CrewMember {
     },
     onDone: (tookMs: number): void => {
       this.#tookMs.push(tookMs)
-      if (tookMs > ENDED_MS) this.#ears.onWrong(`a write took ${Math.round(tookMs)} ms (K1)`)
+      if (tookMs > ENDED_MS) this.#found('late', `a write took ${Math.round(tookMs)} ms (K1)`)
     },
     onFailed: (code: string): void => {
       this.#failed[code] = (this.#failed[code] ?? 0) + 1
-    },
-    onWrong: (mistake: string): void => {
-      if (this.#wrongInAll++ < MOST_PROBLEMS) this.#wrong.push(mistake)
     }
   }
 
@@ -116,6 +114,7 @@ class CrewMember {
       ...this.#orders,
       ...this.#ears,
       caches,
+      onWrong: mistake => this.#found('firehose', mistake),
       onBurst: burst => this.#history.writeBurst(burst)
     })
     const poured = firehose.run(this.#ending.signal)
@@ -161,9 +160,13 @@ class CrewMember {
   /** Ends a chapter, and writes its history down. */
   async #write (chapter: Chapter): Promise<void> {
     await chapter.end()
-    for (const mistake of chapter.problems) this.#ears.onWrong(mistake)
+    for (const mistake of chapter.problems) this.#found('chapter', mistake)
     this.#calls += chapter.calls
     await this.#history.write(chapter.model)
+  }
+
+  #found (kind: 'late' | 'chapter' | 'firehose', mistake: string): void {
+    if (this.#wrongInAll[kind]++ < MOST_PROBLEMS) this.#wrong.push(mistake)
   }
 
   #tell (): void {
@@ -198,7 +201,7 @@ class CrewMember {
       replicas
     })
     return {
-      problems: [this.#wrong, ofChapters, problems].flatMap(some => some.slice(0, MOST_PROBLEMS)),
+      problems: [ofChapters, problems].flatMap(some => some.slice(0, MOST_PROBLEMS)),
       ...figures,
       calls: this.#calls + firehose.calls,
       readBack: firehose.readBack,

@@ -251,22 +251,18 @@ export class Load {
 
   /**
    * Ends the writers, waits until the cluster has settled and the consumer has seen what there is.
-   * @returns every mistake
+   * @returns every mistake but the wrong answers, which `truth.wrong` has
    */
   async verdict (): Promise<Problem[]> {
     this.#isOver = true
     const ended = Promise.all([...this.#loops.slice(0, -1), ...this.#traces])
     const late = sleep(ENDED_MS, 'late', { ref: false })
     const isLate = await Promise.race([ended, late]) === 'late'
-    if (isLate) {
-      return [...problemsOf('eventually', ['calls do not end']),
-        ...problemsOf('always', this.truth.wrong)]
-    }
+    if (isLate) return problemsOf('eventually', ['calls do not end'])
     try {
       this.settledMs = await this.#cluster.outlook.settled()
     } catch (error) {
-      return [...problemsOf('eventually', [`the cluster does not settle: ${messageOf(error)}`]),
-        ...problemsOf('always', this.truth.wrong)]
+      return problemsOf('eventually', [`the cluster does not settle: ${messageOf(error)}`])
     }
     // Fields that end between two looks would read in two ways.
     if (this.#options.isBesideCrew) await sleep(EXPIRED_MS)
@@ -280,7 +276,6 @@ export class Load {
     this.end()
     await this.#loops.at(-1)
     return [
-      ...problemsOf('always', this.truth.wrong),
       ...problemsOf('at the end', atTheEnd),
       ...isSeen ? [] : problemsOf('eventually', unseen().map(is => `the consumer lacks ${is}`))
     ]
