@@ -7,8 +7,8 @@
  *
  * The next holder is asked with the state vector that the first one has left, and sends the rest.
  *
- *   invariants   a question keeps a shard for timing.requestTimeoutMs at most: a holder that is
- *                slow or silent costs the others no more
+ *   invariants   a question keeps a shard for timing.requestTimeoutMs at most. A silent
+ *                holder costs the others that once, and a slow one with each of its answers
  */
 import { settledWithin } from '../../engine/base/settled-within.js'
 import type { CacheContext } from '../contexts.js'
