@@ -27,8 +27,8 @@ if ((only && given.length === 0) || (!only && !real && mode !== undefined)) {
 const ALONE = ['tests/**/*.long.js', '--concurrency=1', '--timeout=5m']
 /** The nodes of these tests share one process, which leaves a processor for a second file. */
 const PAIRED = 'tests/{engine,node,replication}/**/*.long.js'
-/** For all runs of long tests together. With `npm test`, CI has an hour. */
-const LONG_TOTAL_MS = 48 * 60_000
+/** For all runs of long tests together. They take 27 minutes, or twice that on a slow day. */
+const LONG_TOTAL_MS = 58 * 60_000
 const longRuns = given.length > 0
   ? [[...ALONE, ...given]] // an option such as --match may leave one of two runs without tests
   : [[PAIRED, '--timeout=5m'], [...ALONE, `!${PAIRED}`]]
