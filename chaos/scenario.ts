@@ -10,6 +10,7 @@ import type { WriteConcern } from '../replication/deltas/write-concern.js'
 import { SimRandom } from '../sim/random.js'
 import { Cluster, type ClusterOptions } from './machines/cluster.js'
 import { peakMebibytes } from './machines/usage.js'
+import { RunProgress } from './progress.js'
 import type { Scope } from './scope.js'
 import { Crew } from './crew/crew.js'
 import type { CrewVerdict } from './crew/crew-process.js'
@@ -19,7 +20,6 @@ import { Groups, type GroupFigures } from './work/groups.js'
 import { Load } from './work/load.js'
 import { Neighbour, OTHER_CACHES } from './work/neighbour.js'
 import { problemsOf, withExcerpt, type Problem } from './work/problem.js'
-import { Progress } from './work/progress.js'
 import { Timeline, type LoadSample } from './work/timeline.js'
 import type { FaultSpan, NotedFault, Truth } from './work/truth.js'
 
@@ -192,7 +192,7 @@ export async function judge (
     })
     timeline = new Timeline({ outlook: cluster.outlook, truth, behind: () => groups.behind })
     timeline.start()
-    const progress = new Progress({
+    const progress = new RunProgress({
       truth,
       mistakes: () => [...problems.map(({ what }) => what), ...cluster.crashes, ...truth.wrong],
       print: line => scope.log(line)

@@ -2,23 +2,23 @@
  * Lines about a run that is under way. A storm has its verdict only after half an hour, and its
  * user may not want to wait for one that was settled in the first minute.
  */
-import type { Truth } from './truth.js'
+import type { Truth } from './work/truth.js'
 
 /** The report has more of them, with their excerpts. */
 const MOST_MISTAKES = 10
 
-export interface ProgressParts {
+export interface RunProgressParts {
   readonly truth: Pick<Truth, 'nowMs' | 'written'>
   /** All that were found so far, in words. */
   readonly mistakes: () => readonly string[]
   readonly print: (line: string) => void
 }
 
-export class Progress {
-  readonly #parts: ProgressParts
+export class RunProgress {
+  readonly #parts: RunProgressParts
   readonly #told = new Set<string>()
 
-  constructor (parts: ProgressParts) {
+  constructor (parts: RunProgressParts) {
     this.#parts = parts
   }
 

@@ -1,10 +1,10 @@
 /** A run tells of a broken promise when it is found, and not only with its verdict. */
 import test from 'ava'
-import { Progress } from '../../../chaos/work/progress.js'
+import { RunProgress } from '../../chaos/progress.js'
 
 function watched (mistakes: readonly string[]) {
   const lines: string[] = []
-  const progress = new Progress({
+  const progress = new RunProgress({
     truth: { nowMs: 727_900, written: 4_012_300 },
     mistakes: () => mistakes,
     print: line => lines.push(line)
