@@ -16,8 +16,7 @@ import { LimitError } from '../../engine/errors.js'
 import type { MergeResult } from '../../engine/shard.js'
 import { intervals } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
-import { asManyAsFit, mayGoOn, questionsOf } from '../messages/shard-lists.js'
-import type { NamedCursor } from '../../storage/committed-cursors.js'
+import { asManyAsFit, questionsOf } from '../messages/shard-lists.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
@@ -29,6 +28,7 @@ import type { PeerClient } from '../peers/peer-client.js'
 import type { ShardDiff } from '../peers/peer-protocol.js'
 import type { NamedShards } from '../peers/named-shards.js'
 import { AskedShards } from './asked-shards.js'
+import { CursorFetch } from './cursor-fetch.js'
 import { MovingGroups } from './moving-groups.js'
 import type { RepairRest } from './repair-rest.js'
 
@@ -62,12 +62,14 @@ export class Exchange {
   readonly #context: CacheContext
   readonly #parts: ExchangeParts
   readonly #asked: AskedShards
+  readonly #cursors: CursorFetch
   #closed = false
 
   constructor (context: CacheContext, parts: ExchangeParts) {
     this.#context = context
     this.#parts = parts
     this.#asked = new AskedShards(context)
+    this.#cursors = new CursorFetch(context, parts)
   }
 
   /**
@@ -100,8 +102,8 @@ export class Exchange {
       const answers = Array.isArray(answer) ? answer : answer.digests
       const wanted = answers.flatMap(([group, , digests]) => this.#wanted(peer, group, digests))
       // First: the answers with diffs say whether the peer still holds the groups.
-      if (Array.isArray(answer)) await this.#fetchCursors(asked, answers.map(([group]) => group))
-      else await this.#takeCursors(answer.cursors)
+      if (Array.isArray(answer)) await this.#cursors.fetch(asked, answers.map(([group]) => group))
+      else await this.#cursors.take(answer.cursors)
       const { merged, failed, refused, unproven, below, ...rests } = await this.#fetch(
         asked,
         wanted
@@ -290,34 +292,6 @@ export class Exchange {
     return outcome
   }
 
-  /** In as many requests as that takes, and no more than there can be cursors. */
-  async #fetchCursors (peer: NodeLife, groups: number[]): Promise<void> {
-    const { client } = this.#parts
-    const { topology, limits } = this.#context
-    const most = groups.flatMap(group => topology.shardsOf(group)).length *
-      (limits.maxConsumerGroups + limits.maxForgottenGroups)
-    for (let from = 0; from < most;) {
-      const cursors = await client.ask(peer, 'cursors', { groups, from })
-      await this.#takeCursors(cursors)
-      if (this.#closed || !mayGoOn(cursors, limits)) return
-      from += cursors.length
-    }
-  }
-
-  async #takeCursors (cursors: readonly NamedCursor[]): Promise<void> {
-    const { limits, ports } = this.#context
-    for (const some of piecesOf(cursors, limits.maxMergedAtOnce)) {
-      await turnsOf(ports).runAhead(() => this.#mergeCursors(some))
-    }
-  }
-
-  #mergeCursors (cursors: readonly NamedCursor[]): void {
-    if (this.#closed) return
-    for (const [shard, consumerGroup, cursor] of cursors) {
-      if (this.#holds(shard)) this.#parts.shards.cursors.merge(shard, consumerGroup, cursor)
-    }
-  }
-
   #holds (shard: number): boolean {
     return this.#parts.held.has(this.#context.topology.groupOf(shard))
   }
@@ -332,5 +306,6 @@ export class Exchange {
 
   close (): void {
     this.#closed = true
+    this.#cursors.close()
   }
 }

@@ -1,0 +1,64 @@
+/**
+ * The committed cursors of an exchange (exchange.ts). A few come with the digests, and many take
+ * trips of their own. They are joined piece by piece: a cache may have hundreds of thousands.
+ */
+import { piecesOf } from '../../engine/base/pieces.js'
+import { turnsOf } from '../../engine/turns.js'
+import type { NamedCursor } from '../../storage/committed-cursors.js'
+import type { ShardSet } from '../../storage/shard-set.js'
+import type { CacheContext } from '../contexts.js'
+import type { HeldGroups } from '../groups/held-groups.js'
+import type { NodeLife } from '../membership/heartbeat.js'
+import { mayGoOn } from '../messages/shard-lists.js'
+import type { PeerClient } from '../peers/peer-client.js'
+
+export interface CursorFetchParts {
+  readonly client: PeerClient
+  readonly shards: Pick<ShardSet, 'cursors'>
+  readonly held: Pick<HeldGroups, 'has'>
+}
+
+export class CursorFetch {
+  readonly #context: CacheContext
+  readonly #parts: CursorFetchParts
+  #closed = false
+
+  constructor (context: CacheContext, parts: CursorFetchParts) {
+    this.#context = context
+    this.#parts = parts
+  }
+
+  /** In as many requests as that takes, and no more than there can be cursors. */
+  async fetch (peer: NodeLife, groups: number[]): Promise<void> {
+    const { client } = this.#parts
+    const { topology, limits } = this.#context
+    const most = groups.flatMap(group => topology.shardsOf(group)).length *
+      (limits.maxConsumerGroups + limits.maxForgottenGroups)
+    for (let from = 0; from < most;) {
+      const cursors = await client.ask(peer, 'cursors', { groups, from })
+      await this.take(cursors)
+      if (this.#closed || !mayGoOn(cursors, limits)) return
+      from += cursors.length
+    }
+  }
+
+  async take (cursors: readonly NamedCursor[]): Promise<void> {
+    const { limits, ports } = this.#context
+    for (const some of piecesOf(cursors, limits.maxMergedAtOnce)) {
+      await turnsOf(ports).runAhead(() => this.#merge(some))
+    }
+  }
+
+  #merge (cursors: readonly NamedCursor[]): void {
+    if (this.#closed) return
+    const { shards, held } = this.#parts
+    for (const [shard, consumerGroup, cursor] of cursors) {
+      if (!held.has(this.#context.topology.groupOf(shard))) continue
+      shards.cursors.merge(shard, consumerGroup, cursor)
+    }
+  }
+
+  close (): void {
+    this.#closed = true
+  }
+}
