@@ -47,6 +47,8 @@ interface Fetched {
   readonly bytes: number
   readonly failed: Set<number>
   readonly refused: Set<number>
+  /** Groups that were left out, in whole or in part: they went back to their owners. */
+  readonly givenBack: Set<number>
   /** Groups in which the peer was not proven when it answered. */
   readonly unproven: Set<number>
   /**
@@ -74,7 +76,8 @@ export class Exchange {
 
   /**
    * Afterwards everything that the peer had published of these groups before is merged here, except
-   * where one of its updates was refused. Groups that rest are left out.
+   * where one of its updates was refused. Groups that rest are left out, and so are those that
+   * have gone back to their owners, also half-way.
    * @param fetched hears of each group that the peer holds and of which everything was merged, as
    *   soon as it was: what was fetched stays fetched where the rest fails. It is told whether the
    *   peer had all that was acknowledged of the group, by its own word when it was asked: the
@@ -88,7 +91,7 @@ export class Exchange {
     groups: readonly number[],
     fetched: (group: number, wasProven: boolean) => void = () => {}
   ): Promise<number> {
-    const { cache, limits, onEvent } = this.#context
+    const { cache, limits, topology, onEvent } = this.#context
     const { client, shards, inbox, rest, named } = this.#parts
     const awake = groups.filter(group => !rest.groupRests(peer, group))
     const asked = client.life(peer)
@@ -104,15 +107,16 @@ export class Exchange {
       // First: the answers with diffs say whether the peer still holds the groups.
       if (Array.isArray(answer)) await this.#cursors.fetch(asked, answers.map(([group]) => group))
       else await this.#cursors.take(answer.cursors)
-      const { merged, failed, refused, unproven, below, ...rests } = await this.#fetch(
+      const { merged, failed, refused, givenBack, unproven, below, ...rests } = await this.#fetch(
         asked,
         wanted
       )
-      named.fetched(peer, wanted)
+      named.fetched(peer, wanted.filter(shard => !givenBack.has(topology.groupOf(shard))))
       repaired += merged
       bytes += rests.bytes
       tooLarge.push(...rests.tooLarge)
       for (const [group, sequence, , wasProven = true] of answers) {
+        if (givenBack.has(group)) continue
         if (failed.has(group)) rest.failed(peer, group)
         else if (refused.has(group)) rest.begin(peer, group)
         else if (below.has(group)) rest.below(peer, group)
@@ -163,6 +167,12 @@ export class Exchange {
       wanted.filter(shard => !isAwake(shard)).map(shard => topology.groupOf(shard))
     )
     const tooLarge: Array<Fetched['tooLarge'][number]> = []
+    const givenBack = new Set<number>()
+    const isWanted = (shard: number): boolean => {
+      const group = topology.groupOf(shard)
+      if (this.#isGivenBack(peer.id, group)) givenBack.add(group)
+      return !givenBack.has(group)
+    }
     let [merged, bytes] = [0, 0]
     /** @returns the shards that did not fit into the answer */
     const mergePage = async (page: Array<[shard: number, known: Uint8Array]>) => {
@@ -175,7 +185,8 @@ export class Exchange {
       for (const group of now.unproven) unproven.add(group)
       await this.#inPieces(diffs, diff => {
         bytes += diff.update.length
-        const outcome = this.#merge(diff)
+        if (!isWanted(diff.shard)) return
+        const outcome = this.#closed ? 'closed' : this.#apply(diff)
         if (outcome === 'merged') merged++
         else if (outcome === 'below') below.push(diff.shard)
         else if (outcome !== 'known') {
@@ -188,7 +199,7 @@ export class Exchange {
     }
     let isStoring = true
     let waiting = wanted.filter(isAwake)
-    while (waiting.length > 0 && !this.#closed) {
+    while ((waiting = waiting.filter(isWanted)).length > 0 && !this.#closed) {
       // Writes wait behind what is not stored yet, and a store is slower than the network.
       if (isStoring && persister.unstoredBytes > limits.maxDiffReplyBytes) {
         isStoring = await this.#isStored()
@@ -213,7 +224,19 @@ export class Exchange {
     for (const shard of waiting) failed.add(topology.groupOf(shard)) // closed half-way
     await this.#offer(peer, below)
     const groupsBelow = new Set(below.map(shard => topology.groupOf(shard)))
-    return { merged, bytes, failed, refused, unproven, below: groupsBelow, tooLarge }
+    return { merged, bytes, failed, refused, givenBack, unproven, below: groupsBelow, tooLarge }
+  }
+
+  /**
+   * A short cut gives a node more groups, and takes them back before they are fetched. To go on
+   * would take seconds from the reunion, and leave a copy that has to be handed over. A peer that
+   * names shards of the group needs them fetched, to take what only this node has.
+   */
+  #isGivenBack (peer: string, group: number): boolean {
+    const { held, named } = this.#parts
+    const phase = held.phase(group)
+    if (phase === undefined) return true
+    return phase === 'stray' && held.isWithItsOwners(group) && named.of(peer, group).length === 0
   }
 
   /** Diffs may be megabytes in all. Small ones share a piece: a busy node has few turns. */
@@ -262,12 +285,6 @@ export class Exchange {
     for (const shard of shards) yield [shard, encodeStateVector(this.#parts.shards.known(shard))]
   }
 
-  /** A group may have been given up while its answer was on the way. */
-  #merge (diff: ShardDiff): MergeResult['outcome'] | 'below' | 'closed' {
-    if (this.#closed) return 'closed'
-    return this.#holds(diff.shard) ? this.#apply(diff) : 'known'
-  }
-
   #apply (diff: ShardDiff): MergeResult['outcome'] | 'below' {
     const { shard, update, known, floor, retired } = diff
     const { shards } = this.#parts
@@ -290,10 +307,6 @@ export class Exchange {
       shards.retire(shard, new Map(retired), new Set())
     }
     return outcome
-  }
-
-  #holds (shard: number): boolean {
-    return this.#parts.held.has(this.#context.topology.groupOf(shard))
   }
 
   /** Groups in pages that name a bounded number of shards. */

@@ -1,6 +1,6 @@
 /** Among busy nodes a round trip takes a fifth of a second, as in the storm on two processors. */
 import test, { type ExecutionContext } from 'ava'
-import { startCluster, type Cluster } from '../../support/cluster.js'
+import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
 
 const TRIP_MS = 200
 const OTHERS = ['b', 'c', 'd']
@@ -53,4 +53,26 @@ test('nodes that come back one by one under load need 18 round trips (SPEC R19)'
   }
   await time.wait(Promise.all(puts))
   t.true(trips <= 18, `${trips} round trips`)
+})
+
+test('after a short cut no node fetches groups that it has given back (SPEC R19)', async t => {
+  const cluster = await busyCluster(t)
+  const { network, time } = cluster
+  const statusOfA = () => cluster.node('a').status().caches[CACHE]
+  const share = statusOfA()?.records
+  for (const near of ['a', 'b']) for (const far of ['c', 'd']) network.partition(near, far)
+  while (statusOfA()?.held.length !== 64) await time.advance(10)
+  network.heal()
+  const givenBack = (): number => statusOfA()?.held.filter(is => is.phase === 'stray').length ?? 0
+  for (let ms = 0; ms < 5000 && givenBack() === 0; ms += 10) await time.advance(10)
+  const whenGivenBack = statusOfA()?.records ?? 0
+  t.true(givenBack() > 0)
+  let most = 0
+  for (let ms = 0; ms < 10_000; ms += 10) {
+    await time.advance(10)
+    most = Math.max(most, statusOfA()?.records ?? 0)
+  }
+  t.is(most, whenGivenBack)
+  t.is(statusOfA()?.records, share)
+  t.is(cluster.node('a').waitsFor, undefined)
 })

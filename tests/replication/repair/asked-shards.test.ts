@@ -14,7 +14,7 @@ const TIMEOUT_MS = 3000
 const ALL = new Map([[1, 1000]])
 
 /** Group 0 has shard 0, and group 1 shard 1. The peer `silent` answers no question for diffs. */
-function fetcher (phase: string) {
+function fetcher (phase: string | undefined) {
   const time = new VirtualTime(1)
   const ports = time.ports('a')
   const topology = new Topology({ shards: 2, groups: 2 })
@@ -90,4 +90,10 @@ test('the repair of a group that is ready waits for no other holder (SPEC R3)', 
   void exchange.exchange('silent', [0])
   await time.wait(exchange.exchange('c', [0]))
   t.is(time.nowMs, TRIP_MS)
+})
+
+test('no holder is asked for the shards of a group that was given up (SPEC R19)', async t => {
+  const { time, exchange, sentWhole } = fetcher(undefined)
+  await time.wait(exchange.exchange('b', [0, 1], () => t.fail('it was not fetched')))
+  t.deepEqual(sentWhole, [])
 })
