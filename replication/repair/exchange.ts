@@ -59,6 +59,14 @@ interface Fetched {
   readonly tooLarge: ReadonlyArray<readonly [shard: number, bytes: number]>
 }
 
+/** Whether no write of these shards was ever seen here. */
+export function hasNothingOf (
+  shards: Pick<ShardSet, 'stateVector'>,
+  those: readonly number[]
+): boolean {
+  return those.every(shard => shards.stateVector(shard).size === 0)
+}
+
 export class Exchange {
   readonly moving = new MovingGroups()
   readonly #context: CacheContext
@@ -170,7 +178,7 @@ export class Exchange {
     const givenBack = new Set<number>()
     const isWanted = (shard: number): boolean => {
       const group = topology.groupOf(shard)
-      if (this.#isGivenBack(peer.id, group)) givenBack.add(group)
+      if (!givenBack.has(group) && this.#isGivenBack(peer.id, group)) givenBack.add(group)
       return !givenBack.has(group)
     }
     let [merged, bytes] = [0, 0]
@@ -229,14 +237,15 @@ export class Exchange {
 
   /**
    * A short cut gives a node more groups, and takes them back before they are fetched. To go on
-   * would take seconds from the reunion, and leave a copy that has to be handed over. A peer that
-   * names shards of the group needs them fetched, to take what only this node has.
+   * would take seconds from the reunion, and leave a copy that has to be handed over. A stray that
+   * has something goes on: below the floor of its owners it could not give them that.
    */
   #isGivenBack (peer: string, group: number): boolean {
-    const { held, named } = this.#parts
+    const { held, named, shards } = this.#parts
     const phase = held.phase(group)
     if (phase === undefined) return true
-    return phase === 'stray' && held.isWithItsOwners(group) && named.of(peer, group).length === 0
+    return phase === 'stray' && named.of(peer, group).length === 0 &&
+      hasNothingOf(shards, this.#context.topology.shardsOf(group))
   }
 
   /** Diffs may be megabytes in all. Small ones share a piece: a busy node has few turns. */

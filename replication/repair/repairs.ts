@@ -21,7 +21,7 @@ import type { Inbox } from '../deltas/inbox.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import type { DigestWatch } from './digest-watch.js'
-import type { Exchange } from './exchange.js'
+import { hasNothingOf, type Exchange } from './exchange.js'
 import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
 import type { PeerAnswer } from '../peers/peer-protocol.js'
 import type { RepairRest } from './repair-rest.js'
@@ -88,7 +88,7 @@ export class Repairs {
     if (held.isDeferred(group)) return true
     if (held.phase(group) !== 'stray') return false
     return held.isWithItsOwners(group) ||
-      this.#context.topology.shardsOf(group).every(shard => shards.stateVector(shard).size === 0)
+      hasNothingOf(shards, this.#context.topology.shardsOf(group))
   }
 
   /**

@@ -13,7 +13,10 @@ const TRIP_MS = 100
 const TIMEOUT_MS = 3000
 const ALL = new Map([[1, 1000]])
 
-/** Group 0 has shard 0, and group 1 shard 1. The peer `silent` answers no question for diffs. */
+/**
+ * Group 0 has shard 0, and group 1 shard 1, which has a write of this node. The peer `silent`
+ * answers no question for diffs.
+ */
 function fetcher (phase: string | undefined) {
   const time = new VirtualTime(1)
   const ports = time.ports('a')
@@ -48,6 +51,7 @@ function fetcher (phase: string | undefined) {
       root: () => 'root',
       digest: () => 'digest',
       known: (shard: number) => merged.has(shard) ? ALL : new Map(),
+      stateVector: (shard: number) => new Map(shard === 1 ? [[7, 1]] : []),
       floor: () => NO_FLOOR,
       merge (shard: number) {
         merged.add(shard)
@@ -96,4 +100,10 @@ test('no holder is asked for the shards of a group that was given up (SPEC R19)'
   const { time, exchange, sentWhole } = fetcher(undefined)
   await time.wait(exchange.exchange('b', [0, 1], () => t.fail('it was not fetched')))
   t.deepEqual(sentWhole, [])
+})
+
+test('a stray is fetched only where it has something that its owners need (SPEC R19)', async t => {
+  const { time, exchange, sentWhole } = fetcher('stray')
+  await time.wait(exchange.exchange('b', [0, 1]))
+  t.deepEqual(sentWhole, ['1 by b'])
 })
