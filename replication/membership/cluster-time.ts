@@ -79,21 +79,21 @@ export class ClusterTime implements SharedTime {
 
   /**
    * A heartbeat of another node; one of an older release does not say the time.
-   * @param mayBeOld whether it may have waited while this process or its link stood still. There
-   *   may be hundreds of these, so none of them makes a clock look slow
+   * @param waitedMs how long it may have waited while this process or its link stood still. There
+   *   may be hundreds of these, so none of them makes a clock look slower than it can be
    */
   heard (
     id: string,
     { wallMs, timeMs }: Pick<Heartbeat, 'wallMs' | 'timeMs'>,
-    mayBeOld = false
+    waitedMs = 0
   ): void {
     const { clock, self, limits: { maxMembers } } = this.#options
     const saidMs = self === undefined ? timeMs ?? wallMs : wallMs
     if (saidMs === undefined) return
     const nowMs = clock.monotonicMs()
     const heard = this.#heard.get(id) ?? { offsetsMs: [], heardMs: nowMs }
-    const offsetMs = saidMs - goneByMs(clock)
-    if (mayBeOld && offsetMs < this.#leastOldOffsetMs(id)) return
+    const offsetMs = this.#offsetOf(id, saidMs - goneByMs(clock), waitedMs)
+    if (offsetMs === undefined) return
     if (!this.#heard.has(id)) this.#forgetForerunner(offsetMs)
     if (!this.#heard.has(id) && this.#heard.size >= maxMembers) return
     heard.offsetsMs.push(offsetMs)
@@ -101,6 +101,15 @@ export class ClusterTime implements SharedTime {
     heard.heardMs = nowMs
     this.#heard.set(id, heard)
     this.look()
+  }
+
+  /** The offset that counts of a heartbeat; undefined where its wait may be why it looks slow. */
+  #offsetOf (id: string, saidMs: number, waitedMs: number): number | undefined {
+    if (waitedMs === 0) return saidMs
+    const leastMs = this.#leastOldOffsetMs(id)
+    if (saidMs >= leastMs) return saidMs
+    // No wait explains a day. A busy node would go by its own clock for as long as it is in doubt.
+    return !this.#heard.has(id) && saidMs + waitedMs < leastMs ? saidMs + waitedMs : undefined
   }
 
   /**

@@ -92,6 +92,12 @@ export class Hearing {
     return this.#hasWoken && this.#doubt !== undefined
   }
 
+  /** How long they may have waited then; else 0. */
+  get waitedMs (): number {
+    const sinceMs = this.isWaking ? this.#doubt?.sinceMs : undefined
+    return sinceMs === undefined ? 0 : goneByMs(this.#options.ports.clock) - sinceMs
+  }
+
   #doubtIfLate (): void {
     const pace = this.#options.pace()
     const nowMs = goneByMs(this.#options.ports.clock)

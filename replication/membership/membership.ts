@@ -259,7 +259,7 @@ export class Membership implements View {
     if (beat.incarnation === this.#self?.incarnation) return
     this.#toldStart(beat)
     // Before listeners hear of the node: they may go by the time.
-    this.time.heard(id, beat, this.#hearing.isWaking)
+    this.time.heard(id, beat, this.#hearing.waitedMs)
     const reason = this.#members.heard(id, beat)
     if (reason !== undefined) {
       onEvent({ type: 'message-refused', subject: subjects.heartbeat(id), reason })

@@ -214,7 +214,7 @@ test('a node that is known only by old heartbeats sets no time back (SPEC T3)', 
     const { own, time, hear, off } = world({ self })
     if (self === undefined) hear('a')
     own.nowMs += 70_000
-    time.heard('b', { wallMs: NOW_MS + 4000 }, true)
+    time.heard('b', { wallMs: NOW_MS + 4000 }, Infinity)
     t.is(off(), 0)
     hear('b', -66_000)
     t.is(off(), -66_000, 'a new heartbeat shows that its clock is slow')
@@ -225,7 +225,20 @@ test('a client that waited for its first node goes by the first heartbeat (SPEC 
   for (const wrongMs of [-120_000, 120_000]) {
     const { own, time, off } = world({ self: undefined })
     own.wrongMs = wrongMs
-    time.heard('a', { wallMs: NOW_MS + own.nowMs }, true)
+    time.heard('a', { wallMs: NOW_MS + own.nowMs }, Infinity)
     t.is(off(), 0)
   }
+})
+
+test('a node a day ahead takes the clock of a heartbeat that waited a second (SPEC T3)', t => {
+  const { own, time, off } = world()
+  own.wrongMs = 86_400_000
+  time.heard('b', { wallMs: NOW_MS + own.nowMs - 400 }, 1000)
+  t.is(off(), 600, 'as if it had waited for all that time')
+})
+
+test('no heartbeat that may have waited makes a right clock look slow (SPEC T3)', t => {
+  const { own, time, off } = world()
+  time.heard('b', { wallMs: NOW_MS + own.nowMs - 70_000 }, 70_000)
+  t.is(off(), 0)
 })
