@@ -1,5 +1,6 @@
 /** Nodes and clients whose wall clocks are wrong, by minutes and by a day. Time is virtual. */
 import test, { type ExecutionContext } from 'ava'
+import { pause } from '../../../engine/base/pause.js'
 import { MillpondError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { Transport } from '../../../replication/transport/transport.js'
@@ -280,4 +281,31 @@ test('a node that stays alone writes down what has expired in the end (SPEC T3)'
   await cluster.time.advance(9 * MINUTE_MS)
   t.true(isTold)
   t.like((await next).value, { changes: [{ key: 'k', deleted: true }] })
+})
+
+test('a busy node a day ahead that stood still at its start ends no record (SPEC T3)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'])
+  const { network, time } = cluster
+  const connect = network.connect.bind(network)
+  network.connect = (name, options) => {
+    const transport = connect(name, options)
+    const [subscribe, flush] = [transport.subscribe.bind(transport),
+      transport.flush.bind(transport)]
+    transport.subscribe = (pattern, onMessage) => {
+      if (pattern.includes('.hb.')) time.suspend(name, 4000)
+      return subscribe(pattern, onMessage)
+    }
+    // Answered this late, no flush ends the doubt about the heartbeats that follow a standstill.
+    transport.flush = () => flush().then(() => pause(time.ports('network').timers, 1000))
+    return transport
+  }
+  time.setWrong('c', DAY_MS)
+  await cluster.startNode('c')
+  await cluster.untilSettled()
+  const cache = cluster.cache('a')
+  const calls = KEYS.map((key, n) => () => cache.put(key, { n }, { ttlMs: 600_000, ack: 'all' }))
+  t.deepEqual(await failures(cluster, calls), [])
+  await time.advance(5000)
+  const all = KEYS.map((_, n) => n)
+  for (const node of NODES) t.deepEqual(await readAll(cluster, cluster.cache(node)), all, node)
 })
