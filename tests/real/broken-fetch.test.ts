@@ -93,9 +93,10 @@ test.serial('a joiner refuses while its only holder stands still (SPEC R18, R20,
   t.deepEqual(unrefused(reads).filter(({ value }) => value === undefined), [], 'not found')
   // Copies of the increments that are under way: they count once.
   await until(async () => {
-    const options = { ...BRIEF, id: 'meanwhile' }
+    // A call that ends during an attempt is in doubt. With one time for all, all may end so.
+    const options = (i: number) => ({ timeoutMs: BRIEF.timeoutMs + 3 * i, id: 'meanwhile' })
     const tried = await Promise.all(
-      KEYS.map(key => outcomeOf(cache.increment(key, 'n', 1, options)))
+      KEYS.map((key, i) => outcomeOf(cache.increment(key, 'n', 1, options(i))))
     )
     return tried.some(({ changed, message }) =>
       changed === 'no' && message?.includes('takes no operation')
