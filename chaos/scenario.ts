@@ -9,6 +9,7 @@ import { unlessAborted } from '../engine/calls/call.js'
 import type { WriteConcern } from '../replication/deltas/write-concern.js'
 import { SimRandom } from '../sim/random.js'
 import { Cluster, type ClusterOptions } from './machines/cluster.js'
+import type { TimedStart } from './machines/starts.js'
 import { peakMebibytes } from './machines/usage.js'
 import { RunProgress } from './progress.js'
 import type { Scope } from './scope.js'
@@ -85,6 +86,8 @@ export interface Verdict {
   readonly settledMs: number | null
   /** The same time, for each rest of the load between two faults. */
   readonly rests: readonly number[]
+  /** Of the nodes that faults have started. */
+  readonly starts: readonly TimedStart[]
   /** All records that there were in the end. */
   readonly records: number
   /** Pairs of replicas of a shard in the end, and those whose encodings were compared. */
@@ -281,6 +284,7 @@ export async function judge (
     settledMs,
     records,
     rests: truth.rests,
+    starts: truth.starts,
     pairs: load.pairs,
     comparedCursors: truth.cursors.compared,
     lateHandOvers: truth.lateHandOvers,

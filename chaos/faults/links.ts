@@ -1,7 +1,7 @@
 /** Links that are cut, silent or slow: of nodes, of clients, and between servers. */
 import type { Link } from '../network/link.js'
 import type { Arena } from '../scenario.js'
-import type { FaultStep } from '../machines/fault-step.js'
+import type { FaultStep } from '../fault-step.js'
 import { anyNode, type Fault } from './fault.js'
 import { anyServer } from './servers.js'
 

@@ -16,13 +16,15 @@ export async function connectClient (
   scope: Scope,
   { name, clockMs = 0 }: ClientOptions,
   cluster: string,
-  servers: readonly string[]
+  servers: readonly string[],
+  onJoined: (node: string) => void
 ): Promise<MillpondClient> {
   const { clock } = systemPorts
   const ports = { ...systemPorts, clock: { ...clock, wallMs: () => clock.wallMs() + clockMs } }
   const client = await connect({ cluster, name, nats: { servers: [...servers] } }, {
     ports,
-    onEvent: () => {} // failed writes are counted by the load
+    // Failed writes are counted by the load.
+    onEvent: event => event.type === 'member-joined' ? onJoined(event.node) : undefined
   })
   scope.teardown(() => client.close())
   return client

@@ -22,9 +22,10 @@ import { startNeighbourNode } from './neighbour-node.js'
 import { afflictions, CHAOS, nodeArgs } from './node-command.js'
 import { Outlook } from './outlook.js'
 import { OwnNetwork } from '../network/own-network.js'
-import type { FaultStep } from './fault-step.js'
+import type { FaultStep } from '../fault-step.js'
 import type { ShardEncodings } from '../../sim/judges/encodings.js'
 import { Programs } from './programs.js'
+import { Starts } from './starts.js'
 import { usageOf, type Usage } from './usage.js'
 
 export const CHAOS_CACHE = 'offers'
@@ -86,7 +87,7 @@ export class Cluster {
   onFault: (what: string, step?: FaultStep) => void = () => {}
   /** Is given what nodes write into their logs, which have warnings only; and events of links. */
   onLog: (name: string, text: string) => void = () => {}
-  readonly #starting = new Set<string>()
+  readonly starts = new Starts()
   readonly #scope: Scope
   readonly #networks = new Map<string, OwnNetwork>()
   readonly #links = new Map<string, Link[]>()
@@ -102,7 +103,7 @@ export class Cluster {
     this.outlook = new Outlook({
       cache: CHAOS_CACHE,
       nodes: () => [...this.nodes.keys(), ...this.#neighbours],
-      starting: this.#starting,
+      starting: this.starts.open,
       statusOf: node => this.client.statusOf(node)
     })
   }
@@ -127,7 +128,8 @@ export class Cluster {
     const servers = isLinked
       ? await this.#linked(name)
       : this.#serversOf(name).map(n => this.nats.urls[n] as string)
-    this.#clients.push(await connectClient(this.#scope, options, CHAOS, servers))
+    const onJoined = (node: string): void => this.starts.joined(node)
+    this.#clients.push(await connectClient(this.#scope, options, CHAOS, servers, onJoined))
   }
 
   /** The orders of processes that use the cluster, as far as they follow from it. */
@@ -187,21 +189,21 @@ export class Cluster {
   ): Promise<MillpondProcess> {
     const { inMemory = false, durability = 'async', clocks = {}, imports = [] } = this.options
     this.onFault(`start ${name}`, 'mend')
-    this.#starting.add(name)
     const { clock, under } = this.programs.clockOf(name, clocks[name], this.dataOf(`${name}.clock`))
-    const node = await startNode(
-      this.#scope,
-      nodeArgs({
+    const start = async (): Promise<MillpondProcess> => {
+      const args = nodeArgs({
         name,
         ...this.#cacheSettings,
         servers: await this.#linked(name),
         expectNodes,
         data: inMemory ? undefined : this.dataOf(name, folder),
         durability: this.disks.has(name) ? 'sync' : durability
-      }),
-      [afflictions({ clock, slow: slowMs }), ...imports],
-      [...this.nats.trusting, ...this.#networks.get(name)?.command ?? [], ...under]
-    ).finally(() => this.#starting.delete(name))
+      })
+      const modules = [afflictions({ clock, slow: slowMs }), ...imports]
+      const before = [...this.nats.trusting, ...this.#networks.get(name)?.command ?? [], ...under]
+      return await startNode(this.#scope, args, modules, before)
+    }
+    const node = await this.starts.timed(name, slowMs, start)
     this.nodes.set(name, node)
     node.child.stderr.on('data', text => this.onLog(name, String(text)))
     void node.ended.then(({ status, signal, stderr }) => {
@@ -237,7 +239,7 @@ export class Cluster {
   /** Starts each node that should run, and has crashed or was left out. */
   async startMissing (): Promise<void> {
     const missing = this.options.nodes.filter(name =>
-      !this.nodes.has(name) && !this.#starting.has(name)
+      !this.nodes.has(name) && !this.starts.open.has(name)
     )
     await everyStepAtOnce(missing.map(name => () => this.startNode(name)))
   }

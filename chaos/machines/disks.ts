@@ -1,7 +1,7 @@
 /** The nodes whose data lies on a disk of its own, and what can be done to these disks. */
 import type { Scope } from '../scope.js'
 import { SmallDisk } from './small-disk.js'
-import type { FaultStep } from './fault-step.js'
+import type { FaultStep } from '../fault-step.js'
 
 export interface DisksParts {
   /** The process of a node that runs. */

@@ -5,7 +5,7 @@
  */
 import { spawnSync } from 'node:child_process'
 import { renameSync, writeFileSync } from 'node:fs'
-import type { FaultStep } from './fault-step.js'
+import type { FaultStep } from '../fault-step.js'
 import { answerOf, type MillpondProcess } from './millpond.js'
 
 export interface ProgramsParts {

@@ -37,6 +37,7 @@ export function reportText (summary: Summary): string {
         Math.max(...rests)
       } ms at most`
     ],
+    ...startsText(summary),
     ...crew.map(({ calls: ofOne, readBack, missed, peakMebibytes }) =>
       `  a writing process: ${ofOne} calls, ${readBack} read back, ` +
       `${missed} reads that missed a write, ${peakMebibytes} MiB at most`
@@ -84,6 +85,15 @@ function quietRate ({ spans, writtenPerQuietSecond, quietMs, p99QuietMs }: Summa
   if (spans.length === 0) return ''
   return `, and ${writtenPerQuietSecond} in the ${Math.round(quietMs / 1000)} s in which no ` +
     `fault refused any${p99QuietMs === 0 ? '' : ` (median of p99s: ${p99QuietMs} ms)`}`
+}
+
+function startsText ({ starts }: Summary): string[] {
+  if (starts.length === 0) return []
+  const most = (part: 'tookMs' | 'catchUpMs'): number => Math.max(...starts.map(each => each[part]))
+  return [
+    `  ${starts.length} starts of nodes took ${most('tookMs')} ms at most, and ` +
+    `${most('catchUpMs')} ms from the join on`
+  ]
 }
 
 function counted (counts: Readonly<Record<string, number>>): string {

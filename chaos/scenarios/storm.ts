@@ -8,12 +8,13 @@ import type { Fault } from '../faults/fault.js'
 import { undoFaults } from '../faults/undo.js'
 import type { ClusterOptions } from '../machines/cluster.js'
 import { answerOf } from '../machines/millpond.js'
+import type { TimedStart } from '../machines/starts.js'
 import type { Arena, Scenario } from '../scenario.js'
 import type { NodeCursors } from '../work/cursor-watch.js'
 import { USUAL_NODES } from './storm-size.js'
 
 const TIMES_ALONE = 2
-/** From the end of a fault: a node that it has started is ready by then, and has fetched. */
+/** From the end of a fault, and from the join of each node that it starts. */
 const RECOVERED_MS = 10_000
 /** Where it takes longer, the next fault waits so long at most. */
 const WHOLE_MS = 60_000
@@ -194,6 +195,7 @@ async function begin (
   if (needsWholeCluster && truth.spans.length > 0) await whole(arena, 0)
   truth.begins(name)
   tell(name)
+  const startsBefore = cluster.starts.done.length
   const goesOn = (what: string) => (error: unknown): void => {
     if ((error as { name?: unknown }).name === 'AbortError') throw error
     expect(false, `${what}: ${messageOf(error)}`)
@@ -209,4 +211,16 @@ async function begin (
     await undoFaults(cluster).catch(goesOn(`the cluster is as before ${name}`))
     truth.ends(name)
   }
+  for (const start of cluster.starts.done.slice(startsBefore)) judgeStart(arena, start, name)
+}
+
+function judgeStart ({ truth, tell, expect }: Arena, start: TimedStart, fault: string): void {
+  const { node, tookMs, catchUpMs } = start
+  truth.starts.push(start)
+  expect(
+    catchUpMs <= RECOVERED_MS,
+    `${node} is ready ${RECOVERED_MS} ms after it has joined in ${fault}; it took ${catchUpMs} ms`,
+    'eventually'
+  )
+  tell(`${node} took ${tookMs} ms to start, ${catchUpMs} of them to catch up`)
 }

@@ -8,7 +8,7 @@
  *
  * A write that was due once stays due, whatever comes later.
  */
-import type { FaultStep } from '../machines/fault-step.js'
+import type { FaultStep } from '../fault-step.js'
 
 /** Holders that hear each other have everything by then (servers connect again, heartbeats). */
 export const LAG_MS = 2000

@@ -8,7 +8,8 @@
 import type { Fields } from '../../engine/base/values.js'
 import { MillpondError } from '../../engine/errors.js'
 import { textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
-import type { FaultStep } from '../machines/fault-step.js'
+import type { FaultStep } from '../fault-step.js'
+import type { TimedStart } from '../machines/starts.js'
 import type { CrewTally } from '../crew/crew-process.js'
 import { CallLog } from './call-log.js'
 import { CursorWatch } from './cursor-watch.js'
@@ -97,6 +98,7 @@ export class Truth {
   notReached: readonly string[] = []
   /** For each rest of the load, the milliseconds until all replicas were the same. */
   readonly rests: number[] = []
+  readonly starts: TimedStart[] = []
   readonly errors = new Map<string, number>()
   calls = 0
   /** The calls that failed. */

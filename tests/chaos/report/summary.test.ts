@@ -47,6 +47,7 @@ const verdict = (samples: readonly Sample[], spans: readonly Span[]): Verdict =>
   settledMs: 12,
   records: 5,
   rests: [],
+  starts: [],
   pairs: { all: 3, collected: 2, asItIs: 1 },
   comparedCursors: 0,
   lateHandOvers: 0,
