@@ -8,6 +8,7 @@ import type { Fields } from '../../engine/base/values.js'
 import { limits } from '../../engine/limits.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { connect } from '../../node/client.js'
+import { optimizeLate } from '../../node/optimize-late.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import { SimRandom } from '../../sim/random.js'
 import type { NodeLoss } from '../machines/losses.js'
@@ -236,5 +237,6 @@ class CrewMember {
 }
 
 endWithSuite()
+optimizeLate()
 await new CrewMember(JSON.parse(process.argv[2] ?? '') as CrewOrders).run()
 process.exit(0)

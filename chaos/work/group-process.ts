@@ -8,6 +8,7 @@ import { dirname } from 'node:path'
 import type { Change } from '../../engine/changes.js'
 import { MillpondError } from '../../engine/errors.js'
 import { connect, type MillpondClient } from '../../node/client.js'
+import { optimizeLate } from '../../node/optimize-late.js'
 import type { ClientConfig } from '../../node/config.js'
 import { goneBack, type Shown } from '../../sim/judges/going-back.js'
 import { isOfCrew } from '../crew/chapter.js'
@@ -97,6 +98,7 @@ function watchOrder (): (changes: readonly Change[], resets: readonly number[]) 
 }
 
 endWithSuite()
+optimizeLate()
 await consume(JSON.parse(process.argv[2] ?? '') as GroupOrders).catch((error: unknown) => {
   // Another one goes on from what was committed. Any other status than 0 is a crash.
   if (error instanceof MillpondError && error.retryable) process.exit(0)

@@ -16,6 +16,7 @@ import type { MillpondNode } from '../../node/life/local-node.js'
 import type { Logger } from '../../node/observe/logger.js'
 import type { MetricsServer } from '../../node/observe/metrics-server.js'
 import { openNode } from '../../node/open-node.js'
+import { optimizeLate } from '../../node/optimize-late.js'
 import { natsConfig, type CacheFlags } from '../cluster.js'
 import { CommandError, EXIT, starting } from '../failure.js'
 import { observe, type ObservationFlags } from '../observation.js'
@@ -58,6 +59,7 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
       return onEvent(event)
     }
   }))
+  optimizeLate() // not before: the few functions that read a store are hot at once
   let server: MetricsServer | undefined
   try {
     server = await serveMetrics(() => node.status(), () => [], () => node.waitsFor)
