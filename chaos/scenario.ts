@@ -210,7 +210,7 @@ export async function judge (
       restFor: work => crew.restFor(load.restFor(work)),
       tell: what => progress.tell(what),
       expect: (holds, what, check = 'always') => {
-        if (!holds) problems.push({ check, what: withSteps(`not so: ${what}`, truth.faults) })
+        if (!holds) problems.push({ check, what: withSteps(`not so: ${what}`, truth) })
       }
     }
     // To its end, or nodes would be started after the scope has ended.
@@ -294,8 +294,10 @@ export async function judge (
   }
 }
 
-function withSteps (mistake: string, faults: readonly NotedFault[]): string {
-  return withExcerpt(mistake, faults.map(({ atMs, what }) => `${atMs} ${what}`))
+/** With the steps of the last fault; in a story, with all of them. */
+function withSteps (mistake: string, { faults, spans }: Truth): string {
+  const steps = faults.filter(({ atMs }) => atMs >= (spans.at(-1)?.fromMs ?? 0))
+  return withExcerpt(mistake, steps.map(({ atMs, what }) => `${atMs} ${what}`))
 }
 
 /** Rejects after so long that whatever is judged has no end. */

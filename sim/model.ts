@@ -16,7 +16,7 @@
  */
 import type { Fields } from '../engine/base/values.js'
 import { demandOf, textOf, type WriteConcern } from '../replication/deltas/write-concern.js'
-import { describe as describeOperation, kindOfKey } from './judges/field-op.js'
+import { kindOfKey } from './judges/field-op.js'
 import { FieldsModel, type Certain } from './judges/model.js'
 
 export interface Op {
@@ -52,9 +52,6 @@ export interface Loss {
   /** Whether other machines had taken over everything before it was gone. */
   readonly isHandedOver?: boolean
 }
-
-/** Calls that tell a reader of a report how a record came to be as it is. */
-const STORY_CALLS = 6
 
 export class Model {
   readonly ops: Op[] = []
@@ -124,13 +121,6 @@ export class Model {
     if (typeof value !== 'string') return undefined
     const op = this.ops[Number.parseInt(value, 10)]
     return op?.value === value ? op : undefined
-  }
-
-  /** The last calls about a record, in words. */
-  story (place: string, key: string): string[] {
-    return kindOfKey(key) === undefined
-      ? this.of(place, key).slice(-STORY_CALLS).map(describe)
-      : this.fields.of(place, key).slice(-STORY_CALLS).map(describeOperation)
   }
 
   /** These losses are none: the data is there again. */

@@ -227,8 +227,7 @@ class CrewMember {
       const found = records.get(place.split('/')[0] ?? '') ?? new Map<string, Fields>()
       for (const key of new Set([...model.keys(place), ...found.keys()])) {
         const problem = model.judge(place, key, found.get(key), true)
-        if (problem === null) continue
-        problems.push([problem, ...model.story(place, key)].join('\n    '))
+        if (problem !== null) problems.push(problem) // it quotes the calls that show it
       }
       await sleep(0)
     }

@@ -16,12 +16,14 @@ export const clockFaults: readonly Fault[] = [
   {
     name: 'clock-ahead',
     shows: 'a node whose clock is an hour ahead decides for nobody else',
+    setsClocks: true,
     refusesNothing: true,
     run: arena => wrongFor(arena, HOUR_MS)
   },
   {
     name: 'clock-behind',
     shows: 'a node whose clock is behind refuses no healthy write',
+    setsClocks: true,
     refusesNothing: true,
     // Of two nodes the slower clock counts, and may be a minute behind at most (SPEC T4).
     run: arena => wrongFor(arena, arena.cluster.nodes.size > 2 ? -2 * MINUTE_MS : -MINUTE_MS / 2)
@@ -29,6 +31,7 @@ export const clockFaults: readonly Fault[] = [
   {
     name: 'clock-jumps',
     shows: 'a clock that is set back and forth takes no version back',
+    setsClocks: true,
     run: async arena => {
       const name = anyNode(arena)
       for (const aheadMs of [30_000, -30_000, 24 * HOUR_MS, 0]) {

@@ -16,6 +16,8 @@ export interface Fault {
    * that has no end, for all nodes wait for the old store (SPEC R19). Default: false.
    */
   readonly needsWholeCluster?: boolean
+  /** Where it is the only fault, nodes then run under libfaketime. Default: false. */
+  readonly setsClocks?: boolean
   /** @returns false where this machine cannot do it */
   readonly run: (arena: Arena) => Promise<unknown>
 }

@@ -114,10 +114,13 @@ export const joinAfterOutage: Scenario = {
 }
 
 export function alone (fault: Fault, settings: ChaosSettings = { nodes: USUAL_NODES }): Scenario {
+  const options = setUp(settings)
+  const withClocks = fault.setsClocks === true ? options.nodes : []
   return {
     name: fault.name,
     shows: fault.shows,
-    ...setUp(settings),
+    ...options,
+    clocks: Object.fromEntries(withClocks.map(node => [node, 0])),
     refusesNothing: fault.refusesNothing === true,
     run: async arena => {
       for (let times = 0; times < TIMES_ALONE; times++) {

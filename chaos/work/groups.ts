@@ -155,10 +155,10 @@ export class Groups {
         nearerMs = performance.now()
       }
       if (wrong.length > 0 && !isStuck()) continue
-      for (const problem of await shown.withStories(shown.problems)) {
+      for (const problem of shown.problems) {
         this.#problems.push(`group ${group} was shown ${problem}`)
       }
-      const examples = await shown.withStories(wrong.slice(0, 5))
+      const examples = wrong.slice(0, 5).map(mistake => shown.withLastDelivery(mistake))
       const most = shown.size * TIMES_SHOWN
       return [
         ...wrong.length === 0

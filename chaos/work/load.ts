@@ -101,10 +101,12 @@ export class Load {
     await Promise.all(Array.from({ length: COUNTERS }, async (_, i) => {
       await cache.increment(`c${i}`, 'n', 7, options)
       await cache.delete(`c${i}`, options)
+      this.truth.log.note(`c${i}`, `delete after +7 (ack ${options.ack}): done`)
       this.truth.counters.set(`c${i}`, { sure: 0, unsure: 0 })
     }))
     await Promise.all(Array.from({ length: KEPT }, async (_, i) => {
       await cache.put(`kept${i}`, offerOf(i), options)
+      this.truth.log.note(`kept${i}`, `put (ack ${options.ack}): done`)
       this.truth.keeps(`kept${i}`, offerOf(i))
     }))
     const { isBesideCrew } = this.#options
@@ -182,7 +184,8 @@ export class Load {
     const record = await cache.get(key)
     if (this.truth.isPossible(key, record)) return
     const { sure, last } = this.truth.series.get(key) ?? {}
-    this.truth.wrong.push(`read ${key} as ${JSON.stringify(record)} after ${sure} to ${last}`)
+    const mistake = `read ${key} as ${JSON.stringify(record)} after ${sure} to ${last}`
+    this.truth.wrong.push(this.truth.log.withStates(key, mistake, [record?.['state'], sure]))
   }
 
   /** Elements come and go beside each other: one stays for seconds. */

@@ -17,9 +17,11 @@ export function problemsOf (check: Problem['check'], found: readonly string[]): 
   return told.map(what => ({ check, what }))
 }
 
-export const EXCERPT_LINES = 8
+/** A wrong sum is shown only by all of its increments, and those may be thousands. */
+const MOST_LINES = 16
 
-/** A mistake in words, and below it the last lines of the history that led to it. */
+/** A mistake in words, and below it the lines of the history without which it would be none. */
 export function withExcerpt (mistake: string, lines: readonly string[]): string {
-  return [mistake, ...lines.slice(-EXCERPT_LINES)].join('\n    ')
+  const more = lines.length > MOST_LINES ? [`(${lines.length - MOST_LINES} earlier lines)`] : []
+  return [mistake, ...more, ...lines.slice(-MOST_LINES)].join('\n    ')
 }

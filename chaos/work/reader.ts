@@ -37,13 +37,13 @@ export class Reader {
     truth.log.note('read', `(called at ${nowMs}): ${JSON.stringify(Object.fromEntries(states))}`)
     const missed = kept.find((_, i) => records[i] === undefined)
     if (missed !== undefined && !wasApart && !truth.isApart) {
-      truth.wrong.push(truth.log.withStory(missed, `not found: ${missed}, read at ${nowMs}`))
+      truth.wrong.push(truth.log.withWrites(missed, `not found: ${missed}, read at ${nowMs}`))
     }
     kept.forEach((key, i) => {
       const record = records[i]
       if (record === undefined || truth.isAsKept(key, record)) return
       const as = JSON.stringify(record).slice(0, 100)
-      truth.wrong.push(truth.log.withStory(key, `read ${key} as ${as} at ${nowMs}`))
+      truth.wrong.push(truth.log.withWrites(key, `read ${key} as ${as} at ${nowMs}`))
     })
     changing.forEach((key, i) => {
       const record = records[kept.length + i]
@@ -53,10 +53,11 @@ export class Reader {
       const since = atMs === undefined ? '' : `; state ${state} was acknowledged at ${atMs}`
       const last = truth.faults.at(-1)
       truth.wrong.push(
-        truth.log.withStory(
+        truth.log.withStates(
           key,
           `read ${key} as ${JSON.stringify(record)} from ${nowMs} to ${truth.nowMs}${since}` +
-            (last === undefined ? '' : `; last step at ${last.atMs}: ${last.what}`)
+            (last === undefined ? '' : `; last step at ${last.atMs}: ${last.what}`),
+          [record?.['state'], state]
         )
       )
     })

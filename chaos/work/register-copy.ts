@@ -23,9 +23,9 @@ interface CopiedRegister {
 
 export class RegisterCopy {
   readonly #registers = new Map<string, CopiedRegister>()
-  readonly #log: Pick<CallLog, 'withStory'>
+  readonly #log: Pick<CallLog, 'withDeliveries'>
 
-  constructor (log: Pick<CallLog, 'withStory'>) {
+  constructor (log: Pick<CallLog, 'withDeliveries'>) {
     this.#log = log
   }
 
@@ -42,13 +42,14 @@ export class RegisterCopy {
     const mistakes: string[] = []
     for (const { key, shard, deleted, fields } of changes) {
       if (!/^r[\d.]/.test(key)) continue
-      const tell = (what: string) => mistakes.push(this.#log.withStory(key, `${key} ${what}`))
+      const tell = (what: string, deliveries: number) =>
+        mistakes.push(this.#log.withDeliveries(key, `${key} ${what}`, deliveries))
       const state = deleted ? undefined : fields['state'] as number | undefined
       const before = this.#registers.get(key)?.reached ?? -1
       const reached = state ?? deleteFrom(before)
       if (isDelete(key, reached) !== deleted || !(deleted || Number.isInteger(state))) {
-        tell(`was shown as ${deleted ? 'deleted' : JSON.stringify(fields)}`)
-      } else if (reached < before) tell(`went back from ${before} to ${reached}`)
+        tell(`was shown as ${deleted ? 'deleted' : JSON.stringify(fields)}`, 1)
+      } else if (reached < before) tell(`went back from ${before} to ${reached}`, 2)
       this.#registers.set(key, { shard, state, reached })
     }
     return mistakes
@@ -61,7 +62,7 @@ export class RegisterCopy {
       const state = records.get(key)?.['state'] as number | undefined ?? 'absent'
       return shown === state
         ? []
-        : [this.#log.withStory(key, `${key} (shown ${shown}, is ${state})`)]
+        : [this.#log.withDeliveries(key, `${key} (shown ${shown}, is ${state})`, 1)]
     })
   }
 }

@@ -14,13 +14,13 @@
  * Each line ends with a full stop: a consumer may be killed within one.
  */
 import { createReadStream } from 'node:fs'
-import { createInterface } from 'node:readline'
 import { digest64 } from '../../engine/base/hash.js'
 import type { Fields } from '../../engine/base/values.js'
 import { kindOfKey } from '../../sim/judges/field-op.js'
-import { EXCERPT_LINES, withExcerpt } from './problem.js'
+import { withExcerpt } from './problem.js'
 
 const GONE = '-'
+const DELETED = ' (deleted)'
 const END = ' .'
 /**
  * So often a group may commit one state of a record: it is given out ahead of its turn, two holders
@@ -52,6 +52,8 @@ export function line (what: string): string {
 }
 
 interface Copied {
+  /** The line of the file that has it, from 1. */
+  readonly shownAt: number
   readonly version: number
   readonly state: string
   /** The state before, where it is not known whether this one was committed. */
@@ -59,7 +61,11 @@ interface Copied {
 }
 
 interface CommittedState extends Copied {
+  /** The line of its commit. */
+  readonly committedAt: number
   readonly times: number
+  /** The same state, as it was committed the time before. */
+  readonly earlier: CommittedState | undefined
 }
 
 /** Something that was shown, or began anew, since the last commit that has ended. */
@@ -89,6 +95,7 @@ export class ShownRecords {
   readonly #committed = new Map<number, Map<string, CommittedState>>()
   #uncommitted: Uncommitted[] = []
   #offset = 0
+  #line = 0
 
   constructor (file: string) {
     this.#file = file
@@ -100,13 +107,14 @@ export class ShownRecords {
     for await (const chunk of createReadStream(this.#file, { start: this.#offset })) {
       const bytes = Buffer.concat([rest, chunk as Buffer])
       const end = bytes.lastIndexOf('\n') + 1
-      for (const text of bytes.toString('utf8', 0, end).split('\n')) this.#take(text)
+      for (const text of bytes.toString('utf8', 0, end).split('\n').slice(0, -1)) this.#take(text)
       this.#offset += end
       rest = bytes.subarray(end)
     }
   }
 
   #take (text: string): void {
+    const shownAt = ++this.#line
     if (!text.endsWith(END)) return
     const [what, shard = '', version = '', state = '', ...key] = text.slice(0, -END.length).split(
       ' '
@@ -122,7 +130,7 @@ export class ShownRecords {
         this.#reset(Number(shard))
         break
       case 'show':
-        this.#show(Number(shard), key.join(' '), { version: Number(version), state })
+        this.#show(Number(shard), key.join(' '), { version: Number(version), state, shownAt })
         break
       case 'committing':
         for (const step of this.#uncommitted) step.isUnsure = true
@@ -138,14 +146,17 @@ export class ShownRecords {
     }
   }
 
-  #commit (shard: number, key: string, { version, state }: Copied): void {
+  #commit (shard: number, key: string, { version, state, shownAt }: Copied): void {
     const ofShard = within(this.#committed, shard)
     const before = ofShard.get(key)
     const times = before?.version === version && before.state === state ? before.times + 1 : 1
-    ofShard.set(key, { version, state, times })
+    const earlier = times > 1 && times <= MOST_COMMITS + 1 ? before : undefined
+    const now = { version, state, shownAt, committedAt: this.#line, times, earlier }
+    ofShard.set(key, now)
     // Other records are shown again for each write that loses, or that leaves their fields alone.
     if (times === MOST_COMMITS + 1 && isWrittenOnce(key)) {
-      this.problems.push(`${key} ${times} times, and committed it each time: cursors go back`)
+      const mistake = `${key} ${times} times, and committed it each time: cursors go back`
+      this.problems.push(withExcerpt(mistake, commitsOf(now)))
     }
   }
 
@@ -170,10 +181,11 @@ export class ShownRecords {
   }
 
   #show (shard: number, key: string, now: Copied): void {
-    const before = this.#committed.get(shard)?.get(key)?.version ?? 0
+    const before = this.#committed.get(shard)?.get(key)
     // Versions tell nothing of other fields (sim/judges/going-back.ts).
-    if (now.version < before && kindOfKey(key) === undefined) {
-      this.problems.push(`${key} in version ${now.version}, after ${before} was committed`)
+    if (before !== undefined && now.version < before.version && kindOfKey(key) === undefined) {
+      const mistake = `${key} in version ${now.version}, after ${before.version} was committed`
+      this.problems.push(withExcerpt(mistake, [...commitsOf(before).slice(-1), deliveryOf(now)]))
     }
     const copied = within(this.#copy, shard).get(key)
     within(this.#copy, shard).set(key, now)
@@ -187,20 +199,11 @@ export class ShownRecords {
     this.shownInAll++
   }
 
-  /** @param mistakes each begins with a key @returns each with the last lines about its record */
-  async withStories (mistakes: readonly string[]): Promise<string[]> {
-    if (mistakes.length === 0) return []
-    const keyOf = (mistake: string): string => mistake.split(' ', 1).join()
-    const stories = new Map(mistakes.map(mistake => [keyOf(mistake), [] as string[]]))
-    let number = 0
-    for await (const text of createInterface({ input: createReadStream(this.#file) })) {
-      number++
-      const story = stories.get(text.split(' ')[4] ?? '')
-      if (story !== undefined && story.push(`line ${number}: ${text}`) > EXCERPT_LINES) {
-        story.shift()
-      }
-    }
-    return mistakes.map(mistake => withExcerpt(mistake, stories.get(keyOf(mistake)) ?? []))
+  /** @param mistake one of `wrong` @returns it with the delivery that the copy goes by */
+  withLastDelivery (mistake: string): string {
+    const key = mistake.replace(DELETED, '')
+    const last = [...this.#copy.values()].find(ofShard => ofShard.has(key))?.get(key)
+    return withExcerpt(mistake, [last === undefined ? 'the copy lacks it' : deliveryOf(last)])
   }
 
   /** How many records the group was ever shown, deleted ones included. */
@@ -216,11 +219,20 @@ export class ShownRecords {
       for (const [key, { state, other }] of ofShard) {
         const now = records.get(key) ?? GONE
         if (state === now || other === now) right.add(key)
-        else if (now === GONE) wrong.push(`${key} (deleted)`)
+        else if (now === GONE) wrong.push(key + DELETED)
       }
     }
     return [...[...records.keys()].filter(key => !right.has(key)), ...wrong]
   }
+}
+
+function deliveryOf ({ shownAt, version, state }: Copied): string {
+  return `line ${shownAt}: shown in version ${version}${state === GONE ? DELETED : ''}`
+}
+
+function commitsOf (last: CommittedState | undefined): string[] {
+  if (last === undefined) return []
+  return [...commitsOf(last.earlier), `${deliveryOf(last)}; line ${last.committedAt}: committed`]
 }
 
 /** The records of the workload `inserts`. */

@@ -308,13 +308,14 @@ export class Truth {
       const n = (records.get(key)?.['n'] ?? 0) as number
       const isBack = sure + unsure === 0 && records.has(key)
       if (isBack || !Number.isInteger(n) || n < sure || n > sure + unsure) {
-        problems.push(this.log.withStory(key, `${key} is ${n}, not ${sure} to ${sure + unsure}`))
+        problems.push(this.log.withWrites(key, `${key} is ${n}, not ${sure} to ${sure + unsure}`))
       }
     }
     for (const [key, { sure, last }] of this.series) {
       if (!this.isPossible(key, records.get(key))) {
         const is = `${key} is ${JSON.stringify(records.get(key))}`
-        problems.push(this.log.withStory(key, `${is}; acknowledged ${sure}, tried ${last}`))
+        const mistake = `${is}; acknowledged ${sure}, tried ${last}`
+        problems.push(this.log.withStates(key, mistake, [records.get(key)?.['state'], sure]))
       }
     }
     for (const [key, elements] of this.sets) {
@@ -337,7 +338,7 @@ export class Truth {
       const found = records.get(key)
       if (found !== undefined && this.isAsKept(key, found)) continue
       const is = found === undefined ? 'gone' : JSON.stringify(found).slice(0, 100)
-      problems.push(this.log.withStory(key, `${key} is ${is}`))
+      problems.push(this.log.withWrites(key, `${key} is ${is}`))
     }
     return problems
   }

@@ -41,9 +41,9 @@ function judgeField (
   const newest = lasting.reduce((latest, { body }) => Math.max(latest, body.order), -Infinity)
   const missed = touching.find(op => sure.has(op) && op.body.order > newest)
   if (missed === undefined) return null
-  return shown === undefined
-    ? `is missing: ${describe(missed)}`
-    : `shows an older write than ${describe(missed)}`
+  if (shown === undefined) return `is missing: ${describe(missed)}`
+  const source = lasting.find(({ body }) => body.order === newest) as FieldOp
+  return `shows an older write than ${describe(missed)}: that of ${describe(source)}`
 }
 
 function leavesNothing (body: Dated, field: string, endsEarly: boolean): boolean {

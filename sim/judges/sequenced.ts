@@ -18,7 +18,9 @@ export const judgeSequenced: Judge<'sequenced'> = (fields, { ops, sure }) => {
   const nothingYet = shown === undefined && atLeast < 0
   if (!nothingYet && !same.some(({ body }) => body.sequence >= atLeast)) {
     const missed = possible.find(op => sure.has(op) && op.body.sequence === atLeast)
-    return `${FIELD} is older than ${missed === undefined ? 'it may be' : describe(missed)}`
+    const source = same.at(-1)
+    return `${FIELD} is older than ${missed === undefined ? 'it may be' : describe(missed)}` +
+      (source === undefined ? '' : `: that of ${describe(source)}`)
   }
   return strangers(fields, [FIELD])
 }

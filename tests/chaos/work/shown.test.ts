@@ -125,5 +125,20 @@ test('a group that commits one record again and again has cursors that go back',
   }
   t.deepEqual(await problems(2, line('commit')), [])
   t.deepEqual(await problems(20), [], 'nothing was committed')
-  t.regex((await problems(20, line('commit'))).join(), /7 times.*cursors go back$/)
+  t.regex((await problems(20, line('commit'))).join(), /7 times.*cursors go back(?:\n.*){7}$/)
+})
+
+test('a mistake is told with the lines that show it, whatever came after them', async t => {
+  const later = Array.from({ length: 20 }, (_, i) => show('a', 6 + i, { n: i }))
+  const file = await fileOf(t, [show('a', 3, { n: 1 }), show('a', 5, { n: 2 }), line('commit')])
+  const shown = new ShownRecords(file)
+  await shown.read()
+  await appendFile(file, ['\n', line('begin b'), show('a', 4, { n: 0 }), ...later].join(''))
+  await shown.read()
+  t.deepEqual(shown.problems.join().split('\n    '), [
+    'a in version 4, after 5 was committed',
+    'line 2: shown in version 5; line 3: committed',
+    'line 6: shown in version 4'
+  ])
+  t.is(shown.withLastDelivery('a (deleted)'), 'a (deleted)\n    line 26: shown in version 25')
 })

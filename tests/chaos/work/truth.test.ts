@@ -70,11 +70,26 @@ test('no number of changes excuses "not found" for a record that is never delete
   t.deepEqual(['r0', 'r1'].map(key => truth.isPossible(key, undefined, 0)), [true, false])
 })
 
-test('a wrong counter is told with its last calls', t => {
+test('a wrong counter is told with its increments, and with no other lines', async t => {
   const truth = new Truth()
-  truth.added('c', 5, 'done')
-  for (let call = 0; call < 20; call++) truth.log.note('c', `call ${call}`)
-  t.regex(judge(truth, {}).join(), /^c is 0, not 5 to 5\n +\d+ c call 12\n.* c call 19$/s)
+  for (let call = 0; call < 20; call++) {
+    truth.added('c', 1, await truth.write('c', '+1', 2, Promise.resolve()))
+    truth.log.note('c', `shown ${call}`)
+  }
+  t.regex(
+    judge(truth, {}).join(),
+    /^c is 0, not 20 to 20\n +\(4 earlier lines\)(?:\n +\d+ c \+1 \(ack 2.*){16}$/
+  )
+})
+
+test('a stale record is told with two writes, however long ago the first was', async t => {
+  const truth = new Truth()
+  for (let state = 0; state < 100; state++) {
+    truth.reached('r1', state, await truth.write('r1', `put ${state}`, 2, Promise.resolve()))
+    truth.log.note('r1', `shown ${state}`)
+  }
+  t.regex(judge(truth, { r1: { state: 9 } }).join(), /^r1 is.*\n.* put 9 .*\n.* put 99 .*done$/)
+  t.regex(judge(truth, {}).join(), /^r1 is.*\n.* put 99 .*done$/)
 })
 
 test('a counter that was deleted stays away, and one that counts is a whole number', t => {
