@@ -76,6 +76,12 @@ export class HeldGroups {
     return this.all.filter(group => this.phase(group) === phase)
   }
 
+  /** Whether a group that this node owns has yet to be fetched. */
+  get isSyncing (): boolean {
+    for (const { phase } of this.#held.values()) if (phase === 'syncing') return true
+    return false
+  }
+
   /** The owners of a group as this node sees them, best first. */
   owners (group: number): readonly string[] {
     return this.#owners[group] ?? []

@@ -3,11 +3,11 @@
  * question, so holders that are asked at once would each send all that the shard lacks. That is the
  * rule under load: each holder has writes that wait, and has its gap repaired beside the fetch.
  *
- *   free --asked of one holder--> taken --its answer is merged, or its time is up--> free
+ *   free --asked of one holder--> taken --its answer is merged, or none came in time--> free
  *
  * The next holder is asked with the state vector that the first one has left, and sends the rest.
  *
- *   invariants   a question keeps a shard for timing.requestTimeoutMs at most. A silent
+ *   invariants   an open question keeps a shard for timing.requestTimeoutMs at most. A silent
  *                holder costs the others that once, and a slow one with each of its answers
  */
 import { settledWithin } from '../../engine/base/settled-within.js'
@@ -30,13 +30,19 @@ export class AskedShards {
     await Promise.race(new Set(shards.map(shard => this.#taken.get(shard) ?? Promise.resolve())))
   }
 
-  /** @param shards free ones @param work the question for them, and the merge of its answer */
-  take (shards: readonly number[], work: Promise<unknown>): void {
+  /**
+   * @param shards free ones
+   * @param work the question for them, and the merge of its answer
+   * @param isAnswered from then on the time is this node's own: a second answer would add to it
+   */
+  take (shards: readonly number[], work: Promise<unknown>, isAnswered: () => boolean): void {
     if (shards.length === 0) return
     const { ports, timing } = this.#context
-    const freed = settledWithin(work, ports.timers, timing.requestTimeoutMs).then(() => {
+    const free = (): void => {
       for (const shard of shards) this.#taken.delete(shard)
-    })
+    }
+    const freed = settledWithin(work, ports.timers, timing.requestTimeoutMs)
+      .then(isOver => !isOver && isAnswered() ? work.then(free, free) : free())
     for (const shard of shards) this.#taken.set(shard, freed)
   }
 }

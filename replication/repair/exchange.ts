@@ -182,9 +182,11 @@ export class Exchange {
       return !givenBack.has(group)
     }
     let [merged, bytes] = [0, 0]
+    let answered: unknown
     /** @returns the shards that did not fit into the answer */
     const mergePage = async (page: Array<[shard: number, known: Uint8Array]>) => {
       const { diffs, rest: unsent, ...now } = await client.ask(peer, 'diffs', { shards: page })
+      answered = page
       for (const group of now.gone) failed.add(group)
       for (const each of now.tooLarge) {
         tooLarge.push(each)
@@ -222,7 +224,11 @@ export class Exchange {
       const merging = mergePage(page)
       const isSyncing = (shard: number): boolean =>
         held.phase(topology.groupOf(shard)) === 'syncing'
-      this.#asked.take(free.slice(0, page.length).filter(isSyncing), merging)
+      this.#asked.take(
+        free.slice(0, page.length).filter(isSyncing),
+        merging,
+        () => answered === page
+      )
       const unsent = await merging
       if (unsent.length === page.length) {
         throw new Error(`${peer.id} sends none of ${unsent.length} shards`)

@@ -6,6 +6,7 @@ import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import { NamedShards } from '../../../replication/peers/named-shards.js'
+import { AskedShards } from '../../../replication/repair/asked-shards.js'
 import { Exchange, type ExchangeParts } from '../../../replication/repair/exchange.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
@@ -87,6 +88,20 @@ test('a silent holder keeps others from a shard for the time of a request (SPEC 
   await time.wait(exchange.exchange('c', [0, 1]))
   t.deepEqual(sentWhole, ['1 by c', '0 by c'])
   t.is(time.nowMs, TIMEOUT_MS + TRIP_MS)
+})
+
+test('a shard whose answer is here stays taken until it is merged (SPEC R3)', async t => {
+  const time = new VirtualTime(1)
+  const ports = time.ports('a')
+  const context = { ports, timing: { requestTimeoutMs: TIMEOUT_MS } }
+  const asked = new AskedShards(context as CacheContext)
+  const merged = new Promise<void>(resolve => ports.timers.after(3 * TIMEOUT_MS, resolve))
+  asked.take([0], merged, () => true)
+  asked.take([1], merged.then(() => Promise.reject(new Error('refused'))), () => true)
+  await time.advance(2 * TIMEOUT_MS)
+  t.deepEqual([asked.isTaken(0), asked.isTaken(1)], [true, true])
+  await time.advance(2 * TIMEOUT_MS)
+  t.deepEqual([asked.isTaken(0), asked.isTaken(1)], [false, false])
 })
 
 test('the repair of a group that is ready waits for no other holder (SPEC R3)', async t => {
