@@ -4,7 +4,7 @@
  */
 import { indexed, type Condition, type IndexDeclaration } from '../engine/query/query.js'
 import type { Limits } from '../engine/limits.js'
-import { currentRow } from '../engine/record/reading.js'
+import { currentRow, mentionsAny } from '../engine/record/reading.js'
 import { NO_ROW, type Row } from '../engine/row/row.js'
 import { SecondaryIndexes, type QueryPage,
   type QueryPageOptions } from '../engine/query/secondary-index.js'
@@ -15,6 +15,7 @@ const NOTHING: QueryPage = { records: [], next: null, looked: 0, bytes: 0 }
 
 export class ShardIndexes {
   readonly #declared: IndexDeclaration
+  readonly #fields: readonly string[]
   readonly #table: ShardTable
   readonly #limits: Limits
   readonly #indexes = new Map<number, SecondaryIndexes>()
@@ -22,17 +23,21 @@ export class ShardIndexes {
   /** @param declared the fields queries can ask for; where there are none, indexes cost nothing */
   constructor (declared: IndexDeclaration, table: ShardTable, limits: Limits) {
     this.#declared = declared
+    this.#fields = Object.keys(declared)
     this.#table = table
     this.#limits = limits
   }
 
   /** Makes the indexes of a new shard. @returns the option by which the shard reports to them */
   begin (shard: number): { onRecord?: (key: string) => void } {
-    if (Object.keys(this.#declared).length === 0) return {}
+    const fields = this.#fields
+    if (fields.length === 0) return {}
     const read = (key: string, isNow: boolean): Row => {
       const resident = onlyIfResident(this.#table.at(shard))
       const head = resident?.index.get(key)
-      return head === undefined ? NO_ROW : currentRow(head, isNow ? resident?.now : 0)
+      // A counter or a set would be added up and encoded, only to show that it is not indexed.
+      if (head === undefined || (!isNow && !mentionsAny(head, fields))) return NO_ROW
+      return currentRow(head, isNow ? resident?.now : 0)
     }
     const indexes = new SecondaryIndexes({
       declaration: this.#declared,

@@ -35,7 +35,8 @@ export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor):
   const removals = new OldRemovals(state)
   const result = mergeRuns(state, runs, ended, removals)
   if (result.outcome === 'gap' || result.outcome === 'refused') return result
-  const entries = [...state.index.values()].flatMap(entriesOf)
+  // A new replica has no entry to compare, and no floor that could hide one.
+  const entries = before.size === 0 ? [] : [...state.index.values()].flatMap(entriesOf)
   let dropped = 0
   for (const entry of entries) {
     if (!entry.live || isNew(entry) || entry.clock >= (seen.get(entry.incarnation) ?? 0)) continue

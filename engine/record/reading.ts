@@ -52,6 +52,15 @@ export function currentRow (head: Entry, now = 0): Row {
   return head.isPlain ? head.row : joinedRow(head) ?? rowOf(fieldsOf(head, now) ?? {})
 }
 
+/** False where the record cannot have any of these fields. Its values are not decoded for that. */
+export function mentionsAny (head: Entry, fields: readonly string[]): boolean {
+  for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
+    for (const field of fields) if (entry.shape.sets(field)) return true
+    for (const { field } of claimsOf(entry)) if (fields.includes(field)) return true
+  }
+  return false
+}
+
 /** The rows of a few entries behind each other; undefined where one is more than its values. */
 export function joinedRow (head: Entry): Row | undefined {
   let shape = NO_NAMES
