@@ -4,7 +4,8 @@ import { describe } from '../engine/checks/plain.js'
 import { everyStepInTurn } from '../engine/base/every-step.js'
 import { UnavailableError } from '../engine/errors.js'
 import { allOf } from '../engine/calls/all-of.js'
-import { checkCallOptions, type CallOptions } from '../engine/calls/call.js'
+import { checkCall, checkCallOptions, type CallOptions } from '../engine/calls/call.js'
+import { assertKnown } from '../engine/checks/known.js'
 import type { HybridClock } from '../engine/base/hlc.js'
 import { turnsOf } from '../engine/turns.js'
 import type { Membership } from '../replication/membership/membership.js'
@@ -18,6 +19,15 @@ import { Cache } from './cache/cache.js'
 import { FieldKinds, type Schema } from './cache/cache-schema.js'
 import { drawIncarnation } from './incarnation.js'
 import type { NodeContext } from './node-context.js'
+
+export interface StatusOptions extends CallOptions {
+  /**
+   * The numbers of records and entries may have been counted up to so many milliseconds ago; all
+   * else is as of now. A count walks all records in one turn of the node's event loop, so a program
+   * that asks often should give this. A whole number from 0. Default 0: they are counted now.
+   */
+  readonly maxCountAgeMs?: number
+}
 
 /** The node that caches live on. */
 export interface CachesNode {
@@ -83,14 +93,16 @@ export class Caches {
   }
 
   /** @throws TypeError at once; rejects with ClosedError, TimeoutError, UnavailableError */
-  statusOf (node: string, options: CallOptions = {}): Promise<NodeStatus> {
+  statusOf (node: string, options: StatusOptions = {}): Promise<NodeStatus> {
     assertNodeName(node)
-    checkCallOptions(options, 'statusOf')
+    checkStatusOptions(options)
     return turnsOf(this.#context.ports).atEnd(this.#statusOf(node, options))
   }
 
-  async #statusOf (node: string, options: CallOptions): Promise<NodeStatus> {
-    return await this.requests.ask(node, 'status', {}, this.requests.begin(options))
+  async #statusOf (node: string, options: StatusOptions): Promise<NodeStatus> {
+    const { maxCountAgeMs } = options
+    const request = maxCountAgeMs === undefined ? {} : { maxCountAgeMs }
+    return await this.requests.ask(node, 'status', request, this.requests.begin(options))
   }
 
   /** @throws TypeError at once; rejects with ClosedError, TimeoutError, UnavailableError */
@@ -213,4 +225,14 @@ export class Caches {
       () => this.requests.close()
     ])
   }
+}
+
+const STATUS_OPTIONS = new Set(['timeoutMs', 'signal', 'maxCountAgeMs'])
+
+function checkStatusOptions (options: StatusOptions): void {
+  assertKnown(options, STATUS_OPTIONS, 'statusOf')
+  checkCall(options)
+  const { maxCountAgeMs = 0 } = options
+  if (Number.isSafeInteger(maxCountAgeMs) && maxCountAgeMs >= 0) return
+  throw new TypeError(`maxCountAgeMs must be a whole number from 0, got ${describe(maxCountAgeMs)}`)
 }

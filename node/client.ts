@@ -13,7 +13,7 @@ import type { ConsumerStatus, NodeStatus } from '../pubsub/requests/status-proto
 import type { Cache } from './cache/cache.js'
 import type { Schema } from './cache/cache-schema.js'
 import { checkClientConfig, type ClientConfig } from './config.js'
-import { assertCacheName, Caches, type ForgottenStore } from './caches.js'
+import { assertCacheName, Caches, type StatusOptions, type ForgottenStore } from './caches.js'
 import { openContext } from './connection.js'
 import { undoAll } from './undoing.js'
 import { surroundingsOf, tellInside, type Wiring } from './wiring.js'
@@ -42,7 +42,7 @@ export interface MillpondClient {
    * The status of a node. It does not know this client's consumers.
    * @throws TypeError at once; rejects with TimeoutError, UnavailableError
    */
-  statusOf(node: string, options?: CallOptions): Promise<NodeStatus>
+  statusOf(node: string, options?: StatusOptions): Promise<NodeStatus>
   /**
    * Says that a store will not come back: placement groups that wait for it begin without it, and
    * what it alone had is lost (event `data-lost`). A store that runs is left alone. One that comes
@@ -148,7 +148,7 @@ class Client implements MillpondClient {
     return this.#caches.consumers.status()
   }
 
-  statusOf (node: string, options?: CallOptions): Promise<NodeStatus> {
+  statusOf (node: string, options?: StatusOptions): Promise<NodeStatus> {
     return this.#caches.statusOf(node, options)
   }
 

@@ -18,7 +18,7 @@ import type { Schema } from '../cache/cache-schema.js'
 import { CacheReplica } from '../replica/cache-replica.js'
 import { drawIncarnation } from '../incarnation.js'
 import type { OpenedStore } from '../replica/open-store.js'
-import { assertCacheName, Caches } from '../caches.js'
+import { assertCacheName, Caches, type StatusOptions } from '../caches.js'
 import type { CheckedNodeConfig } from '../config.js'
 import type { MillpondEvent } from '../events.js'
 import type { Inside } from '../inside.js'
@@ -43,7 +43,7 @@ export interface MillpondNode {
   /** Members, caches, placement groups and consumers as this node sees them now. */
   status(): NodeStatus
   /** The status of a node. @throws TypeError; rejects with TimeoutError, UnavailableError */
-  statusOf(node: string, options?: CallOptions): Promise<NodeStatus>
+  statusOf(node: string, options?: StatusOptions): Promise<NodeStatus>
   /**
    * Resolves once this node has all that it should hold, in its store as well, and the holder that
    * it fetched from has what this node brought. Until then it may refuse reads and operations,
@@ -141,7 +141,7 @@ export class LocalNode implements MillpondNode {
     membership.onBeat(() => readiness.look()) // it may run without a cache that is waited for
     const requests = new RequestServer({
       replicatorOf: cache => replicatorOf(replicators, name, cache),
-      status: () => this.status(),
+      status: maxCountAgeMs => this.#status(maxCountAgeMs),
       limits
     })
     const caches = this.#caches = new Caches(context, membership, clock, {
@@ -245,12 +245,16 @@ export class LocalNode implements MillpondNode {
   }
 
   status (): NodeStatus {
+    return this.#status()
+  }
+
+  #status (maxCountAgeMs?: number): NodeStatus {
     return nodeStatus(this.#context, {
       self: this.#self,
       membership: this.#membership,
       replicas: this.#replicas,
       caches: this.#caches
-    })
+    }, maxCountAgeMs)
   }
 
   get waitsFor (): string | undefined {
@@ -265,7 +269,7 @@ export class LocalNode implements MillpondNode {
     return this.#readiness.when(options)
   }
 
-  statusOf (node: string, options?: CallOptions): Promise<NodeStatus> {
+  statusOf (node: string, options?: StatusOptions): Promise<NodeStatus> {
     return this.#caches.statusOf(node, options)
   }
 

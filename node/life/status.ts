@@ -15,7 +15,8 @@ export interface StatusParts {
 
 export function nodeStatus (
   { limits: { maxStatusItems }, timing: configured }: NodeContext,
-  { self: { name, incarnation }, membership: { members, pace }, replicas, caches }: StatusParts
+  { self: { name, incarnation }, membership: { members, pace }, replicas, caches }: StatusParts,
+  maxCountAgeMs?: number
 ): NodeStatus {
   const { consumers } = caches
   return {
@@ -30,7 +31,9 @@ export function nodeStatus (
         failureTimeoutMs: configured.failureTimeoutMs
       }
     },
-    caches: Object.fromEntries([...replicas].map(([cache, replica]) => [cache, replica.status()])),
+    caches: Object.fromEntries(
+      [...replicas].map(([cache, replica]) => [cache, replica.status(maxCountAgeMs)])
+    ),
     consumers: consumers.status(maxStatusItems),
     unlistedConsumers: Math.max(0, consumers.size - maxStatusItems)
   }

@@ -18,6 +18,7 @@ import type { CacheContext } from '../../replication/contexts.js'
 import { Replicator } from '../../replication/replicator.js'
 import { unknownRoster } from '../../replication/roster/roster-text.js'
 import { Persister } from '../../storage/write-behind/persister.js'
+import type { ShardCounts } from '../../storage/residency/residency.js'
 import { ShardSet } from '../../storage/shard-set.js'
 import { ROSTER, type Store } from '../../storage/store.js'
 import type { OnMillpondEvent } from '../events.js'
@@ -48,6 +49,7 @@ export class CacheReplica {
   readonly #turns: Turns
   /** By shard, the entries that the store had. */
   #loaded = new Map<number, StateVector>()
+  #counted: { readonly counts: ShardCounts, readonly atMs: number } | undefined
 
   constructor (
     context: CacheReplicaContext,
@@ -134,7 +136,16 @@ export class CacheReplica {
     return this.#persister.unstoredBytes
   }
 
-  status (): CacheStatus {
+  #counts (maxAgeMs: number): ShardCounts {
+    const atMs = this.#clock.monotonicMs()
+    if (this.#counted === undefined || maxAgeMs === 0 || atMs - this.#counted.atMs > maxAgeMs) {
+      this.#counted = { counts: this.replicator.shards.counts(), atMs }
+    }
+    return this.#counted.counts
+  }
+
+  /** @param maxCountAgeMs as in StatusOptions */
+  status (maxCountAgeMs = 0): CacheStatus {
     const { shards, held, shape, inbox, outbox } = this.replicator
     const { maxStatusItems } = this.#limits
     const consumerGroups = [...shards.cursors.consumerGroups()]
@@ -142,7 +153,7 @@ export class CacheReplica {
     const { readiness: { lack }, lostGroups } = this.replicator
     return {
       ...shape,
-      ...shards.counts(),
+      ...this.#counts(maxCountAgeMs),
       ...lack === undefined ? {} : { waitsFor: lack },
       lostGroups,
       lag: inbox.lag,

@@ -85,7 +85,7 @@ export function requestWithin (limits: Limits) {
     v.object({ op: v.literal('held'), cache, shape }),
     /** A store will not come back, by its id or the name of its node: nothing waits for it. */
     v.object({ op: v.literal('forget'), cache, store: v.string() }),
-    v.object({ op: v.literal('status') })
+    v.object({ op: v.literal('status'), maxCountAgeMs: v.optional(v.count) })
   ])
 }
 export type ReadRequest = v.InferOutput<ReturnType<typeof requestWithin>>

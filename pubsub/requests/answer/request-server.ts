@@ -18,7 +18,7 @@ import type { NodeStatus } from '../status-protocol.js'
 
 export interface RequestServerOptions {
   readonly replicatorOf: (cache: string) => Replicator
-  readonly status: () => NodeStatus
+  readonly status: (maxCountAgeMs?: number) => NodeStatus
   readonly limits: Limits
 }
 
@@ -42,7 +42,7 @@ export class RequestServer {
       throw new EnvelopeError('shape', 'the request is not shaped as it should be')
     }
     const request = parsed.output
-    if (request.op === 'status') return status()
+    if (request.op === 'status') return status(request.maxCountAgeMs)
     const replicator = replicatorOf(request.cache)
     if ('shape' in request && request.shape !== undefined) assertShape(replicator, request.shape)
     switch (request.op) {

@@ -1,0 +1,19 @@
+import test from 'ava'
+import { CACHE, startCluster } from '../../support/cluster.js'
+
+test('records are counted anew unless the caller takes an earlier count', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
+  const { time } = cluster
+  const afterPut = async (key: string, options = {}) => {
+    await time.wait(cluster.cache('a').put(key, { n: 1 }))
+    return (await time.wait(cluster.node('b').statusOf('a', options))).caches[CACHE]?.records
+  }
+  t.is(await afterPut('k1'), 1)
+  t.is(await afterPut('k2', { maxCountAgeMs: 1000 }), 1)
+  t.is(await afterPut('k3'), 3)
+  await time.advance(1001)
+  t.is(await afterPut('k4', { maxCountAgeMs: 1000 }), 4)
+  for (const maxCountAgeMs of [-1, 0.5, NaN, Infinity]) {
+    t.throws(() => cluster.node('b').statusOf('a', { maxCountAgeMs }), { instanceOf: TypeError })
+  }
+})
