@@ -59,11 +59,11 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
       return onEvent(event)
     }
   }))
-  optimizeLate() // not before: the few functions that read a store are hot at once
   let server: MetricsServer | undefined
   try {
     server = await serveMetrics(() => node.status(), () => [], () => node.waitsFor)
     if (await isReady(node, logger, signal)) {
+      optimizeLate() // not before: the few functions that load and fetch shards are hot at once
       // A cache may need others to be restarted first (MillpondNode.whenReady).
       logger.info({
         node: node.name,
