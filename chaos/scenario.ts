@@ -8,6 +8,7 @@ import { messageOf } from '../engine/base/thrown.js'
 import { unlessAborted } from '../engine/calls/call.js'
 import type { WriteConcern } from '../replication/deltas/write-concern.js'
 import { SimRandom } from '../sim/random.js'
+import type { FaultSpan, NotedFault } from './fault-step.js'
 import { Cluster, type ClusterOptions } from './machines/cluster.js'
 import type { TimedStart } from './machines/starts.js'
 import { peakMebibytes } from './machines/usage.js'
@@ -22,7 +23,7 @@ import { Load } from './work/load.js'
 import { Neighbour, OTHER_CACHES } from './work/neighbour.js'
 import { problemsOf, withExcerpt, type Problem } from './work/problem.js'
 import { Timeline, type LoadSample } from './work/timeline.js'
-import type { FaultSpan, NotedFault, Truth } from './work/truth.js'
+import type { Truth } from './work/truth.js'
 
 /** The cluster and the tools that a scenario does its faults with. */
 export interface Arena {
@@ -294,9 +295,9 @@ export async function judge (
   }
 }
 
-/** With the steps of the last fault; in a story, with all of them. */
-function withSteps (mistake: string, { faults, spans }: Truth): string {
-  const steps = faults.filter(({ atMs }) => atMs >= (spans.at(-1)?.fromMs ?? 0))
+/** With the steps of the last fault, and of those from which the cluster still suffered. */
+function withSteps (mistake: string, { faults, troubledSinceMs }: Truth): string {
+  const steps = faults.filter(({ atMs }) => atMs >= troubledSinceMs)
   return withExcerpt(mistake, steps.map(({ atMs, what }) => `${atMs} ${what}`))
 }
 

@@ -28,12 +28,16 @@ export interface FirehoseOptions {
   /** Hears of errors that are none of Millpond, and of values that no read may show. */
   readonly onWrong: (mistake: string) => void
   readonly onBurst: (burst: Burst) => Promise<void>
+  /** A connection without an acknowledged put for so long is a mistake. Default: 2 minutes. */
+  readonly mostRefusedMs?: number
 }
 
 export const BLOCKS = 16
 export const RECORDS_PER_BLOCK = 1000
 /** A cluster that is behind by so many is given no more. */
 const MOST_OPEN_BURSTS = 6
+/** No faults in a row keep a whole cluster away for so long. */
+const MOST_REFUSED_MS = 120_000
 
 export class Firehose {
   calls = 0
@@ -48,6 +52,8 @@ export class Firehose {
   readonly #refused = new Map<number, Uint8Array>()
   /** By block. */
   readonly #open = new Map<number, Promise<void>>()
+  /** By connection, when its first burst began after the last acknowledged put. */
+  readonly #triesSinceMs: Array<number | undefined> = []
 
   constructor (options: FirehoseOptions) {
     this.#options = options
@@ -63,7 +69,7 @@ export class Firehose {
       await this.#open.get(block)
       if (this.#open.size >= MOST_OPEN_BURSTS) await Promise.race(this.#open.values())
       await mayGoOn()
-      this.#open.set(block, this.#burst(block, round).finally(() => this.#open.delete(block)))
+      this.#open.set(block, this.#burst(block, round).finally(() => this.#ended(block, round)))
       // Time that was lost is not made up for: a cluster that recovers is given no flood.
       dueMs = Math.max(dueMs + everyMs, performance.now())
       await sleep(dueMs - performance.now())
@@ -73,7 +79,9 @@ export class Firehose {
 
   async #burst (block: number, round: number): Promise<void> {
     const { name, caches, concerns, onWrong, onBurst } = this.#options
-    const cache = caches[round % caches.length] as FirehoseOptions['caches'][number]
+    const connection = round % caches.length
+    this.#triesSinceMs[connection] ??= nowModelMs()
+    const cache = caches[connection] as FirehoseOptions['caches'][number]
     const keys = keysOfBlock(name, block)
     const readMs = nowModelMs()
     const records = await cache.getMany(keys).catch((error: unknown) => void this.#failed(error))
@@ -105,6 +113,7 @@ export class Firehose {
         return this.#failed(error)
       }
       acked[record] = round
+      this.#triesSinceMs[connection] = undefined
       const tookMs = nowModelMs() - submittedMs
       this.#options.onDone(tookMs)
       return Math.ceil(tookMs)
@@ -113,6 +122,17 @@ export class Firehose {
       this.#refused.set(round, Uint8Array.from(answers, answer => Number(answer === 'unchanged')))
     }
     await onBurst({ block, round, concern, readMs, submittedMs, answers, shown })
+  }
+
+  /** A client that is refused for good would lose nothing. */
+  #ended (block: number, round: number): void {
+    const { name, caches, onWrong, mostRefusedMs = MOST_REFUSED_MS } = this.#options
+    this.#open.delete(block)
+    const connection = round % caches.length
+    const forMs = Math.ceil(nowModelMs() - (this.#triesSinceMs[connection] ?? Infinity))
+    if (forMs <= mostRefusedMs) return
+    this.#triesSinceMs[connection] = undefined
+    onWrong(`connection ${connection} of ${name} had no put acknowledged for ${forMs} ms`)
   }
 
   /** Why no read before this round may show these fields; null where one may. */

@@ -4,11 +4,20 @@ import { anyNode, type Fault } from './fault.js'
 
 const MINUTE_MS = 60_000
 const HOUR_MS = 60 * MINUTE_MS
+/** libfaketime reads its offset every 2 s. */
+const STEP_MS = 2200
+
+/** A fault without an effect would show nothing. */
+async function setFor (arena: Arena, name: string, aheadMs: number, forMs: number): Promise<void> {
+  const { cluster: { programs }, sleep, expect } = arena
+  programs.setClock(name, aheadMs)
+  await sleep(forMs)
+  expect(await programs.isAhead(name, aheadMs), `the clock of ${name} is ${aheadMs} ms ahead`)
+}
 
 async function wrongFor (arena: Arena, aheadMs: number): Promise<void> {
   const name = anyNode(arena)
-  arena.cluster.programs.setClock(name, aheadMs)
-  await arena.sleep(5000)
+  await setFor(arena, name, aheadMs, 5000)
   arena.cluster.programs.setClock(name, 0)
 }
 
@@ -35,8 +44,7 @@ export const clockFaults: readonly Fault[] = [
     run: async arena => {
       const name = anyNode(arena)
       for (const aheadMs of [30_000, -30_000, 24 * HOUR_MS, 0]) {
-        arena.cluster.programs.setClock(name, aheadMs)
-        await arena.sleep(1000)
+        await setFor(arena, name, aheadMs, STEP_MS)
       }
     }
   }

@@ -8,6 +8,7 @@
  *   stall 4000      nothing else runs for four seconds
  *   suspend 4000    the same, and the monotonic clock stands still
  *   burden 500      the program keeps 500 MiB more, until it is told another number
+ *   now             answered: the wall clock
  *   timers          answered: the timers and handles that keep the process alive
  *   heap            answered: the bytes of the heap and of buffers that a whole collection leaves
  *   cursors         answered: how far each committed cursor is (chaos/work/cursor-watch.ts)
@@ -109,6 +110,7 @@ orders.on('line', line => {
   if (what === 'clock') aheadMs = Number(number)
   if (what === 'stall' || what === 'suspend') wait(Number(number))
   if (what === 'suspend') suspendedMs += Number(number)
+  if (what === 'now') answer(what, Date.now())
   if (what === 'timers') answer(what, process.getActiveResourcesInfo().length)
   if (what === 'heap') answer(what, liveBytes())
   if (what === 'cursors') {

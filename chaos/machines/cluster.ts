@@ -25,7 +25,7 @@ import { OwnNetwork } from '../network/own-network.js'
 import type { FaultStep } from '../fault-step.js'
 import type { ShardEncodings } from '../../sim/judges/encodings.js'
 import { Programs } from './programs.js'
-import { Starts } from './starts.js'
+import { NodeStarts } from './starts.js'
 import { usageOf, type Usage } from './usage.js'
 
 export const CHAOS_CACHE = 'offers'
@@ -87,7 +87,7 @@ export class Cluster {
   onFault: (what: string, step?: FaultStep) => void = () => {}
   /** Is given what nodes write into their logs, which have warnings only; and events of links. */
   onLog: (name: string, text: string) => void = () => {}
-  readonly starts = new Starts()
+  readonly starts = new NodeStarts()
   readonly #scope: Scope
   readonly #networks = new Map<string, OwnNetwork>()
   readonly #links = new Map<string, Link[]>()
@@ -104,7 +104,7 @@ export class Cluster {
       cache: CHAOS_CACHE,
       nodes: () => [...this.nodes.keys(), ...this.#neighbours],
       starting: this.starts.open,
-      statusOf: node => this.client.statusOf(node)
+      statusOf: (node, asked) => this.client.statusOf(node, asked)
     })
   }
 
@@ -201,11 +201,10 @@ export class Cluster {
       })
       const modules = [afflictions({ clock, slow: slowMs }), ...imports]
       const before = [...this.nats.trusting, ...this.#networks.get(name)?.command ?? [], ...under]
-      return await startNode(this.#scope, args, modules, before)
+      return await startNode(this.#scope, args, modules, before, text => this.onLog(name, text))
     }
     const node = await this.starts.timed(name, slowMs, start)
     this.nodes.set(name, node)
-    node.child.stderr.on('data', text => this.onLog(name, String(text)))
     void node.ended.then(({ status, signal, stderr }) => {
       if (this.nodes.get(name) !== node) return
       this.nodes.delete(name)

@@ -5,6 +5,7 @@
 import { spawn, type ChildProcess, type ChildProcessByStdio } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
+import { createInterface } from 'node:readline'
 import type { Readable, Writable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
@@ -133,9 +134,11 @@ export async function startNode (
   scope: Pick<Scope, 'teardown' | 'signal'>,
   args: readonly string[],
   imports: readonly string[] = [],
-  before: readonly string[] = []
+  before: readonly string[] = [],
+  onLog: (line: string) => void = () => {}
 ): Promise<MillpondProcess> {
   const node = startMillpond(scope, ['node', ...args], imports, before)
+  createInterface(node.child.stderr).on('line', onLog)
   const ready = new Promise<void>(done => {
     node.child.stdout.on('data', () => {
       if (node.stdout.includes('\n')) done()

@@ -1,12 +1,15 @@
 /** Whether a cluster is whole, and has settled, by the words of its nodes. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../engine/base/thrown.js'
+import type { StatusOptions } from '../../node/caches.js'
 import { groupsThatDiffer, type NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import { isLeavingOrStray, type Phase } from '../../replication/membership/phase-names.js'
 
 /** After this time a cluster does not settle any more. */
 const SETTLED_MS = 90_000
 const LOOK_MS = 50
+/** Nodes count their records as often as for a scrape of their metrics, and not for each look. */
+const ASKED = { maxCountAgeMs: 15_000 }
 
 export interface OutlookParts {
   readonly cache: string
@@ -14,7 +17,7 @@ export interface OutlookParts {
   readonly nodes: () => readonly string[]
   /** Those that are being started, and are not ready. */
   readonly starting: ReadonlySet<string>
-  readonly statusOf: (node: string) => Promise<NodeStatus>
+  readonly statusOf: (node: string, options: StatusOptions) => Promise<NodeStatus>
 }
 
 export interface ClusterLook {
@@ -45,7 +48,7 @@ export class Outlook {
     const [late] = starting
     if (late !== undefined) return { lacks: `${late} is not ready yet`, ...UNKNOWN }
     try {
-      const statuses = await Promise.all(nodes().map(statusOf))
+      const statuses = await Promise.all(nodes().map(node => statusOf(node, ASKED)))
       const ofCache = statuses.flatMap(({ caches }) => caches[cache] ?? [])
       const lag = ofCache.reduce((sum, each) => sum + each.lag, 0)
       return {

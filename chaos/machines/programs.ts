@@ -46,6 +46,15 @@ export class Programs {
     else writeOffset(file, aheadMs)
   }
 
+  /** Whether the wall clock of a node is so far ahead, within a second. */
+  async isAhead (name: string, aheadMs: number): Promise<boolean> {
+    const node = this.#parts.processOf(name)
+    if (node === undefined) return false
+    const askedMs = Date.now()
+    const rightMs = Number(await answerOf(node, 'now')) - aheadMs
+    return rightMs > askedMs - 1000 && rightMs < Date.now() + 1000
+  }
+
   /** The machine of a node is suspended for so long: its monotonic clock stands still. */
   suspend (name: string, forMs: number): void {
     this.#parts.onFault(`${name} is suspended for ${forMs} ms`)

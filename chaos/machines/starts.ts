@@ -12,11 +12,11 @@ export interface TimedStart {
   readonly node: string
   /** From the spawn until the node was ready. */
   readonly tookMs: number
-  /** The end of that time, in which nothing stood in its way. */
+  /** From the last join of a starting node until this one was ready. */
   readonly catchUpMs: number
 }
 
-export class Starts {
+export class NodeStarts {
   /** The nodes that are being started, and are not ready. */
   readonly open = new Set<string>()
   readonly done: TimedStart[] = []

@@ -53,7 +53,7 @@ export class Link {
     return link
   }
 
-  /** Nothing gets through any more, in one direction or in both, and neither end is told. */
+  /** No byte gets through any more, in one direction or in both. The close of an end may. */
   silence (directions: readonly Direction[] = ['there', 'back']): void {
     for (const direction of directions) this.#silent.add(direction)
     this.#look()
@@ -75,9 +75,12 @@ export class Link {
     for (const { from } of this.#flows) from.destroy()
   }
 
-  /** Every connection ends, and new ones are taken. */
+  /** Every connection ends with a reset of TCP, and new ones are taken. */
   reset (): void {
-    for (const { from } of this.#flows) from.destroy()
+    for (const { from } of this.#flows) {
+      if (from.readyState === 'open') from.resetAndDestroy()
+      else from.destroy()
+    }
   }
 
   slow (pace: LinkPace): void {

@@ -92,7 +92,7 @@ function startsText ({ starts }: Summary): string[] {
   const most = (part: 'tookMs' | 'catchUpMs'): number => Math.max(...starts.map(each => each[part]))
   return [
     `  ${starts.length} starts of nodes took ${most('tookMs')} ms at most, and ` +
-    `${most('catchUpMs')} ms from the join on`
+    `${most('catchUpMs')} ms from the last join on`
   ]
 }
 

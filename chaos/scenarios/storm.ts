@@ -18,7 +18,6 @@ const TIMES_ALONE = 2
 const RECOVERED_MS = 10_000
 /** Where it takes longer, the next fault waits so long at most. */
 const WHOLE_MS = 60_000
-/** A node counts its records for each look. */
 const LOOK_MS = 500
 /** By then the timeline has seen it too. */
 const NOTED_MS = 2500
@@ -136,7 +135,8 @@ export function alone (fault: Fault, settings: ChaosSettings = { nodes: USUAL_NO
 /** Waits until no node lacks anything, and judges how long after the last fault that was. */
 async function whole (arena: Arena, notedMs = NOTED_MS): Promise<void> {
   const { cluster, truth, sleep, tell, expect } = arena
-  const { kind = 'the start', toMs = truth.nowMs } = truth.spans.at(-1) ?? {}
+  const { kind = 'the start', toMs: endedMs, joinedMs } = truth.spans.at(-1) ?? {}
+  const toMs = joinedMs ?? endedMs ?? truth.nowMs
   const untilMs = truth.nowMs + WHOLE_MS
   let last = { lacks: '', atMs: toMs }
   while (truth.nowMs < untilMs) {
@@ -147,11 +147,12 @@ async function whole (arena: Arena, notedMs = NOTED_MS): Promise<void> {
   }
   expect(
     last.atMs - toMs <= RECOVERED_MS,
-    `no node lacks anything ${RECOVERED_MS} ms after ${kind}, which ended at ${toMs}; ` +
+    `no node lacks anything ${RECOVERED_MS} ms after ${kind}, which was healed at ${toMs}; ` +
       `${last.atMs - toMs} ms after it ${last.lacks}`,
     'eventually'
   )
   if (truth.nowMs < untilMs) {
+    truth.hasRecovered = true
     tell(`recovered${last.lacks === '' ? '' : `; the last lack after ${last.atMs - toMs} ms`}`)
     await judgeCursors(arena, `after ${kind}, at ${truth.nowMs}`)
   } else tell(`the cluster has not recovered: ${last.lacks}`)
@@ -215,6 +216,11 @@ async function begin (
     truth.ends(name)
   }
   for (const start of cluster.starts.done.slice(startsBefore)) judgeStart(arena, start, name)
+  const [span, step, start] = [truth.spans.at(-1), truth.faults.at(-1), truth.starts.at(-1)]
+  // One recovery has the 10 s once, however it is split by the word "ready".
+  if (span?.kind === name && start !== undefined && step?.what.startsWith('start ') === true) {
+    span.joinedMs = truth.nowMs - start.catchUpMs
+  }
 }
 
 function judgeStart ({ truth, tell, expect }: Arena, start: TimedStart, fault: string): void {
@@ -222,7 +228,7 @@ function judgeStart ({ truth, tell, expect }: Arena, start: TimedStart, fault: s
   truth.starts.push(start)
   expect(
     catchUpMs <= RECOVERED_MS,
-    `${node} is ready ${RECOVERED_MS} ms after it has joined in ${fault}; it took ${catchUpMs} ms`,
+    `${node} is ready ${RECOVERED_MS} ms after the last join in ${fault}; it took ${catchUpMs} ms`,
     'eventually'
   )
   tell(`${node} took ${tookMs} ms to start, ${catchUpMs} of them to catch up`)

@@ -4,7 +4,7 @@
  */
 import { withExcerpt } from './problem.js'
 
-/** Of the busiest record those of a minute or more: no read may be nearly as old. */
+/** The busiest record takes a minute for so many. Older lines are only on disk. */
 const LINES_PER_RECORD = 2000
 
 export class CallLog {

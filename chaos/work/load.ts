@@ -44,6 +44,7 @@ const LONG_PAUSE_MS = 20
 /** Records that change, and whose writes wait for every holder. */
 const CONFIRMED = 4
 const BY_ALL = { durable: 'all' } as const
+const UNJUDGED = 'the final records of the load were not judged'
 const MAX_TRACES = 100
 const SEEN_MS = 60_000
 /** By then the last fields that a crew has written for a while have expired, and are unset. */
@@ -198,22 +199,31 @@ export class Load {
   async #addAndRemove (cache: Cache, key: string, element: string): Promise<void> {
     const { chance, ack } = this.#options
     const { truth } = this
-    // A removal takes back what its holder has seen (SPEC E16): every holder has to have seen it,
-    // also one that is about to fetch or to hand over, which no write waits for.
-    let calledMs = truth.nowMs
-    const add = cache.addToSet(key, 'tags', [element], { ack: BY_ALL })
-    const added = await truth.write(key, `add ${element}`, BY_ALL, add)
-    truth.element(key, element, 'added', added, calledMs)
+    const added = await this.#add(cache, key, element)
     if (chance.fraction() < 0.3) return
     const ackedMs = truth.nowMs
     await sleep(chance.fraction() * 3000)
     if (this.#isOver) return
-    calledMs = truth.nowMs
+    const calledMs = truth.nowMs
     const removal = cache.removeFromSet(key, 'tags', [element], { ack })
     const removed = await truth.write(key, `remove ${element}`, ack, removal)
     const isSeen = truth.inContactMs(ackedMs, calledMs) >= LAG_MS
     const outcome = removed === 'done' && !isSeen ? 'maybe' : removed
     truth.element(key, element, 'removed', outcome, calledMs)
+    const isGone = added === 'done' && outcome === 'done'
+    if (isGone && !this.#isOver && chance.chance(0.3)) await this.#add(cache, key, element)
+  }
+
+  /**
+   * A removal takes back what its holder has seen (SPEC E16): every holder has to have seen it,
+   * also one that is about to fetch or to hand over, which no write waits for.
+   */
+  async #add (cache: Cache, key: string, element: string) {
+    const calledMs = this.truth.nowMs
+    const add = cache.addToSet(key, 'tags', [element], { ack: BY_ALL })
+    const added = await this.truth.write(key, `add ${element}`, BY_ALL, add)
+    this.truth.element(key, element, 'added', added, calledMs)
+    return added
   }
 
   async #read (): Promise<void> {
@@ -244,8 +254,10 @@ export class Load {
       const batch of this.#cache.consume({ group, signal: this.#end.signal })
     ) {
       for (const shard of batch.resets) truth.log.note(group, `reset ${shard}`)
-      for (const { key, version, deleted } of batch.changes) {
-        if (!isOfCrew(key)) truth.log.note(key, `shown ${version}${deleted ? ', deleted' : ''}`)
+      for (const { key, version, deleted, fields } of batch.changes) {
+        if (isOfCrew(key)) continue
+        const state = 'state' in fields ? `, state ${Number(fields['state'])}` : ''
+        truth.log.note(key, `shown ${version}${deleted ? ', deleted' : state}`)
       }
       truth.wrong.push(...this.#copy.take(batch))
       truth.log.note(group, `commit: ${await truth.outcomeOf(batch.commit())}`)
@@ -261,11 +273,13 @@ export class Load {
     const ended = Promise.all([...this.#loops.slice(0, -1), ...this.#traces])
     const late = sleep(ENDED_MS, 'late', { ref: false })
     const isLate = await Promise.race([ended, late]) === 'late'
-    if (isLate) return problemsOf('eventually', ['calls do not end'])
+    if (isLate) return problemsOf('eventually', [`calls do not end; ${UNJUDGED}`])
     try {
       this.settledMs = await this.#cluster.outlook.settled()
     } catch (error) {
-      return problemsOf('eventually', [`the cluster does not settle: ${messageOf(error)}`])
+      return problemsOf('eventually', [
+        `the cluster does not settle: ${messageOf(error)}; ${UNJUDGED}`
+      ])
     }
     // Fields that end between two looks would read in two ways.
     if (this.#options.isBesideCrew) await sleep(EXPIRED_MS)

@@ -49,6 +49,7 @@ export class Reader {
       const record = records[kept.length + i]
       const { state = -1, atMs } = due[i] ?? {}
       if (atMs !== undefined && atMs >= nowMs - 2 * LAG_MS) truth.judgedReads++
+      truth.wasRead(key, record)
       if (truth.isPossible(key, record, state)) return
       const since = atMs === undefined ? '' : `; state ${state} was acknowledged at ${atMs}`
       const last = truth.faults.at(-1)

@@ -49,7 +49,10 @@ export class RegisterCopy {
       const reached = state ?? deleteFrom(before)
       if (isDelete(key, reached) !== deleted || !(deleted || Number.isInteger(state))) {
         tell(`was shown as ${deleted ? 'deleted' : JSON.stringify(fields)}`, 1)
-      } else if (reached < before) tell(`went back from ${before} to ${reached}`, 2)
+      } else if (reached < before) {
+        // The state of a delete follows from the put before it.
+        tell(`went back from ${before} to ${reached}`, isDelete(key, before) ? 3 : 2)
+      }
       this.#registers.set(key, { shard, state, reached })
     }
     return mistakes

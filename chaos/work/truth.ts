@@ -8,7 +8,7 @@
 import type { Fields } from '../../engine/base/values.js'
 import { MillpondError } from '../../engine/errors.js'
 import { textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
-import type { FaultStep } from '../fault-step.js'
+import type { FaultSpan, FaultStep, NotedFault } from '../fault-step.js'
 import type { TimedStart } from '../machines/starts.js'
 import type { CrewTally } from '../crew/crew-process.js'
 import { CallLog } from './call-log.js'
@@ -43,26 +43,8 @@ interface Series {
   last: number
   /** Those of which the writer was told that nothing changed. */
   readonly refused: Set<number>
-}
-
-/** Something that was done to the cluster. */
-export interface NotedFault {
-  readonly what: string
-  readonly atMs: number
-  readonly step: FaultStep
-}
-
-/** From the beginning of a fault to its end. */
-export interface FaultSpan {
-  readonly kind: string
-  readonly fromMs: number
-  toMs: number | undefined
-  /** When a node told of it first, in its log. */
-  toldMs: number | undefined
-  /** The node and its event: on a busy machine that may be of another trouble. */
-  toldAs?: string
-  /** The last step that mended something; the end, where there is none. */
-  mendMs: number | undefined
+  /** The newest that a reader was shown. */
+  read?: number
 }
 
 interface ElementState {
@@ -107,6 +89,9 @@ export class Truth {
   written = 0
   /** Records that were read, and could have been too old. */
   judgedReads = 0
+  /** When the last fault began that met a cluster which had recovered. */
+  troubledSinceMs = 0
+  hasRecovered = true
   #p99Ms = 0
   readonly #beganMs = performance.now()
 
@@ -125,6 +110,7 @@ export class Truth {
   /** A node has told of a trouble in its log. */
   told (node: string, event: string): void {
     if (event === 'drain-ended') this.lateHandOvers++
+    if (event === 'handler-failed') this.wrong.push(`${node} logged ${event} at ${this.nowMs}`)
     const span = this.spans.at(-1)
     if (span === undefined || span.toMs !== undefined) return
     span.toldMs ??= this.nowMs
@@ -134,6 +120,8 @@ export class Truth {
   /** A kind of fault begins, which may do several things. */
   begins (kind: string): void {
     const fromMs = this.nowMs
+    if (this.hasRecovered) this.troubledSinceMs = fromMs
+    this.hasRecovered = false
     this.spans.push({ kind, fromMs, toMs: undefined, toldMs: undefined, mendMs: undefined })
   }
 
@@ -220,8 +208,11 @@ export class Truth {
 
   /** @param isByAll whether the write waited for every holder */
   reached (key: string, state: number, outcome: Outcome, isByAll = false): void {
-    const series = this.series.get(key) ?? { sure: -1, last: -1, refused: new Set<number>() }
+    const series: Series = this.series.get(key) ?? { sure: -1, last: -1, refused: new Set() }
     this.series.set(key, series)
+    if (outcome === 'not' && series.read === state) {
+      this.wrong.push(this.log.withStates(key, `${key} was read as a refused put`, [state]))
+    }
     if (outcome === 'not') series.refused.add(state)
     else series.last = state
     if (outcome === 'done') {
@@ -229,6 +220,12 @@ export class Truth {
       this.lag.acknowledge(key, { state, atMs: this.nowMs, isByAll })
       this.written++
     }
+  }
+
+  /** A put that is under way may be read. It must not be refused after that (SPEC K3). */
+  wasRead (key: string, fields: Fields | undefined): void {
+    const series = this.series.get(key)
+    if (series !== undefined && fields?.['state'] === series.last) series.read = series.last
   }
 
   /** The record has been acknowledged, and is not written any more. */
@@ -258,7 +255,8 @@ export class Truth {
     this.sets.set(key, elements)
     const state = elements.get(element) ?? { added: 'not', removed: undefined, story: '' }
     const story = `${state.story} ${what} (${outcome}) from ${calledMs} to ${this.nowMs}`
-    elements.set(element, { ...state, [what]: outcome, story })
+    const now = what === 'added' ? { added: outcome, removed: undefined } : { removed: outcome }
+    elements.set(element, { ...state, ...now, story })
   }
 
   /**

@@ -53,7 +53,9 @@ export function outOfReach (
   }
   if (value >= least && value <= most) return null
   const doubtful = increments.filter(({ sure }) => !sure).map(({ op }) => describe(op))
+  const certain = increments.filter(({ sure }) => sure).slice(-3).map(({ op }) => describe(op))
   return `is ${value} and must be ${
     least === most ? least : `${least} to ${most}`
-  }: ${increments.length} increments, not certain are ${doubtful.slice(-3).join(', ') || 'none'}`
+  }: ${increments.length} increments, not certain are ${doubtful.slice(-3).join(', ') || 'none'}` +
+    (certain.length === 0 ? '' : `; the last certain ones are ${certain.join(', ')}`)
 }

@@ -14,7 +14,8 @@ const KILLED = { machine: 'a', fromMs: -Infinity, atMs: Infinity, destroyed: fal
 async function pour (
   concern: WriteConcern,
   loses: (key: string, fields: Fields, records: Map<string, Fields>) => boolean,
-  times = 3
+  times = 3,
+  mostRefusedMs = Infinity
 ) {
   const records = new Map<string, Fields>()
   const bursts: Burst[] = []
@@ -30,6 +31,7 @@ async function pour (
       }
     }],
     concerns: [concern],
+    mostRefusedMs,
     ratePerSecond: Infinity,
     mayGoOn: () => Promise.resolve(),
     onDone () {},
@@ -166,4 +168,12 @@ test('the age of a missed write counts until the read began', async t => {
     { ...burst, round: 2, readMs: 1000, submittedMs: 90_000, answers: ['left out'] }
   ], { blocks: [[{ round: 1, record: 0 }]], losses: [], replicas: 3 })
   t.deepEqual(problems, [])
+})
+
+test('a connection that is refused for good is a mistake, although it loses nothing', async t => {
+  const refuses = (): never => {
+    throw new UnavailableError('no holder')
+  }
+  t.regex((await pour('majority', refuses, 1, 0)).wrong.join(), /0 of f had no put acknowledged/)
+  t.deepEqual((await pour('majority', () => false, 1, 0)).wrong, [])
 })

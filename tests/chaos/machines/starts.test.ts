@@ -1,11 +1,11 @@
 /** The part of a start that is held to the bound of a recovery. */
 import test from 'ava'
-import { Starts } from '../../../chaos/machines/starts.js'
+import { NodeStarts } from '../../../chaos/machines/starts.js'
 
 /** Node `a` is spawned at 0 and ready at 20 s; `b` starts beside it. */
 async function catchUpMs (joins: ReadonlyArray<readonly [node: string, atMs: number]>, slowMs = 0) {
   let nowMs = 0
-  const starts = new Starts(() => nowMs)
+  const starts = new NodeStarts(() => nowMs)
   void starts.timed('b', 0, () => new Promise(() => {}))
   await starts.timed('a', slowMs, () => {
     for (const [node, atMs] of joins) {
@@ -33,7 +33,7 @@ test('a second join gains no time, and neither does that of a node which runs', 
 })
 
 test('a start that fails is over, and has no time', async t => {
-  const starts = new Starts()
+  const starts = new NodeStarts()
   await t.throwsAsync(starts.timed('a', 0, () => Promise.reject(new Error('refused'))))
   t.deepEqual([starts.open.size, starts.done], [0, []])
 })

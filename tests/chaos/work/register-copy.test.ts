@@ -38,14 +38,16 @@ test('a record may go back only with its own shard, or for another consumer (SPE
 test('a deleted state does not come back, and a delete is not an empty record', t => {
   const log = new CallLog(() => 7)
   const copy = new RegisterCopy(log)
-  for (const what of ['shown 1', 'shown 4, deleted', 'put 5', 'shown 2']) log.note('r0', what)
+  for (const what of ['shown 0', 'shown 1', 'shown 4, deleted', 'put 5', 'shown 2']) {
+    log.note('r0', what)
+  }
   const gone = (key: string) => ({ ...put(key, 1, 0), deleted: true })
   const changes = [put('r0', 1, 1), gone('r0'), gone('r0'), put('r0', 1, 2), put('r0', 1, 5), {
     ...put('r2', 1, 4),
     fields: {}
   }, gone('r3'), put('r4', 1, 4)]
   t.deepEqual(copy.take({ resets: [], changes }), [
-    'r0 went back from 4 to 2\n    7 r0 shown 4, deleted\n    7 r0 shown 2',
+    'r0 went back from 4 to 2\n    7 r0 shown 1\n    7 r0 shown 4, deleted\n    7 r0 shown 2',
     'r2 was shown as {}',
     'r3 was shown as deleted',
     'r4 was shown as {"state":4}'

@@ -106,3 +106,28 @@ test('a set has no element twice, and none that nobody added', t => {
   truth.element('s', 'x', 'added', 'done', 0)
   for (const more of ['x', 'z']) t.is(judge(truth, { s: { tags: ['x', more] } }).length, 1)
 })
+
+test('an element that is added again after its removal is there', t => {
+  const truth = new Truth()
+  for (const what of ['added', 'removed', 'added'] as const) {
+    truth.element('s', 'x', what, 'done', 0)
+  }
+  t.deepEqual(judge(truth, { s: { tags: ['x'] } }), [])
+  t.regex(judge(truth, {}).join(), /^s lacks x/)
+})
+
+test('a put that was read is not refused afterwards (SPEC K3)', t => {
+  const truth = new Truth()
+  for (const state of [0, 1]) {
+    truth.reached('r', state, 'maybe')
+    truth.wasRead('r', { state: 0 })
+    truth.reached('r', state, 'not')
+  }
+  t.deepEqual(truth.wrong, ['r was read as a refused put'])
+})
+
+test('a handler that throws in a node is a mistake', t => {
+  const truth = new Truth()
+  for (const event of ['member-left', 'handler-failed']) truth.told('a', event)
+  t.regex(truth.wrong.join(), /^a logged handler-failed at \d+$/)
+})
