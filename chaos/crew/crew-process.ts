@@ -71,7 +71,7 @@ class CrewMember {
   #isResting = false
   #calls = 0
   /** Each kind has its own bound: one burst of late writes would hide all wrong reads. */
-  readonly #wrongInAll = { late: 0, chapter: 0, firehose: 0 }
+  readonly #wrongInAll = { late: 0, chapter: 0, firehose: 0, handler: 0 }
   #tookMs: number[] = []
   #failed: Record<string, number> = {}
 
@@ -101,7 +101,10 @@ class CrewMember {
         { length: CONNECTIONS },
         (_, i) =>
           connect({ cluster, name: `${name}-${i}`, nats: { servers: [...servers] } }, {
-            onEvent: () => {}
+            onEvent: event => {
+              if (event.type !== 'handler-failed') return
+              this.#found('handler', `a handler of ${name} threw: ${String(event.error)}`)
+            }
           })
       )
     )
@@ -136,7 +139,7 @@ class CrewMember {
     this.#tell()
     process.send?.('ended')
     const [losses] = await once(process, 'message') as [NodeLoss[]] // the cluster has settled
-    const verdict = await this.#verdict(caches[0] as Cache, firehose, losses)
+    const verdict = await this.#verdict(caches, firehose, losses)
     // A verdict with many mistakes does not fit into the pipe, and an exit would cut it off.
     await new Promise(resolve => process.send?.(verdict, resolve))
     await Promise.all(clients.map(client => client.close()))
@@ -166,7 +169,7 @@ class CrewMember {
     await this.#history.write(chapter.model)
   }
 
-  #found (kind: 'late' | 'chapter' | 'firehose', mistake: string): void {
+  #found (kind: 'late' | 'chapter' | 'firehose' | 'handler', mistake: string): void {
     if (this.#wrongInAll[kind]++ < MOST_PROBLEMS) this.#wrong.push(mistake)
   }
 
@@ -181,11 +184,12 @@ class CrewMember {
   }
 
   async #verdict (
-    cache: Cache,
+    caches: readonly Cache[],
     firehose: Firehose,
     told: readonly NodeLoss[]
   ): Promise<CrewVerdict> {
     const { name, replicas } = this.#orders
+    const cache = caches[0] as Cache
     const losses = told.map(({ fromMs, atMs, ...loss }) => ({
       ...loss,
       fromMs: modelMs(fromMs),
@@ -201,8 +205,9 @@ class CrewMember {
       losses,
       replicas
     })
+    const refused = await firehose.writeOnceMore()
     return {
-      problems: [ofChapters, problems].flatMap(some => some.slice(0, MOST_PROBLEMS)),
+      problems: [ofChapters, problems, refused].flatMap(some => some.slice(0, MOST_PROBLEMS)),
       ...figures,
       calls: this.#calls + firehose.calls,
       readBack: firehose.readBack,

@@ -124,6 +124,26 @@ export class Firehose {
     await onBurst({ block, round, concern, readMs, submittedMs, answers, shown })
   }
 
+  /**
+   * Writes a block of other records over each connection. Call it once the cluster has settled.
+   * @returns the refusals, in words
+   */
+  async writeOnceMore (): Promise<string[]> {
+    const { name, caches } = this.#options
+    const keys = keysOfBlock(`after-${name}`, 0)
+    const refusals: string[] = []
+    for (const [connection, cache] of caches.entries()) {
+      try {
+        await Promise.all(
+          keys.map(key => cache.put(key, { connection }, { timeoutMs: WRITE_TIMEOUT_MS }))
+        )
+      } catch (error) {
+        refusals.push(`connection ${connection} of ${name} cannot write: ${String(error)}`)
+      }
+    }
+    return refusals
+  }
+
   /** A client that is refused for good would lose nothing. */
   #ended (block: number, round: number): void {
     const { name, caches, onWrong, mostRefusedMs = MOST_REFUSED_MS } = this.#options

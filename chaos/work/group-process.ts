@@ -73,7 +73,12 @@ async function consume (orders: GroupOrders): Promise<void> {
 async function connected (config: ClientConfig): Promise<MillpondClient> {
   for (;;) {
     try {
-      return await connect(config, { onEvent: () => {} })
+      return await connect(config, {
+        onEvent (event) {
+          if (event.type !== 'handler-failed') return
+          tell({ problems: [`a handler of a consumer threw: ${String(event.error)}`] })
+        }
+      })
     } catch (error) {
       if (!(error instanceof MillpondError && error.retryable)) throw error
     }

@@ -177,3 +177,12 @@ test('a connection that is refused for good is a mistake, although it loses noth
   t.regex((await pour('majority', refuses, 1, 0)).wrong.join(), /0 of f had no put acknowledged/)
   t.deepEqual((await pour('majority', () => false, 1, 0)).wrong, [])
 })
+
+test('a cluster that has settled may not refuse one record of a thousand', async t => {
+  const { firehose } = await pour('majority', key => {
+    if (key.endsWith('.7')) throw new UnavailableError('no holder')
+    return false
+  }, 1)
+  t.regex((await firehose.writeOnceMore()).join(), /^connection 0 of f cannot write: .*no holder/)
+  t.deepEqual(await (await pour('majority', () => false, 1)).firehose.writeOnceMore(), [])
+})
