@@ -1,7 +1,6 @@
 /**
  * Has V8 optimize only the functions that stay hot (ADR 33). Node 20 has no cheap optimizing tier,
- * and four threads for the costly one. They take a third of the processor time of a young node,
- * which has to catch up just then.
+ * and four threads for the costly one. They take a third of the processor time of a young node.
  *
  * The setting holds for the whole process. So commands call this, and the library never does.
  */
