@@ -32,6 +32,7 @@ export class HeldGroups {
   readonly #held = new Map<number, HeldState>()
   readonly #listeners: GroupListener[] = []
   readonly #parting = new Set<number>()
+  readonly #fragments = new Set<number>()
   readonly #placement: Placement
   #owners: string[][] = []
   #contactLosses = 0
@@ -76,10 +77,9 @@ export class HeldGroups {
     return this.all.filter(group => this.phase(group) === phase)
   }
 
-  /** Whether a group that this node owns has yet to be fetched. */
-  get isSyncing (): boolean {
-    for (const { phase } of this.#held.values()) if (phase === 'syncing') return true
-    return false
+  /** Whether the group began empty in this life, and has not been proven since. */
+  isFragment (group: number): boolean {
+    return this.#fragments.has(group)
   }
 
   /** The owners of a group as this node sees them, best first. */
@@ -150,7 +150,9 @@ export class HeldGroups {
     const now = after(before, event)
     if (now === before) return
     const wasProven = isProven(this.phase(group))
+    if (now.phase === 'dropped' || now.phase === 'ready') this.#fragments.delete(group)
     if (before.phase === 'dropped') {
+      if (event === 'owned') this.#fragments.add(group)
       for (const listener of this.#listeners) {
         listener.taken(group)
       }

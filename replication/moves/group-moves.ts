@@ -30,7 +30,7 @@ import type { Roster } from '../roster/roster.js'
 import { Reuniter } from './reunite.js'
 import type { RollCall } from './roll-call.js'
 import type { RosterWatch } from './roster-watch.js'
-import { fetchWhole } from './whole-fetch.js'
+import { fetchWhole, type PieceSize } from './whole-fetch.js'
 
 export interface GroupMovesParts {
   readonly held: HeldGroups
@@ -120,7 +120,8 @@ export class GroupMoves {
     const { clock } = this.#context.ports
     const { held } = this.#parts
     const { contactLosses } = held
-    const fetch = (some: readonly number[]): Promise<number[]> => this.#fetch(source, some)
+    const grown = { groups: 0 }
+    const fetch: FetchAgain = some => this.#fetch(source, some, grown)
     const fetched = await fetch(groups)
     let fetchedMs = goneByMs(clock)
     // Later, with nobody proven, this node has to know who is gone for good.
@@ -139,11 +140,11 @@ export class GroupMoves {
   }
 
   /** @returns those that the source had, and was proven to have */
-  async #fetch (source: string, groups: readonly number[]): Promise<number[]> {
+  async #fetch (source: string, groups: readonly number[], grown: PieceSize): Promise<number[]> {
     const fetched = new Set<number>()
     await this.#exchange(source, groups, (group, wasProven) => {
       if (wasProven) fetched.add(group)
-    })
+    }, grown)
     for (const group of groups) if (!fetched.has(group)) this.#missed(group)
     return [...fetched]
   }
@@ -249,10 +250,11 @@ export class GroupMoves {
     const lost = new Map<number, NodeStore[]>()
     const { contactLosses } = held
     const fetched = new Map<number, Set<string>>(unproven.map(group => [group, new Set()]))
+    const grown = { groups: 0 }
     for (const peer of peers.all()) {
       const theirs = unproven.filter(group => peers.groupAt(peer, group) !== undefined)
       if (theirs.length === 0) continue
-      await this.#exchange(peer.id, theirs, group => fetched.get(group)?.add(peer.id))
+      await this.#exchange(peer.id, theirs, group => fetched.get(group)?.add(peer.id), grown)
     }
     const whole = await this.#whole(unproven, contactLosses)
     for (const [group, from] of fetched) {
@@ -311,7 +313,7 @@ export class GroupMoves {
     peer: string,
     groups: readonly number[],
     fetched: (group: number, wasProven: boolean) => void,
-    grown?: { groups: number }
+    grown: PieceSize
   ): Promise<void> {
     const { exchange } = this.#parts
     await fetchWhole(exchange, peer, groups, fetched, error => this.#failed(peer, error), grown)

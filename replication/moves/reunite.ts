@@ -14,6 +14,7 @@
 import type { Limits } from '../../engine/limits.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { FetchAgain } from '../repair/catch-up.js'
+import type { PieceSize } from './whole-fetch.js'
 
 export interface ReuniteParts {
   readonly held: Pick<HeldGroups, 'reunions' | 'contactLosses'>
@@ -25,7 +26,7 @@ export interface ReuniteParts {
   readonly fetch: (
     peer: string,
     groups: readonly number[],
-    grown: { groups: number }
+    grown: PieceSize
   ) => Promise<number[]>
   /** @returns those that lack nothing which a holder published meanwhile */
   readonly whole: (

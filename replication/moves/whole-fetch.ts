@@ -19,6 +19,10 @@ const MOST_PIECES = 16
 /** A piece may have brought little because a repair had come first. */
 const MOST_GROWTH = 8
 
+export interface PieceSize {
+  groups: number
+}
+
 /**
  * @param fetched as Exchange.exchange has it
  * @param onFailed hears of each piece that was not fetched whole. The others are, where the peer is
@@ -31,7 +35,7 @@ export async function fetchWhole (
   groups: readonly number[],
   fetched: (group: number, wasProven: boolean) => void,
   onFailed: (error: Error) => void,
-  grown = { groups: 0 }
+  grown: PieceSize = { groups: 0 }
 ): Promise<void> {
   const moving = new Map<number, FetchMark>(groups.map(group => [group, 'waits']))
   exchange.moving.fetches.add(moving)

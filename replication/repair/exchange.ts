@@ -222,10 +222,12 @@ export class Exchange {
       }
       const page = asManyAsFit(this.#vectors(free), limits)
       const merging = mergePage(page)
-      const isSyncing = (shard: number): boolean =>
-        held.phase(topology.groupOf(shard)) === 'syncing'
+      const mayComeWhole = (shard: number): boolean => {
+        const phase = held.phase(topology.groupOf(shard))
+        return phase === 'syncing' || phase === 'stray'
+      }
       this.#asked.take(
-        free.slice(0, page.length).filter(isSyncing),
+        free.slice(0, page.length).filter(mayComeWhole),
         merging,
         () => answered === page
       )

@@ -39,7 +39,7 @@ export interface RepairsParts {
   readonly exchange: Exchange
   readonly rest: RepairRest
   readonly digests: DigestWatch
-  readonly held: Pick<HeldGroups, 'phase' | 'isDeferred' | 'isWithItsOwners' | 'isSyncing'>
+  readonly held: Pick<HeldGroups, 'phase' | 'isDeferred' | 'isWithItsOwners' | 'isFragment'>
   readonly shards: Pick<ShardSet, 'stateVector'>
 }
 
@@ -82,13 +82,13 @@ export class Repairs {
    * Whether the group is deferred, or only waits to be given up. A node that was alone has taken
    * every group, and would fetch each of them whole, from each of its holders. A stray that has
    * something is repaired while an owner is still fetching: it confirms writes in that one's place.
-   * The groups that this node owns come first: nodes that start one by one all have such strays.
+   * A fragment has as much to fetch as that owner. Nodes that start one by one all have some.
    */
   isNeedless (group: number): boolean {
     const { held, shards } = this.#parts
     if (held.isDeferred(group)) return true
     if (held.phase(group) !== 'stray') return false
-    return held.isWithItsOwners(group) || held.isSyncing ||
+    return held.isWithItsOwners(group) || held.isFragment(group) ||
       hasNothingOf(shards, this.#context.topology.shardsOf(group))
   }
 

@@ -82,6 +82,12 @@ test('holders that are asked at once send a syncing shard whole only once (SPEC 
   t.deepEqual(fetched.sort(), ['0 of b', '0 of c', '0 of d', '1 of c', '1 of d'])
 })
 
+test('a stray shard comes whole only once, too (SPEC R3)', async t => {
+  const { time, exchange, sentWhole } = fetcher('stray')
+  await time.wait(Promise.all(['b', 'c', 'd'].map(peer => exchange.exchange(peer, [1]))))
+  t.deepEqual(sentWhole, ['1 by b'])
+})
+
 test('a silent holder keeps others from a shard for the time of a request (SPEC R3)', async t => {
   const { time, exchange, sentWhole } = fetcher('syncing')
   void exchange.exchange('silent', [0])

@@ -10,7 +10,12 @@ import { Repairs, type RepairsParts } from '../../../replication/repair/repairs.
 import { VirtualTime } from '../../support/virtual-time.js'
 
 /** Of the groups, only 2 has entries here. */
-async function repairing (error: Error, phase = 'ready', isWithItsOwners = false) {
+async function repairing (
+  error: Error,
+  phase = 'ready',
+  isWithItsOwners = false,
+  isFragment = false
+) {
   const time = new VirtualTime(1)
   const exchanged: number[] = []
   const events: string[] = []
@@ -39,7 +44,12 @@ async function repairing (error: Error, phase = 'ready', isWithItsOwners = false
         exchanged.push(...groups)
       }
     },
-    held: { phase: () => phase, isDeferred: () => false, isWithItsOwners: () => isWithItsOwners },
+    held: {
+      phase: () => phase,
+      isDeferred: () => false,
+      isWithItsOwners: () => isWithItsOwners,
+      isFragment: () => isFragment
+    },
     shards: { stateVector: (shard: number) => new Map(shard === 2 ? [[7, 1]] : []) },
     rest: { groupRests: () => false },
     digests: { repairFailed: () => {} }
@@ -63,6 +73,12 @@ test('a stray group is not fetched where it has nothing, or its owners have it',
   const refused = new RemoteError('LIMIT_EXCEEDED', 'no', { changed: 'no', retryable: false })
   t.deepEqual((await repairing(refused, 'stray')).exchanged, [2])
   t.deepEqual((await repairing(refused, 'stray', true)).exchanged, [])
+})
+
+test('a fragment is fetched only while this node owns it (SPEC R4)', async t => {
+  const refused = new RemoteError('LIMIT_EXCEEDED', 'no', { changed: 'no', retryable: false })
+  t.deepEqual((await repairing(refused, 'stray', false, true)).exchanged, [])
+  t.deepEqual((await repairing(refused, 'syncing', false, true)).exchanged, [1, 2])
 })
 
 test('nothing is asked of a peer that has left', async t => {
