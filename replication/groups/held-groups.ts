@@ -77,9 +77,14 @@ export class HeldGroups {
     return this.all.filter(group => this.phase(group) === phase)
   }
 
-  /** Whether the group began empty in this life, and has not been proven since. */
+  /** Whether the group began empty in this life, and was neither fetched whole nor proven since. */
   isFragment (group: number): boolean {
     return this.#fragments.has(group)
+  }
+
+  /** All that a proven holder had of the group is here. Its proof may come much later. */
+  fetchedWhole (group: number): void {
+    this.#fragments.delete(group)
   }
 
   /** The owners of a group as this node sees them, best first. */

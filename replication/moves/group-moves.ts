@@ -143,7 +143,9 @@ export class GroupMoves {
   async #fetch (source: string, groups: readonly number[], grown: PieceSize): Promise<number[]> {
     const fetched = new Set<number>()
     await this.#exchange(source, groups, (group, wasProven) => {
-      if (wasProven) fetched.add(group)
+      if (!wasProven) return
+      fetched.add(group)
+      this.#parts.held.fetchedWhole(group)
     }, grown)
     for (const group of groups) if (!fetched.has(group)) this.#missed(group)
     return [...fetched]

@@ -1,5 +1,5 @@
 /**
- * The syncing and stray shards that a holder is asked for. A diff goes by the state vector in the
+ * The syncing shards for which a question is on its way. A diff is made for the state vector in the
  * question, so holders that are asked at once would each send all that the shard lacks. That is the
  * rule under load: each holder has writes that wait, and has its gap repaired beside the fetch.
  *

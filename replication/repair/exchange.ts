@@ -222,12 +222,10 @@ export class Exchange {
       }
       const page = asManyAsFit(this.#vectors(free), limits)
       const merging = mergePage(page)
-      const mayComeWhole = (shard: number): boolean => {
-        const phase = held.phase(topology.groupOf(shard))
-        return phase === 'syncing' || phase === 'stray'
-      }
+      const isSyncing = (shard: number): boolean =>
+        held.phase(topology.groupOf(shard)) === 'syncing'
       this.#asked.take(
-        free.slice(0, page.length).filter(mayComeWhole),
+        free.slice(0, page.length).filter(isSyncing),
         merging,
         () => answered === page
       )

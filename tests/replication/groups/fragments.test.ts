@@ -4,7 +4,7 @@ import type { CacheContext } from '../../../replication/contexts.js'
 import { HeldGroups } from '../../../replication/groups/held-groups.js'
 import type { GroupEvent } from '../../../replication/groups/phases.js'
 
-function isFragmentAfter (...events: readonly GroupEvent[]): boolean {
+function isFragmentAfter (...events: ReadonlyArray<GroupEvent | 'fetched'>): boolean {
   const context = {
     cache: 'prices',
     shape: { shards: 1, groups: 1, replicas: 1 },
@@ -12,12 +12,16 @@ function isFragmentAfter (...events: readonly GroupEvent[]): boolean {
     onEvent () {}
   }
   const held = new HeldGroups(context as unknown as CacheContext, {} as never, {} as never)
-  for (const event of events) held.tell(0, event)
+  for (const event of events) {
+    if (event === 'fetched') held.fetchedWhole(0)
+    else held.tell(0, event)
+  }
   return held.isFragment(0)
 }
 
-test('a group that began empty is a fragment until it is proven or dropped (SPEC R4)', t => {
+test('a group that began empty is a fragment until it is whole or dropped (SPEC R4)', t => {
   t.true(isFragmentAfter('owned', 'disowned'))
+  t.false(isFragmentAfter('owned', 'fetched', 'disowned'))
   t.false(isFragmentAfter('owned', 'proven', 'cut-off', 'left-behind', 'disowned'))
   t.false(isFragmentAfter('owned', 'disowned', 'handed-over'))
 })

@@ -82,12 +82,6 @@ test('holders that are asked at once send a syncing shard whole only once (SPEC 
   t.deepEqual(fetched.sort(), ['0 of b', '0 of c', '0 of d', '1 of c', '1 of d'])
 })
 
-test('a stray shard comes whole only once, too (SPEC R3)', async t => {
-  const { time, exchange, sentWhole } = fetcher('stray')
-  await time.wait(Promise.all(['b', 'c', 'd'].map(peer => exchange.exchange(peer, [1]))))
-  t.deepEqual(sentWhole, ['1 by b'])
-})
-
 test('a silent holder keeps others from a shard for the time of a request (SPEC R3)', async t => {
   const { time, exchange, sentWhole } = fetcher('syncing')
   void exchange.exchange('silent', [0])
@@ -114,6 +108,13 @@ test('the repair of a group that is ready waits for no other holder (SPEC R3)', 
   const { time, exchange } = fetcher('ready')
   void exchange.exchange('silent', [0])
   await time.wait(exchange.exchange('c', [0]))
+  t.is(time.nowMs, TRIP_MS)
+})
+
+test('a stray waits for no silent holder: owners may lack its writes (SPEC R3)', async t => {
+  const { time, exchange } = fetcher('stray')
+  void exchange.exchange('silent', [1])
+  await time.wait(exchange.exchange('c', [1]))
   t.is(time.nowMs, TRIP_MS)
 })
 
