@@ -1,3 +1,5 @@
+/** The record of faults: single steps, and the span of each fault. Judges and reports go by it. */
+
 /**
  * The meaning of something that is done to a cluster. `cut`: nodes that clients hear are out of
  * touch until the next step. `mend`: from here on nothing keeps the cluster from being whole.

@@ -1,10 +1,11 @@
 /**
  * The calls of a load (load.ts) and their answers, a line each. All lines are handed on, to be
  * written down. The last ones of each record stay: a judge names those that show its mistake.
+ * They are found by their wording, which load.ts and truth.ts have to keep.
  */
 import { withExcerpt } from './problem.js'
 
-/** The busiest record takes a minute for so many. Older lines are only on disk. */
+/** Older lines are only on disk, and no excerpt has them. */
 const LINES_PER_RECORD = 2000
 
 export class CallLog {
