@@ -21,6 +21,7 @@ import type { Exchange } from '../repair/exchange.js'
 import { isOutOfReach } from '../peers/peer-client.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import type { Brought } from './brought.js'
+import { Departures } from './departures.js'
 import type { HandOver } from './hand-over.js'
 import { OneAtATime } from './one-at-a-time.js'
 import type { HeldGroups } from '../groups/held-groups.js'
@@ -47,24 +48,21 @@ export interface GroupMovesParts {
 export class GroupMoves {
   readonly #context: CacheContext
   readonly #parts: GroupMovesParts
-  /**
-   * The group whose hand-over was looked at last: the next step goes on behind it, so that none
-   * starves.
-   */
-  #lookedAt = -1
   /** How often a group was not fetched whole: a syncing one is asked of the next holder then. */
   readonly #failures = new Map<number, number>()
   /** Groups that have waited for a holder that does not answer, and wait for it no longer. */
   readonly #waited = new Set<number>()
   readonly #reuniter: Reuniter
+  readonly #departures: Departures
   readonly #steps = new OneAtATime(() => this.#reported(this.#step()))
   #timer: Timer | undefined
-  #keepsAll = false
   #closed = false
 
   constructor (context: CacheContext, parts: GroupMovesParts) {
     this.#context = context
     this.#parts = parts
+    const onFailed = (error: unknown): void => this.#failed(context.self.id, error)
+    this.#departures = new Departures({ ...parts, onFailed }, context.limits)
     this.#reuniter = new Reuniter({
       held: parts.held,
       canAsk: peer => !this.#closed && parts.peers.has(peer),
@@ -75,7 +73,7 @@ export class GroupMoves {
         return fetched
       },
       whole: (fetched, contactLosses, again) => this.#whole(fetched, contactLosses, again),
-      onFailed: error => this.#failed(context.self.id, error),
+      onFailed,
       onEnded: () => this.#plan()
     }, context.limits)
   }
@@ -112,7 +110,7 @@ export class GroupMoves {
     for (const [source, groups] of this.#sources()) await this.#fetchFrom(source, groups)
     await this.#proveTogether()
     watch.look() // a node that is alone hears no heartbeat
-    await Promise.all(this.#goingInTurn().map(group => this.#handOver(group)))
+    await this.#departures.step()
   }
 
   /** Groups become ready by what one proven holder has. */
@@ -160,19 +158,6 @@ export class GroupMoves {
     const { membership: { members }, ports, timing } = this.#context
     const lastHeardMs = members.get(holder)?.lastHeardMs ?? Infinity
     return lastHeardMs > fetchedMs || goneByMs(ports.clock) - fetchedMs <= flushedMs(timing)
-  }
-
-  /** One that fails holds up no others, and is tried again with the next step. */
-  async #handOver (group: number): Promise<void> {
-    const { held, handOver } = this.#parts
-    this.#lookedAt = group
-    try {
-      await handOver.ifCovered(group, () => {
-        if (!this.#keepsAll) held.tell(group, 'handed-over')
-      })
-    } catch (error) {
-      this.#failed(this.#context.self.id, error)
-    }
   }
 
   async #takenBy (holder: string, groups: readonly number[]): Promise<readonly number[]> {
@@ -323,16 +308,7 @@ export class GroupMoves {
 
   /** From now on no group is given up here: the node is about to close. */
   keepAll (): void {
-    this.#keepsAll = true
-  }
-
-  #goingInTurn (): number[] {
-    const { held } = this.#parts
-    if (this.#keepsAll) return []
-    const going = held.all.filter(group => held.isGoing(group))
-    const inTurn = [...going.filter(group => group > this.#lookedAt),
-      ...going.filter(group => group <= this.#lookedAt)]
-    return inTurn.slice(0, this.#context.limits.maxHandOversPerStep)
+    this.#departures.keepAll()
   }
 
   #failed (node: string, error: unknown): void {
