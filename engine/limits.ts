@@ -282,7 +282,7 @@ const usual = Object.freeze({
    * fetched: each answer leaves what came during one trip. The next step goes on.
    */
   maxCatchUpRounds: 5,
-  /** Holders that are asked side by side after a cut: each may send maxDiffReplyBytes at once. */
+  /** Holders that one work asks side by side: each may send maxDiffReplyBytes at once. */
   maxPeersAtOnce: 4,
   /**
    * How often the owners of a placement group are asked for the same content before it is given up

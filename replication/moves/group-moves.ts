@@ -107,20 +107,39 @@ export class GroupMoves {
     for (const group of this.#waited) {
       if (!held.has(group) || isProven(held.phase(group))) this.#waited.delete(group)
     }
-    for (const [source, groups] of this.#sources()) await this.#fetchFrom(source, groups)
+    await this.#fetchFromSources()
     await this.#proveTogether()
     watch.look() // a node that is alone hears no heartbeat
     await this.#departures.step()
   }
 
-  /** Groups become ready by what one proven holder has. */
-  async #fetchFrom (source: string, groups: readonly number[]): Promise<void> {
+  /**
+   * One source at a time sends the bulk, for the link may be narrow. The proof after a fetch takes
+   * many trips and few bytes, so it runs beside the next fetch.
+   */
+  async #fetchFromSources (): Promise<void> {
+    const { limits, self } = this.#context
+    const proofs: Array<Promise<void>> = []
+    for (const [source, groups] of this.#sources()) {
+      if (proofs.length === limits.maxPeersAtOnce) await proofs.shift()
+      const { contactLosses } = this.#parts.held
+      const grown = { groups: 0 }
+      const fetch: FetchAgain = some => this.#fetch(source, some, grown)
+      const proof = this.#prove(source, await fetch(groups), contactLosses, fetch)
+      proofs.push(proof.catch((error: unknown) => this.#failed(self.id, error)))
+    }
+    await Promise.all(proofs)
+  }
+
+  /** Groups become ready that one proven holder has just sent. The rest is as for #whole. */
+  async #prove (
+    source: string,
+    fetched: readonly number[],
+    contactLosses: number,
+    fetch: FetchAgain
+  ): Promise<void> {
     const { clock } = this.#context.ports
     const { held } = this.#parts
-    const { contactLosses } = held
-    const grown = { groups: 0 }
-    const fetch: FetchAgain = some => this.#fetch(source, some, grown)
-    const fetched = await fetch(groups)
     let fetchedMs = goneByMs(clock)
     // Later, with nobody proven, this node has to know who is gone for good.
     await this.#learnFrom(source, fetched)

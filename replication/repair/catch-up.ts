@@ -8,6 +8,7 @@
  *                    ^                    | yes
  *                    +----- asked for ----+      at most limits.maxCatchUpRounds times
  */
+import { piecesOf } from '../../engine/base/pieces.js'
 import type { CacheContext } from '../contexts.js'
 import type { Inbox } from '../deltas/inbox.js'
 import type { CachePeers } from '../groups/cache-peers.js'
@@ -47,17 +48,16 @@ export class CatchUp {
     fetchAgain: FetchAgain = some => Promise.resolve(some)
   ): Promise<Set<number>> {
     const silent = new Set<string>()
-    for (let round = 0; round < this.#context.limits.maxCatchUpRounds; round++) {
+    const { maxCatchUpRounds, maxPeersAtOnce } = this.#context.limits
+    const ask = ([peer, some]: readonly [string, number[]]): Promise<void> =>
+      this.#parts.repairs.now(peer, some).catch((error: unknown) => {
+        silent.add(peer)
+        failed(peer, error)
+      })
+    for (let round = 0; round < maxCatchUpRounds; round++) {
       const asked = [...this.#behind(groups)].filter(([peer]) => !silent.has(peer))
       if (asked.length === 0) break
-      for (const [peer, some] of asked) {
-        try {
-          await this.#parts.repairs.now(peer, some)
-        } catch (error) {
-          silent.add(peer)
-          failed(peer, error)
-        }
-      }
+      for (const some of piecesOf(asked, maxPeersAtOnce)) await Promise.all(some.map(ask))
     }
     const whole = new Set(groups)
     const lacking = new Set<number>()

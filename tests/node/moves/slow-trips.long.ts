@@ -76,3 +76,25 @@ test('after a short cut no node fetches groups that it has given back (SPEC R19)
   t.is(statusOfA()?.records, share)
   t.is(cluster.node('a').waitsFor, undefined)
 })
+
+test('a node joins writing holders in 14 round trips on average (SPEC R20)', async t => {
+  const names = ['e', 'f', 'g', 'h']
+  let trips = 0
+  for (const name of names) {
+    const cluster = await busyCluster(t)
+    const puts: Array<Promise<unknown>> = []
+    const writeForATrip = async (): Promise<void> => {
+      for (const writer of ['a', ...OTHERS]) {
+        const cache = cluster.cache(writer)
+        for (let i = 0; i < 12; i++) puts.push(cache.put(`k${puts.length}`, { i }, { ack: 2 }))
+        await cluster.time.advance(TRIP_MS / 4)
+      }
+    }
+    for (let before = 0; before < 5; before++) await writeForATrip()
+    const node = await cluster.startNode(name)
+    for (; trips < 200 && node.waitsFor !== undefined; trips++) await writeForATrip()
+    await cluster.time.wait(Promise.all(puts))
+  }
+  t.log(`${trips / names.length} round trips`)
+  t.true(trips / names.length <= 14)
+})

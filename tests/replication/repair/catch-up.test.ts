@@ -69,3 +69,11 @@ test('a holder that always has more is asked a bounded number of times', async t
   t.deepEqual(await whole(), [2])
   t.is(asked.length, limits.maxCatchUpRounds)
 })
+
+test('no holder is asked only when another one has answered (SPEC R20)', async t => {
+  const { missing, asked, whole } = holders()
+  missing.set('a 1', SOME).set('b 1', SOME)
+  const caughtUp = whole()
+  t.deepEqual(asked, ['a 1', 'b 1'])
+  await caughtUp
+})
