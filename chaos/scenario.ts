@@ -243,25 +243,24 @@ export async function judge (
     load.end()
     timeline?.end()
   }
-  const { calls, judgedReads, failures, errors, faults, spans, impossible, notReached } = truth
+  const { calls, judgedReads, failed, faults, spans, impossible, notReached } = truth
   const { settledMs = null, records } = load
   const peaksMebibytes = crewVerdicts.map(verdict => verdict.peakMebibytes)
   const mostMebibytes = Math.max(peakMebibytes(), ...peaksMebibytes)
   const excused = refusesNothing ? LATE : [...LATE, ...REFUSED]
-  const refused = [...errors.keys()].filter(code => !excused.includes(code))
+  problems.push(...problemsOf('always', failed.unexcused(excused)))
   const found: ReadonlyArray<readonly [isWrong: boolean, problem: Problem]> = [
-    [refused.length > 0, { check: 'always', what: `calls were refused as ${refused.join()}` }],
     [refusesNothing && truth.lateHandOvers > 0, {
       check: 'eventually',
-      what: 'a node ended before it had handed over'
+      what: withSteps('a node ended before it had handed over', truth)
     }],
     [settledMs !== null && settledMs > MOST_SETTLING_MS, {
       check: 'eventually',
-      what: `replicas were the same only ${settledMs} ms after the last call`
+      what: withSteps(`replicas were the same only ${settledMs} ms after the last call`, truth)
     }]
   ]
   const doubts = [
-    calls - failures < LEAST_CALLS && `only ${calls - failures} calls were done`,
+    calls - failed.total < LEAST_CALLS && `only ${calls - failed.total} calls were done`,
     judgedReads === 0 && 'no read could have been too old',
     truth.cursors.isBlind && 'no node told of a committed cursor',
     mostMebibytes > MOST_JUDGE_MEBIBYTES && `a process of the suite took ${mostMebibytes} MiB`
@@ -276,7 +275,7 @@ export async function judge (
     doubts,
     calls,
     judgedReads,
-    errors: Object.fromEntries(errors),
+    errors: Object.fromEntries(failed.counts),
     faults,
     spans,
     impossible: [...impossible],

@@ -26,8 +26,8 @@ export interface ChapterOptions {
   readonly mayGoOn: () => Promise<void>
   /** Hears of each write that was acknowledged, and how long that took ... */
   readonly onDone: (tookMs: number) => void
-  /** ... and of each call that failed, by the code of its error. */
-  readonly onFailed: (code: string) => void
+  /** ... and of each call that failed, in words. */
+  readonly onFailed: (call: string, error: Error) => void
 }
 
 /**
@@ -72,7 +72,8 @@ export class Chapter implements Workplace {
   readonly limits: Limits
   readonly model = new Model()
   readonly problems: string[] = []
-  readonly coverage: Workplace['coverage']
+  readonly coverage = { hit (): void {} }
+  readonly callFailed: ChapterOptions['onFailed']
   readonly acknowledged: (id: number) => void
   readonly operated: (tookMs: number) => void
   readonly lagMs = 1000
@@ -91,12 +92,7 @@ export class Chapter implements Workplace {
     this.operated = onDone
     this.limits = limits
     this.#name = name
-    this.coverage = {
-      hit (path) {
-        const [, code] = /^(?:write|operation|read) ([A-Z_]+)$/.exec(path) ?? []
-        if (code !== undefined) onFailed(code)
-      }
-    }
+    this.callFailed = onFailed
     this.#loops = LOOPS.flatMap(([kind, loops, pauseMs, keys], i) =>
       Array.from({ length: loops }, async (_, n) => {
         const id = i * 100 + n

@@ -11,6 +11,7 @@ import { connect } from '../../node/client.js'
 import { optimizeLate } from '../../node/optimize-late.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import { SimRandom } from '../../sim/random.js'
+import { FailedCalls, type FailuresOfCode } from '../failed-calls.js'
 import type { NodeLoss } from '../machines/losses.js'
 import { peakMebibytes } from '../machines/usage.js'
 import { judgeBursts, type BurstsVerdict } from './bursts.js'
@@ -37,8 +38,7 @@ export interface CrewOrders {
 /** The calls that have ended since the last tally. */
 export interface CrewTally {
   readonly done: number
-  /** By code. */
-  readonly failed: Readonly<Record<string, number>>
+  readonly failed: readonly FailuresOfCode[]
   /** Of a hundred acknowledged writes 99 took no longer; 0 where there was none. */
   readonly p99Ms: number
   /** Answers that may never be given, in words. */
@@ -73,7 +73,7 @@ class CrewMember {
   /** Each kind has its own bound: one burst of late writes would hide all wrong reads. */
   readonly #wrongInAll = { late: 0, chapter: 0, firehose: 0, handler: 0 }
   #tookMs: number[] = []
-  #failed: Record<string, number> = {}
+  #failed = new FailedCalls()
 
   /** For all who write. */
   readonly #ears = {
@@ -84,9 +84,7 @@ class CrewMember {
       this.#tookMs.push(tookMs)
       if (tookMs > ENDED_MS) this.#found('late', `a write took ${Math.round(tookMs)} ms (K1)`)
     },
-    onFailed: (code: string): void => {
-      this.#failed[code] = (this.#failed[code] ?? 0) + 1
-    }
+    onFailed: (call: string, error: Error): void => this.#failed.note(call, error)
   }
 
   constructor (orders: CrewOrders) {
@@ -177,9 +175,9 @@ class CrewMember {
     const tookMs = this.#tookMs.sort((a, b) => a - b)
     const p99Ms = Math.round(tookMs[Math.floor(tookMs.length * 0.99)] ?? 0)
     const wrong = this.#wrong.splice(0)
-    const tally: CrewTally = { done: tookMs.length, failed: this.#failed, p99Ms, wrong }
+    const tally: CrewTally = { done: tookMs.length, failed: this.#failed.all, p99Ms, wrong }
     this.#tookMs = []
-    this.#failed = {}
+    this.#failed = new FailedCalls()
     process.send?.(tally)
   }
 

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Fields } from '../../engine/base/values.js'
 import { MillpondError } from '../../engine/errors.js'
 import type { Cache } from '../../node/cache/cache.js'
-import type { WriteConcern } from '../../replication/deltas/write-concern.js'
+import { textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
 import { keyOf, roundOf, type Answer, type Burst } from './bursts.js'
 import { nowModelMs, WRITE_TIMEOUT_MS } from './chapter.js'
 
@@ -24,7 +24,7 @@ export interface FirehoseOptions {
   /** Is awaited before each burst. */
   readonly mayGoOn: () => Promise<void>
   readonly onDone: (tookMs: number) => void
-  readonly onFailed: (code: string) => void
+  readonly onFailed: (call: string, error: Error) => void
   /** Hears of errors that are none of Millpond, and of values that no read may show. */
   readonly onWrong: (mistake: string) => void
   readonly onBurst: (burst: Burst) => Promise<void>
@@ -84,7 +84,9 @@ export class Firehose {
     const cache = caches[connection] as FirehoseOptions['caches'][number]
     const keys = keysOfBlock(name, block)
     const readMs = nowModelMs()
-    const records = await cache.getMany(keys).catch((error: unknown) => void this.#failed(error))
+    const records = await cache.getMany(keys).catch((error: unknown) =>
+      void this.#failed(`a read of ${name}`, error)
+    )
     if (records === undefined) return
     // Each block meets every concern, however many there are.
     const concern = concerns[(round + Math.floor(round / BLOCKS)) % concerns.length] as WriteConcern
@@ -110,7 +112,7 @@ export class Firehose {
       try {
         await cache.put(key, { round, record }, options)
       } catch (error) {
-        return this.#failed(error)
+        return this.#failed(`${key} put ${round} (ack ${textOf(concern)})`, error)
       }
       acked[record] = round
       this.#triesSinceMs[connection] = undefined
@@ -162,12 +164,12 @@ export class Firehose {
     return wasRefused ? `the put of round ${roundOf(fields)} was refused` : null
   }
 
-  #failed (error: unknown): Answer {
+  #failed (call: string, error: unknown): Answer {
     if (!(error instanceof MillpondError)) {
       this.#options.onWrong(`no error of ours: ${String(error)}`)
       return 'unknown'
     }
-    this.#options.onFailed(error.code)
+    this.#options.onFailed(call, error)
     return error.changed === 'no' ? 'unchanged' : 'unknown'
   }
 }

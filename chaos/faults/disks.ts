@@ -38,7 +38,9 @@ export const diskFaults: readonly Fault[] = [
       const ballast = await useUpPages(arena, () => cluster.eventsOf(name, COMMIT_FAILED) > told)
       await sleep(3000)
       isTold(arena, name, told)
-      await Promise.all(ballast.map(key => truth.outcomeOf(cluster.cache.delete(key))))
+      await Promise.all(
+        ballast.map(key => truth.outcomeOf(`${key} delete`, cluster.cache.delete(key)))
+      )
       await cluster.disks.empty(name)
       return true
     }
@@ -138,7 +140,7 @@ async function useUpPages (
   while (!isFull() && keys.length < BALLAST.records) {
     const key = `ballast${keys.length}`
     keys.push(key)
-    await truth.outcomeOf(cluster.cache.put(key, { text: 'b'.repeat(BALLAST.chars) }))
+    await truth.outcomeOf(`${key} put`, cluster.cache.put(key, { text: 'b'.repeat(BALLAST.chars) }))
     await sleep(50)
   }
   return keys

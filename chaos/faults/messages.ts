@@ -59,7 +59,8 @@ export const messageFaults: readonly Fault[] = [
       for (const [key, fields] of Object.entries<Fields>(records)) {
         let isDone = false
         for (let attempt = 0; attempt < ATTEMPTS && !isDone; attempt++) {
-          isDone = await truth.outcomeOf(cluster.cache.put(key, fields, { ack: 'all' })) === 'done'
+          const put = cluster.cache.put(key, fields, { ack: 'all' })
+          isDone = await truth.outcomeOf('the put of an odd record', put) === 'done'
         }
         if (isDone) truth.keeps(key, fields)
         expect(isDone, `the record ${JSON.stringify(key.slice(0, 20))} is taken`)

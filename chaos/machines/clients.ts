@@ -2,6 +2,7 @@
 import { connect, type MillpondClient } from '../../node/client.js'
 import { systemPorts } from '../../node/system-ports.js'
 import type { Scope } from '../scope.js'
+import type { NodeStarts } from './starts.js'
 
 export interface ClientOptions {
   readonly name: string
@@ -17,14 +18,19 @@ export async function connectClient (
   { name, clockMs = 0 }: ClientOptions,
   cluster: string,
   servers: readonly string[],
-  onJoined: (node: string) => void
+  { starts, crashes }: { readonly starts: NodeStarts, readonly crashes: string[] }
 ): Promise<MillpondClient> {
   const { clock } = systemPorts
   const ports = { ...systemPorts, clock: { ...clock, wallMs: () => clock.wallMs() + clockMs } }
   const client = await connect({ cluster, name, nats: { servers: [...servers] } }, {
     ports,
     // Failed writes are counted by the load.
-    onEvent: event => event.type === 'member-joined' ? onJoined(event.node) : undefined
+    onEvent: event => {
+      if (event.type === 'member-joined') starts.joined(event.node)
+      if (event.type === 'handler-failed') {
+        crashes.push(`a handler of ${name} threw: ${String(event.error)}`)
+      }
+    }
   })
   scope.teardown(() => client.close())
   return client

@@ -71,7 +71,7 @@ export class Cluster {
   readonly options: ClusterOptions
   readonly folder: string
   readonly losses: NodeLoss[] = []
-  /** Nodes that ended although nobody had ended them, in words. */
+  /** Nodes that ended although nobody had ended them, and handlers of clients that threw. */
   readonly crashes: string[] = []
   /** The cluster by the words of its nodes. */
   readonly outlook: Outlook
@@ -128,8 +128,7 @@ export class Cluster {
     const servers = isLinked
       ? await this.#linked(name)
       : this.#serversOf(name).map(n => this.nats.urls[n] as string)
-    const onJoined = (node: string): void => this.starts.joined(node)
-    this.#clients.push(await connectClient(this.#scope, options, CHAOS, servers, onJoined))
+    this.#clients.push(await connectClient(this.#scope, options, CHAOS, servers, this))
   }
 
   /** The orders of processes that use the cluster, as far as they follow from it. */

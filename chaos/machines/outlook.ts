@@ -26,15 +26,15 @@ export interface ClusterLook {
   /** The first placement group that a node has yet to hand over, in words; or empty. */
   readonly surplus: string
   /**
-   * The placement groups of which the replicas are not the same. While writers are at work, they
-   * always differ by what is on its way.
+   * The first placement group of which the replicas are not the same, in words; or empty. While
+   * writers are at work, replicas always differ by what is on its way.
    */
-  readonly differing: readonly number[]
+  readonly differing: string
   /** Batches that nodes have heard of, and not merged. */
   readonly lag: number
 }
 
-const UNKNOWN = { surplus: '', differing: [], lag: 0 } as const
+const UNKNOWN = { surplus: '', differing: '', lag: 0 } as const
 
 export class Outlook {
   readonly #parts: OutlookParts
@@ -54,7 +54,7 @@ export class Outlook {
       return {
         lacks: lacking(statuses, cache),
         surplus: firstHeld(statuses, cache, isLeavingOrStray),
-        differing: groupsThatDiffer(ofCache),
+        differing: firstDiffering(statuses, cache),
         lag
       }
     } catch (error) {
@@ -70,9 +70,8 @@ export class Outlook {
   async settled (): Promise<number> {
     const fromMs = performance.now()
     for (;;) {
-      const { lacks, surplus, differing: [group] } = await this.look()
-      const why = lacks || surplus ||
-        (group === undefined ? '' : `the replicas of group ${group} differ`)
+      const { lacks, surplus, differing } = await this.look()
+      const why = lacks || surplus || differing
       const tookMs = performance.now() - fromMs
       if (why === '') return tookMs
       if (tookMs > SETTLED_MS) throw new Error(`after ${SETTLED_MS} ms ${why}`)
@@ -89,6 +88,16 @@ function lacking (statuses: readonly NodeStatus[], cache: string): string {
     if (why !== undefined) return `${node} waits: ${why}`
   }
   return firstHeld(statuses, cache, phase => phase !== 'ready' && !isLeavingOrStray(phase))
+}
+
+function firstDiffering (statuses: readonly NodeStatus[], cache: string): string {
+  const [group] = groupsThatDiffer(statuses.flatMap(({ caches }) => caches[cache] ?? []))
+  if (group === undefined) return ''
+  const roots = statuses.flatMap(({ node, caches }) =>
+    caches[cache]?.held.filter(held => held.group === group)
+      .map(({ root }) => `${root} at ${node}`) ?? []
+  )
+  return `the replicas of group ${group} differ: ${roots.join(', ')}`
 }
 
 /** The first placement group in such a phase, in words. */

@@ -63,9 +63,9 @@ async function watchExpiring (
     const cache = caches[i % caches.length] as Cache
     const fromMs = truth.nowMs
     const put = cache.put(`ttl${i}`, { i }, { ttlMs: TTL_MS, ack: 'all' })
-    const outcome = await truth.outcomeOf(put)
+    const outcome = await truth.outcomeOf('a put that expires', put)
     if (outcome === 'done') written.set(`ttl${i}`, fromMs)
-    await truth.outcomeOf(look(cache, written, truth))
+    await truth.outcomeOf('a read', look(cache, written, truth))
     await pause(50)
   }
 }

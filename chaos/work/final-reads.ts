@@ -10,11 +10,15 @@ import { compareEncodings, type ShardEncodings } from '../../sim/judges/encoding
 import { strangersTo } from '../../sim/judges/matching.js'
 import { COUNTRIES } from '../../sim/workloads/fields/dated.js'
 import type { Cluster } from '../machines/cluster.js'
+import { withExcerpt } from './problem.js'
 import { stateOf } from './shown.js'
+import type { Truth } from './truth.js'
 
 /** A node may write by itself between the looks at two replicas, as where a record expires. */
 const ENCODING_LOOKS = 5
 const LOOK_MS = 1000
+/** A record may have megabytes: so much is quoted before and behind the first difference. */
+const AROUND_CHARS = 80
 
 /** They use both indexes of the nodes. */
 const QUESTIONS: readonly Where[] = [...COUNTRIES.map(country => ({ country })), {
@@ -60,6 +64,53 @@ export async function scanned (
     records.set(key, fields)
   }
   return records
+}
+
+/** Finds replicas that are not the same as the records, or are too few. */
+export async function compareReplicas (
+  cluster: Cluster,
+  truth: Truth,
+  records: ReadonlyMap<string, Fields>
+) {
+  const { cache, nodes, options: { replicas = 2 } } = cluster
+  const problems: string[] = []
+  const holders = new Map<string, number>()
+  for (const node of nodes.keys()) {
+    const held = await scanned(cache, problems, node)
+    for (const key of held.keys()) holders.set(key, (holders.get(key) ?? 0) + 1)
+    problems.push(...otherReadings(node, held, records), ...await wrongQueries(cache, node, held))
+  }
+  const { pairs, problems: ofEncodings } = await finalEncodings(cluster)
+  problems.push(...ofEncodings)
+  const least = Math.min(replicas, nodes.size)
+  if (least > 1 && pairs.collected === 0) problems.push('no encodings could be compared')
+  // Records of others may expire meanwhile.
+  const few = truth.keys().find(key => records.has(key) && (holders.get(key) ?? 0) < least)
+  if (few !== undefined) {
+    const mistake = `${few} is at ${holders.get(few) ?? 0} nodes, not ${least}`
+    problems.push(truth.log.withWrites(few, mistake))
+  }
+  return { pairs, problems }
+}
+
+/** The first record that the node has in another way, with the two reads that show it. */
+export function otherReadings (
+  node: string,
+  held: ReadonlyMap<string, Fields>,
+  records: ReadonlyMap<string, Fields>
+): string[] {
+  for (const [key, fields] of held) {
+    const [here, there] = [JSON.stringify(fields), JSON.stringify(records.get(key) ?? null)]
+    if (here === there) continue
+    let at = 0
+    while (here[at] === there[at]) at++
+    const around = (text: string) => text.slice(Math.max(0, at - AROUND_CHARS), at + AROUND_CHARS)
+    return [withExcerpt(`${node} reads ${key} in another way`, [
+      `a scan of ${node}: ${around(here)}`,
+      `a scan of the cache: ${around(there)}`
+    ])]
+  }
+  return []
 }
 
 /** Compares every pair of replicas by their encodings: one that cannot be compared differs. */

@@ -1,10 +1,9 @@
 /**
  * Writers, readers and a consumer at work while faults come and go, and the verdict when all is
- * over. Counters were deleted once before, so that ended epochs exist.
+ * over. Each counter is deleted once, so that ended epochs exist: before the faults, or under them.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../engine/base/thrown.js'
-import type { Fields } from '../../engine/base/values.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import { waitFor } from '../../testing/wait-for.js'
@@ -14,7 +13,7 @@ import { isOfCrew } from '../crew/chapter.js'
 import type { Cluster } from '../machines/cluster.js'
 import { LAG_MS } from './lag.js'
 import type { ComparedPairs } from '../../sim/judges/encodings.js'
-import { finalEncodings, offerOf, scanned, wrongQueries } from './final-reads.js'
+import { compareReplicas, offerOf, scanned } from './final-reads.js'
 import { problemsOf, type Problem } from './problem.js'
 import { Reader } from './reader.js'
 import { RegisterCopy } from './register-copy.js'
@@ -115,7 +114,7 @@ export class Load {
     for (let writer = 0; writer < writers; writer++) {
       this.#loops.push(this.#write(writer))
     }
-    this.#loops.push(this.#writeToAll(), this.#read(), this.#consume())
+    this.#loops.push(this.#writeToAll(), this.#recreate(), this.#read(), this.#consume())
   }
 
   async #write (writer: number): Promise<void> {
@@ -123,7 +122,7 @@ export class Load {
     const cache = this.#cacheOf(writer)
     for (let i = 0; !this.#isOver; i++) {
       const kind = Math.floor(chance.fraction() * 3)
-      if (kind === 0) await this.#increment(cache)
+      if (kind === 0) await this.#increment(cache, this.#sharedCounter())
       if (kind === 1) await this.#put(cache, `r${writer}.${Math.floor(chance.fraction() * 8)}`)
       if (kind === 2) {
         this.#trace(cache, `s${writer % 4}.${this.#turn(SET_FOR_MS)}`, `e${writer}.${i}`)
@@ -147,18 +146,34 @@ export class Load {
     return Math.floor(this.truth.nowMs / ofMs)
   }
 
-  async #increment (cache: Cache): Promise<void> {
-    const { chance, ack } = this.#options
+  #sharedCounter (): string {
     const at = this.#turn(COUNTERS_FOR_MS) * COUNTERS_AT_A_TIME
-    const key = `c${(at + Math.floor(chance.fraction() * COUNTERS_AT_A_TIME)) % COUNTERS}`
-    const by = 1 + Math.floor(chance.fraction() * 3)
-    const outcome = await this.truth.write(
-      key,
-      `+${by}`,
-      ack,
-      cache.increment(key, 'n', by, { ack })
-    )
-    this.truth.added(key, by, outcome)
+    return `c${(at + this.#options.chance.int(0, COUNTERS_AT_A_TIME - 1)) % COUNTERS}`
+  }
+
+  async #increment (cache: Cache, key: string): Promise<void> {
+    const { chance, ack } = this.#options
+    const by = chance.int(1, 3)
+    const call = cache.increment(key, 'n', by, { ack })
+    this.truth.added(key, by, await this.truth.write(key, `+${by}`, ack, call))
+  }
+
+  /** Counters are deleted, and some begin anew once every holder has heard of that (SPEC E18). */
+  async #recreate (): Promise<void> {
+    const { truth } = this
+    const ack = BY_ALL
+    for (let i = 0; !this.#isOver; i++) {
+      const [key, cache, wasApart] = [`d${i}`, this.#cacheOf(i), truth.isApart]
+      const isEnded =
+        await truth.write(key, '+7', ack, cache.increment(key, 'n', 7, { ack })) === 'done' &&
+        await truth.write(key, 'delete', ack, cache.delete(key, { ack })) === 'done'
+      const ackedMs = truth.nowMs
+      await this.#pause(LAG_MS + LONG_PAUSE_MS)
+      if (!isEnded) continue
+      truth.counters.set(key, { sure: 0, unsure: 0 })
+      const isSeen = !wasApart && truth.inContactMs(ackedMs, truth.nowMs) >= LAG_MS
+      if (isSeen && i % 3 > 0) await this.#increment(this.#cacheOf(i + 1), key)
+    }
   }
 
   /** Nodes that stood still or were away have missed some of these, and may not answer without. */
@@ -178,7 +193,7 @@ export class Load {
       ? this.truth.write(key, `delete ${state}`, ack, cache.delete(key, { ack }))
       : this.truth.write(key, `put ${state}`, ack, cache.put(key, { state }, { ack })))
     if (outcome !== 'maybe') this.truth.reached(key, state, outcome, ack === BY_ALL)
-    if (readsBack) await this.truth.outcomeOf(this.#readBack(cache, key))
+    if (readsBack) await this.truth.outcomeOf(`${key} read`, this.#readBack(cache, key))
   }
 
   async #readBack (cache: Cache, key: string): Promise<void> {
@@ -229,7 +244,7 @@ export class Load {
   async #read (): Promise<void> {
     const reader = new Reader(this.truth, this.#options.chance)
     for (let calls = 0; !this.#isOver; calls++) {
-      await this.truth.outcomeOf(reader.read(this.#cacheOf(calls)))
+      await this.truth.outcomeOf('a read', reader.read(this.#cacheOf(calls)))
       await this.#pause(LONG_PAUSE_MS)
     }
   }
@@ -243,7 +258,7 @@ export class Load {
 
   /** One consumer never sees a record go back; where it fails, another one goes on. */
   async #consume (): Promise<void> {
-    while (!this.#end.signal.aborted) await this.truth.outcomeOf(this.#consumeOnce())
+    while (!this.#end.signal.aborted) await this.truth.outcomeOf('a poll', this.#consumeOnce())
   }
 
   async #consumeOnce (): Promise<void> {
@@ -260,7 +275,7 @@ export class Load {
         truth.log.note(key, `shown ${version}${deleted ? ', deleted' : state}`)
       }
       truth.wrong.push(...this.#copy.take(batch))
-      truth.log.note(group, `commit: ${await truth.outcomeOf(batch.commit())}`)
+      truth.log.note(group, `commit: ${await truth.outcomeOf('a commit', batch.commit())}`)
     }
   }
 
@@ -286,7 +301,9 @@ export class Load {
     await this.#writeOnceMore()
     const records = await scanned(this.#cache, this.truth.wrong)
     this.records = records.size
-    const atTheEnd = [...this.truth.judge(records), ...await this.#differences(records)]
+    const compared = await compareReplicas(this.#cluster, this.truth, records)
+    this.pairs = compared.pairs
+    const atTheEnd = [...this.truth.judge(records), ...compared.problems]
     const unseen = (): string[] => this.#copy.wrong(this.truth.series.keys(), records)
     const isSeen = await waitFor(() => unseen().length === 0, 'the consumer', SEEN_MS)
       .then(() => true, () => false)
@@ -296,33 +313,6 @@ export class Load {
       ...problemsOf('at the end', atTheEnd),
       ...isSeen ? [] : problemsOf('eventually', unseen().map(is => `the consumer lacks ${is}`))
     ]
-  }
-
-  /** Where replicas are not the same as the records, or are too few, in words. */
-  async #differences (records: ReadonlyMap<string, Fields>): Promise<string[]> {
-    const problems: string[] = []
-    const { nodes, options: { replicas = 2 } } = this.#cluster
-    const holders = new Map<string, number>()
-    for (const node of nodes.keys()) {
-      const held = await scanned(this.#cache, problems, node)
-      for (const key of held.keys()) holders.set(key, (holders.get(key) ?? 0) + 1)
-      const other = [...held].find(([key, fields]) =>
-        JSON.stringify(fields) !== JSON.stringify(records.get(key))
-      )
-      if (other !== undefined) problems.push(`${node} reads ${other[0]} in another way`)
-      problems.push(...await wrongQueries(this.#cache, node, held))
-    }
-    const compared = await finalEncodings(this.#cluster)
-    this.pairs = compared.pairs
-    problems.push(...compared.problems)
-    const least = Math.min(replicas, nodes.size)
-    if (least > 1 && this.pairs.collected === 0) problems.push('no encodings could be compared')
-    // Records of others may expire meanwhile.
-    const few = this.truth.keys().find(key => records.has(key) && (holders.get(key) ?? 0) < least)
-    if (few !== undefined) {
-      problems.push(`${few} is at ${holders.get(few) ?? 0} nodes, not ${least}`)
-    }
-    return problems
   }
 
   /** A cluster that refuses everything would have lost nothing. */

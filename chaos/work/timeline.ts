@@ -53,13 +53,13 @@ export class Timeline {
     const { truth } = this.#parts
     this.#atMs = truth.nowMs
     this.#written = truth.written
-    this.#errors = new Map(truth.errors)
+    this.#errors = truth.failed.counts
     this.#timer = setInterval(() => this.#take(), SAMPLE_MS)
   }
 
   #take (): void {
     const { outlook, truth, behind } = this.#parts
-    const { nowMs, written, errors } = truth
+    const { nowMs, written, failed: { counts: errors } } = truth
     const failed = [...errors].map(([code, count]) =>
       [code, count - (this.#errors.get(code) ?? 0)] as const
     )
@@ -76,7 +76,7 @@ export class Timeline {
     })
     this.#atMs = nowMs
     this.#written = written
-    this.#errors = new Map(errors)
+    this.#errors = errors
     if (this.#openMs !== Infinity) return
     this.#openMs = nowMs
     void outlook.look().then(({ lacks, lag }) => {

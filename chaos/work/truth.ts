@@ -8,6 +8,7 @@
 import type { Fields } from '../../engine/base/values.js'
 import { MillpondError } from '../../engine/errors.js'
 import { textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
+import { FailedCalls } from '../failed-calls.js'
 import type { FaultSpan, FaultStep, NotedFault } from '../fault-step.js'
 import type { TimedStart } from '../machines/starts.js'
 import type { CrewTally } from '../crew/crew-process.js'
@@ -81,10 +82,8 @@ export class Truth {
   /** For each rest of the load, the milliseconds until all replicas were the same. */
   readonly rests: number[] = []
   readonly starts: TimedStart[] = []
-  readonly errors = new Map<string, number>()
+  readonly failed = new FailedCalls()
   calls = 0
-  /** The calls that failed. */
-  failures = 0
   /** The writes that were acknowledged. */
   written = 0
   /** Records that were read, and could have been too old. */
@@ -146,18 +145,16 @@ export class Truth {
     return cut !== -1 && (this.faults[cut + 1]?.atMs ?? Infinity) > this.nowMs - HEALED_MS
   }
 
-  /** @returns what became of the call */
-  async outcomeOf (call: Promise<unknown>): Promise<Outcome> {
+  /** @param what the call in words @returns what became of it */
+  async outcomeOf (what: string, call: Promise<unknown>): Promise<Outcome> {
     this.calls++
     try {
       await call
       return 'done'
     } catch (error) {
-      this.failures++
+      this.failed.note(`${this.nowMs} ${what}`, error)
       if (!(error instanceof MillpondError)) this.wrong.push(`no error of ours: ${String(error)}`)
-      const { code = String(error), changed } = error as { code?: string, changed?: string }
-      this.errors.set(code, (this.errors.get(code) ?? 0) + 1)
-      return changed === 'no' ? 'not' : 'maybe'
+      return (error as { changed?: string }).changed === 'no' ? 'not' : 'maybe'
     }
   }
 
@@ -168,9 +165,9 @@ export class Truth {
     ack: WriteConcern,
     call: Promise<unknown>
   ): Promise<Outcome> {
-    const calledMs = this.nowMs
-    const outcome = await this.outcomeOf(call)
-    this.log.note(key, `${what} (ack ${textOf(ack)}, called at ${calledMs}): ${outcome}`)
+    const words = `${what} (ack ${textOf(ack)}, called at ${this.nowMs})`
+    const outcome = await this.outcomeOf(`${key} ${words}`, call)
+    this.log.note(key, `${words}: ${outcome}`)
     return outcome
   }
 
@@ -180,10 +177,9 @@ export class Truth {
     this.calls += done
     this.written += done
     this.#p99Ms = Math.max(this.#p99Ms, p99Ms)
-    for (const [code, count] of Object.entries(failed)) {
+    for (const [code, count, firstCall] of failed) {
       this.calls += count
-      this.failures += count
-      this.errors.set(code, (this.errors.get(code) ?? 0) + count)
+      this.failed.add([code, count, `${this.nowMs} ${firstCall}`])
     }
   }
 

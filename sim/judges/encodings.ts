@@ -67,7 +67,7 @@ export function compareEncodings (byNode: ReadonlyMap<string, readonly ShardEnco
     asItIs: 0,
     collected: 0
   }
-  const problems = new Set<string>()
+  const problems = new Map<string, string>()
   for (const way of ['asItIs', 'collected'] as const) {
     const firsts = new Map<string, { readonly node: string, readonly bytes: string }>()
     for (const [node, encodings] of byNode) {
@@ -77,11 +77,12 @@ export function compareEncodings (byNode: ReadonlyMap<string, readonly ShardEnco
         else {
           pairs[way]++
           if (first.bytes !== bytes) {
-            problems.add(`${node} has other bytes of shard ${shard} than ${first.node}`)
+            const mistake = `${node} has other bytes of shard ${shard} than ${first.node}`
+            problems.set(mistake, `${mistake}: digests ${bytes} and ${first.bytes}`)
           }
         }
       }
     }
   }
-  return { pairs, problems: [...problems] }
+  return { pairs, problems: [...problems.values()] }
 }

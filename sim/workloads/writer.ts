@@ -3,7 +3,7 @@
  * outcome when the writer does.
  */
 import { MillpondError } from '../../engine/errors.js'
-import { demandOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
+import { demandOf, textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
 import type { Op } from '../model.js'
 import type { SimRandom } from '../random.js'
 import type { WorkHost, Workplace } from '../world/surroundings.js'
@@ -93,6 +93,7 @@ export class Writer {
         op.outcome = error.changed === 'no' ? 'unchanged' : 'unknown'
         op.error = `${error.code} ${error.message}`
         world.coverage.hit(`write ${error.code}`)
+        world.callFailed?.(`${key} write ${op.id} (ack ${textOf(concern)})`, error)
       }
     }
     return op

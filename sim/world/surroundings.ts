@@ -48,6 +48,8 @@ export interface Workplace {
   acknowledged(opId: number): void
   /** An operation on a field was just acknowledged, after so long. */
   operated?(tookMs: number): void
+  /** A call, in words, has just ended with an error that callers may meet. */
+  callFailed?(call: string, error: Error): void
   /**
    * After so long each node in contact has what others took: a message that is lost shows in the
    * next heartbeat.

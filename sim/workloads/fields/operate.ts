@@ -4,7 +4,7 @@
  */
 import { MillpondError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
-import { demandOf, type WriteConcern } from '../../../replication/deltas/write-concern.js'
+import { demandOf, textOf, type WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { replicasOf, type HeldRecord } from '../../checkers/replicas.js'
 import { keyOf, type Bodies, type FieldKey, type FieldOp } from '../../judges/field-op.js'
 import type { Writer } from '../writer.js'
@@ -54,6 +54,7 @@ export async function operate<K extends FieldKey> (
     if (!isTyped(writer, error, `operating on ${key}`)) return op
     op.error = `${error.code} ${error.message}`
     world.coverage.hit(`operation ${error.code}`)
+    world.callFailed?.(`${key} operation ${op.id} (ack ${textOf(concern)})`, error)
     // The operation stands, on fewer replicas than were asked for.
     if (error.changed === 'yes') {
       op.outcome = 'acked'

@@ -16,6 +16,7 @@ export async function reads (writer: Writer, { pauseMs }: LoopPlan): Promise<voi
     } catch (error) {
       if (!isTyped(writer, error, 'reading')) return
       writer.world.coverage.hit(`read ${error.code}`)
+      writer.world.callFailed?.(`a read of ${writer.host.name}`, error)
     }
     await writer.sleep(random.between(0, pauseMs * 4))
   }

@@ -1,6 +1,7 @@
 /** A query that leaves a record out is found. */
 import test from 'ava'
-import { finalEncodings, scanned, wrongQueries } from '../../../chaos/work/final-reads.js'
+import { finalEncodings, otherReadings, scanned,
+  wrongQueries } from '../../../chaos/work/final-reads.js'
 import type { Cluster } from '../../../chaos/machines/cluster.js'
 import type { Where } from '../../../engine/query/query.js'
 import type { Cache } from '../../../node/cache/cache.js'
@@ -20,6 +21,15 @@ test('in the end a query gives all records that a scan finds for it, once (SPEC 
   t.regex(await mistakesOf(['a'], {}), /gives a as {}$/)
   t.regex(await mistakesOf([]), /"France"} at n misses 1, such as a$/)
   t.regex(await mistakesOf(['a', 'a', 'b']), /gives a, once too often.*gives b,/)
+})
+
+test('a replica that differs is told with both reads, around the difference', t => {
+  const recordsOf = (n: number) => new Map([['k', { text: 'x'.repeat(1000), n }]])
+  t.deepEqual(otherReadings('a', recordsOf(1), recordsOf(1)), [])
+  t.regex(
+    otherReadings('a', recordsOf(1), recordsOf(2)).join(),
+    /^a reads k in another way\n.* of a: x{74}","n":1}\n.* of the cache: x{74}","n":2}$/
+  )
 })
 
 test('a scan gives no record twice', async t => {

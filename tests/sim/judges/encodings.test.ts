@@ -44,6 +44,9 @@ test('a tombstone and a life that only one replica has dropped are no difference
 
 test('another value under the same dot is found, whatever was dropped (SPEC E2)', t => {
   for (const other of [replicaWith(2), collected(replicaWith(2))]) {
-    t.deepEqual(compared(replicaWith(1), other).problems, ['b has other bytes of shard 3 than a'])
+    t.regex(
+      compared(replicaWith(1), other).problems.join(),
+      /^b has other bytes of shard 3 than a: digests \w+ and \w+$/
+    )
   }
 })
