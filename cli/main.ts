@@ -9,6 +9,9 @@
 import { EXIT, failureOf } from './failure.js'
 import { run } from './program.js'
 
+// The reader of progress and logs may leave: the work goes on, and its status counts.
+process.stderr.on('error', () => {})
+
 let status: number
 try {
   status = await run(process.argv.slice(2))

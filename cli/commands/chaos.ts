@@ -3,7 +3,7 @@
  * load, and judges every answer. Exit status 1 says that a promise was broken, and 2 that there is
  * no verdict.
  */
-import { writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { faultOf } from '../../chaos/faults/faults.js'
 import { natsServerPath } from '../../chaos/network/nats-server.js'
@@ -29,6 +29,7 @@ const STATUS = {
   'NOT TRIED': EXIT.unusable,
   'NO VERDICT': EXIT.unusable
 } as const
+const REPORT_KINDS = ['json', 'txt', 'html', 'svg'] as const
 const STORM_FLAGS = ['minutes', 'nodes', 'rate', 'replicas', 'shards', 'groups',
   'durability'] as const
 
@@ -60,7 +61,7 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
   }
   // A folder that cannot be made is told of now, and not after half an hour.
   if (flags.report !== undefined) {
-    await makeRoomIn(flags.report).catch((error: unknown) => {
+    await clearReports(flags.report).catch((error: unknown) => {
       const text = `--report ${JSON.stringify(flags.report)}: ${messageOf(error)}`
       throw new CommandError(EXIT.unusable, `${text}; give another folder`, error)
     })
@@ -79,6 +80,12 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
     process.off('SIGHUP', hungUp)
     interrupt.end()
   }
+}
+
+/** This run may end without a verdict, and that of an earlier one would pass for it. */
+async function clearReports (folder: string): Promise<void> {
+  await makeRoomIn(folder)
+  for (const kind of REPORT_KINDS) await rm(join(folder, `report.${kind}`), { force: true })
 }
 
 function scenarioFor (flags: ChaosFlags): Scenario {
@@ -144,11 +151,15 @@ async function tell (verdict: Verdict, { report, json, ...flags }: ChaosFlags): 
   const text = reportText(summary)
   try {
     if (report !== undefined) {
-      const samples = verdict.samples
-      await writeFile(join(report, 'report.json'), JSON.stringify({ ...summary, samples }))
-      await writeFile(join(report, 'report.txt'), text)
-      await writeFile(join(report, 'report.html'), pageOf([verdict]))
-      await writeFile(join(report, 'report.svg'), chartOf(verdict))
+      const contents = {
+        json: JSON.stringify({ ...summary, samples: verdict.samples }),
+        txt: text,
+        html: pageOf([verdict]),
+        svg: chartOf(verdict)
+      }
+      for (const kind of REPORT_KINDS) {
+        await writeFile(join(report, `report.${kind}`), contents[kind])
+      }
     }
   } finally {
     if (json === true) await writeNdjson([summary])

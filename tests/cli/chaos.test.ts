@@ -1,9 +1,11 @@
 /** `millpond chaos` as a user runs it: a minute of faults, its verdict and its report. */
-import { mkdtemp, readFile, rm } from 'node:fs/promises'
+import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
+import { startMillpond } from '../../chaos/machines/millpond.js'
 import type { Summary } from '../../chaos/report/summary.js'
+import { waitFor } from '../../testing/wait-for.js'
 import { millpond, output, parseLines } from '../support/millpond-process.js'
 
 test('a cluster under faults keeps its promises, and the report says so', async t => {
@@ -27,6 +29,19 @@ test('a cluster under faults keeps its promises, and the report says so', async 
   const page = await readFile(join(folder, 'report.html'), 'utf8')
   t.true(page.includes('<svg') && page.includes('node-killed'))
   t.notRegex(page, /(?:src|href)=|url\(|@import/, 'it asks for nothing else')
+})
+
+test('a run outlives the reader of its progress, and leaves no earlier verdict', async t => {
+  const folder = await mkdtemp(join(tmpdir(), 'millpond-report-'))
+  t.teardown(() => rm(folder, { recursive: true, force: true }))
+  await writeFile(join(folder, 'report.txt'), 'held')
+  const args = ['chaos', '--scenario', 'join-beside-silence', '--report', folder]
+  const run = startMillpond(t, args, [], ['env', `TMPDIR=${folder}`])
+  run.child.stderr.destroy()
+  const hasBegun = async () => (await readdir(folder)).join().includes('millpond-chaos-')
+  await waitFor(hasBegun, 'the cluster to start', 120_000)
+  t.is((await run.end('SIGINT')).status, 2)
+  t.notRegex((await readdir(folder)).join(), /report|millpond/)
 })
 
 test('the scenarios are listed, each with the promise that it tests', async t => {
