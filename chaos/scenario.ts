@@ -181,6 +181,7 @@ export async function judge (
       ...cluster.crewOrders(),
       concerns,
       seed,
+      beganMs: Date.now() - truth.nowMs,
       chapterMs: CHAPTER_MS,
       ratePerSecond: (scenario.ratePerSecond ?? 1000) / members,
       onTally: tally => truth.take(tally)

@@ -68,6 +68,14 @@ export function isOfCrew (key: string): boolean {
 export const modelMs = (wallMs: number): number => wallMs - START_MS
 export const nowModelMs = (): number => modelMs(performance.timeOrigin + performance.now())
 
+/** A mistake in the words of the model, with the times that the log of faults goes by. */
+export function byRunClock (mistake: string, beganWallMs: number): string {
+  return mistake.replaceAll(
+    /(?<=(?:submitted|acked) at )-?\d+\.\d/g,
+    atMs => String(Math.round(Number(atMs) - modelMs(beganWallMs)))
+  )
+}
+
 export class Chapter implements Workplace {
   readonly limits: Limits
   readonly model = new Model()

@@ -15,7 +15,7 @@ import { FailedCalls, type FailuresOfCode } from '../failed-calls.js'
 import type { NodeLoss } from '../machines/losses.js'
 import { peakMebibytes } from '../machines/usage.js'
 import { judgeBursts, type BurstsVerdict } from './bursts.js'
-import { Chapter, ENDED_MS, modelMs } from './chapter.js'
+import { byRunClock, Chapter, ENDED_MS, modelMs } from './chapter.js'
 import { BLOCKS, Firehose, keysOfBlock } from './firehose.js'
 import { History } from './history.js'
 import { endWithSuite } from '../end-with-suite.js'
@@ -28,6 +28,8 @@ export interface CrewOrders {
   readonly concerns: readonly WriteConcern[]
   readonly replicas: number
   readonly seed: number
+  /** When the run began, by the wall clock. */
+  readonly beganMs: number
   /** For the history. */
   readonly folder: string
   readonly chapterMs: number
@@ -174,7 +176,7 @@ class CrewMember {
   #tell (): void {
     const tookMs = this.#tookMs.sort((a, b) => a - b)
     const p99Ms = Math.round(tookMs[Math.floor(tookMs.length * 0.99)] ?? 0)
-    const wrong = this.#wrong.splice(0)
+    const wrong = this.#wrong.splice(0).map(mistake => byRunClock(mistake, this.#orders.beganMs))
     const tally: CrewTally = { done: tookMs.length, failed: this.#failed.all, p99Ms, wrong }
     this.#tookMs = []
     this.#failed = new FailedCalls()
@@ -205,7 +207,8 @@ class CrewMember {
     })
     const refused = await firehose.writeOnceMore()
     return {
-      problems: [ofChapters, problems, refused].flatMap(some => some.slice(0, MOST_PROBLEMS)),
+      problems: [ofChapters, problems, refused].flatMap(some => some.slice(0, MOST_PROBLEMS))
+        .map(mistake => byRunClock(mistake, this.#orders.beganMs)),
       ...figures,
       calls: this.#calls + firehose.calls,
       readBack: firehose.readBack,

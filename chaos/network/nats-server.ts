@@ -44,10 +44,14 @@ const START_DEADLINE_MS = 20_000
 const PORT_TAKEN = 'address already in use'
 const READY = 'Server is ready'
 
-const running = new Set<ChildProcess>()
+/** Each with the removal of its files. */
+const running = new Map<ChildProcess, () => void>()
 
 function killAll (): void {
-  for (const child of running) child.kill('SIGKILL')
+  for (const [child, removeFiles] of running) {
+    child.kill('SIGKILL')
+    removeFiles()
+  }
 }
 process.on('exit', killAll)
 
@@ -111,13 +115,16 @@ async function start (
     args.push('-c', join(folder, 'nats.conf'))
   }
   const child = spawn(path, args, { stdio: ['ignore', 'ignore', 'pipe'] })
-  running.add(child)
+  const removeFiles = (): void => {
+    if (folder !== undefined) rmSync(folder, { recursive: true, force: true })
+  }
+  running.set(child, removeFiles)
   const ended = new Promise<void>(resolve => {
     child.once('close', () => resolve()).once('error', () => resolve())
   })
   ended.then(() => {
     running.delete(child)
-    if (folder !== undefined) rmSync(folder, { recursive: true, force: true })
+    removeFiles()
   }).catch(() => undefined)
 
   const { log, ready } = await startLog(child, ended)

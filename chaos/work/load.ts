@@ -16,7 +16,7 @@ import type { ComparedPairs } from '../../sim/judges/encodings.js'
 import { compareReplicas, offerOf, scanned } from './final-reads.js'
 import { problemsOf, type Problem } from './problem.js'
 import { Reader } from './reader.js'
-import { RegisterCopy } from './register-copy.js'
+import { ConsumerCopy } from './consumer-copy.js'
 import { isDelete, Truth } from './truth.js'
 
 /** Every answer to them is judged at once: beside a crew a few are enough. */
@@ -72,7 +72,7 @@ export class Load {
   readonly #options: LoadOptions
   readonly #loops: Array<Promise<void>> = []
   readonly #traces = new Set<Promise<void>>()
-  readonly #copy = new RegisterCopy(this.truth.log)
+  readonly #copy = new ConsumerCopy(this.truth.log)
   readonly #end = new AbortController()
   /** The loops wait for it between their calls. */
   #rest: Promise<unknown> = Promise.resolve()
@@ -180,7 +180,7 @@ export class Load {
   async #writeToAll (): Promise<void> {
     for (let i = 0; !this.#isOver; i++) {
       await this.#put(this.#cacheOf(i), `r.all.${i % CONFIRMED}`, BY_ALL)
-      if (i % NEW_EVERY === 0) await this.#keep(this.#cacheOf(i / NEW_EVERY), i)
+      if (i % NEW_EVERY === 0) await this.#keep(i)
       await this.#pause(LONG_PAUSE_MS)
     }
   }
@@ -249,11 +249,15 @@ export class Load {
     }
   }
 
-  async #keep (cache: Cache, i: number): Promise<void> {
+  /** Two feeds make the record, a field each. */
+  async #keep (i: number): Promise<void> {
     if (this.#isOver) return // a run that was interrupted has closed its clients
     const key = `kept${KEPT + i}`
-    const put = cache.put(key, { i }, { ack: BY_ALL })
-    if (await this.truth.write(key, 'put', BY_ALL, put) === 'done') this.truth.keeps(key, { i })
+    const outcomes = await Promise.all(['a', 'b'].map((field, feed) => {
+      const put = this.#cacheOf(feed).put(key, { [field]: i }, { ack: BY_ALL })
+      return this.truth.write(key, `put ${field}`, BY_ALL, put)
+    }))
+    if (outcomes.every(outcome => outcome === 'done')) this.truth.keeps(key, { a: i, b: i })
   }
 
   /** One consumer never sees a record go back; where it fails, another one goes on. */
@@ -269,12 +273,12 @@ export class Load {
       const batch of this.#cache.consume({ group, signal: this.#end.signal })
     ) {
       for (const shard of batch.resets) truth.log.note(group, `reset ${shard}`)
-      for (const { key, version, deleted, fields } of batch.changes) {
-        if (isOfCrew(key)) continue
+      const changes = batch.changes.filter(({ key }) => !isOfCrew(key))
+      for (const { key, version, deleted, fields } of changes) {
         const state = 'state' in fields ? `, state ${Number(fields['state'])}` : ''
         truth.log.note(key, `shown ${version}${deleted ? ', deleted' : state}`)
       }
-      truth.wrong.push(...this.#copy.take(batch))
+      truth.wrong.push(...this.#copy.take({ resets: batch.resets, changes }))
       truth.log.note(group, `commit: ${await truth.outcomeOf('a commit', batch.commit())}`)
     }
   }
@@ -304,7 +308,7 @@ export class Load {
     const compared = await compareReplicas(this.#cluster, this.truth, records)
     this.pairs = compared.pairs
     const atTheEnd = [...this.truth.judge(records), ...compared.problems]
-    const unseen = (): string[] => this.#copy.wrong(this.truth.series.keys(), records)
+    const unseen = (): string[] => this.#copy.wrong(this.truth.keys(), records)
     const isSeen = await waitFor(() => unseen().length === 0, 'the consumer', SEEN_MS)
       .then(() => true, () => false)
     this.end()

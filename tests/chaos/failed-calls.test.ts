@@ -12,7 +12,8 @@ test('an unexpected code is told with its first call, and counted over all proce
   truth.take({ done: 0, failed: ofCrew.all, p99Ms: 0, wrong: [] })
   t.regex(
     truth.failed.unexcused([]).join(),
-    /^calls were refused as LIMIT, 3 in all\n +\d+ r1 put 3 \(ack 2, called at \d+\): too large$/
+    /^calls were refused as LIMIT_EXCEEDED, 3 in all\n +\d+ r1 put 3 \(ack 2, .*\): too large$/
   )
-  t.deepEqual([truth.calls, truth.failed.total, truth.failed.unexcused(['LIMIT'])], [3, 3, []])
+  t.deepEqual([truth.calls, truth.failed.total, truth.failed.unexcused(['LIMIT_EXCEEDED'])], [3, 3,
+    []])
 })

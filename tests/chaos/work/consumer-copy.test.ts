@@ -1,6 +1,6 @@
 import test from 'ava'
 import { CallLog } from '../../../chaos/work/call-log.js'
-import { RegisterCopy } from '../../../chaos/work/register-copy.js'
+import { ConsumerCopy } from '../../../chaos/work/consumer-copy.js'
 
 const put = (key: string, shard: number, state: number) => ({
   key,
@@ -10,7 +10,7 @@ const put = (key: string, shard: number, state: number) => ({
 })
 
 test('a record that was lost is right in the copy only after a reset (SPEC C2, C12)', t => {
-  const copy = new RegisterCopy(new CallLog(() => 0))
+  const copy = new ConsumerCopy(new CallLog(() => 0))
   copy.take({ resets: [], changes: [put('r1', 1, 0)] })
   copy.take({ resets: [2], changes: [] })
   t.deepEqual(copy.wrong(['r1'], new Map()), ['r1 (shown 0, is absent)'])
@@ -19,7 +19,7 @@ test('a record that was lost is right in the copy only after a reset (SPEC C2, C
 })
 
 test('a record that is still there has to come again after a reset (SPEC C1)', t => {
-  const copy = new RegisterCopy(new CallLog(() => 0))
+  const copy = new ConsumerCopy(new CallLog(() => 0))
   const records = new Map([['r1', { state: 3 }], ['r2', { state: 3 }]])
   copy.take({ resets: [], changes: [put('r1', 1, 3), put('r2', 1, 3)] })
   copy.take({ resets: [1], changes: [put('r2', 1, 3)] })
@@ -27,7 +27,7 @@ test('a record that is still there has to come again after a reset (SPEC C1)', t
 })
 
 test('a record may go back only with its own shard, or for another consumer (SPEC C2)', t => {
-  const copy = new RegisterCopy(new CallLog(() => 0))
+  const copy = new ConsumerCopy(new CallLog(() => 0))
   copy.take({ resets: [], changes: [put('r1', 1, 5)] })
   t.deepEqual(copy.take({ resets: [2], changes: [put('r1', 1, 4)] }), ['r1 went back from 5 to 4'])
   t.deepEqual(copy.take({ resets: [1], changes: [put('r1', 1, 3)] }), [])
@@ -37,7 +37,7 @@ test('a record may go back only with its own shard, or for another consumer (SPE
 
 test('a deleted state does not come back, and a delete is not an empty record', t => {
   const log = new CallLog(() => 7)
-  const copy = new RegisterCopy(log)
+  const copy = new ConsumerCopy(log)
   for (const what of ['shown 0', 'shown 1', 'shown 4, deleted', 'put 5', 'shown 2']) {
     log.note('r0', what)
   }
@@ -51,5 +51,18 @@ test('a deleted state does not come back, and a delete is not an empty record', 
     'r2 was shown as {}',
     'r3 was shown as deleted',
     'r4 was shown as {"state":4}'
+  ])
+})
+
+test('counters, sets and records that are written once have to be shown too (SPEC C1)', t => {
+  const copy = new ConsumerCopy(new CallLog(() => 0))
+  const records = new Map([['c1', { n: 3 }], ['c2', { n: 3 }], ['kept1', { n: 1 }]])
+  const changes = Object.entries({ c1: 3, c2: 2, d1: 7 })
+    .map(([key, n]) => ({ key, shard: 1, deleted: false, fields: { n } }))
+  t.deepEqual(copy.take({ resets: [], changes }), [])
+  t.deepEqual(copy.wrong([...records.keys(), 'd1', 'd2'], records), [
+    'c2 (shown {"n":2}, is {"n":3})',
+    'kept1 (shown absent, is {"n":1})',
+    'd1 (shown {"n":7}, is absent)'
   ])
 })

@@ -1,11 +1,12 @@
 /**
- * The registers of the load as its consumer was shown them. The copy does what a user's has to do:
+ * The records of the load as its consumer was shown them. The copy does what a user's has to do:
  * it forgets a shard that is named in `resets`. A record whose only write was lost with all of its
  * holders is told of in no other way (SPEC C2, C12).
  */
 import type { Fields } from '../../engine/base/values.js'
 import type { Change } from '../../engine/changes.js'
 import type { CallLog } from './call-log.js'
+import { stateOf } from './shown.js'
 import { DELETE_EVERY, isDelete } from './truth.js'
 
 interface CopiedBatch {
@@ -13,16 +14,16 @@ interface CopiedBatch {
   readonly changes: ReadonlyArray<Pick<Change, 'key' | 'shard' | 'deleted' | 'fields'>>
 }
 
-interface CopiedRegister {
+interface CopiedRecord {
   readonly shard: number
   /** Undefined where the record is deleted. */
-  readonly state: number | undefined
-  /** The last state that the present consumer was shown; of deletes the first that fits. */
+  readonly fields: Fields | undefined
+  /** Of a register, the last state that this consumer was shown; of deletes the first that fits. */
   reached: number
 }
 
-export class RegisterCopy {
-  readonly #registers = new Map<string, CopiedRegister>()
+export class ConsumerCopy {
+  readonly #records = new Map<string, CopiedRecord>()
   readonly #log: Pick<CallLog, 'withDeliveries'>
 
   constructor (log: Pick<CallLog, 'withDeliveries'>) {
@@ -31,21 +32,23 @@ export class RegisterCopy {
 
   /** Another consumer goes on from the last commit, and may be shown older states. */
   beginsAnew (): void {
-    for (const register of this.#registers.values()) register.reached = -1
+    for (const record of this.#records.values()) record.reached = -1
   }
 
   /** @returns the records that went back or never were so, in words */
   take ({ resets, changes }: CopiedBatch): string[] {
-    for (const [key, { shard }] of this.#registers) {
-      if (resets.includes(shard)) this.#registers.delete(key)
+    for (const [key, { shard }] of resets.length > 0 ? this.#records : []) {
+      if (resets.includes(shard)) this.#records.delete(key)
     }
     const mistakes: string[] = []
     for (const { key, shard, deleted, fields } of changes) {
+      const before = this.#records.get(key)?.reached ?? -1
+      const copied = { shard, fields: deleted ? undefined : fields, reached: before }
+      this.#records.set(key, copied)
       if (!/^r[\d.]/.test(key)) continue
       const tell = (what: string, deliveries: number) =>
         mistakes.push(this.#log.withDeliveries(key, `${key} ${what}`, deliveries))
       const state = deleted ? undefined : fields['state'] as number | undefined
-      const before = this.#registers.get(key)?.reached ?? -1
       const reached = state ?? deleteFrom(before)
       if (isDelete(key, reached) !== deleted || !(deleted || Number.isInteger(state))) {
         tell(`was shown as ${deleted ? 'deleted' : JSON.stringify(fields)}`, 1)
@@ -53,7 +56,7 @@ export class RegisterCopy {
         // The state of a delete follows from the put before it.
         tell(`went back from ${before} to ${reached}`, isDelete(key, before) ? 3 : 2)
       }
-      this.#registers.set(key, { shard, state, reached })
+      copied.reached = reached
     }
     return mistakes
   }
@@ -61,13 +64,15 @@ export class RegisterCopy {
   /** Those of the keys that the copy has in another way than the records, with both states. */
   wrong (keys: Iterable<string>, records: ReadonlyMap<string, Fields>): string[] {
     return [...keys].flatMap(key => {
-      const shown = this.#registers.get(key)?.state ?? 'absent'
-      const state = records.get(key)?.['state'] as number | undefined ?? 'absent'
-      return shown === state
-        ? []
-        : [this.#log.withDeliveries(key, `${key} (shown ${shown}, is ${state})`, 1)]
+      const [shown, is] = [this.#records.get(key)?.fields, records.get(key)]
+      if ((shown && stateOf(shown)) === (is && stateOf(is))) return []
+      return this.#log.withDeliveries(key, `${key} (shown ${wordsOf(shown)}, is ${wordsOf(is)})`, 1)
     })
   }
+}
+
+function wordsOf (fields: Fields | undefined): string {
+  return fields === undefined ? 'absent' : JSON.stringify(fields['state'] ?? fields).slice(0, 100)
 }
 
 /** The first state from this one on that may be a delete. */

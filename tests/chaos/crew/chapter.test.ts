@@ -1,0 +1,10 @@
+/** The mistakes of a crew can be held against the faults. */
+import test from 'ava'
+import { byRunClock, modelMs } from '../../../chaos/crew/chapter.js'
+import { describe, type Op } from '../../../sim/model.js'
+
+test('a write is told by the clock of the run', t => {
+  const beganMs = Date.UTC(2027, 0)
+  const op = { submittedMs: modelMs(beganMs + 6100), ackedMs: modelMs(beganMs + 6200), concern: 2 }
+  t.regex(byRunClock(describe(op as Op), beganMs), /submitted at 6100, acked at 6200\)$/)
+})
