@@ -175,6 +175,7 @@ export class Replicator {
     const flush = (): void => this.flush()
     const handOver = new HandOver(context, { held, peers, coverage, watch, flush })
     const moves = this.#moves = new GroupMoves(context, {
+      shards,
       held,
       peers,
       exchange,

@@ -15,9 +15,10 @@
 import { groupedBy } from '../../engine/base/grouped.js'
 import { goneByMs, type Timer } from '../../engine/ports.js'
 import { flushedMs } from '../../engine/timing.js'
+import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { CatchUp, FetchAgain } from '../repair/catch-up.js'
-import type { Exchange } from '../repair/exchange.js'
+import { hasNothingOf, type Exchange } from '../repair/exchange.js'
 import { isOutOfReach } from '../peers/peer-client.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import type { Brought } from './brought.js'
@@ -35,6 +36,7 @@ import { fetchWhole, type PieceSize } from './whole-fetch.js'
 
 export interface GroupMovesParts {
   readonly held: HeldGroups
+  readonly shards: Pick<ShardSet, 'stateVector'>
   readonly peers: CachePeers
   readonly exchange: Exchange
   readonly catchUp: CatchUp
@@ -114,15 +116,19 @@ export class GroupMoves {
   }
 
   /**
-   * One source at a time sends the bulk, for the link may be narrow. The proof after a fetch takes
-   * many trips and few bytes, so it runs beside the next fetch.
+   * One source at a time is fetched from. The proof after a fetch takes many trips, so it runs
+   * beside the next fetch where the store or repairs have brought most of those groups. On a narrow
+   * link the trips would wait behind groups that come whole.
    */
   async #fetchFromSources (): Promise<void> {
-    const { limits, self } = this.#context
+    const { limits, self, topology } = this.#context
+    const { held, shards } = this.#parts
     const proofs: Array<Promise<void>> = []
     for (const [source, groups] of this.#sources()) {
+      const empty = groups.filter(group => hasNothingOf(shards, topology.shardsOf(group)))
+      if (empty.length > groups.length / 2) await Promise.all(proofs.splice(0))
       if (proofs.length === limits.maxPeersAtOnce) await proofs.shift()
-      const { contactLosses } = this.#parts.held
+      const { contactLosses } = held
       const grown = { groups: 0 }
       const fetch: FetchAgain = some => this.#fetch(source, some, grown)
       const proof = this.#prove(source, await fetch(groups), contactLosses, fetch)
