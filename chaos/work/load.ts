@@ -166,13 +166,14 @@ export class Load {
       const [key, cache, wasApart] = [`d${i}`, this.#cacheOf(i), truth.isApart]
       const isEnded =
         await truth.write(key, '+7', ack, cache.increment(key, 'n', 7, { ack })) === 'done' &&
+        !this.#isOver &&
         await truth.write(key, 'delete', ack, cache.delete(key, { ack })) === 'done'
       const ackedMs = truth.nowMs
       await this.#pause(LAG_MS + LONG_PAUSE_MS)
       if (!isEnded) continue
       truth.counters.set(key, { sure: 0, unsure: 0 })
       const isSeen = !wasApart && truth.inContactMs(ackedMs, truth.nowMs) >= LAG_MS
-      if (isSeen && i % 3 > 0) await this.#increment(this.#cacheOf(i + 1), key)
+      if (isSeen && i % 3 > 0 && !this.#isOver) await this.#increment(this.#cacheOf(i + 1), key)
     }
   }
 
