@@ -301,16 +301,18 @@ export class Exchange {
   }
 
   #apply (diff: ShardDiff): MergeResult['outcome'] | 'below' {
-    const { shard, update, known, floor, retired } = diff
-    const { shards } = this.#parts
-    const { limits } = this.#context
-    const theirs = decodeStateVector(known, limits)
+    const { shard, update, known, retired } = diff
+    const { shards, held } = this.#parts
+    const { limits, topology } = this.#context
+    const floor = diff.floor === null ? null : decodeFloor(diff.floor, limits)
     // A peer below our floor may still have records that were deleted. When that peer asks in turn,
     // it will be reset.
-    if (floor === null && !canPatch(shards.floor(shard), theirs)) return 'below'
-    const { outcome } = floor === null
-      ? shards.merge(shard, update)
-      : shards.reset(shard, update, decodeFloor(floor, limits))
+    const isBelow = !canPatch(shards.floor(shard), decodeStateVector(known, limits))
+    if (floor === null && isBelow) return 'below'
+    // A stray asks all owners at once. After the first answer the others would send no floor.
+    const isDiff = floor === null || (held.phase(topology.groupOf(shard)) === 'stray' &&
+      !isBelow && canPatch(floor, shards.known(shard)))
+    const { outcome } = isDiff ? shards.merge(shard, update) : shards.reset(shard, update, floor)
     if (this.#retiresMore(diff)) {
       // The peer keeps no tombstone of these lives, so no replica or consumer needs one that is
       // still here.

@@ -1,7 +1,7 @@
 /** A node that fetches a placement group is not sent all of it by each of its holders at once. */
 import test from 'ava'
 import { decodeStateVector, encodeStateVector } from '../../../engine/base/state-vector.js'
-import { NO_FLOOR } from '../../../engine/garbage/floor.js'
+import { encodeFloor, NO_FLOOR, type Floor } from '../../../engine/garbage/floor.js'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
@@ -18,18 +18,25 @@ const ALL = new Map([[1, 1000]])
  * Group 0 has shard 0, and group 1 shard 1, which has a write of this node. The peer `silent`
  * answers no question for diffs.
  */
-function fetcher (phase: string | undefined) {
+function fetcher (phase: string | undefined, floorOfPeers?: Floor) {
   const time = new VirtualTime(1)
   const ports = time.ports('a')
   const topology = new Topology({ shards: 2, groups: 2 })
   const merged = new Set<number>()
   const sentWhole: string[] = []
+  const applied: string[] = []
+  const apply = (how: string) => (shard: number) => {
+    merged.add(shard)
+    applied.push(how)
+    return { outcome: 'merged' }
+  }
+  const floor = floorOfPeers === undefined ? null : encodeFloor(floorOfPeers)
   const diffs = async (peer: string, shards: ReadonlyArray<[number, Uint8Array]>) => {
     if (peer === 'silent') await new Promise(() => {})
     await new Promise<void>(resolve => ports.timers.after(TRIP_MS, resolve))
     const empty = shards.filter(([, known]) => decodeStateVector(known, limits).size === 0)
     sentWhole.push(...empty.map(([shard]) => `${shard} by ${peer}`))
-    const diff = { update: new Uint8Array(), known: encodeStateVector(ALL), floor: null }
+    const diff = { update: new Uint8Array(), known: encodeStateVector(ALL), floor }
     return empty.map(([shard]) => ({ ...diff, shard, retired: [] }))
   }
   const context = {
@@ -54,17 +61,15 @@ function fetcher (phase: string | undefined) {
       known: (shard: number) => merged.has(shard) ? ALL : new Map(),
       stateVector: (shard: number) => new Map(shard === 1 ? [[7, 1]] : []),
       floor: () => NO_FLOOR,
-      merge (shard: number) {
-        merged.add(shard)
-        return { outcome: 'merged' }
-      }
+      merge: apply('merge'),
+      reset: apply('reset')
     },
     held: { has: () => true, phase: () => phase },
     rest: { groupRests: () => false, shardRests: () => false, fetched () {} },
     inbox: { caughtUp () {} },
     named: new NamedShards(topology)
   } as unknown as ExchangeParts)
-  return { time, exchange, sentWhole }
+  return { time, exchange, sentWhole, applied }
 }
 
 test('holders that are asked at once send a syncing shard whole only once (SPEC R3)', async t => {
@@ -128,4 +133,11 @@ test('a stray is fetched only where it has something that its owners need (SPEC 
   const { time, exchange, sentWhole } = fetcher('stray')
   await time.wait(exchange.exchange('b', [0, 1]))
   t.deepEqual(sentWhole, ['1 by b'])
+})
+
+test('a stray that three owners answer at once is reset by the first alone (SPEC R3)', async t => {
+  const { time, exchange, sentWhole, applied } = fetcher('stray', { ...NO_FLOOR, below: ALL })
+  await time.wait(Promise.all(['b', 'c', 'd'].map(peer => exchange.exchange(peer, [1]))))
+  t.is(sentWhole.length, 3)
+  t.deepEqual(applied, ['reset', 'merge', 'merge'])
 })
