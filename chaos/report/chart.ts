@@ -7,7 +7,7 @@
  *   writes / s    |▃▅▆▆▂▆▆▆▆▆▁▇▇▇▇▇▂▇▇▇▇|
  */
 import type { Verdict } from '../scenario.js'
-import type { LoadSample } from '../work/timeline.js'
+import type { LoadSample } from './timeline.js'
 
 const LEFT = 190
 const WIDTH = 1000

@@ -3,7 +3,7 @@
  * consumers were behind, and whether the cluster was whole.
  */
 import type { Outlook } from '../machines/outlook.js'
-import type { Truth } from './truth.js'
+import type { Truth } from '../work/truth.js'
 
 const SAMPLE_MS = 1000
 const ANSWERED_MS = 1000
