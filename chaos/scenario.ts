@@ -8,6 +8,7 @@ import { messageOf } from '../engine/base/thrown.js'
 import { unlessAborted } from '../engine/calls/call.js'
 import type { WriteConcern } from '../replication/deltas/write-concern.js'
 import { SimRandom } from '../sim/random.js'
+import { waitFor } from '../testing/wait-for.js'
 import type { FaultSpan, NotedFault } from './fault-step.js'
 import { Cluster, type ClusterOptions } from './machines/cluster.js'
 import type { TimedStart } from './machines/starts.js'
@@ -32,6 +33,8 @@ export interface Arena {
   readonly truth: Truth
   /** @throws AbortError when the run is to end early */
   readonly sleep: (ms: number) => Promise<void>
+  /** As waitFor. @throws AbortError when the run is to end early */
+  readonly until: typeof waitFor
   /** The load rests until this work has ended. */
   readonly restFor: <T>(work: Promise<T>) => Promise<T>
   /** A line for the user who waits for the verdict. */
@@ -74,7 +77,7 @@ export interface Verdict {
   readonly errors: Readonly<Record<string, number>>
   readonly faults: readonly NotedFault[]
   readonly spans: readonly FaultSpan[]
-  /** Kinds of faults that were left out: this machine cannot do them. */
+  /** Kinds of faults that were left out: this machine or this cluster cannot do them. */
   readonly impossible: readonly string[]
   /** Kinds of faults for which there was no time. */
   readonly notReached: readonly string[]
@@ -122,7 +125,8 @@ const MOST_JUDGING_MS = 15 * 60_000
 
 /**
  * @param keepIn a folder for the log of the run; and for its history and stores, after a mistake
- * @throws what keeps the cluster from starting or settling; AbortError when the run ends early
+ * @throws what keeps the cluster from starting or settling, and where a nats-server fails by
+ *   itself; AbortError when the run ends early
  */
 export async function judge (
   scope: Scope,
@@ -208,7 +212,13 @@ export async function judge (
       truth,
       sleep: async ms => {
         await sleep(ms, undefined, signal === undefined ? {} : { signal })
+        cluster.nats.assertAsOrdered()
       },
+      until: (holds, ...rest) =>
+        waitFor(() => {
+          signal?.throwIfAborted()
+          return holds()
+        }, ...rest),
       restFor: work => crew.restFor(load.restFor(work)),
       tell: what => progress.tell(what),
       expect: (holds, what, check = 'always') => {
@@ -220,6 +230,7 @@ export async function judge (
       if (signal?.aborted === true) throw error
       problems.push({ check: 'eventually', what: `the faults broke off: ${messageOf(error)}` })
     })
+    cluster.nats.assertAsOrdered()
     truth.note('all faults are over', 'mend')
     progress.tell('all faults are over; the history is judged')
     writtenMs = truth.nowMs

@@ -1,6 +1,5 @@
 /** Programs that reach the servers of a cluster, and are not meant to take part as they try to. */
 import { connect } from '../../node/client.js'
-import { waitFor } from '../../testing/wait-for.js'
 import { stopped } from '../machines/millpond.js'
 import { OTHER_RELEASE } from '../machines/node-command.js'
 import { READER } from '../network/nats-cluster.js'
@@ -19,12 +18,12 @@ export const intruderFaults: readonly Fault[] = [
   {
     name: 'release-other',
     shows: 'a node of a later release is refused, says so, and does not begin a cluster of its own',
-    run: async ({ cluster, sleep, expect }) => {
+    run: async ({ cluster, sleep, until, expect }) => {
       const told = refusals(cluster)
       cluster.onFault('a node of a later release starts')
       const node = cluster.startIntruder('later-release', OTHER_RELEASE)
       try {
-        await waitFor(
+        await until(
           () => node.stderr.includes('"reason":"version"') && refusals(cluster) > told,
           'both releases to tell that they refuse the other',
           HEARD_MS

@@ -207,6 +207,7 @@ export class Cluster {
     void node.ended.then(({ status, signal, stderr }) => {
       if (this.nodes.get(name) !== node) return
       this.nodes.delete(name)
+      if (this.#scope.signal?.aborted === true) return // Ctrl-C reaches the nodes too
       this.#crashed(name, `ended by itself with ${status ?? signal}: ${stderr.slice(-500)}`)
     })
     return node

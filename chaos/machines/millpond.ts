@@ -121,7 +121,12 @@ export async function answerOf (node: MillpondProcess, question: string): Promis
   const before = node.stdout.length
   node.child.stdin.write(`${question}\n`)
   const answer = new RegExp(`^${question} (.*)\n`, 'm')
-  await waitFor(() => answer.test(node.stdout.slice(before)), `${question} of a node`, ANSWERED_MS)
+  const isAnswered = (): boolean => {
+    if (answer.test(node.stdout.slice(before))) return true
+    if (node.child.stdout.readableEnded) throw new Error(`a node ended before it told ${question}`)
+    return false
+  }
+  await waitFor(isAnswered, `${question} of a node`, ANSWERED_MS)
   return JSON.parse(answer.exec(node.stdout.slice(before))?.[1] ?? '')
 }
 

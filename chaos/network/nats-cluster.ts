@@ -2,11 +2,13 @@
  * Several nats-servers that are one NATS cluster. Each pair of them has a route of its own, over a
  * link that can be cut; none tells the others a way around it.
  */
+import { messageOf } from '../../engine/base/thrown.js'
 import { subjectsOf } from '../../replication/messages/subjects.js'
 import type { Scope } from '../scope.js'
 import { Certificates, type CertificateKind } from './certificates.js'
 import { Link } from './link.js'
-import { freePort, startNatsServer, type NatsServer } from './nats-server.js'
+import { freePort } from './free-port.js'
+import { startNatsServer, type NatsServer } from './nats-server.js'
 
 /** Clients that a stopping server has not lost after a second are sent away one by one. */
 const LAME_DUCK = 'lame_duck_grace_period: "1s"\nlame_duck_duration: "30s"\n'
@@ -42,6 +44,7 @@ export class NatsCluster {
   /** The certificates of servers that have one. */
   readonly #certified = new Map<number, CertificateKind>()
   #denied: readonly string[] = []
+  #mishap: string | undefined
 
   private constructor (
     ports: readonly number[],
@@ -92,10 +95,28 @@ export class NatsCluster {
 
   /** Starts a server, again at its port where it ran before. */
   async restart (n: number): Promise<void> {
-    this.#servers[n] = await startNatsServer({
-      port: this.ports[n] as number,
-      config: this.#configOf(n)
-    })
+    this.#noteCrash()
+    try {
+      const port = this.ports[n] as number
+      this.#servers[n] = await startNatsServer({ port, config: this.#configOf(n) })
+    } catch (error) {
+      this.#mishap ??= messageOf(error)
+      throw error
+    }
+  }
+
+  /**
+   * The servers belong to the suite: where one fails by itself, a run is not what its report says.
+   * @throws Error where one has ended unasked, or could not start
+   */
+  assertAsOrdered (): void {
+    this.#noteCrash()
+    if (this.#mishap !== undefined) throw new Error(`${this.#mishap}; run it again`)
+  }
+
+  #noteCrash (): void {
+    const n = this.#servers.findIndex(({ hasCrashed }) => hasCrashed)
+    if (n !== -1) this.#mishap ??= `nats-server ${n} has ended, and no fault did that`
   }
 
   /** The words before the command of a process that is to trust the certificates. */

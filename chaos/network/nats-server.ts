@@ -9,10 +9,10 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { accessSync, constants, rmSync } from 'node:fs'
 import { mkdtemp, writeFile } from 'node:fs/promises'
-import { createServer, type AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { freePort } from './free-port.js'
 
 export interface NatsServerOptions {
   /** Default: a free one. */
@@ -26,6 +26,8 @@ export interface NatsServer {
   readonly port: number
   readonly pid: number
   readonly isRunning: boolean
+  /** Whether it has ended although it was not told to. */
+  readonly hasCrashed: boolean
   /** Asks it to end, and waits until it has. */
   stop(): Promise<void>
   /** Ends it without warning, as a power cut would. */
@@ -72,18 +74,6 @@ export function natsServerPath (): string {
     'nats-server was not found on PATH or in /usr/sbin: install it (Debian: apt-get install ' +
       'nats-server)'
   )
-}
-
-export async function freePort (): Promise<number> {
-  const server = createServer()
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject).listen(0, '127.0.0.1', resolve)
-  })
-  const { port } = server.address() as AddressInfo
-  await new Promise<void>(resolve => {
-    server.close(() => resolve())
-  })
-  return port
 }
 
 export async function startNatsServer (options: NatsServerOptions = {}): Promise<NatsServer> {
@@ -133,8 +123,13 @@ async function start (
     await ended
     return log
   }
-  const end = async (signal: NodeJS.Signals): Promise<void> => {
+  let isToEnd = false
+  const send = (signal: NodeJS.Signals): void => {
+    isToEnd ||= running.has(child) && signal !== 'SIGSTOP' && signal !== 'SIGCONT'
     child.kill(signal)
+  }
+  const end = async (signal: NodeJS.Signals): Promise<void> => {
+    send(signal)
     await ended
   }
   return {
@@ -144,11 +139,12 @@ async function start (
     get isRunning () {
       return running.has(child)
     },
+    get hasCrashed () {
+      return !running.has(child) && !isToEnd
+    },
     stop: () => end('SIGTERM'),
     kill: () => end('SIGKILL'),
-    signal: name => {
-      child.kill(name)
-    },
+    signal: send,
     configure: async changed => {
       if (folder === undefined) throw new TypeError('the server has no configuration')
       await writeFile(join(folder, 'nats.conf'), changed)

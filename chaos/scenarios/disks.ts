@@ -1,5 +1,4 @@
 /** The disk of one node is full: the others make writes durable (SPEC K4, K6, S4). */
-import { waitFor } from '../../testing/wait-for.js'
 import type { Arena, Scenario } from '../scenario.js'
 
 const NAMES = ['a', 'b', 'c']
@@ -13,14 +12,14 @@ export const disks: readonly Scenario[] = [{
   replicas: 2,
   ack: 'durable',
   run: async arena => {
-    const { cluster, truth, sleep } = arena
+    const { cluster, truth, sleep, until } = arena
     for (const round of ['first', 'second']) {
       await sleep(1000)
       await fillUp(arena)
       await writeDurably(arena, round)
       if (round === 'second') break
       await cluster.disks.empty('a')
-      await waitFor(() => cluster.eventsOf('a', 'store-recovered') > 0, 'a to find room')
+      await until(() => cluster.eventsOf('a', 'store-recovered') > 0, 'a to find room')
       // As before: operations are durable at each holder, where no other one can help.
       await Promise.all(Array.from({ length: RECORDS }, async (_, i) => {
         await cluster.cache.increment(`op${i}`, 'n', 1, { ack: 'durable' })
@@ -56,10 +55,10 @@ export const disks: readonly Scenario[] = [{
   }
 }]
 
-async function fillUp ({ cluster }: Arena): Promise<void> {
+async function fillUp ({ cluster, until }: Arena): Promise<void> {
   const told = cluster.eventsOf('a', 'store-commit-failed')
   await cluster.disks.fill('a')
-  await waitFor(() => cluster.eventsOf('a', 'store-commit-failed') > told, 'a to miss room')
+  await until(() => cluster.eventsOf('a', 'store-commit-failed') > told, 'a to miss room')
 }
 
 /** Each of them has to succeed, whichever node is asked first, and to be there at the end. */

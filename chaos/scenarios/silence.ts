@@ -1,5 +1,4 @@
 /** Nodes that nobody hears for a while, and that are not gone (SPEC R18 to R20). */
-import { waitFor } from '../../testing/wait-for.js'
 import type { Scenario } from '../scenario.js'
 
 export const silences: readonly Scenario[] = [
@@ -41,13 +40,13 @@ export const silences: readonly Scenario[] = [
     nodes: ['a'],
     replicas: 2,
     ack: 1,
-    run: async ({ cluster, sleep }) => {
+    run: async ({ cluster, sleep, until }) => {
       await sleep(1000)
       for (const [name, stillMs] of [['b', 1500], ['c', 5500]] as const) {
         cluster.signal('a', 'SIGSTOP')
         const ready = cluster.startNode(name)
         // How long a process needs until it is there says nothing about what it finds then.
-        await waitFor(() => cluster.linksOf(name).some(link => link.isUsed), `${name} to connect`)
+        await until(() => cluster.linksOf(name).some(link => link.isUsed), `${name} to connect`)
         await sleep(stillMs)
         cluster.signal('a', 'SIGCONT')
         await ready

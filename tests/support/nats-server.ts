@@ -1,5 +1,6 @@
 /** A nats-server for a test. It is gone when the test is, also where the test process is ended. */
-export { freePort, natsServerPath, startNatsServer, type NatsServer,
+export { freePort } from '../../chaos/network/free-port.js'
+export { natsServerPath, startNatsServer, type NatsServer,
   type NatsServerOptions } from '../../chaos/network/nats-server.js'
 
 for (const [name, code] of [['SIGINT', 130], ['SIGTERM', 143]] as const) {
