@@ -1,6 +1,5 @@
 /** Programs that use the library in ways that look harmless (SPEC S7). */
 import { readFile } from 'node:fs/promises'
-import { waitFor } from '../../testing/wait-for.js'
 import { fileOf } from '../machines/millpond.js'
 import { SuiteProcess } from '../machines/suite-process.js'
 import type { Scenario } from '../scenario.js'
@@ -20,7 +19,7 @@ export const programs: readonly Scenario[] = [{
   nodes: ['a', 'b'],
   replicas: 3,
   ack: 'durable',
-  run: async ({ cluster, expect }) => {
+  run: async ({ cluster, until, expect }) => {
     const { folder, ...orders } = cluster.crewOrders()
     const file = `${folder}-loop.txt`
     const program: LoopOrders = {
@@ -38,7 +37,7 @@ export const programs: readonly Scenario[] = [{
         return [n, atMs] as const
       })
     }
-    await waitFor(async () => {
+    await until(async () => {
       const [first, last] = [(await written())[0], (await written()).at(-1)]
       return first !== undefined && last !== undefined && last[1] - first[1] > WRITES_FOR_MS
     }, 'the program to write').catch(async (error: unknown) => {
@@ -52,7 +51,20 @@ export const programs: readonly Scenario[] = [{
     const acked = (await written()).findLast(([, atMs]) => atMs < killedMs - LATE_MS)?.[0] ?? 0
     const keys = Array.from({ length: RECORDS }, (_, i) => `loop${i}`)
     const records = await cluster.cache.getMany(keys)
-    const kept = Math.max(...records.map(record => (record?.['n'] ?? 0) as number))
-    expect(kept >= acked, `of ${acked} writes that were a second old ${kept} are there`)
+    const lost = lostWrites(records.map(record => (record?.['n'] ?? 0) as number), acked)
+    expect(
+      lost.length === 0,
+      `each record has its last of ${acked} writes that were a second old; ${lost.length} have ` +
+        `not: ${lost[0]}`
+    )
   }
 }]
+
+/** @param kept by record, the write that it shows; 0 for none. Write n went to record n % length */
+export function lostWrites (kept: readonly number[], acked: number): string[] {
+  return kept.flatMap((n, record) => {
+    const due = acked - (acked + kept.length - record) % kept.length
+    const isRight = n >= due && (n === 0 || n % kept.length === record)
+    return isRight ? [] : `loop${record} shows write ${n} instead of ${due}`
+  })
+}

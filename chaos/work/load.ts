@@ -11,7 +11,9 @@ import type { SimRandom } from '../../sim/random.js'
 import { SOON_TTL_MS } from '../../sim/workloads/fields/dated.js'
 import { isOfCrew } from '../crew/chapter.js'
 import type { Cluster } from '../machines/cluster.js'
+import { makeEveryCall } from './every-call.js'
 import { LAG_MS } from './lag.js'
+import { putAndLook } from './lasting.js'
 import type { ComparedPairs } from '../../sim/judges/encodings.js'
 import { compareReplicas, offerOf, scanned } from './final-reads.js'
 import { problemsOf, type Problem } from './problem.js'
@@ -114,6 +116,7 @@ export class Load {
     for (let writer = 0; writer < writers; writer++) {
       this.#loops.push(this.#write(writer))
     }
+    if (isBesideCrew) this.#loops.push(this.#expire())
     this.#loops.push(this.#writeToAll(), this.#recreate(), this.#read(), this.#consume())
   }
 
@@ -174,6 +177,13 @@ export class Load {
       truth.counters.set(key, { sure: 0, unsure: 0 })
       const isSeen = !wasApart && truth.inContactMs(ackedMs, truth.nowMs) >= LAG_MS
       if (isSeen && i % 3 > 0 && !this.#isOver) await this.#increment(this.#cacheOf(i + 1), key)
+    }
+  }
+
+  async #expire (): Promise<void> {
+    const pause = (ms: number): Promise<boolean> => this.#pause(ms).then(() => !this.#isOver)
+    for (let i = 0; !this.#isOver; i++) {
+      await putAndLook(this.#cacheOf(i), `t${i}`, this.truth, pause)
     }
   }
 
@@ -250,15 +260,25 @@ export class Load {
     }
   }
 
-  /** Two feeds make the record, a field each. */
+  /** Two feeds make the record. A put follows an operation, and an operation follows a put. */
   async #keep (i: number): Promise<void> {
-    if (this.#isOver) return // a run that was interrupted has closed its clients
-    const key = `kept${KEPT + i}`
-    const outcomes = await Promise.all(['a', 'b'].map((field, feed) => {
-      const put = this.#cacheOf(feed).put(key, { [field]: i }, { ack: BY_ALL })
-      return this.truth.write(key, `put ${field}`, BY_ALL, put)
-    }))
-    if (outcomes.every(outcome => outcome === 'done')) this.truth.keeps(key, { a: i, b: i })
+    const [key, one, other] = [`kept${KEPT + i}`, this.#cacheOf(0), this.#cacheOf(1)]
+    const options = { ack: BY_ALL }
+    const steps = [() => ({
+      '+1': one.increment(key, 'n', 1, options),
+      'put a': other.put(key, { a: i }, options)
+    }), () => ({
+      'put b': one.put(key, { b: i }, options),
+      'add x': other.addToSet(key, 'tags', ['x'], options)
+    })]
+    for (const step of steps) {
+      if (this.#isOver) return // a run that was interrupted has closed its clients
+      const outcomes = await Promise.all(
+        Object.entries(step()).map(([what, call]) => this.truth.write(key, what, BY_ALL, call))
+      )
+      if (outcomes.some(outcome => outcome !== 'done')) return
+    }
+    this.truth.keeps(key, { a: i, b: i, n: 1, tags: ['x'] })
   }
 
   /** One consumer never sees a record go back; where it fails, another one goes on. */
@@ -303,7 +323,7 @@ export class Load {
     }
     // Fields that end between two looks would read in two ways.
     if (this.#options.isBesideCrew) await sleep(EXPIRED_MS)
-    await this.#writeOnceMore()
+    await makeEveryCall(this.#cluster.caches, this.truth)
     const records = await scanned(this.#cache, this.truth.wrong)
     this.records = records.size
     const compared = await compareReplicas(this.#cluster, this.truth, records)
@@ -318,19 +338,6 @@ export class Load {
       ...problemsOf('at the end', atTheEnd),
       ...isSeen ? [] : problemsOf('eventually', unseen().map(is => `the consumer lacks ${is}`))
     ]
-  }
-
-  /** A cluster that refuses everything would have lost nothing. */
-  async #writeOnceMore (): Promise<void> {
-    const outcomes = await Promise.all(Array.from({ length: COUNTERS_AT_A_TIME }, async (_, i) => {
-      const call = this.#cacheOf(i).increment(`c${i}`, 'n', 1, { ack: BY_ALL })
-      const outcome = await this.truth.write(`c${i}`, '+1', BY_ALL, call)
-      this.truth.added(`c${i}`, 1, outcome)
-      return outcome
-    }))
-    if (outcomes.some(outcome => outcome !== 'done')) {
-      this.truth.wrong.push('a cluster that has settled refuses writes')
-    }
   }
 
   /** Nothing is written or read any more, also where a test failed before the verdict. */

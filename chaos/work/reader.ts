@@ -36,12 +36,13 @@ export class Reader {
     const states = changing.map((key, i) => [key, records[kept.length + i]?.['state'] ?? null])
     truth.log.note('read', `(called at ${nowMs}): ${JSON.stringify(Object.fromEntries(states))}`)
     const missed = kept.find((_, i) => records[i] === undefined)
-    if (missed !== undefined && !wasApart && !truth.isApart) {
+    const isApart = wasApart || truth.isApart
+    if (missed !== undefined && !isApart) {
       truth.wrong.push(truth.log.withWrites(missed, `not found: ${missed}, read at ${nowMs}`))
     }
     kept.forEach((key, i) => {
       const record = records[i]
-      if (record === undefined || truth.isAsKept(key, record)) return
+      if (record === undefined || truth.isAsKept(key, record, isApart)) return
       const as = JSON.stringify(record).slice(0, 100)
       truth.wrong.push(truth.log.withWrites(key, `read ${key} as ${as} at ${nowMs}`))
     })

@@ -57,7 +57,7 @@ interface ElementState {
 
 /** A record that every reader has to find, and since when. */
 interface Kept {
-  readonly state: string
+  readonly fields: Fields
   readonly sinceMs: number
 }
 
@@ -226,11 +226,14 @@ export class Truth {
 
   /** The record has been acknowledged, and is not written any more. */
   keeps (key: string, fields: Fields): void {
-    this.#kept.set(key, { state: stateOf(fields), sinceMs: this.nowMs })
+    this.#kept.set(key, { fields, sinceMs: this.nowMs })
   }
 
-  isAsKept (key: string, fields: Fields): boolean {
-    return stateOf(fields) === this.#kept.get(key)?.state
+  /** @param mayLack whether fields may be missing: a side of a cut has only its own writes */
+  isAsKept (key: string, fields: Fields, mayLack = false): boolean {
+    const kept = this.#kept.get(key)?.fields
+    return kept !== undefined &&
+      stateOf(mayLack ? { ...kept, ...fields } : fields) === stateOf(kept)
   }
 
   /** The records that are kept since then at least: a holder may still lack the newest. */

@@ -2,18 +2,10 @@
 import test from 'ava'
 import { LAG_MS } from '../../../chaos/work/lag.js'
 import { Reader } from '../../../chaos/work/reader.js'
-import { Truth } from '../../../chaos/work/truth.js'
 import type { Fields } from '../../../engine/base/values.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import { SimRandom } from '../../../sim/random.js'
-
-class TimedTruth extends Truth {
-  atMs = 0
-
-  override get nowMs (): number {
-    return this.atMs
-  }
-}
+import { TimedTruth } from './timed-truth.js'
 
 /** State 1 of `r` is older than the lag, and state 2 is not. */
 async function mistakesOf (records: Readonly<Record<string, Fields>>): Promise<string> {
@@ -48,4 +40,19 @@ test('records are also read one by one', async t => {
   const reader = new Reader(truth, new SimRandom(1))
   for (let i = 0; i < 3; i++) await reader.read(cache as unknown as Cache)
   t.regex(truth.wrong.join(), /not found: k/)
+})
+
+test('a side of a cut may show a part of a record, and no other value', async t => {
+  const mistakesIn = async (isCut: boolean, record: Fields): Promise<number> => {
+    const truth = new TimedTruth()
+    truth.keeps('k', { a: 1, n: 1 })
+    if (isCut) truth.note('a route is cut', 'cut')
+    truth.atMs = LAG_MS
+    const cache = { getMany: (keys: string[]) => keys.map(() => record) }
+    await new Reader(truth, new SimRandom(1)).read(cache as unknown as Cache)
+    return truth.wrong.length
+  }
+  t.is(await mistakesIn(true, { a: 1 }), 0)
+  t.true(await mistakesIn(true, { a: 2 }) > 0)
+  t.true(await mistakesIn(false, { a: 1 }) > 0)
 })

@@ -1,0 +1,32 @@
+/** A kind of call that never succeeds is a mistake, however many others do. */
+import test from 'ava'
+import { makeEveryCall } from '../../../chaos/work/every-call.js'
+import { scanned } from '../../../chaos/work/final-reads.js'
+import { Truth } from '../../../chaos/work/truth.js'
+import { UnavailableError } from '../../../engine/errors.js'
+import type { Cache } from '../../../node/cache/cache.js'
+import { openNode } from '../../../node/open-node.js'
+
+async function mistakesWith (replaced: Partial<Cache>): Promise<string> {
+  const node = await openNode({ cluster: 'calls', caches: { offers: { replicas: 1 } } }, {
+    onEvent: () => {}
+  })
+  try {
+    const cache = node.cache('offers')
+    const truth = new Truth()
+    await makeEveryCall([Object.assign(cache, replaced)], truth)
+    return [...truth.wrong, ...truth.judge(await scanned(cache, truth.wrong))].join('\n')
+  } finally {
+    await node.close()
+  }
+}
+
+test.serial('a cluster that takes each kind of call makes no mistake', async t => {
+  t.is(await mistakesWith({}), '')
+})
+
+test.serial('a call that is refused, or does nothing, is a mistake', async t => {
+  const refused = () => Promise.reject(new UnavailableError('no holder'))
+  t.regex(await mistakesWith({ raiseTo: refused }), /has settled refuses raiseTo/)
+  t.regex(await mistakesWith({ removeFromSet: () => Promise.resolve() }), /^last is/)
+})

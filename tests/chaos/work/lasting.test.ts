@@ -1,0 +1,30 @@
+/** A record that expires is looked for before its time is up. */
+import test from 'ava'
+import { putAndLook } from '../../../chaos/work/lasting.js'
+import { SOON_TTL_MS } from '../../../sim/workloads/fields/dated.js'
+import { TimedTruth } from './timed-truth.js'
+
+/** @param lastsMs how long the record is there @param meanwhile is called after the put */
+async function mistakesOf (lastsMs: number, meanwhile = (_: TimedTruth): void => {}) {
+  const truth = new TimedTruth()
+  const cache = {
+    put: () => Promise.resolve(),
+    get: () => Promise.resolve(truth.atMs < lastsMs ? {} : undefined)
+  }
+  await putAndLook(cache, 't', truth, async ms => {
+    meanwhile(truth)
+    truth.atMs += ms
+    return true
+  })
+  return truth.wrong.join()
+}
+
+test('a record that ends before its time is a mistake (SPEC E23)', async t => {
+  t.is(await mistakesOf(SOON_TTL_MS), '')
+  t.regex(await mistakesOf(SOON_TTL_MS / 2), /^t has ended early/)
+})
+
+test('a read that comes late, or during a cut, need not find the record', async t => {
+  t.is(await mistakesOf(SOON_TTL_MS, truth => truth.atMs += SOON_TTL_MS), '')
+  t.is(await mistakesOf(0, truth => truth.note('a route is cut', 'cut')), '')
+})
