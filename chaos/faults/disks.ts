@@ -2,6 +2,7 @@
  * Disks that are full, lost, damaged, or put back as they were. Other replicas cover up for a node
  * that confirms what it has not stored: the stories of chaos/scenarios/ take those away.
  */
+import { existsSync } from 'node:fs'
 import { cp, open, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf } from '../../engine/base/thrown.js'
@@ -32,7 +33,7 @@ export const diskFaults: readonly Fault[] = [
     run: async arena => {
       const { cluster, sleep, truth } = arena
       const name = smallDisk(cluster)
-      if (name === undefined) return false
+      if (name === undefined || await cluster.outlook.holdsNothing(name)) return false
       const told = cluster.eventsOf(name, COMMIT_FAILED)
       await cluster.disks.fill(name)
       const ballast = await useUpPages(arena, () => cluster.eventsOf(name, COMMIT_FAILED) > told)
@@ -52,6 +53,7 @@ export const diskFaults: readonly Fault[] = [
       const { cluster, sleep } = arena
       const name = smallDisk(cluster)
       if (name === undefined || !cluster.disks.canFail(name)) return false
+      if (await cluster.outlook.holdsNothing(name)) return false
       const told = cluster.eventsOf(name, COMMIT_FAILED)
       await cluster.disks.turnReadOnly(name)
       await sleep(3000)
@@ -98,6 +100,7 @@ export const diskFaults: readonly Fault[] = [
     run: async arena => {
       const { cluster, sleep } = arena
       const name = anyNode(arena)
+      if (await cluster.outlook.holdsNothing(name)) return false
       cluster.onFault(`the files of ${name} are removed`)
       const told = cluster.eventsOf(name, COMMIT_FAILED)
       await removeFiles(cluster, name)
@@ -105,6 +108,7 @@ export const diskFaults: readonly Fault[] = [
       isTold(arena, name, told)
       await cluster.kill(name)
       await cluster.startNode(name)
+      return true
     }
   },
   {
@@ -114,7 +118,7 @@ export const diskFaults: readonly Fault[] = [
       const { cluster, chance } = arena
       const name = anyNode(arena)
       await cluster.kill(name)
-      await flip(fileOf(cluster, name), chance.fraction())
+      await flipInStore(fileOf(cluster, name), chance.fraction())
       cluster.loses(name, true)
       try {
         await cluster.startNode(name)
@@ -166,12 +170,17 @@ async function removeFiles (cluster: Cluster, name: string): Promise<void> {
   for (const file of [path, `${path}-wal`, `${path}-shm`]) await rm(file, { force: true })
 }
 
-/** Turns one bit, at this share of the file. */
-async function flip (path: string, share: number): Promise<void> {
+/** Turns one bit, at this share of the database and its write-ahead log, which has the latest. */
+async function flipInStore (path: string, share: number): Promise<void> {
+  const log = `${path}-wal`
   const { size } = await stat(path)
+  const at = Math.floor((size + (existsSync(log) ? (await stat(log)).size : 0)) * share)
+  await (at < size ? flip(path, at) : flip(log, at - size))
+}
+
+async function flip (path: string, at: number): Promise<void> {
   const file = await open(path, 'r+')
   try {
-    const at = Math.floor(size * share)
     const byte = Buffer.alloc(1)
     await file.read(byte, 0, 1, at)
     byte.writeUInt8(byte.readUInt8() ^ 1)

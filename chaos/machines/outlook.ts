@@ -62,6 +62,13 @@ export class Outlook {
     }
   }
 
+  /** As with fewer placement groups than nodes. False where the node does not answer. */
+  async holdsNothing (node: string): Promise<boolean> {
+    const { cache, statusOf } = this.#parts
+    const status = await statusOf(node, ASKED).catch(() => undefined)
+    return status?.caches[cache]?.held.length === 0
+  }
+
   /**
    * Waits until every node sees all others and holds only its share, and all replicas are the same.
    * @returns how long that took, in milliseconds

@@ -63,7 +63,9 @@ export function reportText (summary: Summary): string {
         ...fault.toldAs.length === 0 ? [] : [`(first trouble: ${fault.toldAs.join(', ')})`]
       ].join(' ')
     ),
-    ...summary.impossible.map(kind => `  ${kind.padEnd(22)} cannot be done on this machine`),
+    ...summary.impossible.map(kind =>
+      `  ${kind.padEnd(22)} cannot be done on this machine or cluster`
+    ),
     ...summary.notReached.length === 0
       ? []
       : [`  there was no time for ${summary.notReached.join(', ')}`],

@@ -208,7 +208,7 @@ async function begin (
     await cluster.startMissing() // one that has crashed
     if (await run(arena) === false) {
       truth.cannotDo(name)
-      tell('skipped: this machine cannot do it')
+      tell('skipped: this machine or this cluster cannot do it')
     } else truth.ends(name)
   } catch (error) {
     goesOn(`${name} goes to its end`)(error)
