@@ -14,6 +14,7 @@
  *   cursors         answered: how far each committed cursor is (chaos/work/cursor-watch.ts)
  *   encodings       answered: digests of the canonical encodings (sim/judges/encodings.ts)
  */
+import { rmSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -35,6 +36,13 @@ const settings = new URL(import.meta.url).searchParams
 const rightMs = Date.now
 let aheadMs = Number(settings.get('clock'))
 Date.now = () => rightMs() + aheadMs
+
+// libfaketime has these open, and removes them at an exit. A node that is killed has none.
+if (process.env['FAKETIME_TIMESTAMP_FILE'] !== undefined) {
+  for (const name of ['faketime_shm', 'sem.faketime_sem']) {
+    rmSync(`/dev/shm/${name}_${process.pid}`, { force: true })
+  }
+}
 
 const upMs = performance.now.bind(performance)
 let suspendedMs = 0

@@ -18,6 +18,8 @@ const PIECES_BYTES = [1024 * 1024, 4096]
 /** Every file of a store is larger. */
 const LEAST_FILE_BYTES = 4096
 const SETTINGS = 'loop,errors=remount-ro'
+/** Ends the name of the image as a power cut leaves it. */
+const LEFT = '.left'
 
 type DiskKind = 'file' | 'memory' | 'none'
 
@@ -42,7 +44,7 @@ export class SmallDisk {
     const remove = (): void => {
       spawnSync('umount', ['--lazy', folder])
       rmSync(folder, { recursive: true, force: true })
-      rmSync(image, { force: true })
+      for (const file of [image, image + LEFT]) rmSync(file, { force: true })
     }
     removeInTheEnd(scope, remove)
     const inMemory = `-t tmpfs -o size=${megabytes}m tmpfs ${folder}`
@@ -96,7 +98,7 @@ export class SmallDisk {
 
   /** Everything that was not synced is gone. The node must not run. */
   async losePower (): Promise<void> {
-    const left = `${this.#image}.left`
+    const left = this.#image + LEFT
     await copyFile(this.#image, left) // before the file system writes down the rest
     await run('umount', [this.folder])
     await rename(left, this.#image)

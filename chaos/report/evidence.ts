@@ -60,7 +60,6 @@ export class Evidence {
     await makeRoomIn(folder)
     await cp(join(this.#folder, LOG), join(folder, LOG))
     const evidence = join(folder, EVIDENCE)
-    await rm(evidence, { recursive: true, force: true }) // of an earlier run
     if (!isBroken) return
     await mkdir(evidence)
     await writeFile(join(evidence, MARK), '')
@@ -70,13 +69,18 @@ export class Evidence {
   }
 }
 
-/** Makes the folder of a report. @throws Error where it cannot, or has another's `evidence` */
+/**
+ * Makes the folder of a report, without the log and the evidence of an earlier run.
+ * @throws Error where it cannot, or has another's `evidence`
+ */
 export async function makeRoomIn (folder: string): Promise<void> {
   await mkdir(folder, { recursive: true })
   const evidence = join(folder, EVIDENCE)
   if (existsSync(evidence) && !existsSync(join(evidence, MARK))) {
     throw new Error(`${evidence} is not of an earlier run, and would be replaced`)
   }
+  await rm(evidence, { recursive: true, force: true })
+  await rm(join(folder, LOG), { force: true })
 }
 
 /** The events that tell of troubles. @param text lines of the log of a node */

@@ -67,7 +67,7 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
     })
   }
   const interrupt = onInterrupt()
-  process.once('SIGHUP', hungUp)
+  process.on('SIGHUP', hungUp) // a terminal sends several: the second would end the cleaning up
   try {
     const seed = flags.seed ?? Math.floor(Math.random() * 2 ** 32)
     const verdict = await judgeAndReport(scenario, seed, interrupt.signal, flags)

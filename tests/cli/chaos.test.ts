@@ -34,14 +34,25 @@ test('a cluster under faults keeps its promises, and the report says so', async 
 test('a run outlives the reader of its progress, and leaves no earlier verdict', async t => {
   const folder = await mkdtemp(join(tmpdir(), 'millpond-report-'))
   t.teardown(() => rm(folder, { recursive: true, force: true }))
-  await writeFile(join(folder, 'report.txt'), 'held')
+  for (const file of ['report.txt', 'events.log']) await writeFile(join(folder, file), 'held')
   const args = ['chaos', '--scenario', 'join-beside-silence', '--report', folder]
   const run = startMillpond(t, args, [], ['env', `TMPDIR=${folder}`])
   run.child.stderr.destroy()
   const hasBegun = async () => (await readdir(folder)).join().includes('millpond-chaos-')
   await waitFor(hasBegun, 'the cluster to start', 120_000)
+  t.false((await readdir(folder)).includes('events.log'))
   t.is((await run.end('SIGINT')).status, 2)
   t.notRegex((await readdir(folder)).join(), /report|millpond/)
+})
+
+test('a run whose terminal is closed leaves nothing, however many signals come', async t => {
+  const folder = await mkdtemp(join(tmpdir(), 'millpond-report-'))
+  t.teardown(() => rm(folder, { recursive: true, force: true }))
+  const args = ['chaos', '--scenario', 'full-and-killed']
+  const run = startMillpond(t, args, [], ['env', `TMPDIR=${folder}`])
+  await waitFor(() => run.stderr.includes('disk'), 'the disk to be made', 120_000)
+  await waitFor(() => !run.child.kill('SIGHUP'), 'the run to end', 120_000)
+  t.notRegex((await readdir(folder)).join(), /millpond-(?:disk|chaos)/)
 })
 
 test('the scenarios are listed, each with the promise that it tests', async t => {
