@@ -73,6 +73,8 @@ export interface Verdict {
   readonly calls: number
   /** Records that were read while they changed, and could have been too old (SPEC R27). */
   readonly judgedReads: number
+  /** Reads of records that expire, and could have ended early (SPEC E23). */
+  readonly judgedExpiries: number
   /** How often calls failed, by code. */
   readonly errors: Readonly<Record<string, number>>
   readonly faults: readonly NotedFault[]
@@ -241,6 +243,7 @@ export async function judge (
     problems.push(...await judged('the consumer groups', groups.verdict(cluster.cache)) ?? [])
     groupFigures = groups.figures
     const crossed = await judged('the other caches', neighbour?.verdict() ?? Promise.resolve([]))
+    cluster.nats.assertAsOrdered()
     problems.push(
       ...problemsOf('at the end', crossed ?? []),
       ...problemsOf('always', truth.wrong),
@@ -287,6 +290,7 @@ export async function judge (
     doubts,
     calls,
     judgedReads,
+    judgedExpiries: truth.judgedExpiries,
     errors: Object.fromEntries(failed.counts),
     faults,
     spans,

@@ -98,9 +98,10 @@ export const diskFaults: readonly Fault[] = [
     name: 'files-removed',
     shows: 'a node whose files are removed under it says so, and nothing is lost',
     run: async arena => {
-      const { cluster, sleep } = arena
-      const name = anyNode(arena)
-      if (await cluster.outlook.holdsNothing(name)) return false
+      const { cluster, sleep, chance } = arena
+      const names = [...cluster.nodes.keys()].sort()
+      const isEmpty = await Promise.all(names.map(each => cluster.outlook.holdsNothing(each)))
+      const name = chance.pick(names.filter((_, i) => isEmpty[i] === false))
       cluster.onFault(`the files of ${name} are removed`)
       const told = cluster.eventsOf(name, COMMIT_FAILED)
       await removeFiles(cluster, name)
@@ -108,7 +109,6 @@ export const diskFaults: readonly Fault[] = [
       isTold(arena, name, told)
       await cluster.kill(name)
       await cluster.startNode(name)
-      return true
     }
   },
   {

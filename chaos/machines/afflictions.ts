@@ -37,7 +37,7 @@ const rightMs = Date.now
 let aheadMs = Number(settings.get('clock'))
 Date.now = () => rightMs() + aheadMs
 
-// libfaketime has these open, and removes them at an exit. A node that is killed has none.
+// libfaketime has these open already. It would remove them at an exit, but not after a kill.
 if (process.env['FAKETIME_TIMESTAMP_FILE'] !== undefined) {
   for (const name of ['faketime_shm', 'sem.faketime_sem']) {
     rmSync(`/dev/shm/${name}_${process.pid}`, { force: true })

@@ -19,6 +19,7 @@ export function reportText (summary: Summary): string {
     `  ${calls} calls; writes acknowledged per second: ${summary.writtenPerSecond}` +
     quietRate(summary),
     `  ${summary.judgedReads} records were read while they changed, and judged by their age`,
+    `  ${summary.judgedExpiries} reads looked for a record that might have expired early`,
     `  calls that failed: ${counted(errors)}`,
     ...faultKinds.length === 0 ? [] : [
       `  of these, outside faults and recoveries: ${counted(summary.failedBetween)}`

@@ -1,15 +1,17 @@
 /**
  * A record that expires has to be there until then. The final records cannot show that: it is gone
- * in the end either way. So it is read once every holder has it, and before its time is up.
+ * in the end either way. So it is read again and again, once every holder has it.
  */
 import type { Cache } from '../../node/cache/cache.js'
-import { SOON_TTL_MS } from '../../sim/workloads/fields/dated.js'
 import { LAG_MS } from './lag.js'
 import type { Truth } from './truth.js'
 
-const OPTIONS = { ack: { durable: 'all' }, ttlMs: SOON_TTL_MS } as const
+/** Under load the put alone may take half of it. */
+export const LASTING_MS = 8000
+const OPTIONS = { ack: { durable: 'all' }, ttlMs: LASTING_MS } as const
+const LOOK_MS = 1000
 /** The time of the nodes and that of the suite are read from different clocks. */
-const MARGIN_MS = 200
+const MARGIN_MS = 500
 
 /** @param pause waits for so many milliseconds at least, and says whether the load goes on */
 export async function putAndLook (
@@ -19,15 +21,19 @@ export async function putAndLook (
   pause: (ms: number) => Promise<boolean>
 ): Promise<void> {
   const { nowMs: calledMs, isApart: wasApart } = truth
+  const endMs = calledMs + LASTING_MS - MARGIN_MS
   const put = cache.put(key, { lasts: true }, OPTIONS)
-  const outcome = await truth.write(key, `put for ${SOON_TTL_MS} ms`, OPTIONS.ack, put)
+  const outcome = await truth.write(key, `put for ${LASTING_MS} ms`, OPTIONS.ack, put)
   const ackedMs = truth.nowMs
-  if (!await pause(LAG_MS + MARGIN_MS) || outcome !== 'done' || wasApart) return
-  const readMs = truth.nowMs
-  const read = cache.get(key)
-  if (await truth.outcomeOf(`${key} read`, read) !== 'done' || await read !== undefined) return
-  const isDue = !truth.isApart && truth.inContactMs(ackedMs, readMs) >= LAG_MS
-  if (isDue && truth.nowMs < calledMs + SOON_TTL_MS - MARGIN_MS) {
+  while (await pause(LOOK_MS) && outcome === 'done' && !wasApart && truth.nowMs < endMs) {
+    const readMs = truth.nowMs
+    if (truth.isApart || truth.inContactMs(ackedMs, readMs) < LAG_MS) continue
+    const read = cache.get(key)
+    const isAnswered = await truth.outcomeOf(`${key} read`, read) === 'done'
+    if (!isAnswered || truth.nowMs >= endMs || truth.isApart) continue
+    truth.judgedExpiries++
+    if (await read !== undefined) continue
     truth.wrong.push(truth.log.withWrites(key, `${key} has ended early: read at ${readMs}`))
+    return
   }
 }

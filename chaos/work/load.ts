@@ -13,7 +13,7 @@ import { isOfCrew } from '../crew/chapter.js'
 import type { Cluster } from '../machines/cluster.js'
 import { makeEveryCall } from './every-call.js'
 import { LAG_MS } from './lag.js'
-import { putAndLook } from './lasting.js'
+import { LASTING_MS, putAndLook } from './lasting.js'
 import type { ComparedPairs } from '../../sim/judges/encodings.js'
 import { compareReplicas, offerOf, scanned } from './final-reads.js'
 import { problemsOf, type Problem } from './problem.js'
@@ -48,8 +48,8 @@ const BY_ALL = { durable: 'all' } as const
 const UNJUDGED = 'the final records of the load were not judged'
 const MAX_TRACES = 100
 const SEEN_MS = 60_000
-/** By then the last fields that a crew has written for a while have expired, and are unset. */
-const EXPIRED_MS = SOON_TTL_MS + 2000
+/** By then the last fields that were written for a while have expired, and are unset. */
+const EXPIRED_MS = Math.max(SOON_TTL_MS, LASTING_MS) + 2000
 
 export interface LoadOptions {
   readonly ack: WriteConcern
@@ -278,7 +278,7 @@ export class Load {
       )
       if (outcomes.some(outcome => outcome !== 'done')) return
     }
-    this.truth.keeps(key, { a: i, b: i, n: 1, tags: ['x'] })
+    this.truth.keeps(key, { a: i, b: i, n: 1, tags: ['x'] }, true)
   }
 
   /** One consumer never sees a record go back; where it fails, another one goes on. */

@@ -58,6 +58,7 @@ interface ElementState {
 /** A record that every reader has to find, and since when. */
 interface Kept {
   readonly fields: Fields
+  readonly isInParts: boolean
   readonly sinceMs: number
 }
 
@@ -75,7 +76,7 @@ export class Truth {
   readonly wrong: string[] = []
   readonly faults: NotedFault[] = []
   readonly spans: FaultSpan[] = []
-  /** Kinds of faults that this machine cannot do ... */
+  /** Kinds of faults that this machine or this cluster cannot do ... */
   readonly impossible = new Set<string>()
   /** ... and those for which there was no time. */
   notReached: readonly string[] = []
@@ -88,6 +89,8 @@ export class Truth {
   written = 0
   /** Records that were read, and could have been too old. */
   judgedReads = 0
+  /** Reads of records that had to be there still, although they expire. */
+  judgedExpiries = 0
   /** When the last fault began that met a cluster which had recovered. */
   troubledSinceMs = 0
   hasRecovered = true
@@ -225,15 +228,15 @@ export class Truth {
   }
 
   /** The record has been acknowledged, and is not written any more. */
-  keeps (key: string, fields: Fields): void {
-    this.#kept.set(key, { fields, sinceMs: this.nowMs })
+  keeps (key: string, fields: Fields, isInParts = false): void {
+    this.#kept.set(key, { fields, isInParts, sinceMs: this.nowMs })
   }
 
-  /** @param mayLack whether fields may be missing: a side of a cut has only its own writes */
-  isAsKept (key: string, fields: Fields, mayLack = false): boolean {
-    const kept = this.#kept.get(key)?.fields
-    return kept !== undefined &&
-      stateOf(mayLack ? { ...kept, ...fields } : fields) === stateOf(kept)
+  /** @param isApart then a record of several writes may show those of one side only */
+  isAsKept (key: string, fields: Fields, isApart = false): boolean {
+    const kept = this.#kept.get(key)
+    const excused = isApart && kept?.isInParts === true ? kept.fields : {}
+    return kept !== undefined && stateOf({ ...excused, ...fields }) === stateOf(kept.fields)
   }
 
   /** The records that are kept since then at least: a holder may still lack the newest. */

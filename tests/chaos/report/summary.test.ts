@@ -38,6 +38,7 @@ const verdict = (samples: readonly Sample[], spans: readonly Span[]): Verdict =>
   doubts: [],
   calls: 10,
   judgedReads: 4,
+  judgedExpiries: 2,
   errors: {},
   faults: [],
   spans,

@@ -28,5 +28,9 @@ test.serial('a cluster that takes each kind of call makes no mistake', async t =
 test.serial('a call that is refused, or does nothing, is a mistake', async t => {
   const refused = () => Promise.reject(new UnavailableError('no holder'))
   t.regex(await mistakesWith({ raiseTo: refused }), /has settled refuses raiseTo/)
-  t.regex(await mistakesWith({ removeFromSet: () => Promise.resolve() }), /^last is/)
+  t.regex(
+    await mistakesWith({ removeFromSet: () => Promise.resolve() }),
+    /is .* after removeFromSet/
+  )
+  t.regex(await mistakesWith({ delete: () => Promise.resolve() }), /is {"a":1} after delete/)
 })

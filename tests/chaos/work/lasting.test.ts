@@ -1,10 +1,9 @@
 /** A record that expires is looked for before its time is up. */
 import test from 'ava'
-import { putAndLook } from '../../../chaos/work/lasting.js'
-import { SOON_TTL_MS } from '../../../sim/workloads/fields/dated.js'
+import { LASTING_MS, putAndLook } from '../../../chaos/work/lasting.js'
 import { TimedTruth } from './timed-truth.js'
 
-/** @param lastsMs how long the record is there @param meanwhile is called after the put */
+/** @param lastsMs how long the record is there @param meanwhile is called in each pause */
 async function mistakesOf (lastsMs: number, meanwhile = (_: TimedTruth): void => {}) {
   const truth = new TimedTruth()
   const cache = {
@@ -20,11 +19,11 @@ async function mistakesOf (lastsMs: number, meanwhile = (_: TimedTruth): void =>
 }
 
 test('a record that ends before its time is a mistake (SPEC E23)', async t => {
-  t.is(await mistakesOf(SOON_TTL_MS), '')
-  t.regex(await mistakesOf(SOON_TTL_MS / 2), /^t has ended early/)
+  t.is(await mistakesOf(LASTING_MS), '')
+  t.regex(await mistakesOf(LASTING_MS * 0.8), /^t has ended early/)
 })
 
 test('a read that comes late, or during a cut, need not find the record', async t => {
-  t.is(await mistakesOf(SOON_TTL_MS, truth => truth.atMs += SOON_TTL_MS), '')
+  t.is(await mistakesOf(LASTING_MS, truth => truth.atMs += LASTING_MS), '')
   t.is(await mistakesOf(0, truth => truth.note('a route is cut', 'cut')), '')
 })

@@ -43,9 +43,9 @@ test('records are also read one by one', async t => {
 })
 
 test('a side of a cut may show a part of a record, and no other value', async t => {
-  const mistakesIn = async (isCut: boolean, record: Fields): Promise<number> => {
+  const mistakesIn = async (isCut: boolean, record: Fields, isInParts = true): Promise<number> => {
     const truth = new TimedTruth()
-    truth.keeps('k', { a: 1, n: 1 })
+    truth.keeps('k', { a: 1, n: 1 }, isInParts)
     if (isCut) truth.note('a route is cut', 'cut')
     truth.atMs = LAG_MS
     const cache = { getMany: (keys: string[]) => keys.map(() => record) }
@@ -54,5 +54,6 @@ test('a side of a cut may show a part of a record, and no other value', async t 
   }
   t.is(await mistakesIn(true, { a: 1 }), 0)
   t.true(await mistakesIn(true, { a: 2 }) > 0)
+  t.true(await mistakesIn(true, { a: 1 }, false) > 0)
   t.true(await mistakesIn(false, { a: 1 }) > 0)
 })
