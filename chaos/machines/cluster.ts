@@ -189,7 +189,7 @@ export class Cluster {
     const { inMemory = false, durability = 'async', clocks = {}, imports = [] } = this.options
     this.onFault(`start ${name}`, 'mend')
     const { clock, under } = this.programs.clockOf(name, clocks[name], this.dataOf(`${name}.clock`))
-    const start = async (): Promise<MillpondProcess> => {
+    const node = await this.starts.timed(name, slowMs, async onSpawn => {
       const args = nodeArgs({
         name,
         ...this.#cacheSettings,
@@ -200,9 +200,9 @@ export class Cluster {
       })
       const modules = [afflictions({ clock, slow: slowMs }), ...imports]
       const before = [...this.nats.trusting, ...this.#networks.get(name)?.command ?? [], ...under]
-      return await startNode(this.#scope, args, modules, before, text => this.onLog(name, text))
-    }
-    const node = await this.starts.timed(name, slowMs, start)
+      const onLog = (text: string): void => this.onLog(name, text)
+      return await startNode(this.#scope, args, modules, before, onLog, onSpawn)
+    })
     this.nodes.set(name, node)
     void node.ended.then(({ status, signal, stderr }) => {
       if (this.nodes.get(name) !== node) return

@@ -140,9 +140,11 @@ export async function startNode (
   args: readonly string[],
   imports: readonly string[] = [],
   before: readonly string[] = [],
-  onLog: (line: string) => void = () => {}
+  onLog: (line: string) => void = () => {},
+  onSpawn: (pid: number | undefined) => void = () => {}
 ): Promise<MillpondProcess> {
   const node = startMillpond(scope, ['node', ...args], imports, before)
+  onSpawn(node.child.pid)
   createInterface(node.child.stderr).on('line', onLog)
   const ready = new Promise<void>(done => {
     node.child.stdout.on('data', () => {

@@ -95,7 +95,9 @@ function startsText ({ starts }: Summary): string[] {
   const most = (part: 'tookMs' | 'catchUpMs'): number => Math.max(...starts.map(each => each[part]))
   return [
     `  ${starts.length} starts of nodes took ${most('tookMs')} ms at most, and ` +
-    `${most('catchUpMs')} ms from the last join on`
+    `${most('catchUpMs')} ms from the last join on`,
+    `  ${starts.filter(each => each.wentFirst).length} of them went first for a processor once ` +
+    'they had joined'
   ]
 }
 

@@ -37,3 +37,31 @@ test('a start that fails is over, and has no time', async t => {
   await t.throwsAsync(starts.timed('a', 0, () => Promise.reject(new Error('refused'))))
   t.deepEqual([starts.open.size, starts.done], [0, []])
 })
+
+test('a node goes first from its join until it is ready, or has failed', async t => {
+  const told: string[] = []
+  const starts = new NodeStarts(() => 0, pid => {
+    told.push(`${pid} goes first`)
+    return () => void told.push(`${pid} steps back`)
+  })
+  const start = (pid: number, end: () => Promise<void>) =>
+    starts.timed('a', 0, onSpawn => {
+      onSpawn(pid)
+      told.push('joins')
+      for (let times = 0; times < 2; times++) starts.joined('a')
+      return end()
+    })
+  await start(7, () => Promise.resolve())
+  await t.throwsAsync(start(8, () => Promise.reject(new Error('refused'))))
+  t.deepEqual(told, [7, 8].flatMap(pid => ['joins', `${pid} goes first`, `${pid} steps back`]))
+  t.like(starts.done, [{ wentFirst: true }])
+})
+
+test('a start says so where its node was not permitted to go first', async t => {
+  const starts = new NodeStarts(() => 0, () => undefined)
+  await starts.timed('a', 0, async onSpawn => {
+    onSpawn(7)
+    starts.joined('a')
+  })
+  t.like(starts.done, [{ wentFirst: false }])
+})
