@@ -4,7 +4,7 @@
  */
 import { isBytes } from '../../../engine/checks/plain.js'
 import type { Limits } from '../../../engine/limits.js'
-import { countPlaces, wholePlaces, type CommitRow } from '../commit-row.js'
+import { countPlaces, wholePlaces, type CommitRow } from '../commits/commit-row.js'
 import type { SqliteFile } from '../sqlite-file.js'
 
 const NOTHING = new Uint8Array(0)

@@ -15,7 +15,7 @@ import Database from 'better-sqlite3'
 import { StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { encodeCommit, placesIn, type CommitRow,
-  type StoredDelta } from '../../../storage/stores/commit-row.js'
+  type StoredDelta } from '../../../storage/stores/commits/commit-row.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
 import { batch, bytesOf, readAll } from '../../../testing/store-batches.js'
 import { storeContract } from '../../../testing/store-contract.js'

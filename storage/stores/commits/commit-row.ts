@@ -8,7 +8,7 @@
  * A byte that rots costs one delta: each says where it lies, and has checksums of its own. Where
  * the place of a delta is damaged, nobody knows any more whose it was.
  */
-import type { DeltaRow } from './stored-blobs.js'
+import type { DeltaRow } from '../stored-blobs.js'
 
 /** Of a place without its checksum, and with it. */
 const CHECKED_BYTES = 24

@@ -19,10 +19,10 @@
  *                   limits.minDeadDeltaBytes, and about one commit more
  *                2. a delta keeps its number when it is copied
  */
-import type { Limits } from '../../engine/limits.js'
+import type { Limits } from '../../../engine/limits.js'
 import { encodeCommit, placesIn, type CommitRow, type StoredDelta } from './commit-row.js'
-import { blobChecksum } from './stored-blobs.js'
-import type { StoreBatch } from '../store.js'
+import { blobChecksum } from '../stored-blobs.js'
+import type { StoreBatch } from '../../store.js'
 
 interface StoredTail {
   /** The number of the snapshot. */

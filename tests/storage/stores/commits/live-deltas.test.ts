@@ -5,12 +5,12 @@ import { join } from 'node:path'
 import test from 'ava'
 import type { ExecutionContext } from 'ava'
 import Database from 'better-sqlite3'
-import { limitsWith } from '../../../engine/limits.js'
-import { openMemoryStore } from '../../../storage/stores/memory-store.js'
-import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
-import { SimRandom } from '../../../sim/random.js'
-import { batch, readAll } from '../../../testing/store-batches.js'
-import { describeSeed, pickSeed } from '../../support/ports.js'
+import { limitsWith } from '../../../../engine/limits.js'
+import { openMemoryStore } from '../../../../storage/stores/memory-store.js'
+import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
+import { SimRandom } from '../../../../sim/random.js'
+import { batch, readAll } from '../../../../testing/store-batches.js'
+import { describeSeed, pickSeed } from '../../../support/ports.js'
 
 const limits = limitsWith({ minDeadDeltaBytes: 2000 })
 
