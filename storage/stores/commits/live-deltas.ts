@@ -23,15 +23,7 @@ import type { Limits } from '../../../engine/limits.js'
 import { encodeCommit, placesIn, type CommitRow, type StoredDelta } from './commit-row.js'
 import { blobChecksum } from '../stored-blobs.js'
 import type { StoreBatch } from '../../store.js'
-
-interface StoredTail {
-  /** The number of the snapshot. */
-  folded: number
-  last: number
-  /** Of each live delta the row, and the length. */
-  rows: number[]
-  lengths: number[]
-}
+import { StoredTails } from './tails.js'
 
 /** A row with something live. */
 interface Use {
@@ -43,7 +35,7 @@ interface Use {
 }
 
 export class LiveDeltas {
-  readonly #tails = new Map<number, StoredTail>()
+  readonly #tails = new StoredTails()
   readonly #uses = new Map<number, Use>()
   /** With the bytes of each. */
   readonly #dead = new Map<number, number>()
@@ -53,17 +45,17 @@ export class LiveDeltas {
 
   /** @param folded of each shard that has a snapshot, or had one */
   constructor (folded: Iterable<{ readonly shard: number, readonly folded: number }>) {
-    for (const { shard, folded: upTo } of folded) this.#tails.set(shard, newTail(upTo))
+    for (const { shard, folded: upTo } of folded) this.#tails.folded(shard, upTo)
   }
 
   /** The number of the last delta or snapshot of a shard; 0 where there was none. */
   lastOf (shard: number): number {
-    return this.#tails.get(shard)?.last ?? 0
+    return this.#tails.lastOf(shard)
   }
 
   /** The number of the snapshot of a shard, or of its drop; 0 for none. */
   foldedOf (shard: number): number {
-    return this.#tails.get(shard)?.folded ?? 0
+    return this.#tails.foldedOf(shard)
   }
 
   /** The number of the next drop of a shard; 0 where there is nothing to drop. */
@@ -77,10 +69,10 @@ export class LiveDeltas {
    * @param dropped shards that are dropped before, by the same commit
    */
   next (deltas: StoreBatch['deltas'], dropped: readonly number[]): CommitRow {
-    const numbers = new Map(dropped.map(shard => [shard, this.nextDropOf(shard)]))
-    return this.#rowOf(deltas.map(({ shard, delta }) => {
-      const seq = (numbers.get(shard) ?? this.lastOf(shard)) + 1
-      numbers.set(shard, seq)
+    const numbers = this.#tails.numbersFor(deltas)
+    const numbered = new Set(dropped.filter(shard => this.nextDropOf(shard) > 0))
+    return this.#rowOf(deltas.map(({ shard, delta }, i) => {
+      const seq = (numbers[i] as number) + (numbered.has(shard) ? 1 : 0)
       return { shard, seq, data: delta, checksum: blobChecksum(delta, shard, seq) }
     }))
   }
@@ -94,12 +86,7 @@ export class LiveDeltas {
     const use: Use = { bytes: 0, liveBytes: 0, live: 0, isDamaged: false }
     for (const { shard, seq, length } of placesIn(places)) {
       use.bytes += length
-      let tail = this.#tails.get(shard)
-      if (tail === undefined) this.#tails.set(shard, tail = newTail(0))
-      if (seq <= tail.folded) continue
-      tail.last = Math.max(tail.last, seq)
-      tail.rows.push(id)
-      tail.lengths.push(length)
+      if (!this.#tails.add(shard, seq, id, length)) continue
       use.live++
       use.liveBytes += length
     }
@@ -116,9 +103,17 @@ export class LiveDeltas {
   /** A snapshot of this number has all deltas of the shard, or nobody needs them any more. */
   folded (shard: number, upTo: number): void {
     if (upTo === 0) return
-    const tail = this.#tails.get(shard)
-    tail?.rows.forEach((id, i) => this.#lose(id, tail.lengths[i] as number))
-    this.#tails.set(shard, newTail(upTo))
+    this.#forget(shard, () => true)
+    this.#tails.folded(shard, upTo)
+  }
+
+  /** The deltas of the shard in such rows are not needed any more. */
+  #forget (shard: number, isMeant: (id: number) => boolean): void {
+    this.#tails.remove(shard, (id, length) => {
+      const isGone = isMeant(id)
+      if (isGone) this.#lose(id, length)
+      return isGone
+    })
   }
 
   /** A delta in the row is not needed any more. */
@@ -178,11 +173,7 @@ export class LiveDeltas {
   copied (ids: readonly number[], copy: CommitRow): void {
     const gone = new Set(ids)
     for (const shard of new Set(Array.from(placesIn(copy.places), place => place.shard))) {
-      const tail = this.#tails.get(shard) as StoredTail
-      const { rows, lengths } = tail
-      rows.forEach((id, i) => gone.has(id) && this.#lose(id, lengths[i] as number))
-      tail.lengths = lengths.filter((_, i) => !gone.has(rows[i] as number))
-      tail.rows = rows.filter(id => !gone.has(id))
+      this.#forget(shard, id => gone.has(id))
     }
     this.deleted(ids)
     this.found(copy)
@@ -197,8 +188,4 @@ export class LiveDeltas {
     }
     return live
   }
-}
-
-function newTail (folded: number): StoredTail {
-  return { folded, last: folded, rows: [], lengths: [] }
 }
