@@ -22,7 +22,7 @@
  *                   dead entries are bounded by the live ones (slots.ts)
  */
 import { collectTombstones, retireIncarnations } from './garbage/collecting.js'
-import { OUTDATED, type Entry } from './record/entry.js'
+import type { Entry } from './record/entry.js'
 import { flush } from './write/flushing.js'
 import { LogError, type NewerForm } from './errors.js'
 import { joinFloors, shownVersion, type Floor } from './garbage/floor.js'
@@ -64,7 +64,8 @@ export class Shard {
   get (key: string): Fields | undefined {
     const head = this.index.get(key)
     if (head === undefined) return undefined
-    if (head.decoded !== null && head.decoded !== OUTDATED) return head.decoded
+    const { decoded } = head
+    if (decoded !== null) return decoded
     return head.isPlain && head.shape !== NO_NAMES
       ? this.#state.decoded.decode(head)
       : Object.freeze(fieldsOf(head, this.now))

@@ -35,24 +35,30 @@ export class DecodedRecords {
   decode (entry: Entry): Fields {
     const fields = Object.freeze(fieldsIn(entry) as Fields)
     if (entry.bytes.length > this.#mostBytes || !isFlat(fields)) return fields
-    if (entry.decoded === null) this.#makePlace(entry)
+    if (!entry.hasPlace) this.#makePlace(entry)
     entry.decoded = fields
     return fields
   }
 
   /** Gives all of them up: entries of shards that were dropped would stay in memory. */
   clear (): void {
-    for (const entry of this.#entries) entry.decoded = null
+    for (const entry of this.#entries) giveUp(entry)
     this.#entries.length = 0
     this.#next = 0
   }
 
   #makePlace (entry: Entry): void {
     const oldest = this.#entries[this.#next]
-    if (oldest !== undefined) oldest.decoded = null
+    if (oldest !== undefined) giveUp(oldest)
+    entry.hasPlace = true
     this.#entries[this.#next] = entry
     this.#next = (this.#next + 1) % this.#most
   }
+}
+
+function giveUp (entry: Entry): void {
+  entry.decoded = null
+  entry.hasPlace = false
 }
 
 /** A nested value may take a hundred times as much memory as bytes. */

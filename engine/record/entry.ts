@@ -41,22 +41,22 @@ export interface Extra {
  * to be allocated, visited by the garbage collector and fetched for each comparison. The upper
  * halves have 21 bits, and share a property:
  *
- *   highs     versionHigh (21) | lag (7) | marks (3)
- *   lag       stampHigh - versionHigh, in units of 71 minutes. Only a write that entered days after
- *             its event is FAR
+ *   highs     versionHigh (21) | lag (6) | marks (5)
+ *   lag       stampHigh - versionHigh, in units of 71 minutes. Only a write that entered more than
+ *             a day and a half after its event is FAR
  */
 const HALF = 2 ** 32
 const VERSION_SHIFT = 11
-const LAG_SHIFT = 4
-const LAG_MASK = 0x7f
-const FAR = -64
+const LAG_SHIFT = 5
+const LAG_MASK = 0x3f
+const FAR = -32
 const CLEARS = 1
 const DEAD = 2
 const HAS_EXTRA = 4
-const MARKS = CLEARS | DEAD | HAS_EXTRA
-
-/** Stands for fields that were kept until their record changed: their entry still has its place. */
-export const OUTDATED: Fields = Object.freeze({})
+const HAS_NEXT = 8
+const HAS_PLACE = 16
+const HAS_BOTH = HAS_EXTRA | HAS_NEXT
+const MARKS = CLEARS | DEAD | HAS_BOTH | HAS_PLACE
 
 /** Hangs behind an entry that has an extra and a next entry. */
 interface Both {
@@ -64,18 +64,14 @@ interface Both {
   readonly next: Entry
 }
 
-function isBoth (rest: Extra | Both): rest is Both {
-  return 'next' in rest
-}
-
 export class Entry {
   /**
-   * The fields of its record, frozen, where they are kept (decoded-records.ts), or OUTDATED. It is
-   * read only of the first entry of a record: there it has fields only if the record is this entry
-   * and nothing else. First, as the shape is next, to lie in one line of the processor's cache with
-   * the pointer to the object's class.
+   * The next entry of the record, or an extra, or both, as the marks say. An entry with neither may
+   * keep its decoded fields here. First, as the marks are next, to lie in one line of the
+   * processor's cache with the pointer to the object's class: a get needs no more.
    */
-  decoded: Fields | null
+  private rest: Entry | Extra | Both | Fields | null
+  private highs: number
   shape: Shape
   /** The values of its registers (row.ts). */
   bytes: string
@@ -83,19 +79,12 @@ export class Entry {
   key: string
   clock: number
   private dotIncarnation: number
-  private highs: number
   private versionLow: number
   private stampLow: number
-  /**
-   * The next entry of the record, or an extra, or both. Nearly all entries have neither. They read
-   * the null of the prototype, which takes no room in the object.
-   */
-  declare private rest: Entry | Extra | Both | null
-  /** Only of entries that are FAR. It takes no room in the others either. */
+  /** Only of entries that are FAR. Others read the 0 of the prototype, which takes no room. */
   declare private stampHighIfFar: number
 
   static {
-    this.prototype.rest = null
     this.prototype.stampHighIfFar = 0
     // V8 learns from the first few objects of a class how large its objects are. These are as small
     // as nearly all others.
@@ -112,13 +101,13 @@ export class Entry {
     clock = 0,
     extra: Extra | null = null
   ) {
-    this.decoded = null
+    this.rest = null
+    this.highs = clears ? CLEARS : 0
     this.shape = row.shape
     this.bytes = row.bytes
     this.key = key
     this.clock = clock
     this.dotIncarnation = incarnation | 0
-    this.highs = clears ? CLEARS : 0
     this.versionLow = 0
     this.stampLow = 0
     this.moveTo(version, stamp)
@@ -132,12 +121,23 @@ export class Entry {
   set row ({ shape, bytes }: Row) {
     this.shape = shape
     this.bytes = bytes
-    this.outdate()
+    this.decoded = null
   }
 
-  /** The fields that are kept are those of before its row, its extra or its next entry changed. */
-  private outdate (): void {
-    if (this.decoded !== null) this.decoded = OUTDATED
+  /** Its fields, frozen, where they are kept (decoded-records.ts). Only a plain entry keeps any. */
+  get decoded (): Fields | null {
+    return this.isPlain ? this.rest as Fields | null : null
+  }
+  set decoded (fields: Fields | null) {
+    if (this.isPlain) this.rest = fields
+  }
+
+  /** Whether it counts among the decoded records, also while it has no fields to keep. */
+  get hasPlace (): boolean {
+    return (this.highs & HAS_PLACE) !== 0
+  }
+  set hasPlace (hasPlace: boolean) {
+    this.mark(HAS_PLACE, hasPlace)
   }
 
   /** The registers it still wins, as a new object: unset ones are undefined. */
@@ -171,13 +171,7 @@ export class Entry {
       this.highs & MARKS
     this.versionLow = version | 0
     this.stampLow = stamp | 0
-    if (isFar) this.makeRoom(this.rest, stampHigh)
-  }
-
-  /** Sets both properties at once, so that V8 sees two shapes of objects instead of five. */
-  private makeRoom (rest: Entry | Extra | Both | null, stampHighIfFar: number): void {
-    this.rest = rest
-    this.stampHighIfFar = stampHighIfFar
+    if (isFar) this.stampHighIfFar = stampHigh
   }
 
   /**
@@ -204,14 +198,13 @@ export class Entry {
 
   /** Whether its fields are all there is of its record. */
   get isPlain (): boolean {
-    return this.rest === null
+    return (this.highs & HAS_BOTH) === 0
   }
 
   /** Null unless the entry expires, is late, unsets a field or has claims. */
   get extra (): Extra | null {
     if ((this.highs & HAS_EXTRA) === 0) return null
-    const rest = this.rest as Extra | Both
-    return isBoth(rest) ? rest.extra : rest
+    return (this.highs & HAS_NEXT) === 0 ? this.rest as Extra : (this.rest as Both).extra
   }
 
   set extra (extra: Extra | null) {
@@ -223,9 +216,8 @@ export class Entry {
    * record share no field.
    */
   get next (): Entry | null {
-    if ((this.highs & HAS_EXTRA) === 0) return this.rest as Entry | null
-    const rest = this.rest as Extra | Both
-    return isBoth(rest) ? rest.next : null
+    if ((this.highs & HAS_NEXT) === 0) return null
+    return (this.highs & HAS_EXTRA) === 0 ? this.rest as Entry : (this.rest as Both).next
   }
 
   set next (next: Entry | null) {
@@ -234,10 +226,8 @@ export class Entry {
 
   private hang (extra: Extra | null, next: Entry | null): void {
     this.mark(HAS_EXTRA, extra !== null)
-    const rest = extra === null ? next : next === null ? extra : { extra, next }
-    if (rest === this.rest) return
-    this.makeRoom(rest, this.stampHighIfFar)
-    this.outdate()
+    this.mark(HAS_NEXT, next !== null)
+    this.rest = extra === null ? next : next === null ? extra : { extra, next }
   }
 
   /**
@@ -274,8 +264,8 @@ export class Entry {
   }
 
   /**
-   * Makes this object the entry of a later write that replaces the record. The log must not hold
-   * the old entry any more.
+   * Makes this object the entry of a later write that replaces it. The log must not hold the old
+   * entry any more.
    */
   become (
     version: number,
@@ -285,7 +275,7 @@ export class Entry {
     extra: Extra | null
   ): void {
     this.row = row
-    if (extra !== null || this.rest !== null) this.extra = extra
+    if (extra !== this.extra) this.extra = extra
     this.clears = clears
     this.clock = 0
     this.dotIncarnation = 0

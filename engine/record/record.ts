@@ -18,7 +18,7 @@ import type { Claim, Operation } from '../fields/kinds.js'
 import { kindOf, kindOfOperation, type Kind } from '../fields/lookup.js'
 import { keepOf, NO_ROW } from '../row/row.js'
 import { NO_NAMES, type Shape } from '../row/shape.js'
-import { claimsOf, Crowd, crowdOf } from './crowds.js'
+import { claimsOf, Crowd, crowdOf, lastOf } from './crowds.js'
 import type { Entry, Extra } from './entry.js'
 
 export { claimsOf } from './crowds.js'
@@ -81,9 +81,48 @@ function admitLast (index: Index, head: Entry, entry: Entry, sinks: AdmitSinks):
  * Whether a later write of these fields leaves nothing of the record: the write clears, or has
  * every field of the record's only entry.
  */
-export function replacesAll (head: Entry, shape: Shape, clears: boolean): boolean {
+function replacesAll (head: Entry, shape: Shape, clears: boolean): boolean {
   return head.next === null && !head.hasClaims &&
     (clears || (!head.clears && shape.covers(head.shape)))
+}
+
+/**
+ * The entry that a write without a dot replaces, where that is all that the write does to its
+ * record. The next write of a feed is such a one, beside any number of other feeds.
+ */
+export function replacedBy (
+  head: Entry,
+  { version, stamp }: Pick<Entry, 'version' | 'stamp'>,
+  shape: Shape,
+  clears: boolean
+): Entry | undefined {
+  if (head.next === null) {
+    return head.isOlderThan(version, stamp) && replacesAll(head, shape, clears) ? head : undefined
+  }
+  if (clears || crowdOf(head) !== undefined) return undefined
+  let replaced: Entry | undefined
+  let last = head
+  for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
+    if (entry.hasClaims) return undefined
+    if (entry.shape === shape && !entry.clears) replaced = entry
+    else if (shape.meets(entry.shape)) return undefined
+    last = entry
+  }
+  return last.isOlderThan(version, stamp) ? replaced : undefined
+}
+
+/** An entry that replacedBy gave has become the latest of its record. */
+export function moveLast (index: Index, head: Entry, entry: Entry): void {
+  const { next } = entry
+  if (next === null) return
+  if (entry === head) index.set(entry.key, next)
+  else {
+    let before = head
+    while (before.next !== entry) before = before.next as Entry
+    before.next = next
+  }
+  entry.next = null
+  lastOf(next).next = entry
 }
 
 function admitSlowly (index: Index, head: Entry, entry: Entry, sinks: AdmitSinks): void {

@@ -1,8 +1,9 @@
 /**
  * Registers in the write buffer: puts, unsets, deletes and replacements.
  *
- * Nearly every write replaces the whole record. Then the object of the entry that dies becomes the
- * new entry: the garbage collector has moved that object to the old generation already.
+ * Nearly every write replaces one entry: the whole record, or the share of its feed. Then the
+ * object of the entry that dies becomes the new entry: the garbage collector has moved that object
+ * to the old generation already.
  */
 import { NO_CLAIMS } from '../fields/claims.js'
 import { crowdOf } from '../record/crowds.js'
@@ -12,7 +13,7 @@ import type { Shape } from '../row/shape.js'
 import { KindError } from '../errors.js'
 import { isMute } from '../garbage/garbage.js'
 import { kindIn } from '../record/reading.js'
-import { entriesOf, replacesAll } from '../record/record.js'
+import { entriesOf, moveLast, replacedBy } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
 import { isClearing, type Write } from './write.js'
 
@@ -30,14 +31,13 @@ export function bufferFields (
   const { row } = write
   const clears = isClearing(write)
   const head = state.index.get(write.key)
-  if (
-    head !== undefined && head.isOlderThan(write.version, write.stamp) &&
-    replacesAll(head, row.shape, clears)
-  ) {
-    if (head.incarnation !== 0) state.pending.add(head)
-    state.leaving(head)
-    head.become(write.version, write.stamp, row, clears, extraOf(write, row.shape))
-    state.became(head)
+  const old = head === undefined ? undefined : replacedBy(head, write, row.shape, clears)
+  if (head !== undefined && old !== undefined) {
+    if (old.incarnation !== 0) state.pending.add(old)
+    state.leaving(old)
+    old.become(write.version, write.stamp, row, clears, extraOf(write, row.shape))
+    moveLast(state.index, head, old)
+    state.became(old)
     return true
   }
   if (!clears && !isChecked) assertRegisters(state, write.key, row.shape)

@@ -74,9 +74,9 @@ test('the deepest value that can be written can be decoded', t => {
 })
 
 /** Around every power of two, and around the distances at which a stamp is kept in another way. */
-const EDGES = [0, 1, 2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 62 * 2 ** 32, 63 * 2 ** 32,
-  2 ** 38 - 1, 2 ** 38, 65 * 2 ** 32, 128 * 2 ** 32, 2 ** 51, 2 ** 52 - 1, 2 ** 52,
-  Number.MAX_SAFE_INTEGER]
+const EDGES = [0, 1, 2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 30 * 2 ** 32, 31 * 2 ** 32,
+  2 ** 37 - 1, 2 ** 37, 33 * 2 ** 32, 62 * 2 ** 32, 63 * 2 ** 32, 2 ** 38 - 1, 2 ** 38,
+  65 * 2 ** 32, 128 * 2 ** 32, 2 ** 51, 2 ** 52 - 1, 2 ** 52, Number.MAX_SAFE_INTEGER]
 
 test('entries of any version and stamp are told apart, and keep both through every change', t => {
   const extra = { expires: 5, late: 0, claims: [] }
