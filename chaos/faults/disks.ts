@@ -2,6 +2,7 @@
  * Disks that are full, lost, damaged, or put back as they were. Other replicas cover up for a node
  * that confirms what it has not stored: the stories of chaos/scenarios/ take those away.
  */
+import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { cp, open, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -13,8 +14,8 @@ import { anyNode, type Fault } from './fault.js'
 /** The status of a node that could not start. */
 const REFUSED = 'ended with 2 '
 const COMMIT_FAILED = 'store-commit-failed'
-/** Together they are more than a small disk holds. */
-const BALLAST = { records: 500, chars: 200_000 }
+/** Together they are more than a small disk holds, also where they are compressed. */
+const BALLAST = { records: 700, bytes: 150_000 }
 
 export const diskFaults: readonly Fault[] = [
   {
@@ -144,7 +145,8 @@ async function useUpPages (
   while (!isFull() && keys.length < BALLAST.records) {
     const key = `ballast${keys.length}`
     keys.push(key)
-    await truth.outcomeOf(`${key} put`, cluster.cache.put(key, { text: 'b'.repeat(BALLAST.chars) }))
+    const put = cluster.cache.put(key, { text: randomBytes(BALLAST.bytes).toString('base64') })
+    await truth.outcomeOf(`${key} put`, put)
     await sleep(50)
   }
   return keys

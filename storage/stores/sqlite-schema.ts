@@ -7,13 +7,14 @@
  * a row without data, for as long as the file lives: its old deltas may still be there.
  *
  * `blocks` has the records of the snapshots, whose rows list their ids (blocks/block-lists.ts).
+ * They are compressed (blocks/compression.ts).
  *
  * `quarantine` holds damaged blobs together with the deltas that lay behind them, for people to
  * read.
  */
 
-/** Raised with every change of the tables. */
-export const SCHEMA_VERSION = 5
+/** Raised with every change of the tables, or of the form of their blobs. */
+export const SCHEMA_VERSION = 6
 
 /** Tells our files from other programs' SQLite files ('mill' in ASCII). */
 export const APPLICATION_ID = 0x6d696c6c

@@ -1,4 +1,5 @@
 /** Folds that take many flushes, and all that can happen to a shard and its store meanwhile. */
+import { randomBytes } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
@@ -15,11 +16,11 @@ const ONE = { shards: 1, groups: 1, limits: SMALL }
 const RECORDS = 400
 const ALL_OLD = { stable: new Map(), before: Infinity, forcedBefore: Infinity }
 
-/** A node whose first fold has made some of its blocks. */
+/** A node whose first fold has made some of its blocks. No store can compress its records. */
 function folding (store: Store = new MemoryDisk().open()) {
   const node = openShardSet(1, { ...ONE, store })
   const putAll = (length: number): void => {
-    for (let i = 0; i < RECORDS; i++) node.put(`k${i}`, { text: 'x'.repeat(length) })
+    for (let i = 0; i < RECORDS; i++) node.put(`k${i}`, { noise: randomBytes(length) })
     node.shards.flush()
   }
   putAll(100)
@@ -136,7 +137,7 @@ test('a file without room for two snapshots takes the next in the place of the l
 
 test('blocks of old and of unfinished folds make room for new ones (SPEC S3)', async t => {
   const path = join(temporaryFolder(t), 'a')
-  const block = new Uint8Array(limits.maxBlockBytes)
+  const block = randomBytes(limits.maxBlockBytes)
   for (let life = 0; life < 20; life++) {
     const store = openFile(path)
     for (let index = 0; index < 10; index++) {
@@ -149,11 +150,23 @@ test('blocks of old and of unfinished folds make room for new ones (SPEC S3)', a
   t.true(statSync(path).size < 23 * block.length)
 })
 
+test('blocks that repeat themselves take little of a file, and come back as they were', async t => {
+  const store = openFile(join(temporaryFolder(t), 'a'), 200_000)
+  const blocks = Array.from(
+    { length: 20 },
+    (_, index) => ({ shard: 0, index, block: new Uint8Array(index * 5000).fill(index) })
+  )
+  await store.commit(batch({ blocks, snapshots: [{ shard: 0, snapshot: new Uint8Array(1) }] }))
+  t.deepEqual(readAll(store)[0]?.blocks, blocks.map(({ block }) => block))
+  t.deepEqual(await store.readBlock(0, 19), blocks[19]?.block)
+  await store.close()
+})
+
 test('blocks of an unfinished fold leave a full file to deltas (SPEC S3)', async t => {
   const store = openFile(join(temporaryFolder(t), 'a'), 450_000)
   const blocks = Array.from(
     { length: 35 },
-    (_, index) => ({ shard: 0, index, block: new Uint8Array(10_000).fill(index) })
+    (_, index) => ({ shard: 0, index, block: Uint8Array.from(randomBytes(10_000)) })
   )
   const snapshots = [{ shard: 0, snapshot: new Uint8Array(1) }]
   await store.commit(batch({ blocks }))

@@ -3,8 +3,9 @@ import { isBytes } from '../../../engine/checks/plain.js'
 import type { StoreBatch } from '../../store.js'
 import type { FoldedRow, Statements } from '../sqlite-file.js'
 import { ROWS_PER_STEP } from '../sqlite-statements.js'
-import { blockChecksum, plainBytes, snapshotChecksum } from '../stored-blobs.js'
+import { blockChecksum, snapshotChecksum } from '../stored-blobs.js'
 import { BlockLists, splitIds, type BlockPlan } from './block-lists.js'
+import { compress, decompress } from './compression.js'
 
 /** A row that is deleted counts for this at least: it may lie on a page of its own. */
 const LEAST_ROW_BYTES = 2048
@@ -33,7 +34,7 @@ export function* readBlockLists (
 /** Undefined when the row is missing or damaged. */
 export function readBlockRow (sql: Statements, shard: number, id: number): Uint8Array | undefined {
   const { data, checksum } = sql.block.get(id) ?? {}
-  return isBytes(data) && checksum === blockChecksum(data, shard, id) ? plainBytes(data) : undefined
+  return isBytes(data) && checksum === blockChecksum(data, shard, id) ? decompress(data) : undefined
 }
 
 /**
@@ -67,7 +68,8 @@ export function writeBlocks (
     if (!fresh.delete(id)) sql.dropBlock.run(id)
   }
   for (const [id, { shard, block }] of fresh) {
-    sql.putBlock.run(id, shard, blockChecksum(block, shard, id), block)
+    const data = compress(block)
+    sql.putBlock.run(id, shard, blockChecksum(data, shard, id), data)
   }
   return () => {
     for (const id of fresh.keys()) lists.held.delete(id)

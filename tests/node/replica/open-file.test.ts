@@ -1,4 +1,5 @@
 /** Where the SQLite file of a node is written: on the store thread, or else on the event loop. */
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -22,7 +23,7 @@ for (const durability of ['async', 'sync'] as const) {
     const dataDir = temporaryFolder(t)
     const node = await openNode({ cluster: 'c', name: 'a', caches: { c: {} }, dataDir, durability })
     const before = writtenBytes()
-    const text = 'x'.repeat(50_000)
+    const text = randomBytes(37_500).toString('base64')
     try {
       for (let i = 0; i < 50; i++) await node.cache('c').put(`k${i}`, { text }, { ack: 'durable' })
       t.true(statSync(join(dataDir, 'c.sqlite')).size > 10 * text.length, 'a checkpoint was made')

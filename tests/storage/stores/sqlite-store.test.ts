@@ -395,7 +395,7 @@ test('a file from a newer version is refused and left as it is', async t => {
   db.close()
   t.throws(() => openSqliteStore({ path, limits }), {
     instanceOf: StoreError,
-    message: /schema version 7.*reads 5/
+    message: /schema version 7.*reads 6/
   })
   const after = new Database(path)
   t.is(after.pragma('user_version', { simple: true }), 7)
