@@ -6,21 +6,29 @@
  *   a piece    row, length, the piece before it
  *
  * A commit adds a piece to each of hundreds of shards. With an object and its arrays for each
- * shard, waiting for memory took as long as SQLite did. So all pieces lie in one array of numbers.
+ * shard, waiting for memory took as long as SQLite did. So all pieces lie side by side, 16 bytes each.
+ * They lie in slabs, because one array that grows is copied whole: 73 ms for two million pieces.
  *
- *   invariants   a piece is in the tail of one shard, or among the free ones
+ *   invariants   a piece is in the tail of one shard, or among the free ones; there is room for
+ *                the most pieces that were ever live at once, and it is not given back
  */
-const ROW = 0
-const LENGTH = 1
-const BEFORE = 2
 const NONE = -1
+const SLAB_BITS = 12
+const IN_SLAB = 2 ** SLAB_BITS - 1
+
+class PieceSlab {
+  readonly rows = new Float64Array(IN_SLAB + 1)
+  readonly lengths = new Uint32Array(IN_SLAB + 1)
+  readonly befores = new Int32Array(IN_SLAB + 1)
+}
 
 export class StoredTails {
   /** These three by shard. */
   readonly #folded: number[] = []
   readonly #last: number[] = []
   readonly #lastPiece: number[] = []
-  readonly #pieces: number[] = []
+  readonly #slabs: PieceSlab[] = []
+  #made = 0
   #lastFree = NONE
 
   /** The number of the last delta or snapshot of a shard; 0 where there was none. */
@@ -44,12 +52,13 @@ export class StoredTails {
   add (shard: number, seq: number, row: number, length: number): boolean {
     if (seq > this.lastOf(shard)) this.#last[shard] = seq
     else if (seq <= this.foldedOf(shard)) return false
-    const pieces = this.#pieces
-    const piece = this.#lastFree === NONE ? pieces.length : this.#lastFree
-    this.#lastFree = pieces[piece + BEFORE] ?? NONE
-    pieces[piece + ROW] = row
-    pieces[piece + LENGTH] = length
-    pieces[piece + BEFORE] = this.#lastPiece[shard] ?? NONE
+    const piece = this.#lastFree === NONE ? this.#made++ : this.#lastFree
+    const { rows, lengths, befores } = this.#slabOf(piece)
+    const at = piece & IN_SLAB
+    if (piece === this.#lastFree) this.#lastFree = befores[at] as number
+    rows[at] = row
+    lengths[at] = length
+    befores[at] = this.#lastPiece[shard] ?? NONE
     this.#lastPiece[shard] = piece
     return true
   }
@@ -62,17 +71,22 @@ export class StoredTails {
 
   /** @param isGone is asked of each piece of the shard, once */
   remove (shard: number, isGone: (row: number, length: number) => boolean): void {
-    const pieces = this.#pieces
     let after = NONE
     for (let piece = this.#lastPiece[shard] ?? NONE; piece !== NONE;) {
-      const before = pieces[piece + BEFORE] as number
-      if (isGone(pieces[piece + ROW] as number, pieces[piece + LENGTH] as number)) {
+      const { rows, lengths, befores } = this.#slabOf(piece)
+      const at = piece & IN_SLAB
+      const before = befores[at] as number
+      if (isGone(rows[at] as number, lengths[at] as number)) {
         if (after === NONE) this.#lastPiece[shard] = before
-        else pieces[after + BEFORE] = before
-        pieces[piece + BEFORE] = this.#lastFree
+        else this.#slabOf(after).befores[after & IN_SLAB] = before
+        befores[at] = this.#lastFree
         this.#lastFree = piece
       } else after = piece
       piece = before
     }
+  }
+
+  #slabOf (piece: number): PieceSlab {
+    return this.#slabs[piece >> SLAB_BITS] ??= new PieceSlab()
   }
 }

@@ -1,4 +1,4 @@
-/** The tails of all shards share one array: no piece may come into the tail of another shard. */
+/** The tails of all shards share their memory: no piece may come into the tail of another shard. */
 import test from 'ava'
 import { SimRandom } from '../../../../sim/random.js'
 import { StoredTails } from '../../../../storage/stores/commits/tails.js'
@@ -21,6 +21,17 @@ test('each shard has the pieces that it was given and has not lost, in any histo
     tails.remove(shard, (...piece) => asked.push(piece) > 0 && piece[1] < below)
     t.deepEqual(asked, pieces)
     expected.set(shard, pieces.filter(piece => piece[1] >= below))
+  }
+})
+
+test('a tail of tens of thousands keeps its pieces, and hands their room to the next', t => {
+  const tails = new StoredTails()
+  const rows = Array.from({ length: 20_000 }, (_, i) => 2 ** 40 + i)
+  for (const shard of [0, 1]) {
+    rows.forEach((row, i) => tails.add(shard, i + 1, row, 10))
+    const removed: number[] = []
+    tails.remove(shard, row => removed.push(row) > 0)
+    t.deepEqual(removed.reverse(), rows)
   }
 })
 
