@@ -10,7 +10,7 @@
  * They are compressed (blocks/compression.ts).
  *
  * `quarantine` holds damaged blobs together with the deltas that lay behind them, for people to
- * read.
+ * look into. Blocks stay compressed there.
  */
 
 /** Raised with every change of the tables, or of the form of their blobs. */

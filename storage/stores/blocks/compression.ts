@@ -4,6 +4,7 @@
  * common. Bytes in which nothing repeats grow by a few.
  */
 import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib'
+import { errorCodeOf } from '../../../engine/base/thrown.js'
 
 /** The second quickest quality, with a window of 64 KiB. A reader needs to know neither. */
 const params = { [constants.BROTLI_PARAM_QUALITY]: 1, [constants.BROTLI_PARAM_LGWIN]: 16 }
@@ -12,7 +13,12 @@ export function compress (block: Uint8Array): Uint8Array {
   return brotliCompressSync(block, { params })
 }
 
-/** @param data whose checksum holds. @returns bytes with memory of their own */
-export function decompress (data: Uint8Array): Uint8Array {
-  return new Uint8Array(brotliDecompressSync(data))
+/** @returns bytes with memory of their own; undefined where `compress` did not make the data */
+export function decompress (data: Uint8Array): Uint8Array | undefined {
+  try {
+    return new Uint8Array(brotliDecompressSync(data))
+  } catch (error) {
+    if (/^(?:Z_BUF_ERROR|ERR__ERROR_FORMAT_)/.test(errorCodeOf(error))) return undefined
+    throw error
+  }
 }
