@@ -6,8 +6,8 @@
  *   a piece    row, length, the piece before it
  *
  * A commit adds a piece to each of hundreds of shards. With an object and its arrays for each
- * shard, waiting for memory took as long as SQLite did. So all pieces lie side by side, 16 bytes each.
- * They lie in slabs, because one array that grows is copied whole: 73 ms for two million pieces.
+ * shard, waiting for memory took as long as SQLite did. So all pieces lie side by side, 16 bytes
+ * each. They lie in slabs, because one array that grows is copied whole: 73 ms for two million.
  *
  *   invariants   a piece is in the tail of one shard, or among the free ones; there is room for
  *                the most pieces that were ever live at once, and it is not given back
