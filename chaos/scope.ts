@@ -36,7 +36,10 @@ export class RunScope implements Scope {
   }
 }
 
-/** Removes at the end of the scope, or of the process: a scope may take too long to end. */
+/**
+ * Removes at the end of the scope, or of the process: a scope may take too long to end. Call it in
+ * the turn that made the folder, or a signal may come in between.
+ */
 export function removeInTheEnd (scope: Scope, remove: () => void): void {
   process.once('exit', remove)
   scope.teardown(() => {

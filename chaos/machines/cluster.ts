@@ -3,8 +3,8 @@
  * directory that outlives it. Faults are signals to these processes, files that are removed, and
  * the links over which nodes reach their servers.
  */
-import { rmSync } from 'node:fs'
-import { mkdtemp, readdir, rm } from 'node:fs/promises'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { everyStepAtOnce } from '../../engine/base/every-step.js'
@@ -110,7 +110,7 @@ export class Cluster {
 
   /** Starts a cluster; it ends with the scope. */
   static async start (scope: Scope, options: ClusterOptions): Promise<Cluster> {
-    const folder = await mkdtemp(join(tmpdir(), 'millpond-chaos-'))
+    const folder = mkdtempSync(join(tmpdir(), 'millpond-chaos-'))
     removeInTheEnd(scope, () => rmSync(folder, { recursive: true, force: true }))
     const nats = await NatsCluster.start(scope, options.servers ?? 1)
     const cluster = new Cluster(scope, options, folder, nats)

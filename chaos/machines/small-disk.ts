@@ -5,8 +5,8 @@
  * meets in the same way as a full disk.
  */
 import { execFile, spawnSync } from 'node:child_process'
-import { rmSync } from 'node:fs'
-import { copyFile, mkdtemp, open, rename, rm, writeFile, type FileHandle } from 'node:fs/promises'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { copyFile, open, rename, rm, writeFile, type FileHandle } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { promisify } from 'node:util'
@@ -39,7 +39,7 @@ export class SmallDisk {
    * @param mayFail whether it is to turn read-only, or to lose its power: it is slower then
    */
   static async make (scope: Scope, megabytes = 96, mayFail = false): Promise<SmallDisk> {
-    const folder = await mkdtemp(join(tmpdir(), 'millpond-disk-'))
+    const folder = mkdtempSync(join(tmpdir(), 'millpond-disk-'))
     const image = `${folder}.img`
     const remove = (): void => {
       spawnSync('umount', ['--lazy', folder])

@@ -4,8 +4,8 @@
  * because of its date.
  */
 import { execFile } from 'node:child_process'
-import { rmSync } from 'node:fs'
-import { mkdtemp, writeFile } from 'node:fs/promises'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -44,7 +44,7 @@ export class Certificates {
 
   /** They are gone when the scope is. @returns undefined where there is no openssl */
   static async make (scope: Scope): Promise<Certificates | undefined> {
-    const cwd = await mkdtemp(join(tmpdir(), 'millpond-certificates-'))
+    const cwd = mkdtempSync(join(tmpdir(), 'millpond-certificates-'))
     removeInTheEnd(scope, () => rmSync(cwd, { recursive: true, force: true }))
     const openssl = (args: string): Promise<unknown> => run('openssl', args.split(' '), { cwd })
     try {

@@ -7,8 +7,8 @@
  * which would take any server for ours.
  */
 import { spawn, type ChildProcess } from 'node:child_process'
-import { accessSync, constants, rmSync } from 'node:fs'
-import { mkdtemp, writeFile } from 'node:fs/promises'
+import { accessSync, constants, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -98,10 +98,10 @@ async function start (
   port: number,
   config: string | undefined
 ): Promise<NatsServer | string> {
-  const folder = config === undefined ? undefined : await mkdtemp(join(tmpdir(), 'millpond-nats-'))
+  const folder = config === undefined ? undefined : mkdtempSync(join(tmpdir(), 'millpond-nats-'))
   const args = ['-a', '127.0.0.1', '-p', String(port)]
   if (folder !== undefined && config !== undefined) {
-    await writeFile(join(folder, 'nats.conf'), config)
+    writeFileSync(join(folder, 'nats.conf'), config)
     args.push('-c', join(folder, 'nats.conf'))
   }
   const child = spawn(path, args, { stdio: ['ignore', 'ignore', 'pipe'] })

@@ -50,7 +50,7 @@ test('a run whose terminal is closed leaves nothing, however many signals come',
   t.teardown(() => rm(folder, { recursive: true, force: true }))
   const args = ['chaos', '--scenario', 'full-and-killed']
   const run = startMillpond(t, args, [], ['env', `TMPDIR=${folder}`])
-  await waitFor(() => run.stderr.includes('disk'), 'the disk to be made', 120_000)
+  await waitFor(() => /^(?:a disk of|no disk)/m.test(run.stderr), 'the disk to be made', 120_000)
   await waitFor(() => !run.child.kill('SIGHUP'), 'the run to end', 120_000)
   t.notRegex((await readdir(folder)).join(), /millpond-(?:disk|chaos)/)
 })
