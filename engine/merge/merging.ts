@@ -74,6 +74,7 @@ export function mergeUpdate (
   try {
     removals?.writeAgain()
     for (const [entry, spared] of isFromStore ? [] : late) {
+      // An earlier unset may have taken the object of this entry: then it is live, and mute.
       if (entry.live && !isMute(entry)) buryAgain(state, entry, state.floor, spared)
     }
   } finally {

@@ -43,7 +43,7 @@ export interface Extra {
  *
  *   highs     versionHigh (21) | lag (6) | marks (5)
  *   lag       stampHigh - versionHigh, in units of 71 minutes. Only a write that entered more than
- *             a day and a half after its event is FAR
+ *             a day and a half after its event is FAR: its entry takes 136 bytes instead of 96
  */
 const HALF = 2 ** 32
 const VERSION_SHIFT = 11

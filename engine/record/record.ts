@@ -88,7 +88,7 @@ function replacesAll (head: Entry, shape: Shape, clears: boolean): boolean {
 
 /**
  * The entry that a write without a dot replaces, where that is all that the write does to its
- * record. The next write of a feed is such a one, beside any number of other feeds.
+ * record. The next write of a feed is such a one, where the record has registers alone.
  */
 export function replacedBy (
   head: Entry,

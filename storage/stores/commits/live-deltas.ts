@@ -70,9 +70,9 @@ export class LiveDeltas {
    */
   next (deltas: StoreBatch['deltas'], dropped: readonly number[]): CommitRow {
     const numbers = this.#tails.numbersFor(deltas)
-    const numbered = new Set(dropped.filter(shard => this.nextDropOf(shard) > 0))
+    const withDrop = new Set(dropped.filter(shard => this.nextDropOf(shard) > 0))
     return this.#rowOf(deltas.map(({ shard, delta }, i) => {
-      const seq = (numbers[i] as number) + (numbered.has(shard) ? 1 : 0)
+      const seq = (numbers[i] as number) + (withDrop.has(shard) ? 1 : 0) // a drop takes a number
       return { shard, seq, data: delta, checksum: blobChecksum(delta, shard, seq) }
     }))
   }

@@ -43,6 +43,7 @@ export class StoredTails {
 
   /** The numbers that deltas of these shards would get, one after the other. Nothing changes. */
   numbersFor (deltas: ReadonlyArray<{ readonly shard: number }>): number[] {
+    // To count up and down again costs less than a map for each commit.
     const numbers = deltas.map(({ shard }) => this.#last[shard] = this.lastOf(shard) + 1)
     for (const { shard } of deltas) this.#last[shard] = this.lastOf(shard) - 1
     return numbers
