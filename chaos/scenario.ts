@@ -3,6 +3,7 @@
  *
  *   cluster -> settled -> load begins -> faults come and go -> load ends -> settled -> verdict
  */
+import { tmpdir } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../engine/base/thrown.js'
 import { unlessAborted } from '../engine/calls/call.js'
@@ -13,6 +14,7 @@ import type { FaultSpan, NotedFault } from './fault-step.js'
 import { Cluster, type ClusterOptions } from './machines/cluster.js'
 import type { TimedStart } from './machines/starts.js'
 import { peakMebibytes } from './machines/usage.js'
+import { assertRoomIn, Mishap } from './mishap.js'
 import { RunProgress } from './progress.js'
 import type { Scope } from './scope.js'
 import { Crew } from './crew/crew.js'
@@ -127,8 +129,8 @@ const MOST_JUDGING_MS = 15 * 60_000
 
 /**
  * @param keepIn a folder for the log of the run; and for its history and stores, after a mistake
- * @throws what keeps the cluster from starting or settling, and where a nats-server fails by
- *   itself; AbortError when the run ends early
+ * @throws what keeps the cluster from starting or settling; Mishap; AbortError when the run ends
+ *   early
  */
 export async function judge (
   scope: Scope,
@@ -140,7 +142,12 @@ export async function judge (
   const { name, shows, ack, refusesNothing = false, crew: members = 0, concerns = [ack], run } =
     scenario
   const chance = new SimRandom(seed)
+  assertRoomIn(tmpdir())
   const cluster = await Cluster.start(scope, scenario)
+  const assertNoMishap = (): void => {
+    cluster.nats.assertAsOrdered()
+    assertRoomIn(tmpdir())
+  }
   await unlessAborted(cluster.outlook.settled(), signal, 'no')
   const load = new Load(cluster, {
     ack,
@@ -214,7 +221,7 @@ export async function judge (
       truth,
       sleep: async ms => {
         await sleep(ms, undefined, signal === undefined ? {} : { signal })
-        cluster.nats.assertAsOrdered()
+        assertNoMishap()
       },
       until: (holds, ...rest) =>
         waitFor(() => {
@@ -229,10 +236,10 @@ export async function judge (
     }
     // To its end, or nodes would be started after the scope has ended.
     await run(arena).catch((error: unknown) => {
-      if (signal?.aborted === true) throw error
+      if (signal?.aborted === true || error instanceof Mishap) throw error
       problems.push({ check: 'eventually', what: `the faults broke off: ${messageOf(error)}` })
     })
-    cluster.nats.assertAsOrdered()
+    assertNoMishap()
     truth.note('all faults are over', 'mend')
     progress.tell('all faults are over; the history is judged')
     writtenMs = truth.nowMs
@@ -243,7 +250,7 @@ export async function judge (
     problems.push(...await judged('the consumer groups', groups.verdict(cluster.cache)) ?? [])
     groupFigures = groups.figures
     const crossed = await judged('the other caches', neighbour?.verdict() ?? Promise.resolve([]))
-    cluster.nats.assertAsOrdered()
+    assertNoMishap()
     problems.push(
       ...problemsOf('at the end', crossed ?? []),
       ...problemsOf('always', truth.wrong),

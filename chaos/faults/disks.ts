@@ -2,20 +2,20 @@
  * Disks that are full, lost, damaged, or put back as they were. Other replicas cover up for a node
  * that confirms what it has not stored: the stories of chaos/scenarios/ take those away.
  */
-import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { cp, open, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf } from '../../engine/base/thrown.js'
 import { CHAOS_CACHE, type Cluster } from '../machines/cluster.js'
 import type { Arena } from '../scenario.js'
+import { writeBallast } from './ballast.js'
 import { anyNode, type Fault } from './fault.js'
 
 /** The status of a node that could not start. */
 const REFUSED = 'ended with 2 '
 const COMMIT_FAILED = 'store-commit-failed'
-/** Together they are more than a small disk holds, also where they are compressed. */
-const BALLAST = { records: 700, bytes: 150_000 }
+/** So many large records are more than a small disk holds. */
+const MOST_BALLAST = 700
 
 export const diskFaults: readonly Fault[] = [
   {
@@ -32,17 +32,18 @@ export const diskFaults: readonly Fault[] = [
     name: 'disk-full',
     shows: 'a node whose disk was full for a while stores again, and nothing is lost',
     run: async arena => {
-      const { cluster, sleep, truth } = arena
+      const { cluster, sleep } = arena
       const name = smallDisk(cluster)
-      if (name === undefined || await cluster.outlook.holdsNothing(name)) return false
+      if (name === undefined || !cluster.disks.canFill(name)) return false
+      if (await cluster.outlook.holdsNothing(name)) return false
       const told = cluster.eventsOf(name, COMMIT_FAILED)
       await cluster.disks.fill(name)
-      const ballast = await useUpPages(arena, () => cluster.eventsOf(name, COMMIT_FAILED) > told)
+      // SQLite goes on for long in pages that it had freed.
+      const isFull = (): boolean => cluster.eventsOf(name, COMMIT_FAILED) > told
+      const deleteBallast = await writeBallast(arena, MOST_BALLAST, isFull)
       await sleep(3000)
       isTold(arena, name, told)
-      await Promise.all(
-        ballast.map(key => truth.outcomeOf(`${key} delete`, cluster.cache.delete(key)))
-      )
+      await deleteBallast()
       await cluster.disks.empty(name)
       return true
     }
@@ -132,25 +133,6 @@ export const diskFaults: readonly Fault[] = [
     }
   }
 ]
-
-/**
- * SQLite goes on for long in pages that it had freed: large records are written until it does not.
- * @returns their keys
- */
-async function useUpPages (
-  { cluster, truth, sleep }: Arena,
-  isFull: () => boolean
-): Promise<string[]> {
-  const keys: string[] = []
-  while (!isFull() && keys.length < BALLAST.records) {
-    const key = `ballast${keys.length}`
-    keys.push(key)
-    const put = cluster.cache.put(key, { text: randomBytes(BALLAST.bytes).toString('base64') })
-    await truth.outcomeOf(`${key} put`, put)
-    await sleep(50)
-  }
-  return keys
-}
 
 /** A node that runs and has a disk of its own. */
 function smallDisk ({ options: { smallDisks = [] }, nodes }: Cluster): string | undefined {

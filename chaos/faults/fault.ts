@@ -18,7 +18,7 @@ export interface Fault {
   readonly needsWholeCluster?: boolean
   /** Where it is the only fault, nodes then run under libfaketime. Default: false. */
   readonly setsClocks?: boolean
-  /** @returns false where this machine or this cluster cannot do it */
+  /** @returns false where this machine or this cluster cannot do it, or it had no effect */
   readonly run: (arena: Arena) => Promise<unknown>
 }
 

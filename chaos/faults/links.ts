@@ -1,16 +1,21 @@
 /** Links that are cut, silent or slow: of nodes, of clients, and between servers. */
-import type { Link } from '../network/link.js'
+import type { Link, LinkTraffic } from '../network/link.js'
 import type { Arena } from '../scenario.js'
 import type { FaultStep } from '../fault-step.js'
+import { writeBallast } from './ballast.js'
 import { anyNode, type Fault } from './fault.js'
 import { anyServer } from './servers.js'
 
 /** About what a node needs in a storm. */
 const NARROW_BYTES_PER_SECOND = 1_000_000
+/** With such a queue a link begins to hold its sender up. */
+const CONGESTED_MS = 250
 /** A connection is given up after two pings without an answer: 10 to 15 s. */
 const GIVEN_UP_MS = 17_000
 /** A node has found another server by then. */
 const SPREAD_MS = 2000
+
+type LinkEffect = (traffic: readonly LinkTraffic[]) => boolean
 
 interface LinkFault {
   readonly what: string
@@ -18,36 +23,49 @@ interface LinkFault {
   readonly change: (link: Link) => void
   /** Default: harm. */
   readonly step?: FaultStep
+  /** Default: the links took no byte. */
+  readonly hasEffect?: LinkEffect
+  /** Large records are written until it has its effect, so many at most. Default: 0. */
+  readonly mostBallast?: number
 }
 
-/** Does something to links, and mends them. */
+const tookNothing: LinkEffect = all => all.every(({ bytes }) => bytes.there + bytes.back === 0)
+const delayedFor = (ms: number): LinkEffect => all => all.some(each => each.longestDelayMs >= ms)
+
+/** Does something to links, and mends them. @returns whether that had its effect */
 async function linksFault (
-  { cluster, sleep }: Arena,
+  arena: Arena,
   links: readonly Link[],
-  { what, forMs, change, step = 'harm' }: LinkFault
-): Promise<void> {
+  { what, forMs, change, step = 'harm', hasEffect = tookNothing, mostBallast = 0 }: LinkFault
+): Promise<boolean> {
+  const { cluster, sleep } = arena
   cluster.onFault(what, step)
   for (const link of links) change(link)
-  await sleep(forMs)
+  const traffic = links.map(link => link.watch())
+  const ballast = writeBallast(arena, mostBallast, () => hasEffect(traffic))
+  const [deleteBallast] = await Promise.all([ballast, sleep(forMs)])
+  const hadEffect = hasEffect(traffic)
+  await deleteBallast()
   for (const link of links) link.mend()
   cluster.onFault(`no more: ${what}`, 'mend')
+  return hadEffect
 }
 
 /** Does it to all links of one of the nodes. */
-async function onNode (arena: Arena, faultOf: (node: string) => LinkFault): Promise<void> {
+async function onNode (arena: Arena, faultOf: (node: string) => LinkFault): Promise<boolean> {
   const name = anyNode(arena)
-  await linksFault(arena, arena.cluster.linksOf(name), faultOf(name))
+  return await linksFault(arena, arena.cluster.linksOf(name), faultOf(name))
 }
 
 /** Does it to all routes of a server, which keeps nodes apart. */
 async function onRoutes (
   arena: Arena,
   faultOf: (server: number) => Omit<LinkFault, 'step'>
-): Promise<void> {
+): Promise<boolean> {
   await spread(arena)
   const server = anyServer(arena)
   const routes = arena.cluster.nats.routesOf(server)
-  await linksFault(arena, routes, { ...faultOf(server), step: 'cut' })
+  return await linksFault(arena, routes, { ...faultOf(server), step: 'cut' })
 }
 
 /**
@@ -89,7 +107,7 @@ export const linkFaults: readonly Fault[] = [
   },
   {
     name: 'link-silent',
-    shows: 'a connection over which nothing gets through, and which stays open, is noticed',
+    shows: 'a connection over which nothing gets through, and which stays open, does no harm',
     run: arena =>
       onNode(arena, name => ({
         what: `${name} hears and says nothing`,
@@ -107,6 +125,7 @@ export const linkFaults: readonly Fault[] = [
         what: `one way to ${name} is silent (${direction})`,
         forMs: arena.chance.between(2000, 8000),
         change: link => link.silence([direction]),
+        hasEffect: all => all.every(({ bytes }) => bytes[direction] === 0),
         step: 'cut'
       }))
     }
@@ -118,7 +137,8 @@ export const linkFaults: readonly Fault[] = [
       onNode(arena, name => ({
         what: `messages of ${name} take 200 ms`,
         forMs: 6000,
-        change: link => link.slow({ latencyMs: 200, bytesPerSecond: Infinity })
+        change: link => link.slow({ latencyMs: 200, bytesPerSecond: Infinity }),
+        hasEffect: delayedFor(200)
       }))
   },
   {
@@ -128,7 +148,9 @@ export const linkFaults: readonly Fault[] = [
       onNode(arena, name => ({
         what: `1 MB/s to ${name}`,
         forMs: 6000,
-        change: link => link.slow({ latencyMs: 5, bytesPerSecond: NARROW_BYTES_PER_SECOND })
+        change: link => link.slow({ latencyMs: 5, bytesPerSecond: NARROW_BYTES_PER_SECOND }),
+        hasEffect: delayedFor(CONGESTED_MS),
+        mostBallast: 30
       }))
   },
   {
@@ -153,12 +175,13 @@ export const linkFaults: readonly Fault[] = [
         b.usedForMs - a.usedForMs
       )
       if (link === undefined || others.length === 0) return false
-      await linksFault(arena, [link], {
+      const wasSilent = await linksFault(arena, [link], {
         what: `the connection of ${name} is half-open`,
         forMs: GIVEN_UP_MS,
         change: each => each.silence(),
         step: 'cut'
       })
+      if (!wasSilent) return false
       arena.expect(others.some(({ isUsed }) => isUsed), `${name} takes another connection`)
       return true
     }
@@ -170,12 +193,11 @@ export const linkFaults: readonly Fault[] = [
       const { cluster, chance } = arena
       const remote = cluster.options.clients?.find(({ isLinked }) => isLinked)
       if (remote === undefined) return false
-      await linksFault(arena, cluster.linksOf(remote.name), {
+      return await linksFault(arena, cluster.linksOf(remote.name), {
         what: `${remote.name} hears and says nothing`,
         forMs: chance.between(1000, 9000),
         change: link => link.silence()
       })
-      return true
     }
   },
   {

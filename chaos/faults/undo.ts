@@ -13,7 +13,8 @@ export async function undoFaults (cluster: Cluster): Promise<void> {
     if (!options.nodes.includes(name)) await cluster.stop(name)
   }
   for (const name of options.smallDisks ?? []) {
-    await disks.empty(name).catch(async () => {
+    await disks.empty(name).catch(async (error: unknown) => {
+      if (!disks.canFail(name)) throw error
       // A disk that is read-only has to be mended first, while its node is down.
       if (nodes.has(name)) await cluster.kill(name)
       await disks.mend(name)

@@ -47,6 +47,10 @@ export class Disks {
     this.#parts.onFault(`the disk of ${node} has room`, 'mend')
   }
 
+  canFill (node: string): boolean {
+    return this.#of(node).canFill
+  }
+
   /** Whether the disk can turn read-only and lose its power. */
   canFail (node: string): boolean {
     return this.#disks.get(node)?.canFail === true

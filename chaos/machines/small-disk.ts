@@ -4,15 +4,14 @@
  * full. Elsewhere the operating system refuses to let the files of the node grow, which its process
  * meets in the same way as a full disk.
  */
-import { execFile, spawnSync } from 'node:child_process'
+import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { copyFile, open, rename, rm, writeFile, type FileHandle } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { promisify } from 'node:util'
+import { runTool } from '../mishap.js'
 import { removeInTheEnd, type Scope } from '../scope.js'
 
-const run = promisify(execFile)
 /** First in large pieces, and then until no small one has room. */
 const PIECES_BYTES = [1024 * 1024, 4096]
 /** Every file of a store is larger. */
@@ -50,7 +49,7 @@ export class SmallDisk {
     const inMemory = `-t tmpfs -o size=${megabytes}m tmpfs ${folder}`
     const kind: DiskKind = mayFail && await mountFile(folder, image, megabytes)
       ? 'file'
-      : await run('mount', inMemory.split(' ')).then(() => 'memory', () => 'none')
+      : await runTool('mount', inMemory.split(' ')).then(() => 'memory', () => 'none')
     scope.log(
       kind === 'none'
         ? 'no disk can be mounted: the size of files is limited'
@@ -81,7 +80,11 @@ export class SmallDisk {
   async empty (pid: number | undefined): Promise<void> {
     if (this.#kind !== 'none') await rm(this.#filler, { force: true })
     // The limit ends with the process.
-    else if (pid !== undefined) await limitFiles(pid, 'unlimited')
+    else if (pid !== undefined && this.canFill) await limitFiles(pid, 'unlimited')
+  }
+
+  get canFill (): boolean {
+    return this.#kind !== 'none' || spawnSync('prlimit', ['--version']).status === 0
   }
 
   /** Whether the disk can turn read-only and lose its power. */
@@ -91,32 +94,30 @@ export class SmallDisk {
 
   /** The file system finds an error, and takes nothing more, also for files that are open. */
   async turnReadOnly (): Promise<void> {
-    const { stdout } = await run('losetup', ['--noheadings', '--output', 'NAME', '--associated',
+    const device = await runTool('losetup', ['--noheadings', '--output', 'NAME', '--associated',
       this.#image])
-    await writeFile(`/sys/fs/ext4/${basename(stdout.trim())}/trigger_fs_error`, '1')
+    await writeFile(`/sys/fs/ext4/${basename(device.trim())}/trigger_fs_error`, '1')
   }
 
   /** Everything that was not synced is gone. The node must not run. */
   async losePower (): Promise<void> {
     const left = this.#image + LEFT
     await copyFile(this.#image, left) // before the file system writes down the rest
-    await run('umount', [this.folder])
+    await runTool('umount', [this.folder])
     await rename(left, this.#image)
     await this.#mountAgain()
   }
 
   /** The file system is mended, and takes writes again. The node must not run. */
   async mend (): Promise<void> {
-    await run('umount', [this.folder])
+    await runTool('umount', [this.folder])
     await this.#mountAgain()
   }
 
   async #mountAgain (): Promise<void> {
     // Status 1 says that errors were mended.
-    await run('e2fsck', ['-p', this.#image]).catch((error: unknown) => {
-      if ((error as { code?: unknown }).code !== 1) throw error
-    })
-    await run('mount', ['-o', SETTINGS, this.#image, this.folder])
+    await runTool('e2fsck', ['-p', this.#image], { goodStatus: 1 })
+    await runTool('mount', ['-o', SETTINGS, this.#image, this.folder])
   }
 }
 
@@ -131,9 +132,9 @@ async function fillWith (file: FileHandle, piece: Buffer): Promise<void> {
 /** @returns whether this process may mount a file */
 async function mountFile (folder: string, image: string, megabytes: number): Promise<boolean> {
   try {
-    await run('truncate', ['-s', `${megabytes}M`, image])
-    await run('mkfs.ext4', ['-q', '-F', '-m', '0', image])
-    await run('mount', ['-o', SETTINGS, image, folder])
+    await runTool('truncate', ['-s', `${megabytes}M`, image])
+    await runTool('mkfs.ext4', ['-q', '-F', '-m', '0', image])
+    await runTool('mount', ['-o', SETTINGS, image, folder])
     return true
   } catch {
     return false
@@ -142,5 +143,5 @@ async function mountFile (folder: string, image: string, megabytes: number): Pro
 
 /** Only the soft limit, which the user of this process may set back. */
 async function limitFiles (pid: number | undefined, bytes: string): Promise<void> {
-  await run('prlimit', ['--pid', String(pid), `--fsize=${bytes}:`])
+  await runTool('prlimit', ['--pid', String(pid), `--fsize=${bytes}:`])
 }

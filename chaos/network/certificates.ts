@@ -3,15 +3,13 @@
  * authority that the nodes of the suite trust. So a node that refuses the second one does so
  * because of its date.
  */
-import { execFile } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
+import { runTool } from '../mishap.js'
 import { removeInTheEnd, type Scope } from '../scope.js'
 
-const run = promisify(execFile)
 const KEY = '-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes'
 /** The authority writes down what it has signed, and where. */
 const AUTHORITY = `[ca]
@@ -46,7 +44,7 @@ export class Certificates {
   static async make (scope: Scope): Promise<Certificates | undefined> {
     const cwd = mkdtempSync(join(tmpdir(), 'millpond-certificates-'))
     removeInTheEnd(scope, () => rmSync(cwd, { recursive: true, force: true }))
-    const openssl = (args: string): Promise<unknown> => run('openssl', args.split(' '), { cwd })
+    const openssl = (args: string): Promise<unknown> => runTool('openssl', args.split(' '), { cwd })
     try {
       await writeFile(join(cwd, 'authority.conf'), AUTHORITY)
       await writeFile(join(cwd, 'signed.txt'), '')

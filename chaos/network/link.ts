@@ -14,6 +14,15 @@ export interface LinkPace {
   readonly bytesPerSecond: number
 }
 
+/** By this a fault shows that it had an effect. */
+export interface LinkTraffic {
+  /** Those that the link has taken. */
+  readonly bytes: Record<Direction, number>
+  longestDelayMs: number
+}
+
+const noTraffic = (): LinkTraffic => ({ bytes: { there: 0, back: 0 }, longestDelayMs: 0 })
+
 const AT_ONCE: LinkPace = { latencyMs: 0, bytesPerSecond: Infinity }
 /** So many bytes wait in a slow connection before its sender is made to wait. */
 const MAX_WAITING_BYTES = 256 * 1024
@@ -27,6 +36,7 @@ export class Link {
   readonly #silent = new Set<Direction>()
   #isCut = false
   #pace = AT_ONCE
+  #traffic = noTraffic()
 
   private constructor (server: Server, toPort: number) {
     const { address, port } = server.address() as AddressInfo
@@ -57,6 +67,11 @@ export class Link {
   silence (directions: readonly Direction[] = ['there', 'back']): void {
     for (const direction of directions) this.#silent.add(direction)
     this.#look()
+  }
+
+  /** The traffic from now until the next call. */
+  watch (): Readonly<LinkTraffic> {
+    return this.#traffic = noTraffic()
   }
 
   get isUsed (): boolean {
@@ -111,7 +126,7 @@ export class Link {
     })
     const far = connect(toPort, '127.0.0.1')
     for (const [from, to, direction] of [[near, far, 'there'], [far, near, 'back']] as const) {
-      const flow = new Flow(from, to, direction, () => this.#pace)
+      const flow = new Flow(from, to, direction, () => this.#pace, () => this.#traffic)
       this.#flows.add(flow)
       from.once('close', () => {
         this.#flows.delete(flow)
@@ -129,6 +144,7 @@ class Flow {
   readonly beganMs = performance.now()
   readonly #to: Socket
   readonly #pace: () => LinkPace
+  readonly #traffic: () => LinkTraffic
   readonly #waiting: Array<{ readonly bytes: Buffer, readonly dueMs: number }> = []
   #waitingBytes = 0
   /** When the last byte has left that was taken so far. */
@@ -136,11 +152,18 @@ class Flow {
   #timer: NodeJS.Timeout | undefined
   #isHeld = false
 
-  constructor (from: Socket, to: Socket, direction: Direction, pace: () => LinkPace) {
+  constructor (
+    from: Socket,
+    to: Socket,
+    direction: Direction,
+    pace: () => LinkPace,
+    traffic: () => LinkTraffic
+  ) {
     this.from = from
     this.direction = direction
     this.#to = to
     this.#pace = pace
+    this.#traffic = traffic
     to.setNoDelay() // as both ends have it: Nagle's algorithm would keep messages for 40 ms
     from.on('data', bytes => this.#take(bytes))
     to.on('drain', () => this.#look())
@@ -157,11 +180,14 @@ class Flow {
     const { latencyMs, bytesPerSecond } = this.#pace()
     const nowMs = performance.now()
     this.#freeAtMs = Math.max(nowMs, this.#freeAtMs) + bytes.length * 1000 / bytesPerSecond
+    const traffic = this.#traffic()
+    if (!this.from.destroyed) traffic.bytes[this.direction] += bytes.length
     if (this.#waiting.length === 0 && latencyMs === 0 && bytesPerSecond === Infinity) {
       if (!this.#to.write(bytes)) this.#look()
       return
     }
     this.#waiting.push({ bytes, dueMs: this.#freeAtMs + latencyMs })
+    traffic.longestDelayMs = Math.max(traffic.longestDelayMs, this.#freeAtMs - nowMs + latencyMs)
     this.#waitingBytes += bytes.length
     this.#look()
     this.#plan()

@@ -4,6 +4,7 @@
  */
 import { messageOf } from '../../engine/base/thrown.js'
 import { subjectsOf } from '../../replication/messages/subjects.js'
+import { Mishap } from '../mishap.js'
 import type { Scope } from '../scope.js'
 import { Certificates, type CertificateKind } from './certificates.js'
 import { Link } from './link.js'
@@ -111,7 +112,7 @@ export class NatsCluster {
    */
   assertAsOrdered (): void {
     this.#noteCrash()
-    if (this.#mishap !== undefined) throw new Error(`${this.#mishap}; run it again`)
+    if (this.#mishap !== undefined) throw new Mishap(`${this.#mishap}; run it again`)
   }
 
   #noteCrash (): void {

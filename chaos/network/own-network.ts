@@ -5,11 +5,10 @@
  *
  *   node, in a network namespace --[veth pair]-- links on this machine -- nats-servers
  */
-import { execFile, spawnSync } from 'node:child_process'
-import { promisify } from 'node:util'
+import { spawnSync } from 'node:child_process'
+import { runTool } from '../mishap.js'
 import { removeInTheEnd, type Scope } from '../scope.js'
 
-const run = promisify(execFile)
 /** Of four addresses each, in 10.213.0.0/16. */
 const NETWORKS = 16_384
 
@@ -49,7 +48,7 @@ export class OwnNetwork {
     removeInTheEnd(scope, remove)
     remove() // of a run that was killed
     try {
-      for (const step of steps) await run('ip', step.split(' '))
+      for (const step of steps) await runTool('ip', step.split(' '))
     } catch {
       remove()
       scope.log('no network can be made: no cable is pulled')
@@ -60,10 +59,10 @@ export class OwnNetwork {
 
   /** Every packet is lost from now on. */
   async pull (): Promise<void> {
-    await run('ip', ['link', 'set', this.#cable, 'down'])
+    await runTool('ip', ['link', 'set', this.#cable, 'down'])
   }
 
   async plugIn (): Promise<void> {
-    await run('ip', ['link', 'set', this.#cable, 'up'])
+    await runTool('ip', ['link', 'set', this.#cable, 'up'])
   }
 }

@@ -3,7 +3,7 @@
  * and the warnings of all nodes, by one clock. The folder of a cluster is gone with the run.
  */
 import { appendFileSync, existsSync } from 'node:fs'
-import { cp, mkdir, rm, writeFile } from 'node:fs/promises'
+import { cp, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 
 const LOG = 'events.log'
@@ -11,6 +11,8 @@ const CALLS = 'calls.log'
 const EVIDENCE = 'evidence'
 /** Only a folder that has this file is ever removed. */
 const MARK = '.millpond-chaos'
+/** And only a log that begins so. */
+const OWN_LOG = /^\d+ run: begins at /
 const CALLS_PER_WRITE = 1000
 /** Nodes log the ends of troubles as warnings too (node/observe/logger.ts). */
 const GOOD_NEWS = /"connected":true|"msg":"[a-z]+-(?:allowed|agrees|held|recovered)"/
@@ -71,16 +73,17 @@ export class Evidence {
 
 /**
  * Makes the folder of a report, without the log and the evidence of an earlier run.
- * @throws Error where it cannot, or has another's `evidence`
+ * @throws Error where it cannot, or has another's `evidence` or log
  */
 export async function makeRoomIn (folder: string): Promise<void> {
   await mkdir(folder, { recursive: true })
-  const evidence = join(folder, EVIDENCE)
-  if (existsSync(evidence) && !existsSync(join(evidence, MARK))) {
-    throw new Error(`${evidence} is not of an earlier run, and would be replaced`)
-  }
+  const [evidence, log] = [join(folder, EVIDENCE), join(folder, LOG)]
+  const foreign = (path: string): Error =>
+    new Error(`${path} is not of an earlier run, and would be replaced`)
+  if (existsSync(evidence) && !existsSync(join(evidence, MARK))) throw foreign(evidence)
+  if (existsSync(log) && !OWN_LOG.test(await readFile(log, 'latin1'))) throw foreign(log)
   await rm(evidence, { recursive: true, force: true })
-  await rm(join(folder, LOG), { force: true })
+  await rm(log, { force: true })
 }
 
 /** The events that tell of troubles. @param text lines of the log of a node */

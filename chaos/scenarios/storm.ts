@@ -9,6 +9,7 @@ import { undoFaults } from '../faults/undo.js'
 import type { ClusterOptions } from '../machines/cluster.js'
 import { answerOf } from '../machines/millpond.js'
 import type { TimedStart } from '../machines/starts.js'
+import { Mishap } from '../mishap.js'
 import type { Arena, Scenario } from '../scenario.js'
 import type { NodeCursors } from '../work/cursor-watch.js'
 import { USUAL_NODES } from './storm-size.js'
@@ -201,14 +202,14 @@ async function begin (
   tell(name)
   const startsBefore = cluster.starts.done.length
   const goesOn = (what: string) => (error: unknown): void => {
-    if ((error as { name?: unknown }).name === 'AbortError') throw error
+    if (error instanceof Mishap || (error as { name?: unknown }).name === 'AbortError') throw error
     expect(false, `${what}: ${messageOf(error)}`)
   }
   try {
     await cluster.startMissing() // one that has crashed
     if (await run(arena) === false) {
       truth.cannotDo(name)
-      tell('skipped: this machine or this cluster cannot do it')
+      tell('skipped: this machine or this cluster cannot do it, or it had no effect')
     } else truth.ends(name)
   } catch (error) {
     goesOn(`${name} goes to its end`)(error)

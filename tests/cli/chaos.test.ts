@@ -34,7 +34,8 @@ test('a cluster under faults keeps its promises, and the report says so', async 
 test('a run outlives the reader of its progress, and leaves no earlier verdict', async t => {
   const folder = await mkdtemp(join(tmpdir(), 'millpond-report-'))
   t.teardown(() => rm(folder, { recursive: true, force: true }))
-  for (const file of ['report.txt', 'events.log']) await writeFile(join(folder, file), 'held')
+  await writeFile(join(folder, 'report.txt'), 'held')
+  await writeFile(join(folder, 'events.log'), '0 run: begins at noon')
   const args = ['chaos', '--scenario', 'join-beside-silence', '--report', folder]
   const run = startMillpond(t, args, [], ['env', `TMPDIR=${folder}`])
   run.child.stderr.destroy()

@@ -19,9 +19,12 @@ test('the log of a run is kept, and its stores only after a mistake', async t =>
   t.true((await readdir(join(kept, 'evidence'))).includes('store'))
   await evidence.keep(kept, false)
   t.deepEqual(await readdir(kept), ['events.log'])
-  await writeFile(join(kept, 'evidence'), 'of the user')
-  await t.throwsAsync(evidence.keep(kept, false), { message: /is not of an earlier run/ })
-  t.is(await readFile(join(kept, 'evidence'), 'utf8'), 'of the user')
+  for (const file of [join(kept, 'evidence'), join(kept, 'events.log')]) {
+    await writeFile(file, 'of the user')
+    await t.throwsAsync(evidence.keep(kept, false), { message: /is not of an earlier run/ })
+    t.is(await readFile(file, 'utf8'), 'of the user')
+    await rm(file)
+  }
 })
 
 test('the end of a trouble is no trouble', t => {
