@@ -1,5 +1,6 @@
 /** Wall clocks that are wrong. */
 import type { Arena } from '../scenario.js'
+import { LAG_MS } from '../work/lag.js'
 import { anyNode, type Fault } from './fault.js'
 
 const MINUTE_MS = 60_000
@@ -9,10 +10,13 @@ const STEP_MS = 2200
 
 /** A fault without an effect would show nothing. */
 async function setFor (arena: Arena, name: string, aheadMs: number, forMs: number): Promise<void> {
-  const { cluster: { programs }, sleep, expect } = arena
+  const { cluster: { programs, nodes }, truth, sleep, expect } = arena
+  const countsForAll = aheadMs < 0 && nodes.size <= 2 // SPEC T3
+  if (countsForAll) truth.slowTimeUntilMs = Infinity
   programs.setClock(name, aheadMs)
   await sleep(forMs)
   expect(await programs.isAhead(name, aheadMs), `the clock of ${name} is ${aheadMs} ms ahead`)
+  if (countsForAll) truth.slowTimeUntilMs = truth.nowMs + STEP_MS + LAG_MS
 }
 
 async function wrongFor (arena: Arena, aheadMs: number): Promise<void> {

@@ -96,8 +96,8 @@ function startsText ({ starts }: Summary): string[] {
   return [
     `  ${starts.length} starts of nodes took ${most('tookMs')} ms at most, and ` +
     `${most('catchUpMs')} ms from the last join on`,
-    `  ${starts.filter(each => each.wentFirst).length} of them went first for a processor once ` +
-    'they had joined'
+    `  ${starts.filter(each => each.wentFirst).length} of them had a raised priority from their ` +
+    'join on; on full processors that makes the second time 2 to 3 times shorter'
   ]
 }
 

@@ -225,11 +225,12 @@ async function begin (
 }
 
 function judgeStart ({ truth, tell, expect }: Arena, start: TimedStart, fault: string): void {
-  const { node, tookMs, catchUpMs } = start
+  const { node, tookMs, catchUpMs, wentFirst } = start
+  const took = `${catchUpMs} ms${wentFirst ? '' : ', and its priority could not be raised'}`
   truth.starts.push(start)
   expect(
     catchUpMs <= RECOVERED_MS,
-    `${node} is ready ${RECOVERED_MS} ms after the last join in ${fault}; it took ${catchUpMs} ms`,
+    `${node} is ready ${RECOVERED_MS} ms after the last join in ${fault}; it took ${took}`,
     'eventually'
   )
   tell(`${node} took ${tookMs} ms to start, ${catchUpMs} of them to catch up`)

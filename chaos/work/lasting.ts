@@ -26,13 +26,14 @@ export async function putAndLook (
   const outcome = await truth.write(key, `put for ${LASTING_MS} ms`, OPTIONS.ack, put)
   const ackedMs = truth.nowMs
   while (await pause(LOOK_MS) && outcome === 'done' && !wasApart && truth.nowMs < endMs) {
+    if (calledMs < truth.slowTimeUntilMs) return // its end may have been reckoned from that time
     const readMs = truth.nowMs
     if (truth.isApart || truth.inContactMs(ackedMs, readMs) < LAG_MS) continue
     const read = cache.get(key)
     const isAnswered = await truth.outcomeOf(`${key} read`, read) === 'done'
     if (!isAnswered || truth.nowMs >= endMs || truth.isApart) continue
     truth.judgedExpiries++
-    if (await read !== undefined) continue
+    if ((await read)?.['lasts'] === true) continue
     truth.wrong.push(truth.log.withWrites(key, `${key} has ended early: read at ${readMs}`))
     return
   }

@@ -91,6 +91,8 @@ export class Truth {
   judgedReads = 0
   /** Reads of records that had to be there still, although they expire. */
   judgedExpiries = 0
+  /** Until then the time that the nodes agree on may be behind that of the suite. */
+  slowTimeUntilMs = 0
   /** When the last fault began that met a cluster which had recovered. */
   troubledSinceMs = 0
   hasRecovered = true

@@ -8,7 +8,7 @@ async function mistakesOf (lastsMs: number, meanwhile = (_: TimedTruth): void =>
   const truth = new TimedTruth()
   const cache = {
     put: () => Promise.resolve(),
-    get: () => Promise.resolve(truth.atMs < lastsMs ? {} : undefined)
+    get: () => Promise.resolve(truth.atMs < lastsMs ? { lasts: true } : undefined)
   }
   await putAndLook(cache, 't', truth, async ms => {
     meanwhile(truth)
@@ -21,6 +21,10 @@ async function mistakesOf (lastsMs: number, meanwhile = (_: TimedTruth): void =>
 test('a record that ends before its time is a mistake (SPEC E23)', async t => {
   t.is(await mistakesOf(LASTING_MS), '')
   t.regex(await mistakesOf(LASTING_MS * 0.8), /^t has ended early/)
+})
+
+test('a record may end early that was put while the time of the nodes was behind', async t => {
+  t.is(await mistakesOf(0, truth => truth.slowTimeUntilMs = 1), '')
 })
 
 test('a read that comes late, or during a cut, need not find the record', async t => {
