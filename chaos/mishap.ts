@@ -3,12 +3,15 @@
  * that follows it would be blamed on the build. So it ends the run without a verdict.
  */
 import { execFile } from 'node:child_process'
-import { statfsSync } from 'node:fs'
+import { existsSync, statfsSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { promisify } from 'node:util'
 import { messageOf } from '../engine/base/thrown.js'
+import type { Scope } from './scope.js'
 
 /** More than a storm writes between two looks. */
 const LEAST_FREE_MEBIBYTES = 256
+const ROOM_LOOK_MS = 250
 
 export class Mishap extends Error {
   readonly code = 'MISHAP'
@@ -34,13 +37,29 @@ export async function runTool (
   }
 }
 
-/** @throws Mishap where the disk of the folder is nearly full */
-export function assertRoomIn (folder: string, leastMebibytes = LEAST_FREE_MEBIBYTES): void {
-  const { bavail, bsize } = statfsSync(folder)
-  const freeMebibytes = Math.floor(bavail * bsize / 2 ** 20)
-  if (freeMebibytes >= leastMebibytes) return
-  throw new Mishap(
-    `${folder} has ${freeMebibytes} MiB free, and a run keeps ${leastMebibytes} in reserve; ` +
-      'make room, or set TMPDIR'
-  )
+/**
+ * Watches the room in the temporary folder until the scope ends.
+ * @returns a function that throws Mishap where there has ever been too little
+ * @throws Mishap where there is too little now
+ */
+export function watchRoom (scope: Scope, freeMebibytes = freeInTemporaryFolder): () => void {
+  let least = Infinity
+  const look = (): number => least = Math.min(least, freeMebibytes())
+  const assertRoom = (): void => {
+    if (look() >= LEAST_FREE_MEBIBYTES) return
+    throw new Mishap(
+      `${tmpdir()} had ${least} MiB free, and a run keeps ${LEAST_FREE_MEBIBYTES} in reserve; ` +
+        'make room, or set TMPDIR'
+    )
+  }
+  assertRoom()
+  const timer = setInterval(look, ROOM_LOOK_MS)
+  scope.teardown(() => clearInterval(timer))
+  return assertRoom
+}
+
+function freeInTemporaryFolder (): number {
+  if (!existsSync(tmpdir())) return 0
+  const { bavail, bsize } = statfsSync(tmpdir())
+  return Math.floor(bavail * bsize / 2 ** 20)
 }

@@ -3,7 +3,6 @@
  *
  *   cluster -> settled -> load begins -> faults come and go -> load ends -> settled -> verdict
  */
-import { tmpdir } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../engine/base/thrown.js'
 import { unlessAborted } from '../engine/calls/call.js'
@@ -14,7 +13,7 @@ import type { FaultSpan, NotedFault } from './fault-step.js'
 import { Cluster, type ClusterOptions } from './machines/cluster.js'
 import type { TimedStart } from './machines/starts.js'
 import { peakMebibytes } from './machines/usage.js'
-import { assertRoomIn, Mishap } from './mishap.js'
+import { Mishap, watchRoom } from './mishap.js'
 import { RunProgress } from './progress.js'
 import type { Scope } from './scope.js'
 import { Crew } from './crew/crew.js'
@@ -142,11 +141,11 @@ export async function judge (
   const { name, shows, ack, refusesNothing = false, crew: members = 0, concerns = [ack], run } =
     scenario
   const chance = new SimRandom(seed)
-  assertRoomIn(tmpdir())
+  const assertRoom = watchRoom(scope)
   const cluster = await Cluster.start(scope, scenario)
   const assertNoMishap = (): void => {
     cluster.nats.assertAsOrdered()
-    assertRoomIn(tmpdir())
+    assertRoom()
   }
   await unlessAborted(cluster.outlook.settled(), signal, 'no')
   const load = new Load(cluster, {
@@ -258,7 +257,8 @@ export async function judge (
     )
   } catch (error) {
     problems.push(...problemsOf('always', [...cluster.crashes, ...truth.wrong]))
-    for (const { what } of problems) scope.log(`found until then: ${what}`)
+    const caveat = error instanceof Mishap ? ', perhaps through a failure of this machine' : ''
+    for (const { what } of problems) scope.log(`found until then${caveat}: ${what}`)
     await keep()
     throw error
   } finally {

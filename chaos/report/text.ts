@@ -65,7 +65,7 @@ export function reportText (summary: Summary): string {
       ].join(' ')
     ),
     ...summary.impossible.map(kind =>
-      `  ${kind.padEnd(22)} cannot be done on this machine or cluster, or had no effect`
+      `  ${kind.padEnd(22)} skipped once or more: impossible here, or without effect`
     ),
     ...summary.notReached.length === 0
       ? []

@@ -137,7 +137,8 @@ export function alone (fault: Fault, settings: ChaosSettings = { nodes: USUAL_NO
 async function whole (arena: Arena, notedMs = NOTED_MS): Promise<void> {
   const { cluster, truth, sleep, tell, expect } = arena
   const { kind = 'the start', toMs: endedMs, joinedMs } = truth.spans.at(-1) ?? {}
-  const toMs = joinedMs ?? endedMs ?? truth.nowMs
+  // A fault that had no effect has no span, but may have taken steps.
+  const toMs = Math.max(joinedMs ?? endedMs ?? truth.nowMs, truth.skippedStepMs)
   const untilMs = truth.nowMs + WHOLE_MS
   let last = { lacks: '', atMs: toMs }
   while (truth.nowMs < untilMs) {
@@ -200,7 +201,7 @@ async function begin (
   if (needsWholeCluster && truth.spans.length > 0) await whole(arena, 0)
   truth.begins(name)
   tell(name)
-  const startsBefore = cluster.starts.done.length
+  const [startsBefore, stepsBefore] = [cluster.starts.done.length, truth.faults.length]
   const goesOn = (what: string) => (error: unknown): void => {
     if (error instanceof Mishap || (error as { name?: unknown }).name === 'AbortError') throw error
     expect(false, `${what}: ${messageOf(error)}`)
@@ -209,6 +210,7 @@ async function begin (
     await cluster.startMissing() // one that has crashed
     if (await run(arena) === false) {
       truth.cannotDo(name)
+      if (truth.faults.length > stepsBefore) truth.skippedStepMs = truth.nowMs
       tell('skipped: this machine or this cluster cannot do it, or it had no effect')
     } else truth.ends(name)
   } catch (error) {

@@ -93,6 +93,8 @@ export class Truth {
   judgedExpiries = 0
   /** Until then the time that the nodes agree on may be behind that of the suite. */
   slowTimeUntilMs = 0
+  /** The last step of a fault that was skipped after all. */
+  skippedStepMs = 0
   /** When the last fault began that met a cluster which had recovered. */
   troubledSinceMs = 0
   hasRecovered = true

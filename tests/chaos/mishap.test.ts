@@ -1,9 +1,9 @@
 /** A failure of the machine is not blamed on the build. */
-import { tmpdir } from 'node:os'
 import test from 'ava'
-import { assertRoomIn, Mishap, runTool } from '../../chaos/mishap.js'
+import { Mishap, runTool, watchRoom } from '../../chaos/mishap.js'
 import { judge } from '../../chaos/scenario.js'
 import { alone } from '../../chaos/scenarios/storm.js'
+import { waitFor } from '../../testing/wait-for.js'
 
 test('a tool that ends with a bad status is a mishap', async t => {
   const args = ['-c', 'echo mended; exit 1']
@@ -11,9 +11,12 @@ test('a tool that ends with a bad status is a mishap', async t => {
   t.is(await runTool('sh', args, { goodStatus: 1 }), 'mended\n')
 })
 
-test('a disk without room is a mishap that names the fix', t => {
-  t.throws(() => assertRoomIn(tmpdir(), Infinity), { instanceOf: Mishap, message: /set TMPDIR/ })
-  t.notThrows(() => assertRoomIn(tmpdir(), 0))
+test('a disk that had no room for a moment is a mishap that names the fix', async t => {
+  const looks = [1000, 1000, 0]
+  const assertRoom = watchRoom(t, () => looks.shift() ?? 1000)
+  t.notThrows(assertRoom)
+  await waitFor(() => looks.length === 0, 'the next look')
+  t.throws(assertRoom, { instanceOf: Mishap, message: /had 0 MiB free.*set TMPDIR/ })
 })
 
 test('a fault whose tool is missing ends the run without a verdict', async t => {
