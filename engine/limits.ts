@@ -110,8 +110,8 @@ const usual = Object.freeze({
    */
   maxUnknownCodes: 8,
   /**
-   * Bytes of an update that carries a whole shard. It is applied whole or not at all, so the
-   * receiver must hold it in memory.
+   * Bytes of an update that is decoded in one piece, and of the last answer of a transfer in
+   * blocks. It bounds what may change in a shard while that travels, and not the shard.
    */
   maxUpdateBytes: 64 * MIB,
   /**
@@ -189,8 +189,7 @@ const usual = Object.freeze({
   maxPartBytes: 900 * KIB,
   /**
    * Bytes of a message that a network takes, at the least: an answer with as much as it may carry
-   * must fit into maxParts of them. A shard that is fetched whole has to fit as well: with so small
-   * messages one of up to 6 MiB does.
+   * must fit into maxParts of them.
    */
   minMessageBytes: 64 * KIB,
   /** Parts of one logical message: maxUpdateBytes plus its envelope, and some room. */
@@ -228,6 +227,10 @@ const usual = Object.freeze({
    * many bytes of cursors or state vectors go in one request.
    */
   maxDiffReplyBytes: 4 * MIB,
+  /** How often one exchange begins a transfer in blocks. Then it fails, and the next one tries. */
+  maxTransferStarts: 2,
+  /** Transfers that broke off and are kept, to go on later: each may have most of a shard. */
+  maxBrokenTransfers: 4,
   /** Small diffs or batches that a repair merges at once: a quarter of the largest delta ... */
   maxMergedAtOnceBytes: 128 * KIB,
   /** ... and so many of them, since each may open a shard. */
@@ -606,7 +609,7 @@ export function assertLimits (l: Limits): void {
     [l.maxDeltaBytes + l.maxBatchOverheadBytes <= l.maxPartBytes,
       'a delta and what its batch adds must fit into one part of a message'],
     [l.maxUpdateBytes + l.maxDiffReplyBytes <= l.maxPartBytes * l.maxParts,
-      'a whole shard must fit into one message'],
+      'the largest update must fit into one message'],
     [l.maxKeyBytes * 8 <= l.maxEntryBytes, 'a key must be small beside its entry'],
     [l.maxPartialBytes >= l.maxPartBytes * l.maxParts, 'the parts of one message must find room'],
     [l.maxGroups <= l.maxShards, 'a placement group must hold at least one shard'],

@@ -28,7 +28,7 @@ import { LogError, type NewerForm } from './errors.js'
 import { joinFloors, shownVersion, type Floor } from './garbage/floor.js'
 import { hasMute, type CollectOptions } from './garbage/garbage.js'
 import type { ShardLog } from './log/log.js'
-import { mergeUpdate, readUpdate, type MergeResult } from './merge/merging.js'
+import { mergeUpdate, readUpdate, type MergeResult, type UpdateOrRuns } from './merge/merging.js'
 import { fieldsOf, isDeleted, versionOf } from './record/reading.js'
 import type { Index } from './record/record.js'
 import { resetTo } from './merge/resetting.js'
@@ -41,7 +41,7 @@ import { standingAbove } from './write/standing.js'
 import { take } from './write/taking.js'
 import type { Write } from './write/write.js'
 
-export type { MergeResult } from './merge/merging.js'
+export type { MergeResult, UpdateOrRuns } from './merge/merging.js'
 
 const NOTHING: StateVector = new Map()
 
@@ -139,7 +139,7 @@ export class Shard {
    * @param isFromStore whether the update comes from our own store: then such fields were unset
    *   when the update first came
    */
-  merge (update: Uint8Array, isFromStore = false): MergeResult {
+  merge (update: UpdateOrRuns, isFromStore = false): MergeResult {
     const runs = readUpdate(this.#state, update, isFromStore)
     return Array.isArray(runs) ? mergeUpdate(this.#state, runs, isFromStore) : runs
   }
@@ -183,7 +183,7 @@ export class Shard {
    * has not seen stay; fields of theirs that the peer had deleted are unset, with writes that all
    * replicas will see.
    */
-  reset (snapshot: Uint8Array, floor: Floor): MergeResult {
+  reset (snapshot: UpdateOrRuns, floor: Floor): MergeResult {
     const runs = readUpdate(this.#state, snapshot)
     return Array.isArray(runs) ? resetTo(this.#state, runs, floor) : runs
   }

@@ -486,6 +486,11 @@ export const intervals = Object.freeze({
    */
   replyWaitMs: 2000,
   /**
+   * How long the blocks of a transfer that broke off are kept. A silent connection is replaced
+   * within 15 s, and the next exchange follows within seconds.
+   */
+  brokenTransferMs: 60_000,
+  /**
    * Writes that are on their way to a holder for so long take no room any more
    * (maxWriteBytesAhead) once they have left: the holder has them, and waits for its replicas.
    */

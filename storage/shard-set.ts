@@ -13,9 +13,10 @@
  * shard-indexes.ts and group-digests.ts.
  */
 import type { StateVector } from '../engine/base/state-vector.js'
+import { asOneUpdate } from '../engine/blocks/transfer.js'
 import type { Floor } from '../engine/garbage/floor.js'
 import type { CollectOptions } from '../engine/garbage/garbage.js'
-import { Shard, type MergeResult } from '../engine/shard.js'
+import { Shard, type MergeResult, type UpdateOrRuns } from '../engine/shard.js'
 import type { Topology } from '../engine/topology/topology.js'
 import { DecodedRecords } from '../engine/record/decoded-records.js'
 import { RecentOperations } from '../engine/write/recent-operations.js'
@@ -160,15 +161,19 @@ export class ShardSet extends ShardTable {
   }
 
   /** Merges a peer's update and stores it. */
-  merge (shard: number, update: Uint8Array): MergeResult {
+  merge (shard: number, update: UpdateOrRuns): MergeResult {
+    // Blocks are stored as one delta, or as a snapshot: of several deltas a crash could leave some.
+    const delta = Array.isArray(update) ? asOneUpdate(update, this.#context.limits) : update
     const result = this.#merge(shard, update, false)
     // Writes that follow from it are stored with it: after a restart nobody would make them.
     this.#queue.log(shard)
-    if (result.outcome === 'merged') this.#store(shard, update)
+    if (result.outcome !== 'merged') return result
+    if (delta === null) this.#folds.now(this.open(shard))
+    else this.#store(shard, delta)
     return result
   }
 
-  #merge (shard: number, update: Uint8Array, isFromStore: boolean): MergeResult {
+  #merge (shard: number, update: UpdateOrRuns, isFromStore: boolean): MergeResult {
     const found = this.open(shard)
     const result = found.merge(update, isFromStore)
     if (found.pendingEntries > 0) this.#queue.flushSoon(shard)
@@ -184,7 +189,7 @@ export class ShardSet extends ShardTable {
    * Takes over a peer's whole state, because the peer dropped tombstones that were not seen here
    * (see Shard.reset).
    */
-  reset (shard: number, snapshot: Uint8Array, floor: Floor): MergeResult {
+  reset (shard: number, snapshot: UpdateOrRuns, floor: Floor): MergeResult {
     const found = this.open(shard)
     const result = found.reset(snapshot, floor)
     if (result.outcome !== 'merged') return result

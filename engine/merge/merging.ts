@@ -31,6 +31,9 @@ export type MergeResult =
   /** `newer` is the entry that this release cannot read, where that is the reason. */
   | { readonly outcome: 'refused', readonly reason: string, readonly newer?: NewerForm }
 
+/** Runs are those of blocks, which were decoded one by one. Their entries become the shard's. */
+export type UpdateOrRuns = Uint8Array | Run[]
+
 const ANY_SIZE = {
   maxUpdateBytes: Number.MAX_SAFE_INTEGER,
   maxRunsPerUpdate: Number.MAX_SAFE_INTEGER
@@ -44,11 +47,12 @@ const ANY_SIZE = {
  */
 export function readUpdate (
   state: ShardState,
-  update: Uint8Array,
+  update: UpdateOrRuns,
   isFromStore = false
 ): Run[] | MergeResult {
   try {
-    const runs = decodeUpdate(update, isFromStore ? { ...state.limits, ...ANY_SIZE } : state.limits)
+    const limits = isFromStore ? { ...state.limits, ...ANY_SIZE } : state.limits
+    const runs = Array.isArray(update) ? update : decodeUpdate(update, limits)
     flush(state)
     return runs
   } catch (error) {

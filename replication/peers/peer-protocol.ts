@@ -6,6 +6,7 @@
  *                                                     then one digest per shard
  *   diffs     everything above these state vectors    second trip; answered up to a size,
  *                                                     the rest is asked for again
+ *   blocks    the next blocks of one diff             for a diff that is too large for an answer
  *   covers    do you have all of this?                the proof that lets a node give up a group
  *   takes     do you have all of this? If not,      for what a node brings from its last life
  *             fetch it from me
@@ -46,6 +47,15 @@ export function peerQuestionWithin (limits: Limits) {
     }),
     v.object({ op: v.literal('diffs'), cache, to, shards: few(v.tuple([shard, v.bytes])) }),
     v.object({
+      op: v.literal('blocks'),
+      cache,
+      to,
+      shard,
+      since: v.bytes,
+      reached: v.bytes,
+      until: v.nullable(v.bytes)
+    }),
+    v.object({
       op: v.literal('covers'),
       cache,
       to,
@@ -85,12 +95,7 @@ export function peerQuestionWithin (limits: Limits) {
 export type PeerQuestion = v.InferOutput<ReturnType<typeof peerQuestionWithin>>
 export type PeerOp = PeerQuestion['op']
 
-const ShardDiff = v.object({
-  shard,
-  /** To be applied whole. */
-  update: v.bytes,
-  /** All the sender has seen. */
-  known: v.bytes,
+const DiffEnd = v.object({
   /**
    * The sender's floor when the asker lies below it: the update is then its whole state, and resets
    * the asker.
@@ -99,7 +104,32 @@ const ShardDiff = v.object({
   /** Incarnations the asker still lists, that own nothing live and end there. */
   retired: v.array(v.tuple([v.count, v.count]))
 })
+export type DiffEnd = v.InferOutput<typeof DiffEnd>
+
+const ShardDiff = v.object({
+  shard,
+  /** To be applied whole. */
+  update: v.bytes,
+  /** All the sender has seen. */
+  known: v.bytes,
+  ...DiffEnd.entries
+})
 export type ShardDiff = v.InferOutput<typeof ShardDiff>
+
+/** SentBlocks of engine/blocks/transfer.ts. The last ones come with the end of their diff. */
+const ShardBlocks = v.pipe(
+  v.object({
+    incarnation: v.count,
+    known: v.bytes,
+    below: v.bytes,
+    isRest: v.boolean(),
+    isProven: v.boolean(),
+    blocks: v.array(v.bytes),
+    end: v.nullable(DiffEnd)
+  }),
+  v.check(({ blocks, end }) => blocks.length > 0 || end !== null)
+)
+export type ShardBlocks = v.InferOutput<typeof ShardBlocks>
 
 /**
  * Per group held: the last sequence published, the digests of its shards, or null when the roots
@@ -123,7 +153,7 @@ export const PeerAnswers = {
    * Updates, each to be applied whole; `rest` did not fit into this answer. Of the groups that were
    * asked about, `gone` are held no longer, and `unproven` without a proof now: they may have been
    * given up since the digests were asked for. Shards that are `tooLarge` for any answer are named
-   * with their bytes.
+   * with their least bytes: their diffs are asked for in blocks.
    */
   diffs: v.object({
     diffs: v.array(ShardDiff),
@@ -132,6 +162,8 @@ export const PeerAnswers = {
     unproven: v.optional(v.array(group), []),
     tooLarge: v.optional(v.array(v.tuple([shard, v.count])), [])
   }),
+  /** Null where the shard is held no longer. */
+  blocks: v.nullable(ShardBlocks),
   vectors: v.array(v.tuple([shard, v.bytes])),
   covers: v.object({ lacking: v.array(shard) }),
   takes: v.object({ lacking: v.array(shard) }),

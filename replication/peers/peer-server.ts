@@ -5,10 +5,7 @@
 import * as v from '../../engine/checks/schema.js'
 import { covers, decodeStateVector, encodeStateVector,
   type StateVector } from '../../engine/base/state-vector.js'
-import type { ShardVectors } from '../../engine/changes.js'
 import { EnvelopeError } from '../../engine/errors.js'
-import { canPatch, encodeFloor } from '../../engine/garbage/floor.js'
-import type { Shard } from '../../engine/shard.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { Present } from '../../storage/residency/residency.js'
 import { asManyAsFit, mayGoOn } from '../messages/shard-lists.js'
@@ -23,6 +20,10 @@ import type { NamedShards } from './named-shards.js'
 import { NO_ANSWER } from '../messages/request-reply.js'
 import { peerQuestionWithin, type HeldDigests, type PeerAnswer, type PeerOp, type PeerQuestion,
   type ShardDiff } from './peer-protocol.js'
+import { blocksOfDiff, bytesOfDiff, decodePosition, diffOf } from './shard-diffs.js'
+
+/** Of the largest message. It also takes the block that goes beyond that, and a floor. */
+const SHARE_OF_BLOCKS = 0.9
 
 export interface PeerServerParts {
   readonly shards: ShardSet
@@ -75,6 +76,8 @@ export class PeerServer {
         return this.#digestsAndCursors(question)
       case 'diffs':
         return this.#diffs(question.shards)
+      case 'blocks':
+        return this.#blocks(question)
       case 'covers':
         return this.#lacking(question)
       case 'takes':
@@ -165,17 +168,16 @@ export class PeerServer {
       }
       const diff = this.#diffOf(residency, decodeStateVector(sv, limits))
       if (diff === null) continue
-      const { length } = diff.update
+      if (typeof diff === 'number') {
+        answer.tooLarge.push([shard, diff])
+        bytes += diff // to find that out took its time
+        continue
+      }
       const size = bytesOfDiff(diff)
       // The asker has to be able to take the whole answer, and one shard may be as large as that.
       if (bytes > 0 && bytes + size > limits.maxDiffReplyBytes) {
         answer.rest.push(shard)
         bytes = limits.maxDiffReplyBytes // this one was made in vain, and no others are
-        continue
-      }
-      if (length > limits.maxUpdateBytes) {
-        answer.tooLarge.push([shard, length])
-        answer.gone.push(topology.groupOf(shard)) // it is not given, and older nodes know only that
         continue
       }
       bytes += size
@@ -185,13 +187,28 @@ export class PeerServer {
   }
 
   /** A cold shard is read back only when its row says that there is something to send. */
-  #diffOf (residency: Present, since: StateVector): ShardDiff | null {
+  #diffOf (residency: Present, since: StateVector): ShardDiff | number | null {
+    const { limits } = this.#context
+    const { shards } = this.#parts
     switch (residency.state) {
       case 'resident':
-        return diffOf(residency.shard, since, () => residency.shard)
+        return diffOf(residency.shard, since, () => residency.shard, limits)
       case 'cold':
-        return diffOf(residency.facts, since, () => this.#parts.shards.hydrate(residency.facts))
+        return diffOf(residency.facts, since, () => shards.hydrate(residency.facts), limits)
     }
+  }
+
+  #blocks (question: Extract<PeerQuestion, { op: 'blocks' }>): PeerAnswer<'blocks'> {
+    const { shards, held } = this.#parts
+    const { limits, topology } = this.#context
+    const group = topology.groupOf(question.shard)
+    const shard = held.has(group) ? shards.withRecords(question.shard) : undefined
+    if (shard === undefined) return null
+    const messageBytes = this.#context.messenger.transport.maxMessageBytes * limits.maxParts
+    const maxUpdateBytes = Math.min(limits.maxUpdateBytes, messageBytes * SHARE_OF_BLOCKS)
+    const position = decodePosition(question, limits)
+    const blocks = blocksOfDiff(shard, position, { ...limits, maxUpdateBytes })
+    return { ...blocks, isProven: isProven(held.phase(group)) }
   }
 
   async #lacking (
@@ -238,44 +255,5 @@ export class PeerServer {
     const group = topology.groupOf(shard)
     return held.phase(group) === 'ready' && !held.isParting(group) &&
       covers(shards.known(shard), decodeStateVector(sv, limits))
-  }
-}
-
-/** A pair of numbers in CBOR, at most: a retired incarnation and its end. */
-const PAIR_BYTES = 15
-
-/** A shard whose records were deleted is little else than its floor. */
-function bytesOfDiff ({ update, known, floor, retired }: ShardDiff): number {
-  return update.length + known.length + (floor?.length ?? 0) + retired.length * PAIR_BYTES
-}
-
-/**
- * The diff for a replica that has seen `since`, or null when it lacks nothing of the shard.
- * @param inMemory the shard itself, asked for only when there is something to send
- */
-function diffOf (
-  { shard, stateVector, known, floor }: ShardVectors & { readonly shard: number },
-  since: StateVector,
-  inMemory: () => Shard
-): ShardDiff | null {
-  const retired = [...floor.below].filter(([incarnation, end]) =>
-    !stateVector.has(incarnation) && since.get(incarnation) === end
-  )
-  if (!canPatch(floor, since)) {
-    return {
-      shard,
-      update: inMemory().encode(),
-      known: encodeStateVector(known),
-      floor: encodeFloor(floor),
-      retired
-    }
-  }
-  if (covers(since, stateVector) && retired.length === 0) return null
-  return {
-    shard,
-    update: inMemory().encode(since),
-    known: encodeStateVector(known),
-    floor: null,
-    retired
   }
 }

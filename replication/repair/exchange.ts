@@ -3,17 +3,17 @@
  * groups and that is lacking here.
  *
  *   digests and committed cursors (trip 1; many cursors take trips of their own) -> the shards that
- *   differ -> diffs above our state vectors (trip 2, repeated while some did not fit)
+ *   differ -> diffs above our state vectors (trip 2, repeated while some did not fit) -> those
+ *   that are too large for an answer, in blocks (transfers.ts)
  *
  * Always a pull: the node that lacks something asks, at its own pace, and merges the answer itself;
  * so flow control is the asking. When exchanges are worth their trips is decided in repairs.ts.
  */
 import { packed, piecesOf } from '../../engine/base/pieces.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
-import { decodeStateVector, encodeStateVector } from '../../engine/base/state-vector.js'
-import { canPatch, decodeFloor } from '../../engine/garbage/floor.js'
-import { LimitError } from '../../engine/errors.js'
-import type { MergeResult } from '../../engine/shard.js'
+import { encodeStateVector } from '../../engine/base/state-vector.js'
+import { asError } from '../../engine/base/thrown.js'
+import { TimeoutError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import { asManyAsFit, questionsOf } from '../messages/shard-lists.js'
@@ -24,13 +24,15 @@ import type { Inbox } from '../deltas/inbox.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import { isProven } from '../membership/phase-names.js'
-import type { PeerClient } from '../peers/peer-client.js'
-import type { ShardDiff } from '../peers/peer-protocol.js'
+import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
+import type { ShardBlocks, ShardDiff } from '../peers/peer-protocol.js'
 import type { NamedShards } from '../peers/named-shards.js'
+import { applyDiff, retireAsSender, retiresMore, type FetchedDiff } from './apply-diff.js'
 import { AskedShards } from './asked-shards.js'
 import { CursorFetch } from './cursor-fetch.js'
 import { MovingGroups } from './moving-groups.js'
 import type { RepairRest } from './repair-rest.js'
+import { Transfers } from './transfers.js'
 
 export interface ExchangeParts {
   readonly client: PeerClient
@@ -55,8 +57,8 @@ interface Fetched {
    * Groups in which the peer may still have what was deleted: it is told to fetch from here first.
    */
   readonly below: Set<number>
-  /** Shards that are larger than an answer may be, with their bytes. */
-  readonly tooLarge: ReadonlyArray<readonly [shard: number, bytes: number]>
+  /** Of the first transfer that failed for a reason of its own shard. */
+  readonly failure: Error | undefined
 }
 
 /** Whether no write of these shards was ever seen here. */
@@ -73,6 +75,7 @@ export class Exchange {
   readonly #parts: ExchangeParts
   readonly #asked: AskedShards
   readonly #cursors: CursorFetch
+  readonly #transfers: Transfers
   #closed = false
 
   constructor (context: CacheContext, parts: ExchangeParts) {
@@ -80,6 +83,7 @@ export class Exchange {
     this.#parts = parts
     this.#asked = new AskedShards(context)
     this.#cursors = new CursorFetch(context, parts)
+    this.#transfers = new Transfers(context, parts)
   }
 
   /**
@@ -91,8 +95,8 @@ export class Exchange {
    *   peer had all that was acknowledged of the group, by its own word when it was asked: the
    *   heartbeat by which it was chosen may have been an old one
    * @returns how much came, in full answers (limits.maxDiffReplyBytes); it may be a fraction
-   * @throws UnavailableError when the peer has left; as PeerClient.ask does; LimitError in the end
-   *   where a shard is larger than an answer may be
+   * @throws UnavailableError when the peer has left; as PeerClient.ask does; in the end as
+   *   Transfers.fetch does
    */
   async exchange (
     peer: string,
@@ -104,7 +108,7 @@ export class Exchange {
     const awake = groups.filter(group => !rest.groupRests(peer, group))
     const asked = client.life(peer)
     let [repaired, bytes] = [0, 0]
-    const tooLarge: Array<Fetched['tooLarge'][number]> = []
+    let failure: Error | undefined
     for (const page of this.#pages(awake)) {
       const answer = await client.ask(asked, 'digests', {
         groups: page.map(group => [group, shards.root(group)]),
@@ -122,7 +126,7 @@ export class Exchange {
       named.fetched(peer, wanted.filter(shard => !givenBack.has(topology.groupOf(shard))))
       repaired += merged
       bytes += rests.bytes
-      tooLarge.push(...rests.tooLarge)
+      failure ??= rests.failure
       for (const [group, sequence, , wasProven = true] of answers) {
         if (givenBack.has(group)) continue
         if (failed.has(group)) rest.failed(peer, group)
@@ -135,13 +139,8 @@ export class Exchange {
       }
     }
     if (repaired > 0) onEvent({ type: 'digest-repaired', cache, node: peer, shards: repaired })
-    const [first] = tooLarge
-    if (first === undefined) return bytes / limits.maxDiffReplyBytes
-    const [shard, size] = first
-    throw new LimitError(
-      `shard ${shard} takes ${size} bytes, more than the ${limits.maxUpdateBytes} that can be ` +
-        'sent at once; use more shards'
-    )
+    if (failure !== undefined) throw failure
+    return bytes / limits.maxDiffReplyBytes
   }
 
   /**
@@ -165,7 +164,7 @@ export class Exchange {
    *   peer has given up; in those of `refused` it was refused, now or a short while ago
    */
   async #fetch (peer: NodeLife, wanted: readonly number[]): Promise<Fetched> {
-    const { client, held, rest, persister } = this.#parts
+    const { client, shards, held, rest, persister } = this.#parts
     const { topology, limits } = this.#context
     const failed = new Set<number>()
     const unproven = new Set<number>()
@@ -174,7 +173,8 @@ export class Exchange {
     const refused = new Set(
       wanted.filter(shard => !isAwake(shard)).map(shard => topology.groupOf(shard))
     )
-    const tooLarge: Array<Fetched['tooLarge'][number]> = []
+    const large: number[] = []
+    let failure: Error | undefined
     const givenBack = new Set<number>()
     const isWanted = (shard: number): boolean => {
       const group = topology.groupOf(shard)
@@ -182,37 +182,55 @@ export class Exchange {
       return !givenBack.has(group)
     }
     let [merged, bytes] = [0, 0]
+    const merge = (diff: FetchedDiff): void => {
+      if (!isWanted(diff.shard)) return
+      const group = topology.groupOf(diff.shard)
+      const isStray = held.phase(group) === 'stray'
+      const outcome = this.#closed ? 'closed' : applyDiff(shards, diff, isStray, limits)
+      if (outcome !== 'below' && !this.#closed) retireAsSender(shards, diff)
+      if (outcome === 'merged') merged++
+      else if (outcome === 'below') below.push(diff.shard)
+      else if (outcome === 'refused') {
+        rest.refused(peer.id, diff.shard)
+        refused.add(group)
+      } else if (outcome !== 'known') failed.add(group)
+    }
     let answered: unknown
     /** @returns the shards that did not fit into the answer */
     const mergePage = async (page: Array<[shard: number, known: Uint8Array]>) => {
       const { diffs, rest: unsent, ...now } = await client.ask(peer, 'diffs', { shards: page })
       answered = page
       for (const group of now.gone) failed.add(group)
-      for (const each of now.tooLarge) {
-        tooLarge.push(each)
-        failed.add(topology.groupOf(each[0]))
-      }
+      for (const [shard] of now.tooLarge) large.push(shard)
       for (const group of now.unproven) unproven.add(group)
-      await this.#inPieces(diffs, diff => {
-        bytes += diff.update.length
-        if (!isWanted(diff.shard)) return
-        const outcome = this.#closed ? 'closed' : this.#apply(diff)
-        if (outcome === 'merged') merged++
-        else if (outcome === 'below') below.push(diff.shard)
-        else if (outcome !== 'known') {
-          if (outcome === 'refused') rest.refused(peer.id, diff.shard)
-          const unmerged = outcome === 'refused' ? refused : failed
-          unmerged.add(topology.groupOf(diff.shard))
-        }
-      })
+      for (const { update } of diffs) bytes += update.length
+      await this.#inPieces(diffs, merge)
       return unsent
+    }
+    const transfer = async (shard: number): Promise<void> => {
+      const group = topology.groupOf(shard)
+      const onAnswer = (answer: ShardBlocks): void => {
+        if (!answer.isProven) unproven.add(group)
+        for (const block of answer.blocks) bytes += block.length
+      }
+      const order = { peer, shard, isWanted: () => isWanted(shard), onAnswer, merge }
+      const outcome = await this.#transfers.fetch(order).catch((error: unknown) => {
+        if (isOutOfReach(error) || error instanceof TimeoutError) throw error // each would wait
+        failure ??= asError(error)
+      })
+      if (outcome === 'waited') waiting.push(shard)
+      else if (outcome !== 'fetched') failed.add(group)
     }
     let isStoring = true
     let waiting = wanted.filter(isAwake)
-    while ((waiting = waiting.filter(isWanted)).length > 0 && !this.#closed) {
+    while ((waiting = waiting.filter(isWanted)).length + large.length > 0 && !this.#closed) {
       // Writes wait behind what is not stored yet, and a store is slower than the network.
       if (isStoring && persister.unstoredBytes > limits.maxDiffReplyBytes) {
         isStoring = await this.#isStored()
+      }
+      if (waiting.length === 0) {
+        await transfer(large.shift() as number)
+        continue
       }
       const free = waiting.filter(shard => !this.#asked.isTaken(shard))
       const taken = waiting.filter(shard => this.#asked.isTaken(shard))
@@ -235,10 +253,10 @@ export class Exchange {
       }
       waiting = unsent.concat(free.slice(page.length), taken)
     }
-    for (const shard of waiting) failed.add(topology.groupOf(shard)) // closed half-way
+    for (const shard of [...waiting, ...large]) failed.add(topology.groupOf(shard)) // closed
     await this.#offer(peer, below)
     const groupsBelow = new Set(below.map(shard => topology.groupOf(shard)))
-    return { merged, bytes, failed, refused, givenBack, unproven, below: groupsBelow, tooLarge }
+    return { merged, bytes, failed, refused, givenBack, unproven, below: groupsBelow, failure }
   }
 
   /**
@@ -260,17 +278,12 @@ export class Exchange {
     const room = { maxBytes: limits.maxMergedAtOnceBytes, maxItems: limits.maxMergedAtOnce }
     // The work on a floor grows with the shard, however small the diff is.
     const roomOf = (diff: ShardDiff): number =>
-      diff.floor === null && !this.#retiresMore(diff) ? diff.update.length : room.maxBytes
+      diff.floor === null && (this.#closed || !retiresMore(this.#parts.shards, diff))
+        ? diff.update.length
+        : room.maxBytes
     for (const { items } of packed(diffs, roomOf, room)) {
       await turnsOf(ports).runAhead(() => items.forEach(diff => merge(diff)))
     }
-  }
-
-  /** A peer names all the lives that it has retired, each time: it cannot tell which are news. */
-  #retiresMore ({ shard, retired }: ShardDiff): boolean {
-    if (retired.length === 0 || this.#closed) return false
-    const listed = this.#parts.shards.stateVector(shard)
-    return retired.some(([incarnation]) => listed.has(incarnation))
   }
 
   /** Waits for the store, as long as it does not fail. @returns whether it keeps up */
@@ -300,32 +313,6 @@ export class Exchange {
     for (const shard of shards) yield [shard, encodeStateVector(this.#parts.shards.known(shard))]
   }
 
-  #apply (diff: ShardDiff): MergeResult['outcome'] | 'below' {
-    const { shard, update, known, retired } = diff
-    const { shards, held } = this.#parts
-    const { limits, topology } = this.#context
-    const floor = diff.floor === null ? null : decodeFloor(diff.floor, limits)
-    // A peer below our floor may still have records that were deleted. When that peer asks in turn,
-    // it will be reset.
-    const isBelow = !canPatch(shards.floor(shard), decodeStateVector(known, limits))
-    if (floor === null && isBelow) return 'below'
-    // A stray asks all owners at once. After the first answer the others would send no floor.
-    const isDiff = floor === null || (held.phase(topology.groupOf(shard)) === 'stray' &&
-      !isBelow && canPatch(floor, shards.known(shard)))
-    const { outcome } = isDiff ? shards.merge(shard, update) : shards.reset(shard, update, floor)
-    if (this.#retiresMore(diff)) {
-      // The peer keeps no tombstone of these lives, so no replica or consumer needs one that is
-      // still here.
-      shards.collect(shard, {
-        stable: new Map(retired),
-        before: Number.MAX_SAFE_INTEGER,
-        forcedBefore: 0
-      })
-      shards.retire(shard, new Map(retired), new Set())
-    }
-    return outcome
-  }
-
   /** Groups in pages that name a bounded number of shards. */
   #pages (groups: readonly number[]): number[][] {
     const { topology, limits } = this.#context
@@ -337,5 +324,6 @@ export class Exchange {
   close (): void {
     this.#closed = true
     this.#cursors.close()
+    this.#transfers.close()
   }
 }

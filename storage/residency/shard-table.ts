@@ -101,7 +101,7 @@ export abstract class ShardTable {
   }
 
   /** The shard with its records: read back when it is cold, undefined only when it is absent. */
-  protected withRecords (shard: number): Shard | undefined {
+  withRecords (shard: number): Shard | undefined {
     const residency = this.at(shard)
     switch (residency.state) {
       case 'resident':

@@ -12,7 +12,7 @@ test('bounds that contradict each other are named', t => {
   })
   t.throws(() => assertLimits({ ...limits, maxPartBytes: 1 }), {
     instanceOf: TypeError,
-    message: /one part of a message; a whole shard must fit/
+    message: /one part of a message; the largest update must fit/
   })
   t.throws(() => limitsWith({ maxDeltaBytes: limits.maxPartBytes - 1 }), {
     instanceOf: TypeError,

@@ -24,7 +24,7 @@ function open (outcomeOf: (delta: Uint8Array) => MergeResult = () => MERGED) {
     shards: {
       topology: new Topology({ shards: 4, groups: 2 }),
       cursors: NO_CURSORS,
-      merge: (shard, delta) => {
+      merge: (shard, delta: Uint8Array) => {
         merged.push(shard)
         return outcomeOf(delta)
       }

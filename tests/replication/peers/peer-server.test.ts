@@ -6,7 +6,7 @@ import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { PeerAnswer } from '../../../replication/peers/peer-protocol.js'
 import { PeerServer, type PeerServerParts } from '../../../replication/peers/peer-server.js'
-import { del, openShard } from '../../engine/shards.js'
+import { del, openShard, put } from '../../engine/shards.js'
 
 const limits = limitsWith({ maxDiffReplyBytes: 1000 })
 
@@ -28,31 +28,24 @@ test('batches of one group that are too much for an answer are left to an exchan
   t.deepEqual(answer, [[0, null], [1, kept.get(1)]])
 })
 
-test('an answer has several shards within its bound, or one of any size', async t => {
-  const none = new Map<number, number>()
-  const floor = { below: none, graves: none, stamps: none, forgotten: 0, removals: none, newest: 0 }
-  const shard = (id: number, bytes: number) => ({
-    shard: id,
-    stateVector: new Map([[7, 1]]),
-    known: new Map([[7, 1]]),
-    floor,
-    encode: () => new Uint8Array(bytes)
+test('an answer has several shards within its bound, and names a larger one', async t => {
+  const all = [400, 900, 400, 5000].map((bytes, id) => {
+    const shard = Object.assign(openShard(7), { shard: id })
+    shard.write(put('k', 1, { text: 'x'.repeat(bytes) }))
+    return shard
   })
-  const sizes = [400, 900, 400, 5000]
   const peer = server({
-    shards: {
-      at: (id: number) => ({ state: 'resident', shard: shard(id, sizes[id] ?? 0) })
-    },
+    shards: { at: (id: number) => ({ state: 'resident', shard: all[id] }) },
     held: { has: () => true, phase: () => 'ready' }
   })
-  const diffs = async (...shards: number[]): Promise<[got: number[], rest: number[]]> => {
-    const nothing = encodeStateVector(none)
+  const diffs = async (...shards: number[]): Promise<number[][]> => {
+    const nothing = encodeStateVector(new Map())
     const question = { ...ask, op: 'diffs', shards: shards.map(id => [id, nothing]) }
     const answer = await peer.answer(question) as PeerAnswer<'diffs'>
-    return [answer.diffs.map(diff => diff.shard), answer.rest]
+    return [answer.diffs.map(diff => diff.shard), answer.rest, answer.tooLarge.map(([id]) => id)]
   }
-  t.deepEqual(await diffs(0, 2, 1, 3), [[0, 2], [1, 3]])
-  t.deepEqual(await diffs(3, 1), [[3], [1]])
+  t.deepEqual(await diffs(0, 2, 1, 3), [[0, 2], [1, 3], []])
+  t.deepEqual(await diffs(0, 3, 1), [[0], [1], [3]])
 })
 
 test('floors count for the bound of an answer, where shards have little else', async t => {

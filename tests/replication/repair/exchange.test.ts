@@ -227,7 +227,7 @@ test('a group that is fetched has the floors of equal shards, too (SPEC E21)', a
 })
 
 /** Fetches four groups of one shard each from a peer that answers like this. */
-async function fetchAll (answer: object) {
+async function fetchAll (answer: object, blocks: object | null = null) {
   const heard: Array<[group: number, wasProven: boolean]> = []
   const failed: number[] = []
   let waits = 0
@@ -245,6 +245,7 @@ async function fetchAll (answer: object) {
       life: (id: string) => ({ id, incarnation: 7 }),
       ask: async (_: unknown, op: string) => {
         if (op === 'digests') return [0, 1, 2, 3].map(group => [group, 5, null, true])
+        if (op === 'blocks') return blocks
         return op === 'cursors' ? [] : { diffs: [], rest: [], ...ALL_THERE, ...answer }
       }
     },
@@ -271,11 +272,15 @@ test('a group that the peer gives up, or has no proof of, is not fetched (SPEC R
   t.is(error, '')
 })
 
-test('a shard that is too large to be sent holds up its own group alone (SPEC R4)', async t => {
-  const { heard, failed, error } = await fetchAll({ tooLarge: [[1, 2 ** 30]] })
-  t.deepEqual(heard.map(([group]) => group), [0, 2, 3])
-  t.deepEqual(failed, [1])
-  t.regex(error, /shard 1 takes 1073741824 bytes, .*use more shards/)
+test('a shard whose blocks do not come holds up its own group alone (SPEC R28)', async t => {
+  const none = encodeStateVector(new Map())
+  const damaged = { known: none, below: none, blocks: [Uint8Array.of(7)] }
+  for (const [blocks, told] of [[null, /^$/], [damaged, /it begins with 7/]] as const) {
+    const { heard, failed, error } = await fetchAll({ tooLarge: [[1, 2 ** 30]] }, blocks)
+    t.deepEqual(heard.map(([group]) => group), [0, 2, 3])
+    t.deepEqual(failed, [1])
+    t.regex(error, told)
+  }
 })
 
 test('nothing more is fetched than the store keeps up with: writes wait behind it', async t => {

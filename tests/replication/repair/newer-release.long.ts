@@ -32,8 +32,8 @@ function keyWhere (fits: (shard: number) => boolean): string {
 function age ({ replicator: { shards } }: Replica): () => void {
   const merge = shards.merge.bind(shards)
   const reset = shards.reset.bind(shards)
-  shards.merge = (shard, update) => merge(shard, withUnknownKind(update))
-  shards.reset = (shard, update, floor) => reset(shard, withUnknownKind(update), floor)
+  shards.merge = (shard, update: Uint8Array) => merge(shard, withUnknownKind(update))
+  shards.reset = (shard, update: Uint8Array, floor) => reset(shard, withUnknownKind(update), floor)
   return () => {
     shards.merge = merge
     shards.reset = reset

@@ -1,0 +1,180 @@
+/**
+ * A diff that is too large for one answer travels in blocks, while its shard goes on changing
+ * (SPEC R28, ADR 36). The sender remembers nothing: the receiver says how far it is.
+ *
+ *   the pass ------------------------> the rest --------------------> one merge
+ *   the log as far as it went at the   all that was logged since,     of all blocks, which the
+ *   first answer, in many answers      in one answer                  receiver has kept decoded
+ *
+ *   invariants   no block is merged without all others: an entry may stand as superseded in one,
+ *                because of an entry in another. For each kept entry that the sender has lost
+ *                since, the entry that took it away is kept as well, or is yet to come
+ */
+import { covers, join, meet, type StateVector } from '../base/state-vector.js'
+import { UpdateRefusedError } from '../errors.js'
+import { canPatch, type Floor } from '../garbage/floor.js'
+import type { Limits } from '../limits.js'
+import { entriesIn, type Run } from '../log/run.js'
+import { decodeUpdate, encodeUpdate } from '../log/update.js'
+import type { Entry } from '../record/entry.js'
+import { claimsOf } from '../record/record.js'
+import type { Shard } from '../shard.js'
+import { cutBlock } from './block.js'
+
+/** The least that the numbers of an entry take, or a claim. */
+const LEAST_HEAD_BYTES = 3
+
+/** The sender's shard at the moment of an answer. */
+export interface SenderState {
+  /** The id under which it writes. A shard that was dropped and fetched again has another. */
+  readonly incarnation: number
+  readonly known: StateVector
+  /** Of its floor. */
+  readonly below: StateVector
+}
+
+export interface TransferPosition {
+  /** All that the receiver had seen when it began. Below the floor it is sent everything. */
+  readonly since: StateVector
+  /** Where its kept blocks end. */
+  readonly reached: StateVector
+  /** Where the pass ends; null for the end of the log. */
+  readonly until: StateVector | null
+}
+
+export interface SentBlocks {
+  readonly sender: SenderState
+  /** Each is an update. */
+  readonly blocks: Uint8Array[]
+  /** Whether the pass was over before them. */
+  readonly isRest: boolean
+  readonly isLast: boolean
+}
+
+/** The least bytes of the diff above `since`. The count stops once it is above `enough`. */
+export function leastDiffBytes ({ log }: Shard, since: StateVector, enough: number): number {
+  let bytes = 0
+  for (const incarnation of log.stateVector.keys()) {
+    log.eachLive(incarnation, since.get(incarnation) ?? 0, entry => {
+      bytes += leastBytesOf(entry)
+      return bytes <= enough
+    })
+  }
+  return bytes
+}
+
+function leastBytesOf (entry: Entry): number {
+  return entry.key.length + entry.bytes.length + (1 + claimsOf(entry).length) * LEAST_HEAD_BYTES
+}
+
+/**
+ * The runs of a transfer, before a merge changes their entries.
+ * @returns null where they are sure to be more than limits.maxUpdateBytes
+ */
+export function asOneUpdate (runs: readonly Run[], { maxUpdateBytes }: Limits): Uint8Array | null {
+  const bytes = entriesIn(runs).reduce((sum, entry) => sum + leastBytesOf(entry), 0)
+  if (bytes > maxUpdateBytes) return null
+  return encodeUpdate(runs.toSorted((a, b) => b.incarnation - a.incarnation))
+}
+
+/**
+ * The next blocks: until they have limits.maxDiffReplyBytes, or maxUpdateBytes for the rest.
+ * @throws LogError
+ */
+export function sendBlocks (
+  { log, incarnation, known, floor }: Shard,
+  { since, reached, until }: TransferPosition,
+  limits: Limits
+): SentBlocks {
+  const end = log.stateVector
+  const from = canPatch(floor, since) ? join(since, reached) : new Map(reached)
+  const endOfPass = meet(until ?? end, end)
+  const isRest = covers(from, endOfPass)
+  const blocks: Uint8Array[] = []
+  let room = isRest ? limits.maxUpdateBytes : limits.maxDiffReplyBytes
+  while (room > 0 && !covers(from, end)) {
+    const runs = cutBlock(log, from, covers(from, endOfPass) ? end : endOfPass, limits)
+    for (const run of runs) from.set(run.incarnation, run.clock + run.length)
+    const block = encodeUpdate(runs)
+    blocks.push(block)
+    room -= block.length
+  }
+  const sender = { incarnation, known: new Map(known), below: floor.below }
+  return { sender, blocks, isRest, isLast: covers(from, end) }
+}
+
+/** Why a transfer has to begin anew, in words about its sender. */
+export type TransferSetback =
+  | 'has fetched it anew'
+  | 'has dropped tombstones that had yet to travel'
+  | 'has heard of tombstones that are dropped here'
+  | 'has taken more writes than one answer holds'
+
+export class IncomingDiff implements TransferPosition {
+  readonly since: StateVector
+  readonly reached = new Map<number, number>()
+  until: StateVector | null
+  readonly #limits: Limits
+  readonly #runs: Run[] = []
+  #first: SenderState | undefined
+
+  /** @param isHasty whether the first answer is as large as a rest, and so may be the last */
+  constructor (since: StateVector, limits: Limits, isHasty = false) {
+    this.since = new Map(since)
+    this.until = isHasty ? new Map() : null
+    this.#limits = limits
+  }
+
+  /** Takes note of an answer, before its blocks are kept. @returns null where they may be */
+  hear ({ sender, isRest, isLast }: Omit<SentBlocks, 'blocks'>): TransferSetback | null {
+    const first = this.#first
+    if (first === undefined) {
+      this.#first = sender
+      this.until = sender.known
+      return null
+    }
+    if (sender.incarnation !== first.incarnation) return 'has fetched it anew'
+    // A diff must not turn into a reset half-way. A reset needs no tombstone that the sender had
+    // from the beginning: that one hides nothing that was sent.
+    const harmless = covers(this.since, first.below) ? this.since : join(first.known, this.reached)
+    if (!covers(harmless, sender.below)) return 'has dropped tombstones that had yet to travel'
+    return isRest && !isLast ? 'has taken more writes than one answer holds' : null
+  }
+
+  /** @throws UpdateRefusedError, NewerReleaseError: this object is of no use then */
+  keep (block: Uint8Array): void {
+    const runs = decodeUpdate(block, this.#limits)
+    if (runs.length === 0) throw new UpdateRefusedError('malformed', 'a block has no run')
+    for (const run of runs) {
+      const { incarnation, clock, length } = run
+      if (clock !== (this.reached.get(incarnation) ?? clock)) {
+        throw new UpdateRefusedError('clock', `a block goes on at clock ${clock}`)
+      }
+      this.reached.set(incarnation, clock + length)
+      this.#runs.push(run)
+    }
+  }
+
+  /**
+   * Whether a kept entry may be hidden by a tombstone that the receiver has seen and dropped: it
+   * would not take that one again.
+   * @param known of the sender, with its last blocks
+   */
+  mayRevive (known: StateVector, ofReceiver: Floor): boolean {
+    return !covers(this.#first?.known ?? known, meet(known, ofReceiver.below))
+  }
+
+  /** Whether all of the pass has come in another way. @param known of the receiver */
+  isOvertakenBy (known: StateVector): boolean {
+    return this.#first !== undefined && covers(known, this.#first.known)
+  }
+
+  /** The diff, to be merged once. @param known of the sender, with its last blocks */
+  runs (known: StateVector): Run[] {
+    // A life that the sender has retired meanwhile ends in superseded entries, which it never sent.
+    const rests = [...this.reached].map(([incarnation, clock]) => (
+      { incarnation, clock, length: (known.get(incarnation) ?? 0) - clock, entries: null }
+    ))
+    return this.#runs.concat(rests.filter(({ length }) => length > 0))
+  }
+}

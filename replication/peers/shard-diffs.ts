@@ -1,0 +1,86 @@
+/** The diff of one shard for a peer: in one piece, or in blocks where no answer takes that. */
+import { covers, decodeStateVector, encodeStateVector,
+  type StateVector } from '../../engine/base/state-vector.js'
+import { leastDiffBytes, sendBlocks, type TransferPosition } from '../../engine/blocks/transfer.js'
+import type { ShardVectors } from '../../engine/changes.js'
+import { canPatch, encodeFloor } from '../../engine/garbage/floor.js'
+import type { Limits } from '../../engine/limits.js'
+import type { Shard } from '../../engine/shard.js'
+import type { DiffEnd, ShardBlocks, ShardDiff } from './peer-protocol.js'
+
+/** A pair of numbers in CBOR, at most: a retired incarnation and its end. */
+const PAIR_BYTES = 15
+
+/** A shard whose records were deleted is little else than its floor. */
+export function bytesOfDiff ({ update, known, floor, retired }: ShardDiff): number {
+  return update.length + known.length + (floor?.length ?? 0) + retired.length * PAIR_BYTES
+}
+
+/**
+ * The diff for a replica that has seen `since`.
+ * @param inMemory the shard itself, asked for only when there is something to send
+ * @returns null when it lacks nothing of the shard; the least bytes of a diff that is too large
+ */
+export function diffOf (
+  vectors: ShardVectors & { readonly shard: number },
+  since: StateVector,
+  inMemory: () => Shard,
+  { maxDiffReplyBytes }: Limits
+): ShardDiff | number | null {
+  const { shard, stateVector, known } = vectors
+  const end = endOfDiff(vectors, since)
+  const isWhole = end.floor !== null
+  if (!isWhole && covers(since, stateVector) && end.retired.length === 0) return null
+  const found = inMemory()
+  const leastBytes = leastDiffBytes(found, isWhole ? new Map() : since, maxDiffReplyBytes)
+  if (leastBytes > maxDiffReplyBytes) return leastBytes
+  const update = isWhole ? found.encode() : found.encode(since)
+  if (update.length > maxDiffReplyBytes) return update.length
+  return { shard, update, known: encodeStateVector(known), ...end }
+}
+
+export function encodePosition ({ since, reached, until }: TransferPosition) {
+  return {
+    since: encodeStateVector(since),
+    reached: encodeStateVector(reached),
+    until: until && encodeStateVector(until)
+  }
+}
+
+/** @throws as decodeStateVector */
+export function decodePosition (
+  { since, reached, until }: ReturnType<typeof encodePosition>,
+  limits: Limits
+): TransferPosition {
+  return {
+    since: decodeStateVector(since, limits),
+    reached: decodeStateVector(reached, limits),
+    until: until && decodeStateVector(until, limits)
+  }
+}
+
+/** As sendBlocks, in the form of an answer. */
+export function blocksOfDiff (
+  shard: Shard,
+  position: TransferPosition,
+  limits: Limits
+): Omit<ShardBlocks, 'isProven'> {
+  const { sender, blocks, isRest, isLast } = sendBlocks(shard, position, limits)
+  return {
+    ...sender,
+    known: encodeStateVector(sender.known),
+    below: encodeStateVector(sender.below),
+    blocks,
+    isRest,
+    end: isLast ? endOfDiff(shard, position.since) : null
+  }
+}
+
+function endOfDiff ({ stateVector, floor }: ShardVectors, since: StateVector): DiffEnd {
+  return {
+    floor: canPatch(floor, since) ? null : encodeFloor(floor),
+    retired: [...floor.below].filter(([incarnation, end]) =>
+      !stateVector.has(incarnation) && since.get(incarnation) === end
+    )
+  }
+}

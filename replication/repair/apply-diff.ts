@@ -1,0 +1,46 @@
+/** A diff that was fetched is merged, resets the shard (D6), or has to wait for its sender. */
+import { decodeStateVector } from '../../engine/base/state-vector.js'
+import { canPatch, decodeFloor } from '../../engine/garbage/floor.js'
+import type { Limits } from '../../engine/limits.js'
+import type { MergeResult, UpdateOrRuns } from '../../engine/shard.js'
+import type { ShardSet } from '../../storage/shard-set.js'
+import type { ShardDiff } from '../peers/peer-protocol.js'
+
+export interface FetchedDiff extends Omit<ShardDiff, 'update'> {
+  readonly update: UpdateOrRuns
+}
+
+/** @returns `below` where the sender lies below the floor here: nothing was merged */
+export function applyDiff (
+  shards: ShardSet,
+  diff: FetchedDiff,
+  isStray: boolean,
+  limits: Limits
+): MergeResult['outcome'] | 'below' {
+  const { shard, update, known } = diff
+  const floor = diff.floor === null ? null : decodeFloor(diff.floor, limits)
+  // A peer below our floor may still have records that were deleted. When that peer asks in turn,
+  // it will be reset.
+  const isBelow = !canPatch(shards.floor(shard), decodeStateVector(known, limits))
+  if (floor === null && isBelow) return 'below'
+  // A stray asks all owners at once. After the first answer the others would send no floor.
+  const isDiff = floor === null || (isStray && !isBelow && canPatch(floor, shards.known(shard)))
+  const { outcome } = isDiff ? shards.merge(shard, update) : shards.reset(shard, update, floor)
+  return outcome
+}
+
+/** After a diff was applied: retires the lives that its sender has retired. */
+export function retireAsSender (shards: ShardSet, diff: FetchedDiff): void {
+  if (!retiresMore(shards, diff)) return
+  const stable = new Map(diff.retired)
+  // The peer keeps no tombstone of these lives, so no replica or consumer needs one that is here.
+  shards.collect(diff.shard, { stable, before: Number.MAX_SAFE_INTEGER, forcedBefore: 0 })
+  shards.retire(diff.shard, stable, new Set())
+}
+
+/** A peer names all the lives that it has retired, each time: it cannot tell which are news. */
+export function retiresMore (shards: ShardSet, { shard, retired }: FetchedDiff): boolean {
+  if (retired.length === 0) return false
+  const listed = shards.stateVector(shard)
+  return retired.some(([incarnation]) => listed.has(incarnation))
+}
