@@ -1,7 +1,9 @@
 /** Planted bugs of the form: an update or a block has more, less or other than its shard. */
 import type { StateVector } from '../../engine/base/state-vector.js'
 import { ShardFold, type FoldStep } from '../../engine/blocks/fold.js'
+import { IncomingDiff } from '../../engine/blocks/transfer.js'
 import { ShardLog } from '../../engine/log/log.js'
+import type { Run } from '../../engine/log/run.js'
 import { Entry } from '../../engine/record/entry.js'
 import { ShapeTable } from '../../engine/row/shape-table.js'
 import type { Shape } from '../../engine/row/shape.js'
@@ -45,6 +47,23 @@ export const FORM_MUTANTS: readonly Mutant[] = [
           }
       )
     }
+  },
+  {
+    name: 'transfer-loses-a-run',
+    breaks: 'of a diff that came in blocks, the first live entries count as superseded',
+    seeds: 40,
+    from: 4,
+    plant: () =>
+      patch(
+        IncomingDiff.prototype,
+        'runs',
+        original =>
+          function (this: IncomingDiff, known: StateVector): Run[] {
+            const runs = original.call(this, known)
+            const lost = runs.find(({ entries }) => entries !== null)
+            return runs.map(run => run === lost ? { ...run, entries: null } : run)
+          }
+      )
   },
   {
     name: 'late-blocks-empty',
