@@ -16,6 +16,7 @@ export interface Scenario {
   readonly inMemory?: readonly string[]
   readonly shape?: ClusterPlan['caches'][string]
   readonly limits?: Plan['limits']
+  readonly maxMessageBytes?: number
   readonly concerns?: Plan['concerns']
   readonly writes: ReadonlyArray<Pick<WritesPlan, 'kind' | 'host'> & Partial<WritesPlan>>
   readonly consumers?: ReadonlyArray<Partial<ConsumerPlan>>
@@ -51,7 +52,7 @@ export function planFor (scenario: Scenario): Plan {
     pace,
     settleMs: 20_000,
     limits,
-    maxMessageBytes: limits === 'small' ? 12 * 1024 : 900 * 1024,
+    maxMessageBytes: scenario.maxMessageBytes ?? (limits === 'small' ? 12 : 900) * 1024,
     concerns,
     clusters: [{ name: CLUSTER, nodes, spares, clients, inMemory, caches: { [CACHE]: shape } }],
     writes: writes.map((plan, id) => ({

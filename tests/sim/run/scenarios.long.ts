@@ -3,6 +3,7 @@
  * adds what it is about.
  */
 import test, { type ExecutionContext } from 'ava'
+import { IncomingDiff } from '../../../engine/blocks/transfer.js'
 import { patch } from '../../../sim/patch.js'
 import { runPlan, type RunResult } from '../../../sim/run/run-seed.js'
 import { planFor, type Scenario } from '../../../sim/plan/scenario.js'
@@ -21,22 +22,33 @@ function took (t: ExecutionContext, { coverage }: RunResult, ...paths: string[])
   }
 }
 
+const wipedTwice = (keys: number): Parameters<typeof tell>[1] => ({
+  nodes: ['n1', 'n2'],
+  clients: ['c1'],
+  shape: { shards: 4, groups: 1, replicas: 2 },
+  writes: [{ kind: 'bulk', host: 'c1', keys }, { kind: 'inserts', host: 'n1' }],
+  faults: [
+    { kind: 'crash', atMs: 3000, forMs: 1500, machine: 'n2', disk: 'wiped' },
+    { kind: 'crash', atMs: 5500, forMs: 1000, machine: 'n2', disk: 'wiped' }
+  ]
+})
+
 test.serial('a diff in many parts never claims more than it holds', async t => {
-  const result = await tell(t, {
-    nodes: ['n1', 'n2'],
-    clients: ['c1'],
-    limits: 'small',
-    shape: { shards: 4, groups: 1, replicas: 2 },
-    writes: [{ kind: 'bulk', host: 'c1', keys: 40 }, { kind: 'inserts', host: 'n1' }],
-    faults: [{ kind: 'crash', atMs: 3000, forMs: 1500, machine: 'n2', disk: 'wiped' }, {
-      kind: 'crash',
-      atMs: 5500,
-      forMs: 1000,
-      machine: 'n2',
-      disk: 'wiped'
-    }]
-  })
+  const result = await tell(t, { ...wipedTwice(200), maxMessageBytes: 64 * 1024 })
   took(t, result, 'bootstrap', 'digest-repaired', 'parts')
+})
+
+test.serial('a diff in many blocks never claims more than it holds (SPEC R28)', async t => {
+  let transfers = 0
+  t.teardown(
+    patch(IncomingDiff.prototype, 'runs', original =>
+      function (this: IncomingDiff, known) {
+        transfers++
+        return original.call(this, known)
+      })
+  )
+  took(t, await tell(t, { ...wipedTwice(40), limits: 'small' }), 'bootstrap', 'digest-repaired')
+  t.true(transfers > 0)
 })
 
 test.serial('a deleted record does not return by an old disk, crash or long partition', async t => {
