@@ -20,7 +20,8 @@ import { LastingLog } from './log/lasting-log.js'
 import type { Limits } from './limits.js'
 import { NewerForms } from './merge/newer-forms.js'
 import { DecodedRecords } from './record/decoded-records.js'
-import { admit, claimsOf, takeOut, type AdmitSinks, type Index } from './record/record.js'
+import { admit, claimsOf, moveLast, replacedBy, takeOut, type AdmitSinks,
+  type Index } from './record/record.js'
 import type { Run } from './log/run.js'
 import { digestOf, join, type StateVector } from './base/state-vector.js'
 import { PendingEntries } from './write/pending.js'
@@ -117,6 +118,23 @@ export class ShardState implements AdmitSinks {
     if (entry.extra !== null) this.expiries.add(entry)
     admit(this.index, entry, this)
     if (this.index.size > this.#largeAt) this.#tellLarge()
+  }
+
+  /**
+   * As admit, for an entry that is in the log already, and whose object the caller needs no more.
+   * Where it only replaces another entry, it takes that one's object: its own dies young.
+   */
+  admitLogged (entry: Entry): void {
+    const { shape, clears } = entry
+    const head = entry.hasClaims ? undefined : this.index.get(entry.key)
+    const old = head && replacedBy(head, entry, shape, clears)
+    if (head === undefined || old === undefined) return this.admit(entry)
+    this.leaving(old)
+    old.become(entry.version, entry.stamp, entry, clears, entry.extra)
+    old.setDot(entry.incarnation, entry.clock)
+    this.became(old)
+    moveLast(this.index, head, old)
+    this.log.current.replace(old)
   }
 
   #tellLarge (): void {

@@ -14,9 +14,9 @@ import { changeOf, type ChangedRecord } from '../changes.js'
 import { shownVersion } from '../garbage/floor.js'
 import { entriesIn, runFrom } from '../log/run.js'
 import { decodeEntries, decodeUpdate } from '../log/update.js'
-import { Entry } from '../record/entry.js'
+import { twinOf, type Entry } from '../record/entry.js'
 import { fieldsOf, versionOf } from '../record/reading.js'
-import { admit, entriesOf, type AdmitSinks, type Index } from '../record/record.js'
+import { admit, entriesOf, UNHEARD, type Index } from '../record/record.js'
 import { BlockReads, type BlockSource } from './block-reads.js'
 
 export interface StoredChanges {
@@ -32,8 +32,6 @@ interface EntryStretch {
   /** Whether no other entry of the indexed blocks has to be merged with it. */
   readonly isAlone: (entry: Entry) => boolean
 }
-
-const UNHEARD: AdmitSinks = { onDead: () => {}, onKindConflict: () => {} }
 
 /** Each call that reads throws StoreError for a block that is missing, damaged or replaced. */
 export class SnapshotReader {
@@ -156,9 +154,4 @@ export class SnapshotReader {
     for (const entry of [...stored, ...entriesOf(later).map(twinOf)]) admit(index, entry, UNHEARD)
     return index.get(key)
   }
-}
-
-/** An entry loses fields and claims where it is admitted. */
-function twinOf ({ key, version, stamp, row, clears, incarnation, clock, extra }: Entry): Entry {
-  return new Entry(key, version, stamp, row, clears, incarnation, clock, extra && { ...extra })
 }

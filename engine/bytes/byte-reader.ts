@@ -3,11 +3,21 @@ const MOST_SHIFTED_BYTES = 4
 /** Stands in a text for bytes that could not be read. */
 const REPLACEMENT = '\ufffd'
 
+/** Node's toString calls these, undocumented. Its checks before them were 7 % of a merge. */
+type SlicedBuffer =
+  & Buffer
+  & Record<'utf8Slice' | 'latin1Slice', (from: number, to: number) => string>
+
 /** Some of the bytes that were given: from `from` up to, and not including, `to`. */
 export interface ByteRange {
   readonly bytes: Buffer
   readonly from: number
   readonly to: number
+}
+
+/** A character for each byte. */
+export function latin1Of ({ bytes, from, to }: ByteRange): string {
+  return (bytes as SlicedBuffer).latin1Slice(from, to)
 }
 
 export class ByteReader {
@@ -55,7 +65,7 @@ export class ByteReader {
   /** @throws RangeError also where the bytes are no UTF-8: they would be written as others */
   text (): string {
     const from = this.#skip()
-    const text = this.#bytes.toString('utf8', from, this.#at)
+    const text = (this.#bytes as SlicedBuffer).utf8Slice(from, this.#at)
     if (
       text.includes(REPLACEMENT) && !Buffer.from(text).equals(this.#bytes.subarray(from, this.#at))
     ) {
@@ -67,6 +77,13 @@ export class ByteReader {
   /** Where such bytes lie, for one that looks at them there. */
   piece (): ByteRange {
     const from = this.#skip()
+    return { bytes: this.#bytes, from, to: this.#at }
+  }
+
+  /** Where so many pieces lie together, each behind its length. */
+  pieces (count: number): ByteRange {
+    const from = this.#at
+    for (let i = 0; i < count; i++) this.#skip()
     return { bytes: this.#bytes, from, to: this.#at }
   }
 

@@ -67,6 +67,10 @@ export class Chunk {
     return true
   }
 
+  replace (entry: Entry): void {
+    this.#entries[this.#slotFrom(entry.clock)] = entry
+  }
+
   each (clock: number, visit: (entry: Entry) => boolean): boolean {
     for (let slot = this.#slotFrom(clock); slot < this.#entries.length; slot++) {
       const entry = this.#entries[slot] as Entry | null
@@ -96,6 +100,8 @@ export class Chunk {
   /** Frees the spare room that arrays keep in order to grow. */
   trim (): void {
     this.#entries = this.#entries.slice()
+    // A new typed array takes long, and offsets are small.
+    if (this.#offsets.length <= this.#entries.length * 2) return
     this.#offsets = resized(this.#offsets, this.#entries.length, this.#lastOffset)
   }
 
@@ -117,15 +123,17 @@ export class Chunk {
     return this.#offsets[this.#entries.length - 1] ?? 0
   }
 
-  /** The first slot at or above a clock. */
+  /** The first slot at or above a clock. Without branches: half of them would be mispredicted. */
   #slotFrom (clock: number): number {
     const offset = clock - this.start
+    const offsets = this.#offsets
+    // New entries stand at the end, one clock after the other.
+    const guess = this.#entries.length - 1 - (this.#lastOffset - offset)
+    if (guess >= 0 && guess < this.#entries.length && offsets[guess] === offset) return guess
     let low = 0
-    let high = this.#entries.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if ((this.#offsets[middle] as number) < offset) low = middle + 1
-      else high = middle
+    for (let left = this.#entries.length; left > 0; left >>>= 1) {
+      const half = left >>> 1
+      low += (left - half) * Number((offsets[low + half] as number) < offset)
     }
     return low
   }

@@ -84,6 +84,8 @@ export class ShardLog {
   readonly #root: Y.Array<Entry>
   readonly #stateVector = new Map<number, number>()
   #holes = 0
+  /** Entries that die together are mostly of one incarnation, and a Map is slow with such keys. */
+  #lastAsked: { readonly incarnation: number, readonly slots: Slots } | undefined
 
   constructor (limits: Limits) {
     this.#limits = limits
@@ -151,6 +153,11 @@ export class ShardLog {
     return taken
   }
 
+  /** Puts an entry in the place of the live one that has its dot. */
+  replace (entry: Entry): void {
+    this.#slots(entry.incarnation).replace(entry)
+  }
+
   /** Takes all holes out. @returns how many */
   pack (): number {
     let taken = 0
@@ -191,6 +198,7 @@ export class ShardLog {
     this.#root._length -= item.length
     this.#doc.store.clients.delete(incarnation)
     this.#stateVector.delete(incarnation)
+    this.#lastAsked = undefined
   }
 
   #item (incarnation: number): Y.Item | null {
@@ -198,7 +206,10 @@ export class ShardLog {
   }
 
   #slots (incarnation: number): Slots {
-    return ((this.#item(incarnation) as Y.Item).content as EntryRun).slots
+    if (this.#lastAsked?.incarnation === incarnation) return this.#lastAsked.slots
+    const { slots } = (this.#item(incarnation) as Y.Item).content as EntryRun
+    this.#lastAsked = { incarnation, slots }
+    return slots
   }
 
   /** All that is above `since`, in its canonical encoding. */

@@ -54,6 +54,11 @@ export class Slots {
     return chunk.live === 0 || chunk.isLoose(this.#limits) ? this.#tidy(at) : 0
   }
 
+  /** Puts an entry in the place of the live one that has its clock. */
+  replace (entry: Entry): void {
+    this.#chunks[this.#chunkAt(entry.clock)]?.replace(entry)
+  }
+
   /** Takes all holes out. @returns how many */
   pack (): number {
     let taken = 0

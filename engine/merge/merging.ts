@@ -34,7 +34,8 @@ export type MergeResult =
 /** Runs are those of blocks, which were decoded one by one. Their entries become the shard's. */
 export type UpdateOrRuns = Uint8Array | Run[]
 
-const ANY_SIZE = {
+/** For updates that this node has stored itself. */
+export const ANY_SIZE = {
   maxUpdateBytes: Number.MAX_SAFE_INTEGER,
   maxRunsPerUpdate: Number.MAX_SAFE_INTEGER
 } as const
@@ -163,7 +164,8 @@ function admitRuns (
         late.set(entry, entry.hasClaims ? sparedIn(state, entry, spared) : NONE)
       }
       if (entry.hasClaims) removals?.arrives(entry)
-      state.admit(entry)
+      if (late.size > 0) state.admit(entry) // those are looked at again, by their objects
+      else state.admitLogged(entry)
       onRecord?.(entry.key)
     }
   }

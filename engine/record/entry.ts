@@ -294,3 +294,10 @@ export class Entry {
     return this.clock > other.clock
   }
 }
+
+/** A copy, in no record. An entry loses fields and claims where it is admitted. */
+export function twinOf (
+  { key, version, stamp, row, clears, incarnation, clock, extra }: Entry
+): Entry {
+  return new Entry(key, version, stamp, row, clears, incarnation, clock, extra && { ...extra })
+}

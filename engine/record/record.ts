@@ -32,6 +32,9 @@ export interface AdmitSinks {
   onKindConflict(key: string, field: string): void
 }
 
+/** For an index that is not that of a shard. */
+export const UNHEARD: AdmitSinks = { onDead: () => {}, onKindConflict: () => {} }
+
 /** Places `entry` among those of its record. */
 export function admit (index: Index, entry: Entry, sinks: AdmitSinks): void {
   const head = index.get(entry.key)
@@ -87,7 +90,7 @@ function replacesAll (head: Entry, shape: Shape, clears: boolean): boolean {
 }
 
 /**
- * The entry that a write without a dot replaces, where that is all that the write does to its
+ * The entry that a write replaces whatever its dot, where that is all that the write does to its
  * record. The next write of a feed is such a one, where the record has registers alone.
  */
 export function replacedBy (

@@ -35,12 +35,19 @@ function endOfValue ({ bytes, to }: ByteRange, at: number, limits: Limits): numb
   const width = info < 24 ? 0 : 1 << info - 24
   if (width > 4) return -1 // no writer has as many, nor numbers as long
   const from = at + 1 + width
-  const size = width === 0 ? info : from > to ? -1 : bytes.readUIntBE(at + 1, width)
+  const size = width === 0 ? info : from > to ? -1 : sizeAt(bytes, at + 1, from)
   if (size < 0) return -1
   if (major < 2) return from
   const end = major < LISTS ? from + size : at + lengthOfNested(bytes.subarray(at, to), limits)
   if (end > to || end < from) return -1
   return major !== TEXT || isText(bytes, from, end) ? end : -1
+}
+
+/** As readUIntBE, without its checks. */
+function sizeAt (bytes: Buffer, from: number, to: number): number {
+  let size = 0
+  for (let at = from; at < to; at++) size = size * 256 + (bytes[at] as number)
+  return size
 }
 
 /** False, true, null, and floats. */

@@ -1,11 +1,17 @@
 /** The shapes that a piece of bytes uses, numbered by their first use, and the rows in it. */
 import { isName } from '../checks/decoded-values.js'
 import type { Limits } from '../limits.js'
-import type { ByteReader } from '../bytes/byte-reader.js'
+import { ByteReader, latin1Of } from '../bytes/byte-reader.js'
 import type { ByteWriter } from '../bytes/byte-writer.js'
 import { isRow } from './check-row.js'
 import type { Row } from './row.js'
 import { NO_NAMES, shapeOf, type Shape } from './shape.js'
+
+/** By the bytes of their names: each delta of a feed brings the same shapes again. */
+const readBefore = new Map<string, Shape>()
+/** Together a few megabytes at most. Other shapes only take longer to read. */
+const MOST_SHAPES = 512
+const MOST_BYTES_PER_SHAPE = 512
 
 export class ShapeTable {
   readonly #numbers = new Map<Shape, number>()
@@ -65,16 +71,30 @@ export function readShapes (
     if (length === 0 || length > Math.min(most, reader.left) || set > length) {
       throw new RangeError(`a shape of ${length} names, ${set} with values`)
     }
-    const names = Array.from({ length }, () => reader.text())
-    if (new Set(names).size < length || !names.every(name => isName(name, limits))) {
+    const shape = readShape(reader, length, set)
+    if (shape === null || !shape.names.every(name => isName(name, limits))) {
       throw new RangeError('a shape has names that no record has')
     }
-    const shape = shapeOf(names, set)
     if (met.has(shape.text)) throw new RangeError('a shape is there twice')
     met.add(shape.text)
     shapes.push(shape)
   }
   return shapes
+}
+
+/** Null where a name comes twice. */
+function readShape (reader: ByteReader, length: number, set: number): Shape | null {
+  const { bytes, from, to } = reader.pieces(length)
+  const text = latin1Of({ bytes, from, to })
+  const known = readBefore.get(text)
+  if (known?.set === set) return known
+  const again = new ByteReader(bytes.subarray(from, to))
+  const names = Array.from({ length }, () => again.text())
+  if (new Set(names).size < length) return null
+  const shape = shapeOf(names, set)
+  if (readBefore.size >= MOST_SHAPES) readBefore.clear()
+  if (text.length <= MOST_BYTES_PER_SHAPE) readBefore.set(text, shape)
+  return shape
 }
 
 /** The next row of a piece of bytes with these shapes; null when no writer could have made it. */
@@ -86,6 +106,5 @@ export function readRow (
   const shape = shapes[reader.count()]
   const piece = reader.piece()
   if (shape === undefined || !isRow(piece, shape.set, limits)) return null
-  const { bytes, from, to } = piece
-  return { shape, bytes: bytes.toString('latin1', from, to) }
+  return { shape, bytes: latin1Of(piece) }
 }

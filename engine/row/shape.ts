@@ -16,6 +16,8 @@ const FEW_NAMES = 12
 /** Other shapes of which one remembers whether it meets them. Later ones are compared anew. */
 const MOST_PAIRS = 16
 
+let made = 0
+
 export class Shape {
   /** Also the names that are unset, behind the others. */
   readonly names: readonly string[]
@@ -29,6 +31,9 @@ export class Shape {
   #places: Map<string, number> | undefined
   #pairs: WeakMap<Shape, { joined?: Shape } | null> | undefined
   #pairCount = 0
+  readonly #id = ++made
+  /** The last shape that it did not meet, by its id: the shape itself would stay in memory. */
+  #lastApart = 0
   #text: string | undefined
   #nameBytes: number | undefined
 
@@ -60,7 +65,10 @@ export class Shape {
 
   /** Whether it has some name of another one. */
   meets (other: Shape): boolean {
-    return this.#with(other) === null
+    if (other.#id === this.#lastApart) return false
+    if (this.#with(other) === null) return true
+    this.#lastApart = other.#id
+    return false
   }
 
   /** Its names, then those of another one. Both have values only, and do not meet. */

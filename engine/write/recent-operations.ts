@@ -83,7 +83,7 @@ export class RecentOperations {
   }
 
   has (key: string): boolean {
-    return this.#young.has(key) || this.#old.has(key)
+    return this.#young.size + this.#old.size > 0 && (this.#young.has(key) || this.#old.has(key))
   }
 
   /** The fields that operations were taken on here; one may be named twice. */

@@ -6,6 +6,7 @@ import { ShardLog } from '../../../engine/log/log.js'
 import { runsOf } from '../../../engine/log/run.js'
 import { ROOT } from '../../../engine/log/log.js'
 import { rowOf } from '../../../engine/row/row.js'
+import { openShard, put } from '../shards.js'
 
 function entriesAt (incarnation: number, ...clocks: number[]): Entry[] {
   return clocks.map(clock =>
@@ -136,4 +137,17 @@ test('an incarnation that is forgotten leaves nothing behind, and may come back 
     t.is(log.doc.getArray(ROOT).toArray().length, others.length * 13 + forgotten.length * 12)
     for (const items of log.doc.store.clients.values()) t.is(items.length, 1)
   }
+})
+
+test('a life that was forgotten and writes again has its entries buried in its new item', t => {
+  const [a, b] = [openShard(1), openShard(2)]
+  a.write(put('k', 1, { n: 1 }))
+  b.merge(a.encode())
+  b.write(put('k', 2, { n: 2 }))
+  t.deepEqual(b.retire(b.known, new Set([2])), [1])
+  for (const n of [3, 4]) {
+    a.write(put('j', n, { n }))
+    b.merge(a.encode(b.known))
+  }
+  t.deepEqual(b.log.live(1, 0).map(({ version }) => version), [4])
 })
