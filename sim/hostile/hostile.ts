@@ -23,10 +23,12 @@ export class HostileMessages {
   readonly #lives: number[] = []
   #count = 0
 
+  /** @param isDown whether the node of a cluster that has this name does not run */
   constructor (
     random: SimRandom,
     coverage: Pick<Coverage, 'hit'>,
-    readonly network: () => Victim
+    readonly network: () => Victim,
+    readonly isDown: (cluster: string, node: string) => boolean = () => false
   ) {
     this.#random = random
     this.#coverage = coverage
@@ -92,10 +94,12 @@ export class HostileMessages {
     const random = this.#random
     const kind = random.pick(['d', 'd', 'hb', 'ack', 'ae', 'q', 'n'])
     const samples = this.#recorded.filter(({ subject }) => kindOfSubject(subject) === kind)
-    const forgery = samples.length === 0
-      ? undefined
-      : forge(random, random.pick(samples), this.#lives, this.network())
-    if (forgery === undefined) return
+    if (samples.length === 0) return
+    const sample = random.pick(samples)
+    const forgery = forge(random, sample, this.#lives, this.network())
+    const [, cluster = '', , sender = ''] = sample.subject.split('.')
+    // A forged heartbeat says that a real store holds nothing. Only its node can put that right.
+    if (forgery === undefined || (kind === 'hb' && this.isDown(cluster, sender))) return
     this.#coverage.hit(`forged ${kind}`)
     for (const part of forgery.parts) {
       this.network().inject(

@@ -66,7 +66,8 @@ export class World implements Stage, Watched {
     this.hostile = new HostileMessages(
       this.random.fork('hostile'),
       this.coverage,
-      () => this.network
+      () => this.network,
+      (cluster, node) => !this.nodesOf(cluster).some(({ nodeName, up }) => nodeName === node && up)
     )
     this.#lookout = new Lookout(this, plan)
     this.#resends = new Resends(this.coverage, this.limits)
