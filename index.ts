@@ -6,6 +6,7 @@
 // Nodes and clients.
 export { openNode } from './node/open-node.js'
 export type { MillpondNode } from './node/life/local-node.js'
+export type { SalvagedShard } from './replication/repair/salvage.js'
 export type { Wiring } from './node/wiring.js'
 export { connect, type MillpondClient } from './node/client.js'
 export type { ForgottenStore } from './node/caches.js'

@@ -111,6 +111,10 @@ function createProgram (end: (status: number) => void): Command {
       durability
     )
     .option(
+      '--salvage',
+      'put back the intact blocks of damaged shards that no other node has, and give up the rest'
+    )
+    .option(
       '--shards <n>',
       'shards of the cache, fixed for its life',
       wholeNumber('--shards', 1, limits.maxShards),

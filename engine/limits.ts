@@ -227,6 +227,11 @@ const usual = Object.freeze({
    * many bytes of cursors or state vectors go in one request.
    */
   maxDiffReplyBytes: 4 * MIB,
+  /**
+   * Memory for the decoded blocks of one transfer, about: a faulty peer could send for ever. That
+   * is eight million retail records in one shard. A larger shard gets no new replica.
+   */
+  maxTransferBytes: 2048 * MIB,
   /** How often one exchange begins a transfer in blocks. Then it fails, and the next one tries. */
   maxTransferStarts: 2,
   /** Transfers that broke off and are kept, to go on later: each may have most of a shard. */
@@ -417,16 +422,19 @@ const usual = Object.freeze({
   maxStoredDeltas: 512,
   /**
    * Deltas of a shard are folded into its snapshot when they outgrow it, but never for fewer bytes
-   * than this. Every shard may have so many bytes of deltas.
+   * than this. Every shard may have so many bytes of deltas, and among many shards twice as many.
    */
   minStoredDeltaBytes: 8 * KIB,
   /**
-   * Bytes of deltas that are folded and still in a store. Beyond, they are at most as many as those
+   * Bytes of deltas that are folded and still in a store. Beyond, they are at most twice those
    * that are not: what is needed of the rows that hold them is copied together.
    */
   minDeadDeltaBytes: 4 * MIB,
-  /** Shards whose folds one flush works on: writers wait for the flush. */
-  maxSnapshotsPerFlush: 8,
+  /**
+   * Shards whose folds one flush works on: writers wait for the flush. With 8, the folds of 4,200
+   * shards fell behind their writers, and the file was twice as large.
+   */
+  maxSnapshotsPerFlush: 32,
   /**
    * Bytes of a block of a snapshot; a larger entry is a block by itself. The driver reads no part
    * of a blob, so a get from disk reads so many. A fold makes a block in about a millisecond.
@@ -451,8 +459,8 @@ const usual = Object.freeze({
    */
   maxCommitBlobs: 128,
   /**
-   * Damaged blobs, and blobs behind them, that a store keeps as evidence. The oldest go first. They
-   * take no more space than before they were damaged. All blobs of the last shard stay.
+   * Damaged blobs, and blobs behind them, that a store keeps for salvage. The oldest go first. They
+   * take no more space than before they were damaged. All that one start sets aside stays.
    */
   maxQuarantinedBlobs: 1024,
   /**

@@ -172,7 +172,7 @@ export class Shard {
     return this.#state.known
   }
 
-  /** Takes over the floor that came with a stored snapshot. */
+  /** Joins a floor with its own: that of a stored snapshot, or of a salvage. */
   restoreFloor (floor: Floor): void {
     this.#state.floor = joinFloors(this.#state.floor, floor, this.#state.limits)
   }

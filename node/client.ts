@@ -98,8 +98,9 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
     await heard(membership, ports.timers, connectTimeoutMs)
     if (membership.members.size === 0) {
       throw new UnavailableError(
-        `no node of cluster ${cluster} answered within ${connectTimeoutMs} ms: start one with ` +
-          'this cluster name on the same server'
+        messenger.otherRelease() ??
+          `no node of cluster ${cluster} answered within ${connectTimeoutMs} ms: start one with ` +
+            'this cluster name on the same server'
       )
     }
     return client

@@ -52,6 +52,7 @@ import { PeerClient } from './peers/peer-client.js'
 import { PeerServer } from './peers/peer-server.js'
 import { Repairs } from './repair/repairs.js'
 import { RepairRest } from './repair/repair-rest.js'
+import { Salvage } from './repair/salvage.js'
 import { ExpirySweep } from './upkeep/expiry-sweep.js'
 import { TombstoneCollector } from './upkeep/tombstone-collector.js'
 import { LocalWrites } from './writes/local-writes.js'
@@ -78,6 +79,7 @@ export class Replicator {
   readonly outbox: Outbox
   readonly inbox: Inbox
   readonly peerServer: PeerServer
+  readonly salvage: Salvage
   readonly #store: OwnStore
   readonly #persister: Persister
   readonly #watch: RosterWatch
@@ -228,13 +230,15 @@ export class Replicator {
       roster,
       persister,
       named,
+      salvages: shard => this.salvage.salvages(shard),
       written: () => watch.written(),
       fetch: (peer, group) => repairs.differing(peer, group)
     })
     const expiries = new ExpirySweep(context, { shards, held, peers, roster })
     const tombstones = new TombstoneCollector(context, { shards, held, peers, coverage })
+    this.salvage = new Salvage(context, { ...stores, client, held, peers, roster, exchange })
     this.#closing = [this.writes, flushes, expiries, tombstones, this.#members, repairs, exchange,
-      moves, acks, feed, stored, confirmations, strangers, watch, this.#drain]
+      moves, acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage]
   }
 
   /** Whether the time is that of several nodes, and not of this one's own clock. */

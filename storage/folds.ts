@@ -60,7 +60,9 @@ export class Folds {
   /** The shard's stored deltas have grown by so many bytes, perhaps beyond its snapshot. */
   grown (shard: number, bytes: number): void {
     this.#dueBytes = this.isIdle ? 0 : this.#dueBytes + bytes * DUE_PER_DELTA_BYTE
-    if (this.#options.persister.wantsSnapshot(shard)) this.soon(shard)
+    const { persister } = this.#options
+    if (this.#wanted.has(shard) || !persister.wantsSnapshot(shard)) return
+    for (const each of [shard, ...persister.neighboursToFold(shard)]) this.soon(each)
   }
 
   /** Folds a whole shard at once: its next delta would not continue what is stored. */

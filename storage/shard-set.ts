@@ -13,8 +13,9 @@
  * shard-indexes.ts and group-digests.ts.
  */
 import type { StateVector } from '../engine/base/state-vector.js'
+import type { ShardRemains } from '../engine/blocks/salvage.js'
 import { asOneUpdate } from '../engine/blocks/transfer.js'
-import type { Floor } from '../engine/garbage/floor.js'
+import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
 import type { CollectOptions } from '../engine/garbage/garbage.js'
 import { Shard, type MergeResult, type UpdateOrRuns } from '../engine/shard.js'
 import type { Topology } from '../engine/topology/topology.js'
@@ -197,6 +198,20 @@ export class ShardSet extends ShardTable {
     this.#folds.now(found)
     this.#changed(shard)
     this.#queue.flushSoon(shard)
+    return result
+  }
+
+  /**
+   * Merges a diff in which lost entries stand as superseded (engine/blocks/salvage.ts). A consumer
+   * or a replica may have seen them. So the floor gets a dot that none has seen, and all are reset.
+   */
+  salvage (shard: number, remains: ShardRemains): MergeResult {
+    const found = this.open(shard)
+    const result = this.#merge(shard, remains.diff(found.index), false)
+    if (result.outcome !== 'merged') return result
+    found.restoreFloor({ ...NO_FLOOR, below: new Map([[this.#context.drawIncarnation(), 1]]) })
+    this.#changed(shard)
+    this.#folds.now(found)
     return result
   }
 

@@ -64,6 +64,22 @@ export interface StoredShard {
   readonly damaged: number
 }
 
+/** A blob that was left out only because another one of its shard was damaged. */
+export interface IntactBlob {
+  readonly shard: number
+  readonly kind: 'block' | 'delta'
+  readonly bytes: Uint8Array
+}
+
+/** A snapshot that was left out comes without its bytes, before its blocks and deltas. */
+export type QuarantinedBlob = IntactBlob | { readonly shard: number, readonly kind: 'snapshot' }
+
+export interface QuarantinePage {
+  readonly blobs: readonly QuarantinedBlob[]
+  /** The `after` of the next page; null at the end. */
+  readonly next: number | null
+}
+
 /**
  * An open store. Its place can be open once at a time: opening it again is a StoreError whose
  * message says "open". Once closed, every call but close fails with a StoreError whose message says
@@ -98,6 +114,13 @@ export interface Store {
    * @throws StoreError when the store cannot be read
    */
   readBlock(shard: number, index: number): Promise<Uint8Array | undefined>
+  /**
+   * Blobs that `shards` has left out, the oldest first, for MillpondNode.salvage. A node asks only
+   * the files of its `dataDir`, so a store of a program's own needs no such method.
+   * @param after 0 for the first page
+   * @throws StoreError when the store cannot be read
+   */
+  quarantined?(after: number): Promise<QuarantinePage>
   /**
    * Makes a batch durable; resolves when it is. Batches become durable in the order of the calls.
    * @throws StoreError when nothing of the batch was stored (a full disk, a closed store)

@@ -4,6 +4,7 @@ import { limits } from '../../engine/limits.js'
 import { connectNats } from '../../replication/transport/nats/nats-transport.js'
 import type { Transport } from '../../replication/transport/transport.js'
 import { systemPorts } from '../../node/system-ports.js'
+import { inFormat } from '../../replication/messages/envelope.js'
 import { HostileMessages } from '../../sim/hostile/hostile.js'
 import type { Cluster } from '../machines/cluster.js'
 import type { Login } from '../network/nats-cluster.js'
@@ -13,8 +14,6 @@ import type { Fault } from './fault.js'
 const FORGED = 300
 const PAUSE_MS = 10
 const OVERHEARD_MS = 1000
-/** The place of the format version in an envelope (replication/messages/envelope.ts). */
-const VERSION_AT = 2
 /** A put may meet the end of the fault before it. */
 const ATTEMPTS = 4
 /** Larger than any field that a program should have, and smaller than the bound of an entry. */
@@ -35,9 +34,8 @@ export const messageFaults: readonly Fault[] = [
         let left = FORGED
         const heard = transport.subscribe('mp.chaos.>', ({ subject, bytes }) => {
           if (left-- <= 0) return // it hears its own ones as well
-          const copy = Uint8Array.from(bytes)
-          copy[VERSION_AT] = 255
-          transport.publish(subject, copy)
+          // Beside such a heartbeat no node would start (SPEC R29).
+          if (!subject.includes('.hb.')) transport.publish(subject, inFormat(255, bytes, subject))
         })
         await arena.sleep(3000)
         heard.close()

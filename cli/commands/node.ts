@@ -25,6 +25,7 @@ import { aborted, onInterrupt } from '../signals.js'
 export interface NodeFlags extends CacheFlags, ObservationFlags {
   readonly data?: string
   readonly durability?: NonNullable<NodeConfig['durability']>
+  readonly salvage?: boolean
   readonly shards: number
   readonly replicas: number
   readonly groups?: number
@@ -62,7 +63,12 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
   let server: MetricsServer | undefined
   try {
     server = await serveMetrics(() => node.status(), () => [], () => node.waitsFor)
-    if (await isReady(node, logger, signal)) {
+    const hasAll = await isReady(node, logger, signal)
+    if (hasAll && flags.salvage === true) {
+      await Promise.race([salvage(node, logger), aborted(signal)])
+      if (signal.aborted) logger.error({}, 'salvage interrupted: start with --salvage again')
+    }
+    if (hasAll && !signal.aborted) {
       optimizeLate() // not before: the few functions that load and fetch shards are hot at once
       // A cache may need others to be restarted first (MillpondNode.whenReady).
       logger.info({
@@ -121,6 +127,15 @@ async function isReady (
   }
 }
 
+async function salvage (node: MillpondNode, logger: Logger): Promise<void> {
+  const report = await node.salvage()
+  for (const shard of report) {
+    if (shard.refused !== undefined) logger.error({ ...shard }, 'not salvaged')
+    else if (shard.entries > 0) logger.info({ ...shard }, 'salvaged')
+  }
+  logger.info({ entries: report.reduce((sum, { entries }) => sum + entries, 0) }, 'salvage ended')
+}
+
 /**
  * @throws CommandError of status 3 where another process has the name, whatever else went wrong: a
  *   supervisor must not start this one again; what the node throws when it closes
@@ -153,6 +168,9 @@ function nodeConfig (flags: NodeFlags): NodeConfig {
     throw new ConfigError(
       '--durability "sync": without a directory everything stays in memory; give --data too'
     )
+  }
+  if (flags.salvage === true && data === undefined) {
+    throw new ConfigError('--salvage: only a store on disk has something to salvage; give --data')
   }
   return {
     cluster,

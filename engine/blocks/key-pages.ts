@@ -40,6 +40,16 @@ export class KeyPages {
   }
 }
 
+/** Whether the bytes are pairs whose numbers ascend. */
+export function mayBeKeyPage (bytes: Uint8Array): boolean {
+  if (bytes.length % PAIR_BYTES !== 0) return false
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+  for (let at = PAIR_BYTES + 4; at < bytes.length; at += PAIR_BYTES) {
+    if (view.getUint32(at, true) <= view.getUint32(at - PAIR_BYTES, true)) return false
+  }
+  return true
+}
+
 export function pageOfKey (key: string, pages: number): number {
   return hash32(key, SEED) % pages
 }

@@ -11,7 +11,7 @@
  *                since, the entry that took it away is kept as well, or is yet to come
  */
 import { covers, join, meet, type StateVector } from '../base/state-vector.js'
-import { UpdateRefusedError } from '../errors.js'
+import { LimitError, UpdateRefusedError } from '../errors.js'
 import { canPatch, type Floor } from '../garbage/floor.js'
 import type { Limits } from '../limits.js'
 import { entriesIn, type Run } from '../log/run.js'
@@ -23,6 +23,9 @@ import { cutBlock } from './block.js'
 
 /** The least that the numbers of an entry take, or a claim. */
 const LEAST_HEAD_BYTES = 3
+
+/** About what an entry, a claim or a run takes in memory beside its bytes. */
+const OBJECT_BYTES = 140
 
 /** The sender's shard at the moment of an answer. */
 export interface SenderState {
@@ -116,6 +119,7 @@ export class IncomingDiff implements TransferPosition {
   until: StateVector | null
   readonly #limits: Limits
   readonly #runs: Run[] = []
+  #keptBytes = 0
   #first: SenderState | undefined
 
   /** @param isHasty whether the first answer is as large as a rest, and so may be the last */
@@ -141,10 +145,18 @@ export class IncomingDiff implements TransferPosition {
     return isRest && !isLast ? 'has taken more writes than one answer holds' : null
   }
 
-  /** @throws UpdateRefusedError, NewerReleaseError: this object is of no use then */
+  /** @throws UpdateRefusedError, NewerReleaseError, LimitError: this object is of no use then */
   keep (block: Uint8Array): void {
     const runs = decodeUpdate(block, this.#limits)
     if (runs.length === 0) throw new UpdateRefusedError('malformed', 'a block has no run')
+    const objects = entriesIn(runs).reduce((sum, entry) => sum + 1 + claimsOf(entry).length, 0)
+    this.#keptBytes += block.length + (runs.length + objects) * OBJECT_BYTES
+    const { maxTransferBytes } = this.#limits
+    if (this.#keptBytes > maxTransferBytes) {
+      throw new LimitError(
+        `a shard of over ${maxTransferBytes} bytes in memory is not fetched; use more shards`
+      )
+    }
     for (const run of runs) {
       const { incarnation, clock, length } = run
       if (clock !== (this.reached.get(incarnation) ?? clock)) {

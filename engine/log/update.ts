@@ -10,7 +10,7 @@
  *
  * The encoding is canonical: shapes are numbered by their first use, sections and runs have one
  * order. Two replicas with equal state vectors and equal floors (D6) encode to the same bytes. A
- * row is copied as it is (row.ts). No value is decoded, neither to write nor to read an update.
+ * row is copied as it is (row.ts). Only a nested value is decoded, once, to check it.
  *
  * The decoder takes what can be read safely, also where the encoder would have written the same
  * otherwise. A malformed update is refused before anything is changed, and the work is bounded by
@@ -27,7 +27,7 @@ import { readShapes, ShapeTable } from '../row/shape-table.js'
 import { entriesIn, type Run } from './run.js'
 
 /** Raised with every change of the form. */
-const FORM = 0xe2
+export const UPDATE_FORM = 0xe2
 /** A clock is below it: entries that one process life adds to one shard. */
 export const MAX_CLOCK = 2 ** 48
 
@@ -46,7 +46,7 @@ export function encodeUpdate (runs: readonly Run[]): Uint8Array {
     }
   }
   const writer = ByteWriter.begin()
-  writer.byte(FORM)
+  writer.byte(UPDATE_FORM)
   shapes.write(writer)
   writer.count(base)
   writer.count(sections.length)
@@ -99,8 +99,11 @@ function decode (bytes: Uint8Array, limits: Limits, wants: WantsEntry | undefine
   const reader = new ByteReader(bytes)
   try {
     const form = reader.byte()
-    if (form !== FORM) {
-      throw new UpdateRefusedError('form', `it begins with ${form}, this release reads ${FORM}`)
+    if (form !== UPDATE_FORM) {
+      throw new UpdateRefusedError(
+        'form',
+        `it begins with ${form}, this release reads ${UPDATE_FORM}`
+      )
     }
     const runs = readSections(reader, limits, wants)
     if (reader.left > 0) throw new UpdateRefusedError('trailing-bytes', 'bytes follow its end')

@@ -10,7 +10,10 @@ import { conflictBetween, sameShape,
   type CacheShape } from '../../replication/membership/cache-shape.js'
 import type { Membership } from '../../replication/membership/membership.js'
 
-/** Says hello, and waits for as long as the heartbeats of the other nodes may be apart. */
+/**
+ * Says hello, and waits for as long as the heartbeats of the other nodes may be apart.
+ * @throws ConfigConflictError when one of them has another format
+ */
 export async function listen (context: ClusterContext, membership: Membership): Promise<void> {
   const { timing, ports: { clock, timers } } = context
   membership.hello()
@@ -21,6 +24,8 @@ export async function listen (context: ClusterContext, membership: Membership): 
     leftMs = startedMs + joinWaitMs(timing, membership.pace) - clock.monotonicMs()
   } while (leftMs > 0)
   await membership.readAll(timing.requestTimeoutMs) // this process may have been busy meanwhile
+  const otherRelease = context.messenger.otherRelease()
+  if (otherRelease !== undefined) throw new ConfigConflictError(otherRelease)
 }
 
 /** A node that is about to join, and the settings of its caches. */

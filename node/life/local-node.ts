@@ -10,6 +10,7 @@ import { HybridClock } from '../../engine/base/hlc.js'
 import { Topology } from '../../engine/topology/topology.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 import { Membership } from '../../replication/membership/membership.js'
+import type { SalvagedShard } from '../../replication/repair/salvage.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import { RequestServer } from '../../pubsub/requests/answer/request-server.js'
@@ -58,6 +59,15 @@ export interface MillpondNode {
    *   ClosedError
    */
   whenReady(options?: CallOptions): Promise<void>
+  /**
+   * After the event `shard-damaged`: puts back the intact blocks and deltas of such shards in
+   * `dataDir`, where no other node has them. Writes in the damaged ones are given up for good, so a
+   * record may lack fields or be as it was before. Consumers of a salvaged shard are reset.
+   * It waits until the node is ready, and may be repeated (docs/reliability.md, "Salvage").
+   * @returns each shard with such blobs, once all is durable
+   * @throws TypeError; rejects with StoreError, ClosedError: some shards may have been salvaged
+   */
+  salvage(none?: never): Promise<SalvagedShard[]>
   /**
    * Resolves when the node has closed: with undefined where close was called, or with the reason
    * for which it closed by itself, a NameTakenError.
@@ -267,6 +277,15 @@ export class LocalNode implements MillpondNode {
 
   whenReady (options: CallOptions = {}): Promise<void> {
     return this.#readiness.when(options)
+  }
+
+  salvage (none?: never): Promise<SalvagedShard[]> {
+    assertNoOptions(none, 'salvage')
+    return this.whenReady().then(async () => {
+      const reports: SalvagedShard[][] = []
+      for (const replica of this.#replicas.values()) reports.push(await replica.salvage())
+      return reports.flat()
+    })
   }
 
   statusOf (node: string, options?: StatusOptions): Promise<NodeStatus> {

@@ -15,6 +15,7 @@ import { turnsOf, type Turns } from '../../engine/turns.js'
 import { HintPublisher } from '../../pubsub/hints/hints.js'
 import type { CacheStatus } from '../../pubsub/requests/status-protocol.js'
 import type { CacheContext } from '../../replication/contexts.js'
+import type { SalvagedShard } from '../../replication/repair/salvage.js'
 import { Replicator } from '../../replication/replicator.js'
 import { unknownRoster } from '../../replication/roster/roster-text.js'
 import { Persister } from '../../storage/write-behind/persister.js'
@@ -130,6 +131,10 @@ export class CacheReplica {
   hold (): void {
     this.replicator.restore(this.#loaded)
     this.#loaded = new Map()
+  }
+
+  salvage (): Promise<SalvagedShard[]> {
+    return this.replicator.salvage.run(this.#store)
   }
 
   get unstoredBytes (): number {

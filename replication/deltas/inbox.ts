@@ -21,6 +21,7 @@ import type { Confirmations } from './confirmations.js'
 import type { StoredConfirmations } from './stored-confirmations.js'
 import { GapBuffer } from './gap-buffer.js'
 import { DeltaBatch } from './outbox.js'
+import { wholeDeltas } from './shared-heads.js'
 
 interface PeerPosition {
   /** Everything up to here was merged; -1 while that is not known. */
@@ -115,13 +116,12 @@ export class Inbox {
   }
 
   /** Merges a batch, live or asked for again. */
-  merge (
-    node: string,
-    group: number,
-    { incarnation, sequence, ack, store = false, deltas, cursors }: DeltaBatch
-  ): void {
+  merge (node: string, group: number, batch: DeltaBatch): void {
+    const { incarnation, sequence, ack, store = false, cursors } = batch
     const { shards, held, gaps } = this.#parts
     if (!held.has(group)) return
+    const deltas = wholeDeltas(batch, this.#context.limits)
+    if (deltas === null) return this.#refuse(node, 'heads')
     const position = this.#position(node, incarnation, group)
     const members = new Set(shards.topology.shardsOf(group))
     const unmerged: DeltaBatch['deltas'] = []

@@ -7,6 +7,7 @@
 import { packed } from '../../engine/base/pieces.js'
 import * as v from '../../engine/checks/schema.js'
 import type { CacheContext } from '../contexts.js'
+import { SharedHeads, shareHeads } from './shared-heads.js'
 
 export const DeltaBatch = v.object({
   incarnation: v.count,
@@ -16,6 +17,7 @@ export const DeltaBatch = v.object({
   /** Whether they are to confirm as well that their stores have it. */
   store: v.optional(v.boolean()),
   deltas: v.array(v.tuple([v.count, v.bytes])),
+  heads: v.optional(SharedHeads),
   cursors: v.array(v.tuple([v.count, v.string(), v.bytes]))
 })
 export type DeltaBatch = v.InferOutput<typeof DeltaBatch>
@@ -103,7 +105,7 @@ export class Outbox {
       }
       const room = { maxBytes: maxPartBytes - maxBatchOverheadBytes }
       for (const { items, bytes } of packed(deltas, ([, delta]) => delta.length, room)) {
-        this.#send(group, { ...wants, deltas: items, cursors: [] }, bytes)
+        this.#send(group, { ...wants, ...shareHeads(items), cursors: [] }, bytes)
       }
       const few = { ...room, maxItems: maxCursorsPerCommit }
       for (const { items, bytes } of packed(cursors, ([, , cursor]) => cursor.length, few)) {

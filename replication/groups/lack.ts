@@ -18,7 +18,7 @@ export interface Lack {
 }
 
 export function lackOf (
-  { cache, self: { id }, expectNodes, messenger }: CacheContext,
+  { cache, self: { id }, expectNodes, messenger, timing }: CacheContext,
   group: number,
   { apart, away, shelved, expected, conflicts: [conflict], hasSilent }: Lack
 ): string {
@@ -27,6 +27,8 @@ export function lackOf (
   if (!messenger.transport.connected) {
     return `${id} has no connection to NATS, and cannot learn what others have of ${ofCache}`
   }
+  const otherRelease = messenger.otherRelease(timing.failureTimeoutMs)
+  if (otherRelease !== undefined) return `${id} lacks ${ofCache}, and ${otherRelease}`
   if (apart.length > 0) {
     return `${id} has yet to learn what ${
       apart.join(', ')

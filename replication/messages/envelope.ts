@@ -29,7 +29,9 @@ export const MESSAGE_KINDS = {
 } as const
 export type MessageKind = keyof typeof MESSAGE_KINDS
 
-const VERSION = 2
+const VERSION = 3
+/** The checksums of earlier formats leave the version out. */
+const FIRST_CHECKED_VERSION = 3
 const HEADER_BYTES = 16
 const KIND_NAMES = new Map<number, MessageKind>(
   Object.entries(MESSAGE_KINDS).map(([name, code]) => [code, name as MessageKind])
@@ -90,15 +92,12 @@ export function decodePart (bytes: Uint8Array, subject: string, limits: Limits):
   if (bytes.length < HEADER_BYTES || bytes[0] !== 0x4d || bytes[1] !== 0x50) {
     throw new EnvelopeError('foreign', 'it is not a Millpond message')
   }
-  if (bytes[2] !== VERSION) {
-    throw new EnvelopeError(
-      'version',
-      `format ${bytes[2]} is not known here (${VERSION} is); are all members on the same release?`
-    )
-  }
   const header = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   if (header.getUint32(4) !== checksumOf(bytes, hash32(subject))) {
     throw new EnvelopeError('checksum', 'its checksum does not match')
+  }
+  if (bytes[2] !== VERSION) {
+    throw new EnvelopeError('version', `it has format ${bytes[2]}, and this release ${VERSION}`)
   }
   const kind = KIND_NAMES.get(bytes[3] ?? 0)
   const part = header.getUint16(12)
@@ -110,7 +109,20 @@ export function decodePart (bytes: Uint8Array, subject: string, limits: Limits):
   return { kind, id: header.getUint32(8), part, parts, content: bytes.subarray(HEADER_BYTES) }
 }
 
-/** The kind byte and the subject are covered by mixing them into the checksum of what follows. */
+/** A copy of a part, as a release of another format would have sealed it: for tests of faults. */
+export function inFormat (version: number, part: Uint8Array, subject: string): Uint8Array {
+  const copy = Buffer.from(part)
+  copy[2] = version
+  if (copy.length >= HEADER_BYTES) copy.writeUInt32BE(checksumOf(copy, hash32(subject)), 4)
+  return copy
+}
+
+/**
+ * Version, kind and subject are mixed into the checksum of what follows. Later formats keep this
+ * checksum: it tells another release from a damaged byte.
+ */
 function checksumOf (bytes: Uint8Array, ofSubject: number): number {
-  return (checksum32(bytes.subarray(8)) ^ Math.imul(bytes[3] ?? 0, 0x9e3779b1) ^ ofSubject) >>> 0
+  const version = bytes[2] ?? 0
+  const head = (version < FIRST_CHECKED_VERSION ? 0 : version << 8) | (bytes[3] ?? 0)
+  return (checksum32(bytes.subarray(8)) ^ Math.imul(head, 0x9e3779b1) ^ ofSubject) >>> 0
 }

@@ -47,6 +47,8 @@ export class Messenger {
   readonly #lane: ReplyLane
   readonly #replies: Subscription
   readonly #losses: Subscription
+  readonly #clock: Ports['clock']
+  #otherRelease: { readonly words: string, readonly atMs: number } | undefined
   #nextId: number
   /** Each listener puts parts together by itself: two on one subject both get the whole message. */
   #nextListener = REPLIES + 1
@@ -55,6 +57,7 @@ export class Messenger {
   constructor ({ transport, ports, limits, onEvent }: MessengerOptions) {
     this.transport = transport
     this.#limits = limits
+    this.#clock = ports.clock
     this.#onEvent = onEvent
     this.#assembler = new Assembler(limits)
     this.#pending = new PendingRequests(ports.timers, limits)
@@ -77,6 +80,12 @@ export class Messenger {
       this.#pending.connectionLost()
       this.#assembler.clear() // the other parts were sent to nobody
     })
+  }
+
+  /** In words, where a heartbeat of another format came within so long (SPEC R29). */
+  otherRelease (withinMs = Infinity): string | undefined {
+    const heard = this.#otherRelease
+    return heard && this.#clock.monotonicMs() - heard.atMs <= withinMs ? heard.words : undefined
   }
 
   /**
@@ -263,6 +272,11 @@ export class Messenger {
       }
       return decodeCbor(content)
     } catch (error) {
+      if (kind === 'heartbeat' && error instanceof EnvelopeError && error.reason === 'version') {
+        const words = `a node of another release runs in this cluster (${message.subject}: ` +
+          `${error.message}); give this release another cluster name (UPGRADING.md)`
+        this.#otherRelease = { words, atMs: this.#clock.monotonicMs() }
+      }
       this.#refuse(message.subject, error instanceof EnvelopeError ? error.reason : 'content')
       return undefined
     }

@@ -62,7 +62,7 @@ export class RollCall {
 
   async #areAllHeard (groups: readonly number[]): Promise<boolean> {
     const { peers, roster, strangers } = this.#parts
-    const { ports: { clock }, timing } = this.#context
+    const { ports: { clock }, timing, messenger } = this.#context
     if (this.#silentSinceMs !== undefined) await this.#learnLives()
     const heard = peers.all().map(({ incarnation }) => incarnation)
     // Each life costs two dozen questions more, and as a rule none of them listens any more.
@@ -74,6 +74,10 @@ export class RollCall {
     this.#silentSinceMs = found === 'silent' ? sinceMs : undefined
     this.#isGivenUp = found === 'silent' &&
       (this.#isGivenUp || clock.monotonicMs() - sinceMs >= timing.diskLostAfterMs)
+    if (messenger.otherRelease(timing.failureTimeoutMs) !== undefined) {
+      this.rest() // it is not silent, so it is not given up
+      return false
+    }
     return found === 'nobody' || (found === 'silent' && pastSilent)
   }
 

@@ -14,6 +14,7 @@
  *                                                     is asked for again
  *   vectors   your state vectors of these shards      so that tombstones that all replicas have
  *                                                     seen can be dropped
+ *   salvages  are you salvaging this shard now?
  *   roster    the stores that you know of, so that a node that joined later misses the same ones
  *   knows     have you written down that I am         answered once that is done
  *             there?
@@ -89,6 +90,7 @@ export function peerQuestionWithin (limits: Limits) {
       from: v.string(),
       incarnation: v.count
     }),
+    v.object({ op: v.literal('salvages'), cache, to, shard }),
     v.object({ op: v.literal('vectors'), cache, to, shards: few(shard) })
   ])
 }
@@ -165,6 +167,7 @@ export const PeerAnswers = {
   /** Null where the shard is held no longer. */
   blocks: v.nullable(ShardBlocks),
   vectors: v.array(v.tuple([shard, v.bytes])),
+  salvages: v.boolean(),
   covers: v.object({ lacking: v.array(shard) }),
   takes: v.object({ lacking: v.array(shard) }),
   cursors: ShardCursors,

@@ -34,6 +34,8 @@ export interface PeerServerParts {
   readonly named: Pick<NamedShards, 'add'>
   /** Resolves once the roster is written down as it is now, or could not be. */
   readonly written: () => Promise<void>
+  /** Whether this node is salvaging the shard now. */
+  readonly salvages: (shard: number) => boolean
   /** Fetches what a peer has of a placement group and is lacking here. */
   readonly fetch: (peer: string, group: number) => void
 }
@@ -84,6 +86,8 @@ export class PeerServer {
         return { lacking: this.#takes(question) }
       case 'vectors':
         return question.shards.map(shard => [shard, encodeStateVector(shards.known(shard))])
+      case 'salvages':
+        return this.#parts.salvages(question.shard)
       case 'roster':
         return this.#parts.roster.text()
       case 'knows': {

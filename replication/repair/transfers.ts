@@ -63,7 +63,7 @@ export class Transfers {
 
   /**
    * @throws as PeerClient.ask does; UpdateRefusedError; LimitError where it had to begin anew too
-   *   often
+   *   often, or is too large
    */
   async fetch (order: TransferOrder): Promise<TransferOutcome> {
     const { ports, timing } = this.#context

@@ -232,9 +232,9 @@ export class Roster {
     return [...stores].filter(({ id, isLost }) => !isLost && !this.#inView.has(id))
   }
 
-  /** Whether any store is away that may come back, also one that has handed everything over. */
-  get knowsAbsent (): boolean {
-    return this.#away().some(({ isLost }) => !isLost)
+  /** The stores that are away and may come back, also those that have handed everything over. */
+  get absent (): NodeStore[] {
+    return this.#away().filter(({ isLost }) => !isLost)
   }
 
   /** The stores of a group that will not come back. */

@@ -24,7 +24,7 @@ export interface ExpirySweepParts {
   readonly shards: ShardSet
   readonly held: HeldGroups
   readonly peers: CachePeers
-  readonly roster: Pick<Roster, 'knowsAbsent'>
+  readonly roster: Pick<Roster, 'absent'>
 }
 
 export class ExpirySweep {
@@ -53,7 +53,7 @@ export class ExpirySweep {
   sweep (): boolean {
     const { topology, limits, ports, membership } = this.#context
     const { held, roster } = this.#parts
-    if (!membership.time.isShared && roster.knowsAbsent) return true
+    if (!membership.time.isShared && roster.absent.length > 0) return true
     const turns = turnsOf(ports)
     const groups = [...held.all]
     let expired = 0

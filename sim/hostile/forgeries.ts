@@ -63,8 +63,9 @@ export function forge (
         ? batch.output.deltas
         : [[batch.output.deltas[0]?.[0] ?? random.int(0, 70_000),
           forgedDelta(random.chance(0.1) ? 0 : anyLife(), random.int(FAR, FAR * 2))]]
+      const { heads: _, ...withoutHeads } = batch.output
       return sealed(from, {
-        ...batch.output,
+        ...deltas === batch.output.deltas ? batch.output : withoutHeads,
         incarnation: life(),
         sequence: random.pick([1, 2, batch.output.sequence, FAR]),
         ack: random.chance(0.5),

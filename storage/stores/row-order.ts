@@ -5,7 +5,7 @@
  * is out of order is written anew, from its rows as they lie there. So are the snapshots where one
  * has the number of another shard: until it is read, it would pass for that shard's.
  */
-import type { Limits } from '../../engine/limits.js'
+import type { Quarantining } from './reading/quarantine.js'
 import type { SqliteFile, Statements } from './sqlite-file.js'
 import { ROWS_PER_STEP, SQL } from './sqlite-statements.js'
 
@@ -69,25 +69,25 @@ function cursorsOf ({ cursorIds, hasCursor }: Statements): TableInOrder<CursorId
  * whose checksums say otherwise. Nothing may be written between the steps.
  * @returns how many rows were set aside. A block counts later, with the snapshot that misses it
  */
-export function* mendOrder (file: SqliteFile, limits: Limits): Generator<null, number, undefined> {
+export function* mendOrder (
+  file: SqliteFile,
+  aside: Quarantining
+): Generator<null, number, undefined> {
   const { sql } = file
   const commits = numbered(sql.commitIds, sql.hasCommit, SQL.commitsAnew)
   const snapshots = numbered(sql.snapshotIds, sql.hasSnapshot, SQL.snapshotsAnew)
-  yield* mended(file, numbered(sql.blockIds, sql.blockBytes, SQL.blocksAnew), limits)
-  return (yield* mended(file, commits, limits)) + (yield* mended(file, snapshots, limits)) +
-    (yield* mended(file, cursorsOf(sql), limits))
+  yield* mended(file, numbered(sql.blockIds, sql.blockBytes, SQL.blocksAnew), aside)
+  return (yield* mended(file, commits, aside)) + (yield* mended(file, snapshots, aside)) +
+    (yield* mended(file, cursorsOf(sql), aside))
 }
 
 function* mended<Id> (
-  { db, sql }: SqliteFile,
+  { db }: SqliteFile,
   table: TableInOrder<Id>,
-  { maxQuarantinedBlobs }: Limits
+  aside: Quarantining
 ): Generator<null, number, undefined> {
   if (yield* isInOrder(table)) return 0
   const before = table.count()
-  db.transaction(() => {
-    db.exec(table.anew)
-    sql.trimQuarantine.run(maxQuarantinedBlobs)
-  })()
+  aside(() => db.exec(table.anew))
   return before - table.count()
 }

@@ -34,14 +34,14 @@ export function writeBatch (contents: FileContents, batch: StoreBatch): void {
 
 /** @param freeBytes as in writeBlocks, and as many of dead commits */
 function write (contents: FileContents, batch: StoreBatch, freeBytes: number): void {
-  const { db, sql, live, lists } = contents
+  const { sql, live, lists } = contents
   const dead = live.dead(freeBytes)
   const replaced = new Set(batch.snapshots.map(({ shard }) => shard))
   const deltas = batch.deltas.filter(({ shard }) => !replaced.has(shard))
   const row = deltas.length === 0 ? undefined : live.next(deltas, batch.drops)
   const plan = lists.plan(batch)
   const folded = new Map<number, number>()
-  const noteBlocks = db.transaction(() => {
+  const noteBlocks = sql.atomically(() => {
     // First: a store that is full has room only for as much as goes.
     for (const id of dead) sql.dropCommit.run(id)
     for (const { shard } of batch.snapshots) sql.dropSnapshot.run(shard)
@@ -63,7 +63,7 @@ function write (contents: FileContents, batch: StoreBatch, freeBytes: number): v
       sql.putCursor.run(shard, consumerGroup, cursor, cursorChecksum(cursor, shard, consumerGroup))
     }
     return note
-  })()
+  })
   for (const [shard, upTo] of folded) live.folded(shard, upTo)
   if (row !== undefined) live.found(row)
   live.deleted(dead)
@@ -87,7 +87,7 @@ export function putSnapshot (
 }
 
 /** Copies what is live in these rows of commits into one, and deletes them. */
-export function copyRests ({ db, sql, live }: FileContents, ids: readonly number[]): void {
+export function copyRests ({ sql, live }: FileContents, ids: readonly number[]): void {
   const rows: CommitRow[] = []
   for (const id of ids) {
     const row = sql.readCommit.get(id - 1)
@@ -97,9 +97,9 @@ export function copyRests ({ db, sql, live }: FileContents, ids: readonly number
   }
   if (rows.length < ids.length) return
   const copy = live.copyOf(rows)
-  db.transaction(() => {
+  sql.atomically(() => {
     sql.putCommit.run(copy.id, copy.places, copy.data)
     for (const id of ids) sql.dropCommit.run(id)
-  })()
+  })
   live.copied(ids, copy)
 }

@@ -144,8 +144,16 @@ export interface FoldedRow {
   readonly isGone: 0 | 1
 }
 
+export interface QuarantineRow
+  extends Record<'kind' | 'shard' | 'seq' | 'data' | 'checksum', unknown>
+{
+  readonly id: number
+}
+
 /** The statements of sqlite-statements.ts, with the types of their parameters and rows. */
 export interface Statements {
+  /** One transaction. The driver would make four functions for each. */
+  readonly atomically: <T>(work: () => T) => T
   readonly getMeta: Database.Statement<[string], { value: string, checksum: number }>
   readonly allMeta: Database.Statement<[], { name: string, value: string, checksum: number }>
   readonly setMeta: Database.Statement<[string, string, number]>
@@ -180,11 +188,14 @@ export interface Statements {
   readonly keepPlaces: Database.Statement<[Uint8Array]>
   readonly keepCursor: Database.Statement<[number, string]>
   readonly dropCursor: Database.Statement<[number, string]>
+  readonly lastQuarantined: Database.Statement<[], number | null>
+  readonly quarantined: Database.Statement<[number], QuarantineRow>
   readonly trimQuarantine: Database.Statement<[number]>
 }
 
 function prepareStatements (db: Database.Database): Statements {
   return {
+    atomically: db.transaction((work: () => unknown) => work()) as Statements['atomically'],
     getMeta: db.prepare(SQL.getMeta),
     allMeta: db.prepare(SQL.allMeta),
     setMeta: db.prepare(SQL.setMeta),
@@ -219,6 +230,8 @@ function prepareStatements (db: Database.Database): Statements {
     keepPlaces: db.prepare(SQL.keepPlaces),
     keepCursor: db.prepare(SQL.keepCursor),
     dropCursor: db.prepare(SQL.dropCursor),
+    lastQuarantined: db.prepare<[], number | null>(SQL.lastQuarantined).pluck(),
+    quarantined: db.prepare(SQL.quarantined),
     trimQuarantine: db.prepare(SQL.trimQuarantine)
   }
 }

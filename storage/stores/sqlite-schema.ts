@@ -9,12 +9,12 @@
  * `blocks` has the records of the snapshots, whose rows list their ids (blocks/block-lists.ts).
  * They are compressed (blocks/compression.ts).
  *
- * `quarantine` holds damaged blobs together with the deltas that lay behind them, for people to
- * look into. Blocks stay compressed there.
+ * `quarantine` holds damaged blobs together with the deltas that lay behind them, for salvage
+ * (reading/quarantine.ts). Blocks stay compressed there.
  */
 
 /** Raised with every change of the tables, or of the form of their blobs. */
-export const SCHEMA_VERSION = 6
+export const SCHEMA_VERSION = 7
 
 /** Tells our files from other programs' SQLite files ('mill' in ASCII). */
 export const APPLICATION_ID = 0x6d696c6c

@@ -109,5 +109,8 @@ export const SQL = {
       SELECT 'cursor', shard, consumer_group, data, checksum FROM cursors
       WHERE shard = ? AND consumer_group = ?`,
   dropCursor: 'DELETE FROM cursors WHERE shard = ? AND consumer_group = ?',
-  trimQuarantine: 'DELETE FROM quarantine WHERE id <= (SELECT MAX(id) FROM quarantine) - ?'
+  trimQuarantine: 'DELETE FROM quarantine WHERE id <= ?',
+  lastQuarantined: 'SELECT MAX(id) FROM quarantine',
+  quarantined:
+    'SELECT id, kind, shard, seq, data, checksum FROM quarantine WHERE id > ? ORDER BY id'
 } as const

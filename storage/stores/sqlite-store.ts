@@ -20,9 +20,10 @@ import { SqliteSettings } from './sqlite-settings.js'
 import { checkSqliteOptions, inLaterTurn, type Pacer,
   type SqliteStoreOptions } from './sqlite-options.js'
 import { readBlockRow } from './blocks/block-table.js'
+import { readQuarantine } from './reading/quarantine.js'
 import { readContents, readShards } from './reading/read-shards.js'
 import { copyRests, writeBatch, type FileContents } from './sqlite-contents.js'
-import type { Store, StoreBatch, StoredShard } from '../store.js'
+import type { QuarantinePage, Store, StoreBatch, StoredShard } from '../store.js'
 
 /**
  * @throws StoreError when the file is open elsewhere, is not ours, is from a newer version, or
@@ -97,6 +98,10 @@ class SqliteStore implements Store {
       const id = lists.currentOf(shard)[index]
       return id === undefined ? undefined : readBlockRow(sql, shard, id)
     })
+  }
+
+  async quarantined (after: number): Promise<QuarantinePage> {
+    return this.#guard('read', () => readQuarantine(this.#file.sql, after, this.#limits))
   }
 
   // The driver is synchronous, and that also keeps commits in the order of the calls. Async, so

@@ -60,6 +60,11 @@ export class Persister extends CommitLoop {
     this.#tails.drop(shard)
   }
 
+  /** The shards that are cheap to fold together with this one. */
+  neighboursToFold (shard: number): number[] {
+    return this.#tails.neighboursToFold(shard)
+  }
+
   /** Whether the shard's deltas, stored and queued, are worth folding into a new snapshot. */
   wantsSnapshot (shard: number): boolean {
     return this.#tails.wantsSnapshot(shard)

@@ -5,6 +5,9 @@
  * A snapshot costs about its own size to write. One that is written whenever the deltas have
  * outgrown it at most doubles the bytes written, and a restart reads at most twice the bytes it
  * needs. A bound on the number of deltas keeps tails of tiny ones short.
+ *
+ * A small shard that is folded alone writes whole pages for its snapshot and for its old block. So
+ * among many shards it waits for a neighbour, up to twice limits.minStoredDeltaBytes (ADR 38).
  */
 
 import type { Limits } from '../../engine/limits.js'
@@ -12,16 +15,10 @@ import type { Limits } from '../../engine/limits.js'
 /** A large shard may have a delta for so many of its bytes: a few hundred do not pay a fold. */
 const SNAPSHOT_BYTES_PER_DELTA = 256
 
-/** The most that may lie behind a snapshot of so many bytes, its blocks included. */
-function longestTail (
-  snapshotBytes: number,
-  { maxStoredDeltas, minStoredDeltaBytes }: Limits
-): Pick<Tail, 'deltas' | 'deltaBytes'> {
-  return {
-    deltas: Math.max(maxStoredDeltas, Math.floor(snapshotBytes / SNAPSHOT_BYTES_PER_DELTA)),
-    deltaBytes: Math.max(minStoredDeltaBytes, snapshotBytes)
-  }
-}
+/** Shards whose snapshots lie on about one page of a file. */
+const NEIGHBOURS = 32
+/** The snapshots of fewer shards lie on so few pages that folds share them anyway. */
+const MANY_SHARDS = 8 * NEIGHBOURS
 
 interface Tail {
   snapshotBytes: number
@@ -63,11 +60,26 @@ export class TailSizes {
     this.#tails.delete(shard)
   }
 
+  /** The shards around this one, itself included, that may be folded with it. */
+  neighboursToFold (shard: number): number[] {
+    if (this.#tails.size < MANY_SHARDS) return []
+    const first = shard - shard % NEIGHBOURS
+    return Array.from({ length: NEIGHBOURS }, (_, i) => first + i)
+      .filter(each => this.#isLong(each, this.#limits.minStoredDeltaBytes))
+  }
+
   /** Whether the deltas have outgrown the last snapshot, or are too many. */
   wantsSnapshot (shard: number): boolean {
+    const times = this.#tails.size < MANY_SHARDS ? 1 : 2
+    return this.#isLong(shard, this.#limits.minStoredDeltaBytes * times)
+  }
+
+  #isLong (shard: number, leastBytes: number): boolean {
     const tail = this.#tails.get(shard)
     if (tail === undefined) return false
-    const { deltas, deltaBytes } = longestTail(tail.snapshotBytes, this.#limits)
-    return tail.deltas >= deltas || tail.deltaBytes > deltaBytes
+    const { snapshotBytes, deltas, deltaBytes } = tail
+    const paidDeltas = Math.floor(snapshotBytes / SNAPSHOT_BYTES_PER_DELTA)
+    return deltas >= Math.max(this.#limits.maxStoredDeltas, paidDeltas) ||
+      deltaBytes > Math.max(leastBytes, snapshotBytes)
   }
 }

@@ -4,6 +4,7 @@ import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
 import { limits, limitsWith } from '../../engine/limits.js'
+import { rowOf } from '../../engine/row/row.js'
 import type { Store } from '../../storage/store.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
 import { openSqliteStore } from '../../storage/stores/sqlite-store.js'
@@ -189,4 +190,23 @@ test('a store that has not heard of retired lives is read back with more than ar
   const stored = { shard: 0, snapshot: null, blocks: [], deltas, cursors: [], damaged: 0 }
   loadAll(shards, { shards: () => [stored] })
   t.is(shards.counts().records, 4)
+})
+
+test('among many shards a small one waits for the fold of a neighbour (SPEC S3)', async t => {
+  const node = openShardSet(1, { shards: 256, groups: 1 })
+  let version = 0
+  const put = (shard: number, shares: number): void => {
+    const row = rowOf({ text: 'x'.repeat(limits.minStoredDeltaBytes * shares) })
+    node.shards.write(shard, { key: 'k', version: ++version, stamp: version, row }, false)
+    node.shards.flush()
+  }
+  const folded = async (): Promise<number[]> => {
+    await node.time.wait(node.persister.synced())
+    return readAll(node.store).filter(({ snapshot }) => snapshot !== null).map(({ shard }) => shard)
+  }
+  for (let shard = 0; shard < 256; shard++) put(shard, 0)
+  for (const shard of [1, 2, 200]) put(shard, 1)
+  t.deepEqual(await folded(), [])
+  put(2, 1)
+  t.deepEqual(await folded(), [1, 2])
 })

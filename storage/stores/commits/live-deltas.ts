@@ -13,17 +13,22 @@
  *      +--- what is live in rows that are mostly dead is copied into one new row
  *
  * A row is copied only once it is less than half live. So copies are never more than what they
- * make free.
+ * make free. Shards that are written evenly leave as many dead bytes as live ones, in rows that
+ * soon die by themselves: these are not copied.
  *
- *   invariants   1. dead deltas take at most as many bytes as live ones, or
+ *   invariants   1. dead deltas take at most twice as many bytes as live ones, or
  *                   limits.minDeadDeltaBytes, and about one commit more
  *                2. a delta keeps its number when it is copied
  */
 import type { Limits } from '../../../engine/limits.js'
-import { encodeCommit, placesIn, type CommitRow, type StoredDelta } from './commit-row.js'
+import { deltaAt, encodeCommit, placesIn, weightsOf, type CommitRow,
+  type StoredDelta } from './commit-row.js'
 import { blobChecksum } from '../stored-blobs.js'
 import type { StoreBatch } from '../../store.js'
 import { StoredTails } from './tails.js'
+
+/** A larger row gets memory of its own. */
+const USUAL_ROW_BYTES = 128 * 1024
 
 /** A row with something live. */
 interface Use {
@@ -39,6 +44,8 @@ export class LiveDeltas {
   readonly #uses = new Map<number, Use>()
   /** With the bytes of each. */
   readonly #dead = new Map<number, number>()
+  /** For the data of the last row that was made: it has to be written before the next one is. */
+  readonly #room = Buffer.allocUnsafe(USUAL_ROW_BYTES)
   #lastId = 0
   #bytes = 0
   #liveBytes = 0
@@ -78,18 +85,21 @@ export class LiveDeltas {
   }
 
   #rowOf (deltas: readonly StoredDelta[]): CommitRow {
-    return { id: this.#lastId + 1, ...encodeCommit(deltas) }
+    return { id: this.#lastId + 1, ...encodeCommit(deltas, this.#room) }
   }
 
   /** A row is in the file. Rows come in ascending order of their ids. */
   found ({ id, places }: Pick<CommitRow, 'id' | 'places'>): void {
     const use: Use = { bytes: 0, liveBytes: 0, live: 0, isDamaged: false }
-    for (const { shard, seq, length } of placesIn(places)) {
+    const all = placesIn(places)
+    const weights = weightsOf(all)
+    all.forEach(({ shard, seq }, i) => {
+      const length = weights[i] as number
       use.bytes += length
-      if (!this.#tails.add(shard, seq, id, length)) continue
+      if (!this.#tails.add(shard, seq, id, length)) return
       use.live++
       use.liveBytes += length
-    }
+    })
     this.#lastId = Math.max(this.#lastId, id)
     if (use.live === 0) {
       this.#dead.set(id, use.bytes)
@@ -147,7 +157,7 @@ export class LiveDeltas {
   /** The rows whose live deltas are to be copied together, so that the rows can go. */
   wasteful ({ minDeadDeltaBytes, maxCommitBytes, maxCommitBlobs }: Limits): number[] {
     const deadBytes = this.#bytes - this.#liveBytes
-    if (deadBytes <= Math.max(minDeadDeltaBytes, this.#liveBytes)) return []
+    if (deadBytes <= Math.max(minDeadDeltaBytes, 2 * this.#liveBytes)) return []
     const ids: number[] = []
     let bytes = 0
     for (const [id, use] of this.#uses) {
@@ -182,9 +192,11 @@ export class LiveDeltas {
   /** The live deltas in a row, each a copy. */
   ofRow ({ places, data }: Pick<CommitRow, 'places' | 'data'>): StoredDelta[] {
     const live: StoredDelta[] = []
-    for (const { shard, seq, checksum, from, length } of placesIn(places)) {
-      if (seq <= this.foldedOf(shard)) continue
-      live.push({ shard, seq, checksum, data: new Uint8Array(data.subarray(from, from + length)) })
+    for (const place of placesIn(places)) {
+      const { shard, seq, checksum } = place
+      if (seq > this.foldedOf(shard)) {
+        live.push({ shard, seq, checksum, data: deltaAt(data, place) })
+      }
     }
     return live
   }

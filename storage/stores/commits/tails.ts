@@ -12,7 +12,13 @@
  *   invariants   a piece is in the tail of one shard, or among the free ones; there is room for
  *                the most pieces that were ever live at once, and it is not given back
  */
-const NONE = -1
+/** No piece. A new slab says so of each shard, and pieces are numbered from 1. */
+const NONE = 0
+/** Where the numbers of a shard lie. */
+const FOLDED = 0
+const LAST = 1
+const LAST_PIECE = 2
+const PER_SHARD = 3
 const SLAB_BITS = 12
 const IN_SLAB = 2 ** SLAB_BITS - 1
 
@@ -23,68 +29,75 @@ class PieceSlab {
 }
 
 export class StoredTails {
-  /** These three by shard. */
-  readonly #folded: number[] = []
-  readonly #last: number[] = []
-  readonly #lastPiece: number[] = []
+  /** The numbers of each shard, side by side, in slabs. */
+  readonly #byShard: Float64Array[] = []
   readonly #slabs: PieceSlab[] = []
   #made = 0
   #lastFree = NONE
 
   /** The number of the last delta or snapshot of a shard; 0 where there was none. */
   lastOf (shard: number): number {
-    return this.#last[shard] ?? 0
+    return this.#get(shard, LAST)
   }
 
   /** The number of the snapshot of a shard, or of its drop; 0 for none. */
   foldedOf (shard: number): number {
-    return this.#folded[shard] ?? 0
+    return this.#get(shard, FOLDED)
   }
 
   /** The numbers that deltas of these shards would get, one after the other. Nothing changes. */
   numbersFor (deltas: ReadonlyArray<{ readonly shard: number }>): number[] {
     // To count up and down again costs less than a map for each commit.
-    const numbers = deltas.map(({ shard }) => this.#last[shard] = this.lastOf(shard) + 1)
-    for (const { shard } of deltas) this.#last[shard] = this.lastOf(shard) - 1
+    const numbers = deltas.map(({ shard }) => this.#set(shard, LAST, this.lastOf(shard) + 1))
+    for (const { shard } of deltas) this.#set(shard, LAST, this.lastOf(shard) - 1)
     return numbers
   }
 
   /** A delta lies in a row. @returns whether it is live */
   add (shard: number, seq: number, row: number, length: number): boolean {
-    if (seq > this.lastOf(shard)) this.#last[shard] = seq
+    if (seq > this.lastOf(shard)) this.#set(shard, LAST, seq)
     else if (seq <= this.foldedOf(shard)) return false
-    const piece = this.#lastFree === NONE ? this.#made++ : this.#lastFree
+    const piece = this.#lastFree === NONE ? ++this.#made : this.#lastFree
     const { rows, lengths, befores } = this.#slabOf(piece)
     const at = piece & IN_SLAB
     if (piece === this.#lastFree) this.#lastFree = befores[at] as number
     rows[at] = row
     lengths[at] = length
-    befores[at] = this.#lastPiece[shard] ?? NONE
-    this.#lastPiece[shard] = piece
+    befores[at] = this.#get(shard, LAST_PIECE)
+    this.#set(shard, LAST_PIECE, piece)
     return true
   }
 
   /** The shard has a snapshot, or a drop, of this number. Its pieces have to be removed as well. */
   folded (shard: number, upTo: number): void {
-    this.#folded[shard] = upTo
-    this.#last[shard] = upTo
+    this.#set(shard, FOLDED, upTo)
+    this.#set(shard, LAST, upTo)
   }
 
   /** @param isGone is asked of each piece of the shard, once */
   remove (shard: number, isGone: (row: number, length: number) => boolean): void {
     let after = NONE
-    for (let piece = this.#lastPiece[shard] ?? NONE; piece !== NONE;) {
+    for (let piece = this.#get(shard, LAST_PIECE); piece !== NONE;) {
       const { rows, lengths, befores } = this.#slabOf(piece)
       const at = piece & IN_SLAB
       const before = befores[at] as number
       if (isGone(rows[at] as number, lengths[at] as number)) {
-        if (after === NONE) this.#lastPiece[shard] = before
+        if (after === NONE) this.#set(shard, LAST_PIECE, before)
         else this.#slabOf(after).befores[after & IN_SLAB] = before
         befores[at] = this.#lastFree
         this.#lastFree = piece
       } else after = piece
       piece = before
     }
+  }
+
+  #get (shard: number, which: number): number {
+    return this.#byShard[shard >>> SLAB_BITS]?.[(shard & IN_SLAB) * PER_SHARD + which] ?? 0
+  }
+
+  #set (shard: number, which: number, value: number): number {
+    const slab = this.#byShard[shard >>> SLAB_BITS] ??= new Float64Array((IN_SLAB + 1) * PER_SHARD)
+    return slab[(shard & IN_SLAB) * PER_SHARD + which] = value
   }
 
   #slabOf (piece: number): PieceSlab {

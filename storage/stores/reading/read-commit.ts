@@ -3,17 +3,17 @@
  * taken out of the file: a number that rotted would pass for one that a shard has come to.
  */
 import { isBytes } from '../../../engine/checks/plain.js'
-import type { Limits } from '../../../engine/limits.js'
 import { countPlaces, wholePlaces, type CommitRow } from '../commits/commit-row.js'
 import type { SqliteFile } from '../sqlite-file.js'
+import type { Quarantining } from './quarantine.js'
 
 const NOTHING = new Uint8Array(0)
 
 /** @returns the first row behind this one, with how many places were damaged */
 export function readCommit (
-  { db, sql }: SqliteFile,
+  { sql }: SqliteFile,
   after: number,
-  { maxQuarantinedBlobs }: Limits
+  aside: Quarantining
 ): CommitRow & { readonly damaged: number } | undefined {
   const row = sql.readCommit.get(after)
   if (row === undefined) return undefined
@@ -23,11 +23,10 @@ export function readCommit (
   const places = wholePlaces(found)
   const damaged = countPlaces(found) - countPlaces(places)
   if (damaged > 0) {
-    db.transaction(() => {
+    aside(() => {
       sql.keepPlaces.run(found)
-      sql.trimQuarantine.run(maxQuarantinedBlobs)
       sql.setPlaces.run(places, row.id)
-    })()
+    })
   }
   return { id: row.id, places, data, damaged }
 }

@@ -14,6 +14,7 @@ import { NO_SNAPSHOT, putSnapshot, type FileContents } from '../sqlite-contents.
 import type { FoldedRow, SqliteFile } from '../sqlite-file.js'
 import { ROWS_PER_STEP } from '../sqlite-statements.js'
 import { inspectShard, snapshotChecksum, type DeltaRow } from '../stored-blobs.js'
+import { quarantining, type Quarantining } from './quarantine.js'
 import { readCommit } from './read-commit.js'
 import { setAside } from './set-aside.js'
 
@@ -32,13 +33,14 @@ export function* readShards (
   onContents: (contents: FileContents) => void
 ): Generator<StoredShard | null, void, undefined> {
   const { db, sql } = file
+  const aside = quarantining(sql, limits)
   /** Blobs of which nobody knows any more whose they were. They count with the first shard. */
-  let astray = yield* mendOrder(file, limits)
+  let astray = yield* mendOrder(file, aside)
   const folded = yield* readFolded(file)
   const live = new LiveDeltas(folded)
   const tails = new Map<number, DeltaRow[]>()
   for (let after = -1;;) {
-    const row = readCommit(file, after, limits)
+    const row = readCommit(file, after, aside)
     if (row === undefined) break
     astray += row.damaged
     live.found(row)
@@ -65,7 +67,7 @@ export function* readShards (
   for (const shard of [...shards].sort((a, b) => a - b)) {
     const deltas = (tails.get(shard) ?? []).sort((a, b) => a.seq - b.seq)
     tails.delete(shard)
-    const stored = yield* readShard(contents, shard, deltas)
+    const stored = yield* readShard(contents, shard, deltas, aside)
     yield { ...stored, damaged: stored.damaged + astray }
     astray = 0
   }
@@ -74,7 +76,8 @@ export function* readShards (
 function* readShard (
   contents: FileContents,
   shard: number,
-  deltas: readonly DeltaRow[]
+  deltas: readonly DeltaRow[],
+  aside: Quarantining
 ): ReadSteps<StoredShard> {
   const { sql, live, lists } = contents
   const blocks: Array<Uint8Array | undefined> = []
@@ -92,7 +95,7 @@ function* readShard (
   const { stored } = inspection
   if (stored.damaged > 0) {
     yield null // a caller that reads ahead stops here: it may never hand this shard on
-    setAside(contents, inspection, deltas)
+    setAside(contents, inspection, deltas, aside)
   }
   return { ...stored, snapshot: stored.snapshot && splitIds(stored.snapshot).snapshot }
 }

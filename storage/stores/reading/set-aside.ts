@@ -4,13 +4,15 @@
  */
 import { putSnapshot, type FileContents } from '../sqlite-contents.js'
 import type { DeltaRow, Inspection } from '../stored-blobs.js'
+import type { Quarantining } from './quarantine.js'
 
 export function setAside (
   contents: FileContents,
   { stored, snapshotLost, deltasKept, consumerGroupsLost }: Inspection,
-  deltas: readonly DeltaRow[]
+  deltas: readonly DeltaRow[],
+  aside: Quarantining
 ): void {
-  const { db, sql, live, lists, limits } = contents
+  const { sql, live, lists } = contents
   const { shard, snapshot } = stored
   const isWhole = !snapshotLost && deltasKept === deltas.length
   const kept = isWhole || snapshotLost ? [] : stored.deltas.map(delta => ({ shard, delta }))
@@ -20,7 +22,7 @@ export function setAside (
   const free = new Set(blocks.length === 0 ? [] : lists.deadWith(plan))
   const moved = blocks.filter(id => free.has(id)) // the number of a shard may have rotted
   let folded = 0
-  db.transaction(() => {
+  aside(() => {
     if (snapshotLost) sql.keepSnapshot.run(shard)
     for (const id of moved) {
       sql.keepBlock.run(id)
@@ -33,11 +35,9 @@ export function setAside (
       sql.keepCursor.run(shard, consumerGroup)
       sql.dropCursor.run(shard, consumerGroup)
     }
-    const own = 1 + moved.length + deltas.length - deltasKept + consumerGroupsLost.length
-    sql.trimQuarantine.run(Math.max(limits.maxQuarantinedBlobs, own))
     if (!isWhole) folded = putSnapshot(contents, shard, snapshot)
     if (row !== undefined) sql.putCommit.run(row.id, row.places, row.data)
-  })()
+  })
   if (!isWhole) live.folded(shard, folded)
   if (row !== undefined) live.found(row)
   lists.done(plan, moved)

@@ -59,6 +59,8 @@ function serve (request: StoreRequest): unknown {
       return readers.delete(request.reader)
     case 'block':
       return store.readBlock(request.shard, request.index)
+    case 'quarantined':
+      return store.quarantined?.(request.after)
     case 'commit':
       return store.commit(request.batch)
     case 'close':

@@ -25,6 +25,7 @@ export type StoreRequest =
     readonly shard: number,
     readonly index: number
   }
+  | { readonly type: 'quarantined', readonly store: number, readonly after: number }
   | { readonly type: 'commit', readonly store: number, readonly batch: StoreBatch }
   | { readonly type: 'close', readonly store: number }
 

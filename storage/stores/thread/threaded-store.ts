@@ -13,7 +13,7 @@
  */
 import { resolve } from 'node:path'
 import { intervals } from '../../../engine/timing.js'
-import type { Store, StoreBatch, StoredShard } from '../../store.js'
+import type { QuarantinePage, Store, StoreBatch, StoredShard } from '../../store.js'
 import { closedError } from '../sqlite-errors.js'
 import { checkSqliteOptions } from '../sqlite-options.js'
 import { packedBatch, type ShardPage, type ThreadedStoreOptions } from './messages.js'
@@ -87,6 +87,12 @@ export class ThreadedStore implements Store {
     this.#assertOpen('read')
     const call = this.#thread.send({ type: 'block', store: this.#id, shard, index })
     return await this.#thread.result(call) as Uint8Array | undefined
+  }
+
+  async quarantined (after: number): Promise<QuarantinePage> {
+    this.#assertOpen('read')
+    const call = this.#thread.send({ type: 'quarantined', store: this.#id, after })
+    return await this.#thread.result(call) as QuarantinePage
   }
 
   async commit (given: StoreBatch): Promise<void> {

@@ -114,3 +114,12 @@ test('blocks of another replica, and a block that comes twice, are not kept', t 
   incoming.keep(blocks[0] as Uint8Array)
   t.throws(() => incoming.keep(blocks[0] as Uint8Array), { message: /goes on at clock 0/ })
 })
+
+test('a sender that never ends its pass meets the bound of a transfer (SPEC R28)', t => {
+  const from = shardWith(1, 'abcdefgh')
+  const incoming = new IncomingDiff(new Map(), { ...TINY, maxTransferBytes: 1000 })
+  const keepNext = (): void =>
+    incoming.keep(sendBlocks(from, incoming, TINY).blocks[0] as Uint8Array)
+  for (let kept = 0; kept < 3; kept++) keepNext()
+  t.throws(keepNext, { code: 'LIMIT_EXCEEDED', message: /use more shards/ })
+})

@@ -67,10 +67,10 @@ test('a message that is cut short, or longer than it was, is refused', t => {
   t.throws(() => open(Uint8Array.of(...part, 0)), { instanceOf: EnvelopeError })
 })
 
-test('a message of another version says so', t => {
+test('a damaged version byte passes for no other release (SPEC R29)', t => {
   const [part] = partsOf('deltas', 42, content, 1024) as [Uint8Array]
   part[2] = 1
-  t.throws(() => open(part), { message: /version.*format 1 is not known here/ })
+  t.throws(() => open(part), { message: /its checksum does not match/ })
 })
 
 test('parts are put together in any order, with duplicates, from several senders at once', t => {

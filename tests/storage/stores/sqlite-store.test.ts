@@ -343,7 +343,7 @@ test('two deltas that swapped places are both found', async t => {
   await store.close()
 })
 
-test('the quarantine keeps the newest blobs up to its bound', async t => {
+test('the quarantine keeps all of one start, and older blobs to its bound (SPEC S11)', async t => {
   const path = createPath(t)
   const store = openSqliteStore({ path, limits })
   const shards = Array.from({ length: limits.maxQuarantinedBlobs + 10 }, (_, shard) => shard)
@@ -352,10 +352,16 @@ test('the quarantine keeps the newest blobs up to its bound', async t => {
   edit(path, 'UPDATE snapshots SET data = ?', bytesOf(2))
   const again = openSqliteStore({ path, limits })
   t.is(readAll(again).reduce((sum, { damaged }) => sum + damaged, 0), shards.length)
+  await again.commit(batch({ snapshots: [{ shard: 0, snapshot: bytesOf(1) }] }))
   await again.close()
+  t.is(quarantined(path).length, shards.length)
+  edit(path, 'UPDATE snapshots SET data = ? WHERE shard = 0', bytesOf(2))
+  const later = openSqliteStore({ path, limits })
+  readAll(later)
+  await later.close()
   const kept = quarantined(path) as Array<{ shard: number }>
   t.is(kept.length, limits.maxQuarantinedBlobs)
-  t.is(kept[0]?.shard, 10)
+  t.is(kept[0]?.shard, 11)
 })
 
 test('a damaged setting is an error and not a wrong answer', async t => {
@@ -391,14 +397,14 @@ test('a setting whose name has rotted does not pass for one that was never set',
 test('a file from a newer version is refused and left as it is', async t => {
   const path = await createFilled(t)
   const db = new Database(path)
-  db.pragma('user_version = 7')
+  db.pragma('user_version = 8')
   db.close()
   t.throws(() => openSqliteStore({ path, limits }), {
     instanceOf: StoreError,
-    message: /schema version 7.*reads 6/
+    message: /schema version 8.*reads 7/
   })
   const after = new Database(path)
-  t.is(after.pragma('user_version', { simple: true }), 7)
+  t.is(after.pragma('user_version', { simple: true }), 8)
   t.deepEqual(after.prepare('SELECT COUNT(*) AS n FROM commits').get(), { n: 1 })
   after.close()
 })

@@ -12,7 +12,7 @@ import type { Store } from '../../../storage/store.js'
 import { readAll } from '../../../testing/store-batches.js'
 import { loadAll, openShardSet } from '../../support/open-shard-set.js'
 
-const SHARDS = 16
+const SHARDS = 48
 
 const open = (incarnation: number, store?: Store) =>
   openShardSet(incarnation, { shards: SHARDS, ...store === undefined ? {} : { store } })
@@ -56,7 +56,7 @@ test('a node that only merges asks for a flush to fold deltas in a snapshot (SPE
 
 test('a flush that does not come to fold a shard asks for another flush (SPEC S3)', t => {
   const [a, b] = [open(1), open(2)]
-  overwhelm(a, b.shards, Array.from({ length: 40 }, (_, i) => `k${i}`))
+  overwhelm(a, b.shards, Array.from({ length: 100 }, (_, i) => `k${i}`))
   t.true([...b.shards.residents()].length > limits.maxSnapshotsPerFlush)
   let flushes = 0
   while (b.asked > flushes && flushes < 10 * SHARDS) {

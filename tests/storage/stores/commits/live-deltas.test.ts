@@ -10,6 +10,7 @@ import { openMemoryStore } from '../../../../storage/stores/memory-store.js'
 import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
 import { SimRandom } from '../../../../sim/random.js'
 import { batch, readAll } from '../../../../testing/store-batches.js'
+import { openShard, put } from '../../../engine/shards.js'
 import { describeSeed, pickSeed } from '../../../support/ports.js'
 
 const limits = limitsWith({ minDeadDeltaBytes: 2000 })
@@ -121,4 +122,20 @@ test('what was copied is not copied again and again (SPEC S3)', async t => {
   db.close()
   t.true(rows < 200, `${rows} rows are left`)
   t.true(last < 1200, `${last - 1000} rows were copies`)
+})
+
+test('the shapes of folded deltas count as dead bytes (SPEC S3, E27)', async t => {
+  const path = createPath(t)
+  const store = openSqliteStore({ path, limits })
+  const wide = openShard(1)
+  wide.write(put('k', 1, { ['x'.repeat(120)]: true, ['y'.repeat(120)]: true }))
+  const quiet = new Uint8Array(20)
+  for (let shard = 1; shard <= 200; shard++) {
+    const deltas = [{ shard: 0, delta: wide.encode() }, { shard, delta: quiet }]
+    await store.commit(batch({ deltas }))
+    await store.commit(batch({ snapshots: [{ shard: 0, snapshot: quiet }] }))
+  }
+  await store.close()
+  const bytes = storedBytes(path)
+  t.true(bytes < 3 * 200 * 20 + 1000, `${bytes} bytes`)
 })

@@ -1,0 +1,123 @@
+/**
+ * The intact blocks and deltas of a damaged shard, put together as one diff (SPEC S11, ADR 37).
+ *
+ *   clocks of a life   | block | damaged | block | delta | damaged | delta |
+ *   the diff           | as is | given up| as is | as is | given up| as is |
+ *
+ * A state vector cannot say "all but these", so the clocks that are given up stand as superseded.
+ * Entries keep their dots: a counter tells its totals apart by them.
+ *
+ *   invariants   the diff has no entry that any of the blobs calls superseded; it ends no
+ *                later operation that the shard has
+ */
+import { groupedBy } from '../base/grouped.js'
+import type { StateVector } from '../base/state-vector.js'
+import { UpdateRefusedError } from '../errors.js'
+import { isEndedBy } from '../fields/claims.js'
+import type { Limits } from '../limits.js'
+import { runFrom, runsOf, type Run } from '../log/run.js'
+import { decodeUpdate } from '../log/update.js'
+import { ANY_SIZE } from '../merge/merging.js'
+import { Entry, twinOf } from '../record/entry.js'
+import { admit, claimsOf, entriesOf, UNHEARD, type Index } from '../record/record.js'
+import { keepOf } from '../row/row.js'
+import { decodeBlock } from './block.js'
+import { mayBeKeyPage } from './key-pages.js'
+
+interface LifeRemains {
+  /** By clock. A later copy of an entry has lost the fields that others have won since. */
+  readonly entries: Map<number, Entry>
+  readonly superseded: Run[]
+  end: number
+}
+
+/** It is given the blobs in the order in which they were stored. */
+export class ShardRemains {
+  readonly #known: StateVector
+  readonly #limits: Limits
+  readonly #lives = new Map<number, LifeRemains>()
+
+  /** @param known all that the shard has seen: none of it is salvaged */
+  constructor (known: StateVector, limits: Limits) {
+    this.#known = new Map(known)
+    this.#limits = { ...limits, ...ANY_SIZE }
+  }
+
+  /** Key pages are passed over: the snapshot that names them may be lost. @throws as delta */
+  block (bytes: Uint8Array): void {
+    try {
+      this.delta(decodeBlock(bytes).update)
+    } catch (error) {
+      const isNoUpdate = error instanceof RangeError || error instanceof UpdateRefusedError
+      if (!isNoUpdate || !mayBeKeyPage(bytes)) throw error
+    }
+  }
+
+  /** @throws UpdateRefusedError, NewerReleaseError */
+  delta (update: Uint8Array): void {
+    for (const whole of decodeUpdate(update, this.#limits)) {
+      const run = runFrom(whole, this.#known.get(whole.incarnation) ?? 0)
+      if (run === null) continue
+      const life: LifeRemains = this.#lives.get(run.incarnation) ??
+        { entries: new Map(), superseded: [], end: 0 }
+      this.#lives.set(run.incarnation, life)
+      life.end = Math.max(life.end, run.clock + run.length)
+      if (run.entries === null) life.superseded.push(run)
+      else for (const entry of run.entries) life.entries.set(entry.clock, entry)
+    }
+  }
+
+  /** Whether the shard had seen every entry. */
+  get isEmpty (): boolean {
+    return [...this.#lives.values()].every(({ entries }) => entries.size === 0)
+  }
+
+  /**
+   * To be called once, and merged in the same turn.
+   * @param index of the shard
+   */
+  diff (index: Index): Run[] {
+    const all = [...this.#lives.values()].flatMap(liveIn)
+    const kept = groupedBy(sparingClaims(all, index), ({ incarnation }) => incarnation)
+    return [...this.#lives].flatMap(([life, { end }]) =>
+      runsOf(life, this.#known.get(life) ?? 0, end, kept.get(life) ?? [])
+    )
+  }
+}
+
+/**
+ * A reset ends the operations that had not seen it (SPEC E18), as all since the damage. Where the
+ * shard has such operations, a reset first meets the other salvaged entries. Then it loses its
+ * clear, and the fields of these operations.
+ */
+function sparingClaims (entries: readonly Entry[], index: Index): Entry[] {
+  const claiming = new Map<string, Entry[]>()
+  for (const [key, head] of index) {
+    if (!head.isPlain) claiming.set(key, entriesOf(head).filter(({ hasClaims }) => hasClaims))
+  }
+  const amongThemselves: Index = new Map()
+  for (const entry of entries) if (claiming.has(entry.key)) admit(amongThemselves, entry, UNHEARD)
+  return entries.filter(({ live }) => live).flatMap(entry => {
+    const others = claiming.get(entry.key)
+    if (others === undefined) return entry
+    const twin = twinOf(entry)
+    if (twin.hasClaims) return twin
+    const ended = others.filter(other => other.isLaterThan(twin)).flatMap(claimsOf)
+      .filter(claim => isEndedBy(claim, twin.version))
+    if (ended.length > 0) twin.clears = false
+    twin.row = keepOf(twin.row, name => ended.every(({ field }) => field !== name))
+    return twin.clears || twin.shape.names.length > 0 ? twin : []
+  })
+}
+
+function liveIn ({ entries, superseded }: LifeRemains): Entry[] {
+  const live: Entry[] = []
+  let supersededBelow = 0
+  // The sort is stable, so a run comes before an entry of its first clock.
+  for (const each of [...superseded, ...entries.values()].sort((a, b) => a.clock - b.clock)) {
+    if (!(each instanceof Entry)) {
+      supersededBelow = Math.max(supersededBelow, each.clock + each.length)
+    } else if (each.clock >= supersededBelow) live.push(each)
+  }
+  return live
+}

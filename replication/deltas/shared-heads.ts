@@ -1,0 +1,48 @@
+/** The deltas of a batch travel without their heads, and each head once (SPEC E27). */
+import * as v from '../../engine/checks/schema.js'
+import type { Limits } from '../../engine/limits.js'
+import { UpdateHeads } from '../../engine/log/update-heads.js'
+
+export const SharedHeads = v.object({
+  all: v.array(v.bytes),
+  /** For each delta, which of them was cut off. */
+  numbers: v.array(v.count)
+})
+
+interface DeltasOfBatch {
+  readonly deltas: Array<[shard: number, delta: Uint8Array]>
+  /** Absent where the deltas are whole. */
+  readonly heads?: v.InferOutput<typeof SharedHeads> | undefined
+}
+
+export function shareHeads (deltas: DeltasOfBatch['deltas']): DeltasOfBatch {
+  if (deltas.length < 2) return { deltas }
+  const heads = new UpdateHeads()
+  const numbers = deltas.map(([, delta]) => heads.add(delta))
+  const { all } = heads
+  const isRepeated = numbers.filter(number => number > 0).length >= all.length
+  if (!isRepeated) return { deltas }
+  return {
+    deltas: deltas.map((
+      [shard, delta],
+      i
+    ) => [shard, delta.subarray(all[numbers[i] ?? 0]?.length)]),
+    heads: { all, numbers }
+  }
+}
+
+/** Null where no sender could have made them: it packs whole deltas, up to one part. */
+export function wholeDeltas (
+  { deltas, heads }: DeltasOfBatch,
+  { maxPartBytes }: Limits
+): DeltasOfBatch['deltas'] | null {
+  if (heads === undefined) return deltas
+  const whole: DeltasOfBatch['deltas'] = []
+  let bytes = 0
+  for (const [i, [shard, rest]] of deltas.entries()) {
+    const head = heads.all[heads.numbers[i] ?? -1]
+    if (head === undefined || (bytes += head.length) > maxPartBytes) return null
+    whole.push([shard, Buffer.concat([head, rest])])
+  }
+  return whole
+}

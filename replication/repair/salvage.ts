@@ -1,0 +1,174 @@
+/**
+ * Puts back the intact blocks and deltas of damaged shards, where no other node has them (SPEC S11,
+ * ADR 37). An operator asks for it, because it gives the damaged ones up for good.
+ *
+ *   read the quarantine --> for each shard: decode --> fetch from every holder --> merge the rest
+ *
+ *   invariants   nothing is given up while a store is away that may have it; two holders never
+ *                salvage a shard at once: each would take from the other what it has given up
+ */
+import { pause } from '../../engine/base/pause.js'
+import { encodeStateVector } from '../../engine/base/state-vector.js'
+import { messageOf } from '../../engine/base/thrown.js'
+import { ShardRemains } from '../../engine/blocks/salvage.js'
+import { ClosedError, UnavailableError } from '../../engine/errors.js'
+import { gapPatienceMs } from '../../engine/timing.js'
+import { turnsOf } from '../../engine/turns.js'
+import type { ShardSet } from '../../storage/shard-set.js'
+import type { IntactBlob, Store } from '../../storage/store.js'
+import type { Persister } from '../../storage/write-behind/persister.js'
+import type { CacheContext } from '../contexts.js'
+import type { CachePeers } from '../groups/cache-peers.js'
+import type { HeldGroups } from '../groups/held-groups.js'
+import type { PeerClient } from '../peers/peer-client.js'
+import type { Roster } from '../roster/roster.js'
+import type { Exchange } from './exchange.js'
+
+/** A shard that had intact blobs in the quarantine. */
+export interface SalvagedShard {
+  readonly cache: string
+  readonly shard: number
+  /** Writes that were put back. It is 0 where the shard had them all, as from another node. */
+  readonly entries: number
+  /** Why the shard was left as it is, in words. Its blobs stay for another try. */
+  readonly refused?: string
+}
+
+type ShardOutcome = Pick<SalvagedShard, 'entries' | 'refused'>
+
+const refusal = (refused: string): ShardOutcome => ({ entries: 0, refused })
+
+export interface SalvageParts {
+  readonly client: PeerClient
+  readonly shards: ShardSet
+  readonly persister: Pick<Persister, 'synced'>
+  readonly held: Pick<HeldGroups, 'phase'>
+  readonly peers: CachePeers
+  readonly roster: Pick<Roster, 'absent'>
+  readonly exchange: Pick<Exchange, 'exchange'>
+}
+
+export class Salvage {
+  readonly #context: CacheContext
+  readonly #parts: SalvageParts
+  #last: Promise<unknown> = Promise.resolve()
+  #shard: number | undefined
+  #closed = false
+
+  constructor (context: CacheContext, parts: SalvageParts) {
+    this.#context = context
+    this.#parts = parts
+  }
+
+  /** Resolves once all is stored. Calls take turns. @throws StoreError, ClosedError, LogError */
+  run (store: Store): Promise<SalvagedShard[]> {
+    const run = this.#last.then(() => this.#run(store))
+    this.#last = run.catch(() => {})
+    return run
+  }
+
+  async #run (store: Store): Promise<SalvagedShard[]> {
+    const { cache, topology } = this.#context
+    const report: SalvagedShard[] = []
+    for (const [shard, blobs] of await intactBlobsOf(store)) {
+      if (!topology.includes(shard)) continue
+      const outcome = await this.#putBack(shard, blobs).finally(() => this.#shard = undefined)
+      report.push({ cache, shard, ...outcome })
+      this.#assertOpen()
+      await this.#parts.persister.synced()
+    }
+    return report
+  }
+
+  async #putBack (shard: number, blobs: readonly IntactBlob[]): Promise<ShardOutcome> {
+    const { limits, ports, topology } = this.#context
+    const { shards, client, exchange } = this.#parts
+    const group = topology.groupOf(shard)
+    const remains = new ShardRemains(shards.known(shard), limits)
+    const fetched = new Set<string>()
+    try {
+      for (const { kind, bytes } of blobs) await turnsOf(ports).run(() => remains[kind](bytes))
+      if (remains.isEmpty) return { entries: 0 }
+      this.#shard = shard // before others are asked: of two nodes, one at least sees the other
+      for (const peer of this.#allHoldersOrThrow(group)) {
+        if (await client.ask(client.life(peer), 'salvages', { shard })) {
+          return refusal(`${peer} is salvaging it too; try again on one node`)
+        }
+        await exchange.exchange(peer, [group], () => fetched.add(peer))
+      }
+      const left = this.#allHoldersOrThrow(group).filter(peer => !fetched.has(peer))
+      if (left.length > 0) return refusal(`${left.join(', ')} may have more; try again`)
+    } catch (error) {
+      if (error instanceof TypeError) throw error
+      return refusal(messageOf(error))
+    }
+    const result = shards.salvage(shard, remains)
+    if (result.outcome === 'refused') return refusal(`it cannot be merged: ${result.reason}`)
+    if (result.outcome === 'gap') return refusal('it has moved meanwhile; try again')
+    if (result.outcome === 'known') return { entries: 0 }
+    await Promise.allSettled([...fetched].map(peer => this.#passOn(shard, peer)))
+    return { entries: result.entries }
+  }
+
+  /**
+   * Has a holder fetch the shard now: it takes operations again after a salvaged reset only while
+   * they are recent (SPEC E18). Where that fails, its next repair brings the shard.
+   */
+  async #passOn (shard: number, peer: string): Promise<void> {
+    const { ports: { clock, timers }, timing, self } = this.#context
+    const { shards, client } = this.#parts
+    const known = encodeStateVector(shards.known(shard))
+    const endMs = clock.monotonicMs() + timing.requestTimeoutMs
+    while (!this.#closed && clock.monotonicMs() < endMs) {
+      const { lacking } = await client.ask(client.life(peer), 'takes', {
+        from: self.id,
+        shards: [[shard, known]]
+      })
+      if (lacking.length === 0) return
+      await pause(timers, gapPatienceMs(timing))
+    }
+  }
+
+  /** Whether this node is about to give up clocks of the shard. */
+  salvages (shard: number): boolean {
+    return this.#shard === shard
+  }
+
+  /** The other nodes that hold a group. @throws unless it is ready here, and all are there */
+  #allHoldersOrThrow (group: number): string[] {
+    const { held, peers, roster } = this.#parts
+    this.#assertOpen()
+    const phase = held.phase(group) ?? 'not held'
+    if (phase !== 'ready') throw new UnavailableError(`its placement group is ${phase} here`)
+    // One that has handed the group over may still have it on its disk.
+    const away = roster.absent.map(({ node }) => node).join(', ')
+    if (away !== '') {
+      throw new UnavailableError(`${away} may have it whole: start that, or wait until it is lost`)
+    }
+    return peers.all().filter(peer => peers.groupAt(peer, group) !== undefined).map(({ id }) => id)
+  }
+
+  #assertOpen (): void {
+    if (this.#closed) throw new ClosedError('node')
+  }
+
+  close (): void {
+    this.#closed = true
+  }
+}
+
+/** By shard. Blobs from before its last damaged snapshot may have records that were deleted. */
+async function intactBlobsOf (store: Store): Promise<Map<number, IntactBlob[]>> {
+  const byShard = new Map<number, IntactBlob[]>()
+  for (let after: number | null = 0; after !== null && store.quarantined !== undefined;) {
+    const { blobs, next } = await store.quarantined(after)
+    for (const blob of blobs) {
+      const earlier = byShard.get(blob.shard)
+      if (blob.kind === 'snapshot') byShard.delete(blob.shard)
+      else if (earlier === undefined) byShard.set(blob.shard, [blob])
+      else earlier.push(blob)
+    }
+    after = next
+  }
+  return byShard
+}

@@ -1,0 +1,55 @@
+/**
+ * The table `quarantine`: damaged blobs, and the intact ones that cannot be merged without them.
+ * Those may be the only copy of their records (SPEC S11), so one reading of a store never drops a
+ * blob that it has set aside itself.
+ */
+import { isCount } from '../../../engine/checks/decoded-values.js'
+import { isBytes } from '../../../engine/checks/plain.js'
+import type { Limits } from '../../../engine/limits.js'
+import type { QuarantinedBlob, QuarantinePage } from '../../store.js'
+import { decompress } from '../blocks/compression.js'
+import type { QuarantineRow, Statements } from '../sqlite-file.js'
+import { blobChecksum, blockChecksum } from '../stored-blobs.js'
+
+/** Runs a transaction that moves blobs into the quarantine. */
+export type Quarantining = (work: () => void) => void
+
+/** For one reading of a store. */
+export function quarantining (sql: Statements, { maxQuarantinedBlobs }: Limits): Quarantining {
+  const lastId = (): number => sql.lastQuarantined.get() ?? 0
+  let earlier: number | undefined
+  return work =>
+    sql.atomically(() => {
+      earlier ??= lastId()
+      work()
+      sql.trimQuarantine.run(Math.min(earlier, lastId() - maxQuarantinedBlobs))
+    })
+}
+
+/** As Store.quarantined, with the errors of the driver. A page is about as large as a commit. */
+export function readQuarantine (sql: Statements, after: number, limits: Limits): QuarantinePage {
+  const blobs: QuarantinedBlob[] = []
+  let bytes = 0
+  for (const row of sql.quarantined.iterate(after)) {
+    const blob = blobOf(row)
+    if (blob === undefined) continue
+    blobs.push(blob)
+    if (blob.kind !== 'snapshot') bytes += blob.bytes.length
+    const isFull = bytes >= limits.maxCommitBytes || blobs.length >= limits.maxCommitBlobs
+    if (isFull && row.id > after) return { blobs, next: row.id } // an id may have rotted
+  }
+  return { blobs, next: null }
+}
+
+function blobOf ({ kind, shard, seq, data, checksum }: QuarantineRow): QuarantinedBlob | undefined {
+  if (!isCount(shard)) return undefined
+  if (kind === 'snapshot') return { shard, kind }
+  if (!isCount(seq) || !isBytes(data)) return undefined
+  if (kind === 'block' && checksum === blockChecksum(data, shard, seq)) {
+    const bytes = decompress(data)
+    return bytes && { shard, kind, bytes }
+  }
+  return kind === 'delta' && checksum === blobChecksum(data, shard, seq)
+    ? { shard, kind, bytes: data }
+    : undefined
+}

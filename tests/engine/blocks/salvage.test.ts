@@ -1,0 +1,51 @@
+/** Blocks and deltas of which some are missing. */
+import assert from 'node:assert/strict'
+import test from 'ava'
+import fc from 'fast-check'
+import { decodeBlock } from '../../../engine/blocks/block.js'
+import { foldWhole } from '../../../engine/blocks/fold.js'
+import { ShardRemains } from '../../../engine/blocks/salvage.js'
+import { limits } from '../../../engine/limits.js'
+import { decodeEntries } from '../../../engine/log/update.js'
+import { assertProperty } from '../../support/properties.js'
+import { histories, play } from '../histories.js'
+import { del, openShard, put } from '../shards.js'
+
+const FILE = 'tests/engine/blocks/salvage.test.ts'
+const TINY = { ...limits, maxBlockBytes: 200 }
+
+function salvaged (blocks: readonly Uint8Array[]) {
+  const remains = new ShardRemains(new Map(), TINY)
+  for (const block of blocks) remains.block(block)
+  const shard = openShard(2)
+  shard.merge(remains.diff(shard.index))
+  return shard
+}
+
+test('a missing block costs its own entries, and no other record (SPEC S11)', t => {
+  const property = fc.property(histories, steps => {
+    const whole = openShard(1)
+    for (const delta of play(steps, false).deltas) whole.merge(delta)
+    const [first, ...others] = foldWhole(whole, TINY).blocks
+    const lost = decodeEntries(decodeBlock(first as Uint8Array).update, TINY).map(({ key }) => key)
+    const shard = salvaged(others)
+    assert.equal(shard.liveEntries, whole.liveEntries - lost.length)
+    for (const key of whole.index.keys()) {
+      if (!lost.includes(key)) assert.deepEqual(shard.get(key), whole.get(key))
+    }
+  })
+  assertProperty(t, FILE, property, 200)
+})
+
+test('a block of an earlier fold brings nothing back that a later one lacks (SPEC S11)', t => {
+  const whole = openShard(1)
+  for (const key of 'ab') whole.write(put(key, 1, { n: 1 }))
+  const earlier = foldWhole(whole, TINY).blocks
+  whole.write(del('a', 2))
+  whole.collect({ stable: whole.stateVector, before: Number.MAX_SAFE_INTEGER, forcedBefore: 0 })
+  t.deepEqual([...salvaged([...earlier, ...foldWhole(whole, TINY).blocks]).index.keys()], ['b'])
+})
+
+test('a block of an unknown form does not pass for a key page (SPEC S11)', t => {
+  t.throws(() => salvaged([new Uint8Array(64)]), { message: /this release reads/ })
+})

@@ -1,0 +1,99 @@
+/** Whole nodes whose files have a damaged block. */
+import { join } from 'node:path'
+import test, { type ExecutionContext } from 'ava'
+import Database from 'better-sqlite3'
+import { createNetwork, openNode, type MillpondNode } from '../../../index.js'
+import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
+
+const KEYS = Array.from({ length: 1000 }, (_, i) => `k${i}`)
+/** A block has at most 64 of these. */
+const RECORD = { text: 'x'.repeat(1024) }
+
+/** Nodes of these names have held the records, and are closed. */
+async function filled (t: ExecutionContext, ...names: string[]) {
+  const folder = temporaryFolder(t)
+  const network = createNetwork()
+  const open = async (name: string): Promise<MillpondNode> => {
+    const node = await openNode({
+      cluster: 'salvage',
+      name,
+      caches: { c: { shards: 1, replicas: names.length } },
+      dataDir: join(folder, name)
+    }, { network, onEvent: () => {} })
+    t.teardown(() => node.close())
+    return node
+  }
+  const damage = (name: string): void => {
+    const db = new Database(join(folder, name, 'c.sqlite'))
+    const { changes } = db.prepare(
+      "UPDATE blocks SET data = x'63' WHERE id = (SELECT MIN(id) + 1 FROM blocks)"
+    ).run()
+    db.close()
+    t.is(changes, 1)
+  }
+  const nodes = await Promise.all(names.map(open))
+  await Promise.all(nodes.map(node => node.whenReady()))
+  const cache = (nodes[0] as MillpondNode).cache('c')
+  await Promise.all(KEYS.map(key => cache.put(key, RECORD, { ack: 'all' })))
+  await cache.replace('sum', { unit: 'piece' })
+  // The folds end meanwhile: each flush makes a block at least.
+  for (let i = 0; i < 40; i++) await cache.increment('sum', 'n', 1, { ack: 'durable' })
+  await Promise.all(nodes.map(node => node.close()))
+  return { open, damage }
+}
+
+const recordsAt = (node: MillpondNode): number => node.status().caches['c']?.records ?? 0
+
+test('the only holder loses one block, and keeps later writes (SPEC S11)', async t => {
+  const { open, damage } = await filled(t, 'a')
+  damage('a')
+  const node = await open('a')
+  await node.whenReady()
+  t.is(recordsAt(node), 0)
+  await node.cache('c').increment('sum', 'n', 2)
+  await node.cache('c').delete('k999')
+  await node.close() // the next life remembers no operation that it could take again
+  const salvaging = await open('a')
+  t.like(await salvaging.salvage(), [{ cache: 'c', shard: 0, refused: undefined }])
+  await salvaging.close()
+  const again = await open('a')
+  const records = recordsAt(again)
+  t.true(records >= KEYS.length - 64 && records < KEYS.length, `${records} records`)
+  t.deepEqual(await again.salvage(), [{ cache: 'c', shard: 0, entries: 0 }])
+  t.deepEqual(await again.cache('c').get('sum'), { n: 42, unit: 'piece' })
+  t.is(await again.cache('c').get('k999'), undefined)
+})
+
+test('nothing is given up that another holder has (SPEC S11)', async t => {
+  const { open, damage } = await filled(t, 'a', 'b')
+  damage('a')
+  const a = await open('a')
+  const report = a.salvage()
+  await open('b')
+  t.deepEqual(await report, [{ cache: 'c', shard: 0, entries: 0 }])
+  t.is(recordsAt(a), KEYS.length + 1)
+})
+
+test('it is refused while a holder is away, and reaches that one later (SPEC S11)', async t => {
+  const { open, damage } = await filled(t, 'a', 'b')
+  for (const name of 'ab') damage(name)
+  const [a, b] = await Promise.all([open('a'), open('b')])
+  await Promise.all([a.whenReady(), b.whenReady()])
+  await b.close()
+  t.regex((await a.salvage())[0]?.refused ?? '', /^b may have it whole/)
+  const again = await open('b')
+  await again.whenReady()
+  await a.salvage()
+  t.true(recordsAt(a) > KEYS.length - 64)
+  t.is(recordsAt(again), recordsAt(a))
+})
+
+test('two holders never salvage a shard at once (SPEC S11)', async t => {
+  const { open, damage } = await filled(t, 'a', 'b')
+  for (const name of 'ab') damage(name)
+  const nodes = await Promise.all([open('a'), open('b')])
+  await Promise.all(nodes.map(node => node.whenReady()))
+  const reports = (await Promise.all(nodes.map(node => node.salvage()))).flat()
+  t.is(reports.length, 2)
+  t.true(reports.some(({ entries }) => entries === 0))
+})
