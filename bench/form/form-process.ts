@@ -1,5 +1,9 @@
 /** An owner, its replica and a consumer of one tree, in a process of their own, round by round. */
 import type { Fields } from '../../engine/base/values.js'
+import { piecesOf } from '../../engine/base/pieces.js'
+import { encodeCbor } from '../../engine/bytes/cbor.js'
+import { limits } from '../../engine/limits.js'
+import { encodeParts } from '../../replication/messages/envelope.js'
 import { keyOf, seededRandom } from '../engine/records.js'
 import { timed } from '../measure.js'
 import { retailRecords } from '../retail.js'
@@ -17,7 +21,16 @@ export interface FormSetup {
 
 /** For one put or record: bytes, or microseconds of CPU. */
 export type FormCosts = Record<
-  'deltaBytes' | 'owner' | 'merge' | 'poll' | 'consumer' | 'get1k' | 'get10k',
+  | 'wireBytes'
+  | 'rowBytes'
+  | 'spreadWireBytes'
+  | 'spreadRowBytes'
+  | 'owner'
+  | 'merge'
+  | 'poll'
+  | 'consumer'
+  | 'get1k'
+  | 'get10k',
   number
 >
 
@@ -94,6 +107,32 @@ function getCost (hot: number): number {
   return cost(() => get(feeds > 1 || quick ? GETS / 10 : GETS))
 }
 
+function wireBytesOf (deltasPerBatch: number): number {
+  let bytes = 0
+  for (const some of piecesOf(deltas, deltasPerBatch)) {
+    const batch = { incarnation: owner.incarnation, sequence: 1000, ack: false, cursors: [] }
+    const content = encodeCbor({ ...batch, ...stages.publish(some.map(delta => [1000, delta])) })
+    for (const part of encodeParts('deltas', 1, content, Infinity, '', limits)) bytes += part.length
+  }
+  return bytes
+}
+
+/** As among 30,000 shards in 64 groups: a flush has 400 deltas of one put each. */
+function spreadBytes () {
+  const puts = 400
+  const shard = open(owner.incarnation)
+  for (let record = 0; record < puts; record++) {
+    stages.take(shard, stages.send([putOf(record, record % feeds)]))
+    shard.flush()
+  }
+  return {
+    spreadWireBytes: wireBytesOf(Math.round(puts / 64)) / puts,
+    spreadRowBytes: stages.append(deltas) / puts
+  }
+}
+
+const spread = spreadBytes()
+
 function round (): FormCosts {
   const sent = [...batches()]
   const puts = passes * LIVE
@@ -107,7 +146,8 @@ function round (): FormCosts {
       }
       return puts
     }),
-    deltaBytes: deltas.reduce((sum, { length }) => sum + length, 0) / puts,
+    wireBytes: wireBytesOf(1) / puts,
+    rowBytes: deltas.reduce((sum, delta) => sum + stages.append([delta]), 0) / puts,
     merge: cost(() => {
       if (deltas.every(delta => replica.merge(delta).outcome === 'merged')) return puts
       throw new Error('a delta was not merged')
@@ -115,7 +155,8 @@ function round (): FormCosts {
     poll: cost(() => pollAll(answers)),
     consumer: cost(() => answers.reduce((sum, bytes) => sum + stages.receive(bytes).length, 0)),
     get1k: getCost(1000),
-    get10k: getCost(LIVE)
+    get10k: getCost(LIVE),
+    ...spread
   }
 }
 

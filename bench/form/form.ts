@@ -14,7 +14,10 @@ const LOADS = [['one feed', 1, 1], ['2 feeds', 2, 1], ['50 shapes', 1, 50]] as c
 
 /** The most that now / before may be. The old consumer is measured without its checks. */
 const BOUNDS: FormCosts = {
-  deltaBytes: 0.65,
+  wireBytes: 0.65,
+  rowBytes: 0.65,
+  spreadWireBytes: Infinity,
+  spreadRowBytes: Infinity,
   owner: 0.35,
   merge: 0.35,
   poll: 0.3,
@@ -35,7 +38,7 @@ export interface FormReport {
 /** @param quick this tree beside itself, held against nothing */
 export async function runForm (quick: boolean): Promise<FormReport> {
   const earlier = quick ? undefined : earlierTree(LAST_OF_OBJECTS)
-  const turns = quick ? { warmUpRounds: 0, rounds: 1 } : { warmUpRounds: 2, rounds: 7 }
+  const turns = quick ? { warmUpRounds: 0, rounds: 1 } : { warmUpRounds: 2, rounds: 21 }
   const costs: Array<FormReport['costs'][number]> = []
   const targets: Target[] = []
   try {

@@ -13,6 +13,8 @@ import { Shard } from '../../engine/shard.js'
 import { decodeWrites, encodeWrites } from '../../engine/write/write-bytes.js'
 import type { Write, WriteBody } from '../../engine/write/write.js'
 import { decodeChanges, encodeChanges } from '../../pubsub/requests/change-bytes.js'
+import { shareHeads } from '../../replication/deltas/shared-heads.js'
+import { encodeCommit } from '../../storage/stores/commits/commit-row.js'
 
 export interface DatedPut {
   readonly key: string
@@ -29,6 +31,10 @@ export interface Stages {
   readonly send: (puts: readonly DatedPut[]) => Uint8Array
   /** The owner checks and buffers it. */
   readonly take: (shard: Shard, batch: Uint8Array) => void
+  /** The part of a batch that has these deltas. */
+  readonly publish: (deltas: Array<[shard: number, delta: Uint8Array]>) => object
+  /** The bytes of the columns that SQLite is given for them. */
+  readonly append: (deltas: readonly Uint8Array[]) => number
   /** The owner makes the answer to a poll. */
   readonly answer: (changes: readonly ChangedRecord[]) => Uint8Array
   /** The consumer makes objects of it. */
@@ -55,6 +61,11 @@ export const STAGES: Stages = {
       checkKey(write.key, limits)
       shard.write(write as Write)
     }
+  },
+  publish: shareHeads,
+  append: deltas => {
+    const row = encodeCommit(deltas.map((data, shard) => ({ shard, seq: 1, checksum: 0, data })))
+    return row.places.length + row.data.length
   },
   answer: encodeChanges,
   receive: answer => decodeChanges(answer, 0, limits)
@@ -95,6 +106,9 @@ export async function stagesOfObjects (tree: string): Promise<Stages> {
         shard.write({ key: old.checkKey(key, old.limits), version, stamp, ...body })
       }
     },
+    publish: deltas => ({ deltas }),
+    // A row for each, with shard, number and checksum.
+    append: deltas => deltas.reduce((sum, { length }) => sum + length + 12, 0),
     answer: given => {
       const changes = given as unknown as readonly Change[]
       for (const { fields } of changes) old.approximateBytes(fields)

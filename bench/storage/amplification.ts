@@ -1,6 +1,7 @@
 /**
  * Write amplification: all bytes that SQLite writes, its write-ahead log included, over the bytes
- * of the deltas. It is counted from an empty file until no fold is wanted and the file is closed.
+ * of the deltas without their shapes. It is counted from an empty file until no fold is wanted and
+ * the file is closed.
  */
 import type { Row } from '../../engine/row/row.js'
 import { keyOf, seededRandom } from '../engine/records.js'
@@ -33,5 +34,5 @@ export async function amplificationOf (
   }
   while (node.isPending) await node.commit()
   await store.close()
-  return (writtenBytes() - before) / node.deltaBytes
+  return (writtenBytes() - before) / node.sectionBytes
 }

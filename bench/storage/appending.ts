@@ -5,6 +5,7 @@
  */
 import Database from 'better-sqlite3'
 import { limits } from '../../engine/limits.js'
+import { UPDATE_FORM } from '../../engine/log/update.js'
 import type { Store } from '../../storage/store.js'
 import { openSqliteStore } from '../../storage/stores/sqlite-store.js'
 import { seededRandom } from '../engine/records.js'
@@ -12,9 +13,12 @@ import { writtenBytes } from './stored-shards.js'
 
 const RECORDS_PER_COMMIT = 400
 const RECORD_BYTES = 110
+/** The shapes of a delta come on top, as long as those of a retail record. A bare row has none. */
+const HEAD = [UPDATE_FORM, 1, 1, 1, 72, ...new Uint8Array(72)]
 const DELTAS = Array.from(
   { length: RECORDS_PER_COMMIT + 1 },
-  (_, records) => new Uint8Array(records * RECORD_BYTES)
+  (_, records) =>
+    new Uint8Array(Buffer.concat([Buffer.from(HEAD), Buffer.alloc(records * RECORD_BYTES)]))
 )
 
 type Appender = Pick<Store, 'commit' | 'close'>
@@ -33,7 +37,7 @@ export function openBareRows (path: string): Appender {
   const append = db.transaction((bytes: number) => insert.run(Buffer.alloc(bytes, 7)))
   return {
     commit: async ({ deltas }) => {
-      append(deltas.reduce((sum, { delta }) => sum + delta.length + 6, 0))
+      append(deltas.reduce((sum, { delta }) => sum + delta.length - HEAD.length + 6, 0))
     },
     close: async () => {
       db.close()

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { HybridClock } from '../../engine/base/hlc.js'
 import { limits } from '../../engine/limits.js'
+import { headLengthOf } from '../../engine/log/update-heads.js'
 import type { Row } from '../../engine/row/row.js'
 import { intervals } from '../../engine/timing.js'
 import { Topology } from '../../engine/topology/topology.js'
@@ -19,7 +20,8 @@ export function writtenBytes (): number {
 export class StoredShards {
   readonly shards: ShardSet
   readonly persister: Persister
-  deltaBytes = 0
+  /** Of all deltas, without their shapes. */
+  sectionBytes = 0
   /** Whether a flush has something to do. */
   isPending = false
   readonly #clock = new HybridClock(systemPorts.clock, limits)
@@ -37,7 +39,7 @@ export class StoredShards {
       incarnation: 0x9e3779b9,
       drawIncarnation: () => 1
     }, {
-      onDelta: (_, delta) => this.deltaBytes += delta.length,
+      onDelta: (_, delta) => this.sectionBytes += delta.length - headLengthOf(delta),
       onChange: () => {},
       onPending: () => this.isPending = true
     })

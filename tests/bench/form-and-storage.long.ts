@@ -5,7 +5,7 @@ import { runStorage } from '../../bench/storage/storage.js'
 
 test.serial('the form beside itself takes as many bytes under each load', async t => {
   const { costs } = await runForm(true)
-  const bytes = costs.filter(({ name }) => name.endsWith('deltaBytes'))
+  const bytes = costs.filter(({ name }) => name.endsWith('wireBytes'))
   t.deepEqual(bytes.map(({ ratio }) => ratio), [1, 1, 1])
 })
 
