@@ -28,7 +28,18 @@ export function writeBatch (contents: FileContents, batch: StoreBatch): void {
     write(contents, batch, bytesInBatch(batch) + contents.limits.maxCommitBytes)
   } catch (error) {
     if (errorCodeOf(error) !== 'SQLITE_FULL') throw error
+    makeRoom(contents)
     write(contents, batch, Infinity)
+  }
+}
+
+/** Rows are copied after a commit as a rule, and a full file may take none. */
+function makeRoom (contents: FileContents): void {
+  const wasteful = contents.live.mostlyDead(contents.limits)
+  try {
+    if (wasteful.length > 0) copyRests(contents, wasteful)
+  } catch (error) {
+    if (errorCodeOf(error) !== 'SQLITE_FULL') throw error
   }
 }
 
@@ -98,8 +109,8 @@ export function copyRests ({ sql, live }: FileContents, ids: readonly number[]):
   if (rows.length < ids.length) return
   const copy = live.copyOf(rows)
   sql.atomically(() => {
+    for (const id of ids) sql.dropCommit.run(id) // first: the file may be full
     sql.putCommit.run(copy.id, copy.places, copy.data)
-    for (const id of ids) sql.dropCommit.run(id)
   })
   live.copied(ids, copy)
 }

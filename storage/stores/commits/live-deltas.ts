@@ -155,9 +155,14 @@ export class LiveDeltas {
   }
 
   /** The rows whose live deltas are to be copied together, so that the rows can go. */
-  wasteful ({ minDeadDeltaBytes, maxCommitBytes, maxCommitBlobs }: Limits): number[] {
+  wasteful (limits: Limits): number[] {
     const deadBytes = this.#bytes - this.#liveBytes
-    if (deadBytes <= Math.max(minDeadDeltaBytes, 2 * this.#liveBytes)) return []
+    if (deadBytes <= Math.max(limits.minDeadDeltaBytes, 2 * this.#liveBytes)) return []
+    return this.mostlyDead(limits)
+  }
+
+  /** The oldest rows that are at most half live, about as large as a commit together. */
+  mostlyDead ({ maxCommitBytes, maxCommitBlobs }: Limits): number[] {
     const ids: number[] = []
     let bytes = 0
     for (const [id, use] of this.#uses) {

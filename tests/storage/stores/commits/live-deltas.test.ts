@@ -139,3 +139,17 @@ test('the shapes of folded deltas count as dead bytes (SPEC S3, E27)', async t =
   const bytes = storedBytes(path)
   t.true(bytes < 3 * 200 * 20 + 1000, `${bytes} bytes`)
 })
+
+test('a full file frees the rows that are mostly dead (SPEC S3)', async t => {
+  const store = openSqliteStore({ path: createPath(t), limits, maxFileBytes: 2 ** 21 })
+  const commit = (shard: number): Promise<void> =>
+    store.commit(batch({
+      deltas: [{ shard: 0, delta: new Uint8Array(9000) }, { shard, delta: new Uint8Array(1000) }]
+    }))
+  await t.throwsAsync(async () => {
+    for (let shard = 1; shard < 1000; shard++) await commit(shard)
+  }, { code: 'STORE' })
+  await store.commit(batch({ snapshots: [{ shard: 0, snapshot: new Uint8Array(1) }] }))
+  for (let shard = 1; shard <= 150; shard++) await t.notThrowsAsync(commit(shard))
+  await store.close()
+})
