@@ -32,9 +32,11 @@ export interface SalvagedShard {
   readonly entries: number
   /** Why the shard was left as it is, in words. Its blobs stay for another try. */
   readonly refused?: string
+  /** Holders that did not confirm the salvaged shard in time. Their next repair brings it. */
+  readonly unconfirmed?: readonly string[]
 }
 
-type ShardOutcome = Pick<SalvagedShard, 'entries' | 'refused'>
+type ShardOutcome = Omit<SalvagedShard, 'cache' | 'shard'>
 
 const refusal = (refused: string): ShardOutcome => ({ entries: 0, refused })
 
@@ -106,15 +108,19 @@ export class Salvage {
     if (result.outcome === 'refused') return refusal(`it cannot be merged: ${result.reason}`)
     if (result.outcome === 'gap') return refusal('it has moved meanwhile; try again')
     if (result.outcome === 'known') return { entries: 0 }
-    await Promise.allSettled([...fetched].map(peer => this.#passOn(shard, peer)))
-    return { entries: result.entries }
+    const holders = [...fetched]
+    const have = await Promise.all(
+      holders.map(peer => this.#passOn(shard, peer).catch(() => false))
+    )
+    const unconfirmed = holders.filter((_, i) => have[i] !== true)
+    return { entries: result.entries, ...unconfirmed.length === 0 ? {} : { unconfirmed } }
   }
 
   /**
    * Has a holder fetch the shard now: it takes operations again after a salvaged reset only while
-   * they are recent (SPEC E18). Where that fails, its next repair brings the shard.
+   * they are recent (SPEC E18). @returns whether it has the shard
    */
-  async #passOn (shard: number, peer: string): Promise<void> {
+  async #passOn (shard: number, peer: string): Promise<boolean> {
     const { ports: { clock, timers }, timing, self } = this.#context
     const { shards, client } = this.#parts
     const known = encodeStateVector(shards.known(shard))
@@ -124,9 +130,10 @@ export class Salvage {
         from: self.id,
         shards: [[shard, known]]
       })
-      if (lacking.length === 0) return
+      if (lacking.length === 0) return true
       await pause(timers, gapPatienceMs(timing))
     }
+    return false
   }
 
   /** Whether this node is about to give up clocks of the shard. */
