@@ -465,7 +465,7 @@ const usual = Object.freeze({
   maxQuarantinedBlobs: 1024,
   /**
    * Pages (of 4 KiB) of write-ahead log after which they are moved into the database, as one
-   * piece of work: 7 ms with its fsyncs. Twice as many took 14 ms, and no less time in all.
+   * piece of work: 7 ms with its fsyncs. A store on its thread takes four times as many at once.
    */
   maxWalPages: 250,
   /**

@@ -64,3 +64,12 @@ export function checkSqliteOptions (options: SqliteStoreOptions): void {
   assertBounds(limits, ['maxWalPages', 'maxIdleWalBytes', 'maxQuarantinedBlobs',
     'minDeadDeltaBytes', 'maxCommitBytes', 'maxCommitBlobs', 'spareDiskBytes'])
 }
+
+/**
+ * The options of a store on a thread that has no turns to keep short. Upkeep follows its commit at
+ * once. Checkpoints are rarer and longer, which saves bytes and CPU (ADR 38).
+ */
+export function asOnThread (options: Omit<SqliteStoreOptions, 'pace'>): SqliteStoreOptions {
+  const limits = { ...options.limits, maxWalPages: options.limits.maxWalPages * 4 }
+  return { ...options, limits, pace: async piece => piece() }
+}

@@ -6,8 +6,8 @@
 import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib'
 import { errorCodeOf } from '../../../engine/base/thrown.js'
 
-/** The second quickest quality, with a window of 64 KiB. A reader needs to know neither. */
-const params = { [constants.BROTLI_PARAM_QUALITY]: 1, [constants.BROTLI_PARAM_LGWIN]: 16 }
+/** The third quickest quality, with a window of 64 KiB. A reader needs to know neither. */
+const params = { [constants.BROTLI_PARAM_QUALITY]: 2, [constants.BROTLI_PARAM_LGWIN]: 16 }
 
 export function compress (block: Uint8Array): Uint8Array {
   return brotliCompressSync(block, { params })

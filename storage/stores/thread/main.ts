@@ -2,6 +2,7 @@
 import { workerData } from 'node:worker_threads'
 import type { Limits } from '../../../engine/limits.js'
 import type { Store, StoredShard } from '../../store.js'
+import { asOnThread } from '../sqlite-options.js'
 import { openSqliteStore } from '../sqlite-store.js'
 import { failureOfError, type Numbered, type ShardPage, type StoreReply, type StoreRequest,
   type ThreadData } from './messages.js'
@@ -36,8 +37,7 @@ function reply (id: number, body: StoreReply): void {
 function serve (request: StoreRequest): unknown {
   if (request.type === 'hello') return undefined
   if (request.type === 'open') {
-    // Upkeep follows its commit at once: this thread has no turns to keep short.
-    const store = openSqliteStore({ ...request.options, pace: async piece => piece() })
+    const store = openSqliteStore(asOnThread(request.options))
     stores.set(request.store, { store, limits: request.options.limits, readers: new Map() })
     return undefined
   }
