@@ -25,7 +25,7 @@ for (const durability of ['async', 'sync'] as const) {
     const before = writtenBytes()
     const text = randomBytes(37_500).toString('base64')
     try {
-      for (let i = 0; i < 50; i++) await node.cache('c').put(`k${i}`, { text }, { ack: 'durable' })
+      for (let i = 0; i < 200; i++) await node.cache('c').put(`k${i}`, { text }, { ack: 'durable' })
       t.true(statSync(join(dataDir, 'c.sqlite')).size > 10 * text.length, 'a checkpoint was made')
     } finally {
       await node.close()
