@@ -134,7 +134,8 @@ function entriesAt (shard: Shard, key: string): string {
 }
 
 /**
- * Equal digests mean equal state: at any time, between any two nodes.
+ * Equal digests mean equal state: at any time, between any two nodes that have joined. One that
+ * loads may be between two blocks of a snapshot. It serves nothing then, and tells no digest.
  * @param right the pairs that need no further look, to which it adds
  */
 export function checkEqualDigests (
@@ -144,7 +145,8 @@ export function checkEqualDigests (
   right: Set<string>
 ): void {
   const seen = new Map<string, { readonly name: string, readonly shard: Shard }>()
-  for (const { name, inside } of machines) {
+  for (const { name, inside, node } of machines) {
+    if (node === undefined) continue
     for (const shard of heldShards(inside?.replicas.get(cache)?.replicator.shards)) {
       // Asking for its digest would flush the shard, and a checker must change nothing.
       if (shard.pendingEntries > 0) continue
