@@ -66,7 +66,7 @@ async function appending ({ scale, figures, targets }: StorageRun): Promise<void
   }
 }
 
-/** Enough puts that an average shard is folded more than once. */
+/** One of 64 shards is folded many times, and one of 30,000 only about once. */
 async function amplification ({ scale, rows, targets }: StorageRun): Promise<void> {
   for (const [shards, records, puts] of [[64, 1e5, 1e6], [30_000, 1e6, 3e6]] as const) {
     for (const keys of ['uniform', 'Zipf'] as const) {
