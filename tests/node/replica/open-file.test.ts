@@ -23,15 +23,15 @@ for (const durability of ['async', 'sync'] as const) {
     const dataDir = temporaryFolder(t)
     const node = await openNode({ cluster: 'c', name: 'a', caches: { c: {} }, dataDir, durability })
     const before = writtenBytes()
-    const text = randomBytes(37_500).toString('base64')
+    const text = randomBytes(150_000).toString('base64')
     try {
-      for (let i = 0; i < 200; i++) await node.cache('c').put(`k${i}`, { text }, { ack: 'durable' })
+      for (let i = 0; i < 50; i++) await node.cache('c').put(`k${i}`, { text }, { ack: 'durable' })
       t.true(statSync(join(dataDir, 'c.sqlite')).size > 10 * text.length, 'a checkpoint was made')
     } finally {
       await node.close()
     }
     const bytes = writtenBytes() - before
-    t.true(bytes < text.length, `the event loop wrote ${bytes} bytes`)
+    t.true(bytes < 50_000, `the event loop wrote ${bytes} bytes`)
   })
 }
 
