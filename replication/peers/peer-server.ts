@@ -115,8 +115,9 @@ export class PeerServer {
       const size = batches === null
         ? 0
         : batches.reduce(
-          (sum, { deltas, cursors }) =>
+          (sum, { deltas, heads, cursors }) =>
             sum + deltas.reduce((all, [, delta]) => all + delta.length, 0) +
+            (heads?.all ?? []).reduce((all, head) => all + head.length, 0) +
             cursors.reduce((all, [, , cursor]) => all + cursor.length, 0),
           0
         )
