@@ -63,6 +63,7 @@ export interface MillpondNode {
    * After the event `shard-damaged`: puts back the intact blocks and deltas of such shards in
    * `dataDir`, where no other node has them. Writes in the damaged ones are given up for good, so a
    * record may lack fields or be as it was before. Consumers of a salvaged shard are reset.
+   * Stop writers that do more than puts and deletes until it is done: operations may be lost.
    * It waits until the node is ready, and may be repeated (docs/reliability.md, "Salvage").
    * @returns each shard with such blobs, once all is durable
    * @throws TypeError; rejects with StoreError, ClosedError: some shards may have been salvaged
