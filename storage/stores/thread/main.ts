@@ -4,8 +4,8 @@ import type { Limits } from '../../../engine/limits.js'
 import type { Store, StoredShard } from '../../store.js'
 import { asOnThread } from '../sqlite-options.js'
 import { openSqliteStore } from '../sqlite-store.js'
-import { failureOfError, type Numbered, type ShardPage, type StoreReply, type StoreRequest,
-  type ThreadData } from './messages.js'
+import { failureOfError, unpackedBatch, type Numbered, type ShardPage, type StoreReply,
+  type StoreRequest, type ThreadData } from './messages.js'
 
 interface Opened {
   readonly store: Store
@@ -62,7 +62,7 @@ function serve (request: StoreRequest): unknown {
     case 'quarantined':
       return store.quarantined?.(request.after)
     case 'commit':
-      return store.commit(request.batch)
+      return store.commit(unpackedBatch(request.batch))
     case 'close':
       stores.delete(request.store)
       // SQLite closes no file while a table is being read.

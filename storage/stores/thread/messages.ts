@@ -26,7 +26,7 @@ export type StoreRequest =
     readonly index: number
   }
   | { readonly type: 'quarantined', readonly store: number, readonly after: number }
-  | { readonly type: 'commit', readonly store: number, readonly batch: StoreBatch }
+  | { readonly type: 'commit', readonly store: number, readonly batch: PackedBatch }
   | { readonly type: 'close', readonly store: number }
 
 export interface ShardPage {
@@ -77,22 +77,47 @@ export function errorOfFailure ({ message, changed, retryable, cause }: Failure)
 }
 
 /**
- * The batch with all its blobs in one new buffer, which can be handed over. A blob is often a view,
- * and a message would copy all that lies around it.
+ * A batch on its way to the thread. To copy an object and its view costs more than to store a small
+ * delta, so deltas travel as numbers.
  */
-export function packedBatch (given: StoreBatch): { batch: StoreBatch, buffer: ArrayBuffer } {
+export interface PackedBatch extends Omit<StoreBatch, 'deltas'> {
+  /** All blobs, the deltas first. It can be handed over. */
+  readonly buffer: ArrayBuffer
+  /** The shard and the length of each delta. */
+  readonly deltas: Float64Array
+}
+
+/** A blob is often a view, and a message would copy all that lies around it. */
+export function packedBatch (given: StoreBatch): PackedBatch {
   const all = new Uint8Array(bytesInBatch(given))
+  const deltas = new Float64Array(given.deltas.length * 2)
   let at = 0
+  given.deltas.forEach(({ shard, delta }, i) => {
+    all.set(delta, at)
+    at += delta.length
+    deltas[i * 2] = shard
+    deltas[i * 2 + 1] = delta.length
+  })
   const put = (blob: Uint8Array): Uint8Array => {
     all.set(blob, at)
     return all.subarray(at, at += blob.length)
   }
-  const batch: StoreBatch = {
-    deltas: given.deltas.map(({ shard, delta }) => ({ shard, delta: put(delta) })),
+  return {
+    buffer: all.buffer,
+    deltas,
     blocks: given.blocks.map(row => ({ ...row, block: put(row.block) })),
     snapshots: given.snapshots.map(({ shard, snapshot }) => ({ shard, snapshot: put(snapshot) })),
     cursors: given.cursors.map(row => ({ ...row, cursor: row.cursor && put(row.cursor) })),
     drops: given.drops
   }
-  return { batch, buffer: all.buffer }
+}
+
+export function unpackedBatch ({ buffer, deltas: numbers, ...rest }: PackedBatch): StoreBatch {
+  const deltas = []
+  for (let i = 0, at = 0; i < numbers.length; i += 2) {
+    const length = numbers[i + 1] as number
+    deltas.push({ shard: numbers[i] as number, delta: new Uint8Array(buffer, at, length) })
+    at += length
+  }
+  return { ...rest, deltas }
 }

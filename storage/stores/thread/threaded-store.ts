@@ -97,8 +97,8 @@ export class ThreadedStore implements Store {
 
   async commit (given: StoreBatch): Promise<void> {
     this.#assertOpen('write to')
-    const { batch, buffer } = packedBatch(given)
-    const call = this.#thread.send({ type: 'commit', store: this.#id, batch }, [buffer])
+    const batch = packedBatch(given)
+    const call = this.#thread.send({ type: 'commit', store: this.#id, batch }, [batch.buffer])
     await this.#thread.resultOrStandStill(call, this.#onSlow)
   }
 

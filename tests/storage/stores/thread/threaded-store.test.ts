@@ -8,7 +8,7 @@ import { StoreError } from '../../../../engine/errors.js'
 import { limits } from '../../../../engine/limits.js'
 import type { Store } from '../../../../storage/store.js'
 import { ROWS_PER_STEP } from '../../../../storage/stores/sqlite-statements.js'
-import { packedBatch,
+import { packedBatch, unpackedBatch,
   type ThreadedStoreOptions } from '../../../../storage/stores/thread/messages.js'
 import { sharedStoreThread } from '../../../../storage/stores/thread/store-thread.js'
 import { ThreadedStore } from '../../../../storage/stores/thread/threaded-store.js'
@@ -106,6 +106,6 @@ test('a blob that is a view travels without the bytes around it', t => {
     drops: [3]
   })
   const packed = packedBatch(given)
-  t.deepEqual(packed.batch, given)
+  t.deepEqual(unpackedBatch(structuredClone(packed)), given)
   t.deepEqual(new Uint8Array(packed.buffer), bytesOf(1, 2, 5, 7))
 })
