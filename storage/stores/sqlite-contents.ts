@@ -48,7 +48,9 @@ function write (contents: FileContents, batch: StoreBatch, freeBytes: number): v
   const { sql, live, lists } = contents
   const dead = live.dead(freeBytes)
   const replaced = new Set(batch.snapshots.map(({ shard }) => shard))
-  const deltas = batch.deltas.filter(({ shard }) => !replaced.has(shard))
+  const deltas = replaced.size === 0
+    ? batch.deltas
+    : batch.deltas.filter(({ shard }) => !replaced.has(shard))
   const row = deltas.length === 0 ? undefined : live.next(deltas, batch.drops)
   const plan = lists.plan(batch)
   const folded = new Map<number, number>()

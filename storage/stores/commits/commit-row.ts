@@ -1,7 +1,8 @@
 /**
  * The row of a commit: its deltas behind each other, and beside them whose each is.
  *
- *   data     each head (update-heads.ts) behind its length, then each delta without its head
+ *   data     each head (update-heads.ts) behind its length, then each delta without its head,
+ *            the last one first
  *   places   for each delta: shard, seq (6 bytes), where its head is (2), from, length, checksum,
  *            and a checksum of these; these have 4 bytes each
  *
@@ -14,7 +15,15 @@ import type { DeltaRow } from '../stored-blobs.js'
 /** Of a place without its checksum, and with it. */
 const CHECKED_BYTES = 24
 const PLACE_BYTES = 28
+/** Where the numbers of a place lie, behind its shard. */
+const SEQ = 4
+const HEAD = 10
+const FROM = 12
+const LENGTH = 16
+const CHECKSUM = 20
 const WORD = 2 ** 32
+/** A larger row gets memory of its own. */
+const USUAL_ROW_BYTES = 128 * 1024
 
 export interface CommitRow {
   readonly id: number
@@ -35,42 +44,73 @@ export interface DeltaPlace extends Omit<StoredDelta, 'data'> {
   readonly length: number
 }
 
-/** @param room takes the data, where they fit */
-export function encodeCommit (
-  deltas: readonly StoredDelta[],
-  room?: Buffer
-): Pick<CommitRow, 'places' | 'data'> {
-  const heads = new UpdateHeads()
-  const numbers = deltas.map(({ data }) => heads.add(data))
-  let from = 0
-  const headFroms = heads.all.map(({ length }) => length === 0 ? 0 : (from += 2 + length) - length)
-  const places = Buffer.allocUnsafe(deltas.length * PLACE_BYTES)
-  const view = viewOf(places)
-  const ends = deltas.map(({ shard, seq, data, checksum }, i) => {
-    const at = i * PLACE_BYTES
-    const head = numbers[i] as number
-    const length = data.length - (heads.all[head] as Uint8Array).length
-    view.setUint32(at, shard, true)
-    view.setUint32(at + 4, seq >>> 0, true)
-    view.setUint16(at + 8, seq / WORD, true)
-    view.setUint16(at + 10, headFroms[head] as number, true)
-    view.setUint32(at + 12, from, true)
-    view.setUint32(at + 16, length, true)
-    view.setUint32(at + 20, checksum, true)
-    view.setInt32(at + CHECKED_BYTES, checksumAt(view, at), true)
-    return from += length
-  })
-  const all = room && from <= room.length ? room.subarray(0, from) : Buffer.allocUnsafe(from)
-  // A view of each rest would take longer. So deltas are copied whole, the last one first: the
-  // one before it then overwrites its head.
-  for (let i = deltas.length - 1; i >= 0; i--) {
-    const { data } = deltas[i] as StoredDelta
-    all.set(data, (ends[i] as number) - data.length)
+/**
+ * Makes rows in one pass, in memory that it uses again: a row is valid until the next one begins.
+ *
+ * A view of each rest would take longer than all else. So deltas are copied whole, from the end of
+ * the data to its start: each overwrites the head of the one before.
+ */
+export class CommitWriter {
+  readonly #usual = Buffer.allocUnsafeSlow(USUAL_ROW_BYTES)
+  #room = this.#usual
+  #view = viewOf(this.#room)
+  #heads = new UpdateHeads()
+  /** Places grow up from the start of the room, and rests down from its end. */
+  #placesEnd = 0
+  #restsFrom = 0
+
+  /** @param bytes of all deltas together */
+  begin (deltas: number, bytes: number): void {
+    const most = bytes + deltas * (PLACE_BYTES + 2)
+    this.#room = most <= USUAL_ROW_BYTES ? this.#usual : Buffer.allocUnsafeSlow(most)
+    this.#view = viewOf(this.#room)
+    this.#heads = new UpdateHeads()
+    this.#placesEnd = 0
+    this.#restsFrom = this.#room.length
   }
-  heads.all.forEach((head, i) => {
-    if (i > 0) all.set(head, all.writeUInt16LE(head.length, (headFroms[i] as number) - 2))
-  })
-  return { places, data: all }
+
+  add (shard: number, seq: number, checksum: number, delta: Uint8Array): void {
+    const view = this.#view
+    const at = this.#placesEnd
+    const head = this.#heads.add(delta)
+    const length = delta.length - (this.#heads.all[head] as Uint8Array).length
+    this.#room.set(delta, this.#restsFrom - delta.length)
+    this.#restsFrom -= length
+    this.#placesEnd += PLACE_BYTES
+    view.setUint32(at, shard, true)
+    view.setUint32(at + SEQ, seq >>> 0, true)
+    view.setUint16(at + SEQ + 4, seq < WORD ? 0 : seq / WORD, true)
+    view.setUint16(at + HEAD, head, true) // this and the next are put right at the end
+    view.setUint32(at + FROM, this.#restsFrom, true)
+    view.setUint32(at + LENGTH, length, true)
+    view.setUint32(at + CHECKSUM, checksum, true)
+  }
+
+  end (): Pick<CommitRow, 'places' | 'data'> {
+    const view = this.#view
+    const { all } = this.#heads
+    let bytes = 0
+    const headFroms = all.map(({ length }) => length === 0 ? 0 : (bytes += 2 + length) - length)
+    const start = this.#restsFrom - bytes
+    const data = this.#room.subarray(start)
+    all.forEach((head, i) => {
+      if (i > 0) data.set(head, data.writeUInt16LE(head.length, (headFroms[i] as number) - 2))
+    })
+    for (let at = 0; at < this.#placesEnd; at += PLACE_BYTES) {
+      view.setUint16(at + HEAD, headFroms[view.getUint16(at + HEAD, true)] as number, true)
+      view.setUint32(at + FROM, view.getUint32(at + FROM, true) - start, true)
+      view.setInt32(at + CHECKED_BYTES, checksumAt(view, at), true)
+    }
+    return { places: this.#room.subarray(0, this.#placesEnd), data }
+  }
+}
+
+/** Of deltas that have their numbers and checksums. */
+export function encodeCommit (deltas: readonly StoredDelta[]): Pick<CommitRow, 'places' | 'data'> {
+  const writer = new CommitWriter()
+  writer.begin(deltas.length, deltas.reduce((sum, { data }) => sum + data.length, 0))
+  for (const { shard, seq, checksum, data } of deltas) writer.add(shard, seq, checksum, data)
+  return writer.end()
 }
 
 /** The delta at a place of a row's data, with memory of its own. Its checksum tells of damage. */
@@ -108,35 +148,55 @@ export function placesIn (places: Uint8Array): DeltaPlace[] {
   for (let at = 0; at + PLACE_BYTES <= places.length; at += PLACE_BYTES) {
     found.push({
       shard: view.getUint32(at, true),
-      seq: view.getUint32(at + 4, true) + view.getUint16(at + 8, true) * WORD,
-      headFrom: view.getUint16(at + 10, true),
-      from: view.getUint32(at + 12, true),
-      length: view.getUint32(at + 16, true),
-      checksum: view.getUint32(at + 20, true)
+      seq: seqAt(view, at),
+      headFrom: view.getUint16(at + HEAD, true),
+      from: view.getUint32(at + FROM, true),
+      length: view.getUint32(at + LENGTH, true),
+      checksum: view.getUint32(at + CHECKSUM, true)
     })
   }
   return found
 }
 
-/** For each place of a row, the bytes of its rest and its share of its head. */
-export function weightsOf (places: readonly DeltaPlace[]): number[] {
-  const { from: headBytes = 0, headFrom: first } = places[0] ?? {}
-  if (places.every(({ headFrom }) => headFrom === first)) {
-    return places.map(({ length }) => length + Math.ceil(headBytes / places.length))
+function seqAt (view: DataView, at: number): number {
+  return view.getUint32(at + SEQ, true) + view.getUint16(at + SEQ + 4, true) * WORD
+}
+
+/**
+ * Goes through whole places, without an object for each.
+ * @param visit `bytes` are those of the delta's rest, and its share of its head
+ */
+export function weighPlaces (
+  places: Uint8Array,
+  visit: (shard: number, seq: number, bytes: number) => void
+): void {
+  const view = viewOf(places)
+  const shares = sharesOfHeads(view)
+  for (let at = 0, head = 0, share = 0; at < places.length; at += PLACE_BYTES) {
+    const its = view.getUint16(at + HEAD, true)
+    if (its !== head) share = shares.get(head = its) ?? 0
+    visit(view.getUint32(at, true), seqAt(view, at), view.getUint32(at + LENGTH, true) + share)
   }
-  const shares = new Map<number, { users: number, bytes: number }>()
-  const ofEach = places.map(({ headFrom }) => {
-    let share = shares.get(headFrom)
-    if (share === undefined) shares.set(headFrom, share = { users: 0, bytes: 0 })
-    share.users++
-    return share
-  })
-  let end = headBytes
-  for (const [headFrom, share] of [...shares].sort(([a], [b]) => b - a)) {
-    if (headFrom > 0) share.bytes = Math.ceil((end - headFrom) / share.users)
-    end = headFrom
+}
+
+/** By where a head is: its bytes over the number of deltas that have it. */
+function sharesOfHeads (view: DataView): Map<number, number> {
+  const users = new Map<number, number>()
+  let end = Infinity
+  for (let at = 0, streak = 1; at < view.byteLength; at += PLACE_BYTES, streak++) {
+    end = Math.min(end, view.getUint32(at + FROM, true))
+    const head = view.getUint16(at + HEAD, true)
+    const next = at + PLACE_BYTES
+    if (next < view.byteLength && view.getUint16(next + HEAD, true) === head) continue
+    if (head > 0) users.set(head, (users.get(head) ?? 0) + streak)
+    streak = 0
   }
-  return places.map(({ length }, i) => length + (ofEach[i]?.bytes ?? 0))
+  const shares = new Map<number, number>()
+  for (const [head, count] of [...users].sort(([a], [b]) => b - a)) {
+    shares.set(head, Math.ceil((end - head) / count))
+    end = head
+  }
+  return shares
 }
 
 /** How many places there are, damaged ones included. */

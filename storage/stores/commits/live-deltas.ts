@@ -21,14 +21,11 @@
  *                2. a delta keeps its number when it is copied
  */
 import type { Limits } from '../../../engine/limits.js'
-import { deltaAt, encodeCommit, placesIn, weightsOf, type CommitRow,
+import { CommitWriter, deltaAt, encodeCommit, placesIn, weighPlaces, type CommitRow,
   type StoredDelta } from './commit-row.js'
 import { blobChecksum } from '../stored-blobs.js'
 import type { StoreBatch } from '../../store.js'
 import { StoredTails } from './tails.js'
-
-/** A larger row gets memory of its own. */
-const USUAL_ROW_BYTES = 128 * 1024
 
 /** A row with something live. */
 interface Use {
@@ -44,8 +41,7 @@ export class LiveDeltas {
   readonly #uses = new Map<number, Use>()
   /** With the bytes of each. */
   readonly #dead = new Map<number, number>()
-  /** For the data of the last row that was made: it has to be written before the next one is. */
-  readonly #room = Buffer.allocUnsafe(USUAL_ROW_BYTES)
+  readonly #writer = new CommitWriter()
   #lastId = 0
   #bytes = 0
   #liveBytes = 0
@@ -72,29 +68,27 @@ export class LiveDeltas {
   }
 
   /**
-   * The row for new deltas. Nothing changes before it is found in the file.
+   * The row for new deltas, valid until the next call. Nothing changes before it is found in the
+   * file.
    * @param dropped shards that are dropped before, by the same commit
    */
   next (deltas: StoreBatch['deltas'], dropped: readonly number[]): CommitRow {
+    const writer = this.#writer
     const numbers = this.#tails.numbersFor(deltas)
     const withDrop = new Set(dropped.filter(shard => this.nextDropOf(shard) > 0))
-    return this.#rowOf(deltas.map(({ shard, delta }, i) => {
-      const seq = (numbers[i] as number) + (withDrop.has(shard) ? 1 : 0) // a drop takes a number
-      return { shard, seq, data: delta, checksum: blobChecksum(delta, shard, seq) }
-    }))
-  }
-
-  #rowOf (deltas: readonly StoredDelta[]): CommitRow {
-    return { id: this.#lastId + 1, ...encodeCommit(deltas, this.#room) }
+    writer.begin(deltas.length, deltas.reduce((sum, { delta }) => sum + delta.length, 0))
+    deltas.forEach(({ shard, delta }, i) => {
+      const isDropped = withDrop.size > 0 && withDrop.has(shard)
+      const seq = (numbers[i] as number) + (isDropped ? 1 : 0) // a drop takes a number
+      writer.add(shard, seq, blobChecksum(delta, shard, seq), delta)
+    })
+    return { id: this.#lastId + 1, ...writer.end() }
   }
 
   /** A row is in the file. Rows come in ascending order of their ids. */
   found ({ id, places }: Pick<CommitRow, 'id' | 'places'>): void {
     const use: Use = { bytes: 0, liveBytes: 0, live: 0, isDamaged: false }
-    const all = placesIn(places)
-    const weights = weightsOf(all)
-    all.forEach(({ shard, seq }, i) => {
-      const length = weights[i] as number
+    weighPlaces(places, (shard, seq, length) => {
       use.bytes += length
       if (!this.#tails.add(shard, seq, id, length)) return
       use.live++
@@ -181,7 +175,7 @@ export class LiveDeltas {
 
   /** The row for the live deltas of other ones. */
   copyOf (rows: readonly CommitRow[]): CommitRow {
-    return this.#rowOf(rows.flatMap(row => this.ofRow(row)))
+    return { id: this.#lastId + 1, ...encodeCommit(rows.flatMap(row => this.ofRow(row))) }
   }
 
   /** The copy is in the file, in place of the rows. */

@@ -22,6 +22,8 @@ const PER_SHARD = 3
 const SLAB_BITS = 12
 const IN_SLAB = 2 ** SLAB_BITS - 1
 
+const placeOf = (shard: number): number => (shard & IN_SLAB) * PER_SHARD
+
 class PieceSlab {
   readonly rows = new Float64Array(IN_SLAB + 1)
   readonly lengths = new Uint32Array(IN_SLAB + 1)
@@ -48,23 +50,31 @@ export class StoredTails {
   /** The numbers that deltas of these shards would get, one after the other. Nothing changes. */
   numbersFor (deltas: ReadonlyArray<{ readonly shard: number }>): number[] {
     // To count up and down again costs less than a map for each commit.
-    const numbers = deltas.map(({ shard }) => this.#set(shard, LAST, this.lastOf(shard) + 1))
-    for (const { shard } of deltas) this.#set(shard, LAST, this.lastOf(shard) - 1)
+    const numbers = deltas.map(({ shard }) => this.#count(shard, 1))
+    for (const { shard } of deltas) this.#count(shard, -1)
     return numbers
+  }
+
+  #count (shard: number, by: number): number {
+    const numbers = this.#numbersOf(shard)
+    const at = placeOf(shard) + LAST
+    return numbers[at] = (numbers[at] as number) + by
   }
 
   /** A delta lies in a row. @returns whether it is live */
   add (shard: number, seq: number, row: number, length: number): boolean {
-    if (seq > this.lastOf(shard)) this.#set(shard, LAST, seq)
-    else if (seq <= this.foldedOf(shard)) return false
+    const numbers = this.#numbersOf(shard)
+    const place = placeOf(shard)
+    if (seq > (numbers[place + LAST] as number)) numbers[place + LAST] = seq
+    else if (seq <= (numbers[place + FOLDED] as number)) return false
     const piece = this.#lastFree === NONE ? ++this.#made : this.#lastFree
     const { rows, lengths, befores } = this.#slabOf(piece)
     const at = piece & IN_SLAB
     if (piece === this.#lastFree) this.#lastFree = befores[at] as number
     rows[at] = row
     lengths[at] = length
-    befores[at] = this.#get(shard, LAST_PIECE)
-    this.#set(shard, LAST_PIECE, piece)
+    befores[at] = numbers[place + LAST_PIECE] as number
+    numbers[place + LAST_PIECE] = piece
     return true
   }
 
@@ -92,12 +102,16 @@ export class StoredTails {
   }
 
   #get (shard: number, which: number): number {
-    return this.#byShard[shard >>> SLAB_BITS]?.[(shard & IN_SLAB) * PER_SHARD + which] ?? 0
+    return this.#byShard[shard >>> SLAB_BITS]?.[placeOf(shard) + which] ?? 0
   }
 
-  #set (shard: number, which: number, value: number): number {
-    const slab = this.#byShard[shard >>> SLAB_BITS] ??= new Float64Array((IN_SLAB + 1) * PER_SHARD)
-    return slab[(shard & IN_SLAB) * PER_SHARD + which] = value
+  #set (shard: number, which: number, value: number): void {
+    this.#numbersOf(shard)[placeOf(shard) + which] = value
+  }
+
+  /** The slab that has those of the shard, from placeOf(shard) on. */
+  #numbersOf (shard: number): Float64Array {
+    return this.#byShard[shard >>> SLAB_BITS] ??= new Float64Array((IN_SLAB + 1) * PER_SHARD)
   }
 
   #slabOf (piece: number): PieceSlab {
