@@ -442,8 +442,8 @@ const usual = Object.freeze({
   maxBlockBytes: 64 * KIB,
   /** Bytes waiting to be stored at which a fold waits too: durable writes stand behind them. */
   maxFoldAheadBytes: MIB,
-  /** Blocks and key pages after which a page of changes from disk ends: each takes 0.2 ms. */
-  maxBlockLooksPerPage: 32,
+  /** Blocks and key pages after which a page of changes from disk ends: each takes up to 0.6 ms. */
+  maxBlockLooksPerPage: 16,
   /** Fields with claims that a snapshot names. With more it says that any field may have some. */
   maxClaimedFields: 64,
   /** Bytes of deltas waiting to be stored; a writer that outruns the disk is made to wait here. */

@@ -20,7 +20,7 @@ export class BlockReads {
   /** How often a block or a key page was looked into. */
   looks = 0
   readonly #source: BlockSource
-  readonly #read = new Map<number, Uint8Array>()
+  readonly #read = new Map<number, Promise<Uint8Array>>()
 
   constructor (source: BlockSource) {
     this.#source = source
@@ -28,6 +28,11 @@ export class BlockReads {
 
   async block (index: number): Promise<Block> {
     return decodeBlock(await this.#bytes(index))
+  }
+
+  /** Has the store read a block while the one before is decoded. */
+  ahead (index: number): void {
+    this.#once(index).catch(() => {}) // it fails again where the block is needed
   }
 
   /** The entries of a record in the indexed blocks. */
@@ -56,10 +61,18 @@ export class BlockReads {
     })
   }
 
-  async #bytes (index: number): Promise<Uint8Array> {
+  #bytes (index: number): Promise<Uint8Array> {
     this.looks++
-    const known = this.#read.get(index)
-    if (known !== undefined) return known
+    return this.#once(index)
+  }
+
+  #once (index: number): Promise<Uint8Array> {
+    const bytes = this.#read.get(index) ?? this.#checked(index)
+    this.#read.set(index, bytes)
+    return bytes
+  }
+
+  async #checked (index: number): Promise<Uint8Array> {
     const bytes = await this.#source.read(index)
     if (bytes === undefined || checksum32(bytes) !== this.#source.snapshot.checksums[index]) {
       throw new StoreError(
@@ -68,7 +81,6 @@ export class BlockReads {
         { changed: 'no' }
       )
     }
-    this.#read.set(index, bytes)
     return bytes
   }
 }

@@ -108,11 +108,12 @@ export class SnapshotReader {
     const seen = new Map(since)
     const found = new Map<string, ChangedRecord>()
     const isFull = (): boolean => found.size >= limit || reads.looks >= limits.maxBlockLooksPerPage
+    const left = (): number => limit - found.size
     const page = () => ({ changes: [...found.values()], seen, more: !covers(seen, this.#ends) })
     for (const [incarnation, end] of this.#ends) {
       const from = since.get(incarnation) ?? 0
       if (from >= end) continue
-      for await (const { entries, isAlone } of this.#above(incarnation, from, reads)) {
+      for await (const { entries, isAlone } of this.#above(incarnation, from, reads, left)) {
         for (const entry of entries) {
           const { key, clock } = entry
           seen.set(incarnation, clock + 1)
@@ -130,14 +131,24 @@ export class SnapshotReader {
     return page()
   }
 
-  async *#above (of: number, from: number, reads: BlockReads): AsyncGenerator<EntryStretch> {
+  /** @param left how many more records the page takes */
+  async *#above (
+    of: number,
+    from: number,
+    reads: BlockReads,
+    left: () => number
+  ): AsyncGenerator<EntryStretch> {
     const { snapshot: { directory }, limits } = this.#source
     const isAbove = (entry: Entry): boolean => entry.incarnation === of && entry.clock >= from
     const first = directory.findLastIndex(({ incarnation, clock }) =>
       incarnation > of || (incarnation === of && clock <= from)
     )
-    for (let index = first; (directory[index]?.incarnation ?? 0) >= of; index++) {
-      const { update, notAlone } = await reads.block(index)
+    const mayHave = (index: number): boolean => (directory[index]?.incarnation ?? 0) >= of
+    const before = (index: number): number => directory[index]?.entriesBefore ?? 0
+    for (let index = first; mayHave(index); index++) {
+      const reading = reads.block(index)
+      if (mayHave(index + 1) && left() > before(index + 1) - before(index)) reads.ahead(index + 1)
+      const { update, notAlone } = await reading
       const entries = decodeEntries(update, limits)
       const others = new Set(notAlone.map(place => entries[place]))
       yield { entries: entries.filter(isAbove), isAlone: entry => !others.has(entry) }
