@@ -24,7 +24,7 @@ export async function amplificationOf (
   { shards, records, puts, keys }: AmplifiedLoad
 ): Promise<number> {
   const random = seededRandom(1)
-  const store = openAsOnThread(path)
+  const store = openAsOnThread(path, shards)
   const node = new StoredShards(store, shards)
   const before = writtenBytes()
   for (let put = 1; put <= puts; put++) {

@@ -25,8 +25,8 @@ const DELTAS = Array.from(
 type Appender = Pick<Store, 'commit' | 'close'>
 
 /** As the thread of the stores opens it. */
-export function openAsOnThread (path: string): Store {
-  return openSqliteStore(asOnThread({ path, limits }))
+export function openAsOnThread (path: string, shards: number): Store {
+  return openSqliteStore(asOnThread({ path, shards, limits }))
 }
 
 export function openBareRows (path: string): Appender {

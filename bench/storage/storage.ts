@@ -26,6 +26,10 @@ interface StorageRun {
   readonly targets: Target[]
 }
 
+const ROUNDS = 15
+/** They are not counted: the compiler works in them. */
+const WARM_UP_ROUNDS = 2
+
 const PARTS = { appending, amplification, 'large shard': largeShard }
 
 /** @param only a part of the name of one of PARTS; '' for all */
@@ -50,12 +54,15 @@ async function withFile<T> (work: (path: string) => Promise<T>): Promise<T> {
 async function appending ({ scale, figures, targets }: StorageRun): Promise<void> {
   for (const shards of [64, 30_000]) {
     const rounds = []
-    for (let round = 0; round < 5; round++) {
+    for (let round = 0; round < WARM_UP_ROUNDS + ROUNDS; round++) {
       rounds.push({
         bare: await withFile(path => appendCost(openBareRows(path), shards, 1400 / scale)),
-        store: await withFile(path => appendCost(openAsOnThread(path), shards, 1400 / scale))
+        store: await withFile(path =>
+          appendCost(openAsOnThread(path, shards), shards, 1400 / scale)
+        )
       })
     }
+    rounds.splice(0, WARM_UP_ROUNDS)
     for (const unit of ['microseconds', 'bytes'] as const) {
       const name = `${shards} shards: ${unit} per record`
       const store = rounds.map(round => round.store[unit])
@@ -66,9 +73,9 @@ async function appending ({ scale, figures, targets }: StorageRun): Promise<void
   }
 }
 
-/** One of 64 shards is folded many times, and one of 30,000 only about once. */
+/** Each shard is folded several times: a shorter run would flatter. */
 async function amplification ({ scale, rows, targets }: StorageRun): Promise<void> {
-  for (const [shards, records, puts] of [[64, 1e5, 1e6], [30_000, 1e6, 3e6]] as const) {
+  for (const [shards, records, puts] of [[64, 1e5, 1e6], [30_000, 1e6, 1e7]] as const) {
     for (const keys of ['uniform', 'Zipf'] as const) {
       const load = { shards, keys, records: records / scale, puts: puts / scale }
       const value = await withFile(path => amplificationOf(path, rows, load))

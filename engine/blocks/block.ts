@@ -1,7 +1,7 @@
 /**
  * A block: a stretch of a shard's log that can be decoded by itself.
  *
- *   block   places, update
+ *   block   whether it is the whole shard, places, update
  *
  * `places` counts from 0 which of its entries are not alone in their records. For all others a
  * poll needs no further block. Blocks are merged all or none: an entry may stand as superseded in
@@ -26,6 +26,8 @@ const HEAD_BYTES = 44
 const EXTRA_BYTES = 24
 
 export interface Block {
+  /** Its fold made no other one. */
+  readonly isWhole: boolean
   readonly notAlone: readonly number[]
   readonly update: Uint8Array
 }
@@ -71,8 +73,12 @@ function mostBytesOf (entry: Entry, shapes: Set<Shape>): number {
   return size + shape.nameBytes
 }
 
-export function encodeBlock (runs: readonly Run[], notAlone: readonly number[]): Uint8Array {
+export function encodeBlock (
+  runs: readonly Run[],
+  { isWhole, notAlone }: Omit<Block, 'update'>
+): Uint8Array {
   const writer = ByteWriter.begin()
+  writer.byte(Number(isWhole))
   writer.list(notAlone, place => writer.count(place))
   writer.bare(encodeUpdate(runs))
   return writer.end()
@@ -81,6 +87,7 @@ export function encodeBlock (runs: readonly Run[], notAlone: readonly number[]):
 /** The update is checked where it is decoded. @throws RangeError when the bytes end too early */
 export function decodeBlock (bytes: Uint8Array): Block {
   const reader = new ByteReader(bytes)
+  const isWhole = reader.byte() === 1
   const notAlone = reader.list(() => reader.count())
-  return { notAlone, update: bytes.subarray(bytes.length - reader.left) }
+  return { isWhole, notAlone, update: bytes.subarray(bytes.length - reader.left) }
 }

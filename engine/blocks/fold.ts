@@ -57,7 +57,7 @@ export class ShardFold {
   step (): FoldStep {
     const { stateVector } = this.#shard.log
     const block = this.#directory.length === 0 || !covers(this.#written, this.#began)
-      ? this.#indexedBlock()
+      ? this.#indexedBlock(stateVector)
       : this.#keyPage() ?? this.#lateBlock(stateVector)
     const index = this.#checksums.push(checksum32(block)) - 1
     const isLast = this.#pagesMade === (this.#keys?.length ?? 0) &&
@@ -65,7 +65,7 @@ export class ShardFold {
     return { index, block, snapshot: isLast ? this.#snapshot() : null }
   }
 
-  #indexedBlock (): Uint8Array {
+  #indexedBlock (end: StateVector): Uint8Array {
     const { runs, entries } = this.#cut(this.#began)
     const { incarnation = 0, clock = 0 } = runs[0] ?? {}
     this.#directory.push({ incarnation, clock, entriesBefore: this.#indexedEntries })
@@ -78,7 +78,8 @@ export class ShardFold {
       if (!this.#isAlone(entry)) notAlone.push(place)
     })
     this.#indexedEntries += entries.length
-    return encodeBlock(runs, notAlone)
+    const isWhole = this.#directory.length === 1 && covers(this.#written, end)
+    return encodeBlock(runs, { isWhole, notAlone })
   }
 
   #keyPage (): Uint8Array | undefined {
@@ -96,7 +97,7 @@ export class ShardFold {
         if (isMute(entry)) noteTombstone(this.#facts, entry)
       }
     }
-    return encodeBlock(runs, [])
+    return encodeBlock(runs, { isWhole: false, notAlone: [] })
   }
 
   #cut (until: StateVector): { readonly runs: Run[], readonly entries: Entry[] } {

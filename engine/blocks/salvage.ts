@@ -46,7 +46,11 @@ export class ShardRemains {
   /** Key pages are passed over: the snapshot that names them may be lost. @throws as delta */
   block (bytes: Uint8Array): void {
     try {
-      this.delta(decodeBlock(bytes).update)
+      const { isWhole, update } = decodeBlock(bytes)
+      const runs = decodeUpdate(update, this.#limits)
+      // An earlier block may have a deleted record, of a life that this one no longer names.
+      if (isWhole) this.#lives.clear()
+      this.#take(runs)
     } catch (error) {
       const isNoUpdate = error instanceof RangeError || error instanceof UpdateRefusedError
       if (!isNoUpdate || !mayBeKeyPage(bytes)) throw error
@@ -55,7 +59,11 @@ export class ShardRemains {
 
   /** @throws UpdateRefusedError, NewerReleaseError */
   delta (update: Uint8Array): void {
-    for (const whole of decodeUpdate(update, this.#limits)) {
+    this.#take(decodeUpdate(update, this.#limits))
+  }
+
+  #take (runs: readonly Run[]): void {
+    for (const whole of runs) {
       const run = runFrom(whole, this.#known.get(whole.incarnation) ?? 0)
       if (run === null) continue
       const life: LifeRemains = this.#lives.get(run.incarnation) ??

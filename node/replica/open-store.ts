@@ -83,7 +83,10 @@ export async function openStore (
     ? openGuardedStore(open, cache)
     : path === undefined
     ? openMemoryStore()
-    : await openFile({ path, durability: config.durability, limits, onSlow }, ports)
+    : await openFile(
+      { path, durability: config.durability, shards: shape.shards, limits, onSlow },
+      ports
+    )
   const facts = {
     cluster: config.cluster,
     cache,

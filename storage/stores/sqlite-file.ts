@@ -9,7 +9,7 @@ import { isBytes } from '../../engine/checks/plain.js'
 import { StoreError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { CommitRow } from './commits/commit-row.js'
-import type { SqliteStoreOptions } from './sqlite-options.js'
+import { pageBytesOf, type SqliteStoreOptions } from './sqlite-options.js'
 import { openingError } from './sqlite-errors.js'
 import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION } from './sqlite-schema.js'
 import { SpareRoster } from './spare-roster.js'
@@ -70,6 +70,7 @@ function prepareFile (
   // Exclusive before the first access: SQLite then needs no shared memory file, and the lock is
   // taken with that access.
   db.pragma('locking_mode = EXCLUSIVE')
+  db.pragma(`page_size = ${pageBytesOf(options)}`) // a file that has pages keeps their size
   // Before anything that changes the file: that of another program stays as it is.
   const isNew = db.transaction(() => assertOurs(db, path)).exclusive()
   db.pragma('journal_mode = WAL')

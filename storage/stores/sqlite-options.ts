@@ -26,6 +26,11 @@ export interface SqliteStoreOptions {
    */
   readonly maxFileBytes?: number
   /**
+   * How many shards the cache has, from 1 up. A new file for 1,024 or more gets smaller pages: it
+   * is written less, for some more CPU. Default: 1.
+   */
+  readonly shards?: number
+  /**
    * Of these the store keeps maxWalPages, maxIdleWalBytes, maxQuarantinedBlobs, minDeadDeltaBytes,
    * maxCommitBytes, maxCommitBlobs and spareDiskBytes.
    */
@@ -44,17 +49,18 @@ export async function inLaterTurn (piece: () => void): Promise<void> {
 }
 
 const KNOWN: ReadonlySet<string> = new Set<keyof SqliteStoreOptions>(['path', 'durability',
-  'maxFileBytes', 'limits', 'pace'])
+  'maxFileBytes', 'shards', 'limits', 'pace'])
 
 /** @throws TypeError naming the option that cannot be */
 export function checkSqliteOptions (options: SqliteStoreOptions): void {
   assertKnown(options, KNOWN, 'openSqliteStore')
-  const { path, durability = 'async', maxFileBytes = Infinity, limits, pace } = options
+  const { path, durability = 'async', maxFileBytes = Infinity, shards = 1, limits, pace } = options
   const parts: Array<[name: string, value: unknown, isRight: boolean, must: string]> = [
     ['path', path, typeof path === 'string' && path !== '', 'the path of a file'],
     ['durability', durability, ['async', 'sync'].includes(durability), "'async' or 'sync'"],
     ['maxFileBytes', maxFileBytes, typeof maxFileBytes === 'number' && maxFileBytes > 0,
       'a number of bytes above 0'],
+    ['shards', shards, Number.isInteger(shards) && shards > 0, 'a whole number above 0'],
     ['pace', pace, pace === undefined || typeof pace === 'function', 'a function']
   ]
   for (const [name, value, isRight, must] of parts) {
@@ -63,6 +69,11 @@ export function checkSqliteOptions (options: SqliteStoreOptions): void {
   }
   assertBounds(limits, ['maxWalPages', 'maxIdleWalBytes', 'maxQuarantinedBlobs',
     'minDeadDeltaBytes', 'maxCommitBytes', 'maxCommitBlobs', 'spareDiskBytes'])
+}
+
+/** The block of a small shard is less than a page, and its fold writes whole ones (ADR 39). */
+export function pageBytesOf ({ shards = 1 }: SqliteStoreOptions): number {
+  return shards < 1024 ? 4096 : 2048
 }
 
 /**

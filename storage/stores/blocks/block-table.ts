@@ -9,6 +9,8 @@ import { compress, decompress } from './compression.js'
 
 /** A row that is deleted counts for this at least: it may lie on a page of its own. */
 const LEAST_ROW_BYTES = 2048
+/** Of a larger row most lies on pages of its own, which are freed without being written. */
+const SMALL_ROW_BYTES = 4096
 
 /** Reads which rows there are, and whose; null between the steps. */
 export function* readBlockLists (
@@ -49,7 +51,12 @@ export function writeBlocks (
   plan: BlockPlan,
   freeBytes: number
 ): () => void {
-  const deleted = dropDead(sql, lists.deadWith(plan), freeBytes)
+  const isFull = freeBytes === Infinity
+  const small = new Set(
+    plan.lone.filter(id => (sql.blockBytes.get(id) ?? Infinity) < SMALL_ROW_BYTES)
+  )
+  const dead = isFull ? lists.deadWith(plan) : lists.dueWith(plan, small)
+  const deleted = dropDead(sql, dead, freeBytes)
   const fresh = new Map(
     batch.blocks.map(({ shard, block }, i) => [plan.ids[i] as number, { shard, block }])
   )
@@ -61,7 +68,7 @@ export function writeBlocks (
     }
   }
   const held = new Map<number, Uint8Array>()
-  for (const [shard, id] of freeBytes === Infinity ? lists.waitingWith(plan) : []) {
+  for (const [shard, id] of isFull ? lists.waitingWith(plan) : []) {
     const block = fresh.get(id)?.block ?? readBlockRow(sql, shard, id)
     if (block === undefined) continue
     held.set(id, new Uint8Array(block))
@@ -74,7 +81,7 @@ export function writeBlocks (
   return () => {
     for (const id of fresh.keys()) lists.held.delete(id)
     for (const [id, block] of held) lists.held.set(id, block)
-    lists.done(plan, deleted)
+    lists.done(plan, deleted, small)
   }
 }
 

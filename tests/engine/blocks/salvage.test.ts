@@ -46,6 +46,18 @@ test('a block of an earlier fold brings nothing back that a later one lacks (SPE
   t.deepEqual([...salvaged([...earlier, ...foldWhole(whole, TINY).blocks]).index.keys()], ['b'])
 })
 
+test('nor does it where the life that wrote it was retired since (SPEC S11)', t => {
+  const [first, whole] = [openShard(3), openShard(1)]
+  first.write(put('a', 1, { n: 1 }))
+  whole.merge(first.encode())
+  const earlier = foldWhole(whole, limits).blocks
+  whole.write(del('a', 2))
+  whole.write(put('b', 3, { n: 1 }))
+  whole.collect({ stable: whole.stateVector, before: Number.MAX_SAFE_INTEGER, forcedBefore: 0 })
+  t.deepEqual(whole.retire(whole.stateVector, new Set([1])), [3])
+  t.deepEqual([...salvaged([...earlier, ...foldWhole(whole, limits).blocks]).index.keys()], ['b'])
+})
+
 test('a block of an unknown form does not pass for a key page (SPEC S11)', t => {
   t.throws(() => salvaged([new Uint8Array(64)]), { message: /this release reads/ })
 })

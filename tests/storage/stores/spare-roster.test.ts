@@ -7,7 +7,7 @@ import { StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import type { Store } from '../../../storage/store.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
-import { batch, bytesOf } from '../../../testing/store-batches.js'
+import { batch } from '../../../testing/store-batches.js'
 
 test.serial('a full disk keeps the roster, and nothing else (SPEC R22)', async t => {
   const disk = await SmallDisk.make(t, 3)
@@ -22,7 +22,8 @@ test.serial('a full disk keeps the roster, and nothing else (SPEC R22)', async t
   for (const length of [3000, 1, 2000]) {
     const roster = 'x'.repeat(length)
     store.setMeta('roster', roster)
-    await t.throwsAsync(store.commit(batch({ deltas: [{ shard: 1, delta: bytesOf(1) }] })), {
+    const delta = new Uint8Array(4096) // a smaller one may fit into the last block of the log
+    await t.throwsAsync(store.commit(batch({ deltas: [{ shard: 1, delta }] })), {
       instanceOf: StoreError
     })
     t.is(store.getMeta('roster'), roster)

@@ -1,0 +1,58 @@
+/** Dead blocks of small shards wait for a sweep. */
+import { randomBytes } from 'node:crypto'
+import { join } from 'node:path'
+import test, { type ExecutionContext } from 'ava'
+import Database from 'better-sqlite3'
+import { limits } from '../../../../engine/limits.js'
+import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
+import { batch } from '../../../../testing/store-batches.js'
+import { temporaryFolder } from '../temporary-folder.js'
+
+const SHARDS = 100
+
+/** A store in which each shard is one block of so many bytes. */
+async function filled (t: ExecutionContext, bytes: number, maxFileBytes = 2 ** 30) {
+  const path = join(temporaryFolder(t), 'c.sqlite')
+  const store = openSqliteStore({ path, limits, maxFileBytes })
+  const fold = (shard: number, count = 1): Promise<void> =>
+    store.commit(batch({
+      blocks: Array.from(
+        { length: count },
+        (_, index) => ({ shard, index, block: randomBytes(bytes) })
+      ),
+      snapshots: [{ shard, snapshot: Uint8Array.of(1) }]
+    }))
+  for (let shard = 0; shard < SHARDS; shard++) await fold(shard)
+  const closeAndCount = async (): Promise<unknown> => {
+    await store.commit(batch({}))
+    await store.close()
+    const db = new Database(path)
+    t.teardown(() => void db.close())
+    return db.prepare('SELECT COUNT(*) FROM blocks').pluck().get()
+  }
+  return { fold, closeAndCount }
+}
+
+test('small dead blocks go once they are as many as the shards (SPEC S3)', async t => {
+  const { fold, closeAndCount } = await filled(t, 500)
+  for (let i = 0; i < SHARDS * 3 + 7; i++) await fold(i % 3)
+  t.is(await closeAndCount(), SHARDS + 7)
+})
+
+test('a large dead block waits for no sweep (SPEC S3)', async t => {
+  const { fold, closeAndCount } = await filled(t, 5000)
+  for (let i = 0; i < 7; i++) await fold(0)
+  t.is(await closeAndCount(), SHARDS)
+})
+
+test('no dead block waits beside a shard that has grown to several (SPEC S11)', async t => {
+  const { fold, closeAndCount } = await filled(t, 500)
+  for (const count of [1, 1, 2]) await fold(0, count)
+  t.is(await closeAndCount(), SHARDS + 1)
+})
+
+test('a full file is swept at once (SPEC S3)', async t => {
+  const { fold, closeAndCount } = await filled(t, 1900, SHARDS * 2600)
+  for (let i = 0; i < SHARDS * 2; i++) await t.notThrowsAsync(fold(i % SHARDS))
+  await closeAndCount()
+})
