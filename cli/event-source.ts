@@ -2,7 +2,7 @@
  * The flags that say how the rows of a file become events, and these events, each with the line
  * where its row begins.
  */
-import { toEvent, type EventColumns, type NoEvent,
+import { assertColumns, toEvent, type EventColumns, type NoEvent,
   type RowEvent } from '../connectors/files/row-events.js'
 import { ConfigError } from '../engine/errors.js'
 import { inferFormat, readRows, type RowFormat } from '../connectors/files/rows.js'
@@ -41,7 +41,8 @@ async function* eventsOf (
   format: RowFormat,
   columns: EventColumns
 ): AsyncGenerator<LineEvent> {
-  for await (const row of readRows({ file, format })) {
+  const rows = readRows({ file, format, onHeader: header => assertColumns(header, columns) })
+  for await (const row of rows) {
     yield { line: row.line, event: toEvent(row, columns) }
   }
 }

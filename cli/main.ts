@@ -7,6 +7,7 @@
  * open long after everything was said and done.
  */
 import { EXIT, failureOf } from './failure.js'
+import { drained } from './output.js'
 import { run } from './program.js'
 
 // The reader of progress and logs may leave: the work goes on, and its status counts.
@@ -22,10 +23,5 @@ try {
     status === EXIT.internal ? `${failure.line}\n` : `millpond: ${failure.line}\n`
   )
 }
-await Promise.all([process.stdout, process.stderr].map(async stream => {
-  stream.on('error', () => {}) // the reader has left; there is nobody to tell
-  await new Promise<void>(resolve => {
-    stream.write('', () => resolve())
-  })
-}))
+await Promise.all([process.stdout, process.stderr].map(drained))
 process.exit(status)

@@ -21,11 +21,20 @@ export class OutputError extends MillpondError {
   }
 }
 
+const abandoned = new WeakSet<Writable>()
+
+/** Waits until a stream has taken all that was written to it, unless it was abandoned. */
+export async function drained (stream: Writable): Promise<void> {
+  stream.on('error', () => {}) // the reader has left; there is nobody to tell
+  if (!abandoned.has(stream)) await new Promise(resolve => stream.write('', resolve))
+}
+
 export class LineWriter {
   readonly #stream: Writable
   #pending: string[] = []
   #pendingChars = 0
   #isOpen = true
+  #stopWaiting: (() => void) | undefined
 
   constructor (stream: Writable = process.stdout) {
     this.#stream = stream
@@ -71,12 +80,20 @@ export class LineWriter {
     this.#pendingChars = 0
     if (text === '' || !this.#isOpen) return this.#isOpen
     const error = await new Promise<Error | null | undefined>(resolve => {
+      this.#stopWaiting = () => resolve(undefined)
       this.#stream.write(text, resolve)
     })
     if (error === null || error === undefined) return this.#isOpen
     this.#isOpen = false
     if ('code' in error && READER_GONE.has(String(error.code))) return false
     throw new OutputError(`writing the output failed: ${error.message}`, error)
+  }
+
+  /** Waits for the reader no longer, as if it had gone. Its last line may be cut off. */
+  abandon (): void {
+    this.#isOpen = false
+    abandoned.add(this.#stream)
+    this.#stopWaiting?.()
   }
 }
 

@@ -218,7 +218,9 @@ function createProgram (end: (status: number) => void): Command {
     .action(async (group: string, flags: CacheFlags) => end(await runForgetGroup(group, flags)))
 
   withCluster(
-    program.command('status').description('print nodes, placement, lag, records and sequences')
+    program.command('status').description(
+      'print nodes, placement, lag, records and sequences; exit status 1 when a node is silent'
+    )
   )
     .option('--cache <name>', 'only this cache (default: all)')
     .option('--json', 'print all there is as one JSON object')

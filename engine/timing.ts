@@ -687,6 +687,10 @@ export const intervals = Object.freeze({
   undoTimeoutMs: 2000,
   /** Pause between attempts of `consume` to commit (commitPatienceMs). */
   commitRetryMs: 250,
+  /** How often `consume` looks whether its reader has left, where its output is a socket. */
+  readerCheckMs: 1000,
+  /** How long `consume` waits for its reader to take a batch, once it was told to end. */
+  slowReaderMs: 2000,
   /** How often `dump` looks whether a node was heard by now (namedNodePatienceMs). */
   namedNodePollMs: 10,
   /** The demo's nodes are alone on their network: there is hardly anything to listen for. */

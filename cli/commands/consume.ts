@@ -10,10 +10,11 @@ import type { MillpondClient } from '../../node/client.js'
 import { withClient, type CacheFlags } from '../cluster.js'
 import { EXIT } from '../failure.js'
 import { observe, type ObservationFlags } from '../observation.js'
-import { jsonFields } from '../json-fields.js'
+import { jsonFields } from '../../connectors/files/json-fields.js'
 import { LineWriter } from '../output.js'
 import { atRate } from '../rate.js'
-import { onInterrupt } from '../signals.js'
+import { whenReaderGone } from '../reader-gone.js'
+import { aborted, onInterrupt } from '../signals.js'
 
 export interface ConsumeFlags extends CacheFlags, ObservationFlags {
   readonly group: string
@@ -23,6 +24,8 @@ export interface ConsumeFlags extends CacheFlags, ObservationFlags {
 
 export async function runConsume (flags: ConsumeFlags): Promise<number> {
   const interrupt = onInterrupt()
+  const readerGone = new AbortController()
+  const stopWatching = whenReaderGone(() => readerGone.abort())
   let isEnding = false
   const { onEvent, serve } = observe(flags, { cluster: flags.cluster }, () => isEnding)
   try {
@@ -35,7 +38,7 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
         process.stderr.write(`millpond: metrics at http://127.0.0.1:${metrics.port}/metrics\n`)
       }
       try {
-        await printAll(client, flags, interrupt.signal)
+        await printAll(client, flags, AbortSignal.any([interrupt.signal, readerGone.signal]))
       } finally {
         isEnding = true
         await metrics?.close()
@@ -43,6 +46,7 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
     }, { onEvent })
   } finally {
     interrupt.end()
+    stopWatching()
   }
   return EXIT.ok
 }
@@ -53,6 +57,8 @@ async function printAll (
   signal: AbortSignal
 ): Promise<void> {
   const lines = new LineWriter()
+  // A reader that stands still must not keep the command from ending.
+  void aborted(signal).then(() => sleep(intervals.slowReaderMs)).then(() => lines.abandon())
   const batches = client.cache(cache).consume({
     group,
     signal,

@@ -12,7 +12,7 @@ import { ConfigError, UnavailableError } from '../../engine/errors.js'
 import { intervals, namedNodePatienceMs } from '../../engine/timing.js'
 import { withClient, type CacheFlags } from '../cluster.js'
 import { EXIT } from '../failure.js'
-import { jsonFields } from '../json-fields.js'
+import { jsonFields } from '../../connectors/files/json-fields.js'
 import { askMembers } from '../members.js'
 import { sortByKey, writeNdjson } from '../output.js'
 

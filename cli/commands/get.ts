@@ -4,7 +4,7 @@
  */
 import { withClient, type CacheFlags } from '../cluster.js'
 import { CommandError, EXIT, starting } from '../failure.js'
-import { jsonFields } from '../json-fields.js'
+import { jsonFields } from '../../connectors/files/json-fields.js'
 import { writeNdjson } from '../output.js'
 
 export async function runGet (key: string, flags: CacheFlags): Promise<number> {

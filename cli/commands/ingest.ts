@@ -71,7 +71,8 @@ class Ingest {
   readonly #ack: WriteConcern
   readonly #isStrict: boolean
   /** Whether rows have event times: written twice, they change nothing. */
-  readonly #isDated: boolean
+  #isDated: boolean
+  #isOfDump = false
   readonly #progress = startProgress({ label: 'rows', stream: process.stderr })
   #read = 0
   #written = 0
@@ -134,8 +135,9 @@ class Ingest {
 
   async #put (
     line: number,
-    { key, fields, at }: Exclude<LineEvent['event'], { problem: string }>
+    { key, fields, at, isOfDump }: Exclude<LineEvent['event'], { problem: string }>
   ): Promise<void> {
+    if (isOfDump === true && !this.#isOfDump) this.#beginDump()
     await this.#fewerThan(limits.maxUnconfirmedRows)
     for (;;) {
       try {
@@ -158,6 +160,14 @@ class Ingest {
         await this.#fewerThan(Math.max(1, this.#underWay))
       }
     }
+  }
+
+  #beginDump (): void {
+    this.#isOfDump = this.#isDated = true
+    process.stderr.write(
+      'millpond: this is a dump: each record is written with its version. Counters and sets ' +
+        'become plain values, and nothing expires. (--fields takes the lines as they are.)\n'
+    )
   }
 
   /** Waits until fewer writes than this are under way. */

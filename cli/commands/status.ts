@@ -2,15 +2,15 @@
  * `millpond status`: what every node says of itself, as a table for people or, with --json,
  * complete.
  *
- * A node that does not answer is named and does not fail the command: status is needed most when
- * nodes are silent.
+ * A node that does not answer is named, and the exit status is 1. The others are printed all the
+ * same: status is needed most when nodes are silent.
  */
 import type { MillpondClient } from '../../node/client.js'
 import { cachesRunBy } from '../../replication/membership/heartbeat.js'
 import { groupsThatDiffer, type CacheStatus,
   type NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import { withClient, type ClusterFlags } from '../cluster.js'
-import { EXIT } from '../failure.js'
+import { CommandError, EXIT } from '../failure.js'
 import { askMembers, type MembersAnswer } from '../members.js'
 import { writeNdjson, writeText } from '../output.js'
 import { table } from '../table.js'
@@ -32,7 +32,9 @@ export async function runStatus (flags: StatusFlags): Promise<number> {
   } else {
     await writeText(describeStatus(status))
   }
-  return EXIT.ok
+  if (status.unanswered.length === 0) return EXIT.ok
+  const silent = status.unanswered.map(({ node }) => node).join(', ')
+  throw new CommandError(EXIT.no, `no answer from ${silent}`)
 }
 
 async function ask (

@@ -23,7 +23,7 @@ import { CsvError, parse } from 'csv-parse/sync'
 import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Line } from './lines.js'
-import type { FileRow } from './row-types.js'
+import type { FileRow, OnHeader } from './row-types.js'
 
 const QUOTE = 0x22
 
@@ -37,9 +37,10 @@ interface Frame {
 export async function* csvRows (
   lines: AsyncIterable<readonly Line[]>,
   name: string,
+  onHeader: OnHeader = () => {},
   maxRowBytes: number = limits.maxRowBytes
 ): AsyncGenerator<FileRow> {
-  const reader = new CsvReader(name, maxRowBytes)
+  const reader = new CsvReader(name, onHeader, maxRowBytes)
   for await (const some of lines) yield* reader.read(some, false)
   yield* reader.read([], true)
   reader.assertHeader()
@@ -47,13 +48,15 @@ export async function* csvRows (
 
 class CsvReader {
   readonly #name: string
+  readonly #onHeader: OnHeader
   readonly #maxRowBytes: number
   #columns: readonly string[] | undefined
   /** Lines not handed out yet: those of a row whose quotes are still open. */
   #queue: readonly Line[] = []
 
-  constructor (name: string, maxRowBytes: number) {
+  constructor (name: string, onHeader: OnHeader, maxRowBytes: number) {
     this.#name = name
+    this.#onHeader = onHeader
     this.#maxRowBytes = maxRowBytes
   }
 
@@ -77,6 +80,7 @@ class CsvReader {
       if (first === undefined) break
       if (this.#columns === undefined) {
         this.#columns = this.#header(first)
+        this.#onHeader(this.#columns)
         next = first.to
         continue
       }

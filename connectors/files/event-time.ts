@@ -1,21 +1,30 @@
 /**
- * The event time a row states, as milliseconds since 1970.
+ * The event time a row states, as milliseconds since 1970, to the microsecond (SPEC I2).
  *
- *   ISO 8601                '2010-12-01T08:26:00.5+01:00', '2010-12-01 08:26', '2010-12-01'.
- *                           Without a zone it is UTC, wherever this runs; digits behind the
- *                           milliseconds are cut off
- *   a number, as text too   seconds when it is below 1e11 (they reach to the year 5138),
- *                           milliseconds from there on (they start in March 1973); fractions are
- *                           rounded to the millisecond
+ *   ISO 8601, and SQL       '2010-12-01T08:26:00.5+01:00', '2010-12-01 08:26', '2010-12-01',
+ *                           '20101201T082600Z', '2010/12/01 08:26:00'. Without a zone it is UTC,
+ *                           wherever this runs
+ *   its zone                'Z', ' UTC', '+01', ' +0100', '+01:00'; behind an offset its name may
+ *                           follow, as Go (' CET') and Java ('[Europe/Paris]') print it
+ *   mail and HTTP           'Wed, 01 Dec 2010 08:26:00 GMT'
+ *   a number, as text too   seconds below 1e11 (they reach to the year 5138), milliseconds from
+ *                           there on (they start in March 1973), microseconds from 1e14,
+ *                           nanoseconds from 1e17
  *
- * So '20101201' is a count of seconds, not a date. Times before 1970 and after 9999 are refused:
- * the latter are mostly microseconds.
+ * So '20101201' is a count of seconds, not a date. Forms that can be read in two ways are refused,
+ * as '01/12/2010' and a zone that has only a name. So are times before 1970 and after 9999.
  */
-const ISO =
-  /^(\d{4})-(\d\d)-(\d\d)(?:[T ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?(Z|[+-]\d\d:?\d\d)?)?$/i
+const CLOCK = String.raw`(\d\d):(\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?`
+const OFFSET = String.raw`([+-]\d\d(?::?\d\d)?)(?: [a-z]{2,5}| [+-]\d{2,4}|\[[\w/+-]+\])?`
+const ISO = new RegExp(
+  String.raw`^(\d{4})[-/](\d\d)[-/](\d\d)(?:[T ]${CLOCK}(?: ?(?:Z|UTC|GMT|${OFFSET}))?)?$`,
+  'i'
+)
+const BASIC = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)/i
+const MAIL = /^(?:[a-z]{3}, )?(\d\d?) ([a-z]{3}) (\d{4}) /i
+const MONTHS = 'jan feb mar apr may jun jul aug sep oct nov dec'.split(' ')
 const NUMBER = /^\d+(\.\d+)?$/
 
-const FIRST_MILLISECOND = 1e11
 const MAX_TIME_MS = Date.UTC(9999, 11, 31, 23, 59, 59, 999)
 
 /** undefined when the value is no time. */
@@ -28,13 +37,15 @@ export function parseEventTime (value: unknown): number | undefined {
   return timeMs !== undefined && timeMs >= 0 && timeMs <= MAX_TIME_MS ? timeMs : undefined
 }
 
-function fromNumber (value: number): number {
-  return Math.round(value < FIRST_MILLISECOND ? value * 1000 : value)
+function fromNumber (value: number): number | undefined {
+  if (value < 1e11) return value * 1000
+  if (value < 1e14) return value
+  return value < 1e17 ? value / 1000 : value < 1e20 ? value / 1e6 : undefined
 }
 
 function fromText (text: string): number | undefined {
   if (NUMBER.test(text)) return fromNumber(Number(text))
-  const match = ISO.exec(text)
+  const match = ISO.exec(asIso(text))
   if (match === null) return undefined
   const [year, month, day, hour, minute, second] = match.slice(1, 7).map(digits =>
     Number(digits ?? 0)
@@ -45,11 +56,20 @@ function fromText (text: string): number | undefined {
     minute > 59 ||
     second > 59
   ) return undefined
-  const millisecond = Number((match[7] ?? '').slice(0, 3).padEnd(3, '0'))
-  const offsetMinutes = fromZone(match[8])
+  const microseconds = Number((match[7] ?? '').slice(0, 6).padEnd(6, '0'))
+  const offsetMinutes = fromOffset(match[8])
   return offsetMinutes === undefined
     ? undefined
-    : Date.UTC(year, month - 1, day, hour, minute, second, millisecond) - offsetMinutes * 60_000
+    : Date.UTC(year, month - 1, day, hour, minute - offsetMinutes, second) + microseconds / 1000
+}
+
+function asIso (text: string): string {
+  const twoDigits = (number: number | string): string => String(number).padStart(2, '0')
+  return text.replace(BASIC, '$1-$2-$3T$4:$5:$6').replace(
+    MAIL,
+    (_, day: string, month: string, year: string) =>
+      `${year}-${twoDigits(MONTHS.indexOf(month.toLowerCase()) + 1)}-${twoDigits(day)} `
+  )
 }
 
 function daysIn (year: number, month: number): number {
@@ -57,10 +77,9 @@ function daysIn (year: number, month: number): number {
 }
 
 /** Minutes east of UTC. */
-function fromZone (zone = 'Z'): number | undefined {
-  if (/^z$/i.test(zone)) return 0
-  const hours = Number(zone.slice(1, 3))
-  const minutes = Number(zone.slice(-2))
+function fromOffset (offset = '+00'): number | undefined {
+  const hours = Number(offset.slice(1, 3))
+  const minutes = offset.length > 3 ? Number(offset.slice(-2)) : 0
   if (hours > 23 || minutes > 59) return undefined
-  return (zone.startsWith('-') ? -1 : 1) * (hours * 60 + minutes)
+  return (offset.startsWith('-') ? -1 : 1) * (hours * 60 + minutes)
 }

@@ -3,8 +3,10 @@
  * object is a problem of its own line and of no other, since a JSON text cannot contain a line end.
  */
 import { isUtf8 } from 'node:buffer'
+import { isPlainObject } from '../../engine/checks/plain.js'
 import { limits } from '../../engine/limits.js'
 import type { Line } from './lines.js'
+import { quoteRounded } from './numbers.js'
 import type { GoodRow, FileRow } from './row-types.js'
 
 export async function* ndjsonRows (
@@ -42,5 +44,13 @@ function parseLine ({ line, bytes }: Line, maxRowBytes: number): FileRow | undef
       }, not an object`
     }
   }
-  return { line, value: value as GoodRow['value'] }
+  const row = value as GoodRow['value']
+  if (isOfDump(row)) return { line, value: row, isOfDump: true } // its numbers were doubles
+  const exact = quoteRounded(text)
+  return { line, value: exact === text ? row : JSON.parse(exact) as GoodRow['value'] }
+}
+
+function isOfDump (row: GoodRow['value']): boolean {
+  return typeof row['key'] === 'string' && isPlainObject(row['fields']) &&
+    Number.isSafeInteger(row['version']) && Object.keys(row).join() === 'key,fields,version'
 }

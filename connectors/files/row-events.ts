@@ -6,14 +6,22 @@
  * only text, so there a field becomes a number by one rule, and nothing else is converted ('' stays
  * '', 'true' stays 'true', no null appears):
  *
- *   /^-?(0|[1-9]\d*)(\.\d+)?$/ matches, and |number| <= Number.MAX_SAFE_INTEGER
+ *   /^-?(0|[1-9]\d*)(\.\d+)?$/ matches, |number| <= Number.MAX_SAFE_INTEGER, and it reads back
  *
  * So '2.50' and '17850.0' are the numbers 2.5 and 17850, '-0' is 0, and '007', '+1', '1e3' and ids
- * of twenty digits stay text. NDJSON fields keep the types they were written with.
+ * of twenty digits stay text. NDJSON fields keep the types they were written with, but for numbers
+ * that do not read back (numbers.ts).
+ *
+ * A line of `millpond dump` stands for its record, dated by its version, unless other columns are
+ * asked for.
  */
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { ConfigError } from '../../engine/errors.js'
 import type { Fields, Value } from '../../engine/base/values.js'
+import { limits } from '../../engine/limits.js'
 import { parseEventTime } from './event-time.js'
+import { fieldsOfJson } from './json-fields.js'
+import { readsBack } from './numbers.js'
 import type { BadRow, GoodRow, FileRow } from './row-types.js'
 
 const DECIMAL = /^-?(0|[1-9]\d*)(\.\d+)?$/
@@ -39,6 +47,8 @@ export interface RowEvent {
   readonly fields: Fields
   /** Event time in milliseconds since 1970, UTC. */
   readonly at?: number
+  /** Counters and sets have become plain values in it, and expiries are gone. */
+  readonly isOfDump?: true
 }
 
 export type NoEvent = Pick<BadRow, 'problem'>
@@ -52,6 +62,10 @@ export function toEvent (row: FileRow, columns: EventColumns): RowEvent | NoEven
   if ('problem' in row) return { problem: row.problem }
   const key = toKey(read(row, columns.key), columns.key)
   if (typeof key !== 'string') return key
+  if (row.isOfDump === true && columns.key === 'key' && !(columns.fields ?? columns.at)) {
+    const fields = fieldsOfJson(row.value['fields'] as Fields, limits.maxValueDepth)
+    return { key, fields, at: Number(row.value['version']) / VERSION_UNITS_PER_MS, isOfDump: true }
+  }
   const fields = toFields(row, columns)
   if (Object.keys(fields).length === 0) {
     return {
@@ -71,11 +85,17 @@ export function toEvent (row: FileRow, columns: EventColumns): RowEvent | NoEven
     : { key, fields, at }
 }
 
+/** @throws ConfigError as toEvent does: a file may have no row that gets that far */
+export function assertColumns (header: readonly string[], columns: EventColumns): void {
+  const value = Object.fromEntries(header.map(name => [name, '0']))
+  toEvent({ line: 1, value, columns: header }, columns)
+}
+
 /** A CSV value as a field. */
 export function toFieldValue (text: string): number | string {
   if (!DECIMAL.test(text)) return text
   const number = Number(text)
-  if (Math.abs(number) > Number.MAX_SAFE_INTEGER) return text
+  if (Math.abs(number) > Number.MAX_SAFE_INTEGER || !readsBack(text)) return text
   return number === 0 ? 0 : number
 }
 

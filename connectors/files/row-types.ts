@@ -14,6 +14,8 @@ export interface GoodRow {
    * have the types they were written with.
    */
   readonly columns?: readonly string[]
+  /** It has the form of a line of `millpond dump`. */
+  readonly isOfDump?: true
 }
 
 export interface BadRow {
@@ -23,3 +25,6 @@ export interface BadRow {
 }
 
 export type FileRow = GoodRow | BadRow
+
+/** Is told the columns of a CSV before its first row. An error of it ends the reading. */
+export type OnHeader = (columns: readonly string[]) => void

@@ -13,7 +13,7 @@ import { csvRows } from './csv-rows.js'
 import { inputName, readBytes } from './input.js'
 import { readLines } from './lines.js'
 import { ndjsonRows } from './ndjson-rows.js'
-import type { FileRow } from './row-types.js'
+import type { FileRow, OnHeader } from './row-types.js'
 
 export type { BadRow, GoodRow, FileRow } from './row-types.js'
 
@@ -25,6 +25,7 @@ export interface RowSource {
   readonly format: RowFormat
   /** Stands in for process.stdin when the file is '-'. */
   readonly stdin?: AsyncIterable<Uint8Array | string>
+  readonly onHeader?: OnHeader
 }
 
 /**
@@ -32,9 +33,9 @@ export interface RowSource {
  *   the input breaks off or is damaged. Both arrive at the consumer's `for await`, after the rows
  *   that were good.
  */
-export function readRows ({ file, format, stdin }: RowSource): AsyncIterable<FileRow> {
+export function readRows ({ file, format, stdin, onHeader }: RowSource): AsyncIterable<FileRow> {
   const lines = readLines(readBytes(file, stdin), limits.maxRowBytes)
-  return format === 'csv' ? csvRows(lines, inputName(file)) : ndjsonRows(lines)
+  return format === 'csv' ? csvRows(lines, inputName(file), onHeader) : ndjsonRows(lines)
 }
 
 /**

@@ -11,7 +11,7 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import test, { type ExecutionContext } from 'ava'
 import { startNatsServer } from '../support/nats-server.js'
-import { output, parseLines, startMillpond, startNode,
+import { millpond, output, parseLines, startMillpond, startNode,
   type MillpondProcess } from '../support/millpond-process.js'
 import { waitFor } from '../../testing/wait-for.js'
 import { describeSeed, pickSeed } from '../support/ports.js'
@@ -53,7 +53,7 @@ const events = readEventsFile()
 const source = events.isReal ? 'the real file' : 'made-up rows, because the real file is not there'
 
 async function status (t: ExecutionContext, where: readonly string[]): Promise<Status> {
-  return JSON.parse(await output(t, ['status', '--json', ...where])) as Status
+  return JSON.parse((await millpond(t, ['status', '--json', ...where])).stdout) as Status
 }
 
 /** Three nodes that see each other, with nothing left to merge, and the same digests everywhere. */

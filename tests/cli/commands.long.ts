@@ -3,11 +3,15 @@
  * byte by byte where programs read it. One test after the other: many processes that start at once
  * only wait for each other.
  */
+import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { connect } from '../../index.js'
+import { limits } from '../../engine/limits.js'
+import { connect, openNode } from '../../index.js'
+import { systemPorts } from '../../node/system-ports.js'
+import { connectNats } from '../../replication/transport/nats/nats-transport.js'
 import { millpond, output, parseLines, startMillpond, startNode,
   type MillpondProcess } from '../support/millpond-process.js'
 import { startNatsServer, type NatsServer } from '../support/nats-server.js'
@@ -379,4 +383,110 @@ test.serial('dump and consume end quietly with a reader, committing what it got'
     await output(t, ['consume', '--group', 'g', '--until-idle', '300', ...where.cache])
   )
   t.true(rest.length >= 10_000, `${rest.length} were left`)
+})
+
+test.serial('a dump that is ingested is dumped the same (SPEC I3)', async t => {
+  const [from, to] = [place(), place()]
+  await Promise.all([oneNode(t, from), oneNode(t, to)])
+  const client = await connect({
+    cluster: from.cluster[1] ?? '',
+    nats: { servers: nats?.url ?? '' }
+  })
+  const fields = { image: [Uint8Array.of(1, 2)], large: 1e20, fields: { base64: '?' } }
+  await client.cache('offers').put('now', fields)
+  await client.cache('offers').put('old', { price: 1 }, { at: 0 })
+  await client.close()
+  const dump = await output(t, ['dump', ...from.cache])
+  const args = ['ingest', '-', '--format', 'ndjson', '--key', 'key', ...to.cache]
+  t.regex((await millpond(t, args, dump)).stderr, /^millpond: this is a dump: .*\n$/)
+  t.is(await output(t, ['dump', ...to.cache]), dump)
+})
+
+test.serial('a wrong --key is found in a CSV that has no good row (SPEC I4)', async t => {
+  const where = place()
+  await oneNode(t, where)
+  for (const csv of ['sku,price\n', 'sku,price\n1,2,3\n']) {
+    const args = ['ingest', '-', '--format', 'csv', '--key', 'id', ...where.cache]
+    t.like(await millpond(t, args, csv), {
+      status: 2,
+      stderr: "millpond: there is no column 'id'; the columns are sku, price\n"
+    })
+  }
+})
+
+test.serial('ingest ends with status 1 when no row could be used (SPEC I4)', async t => {
+  const where = place()
+  await oneNode(t, where)
+  const { status, stdout } = await millpond(t, [...INGEST, ...where.cache], '{"id":1,"price":1}')
+  t.like([status, JSON.parse(stdout)], [1, { written: 0, rejected: 1 }])
+})
+
+test.serial('status ends with status 1 when a node does not answer (SPEC I4)', async t => {
+  const where = place()
+  await oneNode(t, where)
+  const { timers, random } = systemPorts
+  // Its heartbeats go on, and its requests are never read.
+  const deaf = await openNode({
+    cluster: where.cluster[1] ?? '',
+    name: 'deaf',
+    caches: { other: { shards: 1, replicas: 1 } }
+  }, {
+    network: {
+      connect: async (name, { onProblem }) => {
+        const transport = await connectNats({
+          servers: nats?.url ?? '',
+          name,
+          limits,
+          timers,
+          random,
+          onProblem
+        })
+        const subscribe = transport.subscribe.bind(transport)
+        transport.subscribe = (subject, take) =>
+          subscribe(subject, subject.endsWith('.q.deaf') ? () => {} : take)
+        return transport
+      }
+    }
+  })
+  t.teardown(() => deaf.close())
+  const { status, stdout, stderr } = await millpond(t, ['status', ...where.cluster])
+  t.deepEqual([status, stderr], [1, 'millpond: no answer from deaf\n'])
+  t.regex(stdout, /^cluster c\d+: n1\n\ndeaf does not answer/)
+})
+
+test.serial('consume ends when its reader has left, though nothing changes (SPEC I5)', async t => {
+  const where = place()
+  await oneNode(t, where)
+  await output(t, [...INGEST, ...where.cache], NDJSON.split('\n')[0])
+  const command = (group: string): string[] => ['consume', '--group', group, ...where.cache]
+  const piped = startMillpond(t, command('pipe'), [], ['sh', '-c', '"$@" | head -1', 'sh'])
+  t.regex((await piped.ended).stdout, /^\{"key":"b".*\n$/)
+  const socket = startMillpond(t, command('socket'))
+  await waitFor(() => socket.stdout !== '', 'the first line', 60_000)
+  socket.child.stdout.destroy()
+  t.like(await socket.ended, { status: 0, stderr: '' })
+})
+
+test.serial('consume ends by SIGTERM while its reader stands still (SPEC I5)', async t => {
+  const where = place()
+  await oneNode(t, where)
+  const rows = Array.from({ length: 40 }, (_, i) => `k${i},${'x'.repeat(100_000)}\n`)
+  const ingest = ['ingest', '-', '--format', 'csv', '--key', 'key', ...where.cache]
+  await output(t, ingest, `key,text\n${rows.join('')}`)
+  const { child } = startMillpond(t, ['consume', '--group', 'g', ...where.cache])
+  await once(child.stdout, 'data')
+  child.stdout.pause()
+  child.kill('SIGTERM')
+  t.deepEqual(await once(child, 'exit'), [0, null])
+  child.stdout.resume()
+  const again = await output(t, ['consume', '--group', 'g', '--until-idle', '300', ...where.cache])
+  t.is(parseLines(again).length, rows.length, 'a batch that was cut off comes again')
+})
+
+test.serial('a node whose log cannot be written works, and ends well (SPEC I5)', async t => {
+  const where = place()
+  const flags = [...where.cache, '--name', 'n1', '--replicas', '1', '--log-level', 'trace']
+  const node = await startNode(t, flags, [], ['sh', '-c', 'exec "$@" 2>/dev/full', 'sh'])
+  t.like(JSON.parse(await output(t, [...INGEST, ...where.cache], NDJSON)), { written: 4 })
+  t.is((await node.end()).status, 0)
 })

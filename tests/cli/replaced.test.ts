@@ -26,7 +26,8 @@ test('a node that was stopped and replaced ends with status 3 (SPEC R17)', async
   )
   first.child.kill('SIGSTOP')
   await waitFor(async () => {
-    const { nodes } = JSON.parse(await output(t, ['status', '--json', ...cluster])) as {
+    const { stdout } = await millpond(t, ['status', '--json', ...cluster])
+    const { nodes } = JSON.parse(stdout) as {
       nodes: ReadonlyArray<{ node: string, members: string[] }>
     }
     return nodes.find(({ node }) => node === 'n2')?.members.length === 1

@@ -58,7 +58,12 @@ test('broken quotes cost one line', async t => {
 test('a quote that stays open is given up after the bytes a row may have', async t => {
   const good = Array.from({ length: 100 }, (_, i) => `${i},x\n`)
   const rows = await collect(
-    csvRows(readLines(inChunks(`a,b\n"open,1\n${good.join('')}2,"fine"\n`, 30), 200), 'test', 200)
+    csvRows(
+      readLines(inChunks(`a,b\n"open,1\n${good.join('')}2,"fine"\n`, 30), 200),
+      'test',
+      undefined,
+      200
+    )
   )
   t.is(summary(rows[0]!), '2: ! a quote stays open for more than the 200 bytes a row may have')
   t.deepEqual(rows.slice(1).map(summary), [

@@ -43,6 +43,10 @@ test('a line longer than a row may be is a problem and the next one is read', as
 
 test('rows written as NDJSON are read back the same, however the chunks fall', async t => {
   const value = fc.dictionary(fc.string(), fc.jsonValue())
+  const kept = (_: string, read: unknown): unknown =>
+    typeof read === 'number' && /^-?\d+$/.test(String(read)) && !Number.isSafeInteger(read)
+      ? String(read)
+      : read
   await fc.assert(
     fc.asyncProperty(
       fc.array(value),
@@ -50,8 +54,19 @@ test('rows written as NDJSON are read back the same, however the chunks fall', a
       async (values, chunkBytes) => {
         const texts = values.map(one => JSON.stringify(one))
         const rows = await rowsOf('ndjson', texts.map(one => `${one}\n`).join(''), chunkBytes)
-        t.deepEqual(rows, texts.map((one, i) => ({ line: i + 1, value: JSON.parse(one) })))
+        t.deepEqual(rows, texts.map((one, i) => ({ line: i + 1, value: JSON.parse(one, kept) })))
       }
     )
   )
+})
+
+test('a number that would not read back as it was written is text (SPEC I1)', async t => {
+  const texts = ['12345678901234567890', '76561198003753554', '-9007199254740993', '1e400',
+    '1E-400', '0.12345678901234567890123', '1234567890123456.7']
+  const numbers = ['9007199254740991', '0.10000000000000001', '1.5000000000000000000', '1e300',
+    '5e-324', '0.00000000000000000', '-1.25e-7']
+  const line = `{"a":[${texts.join()}],"b":[${numbers.join()}],"c\\"1e400":"\\\\","d":" 1e400"}`
+  t.deepEqual(await rowsOf('ndjson', line), [
+    { line: 1, value: { a: texts, b: numbers.map(Number), 'c"1e400': '\\', d: ' 1e400' } }
+  ])
 })

@@ -1,0 +1,41 @@
+/**
+ * Fields as JSON can show them: bytes, which only programs can write, become `{"base64": "..."}`.
+ * Names are sorted, so that equal records are equal text.
+ */
+import type { Fields, Value } from '../../engine/base/values.js'
+
+export type JsonValue = null | boolean | number | string | readonly JsonValue[] | {
+  readonly [name: string]: JsonValue
+}
+
+export function jsonFields (fields: Fields): { readonly [name: string]: JsonValue } {
+  return Object.fromEntries(
+    Object.keys(fields).sort().map(name => [name, jsonValue(fields[name] ?? null)])
+  )
+}
+
+function jsonValue (value: Value): JsonValue {
+  if (typeof value !== 'object' || value === null) return value
+  if (value instanceof Uint8Array) return { base64: Buffer.from(value).toString('base64') }
+  if (Array.isArray(value)) return (value as readonly Value[]).map(jsonValue)
+  return jsonFields(value as Fields)
+}
+
+/** The way back. An object that has nothing but such a text is taken for bytes. */
+export function fieldsOfJson (fields: Fields, depth: number): Fields {
+  return Object.fromEntries(
+    Object.entries(fields).map(([name, value]) => [name, valueOfJson(value, depth)])
+  )
+}
+
+/** @param depth values that lie deeper stay as they are, to be refused by the cache */
+function valueOfJson (value: Value, depth: number): Value {
+  if (typeof value !== 'object' || value === null || depth < 0) return value
+  if (Array.isArray(value)) return (value as Value[]).map(item => valueOfJson(item, depth - 1))
+  const { base64, ...others } = value as Fields
+  if (typeof base64 === 'string' && Object.keys(others).length === 0) {
+    const bytes = Buffer.from(base64, 'base64')
+    if (bytes.toString('base64') === base64) return new Uint8Array(bytes)
+  }
+  return fieldsOfJson(value as Fields, depth - 1)
+}

@@ -1,0 +1,38 @@
+/**
+ * Which numbers of a file stay numbers. JavaScript rounds to 53 bits without a word, and two ids
+ * would become one. A number that would not read back as it was written is kept as text (SPEC I1).
+ */
+
+/** Longer numbers have more digits than a double can be printed with. */
+const MOST_CHARS = 100
+/** Each number that may not read back has this, and most lines do not. */
+const MAY_BE_ROUNDED = /[\d.]{16}|\de[+-]?\d{3}/i
+const TEXT_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.e+-]*/gi
+
+/**
+ * Whether a whole number is a safe integer, or another one is a double to all its digits.
+ * @param text a number of JSON
+ */
+export function readsBack (text: string): boolean {
+  const number = Number(text)
+  if (!MAY_BE_ROUNDED.test(text)) return true
+  if (text.length > MOST_CHARS) return false
+  if (/^-?\d+$/.test(text)) return Number.isSafeInteger(number)
+  const digits = digitsOf(text)
+  if (digits === digitsOf(String(number))) return true
+  return digits !== '' && digits === digitsOf(number.toPrecision(digits.length))
+}
+
+/** The significant ones. */
+function digitsOf (text: string): string {
+  return text.replace(/e.*|[-.]/gi, '').replace(/^0+|0+$/g, '')
+}
+
+/** @param json valid JSON. @returns it with quotes around each number that does not read back */
+export function quoteRounded (json: string): string {
+  if (!MAY_BE_ROUNDED.test(json)) return json
+  return json.replace(
+    TEXT_OR_NUMBER,
+    token => token.startsWith('"') || readsBack(token) ? token : `"${token}"`
+  )
+}
