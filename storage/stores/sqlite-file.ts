@@ -21,6 +21,8 @@ export interface SqliteFile {
   readonly db: Database.Database
   readonly sql: Statements
   readonly spare: SpareRoster
+  /** In how many places rows were lost, where it was just made anew (reading/rebuild.ts). */
+  readonly damaged?: number
 }
 
 /** @throws StoreError; nothing was changed then */

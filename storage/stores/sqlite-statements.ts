@@ -97,6 +97,14 @@ export const SQL = {
   keepSnapshot: `
     INSERT INTO quarantine (kind, shard, data, checksum)
       SELECT 'snapshot', shard, data, checksum FROM snapshots WHERE shard = ?`,
+  // The rows of their snapshots are lost.
+  keepOrphans: `
+    INSERT INTO quarantine (kind, shard)
+      SELECT DISTINCT 'snapshot', shard FROM blocks
+        WHERE shard NOT IN (SELECT shard FROM snapshots);
+    INSERT INTO quarantine (kind, shard, seq, data, checksum)
+      SELECT 'block', shard, id, data, checksum FROM blocks
+        WHERE shard NOT IN (SELECT shard FROM snapshots) ORDER BY id`,
   blocksOfShard: 'SELECT id FROM blocks WHERE shard = ?',
   keepBlock: `
     INSERT INTO quarantine (kind, shard, seq, data, checksum)

@@ -4,7 +4,8 @@
  *   commit   one transaction in the write-ahead log. 'async' survives a killed process and, after a
  *            power failure, may have lost the last commits, never one from the middle. 'sync' also
  *            survives the power failure and pays one fsync per commit.
- *   shards   reading/read-shards.ts, which also sets damage aside.
+ *   shards   reading/read-shards.ts, which also sets damage aside. Before that, a file with a
+ *            malformed page is made anew (reading/rebuild.ts).
  *   locking  exclusive from open to close; the operating system releases it when the process dies.
  *
  * Out of scope: giving free pages back to the file system. They are reused by later commits.
@@ -12,7 +13,7 @@
 
 import { StoreError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import { openSqliteFile, type SqliteFile } from './sqlite-file.js'
+import type { SqliteFile } from './sqlite-file.js'
 import { closedError, openingError, storeError } from './sqlite-errors.js'
 import { pagesOf } from './wal-pages.js'
 import { SameFile } from './same-file.js'
@@ -21,6 +22,7 @@ import { checkSqliteOptions, inLaterTurn, type Pacer,
   type SqliteStoreOptions } from './sqlite-options.js'
 import { readBlockRow } from './blocks/block-table.js'
 import { readQuarantine } from './reading/quarantine.js'
+import { openSoundFile } from './reading/rebuild.js'
 import { readContents, readShards } from './reading/read-shards.js'
 import { copyRests, writeBatch, type FileContents } from './sqlite-contents.js'
 import type { QuarantinePage, Store, StoreBatch, StoredShard } from '../store.js'
@@ -31,7 +33,7 @@ import type { QuarantinePage, Store, StoreBatch, StoredShard } from '../store.js
  */
 export function openSqliteStore (options: SqliteStoreOptions): Store {
   checkSqliteOptions(options)
-  const file = openSqliteFile(options)
+  const file = openSoundFile(options)
   try {
     return new SqliteStore(file, options)
   } catch (error) {

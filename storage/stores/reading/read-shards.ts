@@ -12,7 +12,7 @@ import { LiveDeltas } from '../commits/live-deltas.js'
 import { mendOrder } from '../row-order.js'
 import { NO_SNAPSHOT, putSnapshot, type FileContents } from '../sqlite-contents.js'
 import type { FoldedRow, SqliteFile } from '../sqlite-file.js'
-import { ROWS_PER_STEP } from '../sqlite-statements.js'
+import { ROWS_PER_STEP, SQL } from '../sqlite-statements.js'
 import { inspectShard, snapshotChecksum, type DeltaRow } from '../stored-blobs.js'
 import { quarantining, type Quarantining } from './quarantine.js'
 import { readCommit } from './read-commit.js'
@@ -36,6 +36,10 @@ export function* readShards (
   const aside = quarantining(sql, limits)
   /** Blobs of which nobody knows any more whose they were. They count with the first shard. */
   let astray = yield* mendOrder(file, aside)
+  if (file.damaged !== undefined && known === undefined) {
+    astray += file.damaged
+    aside(() => db.exec(SQL.keepOrphans))
+  }
   const folded = yield* readFolded(file)
   const live = new LiveDeltas(folded)
   const tails = new Map<number, DeltaRow[]>()

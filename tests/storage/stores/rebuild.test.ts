@@ -1,0 +1,87 @@
+/** Files in which one page is zeroed, each in turn. */
+import { createHash } from 'node:crypto'
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import test, { type ExecutionContext } from 'ava'
+import { StoreError } from '../../../engine/errors.js'
+import { limits } from '../../../engine/limits.js'
+import type { StoredShard } from '../../../storage/store.js'
+import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
+import { batch, readAll } from '../../../testing/store-batches.js'
+import { temporaryFolder } from './temporary-folder.js'
+
+const SHARDS = 24
+const PAGE_BYTES = 4096
+const blob = (name: string, outputLength: number): Uint8Array =>
+  new Uint8Array(createHash('shake128', { outputLength }).update(name).digest())
+
+/** It has blocks, snapshots, deltas, cursors and free pages. */
+async function filled (t: ExecutionContext) {
+  const path = join(temporaryFolder(t), 'c.sqlite')
+  const store = openSqliteStore({ path, limits })
+  store.setMeta('cluster', 'c')
+  for (let shard = 0; shard < SHARDS; shard++) {
+    await store.commit(batch({ deltas: [{ shard, delta: blob('dead', 9000) }] }))
+  }
+  for (let shard = 0; shard < SHARDS; shard++) {
+    await store.commit(batch({
+      blocks: [{ shard, index: 0, block: blob(`block ${shard}`, 5000) }],
+      snapshots: [{ shard, snapshot: blob(`snapshot ${shard}`, 400) }],
+      cursors: [{ shard, consumerGroup: 'g', cursor: blob(`cursor ${shard}`, 400) }]
+    }))
+    for (const n of [1, 2]) {
+      await store.commit(batch({ deltas: [{ shard, delta: blob(`${n} ${shard}`, 700) }] }))
+    }
+  }
+  const whole = readAll(store)
+  await store.close()
+  return { path, whole, bytes: readFileSync(path) }
+}
+
+const dataOf = ({ snapshot, blocks, deltas }: StoredShard): string[] =>
+  [...snapshot === null ? [] : [snapshot], ...blocks, ...deltas].map(each => each.join())
+
+test('a zeroed page costs its own shards, and the file works again (SPEC S2, S12)', async t => {
+  const { path, whole, bytes } = await filled(t)
+  const pages = bytes.length / PAGE_BYTES
+  const refused: number[] = []
+  const lost: number[] = []
+  for (let page = 0; page < pages; page++) {
+    const damaged = Buffer.from(bytes).fill(0, page * PAGE_BYTES, (page + 1) * PAGE_BYTES)
+    writeFileSync(path, damaged)
+    rmSync(`${path}-damaged-1`, { force: true })
+    let store
+    try {
+      store = openSqliteStore({ path, limits })
+    } catch (error) {
+      t.true(error instanceof StoreError && damaged.equals(readFileSync(path)))
+      refused.push(page)
+      continue
+    }
+    t.is(store.getMeta('cluster'), 'c')
+    const read = readAll(store)
+    let kept = 0
+    for (const stored of read) {
+      const [found, all] = [dataOf(stored), dataOf(whole[stored.shard] as StoredShard)]
+      t.deepEqual(found, all.slice(0, found.length), `page ${page}`)
+      if (found.length === all.length) kept++
+    }
+    lost.push(SHARDS - kept)
+    t.true(kept === SHARDS || read.some(each => each.damaged > 0), `page ${page} is told`)
+    if (existsSync(`${path}-damaged-1`)) t.true(damaged.equals(readFileSync(`${path}-damaged-1`)))
+    await store.commit(batch({ deltas: [{ shard: 99, delta: blob('later', 200_000) }] }))
+    await store.close()
+  }
+  t.deepEqual(refused, [0, 1])
+  t.is(lost.filter(count => count > SHARDS / 2).length, 3, 'only the roots of three tables')
+})
+
+test('the blocks of snapshots that a page took along can be salvaged (SPEC S11, S12)', async t => {
+  const { path, bytes } = await filled(t)
+  writeFileSync(path, bytes.fill(0, 2 * PAGE_BYTES, 3 * PAGE_BYTES))
+  const store = openSqliteStore({ path, limits })
+  readAll(store)
+  const page = await store.quarantined?.(0)
+  t.is(page?.blobs.filter(({ kind }) => kind === 'block').length, SHARDS)
+  await store.close()
+})
