@@ -80,6 +80,11 @@ const usual = Object.freeze({
   maxSequencedBytes: 64 * KIB,
   /** One entry must fit into one delta, and one delta into one message, with room to spare. */
   maxEntryBytes: 256 * KIB,
+  /**
+   * Bytes of the names and values of a record, which is read in one piece. Holders that do not hear
+   * each other may each fill a record: a message holds twice as much.
+   */
+  maxRecordBytes: 40 * MIB,
   /** Entries that wait for the log of a shard. One more is logged without waiting for the timer. */
   maxPendingEntries: 2048,
   /** Bytes of one delta. With the envelope it stays below NATS's default max_payload of 1 MiB. */
@@ -188,12 +193,14 @@ const usual = Object.freeze({
    */
   maxPartBytes: 900 * KIB,
   /**
-   * Bytes of a message that a network takes, at the least: an answer with as much as it may carry
-   * must fit into maxParts of them.
+   * Bytes of a message that a network takes, at the least: the largest answer must fit into
+   * maxParts of them.
    */
   minMessageBytes: 64 * KIB,
-  /** Parts of one logical message: maxUpdateBytes plus its envelope, and some room. */
-  maxParts: 96,
+  /** Bytes of one logical message: an answer that ends with two full records, and some room. */
+  maxWholeMessageBytes: 85 * MIB,
+  /** Parts of one logical message: enough for the largest one in the smallest parts. */
+  maxParts: 1400,
   /**
    * Logical messages that one connection may be putting together at the same time. More of them are
    * messages that lost a part: the oldest is given up.
@@ -616,10 +623,13 @@ export function assertLimits (l: Limits): void {
     [l.maxEntryBytes * 2 <= l.maxDeltaBytes, 'a delta must hold an entry of the largest size'],
     [l.maxDeltaBytes + l.maxBatchOverheadBytes <= l.maxPartBytes,
       'a delta and what its batch adds must fit into one part of a message'],
-    [l.maxUpdateBytes + l.maxDiffReplyBytes <= l.maxPartBytes * l.maxParts,
+    [l.maxUpdateBytes + l.maxDiffReplyBytes <= l.maxWholeMessageBytes,
       'the largest update must fit into one message'],
+    [l.maxEntryBytes * 4 <= l.maxRecordBytes, 'a record must hold several entries'],
+    [l.maxRecordBytes * 2 + l.maxPollReplyBytes <= l.maxWholeMessageBytes,
+      'an answer must hold a record that two holders have filled'],
     [l.maxKeyBytes * 8 <= l.maxEntryBytes, 'a key must be small beside its entry'],
-    [l.maxPartialBytes >= l.maxPartBytes * l.maxParts, 'the parts of one message must find room'],
+    [l.maxPartialBytes >= l.maxWholeMessageBytes, 'the parts of one message must find room'],
     [l.maxGroups <= l.maxShards, 'a placement group must hold at least one shard'],
     [l.maxEntryBytes * 2 <= l.maxRowBytes,
       'a row must hold an entry of the largest size, with every character of it a doubled quote'],
@@ -643,10 +653,9 @@ export function assertLimits (l: Limits): void {
       'a part of a name, with the id of a process life behind it, must be a name'],
     [l.maxResendBatches >= 2, 'the resend ring must hold the batch before the last one'],
     [
-      l.minMessageBytes <= l.maxPartBytes &&
-      Math.max(l.maxDeltaBytes, l.maxDiffReplyBytes, l.maxPollReplyBytes) * 1.25 <=
-        l.minMessageBytes * l.maxParts,
-      'a delta and an answer must fit into as many of the smallest messages as one may be cut into'
+      l.minMessageBytes <= l.maxPartBytes && l.maxParts < 2 ** 16 &&
+      l.maxWholeMessageBytes * 1.01 <= l.minMessageBytes * l.maxParts,
+      'the largest message must fit into as many of the smallest ones as it may be cut into'
     ]
   ].filter(([holds]) => holds !== true).map(([, rule]) => rule)
   if (broken.length > 0) throw new TypeError(`limits contradict each other: ${broken.join('; ')}`)

@@ -12,7 +12,7 @@ import { Membership } from '../replication/membership/membership.js'
 import type { ConsumerStatus, NodeStatus } from '../pubsub/requests/status-protocol.js'
 import type { Cache } from './cache/cache.js'
 import type { Schema } from './cache/cache-schema.js'
-import { checkClientConfig, type ClientConfig } from './config.js'
+import { assertUsableCacheName, checkClientConfig, type ClientConfig } from './config.js'
 import { assertCacheName, Caches, type StatusOptions, type ForgottenStore } from './caches.js'
 import { openContext } from './connection.js'
 import { undoAll } from './undoing.js'
@@ -142,6 +142,7 @@ class Client implements MillpondClient {
 
   cache<const S extends Schema> (name: string, schema?: S): Cache<S> {
     assertCacheName(name)
+    assertUsableCacheName(name)
     return this.#caches.get(checkToken('cache name', name), schema)
   }
 

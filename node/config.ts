@@ -230,18 +230,20 @@ function asSetting (setting: string, check: () => void): void {
 /** Every object has these of its own, and what reads messages passes over them. */
 const UNUSABLE = ['__proto__', 'constructor', 'prototype']
 
+/** @throws ConfigError where every heartbeat would seem to have a cache of that name */
+export function assertUsableCacheName (name: string): void {
+  if (!UNUSABLE.includes(name) && !(name in Object.prototype)) return
+  throw new ConfigError(`caches: a cache cannot be named ${name}; choose another name`)
+}
+
 /** @throws ConfigError naming the cache or index that would be passed over without a word */
 function refuseUnusable (config: unknown): void {
   const caches = partOf(config, 'caches')
   if (Array.isArray(caches)) {
     throw new ConfigError('caches must be an object of caches by their names, got an array')
   }
-  for (const name of UNUSABLE) {
-    if (partOf(caches, name) !== undefined) {
-      throw new ConfigError(`caches: a cache cannot be named ${name}; choose another name`)
-    }
-  }
   for (const cache of Object.keys(Object(caches) as object)) {
+    assertUsableCacheName(cache)
     const indexes = partOf(partOf(caches, cache), 'indexes')
     for (const name of UNUSABLE) {
       if (partOf(indexes, name) === undefined) continue

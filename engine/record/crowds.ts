@@ -11,6 +11,7 @@
 import { NO_CLAIMS } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
 import { kindOf, type Kind } from '../fields/lookup.js'
+import { bytesOfClaims, bytesOfEntry } from './entry-size.js'
 import type { Entry } from './entry.js'
 
 /** To look at fewer costs no more than an index. */
@@ -56,6 +57,8 @@ export class Crowd {
   #came = 0
   #claims = 0
   #mostClaims = Infinity
+  /** As last counted, and all that came since. */
+  #mostBytes = Infinity
 
   constructor (entries: Entry[]) {
     this.entries = entries
@@ -66,6 +69,12 @@ export class Crowd {
   #count (): void {
     this.#came = this.entries.length
     this.#claims = this.entries.reduce((sum, entry) => sum + claimsOf(entry).length, 0)
+  }
+
+  /** Of its entries, or more where that is still `enough`: to count takes a walk over all. */
+  bytes (enough: number): number {
+    if (this.#mostBytes <= enough) return this.#mostBytes
+    return this.#mostBytes = this.entries.reduce((sum, entry) => sum + bytesOfEntry(entry), 0)
   }
 
   /** The entries without claims, at least. */
@@ -126,6 +135,9 @@ export class Crowd {
     if (at > 0) (entries[at - 1] as Entry).next = entry
     this.#came++
     this.#claims += claims.length
+    if (this.#mostBytes < Infinity) {
+      this.#mostBytes += entry.hasClaims ? bytesOfClaims(claims) : bytesOfEntry(entry)
+    }
     if (this.#index !== undefined) note(this.#index, entry, claims)
   }
 

@@ -20,12 +20,14 @@ import { flush } from './flushing.js'
 import { comesLate } from './late-writes.js'
 import { endsOperation, epochOf, resetWrittenAt } from './operations.js'
 import type { Reset, TakenOnField } from './recent-operations.js'
+import { assertRecordHasRoom } from './record-size.js'
 import { bufferWrite } from './write-buffer.js'
 import { isClearing, type Taken, type Write } from './write.js'
 
 /** @returns and throws as bufferWrite */
 export function take (state: ShardState, write: Write, keepLoser: boolean): boolean {
   const { key, version, stamp, row, operations } = write
+  assertRecordHasRoom(state, write)
   if (operations !== undefined) return bufferWrite(state, write, keepLoser)
   const seen = version === stamp ? [] : addsSeenBy(state, write)
   const isInParts = seen.length > 0 || comesLate(state, write)

@@ -48,7 +48,7 @@ export interface Part {
 /**
  * The message as one or more parts of at most `maxBytes` each, to be sent on `subject` and nowhere
  * else.
- * @throws EnvelopeError when it needs more parts than are allowed
+ * @throws EnvelopeError when it has more bytes, or needs more parts, than are allowed
  */
 export function encodeParts (
   kind: MessageKind,
@@ -61,6 +61,12 @@ export function encodeParts (
   const ofSubject = hash32(subject)
   const room = Math.min(maxBytes, limits.maxPartBytes) - HEADER_BYTES
   const parts = Math.max(1, Math.ceil(content.length / room))
+  if (content.length > limits.maxWholeMessageBytes) {
+    throw new EnvelopeError(
+      'too-large',
+      `${content.length} bytes, at most ${limits.maxWholeMessageBytes} are allowed`
+    )
+  }
   if (parts > limits.maxParts) {
     throw new EnvelopeError(
       'too-large',

@@ -22,9 +22,6 @@ import { peerQuestionWithin, type HeldDigests, type PeerAnswer, type PeerOp, typ
   type ShardDiff } from './peer-protocol.js'
 import { blocksOfDiff, bytesOfDiff, decodePosition, diffOf } from './shard-diffs.js'
 
-/** Of the largest message. It also takes the block that goes beyond that, and a floor. */
-const SHARE_OF_BLOCKS = 0.9
-
 export interface PeerServerParts {
   readonly shards: ShardSet
   readonly outbox: Outbox
@@ -209,10 +206,7 @@ export class PeerServer {
     const group = topology.groupOf(question.shard)
     const shard = held.has(group) ? shards.withRecords(question.shard) : undefined
     if (shard === undefined) return null
-    const messageBytes = this.#context.messenger.transport.maxMessageBytes * limits.maxParts
-    const maxUpdateBytes = Math.min(limits.maxUpdateBytes, messageBytes * SHARE_OF_BLOCKS)
-    const position = decodePosition(question, limits)
-    const blocks = blocksOfDiff(shard, position, { ...limits, maxUpdateBytes })
+    const blocks = blocksOfDiff(shard, decodePosition(question, limits), limits)
     return { ...blocks, isProven: isProven(held.phase(group)) }
   }
 

@@ -16,6 +16,8 @@ const SMALL: Limits = limitsWith({
   maxPartBytes: 16 * KIB,
   minMessageBytes: 8 * KIB,
   maxUpdateBytes: 512 * KIB,
+  maxRecordBytes: 512 * KIB,
+  maxWholeMessageBytes: 1536 * KIB,
   maxDiffReplyBytes: 4 * KIB,
   maxGapBufferBytes: 8 * KIB,
   maxItemsPerRequest: 3,

@@ -29,6 +29,7 @@ import { VirtualTime } from './virtual-time.js'
 export interface ClusterOptions {
   readonly seed?: number
   readonly faults?: Partial<Faults>
+  readonly maxMessageBytes?: number
   readonly shards?: number
   readonly groups?: number
   readonly replicas?: number
@@ -66,6 +67,7 @@ export class Cluster {
     this.network = new InProcessNetwork({
       limits,
       ...this.time.ports('network'),
+      maxMessageBytes: options.maxMessageBytes ?? limits.maxPartBytes,
       ...options.faults === undefined ? {} : { faults: options.faults }
     })
     t.teardown(() => this.#end(t))

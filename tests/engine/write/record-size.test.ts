@@ -1,0 +1,47 @@
+/** The bound of a record, with bounds that a test reaches. */
+import test from 'ava'
+import { limits } from '../../../engine/limits.js'
+import { NO_ROW } from '../../../engine/row/row.js'
+import { unsetting, type Write } from '../../../engine/write/write.js'
+import { openShardWithClock, put, replace } from '../shards.js'
+
+const REFUSED = { code: 'LIMIT_EXCEEDED', message: /record "k" would have more than 10000 bytes/ }
+const text = 'x'.repeat(3000)
+const open = (life: number) =>
+  openShardWithClock(life, () => 0, { ...limits, maxRecordBytes: 10_000 })
+
+function filled (life: number) {
+  const shard = open(life)
+  for (const n of [1, 2, 3]) shard.write(put('k', n, { [`${life} ${n}`]: text }))
+  return shard
+}
+
+test('a full record takes no further field, and nothing changes (SPEC B7)', t => {
+  const shard = filled(1)
+  const before = shard.encode()
+  t.throws(() => shard.write(put('k', 4, { more: text })), REFUSED)
+  t.deepEqual(shard.encode(), before)
+})
+
+test('a record that a merge has overfilled is overwritten, and made smaller (SPEC B7)', t => {
+  const shard = filled(1)
+  t.like(shard.merge(filled(2).encode()), { outcome: 'merged' })
+  t.true(shard.write(put('k', 4, { '1 1': 'y'.repeat(text.length) })))
+  t.throws(() => shard.write(put('k', 5, { '1 1': `${text}y` })), REFUSED)
+  t.true(shard.write({ key: 'k', version: 6, stamp: 6, row: unsetting(['2 1']) }))
+  t.true(shard.write(replace('k', 7, { text })))
+})
+
+test('a set grows to the bound, and again after a removal (SPEC B7)', t => {
+  const shard = open(1)
+  let version = 0
+  const use = (kind: 'add' | 'remove', n: number): void => {
+    const operations: Write['operations'] = [{ kind, field: 's', element: `${n}`.padEnd(95) }]
+    shard.write({ key: 'k', version: ++version, stamp: version, row: NO_ROW, operations })
+    shard.flush()
+  }
+  for (let n = 0; n < 100; n++) use('add', n)
+  t.throws(() => use('add', 100), REFUSED)
+  use('remove', 0)
+  t.notThrows(() => use('add', 100))
+})
