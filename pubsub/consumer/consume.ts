@@ -2,6 +2,7 @@
  * Consuming as a loop over batches. The consumer behind the loop is listed as long as it runs, and
  * says when and why it ends.
  */
+import { endable } from '../../engine/calls/endable.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ConsumerContext } from '../context.js'
 import type { EndReason } from '../events.js'
@@ -19,20 +20,22 @@ export function consume (
   options: ConsumeOptions,
   closing: AbortSignal
 ): AsyncGenerator<ConsumedBatch, void, undefined> {
-  return batchesOf(context, checkOptions(options, context.limits), closing)
+  const checked = checkOptions(options, context.limits)
+  return endable(returned => batchesOf(context, checked, closing, returned))
 }
 
 async function* batchesOf (
   context: ConsumerContext,
   options: CheckedOptions,
-  closing: AbortSignal
+  closing: AbortSignal,
+  returned: AbortSignal
 ): AsyncGenerator<ConsumedBatch, void, undefined> {
   const consumer = new Consumer(context, options, closing)
   context.consumers.add(consumer)
   let why: EndReason = 'stopped'
   let problem: unknown
   try {
-    await consumer.start()
+    await consumer.start(returned)
     for (;;) {
       const next = await consumer.next()
       if (typeof next === 'string') {

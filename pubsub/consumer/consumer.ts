@@ -23,14 +23,15 @@ import { CursorSearch } from './cursor-search.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
 import type { LiveConsumer } from './live-consumers.js'
 import { RateLimit } from './rate-limit.js'
+import { CaughtUp } from '../consumer-state/caught-up.js'
 import { scopeOf, type ConsumerScope } from '../consumer-state/scope.js'
-import { ShardReader, type Reading } from './shard-reader.js'
+import { NOTHING_READ, ShardReader, type Reading } from './shard-reader.js'
 import { ToldResets, type Starts } from './told-resets.js'
 import { Wake } from './wake.js'
 import { checkCallOptions, type CallOptions } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
 
-const NOTHING: Reading = { changes: [], resets: [], isStalled: false }
+const NOTHING: Reading = { ...NOTHING_READ, isStalled: false }
 /** The figures of a consumer before a node was heard of that runs its cache. */
 const NOTHING_KNOWN = {
   shards: 0,
@@ -53,6 +54,7 @@ export class Consumer implements LiveConsumer {
   readonly #resets: ToldResets
   /** Shards that the next batch names in `resets`. */
   readonly #untold = new Set<number>()
+  readonly #caughtUp = new CaughtUp()
   readonly #watch: ChangeWatch
   readonly #closers: Array<() => void> = []
   #idleSinceMs: number
@@ -89,7 +91,9 @@ export class Consumer implements LiveConsumer {
     return this.#ending.signal.aborted
   }
 
-  async start (): Promise<void> {
+  /** @param returned aborted when the program ends the iteration */
+  async start (returned: AbortSignal): Promise<void> {
+    this.#endWith(returned)
     this.#endWith(this.#closing)
     if (this.#options.signal !== undefined) this.#endWith(this.#options.signal)
     await this.#heard()
@@ -132,6 +136,9 @@ export class Consumer implements LiveConsumer {
       if (positions.isClean) {
         if (this.#idleLeftMs <= 0) return 'idle'
         await this.#wake.wait(Math.min(this.#idleLeftMs, hintCheckIntervalMs(pace())))
+        if (this.#options.tellsCaughtUp) {
+          for (const shard of this.#caughtUp.takeUnsure()) positions.markDirty(shard)
+        }
         continue
       }
       if (this.#rate.allowed === 0) {
@@ -164,8 +171,8 @@ export class Consumer implements LiveConsumer {
   }
 
   async #read (): Promise<ConsumedBatch | null> {
-    const { context: { ports: { clock } }, positions, behindShards, report } = this.#scope
-    const { changes, resets: named, isStalled } = await this.#reader.read(
+    const { context: { router, ports: { clock } }, positions, behindShards, report } = this.#scope
+    const { changes, resets: named, ends, isStalled } = await this.#reader.read(
       Math.min(this.#options.batchSize, this.#rate.allowed)
     ).catch((error: unknown) => {
       if (this.#closed) return NOTHING // nobody waits for it
@@ -176,9 +183,11 @@ export class Consumer implements LiveConsumer {
     if (changes.length > 0) this.#idleSinceMs = clock.monotonicMs()
     if (isStalled) await this.#wake.sleep(intervals.consumerRetryMs)
     for (const shard of named) this.#untold.add(shard)
+    this.#caughtUp.note(named, ends)
     // An empty shard is named to each new consumer: those of one batch would get nothing else.
     const isMoreToRead = !positions.isClean && (!isStalled || behindShards.isRunningOut)
-    if (changes.length === 0 && (this.#untold.size === 0 || isMoreToRead)) return null
+    const isMarked = this.#options.tellsCaughtUp && this.#caughtUp.hasNews
+    if (changes.length === 0 && !isMarked && (this.#untold.size === 0 || isMoreToRead)) return null
     const resets = [...this.#untold]
     this.#untold.clear()
     const cursors = this.#reader.uncommitted()
@@ -186,7 +195,8 @@ export class Consumer implements LiveConsumer {
     const delivered = report.handOut(changes.length)
     const commit = (options?: CallOptions): Promise<void> =>
       turnsOf(this.#scope.context.ports).atEnd(this.#commit(cursors, told, delivered, options))
-    return { changes, resets, commit }
+    const isCaughtUp = this.#caughtUp.size === router.shape.shards
+    return { changes, resets, caughtUp: this.#caughtUp.tell(), isCaughtUp, commit }
   }
 
   async #commit (

@@ -37,6 +37,11 @@ export interface ConsumeOptions {
    * may take over. Default: never.
    */
   readonly stopWhenIdleMs?: number
+  /**
+   * Whether a batch without changes comes for `caughtUp` alone. Default false: such a shard is
+   * named with the next change, which in a quiet cache may never come.
+   */
+  readonly tellsCaughtUp?: boolean
   /** Ends the iteration when aborted. Default: leaving the loop or closing the node ends it. */
   readonly signal?: AbortSignal
 }
@@ -49,6 +54,14 @@ export interface ConsumedBatch {
    * since all of it was lost is named to each new consumer.
    */
   readonly resets: readonly number[]
+  /**
+   * Shards that are read to their end with this batch: for the first time by this consumer, or
+   * since they were named in `resets`. Their keys that did not come again are gone. A consumer that
+   * is slower than the writers of a shard does not get there. See `tellsCaughtUp`.
+   */
+  readonly caughtUp: readonly number[]
+  /** Whether every shard has been named in `caughtUp`, and in no `resets` since. */
+  readonly isCaughtUp: boolean
   /**
    * Commits everything up to this batch for the group; resolves when a holder of each shard has it.
    * Committing twice does no harm. Where another consumer of the group has started a shard over,
@@ -67,11 +80,11 @@ export const USUAL_BATCH_SIZE = 500
 
 /** Options that were checked, with every default in its place. */
 export type CheckedOptions =
-  & Required<Pick<ConsumeOptions, 'group' | 'ratePerSecond' | 'batchSize' | 'stopWhenIdleMs'>>
+  & Required<Omit<ConsumeOptions, 'signal'>>
   & Pick<ConsumeOptions, 'signal'>
 
 const KNOWN: ReadonlySet<string> = new Set<keyof ConsumeOptions>(['group', 'ratePerSecond',
-  'batchSize', 'stopWhenIdleMs', 'signal'])
+  'batchSize', 'stopWhenIdleMs', 'tellsCaughtUp', 'signal'])
 
 /**
  * @throws TypeError on options there are not, and on values of another type; ConfigError on values
@@ -84,6 +97,7 @@ export function checkOptions (options: ConsumeOptions, limits: Limits): CheckedO
     ratePerSecond = Infinity,
     batchSize = USUAL_BATCH_SIZE,
     stopWhenIdleMs = Infinity,
+    tellsCaughtUp = false,
     signal
   } = options
   checkGroup(group, limits)
@@ -105,8 +119,11 @@ export function checkOptions (options: ConsumeOptions, limits: Limits): CheckedO
       `stopWhenIdleMs must be a number of milliseconds from 0 up, got ${stopWhenIdleMs}`
     )
   }
+  if (typeof tellsCaughtUp !== 'boolean') {
+    throw new TypeError(`tellsCaughtUp must be true or false, got ${describe(tellsCaughtUp)}`)
+  }
   if (signal !== undefined) assertSignal(signal)
-  return { ...options, ratePerSecond, batchSize, stopWhenIdleMs }
+  return { ...options, ratePerSecond, batchSize, stopWhenIdleMs, tellsCaughtUp }
 }
 
 /** @throws ConfigError, LimitError, ValueError when it cannot be the name of a consumer group */

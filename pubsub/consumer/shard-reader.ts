@@ -23,17 +23,19 @@ import { decodeChanges } from '../requests/change-bytes.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { PollPage } from '../requests/request-protocol.js'
 import type { Commits, ShardCursor, Standing } from './commits.js'
+import { endsOf, type ShardEnds } from '../consumer-state/caught-up.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 
 export interface Reading {
   readonly changes: readonly Change[]
   /** Shards that are being read again from the start, each named once. */
   readonly resets: readonly number[]
+  readonly ends: ShardEnds
   /** Nothing new came, and something is left that no replica could answer: try again in a while. */
   readonly isStalled: boolean
 }
 
-const NOTHING_READ: Reading = { changes: [], resets: [], isStalled: true }
+export const NOTHING_READ: Reading = { changes: [], resets: [], ends: endsOf([]), isStalled: true }
 
 export class ShardReader {
   readonly #scope: ConsumerScope
@@ -115,6 +117,7 @@ export class ShardReader {
     return {
       changes,
       resets,
+      ends: endsOf(pages),
       isStalled: changes.length === 0 && (pages.length === 0 || pages.some(page => page.behind))
     }
   }

@@ -68,6 +68,7 @@ export function poll (
     pages.push({
       shard,
       behind: false,
+      ...unproven ? { unproven } : {},
       reset: false,
       changes,
       cursor: next,

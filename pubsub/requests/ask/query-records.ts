@@ -127,7 +127,11 @@ export function queryRecords (
   where: Where,
   options: QueryRecordsOptions = {}
 ): AsyncGenerator<FoundRecord, void, undefined> {
-  return eachRecord(context, queryPages(context, where, options), options.signal)
+  return eachRecord(
+    context,
+    signal => queryPages(context, where, { ...options, signal }),
+    options.signal
+  )
 }
 
 async function* queryPages (

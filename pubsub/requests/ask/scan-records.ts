@@ -20,7 +20,7 @@ export function scanRecords (
   context: ReadContext,
   options: ScanRecordsOptions
 ): AsyncGenerator<FoundRecord, void, undefined> {
-  return eachRecord(context, scanPages(context, options), options.signal)
+  return eachRecord(context, signal => scanPages(context, { ...options, signal }), options.signal)
 }
 
 async function* scanPages (

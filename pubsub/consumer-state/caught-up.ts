@@ -1,0 +1,66 @@
+/**
+ * Which shards a consumer has read to their end (SPEC C17).
+ *
+ *   loading --a proven holder has nothing more--> caught up, told with the next batch
+ *      ^                                               |
+ *      +------------- named in `resets` ---------------+
+ */
+import type { PollPage } from '../requests/request-protocol.js'
+
+/** The shards whose pages of one poll were their last. */
+export interface ShardEnds {
+  readonly proven: readonly number[]
+  /** Their holder may lack records. */
+  readonly unproven: readonly number[]
+}
+
+export function endsOf (pages: readonly PollPage[]): ShardEnds {
+  const last = pages.filter(({ behind, reset, more }) => !behind && !reset && !more)
+  return {
+    proven: last.filter(page => page.unproven !== true).map(({ shard }) => shard),
+    unproven: last.filter(page => page.unproven === true).map(({ shard }) => shard)
+  }
+}
+
+export class CaughtUp {
+  readonly #done = new Set<number>()
+  readonly #untold = new Set<number>()
+  readonly #unsure = new Set<number>()
+
+  /** How many shards are caught up. */
+  get size (): number {
+    return this.#done.size
+  }
+
+  get hasNews (): boolean {
+    return this.#untold.size > 0
+  }
+
+  /** @param resets of the same reading: its pages came after them */
+  note (resets: readonly number[], { proven, unproven }: ShardEnds): void {
+    for (const shard of resets) {
+      this.#done.delete(shard)
+      this.#untold.delete(shard)
+    }
+    for (const shard of proven) {
+      if (!this.#done.has(shard)) this.#untold.add(shard)
+      this.#done.add(shard)
+    }
+    for (const shard of unproven) if (!this.#done.has(shard)) this.#unsure.add(shard)
+  }
+
+  tell (): number[] {
+    return taken(this.#untold)
+  }
+
+  /** Shards to ask for again: no hint says that their holder is proven by now. */
+  takeUnsure (): number[] {
+    return taken(this.#unsure)
+  }
+}
+
+function taken (shards: Set<number>): number[] {
+  const all = [...shards]
+  shards.clear()
+  return all
+}
