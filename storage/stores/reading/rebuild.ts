@@ -46,8 +46,9 @@ export function openSoundFile (options: SqliteStoreOptions): SqliteFile {
 function isSound ({ db }: SqliteFile): boolean {
   const findings = unlessCorrupt(() => db.prepare<[], string>('PRAGMA quick_check').pluck().all())
   return findings?.every(finding =>
-    !finding.startsWith('*** in database') ||
-    finding.split('\n').slice(1).every(line => line.endsWith('out of order'))
+    finding.startsWith('*** in database')
+      ? finding.split('\n').slice(1).every(line => line.endsWith('out of order'))
+      : !finding.includes('malformed')
   ) === true
 }
 

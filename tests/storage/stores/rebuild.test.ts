@@ -85,3 +85,16 @@ test('the blocks of snapshots that a page took along can be salvaged (SPEC S11, 
   t.is(page?.blobs.filter(({ kind }) => kind === 'block').length, SHARDS)
   await store.close()
 })
+
+test('no turned bit in the head of a row refuses the file (SPEC S12)', async t => {
+  const { path, bytes } = await filled(t)
+  for (const data of [blob('snapshot 7', 400), blob('cursor 7', 400)]) {
+    const from = bytes.indexOf(data)
+    for (let at = from - 22; at < from; at++) {
+      writeFileSync(path, Buffer.from(bytes).fill((bytes[at] as number) ^ 1, at, at + 1))
+      const store = openSqliteStore({ path, limits })
+      t.true(readAll(store).filter(({ snapshot }) => snapshot !== null).length >= SHARDS - 2)
+      await store.close()
+    }
+  }
+})
