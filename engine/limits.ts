@@ -467,7 +467,7 @@ const usual = Object.freeze({
   maxCommitBlobs: 128,
   /**
    * Damaged blobs, and blobs behind them, that a store keeps for salvage. The oldest go first. They
-   * take no more space than before they were damaged. All that one start sets aside stays.
+   * take no more space than before they were damaged. All that a start sets aside comes on top.
    */
   maxQuarantinedBlobs: 1024,
   /**

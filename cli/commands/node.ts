@@ -131,7 +131,9 @@ async function salvage (node: MillpondNode, logger: Logger): Promise<void> {
   const report = await node.salvage()
   for (const shard of report) {
     if (shard.refused !== undefined) logger.error({ ...shard }, 'not salvaged')
-    else if (shard.entries > 0) logger.info({ ...shard }, 'salvaged')
+    else if (shard.unconfirmed !== undefined) {
+      logger.error({ ...shard }, 'salvaged here only: keep writers stopped until replicas agree')
+    } else if (shard.entries > 0) logger.info({ ...shard }, 'salvaged')
   }
   logger.info({ entries: report.reduce((sum, { entries }) => sum + entries, 0) }, 'salvage ended')
 }

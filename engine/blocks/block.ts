@@ -1,11 +1,14 @@
 /**
  * A block: a stretch of a shard's log that can be decoded by itself.
  *
- *   block   whether it is the whole shard, places, update
+ *   block   retired lives, places, update
  *
  * `places` counts from 0 which of its entries are not alone in their records. For all others a
  * poll needs no further block. Blocks are merged all or none: an entry may stand as superseded in
  * one, because of an entry in another.
+ *
+ * The first block of a fold names the lives that have left the log, with their ends. Where the
+ * snapshot is lost, that tells a salvage which entries of older blobs are dead (salvage.ts).
  *
  *   invariants   a block has at most limits.maxBlockBytes, or a single entry
  */
@@ -25,9 +28,11 @@ const HEAD_BYTES = 44
 /** The most that an extra without claims takes. */
 const EXTRA_BYTES = 24
 
+/** The most that a retired life takes. */
+export const LIFE_BYTES = 12
+
 export interface Block {
-  /** Its fold made no other one. */
-  readonly isWhole: boolean
+  readonly retired: ReadonlyArray<readonly [incarnation: number, end: number]>
   readonly notAlone: readonly number[]
   readonly update: Uint8Array
 }
@@ -37,7 +42,7 @@ export function cutBlock (
   log: ShardLog,
   from: StateVector,
   until: StateVector,
-  { maxBlockBytes }: Limits
+  { maxBlockBytes }: Pick<Limits, 'maxBlockBytes'>
 ): Run[] {
   const runs: Run[] = []
   const shapes = new Set<Shape>()
@@ -75,10 +80,10 @@ function mostBytesOf (entry: Entry, shapes: Set<Shape>): number {
 
 export function encodeBlock (
   runs: readonly Run[],
-  { isWhole, notAlone }: Omit<Block, 'update'>
+  { retired, notAlone }: Omit<Block, 'update'>
 ): Uint8Array {
   const writer = ByteWriter.begin()
-  writer.byte(Number(isWhole))
+  writer.list(retired, life => life.forEach(number => writer.count(number)))
   writer.list(notAlone, place => writer.count(place))
   writer.bare(encodeUpdate(runs))
   return writer.end()
@@ -87,7 +92,7 @@ export function encodeBlock (
 /** The update is checked where it is decoded. @throws RangeError when the bytes end too early */
 export function decodeBlock (bytes: Uint8Array): Block {
   const reader = new ByteReader(bytes)
-  const isWhole = reader.byte() === 1
+  const retired = reader.list(() => [reader.count(), reader.count()] as const)
   const notAlone = reader.list(() => reader.count())
-  return { isWhole, notAlone, update: bytes.subarray(bytes.length - reader.left) }
+  return { retired, notAlone, update: bytes.subarray(bytes.length - reader.left) }
 }

@@ -20,7 +20,7 @@ import { entriesIn, type Run } from '../log/run.js'
 import type { Entry } from '../record/entry.js'
 import { entriesOf } from '../record/record.js'
 import type { Shard } from '../shard.js'
-import { cutBlock, encodeBlock } from './block.js'
+import { cutBlock, encodeBlock, LIFE_BYTES, type Block } from './block.js'
 import { noFacts, noteEntry, noteTombstone } from './facts.js'
 import { KeyPages } from './key-pages.js'
 import { encodeSnapshot, type BlockStart } from './snapshot.js'
@@ -57,7 +57,7 @@ export class ShardFold {
   step (): FoldStep {
     const { stateVector } = this.#shard.log
     const block = this.#directory.length === 0 || !covers(this.#written, this.#began)
-      ? this.#indexedBlock(stateVector)
+      ? this.#indexedBlock()
       : this.#keyPage() ?? this.#lateBlock(stateVector)
     const index = this.#checksums.push(checksum32(block)) - 1
     const isLast = this.#pagesMade === (this.#keys?.length ?? 0) &&
@@ -65,8 +65,9 @@ export class ShardFold {
     return { index, block, snapshot: isLast ? this.#snapshot() : null }
   }
 
-  #indexedBlock (end: StateVector): Uint8Array {
-    const { runs, entries } = this.#cut(this.#began)
+  #indexedBlock (): Uint8Array {
+    const retired = this.#directory.length === 0 ? this.#retired() : []
+    const { runs, entries } = this.#cut(this.#began, retired.length * LIFE_BYTES)
     const { incarnation = 0, clock = 0 } = runs[0] ?? {}
     this.#directory.push({ incarnation, clock, entriesBefore: this.#indexedEntries })
     if (!covers(this.#written, this.#began)) {
@@ -78,8 +79,13 @@ export class ShardFold {
       if (!this.#isAlone(entry)) notAlone.push(place)
     })
     this.#indexedEntries += entries.length
-    const isWhole = this.#directory.length === 1 && covers(this.#written, end)
-    return encodeBlock(runs, { isWhole, notAlone })
+    return encodeBlock(runs, { retired, notAlone })
+  }
+
+  /** As many as half a block holds. */
+  #retired (): Block['retired'] {
+    const lives = [...this.#shard.floor.below].filter(([life]) => !this.#began.has(life))
+    return lives.slice(-Math.floor(this.#limits.maxBlockBytes / 2 / LIFE_BYTES))
   }
 
   #keyPage (): Uint8Array | undefined {
@@ -97,11 +103,12 @@ export class ShardFold {
         if (isMute(entry)) noteTombstone(this.#facts, entry)
       }
     }
-    return encodeBlock(runs, { isWhole: false, notAlone: [] })
+    return encodeBlock(runs, { retired: [], notAlone: [] })
   }
 
-  #cut (until: StateVector): { readonly runs: Run[], readonly entries: Entry[] } {
-    const runs = cutBlock(this.#shard.log, this.#written, until, this.#limits)
+  #cut (until: StateVector, takenBytes = 0): { readonly runs: Run[], readonly entries: Entry[] } {
+    const maxBlockBytes = this.#limits.maxBlockBytes - takenBytes
+    const runs = cutBlock(this.#shard.log, this.#written, until, { maxBlockBytes })
     for (const run of runs) this.#written.set(run.incarnation, run.clock + run.length)
     const entries = entriesIn(runs)
     for (const entry of entries) noteEntry(this.#facts, entry, this.#limits)

@@ -7,11 +7,11 @@
  * A state vector cannot say "all but these", so the clocks that are given up stand as superseded.
  * Entries keep their dots: a counter tells its totals apart by them.
  *
- *   invariants   the diff has no entry that any of the blobs calls superseded; it ends no
- *                later operation that the shard has
+ *   invariants   the diff has no entry that any of the blobs calls superseded or retired; it
+ *                ends no later operation that the shard has
  */
 import { groupedBy } from '../base/grouped.js'
-import type { StateVector } from '../base/state-vector.js'
+import { join, type StateVector } from '../base/state-vector.js'
 import { UpdateRefusedError } from '../errors.js'
 import { isEndedBy } from '../fields/claims.js'
 import type { Limits } from '../limits.js'
@@ -31,11 +31,12 @@ interface LifeRemains {
   end: number
 }
 
-/** It is given the blobs in the order in which they were stored. */
+/** It is given the blobs in any order: a store that is damaged cannot tell their ages. */
 export class ShardRemains {
   readonly #known: StateVector
   readonly #limits: Limits
   readonly #lives = new Map<number, LifeRemains>()
+  #retired: StateVector = new Map()
 
   /** @param known all that the shard has seen: none of it is salvaged */
   constructor (known: StateVector, limits: Limits) {
@@ -46,11 +47,9 @@ export class ShardRemains {
   /** Key pages are passed over: the snapshot that names them may be lost. @throws as delta */
   block (bytes: Uint8Array): void {
     try {
-      const { isWhole, update } = decodeBlock(bytes)
-      const runs = decodeUpdate(update, this.#limits)
-      // An earlier block may have a deleted record, of a life that this one no longer names.
-      if (isWhole) this.#lives.clear()
-      this.#take(runs)
+      const { retired, update } = decodeBlock(bytes)
+      this.delta(update)
+      this.#retired = join(this.#retired, new Map(retired))
     } catch (error) {
       const isNoUpdate = error instanceof RangeError || error instanceof UpdateRefusedError
       if (!isNoUpdate || !mayBeKeyPage(bytes)) throw error
@@ -59,11 +58,7 @@ export class ShardRemains {
 
   /** @throws UpdateRefusedError, NewerReleaseError */
   delta (update: Uint8Array): void {
-    this.#take(decodeUpdate(update, this.#limits))
-  }
-
-  #take (runs: readonly Run[]): void {
-    for (const whole of runs) {
+    for (const whole of decodeUpdate(update, this.#limits)) {
       const run = runFrom(whole, this.#known.get(whole.incarnation) ?? 0)
       if (run === null) continue
       const life: LifeRemains = this.#lives.get(run.incarnation) ??
@@ -71,7 +66,10 @@ export class ShardRemains {
       this.#lives.set(run.incarnation, life)
       life.end = Math.max(life.end, run.clock + run.length)
       if (run.entries === null) life.superseded.push(run)
-      else for (const entry of run.entries) life.entries.set(entry.clock, entry)
+      for (const entry of run.entries ?? []) {
+        const other = life.entries.get(entry.clock) ?? entry
+        life.entries.set(entry.clock, partsOf(entry) < partsOf(other) ? entry : other)
+      }
     }
   }
 
@@ -86,6 +84,7 @@ export class ShardRemains {
    */
   diff (index: Index): Run[] {
     const all = [...this.#lives.values()].flatMap(liveIn)
+      .filter(({ incarnation, clock }) => clock >= (this.#retired.get(incarnation) ?? 0))
     const kept = groupedBy(sparingClaims(all, index), ({ incarnation }) => incarnation)
     return [...this.#lives].flatMap(([life, { end }]) =>
       runsOf(life, this.#known.get(life) ?? 0, end, kept.get(life) ?? [])
@@ -116,6 +115,11 @@ function sparingClaims (entries: readonly Entry[], index: Index): Entry[] {
     twin.row = keepOf(twin.row, name => ended.every(({ field }) => field !== name))
     return twin.clears || twin.shape.names.length > 0 ? twin : []
   })
+}
+
+/** An entry only ever loses these. */
+function partsOf (entry: Entry): number {
+  return entry.shape.names.length + claimsOf(entry).length + Number(entry.clears)
 }
 
 function liveIn ({ entries, superseded }: LifeRemains): Entry[] {

@@ -1,6 +1,7 @@
 /** How much a commit adds to the write-ahead log of SQLite: then comes the next checkpoint. */
 import { bytesInBatch, type StoreBatch } from '../store.js'
 
+/** The unit of limits.maxWalPages, also where the pages of the file are smaller. */
 const PAGE_BYTES = 4096
 
 /** At most about: each snapshot and cursor lies on a page of its own, large ones on several. */

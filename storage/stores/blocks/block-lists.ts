@@ -5,13 +5,11 @@
  *   given --a snapshot takes it--> current --the next snapshot, a drop--> dead --> deleted
  *     +--its index is given again, a drop, the store is closed------------^
  *
- * The block of a small shard shares its page with others, and to delete it writes that page and
+ * A small block shares its page with others, and to delete it writes that page and
  * often its neighbours. So such a block waits for a sweep, in the order of the table (ADR 39).
  *
  *   invariants   1. nothing changes here before the transaction is in the file
  *                2. fewer blocks wait for a sweep than there are shards with blocks
- *                3. they wait only while their shard is one block: that tells a salvage that they
- *                   are outdated, where the snapshot is damaged (engine/blocks/salvage.ts)
  */
 import { ByteReader } from '../../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
@@ -29,10 +27,6 @@ export interface BlockPlan {
   readonly ids: readonly number[]
   readonly shards: ReadonlyMap<number, ShardBlockIds>
   readonly dying: readonly number[]
-  /** Those of them that were the only block of their shard, as the next one is. */
-  readonly lone: readonly number[]
-  /** Whether a shard was one block, and is several or none now. */
-  readonly endsLone: boolean
 }
 
 const NO_IDS: ShardBlockIds = { current: [], given: [] }
@@ -78,8 +72,6 @@ export class BlockLists {
     })
     for (const { shard } of snapshots) shards.set(shard, { ...of(shard), current: of(shard).given })
     const dying = new Set(ids)
-    const lone: number[] = []
-    let endsLone = false
     for (const [shard, { current, given }] of shards) {
       const before = this.#shards.get(shard) ?? NO_IDS
       // An id never changes its index.
@@ -87,11 +79,8 @@ export class BlockLists {
         list.forEach((each, i) => current[i] === each || given[i] === each || dying.add(each))
       }
       for (const each of given) dying.delete(each)
-      if (before.current.length !== 1) continue
-      if (current.length === 1) lone.push(...before.current.filter(each => dying.has(each)))
-      else endsLone = true
     }
-    return { ids, shards, dying: [...dying], lone, endsLone }
+    return { ids, shards, dying: [...dying] }
   }
 
   /** The given blocks that no snapshot has once a plan is done. */
@@ -108,14 +97,14 @@ export class BlockLists {
     yield* dying
   }
 
-  /** As deadWith, without those that wait for a sweep. @param small some of the lone ones */
+  /** As deadWith, without those that wait for a sweep. @param small dying ones that will */
   *dueWith ({ dying }: BlockPlan, small: ReadonlySet<number>): Generator<number, void, undefined> {
     yield* this.#dead
     for (const id of dying) if (!small.has(id)) yield id
   }
 
   done (
-    { ids, shards, dying, endsLone }: BlockPlan,
+    { ids, shards, dying }: BlockPlan,
     deleted: readonly number[],
     small: ReadonlySet<number> = new Set()
   ): void {
@@ -128,7 +117,7 @@ export class BlockLists {
     }
     for (const id of deleted) if (!this.#dead.delete(id)) this.#unswept.delete(id)
     this.#lastId = ids.at(-1) ?? this.#lastId
-    if (this.#unswept.size < this.#shards.size && !endsLone) return
+    if (this.#unswept.size < this.#shards.size) return
     for (const id of Float64Array.from(this.#unswept).sort()) this.#dead.add(id)
     this.#unswept.clear()
   }

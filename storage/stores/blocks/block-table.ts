@@ -53,7 +53,7 @@ export function writeBlocks (
 ): () => void {
   const isFull = freeBytes === Infinity
   const small = new Set(
-    plan.lone.filter(id => (sql.blockBytes.get(id) ?? Infinity) < SMALL_ROW_BYTES)
+    plan.dying.filter(id => (sql.blockBytes.get(id) ?? Infinity) < SMALL_ROW_BYTES)
   )
   const dead = isFull ? lists.deadWith(plan) : lists.dueWith(plan, small)
   const deleted = dropDead(sql, dead, freeBytes)

@@ -101,7 +101,10 @@ export class CommitWriter {
       view.setUint32(at + FROM, view.getUint32(at + FROM, true) - start, true)
       view.setInt32(at + CHECKED_BYTES, checksumAt(view, at), true)
     }
-    return { places: this.#room.subarray(0, this.#placesEnd), data }
+    const places = this.#room.subarray(0, this.#placesEnd)
+    // Neither a large row nor its deltas are kept in memory.
+    this.begin(0, 0)
+    return { places, data }
   }
 }
 

@@ -1,7 +1,8 @@
 /**
  * The table `quarantine`: damaged blobs, and the intact ones that cannot be merged without them.
  * Those may be the only copy of their records (SPEC S11), so one reading of a store never drops a
- * blob that it has set aside itself.
+ * blob that it has set aside itself. Nor do these count against the earlier ones: they may be
+ * thousands of outdated blocks of one shard.
  */
 import { isCount } from '../../../engine/checks/decoded-values.js'
 import { isBytes } from '../../../engine/checks/plain.js'
@@ -22,7 +23,7 @@ export function quarantining (sql: Statements, { maxQuarantinedBlobs }: Limits):
     sql.atomically(() => {
       earlier ??= lastId()
       work()
-      sql.trimQuarantine.run(Math.min(earlier, lastId() - maxQuarantinedBlobs))
+      sql.trimQuarantine.run(earlier - maxQuarantinedBlobs)
     })
 }
 

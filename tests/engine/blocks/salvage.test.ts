@@ -6,10 +6,12 @@ import { decodeBlock } from '../../../engine/blocks/block.js'
 import { foldWhole } from '../../../engine/blocks/fold.js'
 import { ShardRemains } from '../../../engine/blocks/salvage.js'
 import { limits } from '../../../engine/limits.js'
+import { entriesIn } from '../../../engine/log/run.js'
 import { decodeEntries } from '../../../engine/log/update.js'
+import { unsetting } from '../../../engine/write/write.js'
 import { assertProperty } from '../../support/properties.js'
 import { histories, play } from '../histories.js'
-import { del, openShard, put } from '../shards.js'
+import { del, dump, openShard, put } from '../shards.js'
 
 const FILE = 'tests/engine/blocks/salvage.test.ts'
 const TINY = { ...limits, maxBlockBytes: 200 }
@@ -55,7 +57,26 @@ test('nor does it where the life that wrote it was retired since (SPEC S11)', t 
   whole.write(put('b', 3, { n: 1 }))
   whole.collect({ stable: whole.stateVector, before: Number.MAX_SAFE_INTEGER, forcedBefore: 0 })
   t.deepEqual(whole.retire(whole.stateVector, new Set([1])), [3])
-  t.deepEqual([...salvaged([...earlier, ...foldWhole(whole, limits).blocks]).index.keys()], ['b'])
+  for (let i = 0; i < 9; i++) whole.write(put(`more ${i}`, 4, { n: 1 }))
+  for (const bounds of [limits, TINY]) {
+    const { blocks } = foldWhole(whole, bounds)
+    for (const all of [[...earlier, ...blocks], [...blocks, ...earlier]]) {
+      t.deepEqual(dump(salvaged(all)), dump(whole))
+    }
+    const remains = new ShardRemains(new Map(), bounds)
+    for (const block of blocks) remains.block(block)
+    remains.delta(first.encode())
+    t.false(entriesIn(remains.diff(new Map())).some(({ key }) => key === 'a'))
+  }
+})
+
+test('of two copies of an entry the one counts that has lost more (SPEC S11)', t => {
+  const whole = openShard(1)
+  whole.write(put('k', 1, { stays: 1, goes: 1 }))
+  const earlier = foldWhole(whole, limits).blocks
+  whole.write({ key: 'k', version: 2, stamp: 2, row: unsetting(['goes']) })
+  whole.collect({ stable: whole.stateVector, before: Number.MAX_SAFE_INTEGER, forcedBefore: 0 })
+  t.deepEqual(salvaged([...foldWhole(whole, limits).blocks, ...earlier]).get('k'), { stays: 1 })
 })
 
 test('a block of an unknown form does not pass for a key page (SPEC S11)', t => {

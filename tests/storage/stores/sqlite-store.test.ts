@@ -360,8 +360,8 @@ test('the quarantine keeps all of one start, and older blobs to its bound (SPEC 
   readAll(later)
   await later.close()
   const kept = quarantined(path) as Array<{ shard: number }>
-  t.is(kept.length, limits.maxQuarantinedBlobs)
-  t.is(kept[0]?.shard, 11)
+  t.is(kept.length, limits.maxQuarantinedBlobs + 1)
+  t.is(kept[0]?.shard, 10)
 })
 
 test('a damaged setting is an error and not a wrong answer', async t => {

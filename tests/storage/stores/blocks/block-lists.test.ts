@@ -14,12 +14,9 @@ const SHARDS = 100
 async function filled (t: ExecutionContext, bytes: number, maxFileBytes = 2 ** 30) {
   const path = join(temporaryFolder(t), 'c.sqlite')
   const store = openSqliteStore({ path, limits, maxFileBytes })
-  const fold = (shard: number, count = 1): Promise<void> =>
+  const fold = (shard: number): Promise<void> =>
     store.commit(batch({
-      blocks: Array.from(
-        { length: count },
-        (_, index) => ({ shard, index, block: randomBytes(bytes) })
-      ),
+      blocks: [{ shard, index: 0, block: randomBytes(bytes) }],
       snapshots: [{ shard, snapshot: Uint8Array.of(1) }]
     }))
   for (let shard = 0; shard < SHARDS; shard++) await fold(shard)
@@ -43,12 +40,6 @@ test('a large dead block waits for no sweep (SPEC S3)', async t => {
   const { fold, closeAndCount } = await filled(t, 5000)
   for (let i = 0; i < 7; i++) await fold(0)
   t.is(await closeAndCount(), SHARDS)
-})
-
-test('no dead block waits beside a shard that has grown to several (SPEC S11)', async t => {
-  const { fold, closeAndCount } = await filled(t, 500)
-  for (const count of [1, 1, 2]) await fold(0, count)
-  t.is(await closeAndCount(), SHARDS + 1)
 })
 
 test('a full file is swept at once (SPEC S3)', async t => {
