@@ -21,17 +21,19 @@ export interface SqliteFile {
   readonly db: Database.Database
   readonly sql: Statements
   readonly spare: SpareRoster
-  /** In how many places rows were lost, where it was just made anew (reading/rebuild.ts). */
-  readonly damaged?: number
 }
 
-/** @throws StoreError; nothing was changed then */
-export function openSqliteFile (options: SqliteStoreOptions): SqliteFile {
+/**
+ * @param isCutShort whether the file may have fewer pages than its head says: only to copy it
+ * @throws StoreError; nothing was changed then
+ */
+export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false): SqliteFile {
   const path = resolve(options.path)
   let db: Database.Database | undefined
   try {
     mkdirSync(dirname(path), { recursive: true })
     db = new Database(path, { timeout: intervals.storeLockWaitMs })
+    if (isCutShort) db.unsafeMode().pragma('writable_schema = ON')
     const spare = new SpareRoster(path, options.limits.spareDiskBytes)
     prepareFile(db, path, options, spare)
     addChecks(db)

@@ -13,6 +13,7 @@ export const ROWS_PER_STEP = 8
 export const SQL = {
   getMeta: 'SELECT value, checksum FROM meta WHERE name = ?',
   allMeta: 'SELECT name, value, checksum FROM meta',
+  dropMeta: 'DELETE FROM meta WHERE name = ?',
   setMeta: 'INSERT OR REPLACE INTO meta (name, value, checksum) VALUES (?, ?, ?)',
 
   commitIds: 'SELECT id FROM commits',
@@ -97,7 +98,8 @@ export const SQL = {
   keepSnapshot: `
     INSERT INTO quarantine (kind, shard, data, checksum)
       SELECT 'snapshot', shard, data, checksum FROM snapshots WHERE shard = ?`,
-  // The rows of their snapshots are lost.
+  // These two are of blocks whose snapshots have no row.
+  orphans: 'SELECT DISTINCT shard FROM blocks WHERE shard NOT IN (SELECT shard FROM snapshots)',
   keepOrphans: `
     INSERT INTO quarantine (kind, shard)
       SELECT DISTINCT 'snapshot', shard FROM blocks

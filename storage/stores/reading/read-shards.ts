@@ -16,6 +16,7 @@ import { ROWS_PER_STEP, SQL } from '../sqlite-statements.js'
 import { inspectShard, snapshotChecksum, type DeltaRow } from '../stored-blobs.js'
 import { quarantining, type Quarantining } from './quarantine.js'
 import { readCommit } from './read-commit.js'
+import { finishRebuild } from './rebuild.js'
 import { setAside } from './set-aside.js'
 
 /** Null between the steps. */
@@ -36,10 +37,9 @@ export function* readShards (
   const aside = quarantining(sql, limits)
   /** Blobs of which nobody knows any more whose they were. They count with the first shard. */
   let astray = yield* mendOrder(file, aside)
-  if (file.damaged !== undefined && known === undefined) {
-    astray += file.damaged
-    aside(() => db.exec(SQL.keepOrphans))
-  }
+  astray += finishRebuild(file, aside)
+  // Without the row of its snapshot, folded deltas would pass for a shard's tail.
+  const orphans = new Set(astray === 0 ? [] : db.prepare<[], number>(SQL.orphans).pluck().all())
   const folded = yield* readFolded(file)
   const live = new LiveDeltas(folded)
   const tails = new Map<number, DeltaRow[]>()
@@ -71,20 +71,22 @@ export function* readShards (
   for (const shard of [...shards].sort((a, b) => a - b)) {
     const deltas = (tails.get(shard) ?? []).sort((a, b) => a.seq - b.seq)
     tails.delete(shard)
-    const stored = yield* readShard(contents, shard, deltas, aside)
+    const stored = yield* readShard(contents, shard, deltas, aside, orphans.has(shard))
     yield { ...stored, damaged: stored.damaged + astray }
     astray = 0
   }
 }
 
+/** @param isOrphan whether its blocks are in the quarantine already, without their snapshot */
 function* readShard (
   contents: FileContents,
   shard: number,
   deltas: readonly DeltaRow[],
-  aside: Quarantining
+  aside: Quarantining,
+  isOrphan: boolean
 ): ReadSteps<StoredShard> {
   const { sql, live, lists } = contents
-  const blocks: Array<Uint8Array | undefined> = []
+  const blocks: Array<Uint8Array | undefined> = isOrphan ? [undefined] : []
   for (const id of lists.currentOf(shard)) {
     if (blocks.push(readBlockRow(sql, shard, id)) % ROWS_PER_STEP === 0) yield null
   }

@@ -7,12 +7,16 @@
  *
  *   invariants   the path has the old file or the whole new one; the old one is never overwritten
  */
-import { closeSync, existsSync, fsyncSync, linkSync, openSync, renameSync, rmSync } from 'node:fs'
+import { chmodSync, closeSync, existsSync, fsyncSync, linkSync, openSync, renameSync, rmSync,
+  statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { errorCodeOf } from '../../../engine/base/thrown.js'
 import { openingError } from '../sqlite-errors.js'
 import { openSqliteFile, type SqliteFile } from '../sqlite-file.js'
 import type { SqliteStoreOptions } from '../sqlite-options.js'
+import { SQL } from '../sqlite-statements.js'
+import { settingChecksum } from '../stored-blobs.js'
+import type { Quarantining } from './quarantine.js'
 
 /** Each with the whole number that its rows are ordered by. */
 const TABLES = {
@@ -27,33 +31,61 @@ const ROWS_PER_COMMIT = 256
 
 type TableRow = unknown[]
 
-/** @throws StoreError; the file is then as it was */
+/** A setting of a file that was made anew, until it is read: in how many places rows were lost. */
+const REBUILT = 'rebuilt'
+
+/** @throws StoreError; no row of the file has changed then */
 export function openSoundFile (options: SqliteStoreOptions): SqliteFile {
-  const file = openSqliteFile(options)
-  let damaged: number
+  const { file, isCutShort } = openEvenIfCutShort(options)
   try {
-    if (isSound(file)) return file
-    damaged = rebuild(file, options)
+    if (!isCutShort && !endsWithinPage(file) && isSound(file)) return file
+    rebuild(file, options)
   } catch (cause) {
     file.db.close()
     throw openingError('mend the store', file.path, cause)
   }
   file.db.close()
-  return { ...openSqliteFile(options), damaged }
+  return openSqliteFile(options)
 }
 
-/** Rows that are out of order, or of another type, are mended in place (row-order.ts). */
+/**
+ * Sets aside the blocks whose snapshots a rebuild has lost, at the first reading after it.
+ * @returns in how many places it has lost rows; 0 where there was none
+ */
+export function finishRebuild ({ db, sql }: SqliteFile, aside: Quarantining): number {
+  const damaged = Number(sql.getMeta.get(REBUILT)?.value ?? 0)
+  if (damaged === 0) return 0
+  aside(() => {
+    db.exec(SQL.keepOrphans)
+    db.prepare(SQL.dropMeta).run(REBUILT)
+  })
+  return damaged
+}
+
+function openEvenIfCutShort (options: SqliteStoreOptions) {
+  try {
+    return { file: openSqliteFile(options), isCutShort: false }
+  } catch (error) {
+    if (errorCodeOf((error as Error).cause) !== 'SQLITE_CORRUPT') throw error
+    return { file: openSqliteFile(options, true), isCutShort: true }
+  }
+}
+
+/** A checkpoint that met a full disk may leave a part of a page, and the log has all of it then. */
+function endsWithinPage ({ db, path }: SqliteFile): boolean {
+  const pageBytes = Number(db.pragma('page_size', { simple: true }))
+  const logBytes = statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0
+  return logBytes === 0 && statSync(path).size % pageBytes !== 0
+}
+
+/** Rows that are out of order are mended in place (row-order.ts). */
 function isSound ({ db }: SqliteFile): boolean {
   const findings = unlessCorrupt(() => db.prepare<[], string>('PRAGMA quick_check').pluck().all())
-  return findings?.every(finding =>
-    finding.startsWith('*** in database')
-      ? finding.split('\n').slice(1).every(line => line.endsWith('out of order'))
-      : !finding.includes('malformed')
-  ) === true
+  const isHarmless = (line: string): boolean => /^ok$|^\*\*\* in database|out of order$/.test(line)
+  return findings?.every(finding => finding.split('\n').every(isHarmless)) === true
 }
 
-/** @returns in how many places rows could not be read; at least 1 */
-function rebuild (old: SqliteFile, options: SqliteStoreOptions): number {
+function rebuild (old: SqliteFile, options: SqliteStoreOptions): void {
   const path = `${old.path}-anew`
   const remove = (): void => {
     for (const end of ['', '-wal', '-roster']) rmSync(`${path}${end}`, { force: true })
@@ -61,19 +93,21 @@ function rebuild (old: SqliteFile, options: SqliteStoreOptions): number {
   remove()
   try {
     const anew = openSqliteFile({ ...options, path })
-    let damaged = 0
     try {
+      chmodSync(path, statSync(old.path).mode)
+      let damaged = 0
       // Without its settings nobody knows whose the file is: an error here ends the start.
       for (const { name, value, checksum } of old.sql.allMeta.all()) {
         anew.sql.setMeta.run(name, value, checksum)
       }
       for (const [table, key] of Object.entries(TABLES)) damaged += copy(old, anew, table, key)
+      const told = String(Math.max(1, damaged))
+      anew.sql.setMeta.run(REBUILT, told, settingChecksum(REBUILT, told))
       anew.db.pragma('wal_checkpoint(TRUNCATE)')
     } finally {
       anew.db.close()
     }
     replace(old, path)
-    return Math.max(1, damaged)
   } finally {
     remove()
   }
@@ -81,8 +115,9 @@ function rebuild (old: SqliteFile, options: SqliteStoreOptions): number {
 
 /** @returns in how many places rows could not be read */
 function copy (from: SqliteFile, to: SqliteFile, table: string, key: string): number {
-  const above = from.db.prepare<[number], TableRow>(`SELECT * FROM ${table} WHERE ${key} > ?`).raw()
-  const marks = above.columns().map(() => '?').join()
+  const rowsFrom = from.db.prepare<[number], TableRow>(`SELECT * FROM ${table} WHERE ${key} >= ?`)
+    .raw()
+  const marks = rowsFrom.columns().map(() => '?').join()
   const insert = to.db.prepare(`INSERT INTO ${table} VALUES (${marks})`)
   let [damaged, rows] = [0, 0]
   const keep = (row: TableRow): void => {
@@ -95,21 +130,20 @@ function copy (from: SqliteFile, to: SqliteFile, table: string, key: string): nu
     if (++rows % ROWS_PER_COMMIT === 0) to.db.exec('COMMIT; BEGIN')
   }
   to.db.exec('BEGIN')
-  for (let after: number | undefined = -1; after !== undefined;) {
-    let last: number = after
+  for (let start: number | undefined = 0; start !== undefined;) {
+    let last: number = start
     const isWhole = unlessCorrupt(() => {
-      for (const row of above.iterate(last)) {
+      for (const row of rowsFrom.iterate(last)) {
         keep(row)
-        // A number that has rotted into a large one must not hide the rows behind the damage.
         if (Number.isSafeInteger(row[0]) && Number(row[0]) >= 0) last = Number(row[0])
       }
       return true
     })
     if (isWhole === true) break
     damaged++
-    after = firstTrue(
-      Math.max(after, last),
-      at => unlessCorrupt(() => [above.get(at)]) !== undefined
+    start = firstTrue(
+      Math.max(start, last),
+      at => unlessCorrupt(() => [rowsFrom.get(at)]) !== undefined
     )
   }
   to.db.exec('COMMIT')
@@ -151,7 +185,7 @@ function unlessCorrupt<T> (read: () => T): T | undefined {
   try {
     return read()
   } catch (error) {
-    if (errorCodeOf(error).startsWith('SQLITE_CORRUPT')) return undefined
+    if (/^SQLITE_(?:CORRUPT|IOERR_SHORT_READ)/.test(errorCodeOf(error))) return undefined
     throw error
   }
 }

@@ -43,8 +43,13 @@ export function setAside (
   lists.done(plan, moved)
 }
 
-/** A damaged snapshot names none: then the whole table is looked through. */
+/**
+ * A damaged snapshot names none: then the whole table is looked through. Those of a snapshot
+ * without a row were set aside with that.
+ */
 function blocksOf ({ sql, lists }: FileContents, shard: number): readonly number[] {
   const named = lists.currentOf(shard)
-  return named.length > 0 ? named : sql.blocksOfShard.all(shard)
+  return named.length > 0 || sql.hasSnapshot.get(shard) === undefined
+    ? named
+    : sql.blocksOfShard.all(shard)
 }

@@ -1,6 +1,6 @@
 /** Files in which one page is zeroed, each in turn. */
 import { createHash } from 'node:crypto'
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { StoreError } from '../../../engine/errors.js'
@@ -97,4 +97,59 @@ test('no turned bit in the head of a row refuses the file (SPEC S12)', async t =
       await store.close()
     }
   }
+})
+
+test('the first reading tells of a rebuild, also after a failed start (SPEC S12)', async t => {
+  const { path, bytes } = await filled(t)
+  writeFileSync(path, bytes.fill(0, 2 * PAGE_BYTES, 3 * PAGE_BYTES))
+  chmodSync(path, 0o600)
+  await openSqliteStore({ path, limits }).close()
+  t.is(statSync(path).mode & 0o777, 0o600)
+  const store = openSqliteStore({ path, limits })
+  t.true(readAll(store).some(({ damaged }) => damaged > 0))
+  t.is((await store.quarantined?.(0))?.blobs.filter(({ kind }) => kind === 'block').length, SHARDS)
+  await store.close()
+})
+
+test('only the rows of a zeroed page are lost (SPEC S12)', async t => {
+  const { path, bytes, whole } = await filled(t)
+  const from = Math.floor(bytes.indexOf(blob('1 9', 700)) / PAGE_BYTES) * PAGE_BYTES
+  const page = Buffer.from(bytes.subarray(from, from + PAGE_BYTES))
+  writeFileSync(path, bytes.fill(0, from, from + PAGE_BYTES))
+  const store = openSqliteStore({ path, limits })
+  const lacking = readAll(store).filter(({ deltas }) => deltas.length < 2)
+  const touched = whole.filter(({ deltas }) =>
+    deltas.some(each => page.includes(Buffer.from(each)))
+  )
+  t.deepEqual(lacking.map(({ shard }) => shard), touched.map(({ shard }) => shard))
+  await store.close()
+})
+
+test('a file that is cut short keeps the rows before the cut (SPEC S12)', async t => {
+  const { path, bytes } = await filled(t)
+  for (const cut of [100, 2 * PAGE_BYTES]) {
+    writeFileSync(path, bytes.subarray(0, -cut))
+    const store = openSqliteStore({ path, limits })
+    const read = readAll(store)
+    t.true(read.some(({ damaged }) => damaged > 0))
+    t.true(read.filter(({ deltas }) => deltas.length === 2).length > SHARDS / 2)
+    await store.close()
+  }
+})
+
+test('a folded delta does not pass for the tail of a lost snapshot (SPEC S11, S12)', async t => {
+  const path = join(temporaryFolder(t), 'c.sqlite')
+  const store = openSqliteStore({ path, limits })
+  await store.commit(batch({ deltas: [0, 1].map(shard => ({ shard, delta: blob('old', 9) })) }))
+  await store.commit(batch({
+    blocks: [{ shard: 0, index: 0, block: blob('block', 9) }],
+    snapshots: [{ shard: 0, snapshot: blob('snapshot', 9) }]
+  }))
+  await store.close()
+  writeFileSync(path, readFileSync(path).fill(0, 2 * PAGE_BYTES, 3 * PAGE_BYTES))
+  const again = openSqliteStore({ path, limits })
+  t.deepEqual(readAll(again).map(({ deltas }) => deltas.length), [0, 1])
+  t.deepEqual((await again.quarantined?.(0))?.blobs.map(({ kind }) => kind), ['snapshot', 'block',
+    'delta'])
+  await again.close()
 })
