@@ -81,7 +81,7 @@ const usual = Object.freeze({
   /** One entry must fit into one delta, and one delta into one message, with room to spare. */
   maxEntryBytes: 256 * KIB,
   /**
-   * Bytes of the names and values of a record, which is read in one piece. Holders that do not hear
+   * Bytes of a record, which is read in one piece (record/entry-size.ts). Holders that do not hear
    * each other may each fill a record: a message holds twice as much.
    */
   maxRecordBytes: 40 * MIB,

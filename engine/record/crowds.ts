@@ -57,8 +57,8 @@ export class Crowd {
   #came = 0
   #claims = 0
   #mostClaims = Infinity
-  /** As last counted, and all that came since. */
-  #mostBytes = Infinity
+  #mostBytes: number | undefined
+  #isCounted = false
 
   constructor (entries: Entry[]) {
     this.entries = entries
@@ -71,9 +71,15 @@ export class Crowd {
     this.#claims = this.entries.reduce((sum, entry) => sum + claimsOf(entry).length, 0)
   }
 
-  /** Of its entries, or more where that is still `enough`: to count takes a walk over all. */
-  bytes (enough: number): number {
-    if (this.#mostBytes <= enough) return this.#mostBytes
+  /** Its entries have no more: as last counted, and all that came since. */
+  get mostBytes (): number {
+    return this.#mostBytes ?? this.countBytes()
+  }
+
+  /** Takes a walk over all entries, unless none has come or gone since the last one. */
+  countBytes (): number {
+    if (this.#isCounted) return this.mostBytes
+    this.#isCounted = true
     return this.#mostBytes = this.entries.reduce((sum, entry) => sum + bytesOfEntry(entry), 0)
   }
 
@@ -135,13 +141,15 @@ export class Crowd {
     if (at > 0) (entries[at - 1] as Entry).next = entry
     this.#came++
     this.#claims += claims.length
-    if (this.#mostBytes < Infinity) {
+    this.#isCounted = false
+    if (this.#mostBytes !== undefined) {
       this.#mostBytes += entry.hasClaims ? bytesOfClaims(claims) : bytesOfEntry(entry)
     }
     if (this.#index !== undefined) note(this.#index, entry, claims)
   }
 
   delete (gone: readonly Entry[]): void {
+    this.#isCounted = false
     if (gone.length > FEW) this.#deleteMany(new Set(gone))
     else for (const entry of gone) this.#deleteOne(entry)
     for (const entry of gone) this.#index?.plain.delete(entry)

@@ -1,22 +1,26 @@
-/** About how many bytes an entry adds to its record, where that is read. */
-import type { Claim, Operation } from '../fields/kinds.js'
+/**
+ * About how many bytes an entry adds to a change of its record, at most. A name counts twice: a
+ * change has it in its row, and among the fields that changed. So tombstones count too.
+ */
 import { measuredBytes } from '../base/values.js'
-import { sizeOfRow } from '../row/row.js'
+import type { Claim, Operation } from '../fields/kinds.js'
+import type { Row } from '../row/row.js'
 import type { Entry } from './entry.js'
 
-/** Tombstones count for nothing: a full record must get room by them. */
 export function bytesOfEntry (entry: Entry): number {
-  if (!entry.hasClaims) return entry.shape.set === 0 ? 0 : sizeOfRow(entry)
-  return bytesOfClaims(entry.extra?.claims ?? [])
+  return entry.hasClaims ? bytesOfClaims(entry.extra?.claims ?? []) : bytesOfRow(entry)
+}
+
+export function bytesOfRow ({ shape, bytes }: Row): number {
+  return shape.nameBytes * 2 + bytes.length
 }
 
 export function bytesOfClaims (claims: readonly Claim[]): number {
   return claims.reduce((sum, claim) => sum + bytesOfUse(claim), 0)
 }
 
-/** The name of a set is not counted for each of its elements. */
 export function bytesOfUse (use: Claim | Operation): number {
-  if (use.kind === 'remove') return 0
-  if ('element' in use) return measuredBytes(use.element)
-  return measuredBytes(use.field) + measuredBytes('value' in use ? use.value ?? null : 0)
+  const name = measuredBytes(use.field) * 2 + 8 // no less than in the row that unsets it
+  if ('element' in use) return use.kind === 'add' ? name + measuredBytes(use.element) : name
+  return name + ('value' in use && use.value !== undefined ? measuredBytes(use.value) : 0)
 }

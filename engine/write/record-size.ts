@@ -4,11 +4,11 @@
  * write checks it; a merge refuses nothing.
  */
 import { LimitError } from '../errors.js'
-import { bytesOfEntry, bytesOfUse } from '../record/entry-size.js'
 import { crowdOf } from '../record/crowds.js'
+import { bytesOfClaims, bytesOfEntry, bytesOfRow, bytesOfUse } from '../record/entry-size.js'
 import type { Entry } from '../record/entry.js'
-import { plainEntriesOf } from '../record/record.js'
-import { keepOf, sizeOfRow } from '../row/row.js'
+import { claimsMetBy, claimsOf, entriesTouchedBy } from '../record/record.js'
+import { keepOf } from '../row/row.js'
 import type { ShardState } from '../shard-state.js'
 import { isClearing, type Write } from './write.js'
 
@@ -18,20 +18,18 @@ export function assertRecordHasRoom ({ index, limits }: ShardState, write: Write
   // Two entries are far below the bound.
   if (head === undefined || head.next === null || isClearing(write)) return
   const added = addedBy(write)
-  const room = limits.maxRecordBytes - added
-  if (added === 0 || bytesOfRecord(head, room) <= room) return
-  const freed = freedBy(write, head)
-  if (freed >= added || bytesOfRecord(head, room + freed) <= room + freed) return
+  const crowd = crowdOf(head)
+  const most = crowd?.mostBytes ?? bytesOfRecord(head)
+  if (most + added <= limits.maxRecordBytes) return
+  const growth = added - freedBy(write, head)
+  if (growth <= 0 || (crowd?.countBytes() ?? most) + growth <= limits.maxRecordBytes) return
   throw new LimitError(
     `record ${JSON.stringify(write.key)} would have more than ${limits.maxRecordBytes} bytes; ` +
       'unset some of its fields, or spread them over several keys'
   )
 }
 
-/** @param enough a smaller figure may be more than the record has */
-function bytesOfRecord (head: Entry, enough: number): number {
-  const crowd = crowdOf(head)
-  if (crowd !== undefined) return crowd.bytes(enough)
+function bytesOfRecord (head: Entry): number {
   let bytes = 0
   for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
     bytes += bytesOfEntry(entry)
@@ -40,15 +38,25 @@ function bytesOfRecord (head: Entry, enough: number): number {
 }
 
 function addedBy ({ row, operations }: Write): number {
-  if (operations === undefined) return row.shape.set === 0 ? 0 : sizeOfRow(row)
-  return operations.reduce((sum, operation) => sum + bytesOfUse(operation), 0)
+  if (operations === undefined) return bytesOfRow(row)
+  return operations.reduce((sum, each) => each.kind === 'remove' ? sum : sum + bytesOfUse(each), 0)
 }
 
-/** The bytes of the registers that the write names. */
-function freedBy ({ row: { shape } }: Write, head: Entry): number {
+/** The bytes of all that the write takes the place of. */
+function freedBy ({ row: { shape }, operations, version, stamp }: Write, head: Entry): number {
   let bytes = 0
-  for (const entry of plainEntriesOf(head)) {
-    if (shape.meets(entry.shape)) bytes += sizeOfRow(keepOf(entry.row, name => shape.has(name)))
+  for (const operation of operations ?? []) {
+    // An operation may lose, so it makes no room for others.
+    const met = claimsMetBy(head, operation).reduce(
+      (sum, claim) => Math.max(sum, bytesOfUse(claim)),
+      0
+    )
+    if (operation.kind !== 'remove') bytes += Math.min(met, bytesOfUse(operation))
+  }
+  for (const entry of operations === undefined ? entriesTouchedBy(head, shape, false) : []) {
+    if (!entry.isOlderThan(version, stamp)) continue
+    if (shape.meets(entry.shape)) bytes += bytesOfRow(keepOf(entry.row, name => shape.has(name)))
+    else bytes += bytesOfClaims(claimsOf(entry).filter(({ field }) => shape.has(field)))
   }
   return bytes
 }

@@ -1,5 +1,6 @@
 /** The bound of a record, with bounds that a test reaches. */
 import test from 'ava'
+import type { Operation } from '../../../engine/fields/kinds.js'
 import { limits } from '../../../engine/limits.js'
 import { NO_ROW } from '../../../engine/row/row.js'
 import { unsetting, type Write } from '../../../engine/write/write.js'
@@ -36,12 +37,44 @@ test('a set grows to the bound, and again after a removal (SPEC B7)', t => {
   const shard = open(1)
   let version = 0
   const use = (kind: 'add' | 'remove', n: number): void => {
-    const operations: Write['operations'] = [{ kind, field: 's', element: `${n}`.padEnd(95) }]
+    const operations: Write['operations'] = [{ kind, field: 's', element: `${n}`.padEnd(75) }]
     shard.write({ key: 'k', version: ++version, stamp: version, row: NO_ROW, operations })
     shard.flush()
   }
   for (let n = 0; n < 100; n++) use('add', n)
   t.throws(() => use('add', 100), REFUSED)
-  use('remove', 0)
+  t.notThrows(() => use('add', 5), 'it has that element')
+  for (const n of [0, 1]) use('remove', n)
   t.notThrows(() => use('add', 100))
+})
+
+test('a field that loses makes no room for another (SPEC B7)', t => {
+  t.throws(() => filled(1).write(put('k', 2, { '1 3': 0, more: text.slice(500) })), REFUSED)
+})
+
+test('the names of tombstones and of sets fill a record too (SPEC B7)', t => {
+  const unset = (field: string) => ({ row: unsetting([field]) })
+  const add = (field: string) =>
+    ({ row: NO_ROW, operations: [{ kind: 'add', field, element: 1 }] }) as const
+  for (const bodyOf of [unset, add]) {
+    const shard = open(1)
+    t.throws(() => {
+      for (let n = 1; n <= 50; n++) {
+        shard.write({ key: 'k', version: n, stamp: n, ...bodyOf(`${n}`.padEnd(100)) })
+        shard.flush()
+      }
+    }, REFUSED)
+  }
+})
+
+test('a full record takes operations that make it no larger (SPEC B7)', t => {
+  const shard = filled(1)
+  let version = 10
+  const operate = (...operations: Operation[]): boolean =>
+    shard.write({ key: 'k', version: ++version, stamp: version, row: NO_ROW, operations })
+  operate({ kind: 'increment', field: 'n', by: 1 })
+  shard.merge(filled(2).encode())
+  t.true(operate({ kind: 'increment', field: 'n', by: 1 }))
+  t.throws(() => operate({ kind: 'increment', field: 'other', by: 1 }), REFUSED)
+  t.true(shard.write({ key: 'k', version: 99, stamp: 99, row: unsetting(['n']) }))
 })
