@@ -166,7 +166,8 @@ class Ingest {
     this.#isOfDump = this.#isDated = true
     process.stderr.write(
       'millpond: this is a dump: each record is written with its version. Counters and sets ' +
-        'become plain values, and nothing expires. (--fields takes the lines as they are.)\n'
+        'become plain values, and nothing expires. A record that is too large for one put is ' +
+        'rejected. (--fields takes the lines as they are.)\n'
     )
   }
 

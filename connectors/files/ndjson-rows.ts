@@ -3,6 +3,7 @@
  * object is a problem of its own line and of no other, since a JSON text cannot contain a line end.
  */
 import { isUtf8 } from 'node:buffer'
+import type { Fields } from '../../engine/base/values.js'
 import { isPlainObject } from '../../engine/checks/plain.js'
 import { limits } from '../../engine/limits.js'
 import type { Line } from './lines.js'
@@ -45,9 +46,12 @@ function parseLine ({ line, bytes }: Line, maxRowBytes: number): FileRow | undef
     }
   }
   const row = value as GoodRow['value']
-  if (isOfDump(row)) return { line, value: row, isOfDump: true } // its numbers were doubles
   const exact = quoteRounded(text)
-  return { line, value: exact === text ? row : JSON.parse(exact) as GoodRow['value'] }
+  return {
+    line,
+    value: exact === text ? row : JSON.parse(exact) as GoodRow['value'],
+    ...isOfDump(row) ? { dumped: row['fields'] as Fields } : {}
+  }
 }
 
 function isOfDump (row: GoodRow['value']): boolean {

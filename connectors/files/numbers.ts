@@ -20,7 +20,9 @@ export function readsBack (text: string): boolean {
   if (/^-?\d+$/.test(text)) return Number.isSafeInteger(number)
   const digits = digitsOf(text)
   if (digits === digitsOf(String(number))) return true
-  return digits !== '' && digits === digitsOf(number.toPrecision(digits.length))
+  // A double may be printed with more digits than it needs. A large whole one reads as an id.
+  return digits !== '' && Math.abs(number) <= Number.MAX_SAFE_INTEGER &&
+    digits === digitsOf(number.toPrecision(digits.length))
 }
 
 /** The significant ones. */

@@ -62,8 +62,8 @@ export function toEvent (row: FileRow, columns: EventColumns): RowEvent | NoEven
   if ('problem' in row) return { problem: row.problem }
   const key = toKey(read(row, columns.key), columns.key)
   if (typeof key !== 'string') return key
-  if (row.isOfDump === true && columns.key === 'key' && !(columns.fields ?? columns.at)) {
-    const fields = fieldsOfJson(row.value['fields'] as Fields, limits.maxValueDepth)
+  if (row.dumped !== undefined && columns.key === 'key' && !(columns.fields ?? columns.at)) {
+    const fields = fieldsOfJson(row.dumped, limits.maxValueDepth)
     return { key, fields, at: Number(row.value['version']) / VERSION_UNITS_PER_MS, isOfDump: true }
   }
   const fields = toFields(row, columns)

@@ -2,7 +2,7 @@
  * The rows that the readers of CSV and NDJSON hand out: one at a time, good or bad. A bad row is
  * reported and skipped, and never stops the rows behind it.
  */
-import type { Value } from '../../engine/base/values.js'
+import type { Fields, Value } from '../../engine/base/values.js'
 
 export interface GoodRow {
   /** The physical line the row starts on, from 1; a header and blank lines count. */
@@ -14,8 +14,8 @@ export interface GoodRow {
    * have the types they were written with.
    */
   readonly columns?: readonly string[]
-  /** It has the form of a line of `millpond dump`. */
-  readonly isOfDump?: true
+  /** Where it has the form of a line of `millpond dump`: its fields, whose numbers were doubles. */
+  readonly dumped?: Fields
 }
 
 export interface BadRow {

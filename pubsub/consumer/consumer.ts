@@ -136,9 +136,7 @@ export class Consumer implements LiveConsumer {
       if (positions.isClean) {
         if (this.#idleLeftMs <= 0) return 'idle'
         await this.#wake.wait(Math.min(this.#idleLeftMs, hintCheckIntervalMs(pace())))
-        if (this.#options.tellsCaughtUp) {
-          for (const shard of this.#caughtUp.takeUnsure()) positions.markDirty(shard)
-        }
+        for (const shard of this.#caughtUp.takeUnsure()) positions.markDirty(shard)
         continue
       }
       if (this.#rate.allowed === 0) {

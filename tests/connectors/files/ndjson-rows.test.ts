@@ -62,7 +62,7 @@ test('rows written as NDJSON are read back the same, however the chunks fall', a
 
 test('a number that would not read back as it was written is text (SPEC I1)', async t => {
   const texts = ['12345678901234567890', '76561198003753554', '-9007199254740993', '1e400',
-    '1E-400', '0.12345678901234567890123', '1234567890123456.7']
+    '1E-400', '0.12345678901234567890123', '1234567890123456.7', '1152921504606846976.0']
   const numbers = ['9007199254740991', '0.10000000000000001', '1.5000000000000000000', '1e300',
     '5e-324', '0.00000000000000000', '-1.25e-7']
   const line = `{"a":[${texts.join()}],"b":[${numbers.join()}],"c\\"1e400":"\\\\","d":" 1e400"}`
