@@ -10,7 +10,7 @@ test('bounds that contradict each other are named', t => {
     instanceOf: TypeError,
     message: /a delta must hold an entry of the largest size/
   })
-  t.throws(() => assertLimits({ ...limits, maxPartBytes: 1 }), {
+  t.throws(() => assertLimits({ ...limits, maxPartBytes: 1, maxWholeMessageBytes: 1 }), {
     instanceOf: TypeError,
     message: /one part of a message; the largest update must fit/
   })

@@ -99,6 +99,8 @@ const page = (shard: number, parts: Partial<PollPage> = {}): PollPage => ({
 const whole = (parts: Partial<PollPage> = {}): PollPage[] =>
   [0, 1, 2, 3].map(shard => page(shard, parts))
 
+const ends = (...proven: number[]) => ({ proven, unproven: [] })
+
 test('a shard with dropped tombstones is read anew in a new generation (SPEC C11)', async t => {
   const { reader, positions } = reading([[page(0), page(1, { reset: true }), page(2), page(3)], [
     page(1)
@@ -108,7 +110,7 @@ test('a shard with dropped tombstones is read anew in a new generation (SPEC C11
   t.false(isStalled)
   t.deepEqual([...positions.dirty()], [1])
   t.is(decodeCursor(positions.cursor(1) as Uint8Array, 1, limits).generation, 0)
-  t.deepEqual(await reader.read(10), { changes: [], resets: [1], isStalled: false })
+  t.deepEqual(await reader.read(10), { changes: [], resets: [1], ends: ends(1), isStalled: false })
   t.true(positions.isClean)
 })
 
@@ -118,7 +120,7 @@ test('a start is committed before the consumer is told to forget (SPEC C11, C1)'
   const away = new UnavailableError('no holder')
   failures.push(away, away)
   t.deepEqual((await reader.read(10)).resets, [])
-  t.deepEqual(await reader.read(10), { changes: [], resets: [], isStalled: true })
+  t.deepEqual(await reader.read(10), { changes: [], resets: [], ends: ends(), isStalled: true })
   t.is(asked.length, 1, 'nothing of it is read before')
   t.deepEqual((await reader.read(10)).resets, [1])
   t.deepEqual(saved, [[1]])
@@ -159,7 +161,7 @@ test('an error that trying again does not mend is thrown', async t => {
 test('a shard no replica can continue starts over in the end, named once (SPEC C12)', async t => {
   const behind = whole({ behind: true, cursor: null })
   const { reader, wait, saved } = reading([behind, behind, behind, whole(), whole()])
-  t.deepEqual(await reader.read(10), { changes: [], resets: [], isStalled: true })
+  t.deepEqual(await reader.read(10), { changes: [], resets: [], ends: ends(), isStalled: true })
   wait(1199)
   t.deepEqual((await reader.read(10)).resets, [])
   wait(1)
@@ -199,7 +201,12 @@ test('two holders that are behind in one shard mean a pause every time (SPEC C12
   const behind = [page(0, { behind: true, cursor: null }), page(1), page(2), page(3)]
   const { reader, asked } = reading([behind, behind, behind])
   for (let i = 0; i < 3; i++) {
-    t.deepEqual(await reader.read(10), { changes: [], resets: [], isStalled: true })
+    t.deepEqual(await reader.read(10), {
+      changes: [],
+      resets: [],
+      ends: ends(1, 2, 3),
+      isStalled: true
+    })
   }
   t.deepEqual(asked, ['a', 'b', 'a'])
 })
