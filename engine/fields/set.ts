@@ -127,10 +127,7 @@ export const set: FieldKindCells<SetKind> = {
   },
 
   read: claims => {
-    const elements = new Set<Element>()
-    for (const claim of latestOf(claims, nameOf, lastWord)) {
-      if (claim.kind === 'add') elements.add(claim.element)
-    }
+    const elements = elementsOf(claims)
     if (elements.size === 0) return undefined
     return Object.freeze(
       [...elements].sort((a, b) =>
@@ -143,12 +140,25 @@ export const set: FieldKindCells<SetKind> = {
   staysUntil: ({ kind, epoch, sequence }) =>
     kind === 'remove' && sequence >= LEAST_OF_ID ? epoch + MEMORY + MARGIN : 0,
   // A removal may hide a copy of its add that is dated later, and lives.
-  isThere: claims =>
-    claims.every(({ kind }) => kind === 'add') ||
-    latestOf(claims, nameOf, lastWord).some(({ kind }) => kind === 'add'),
+  isThere: claims => claims.every(({ kind }) => kind === 'add') || elementsOf(claims).size > 0,
   partOf: ({ element }) => element,
   nameOf,
   sizeOf: () => 0
+}
+
+/** Few elements have both an add and a removal: only their claims are held against each other. */
+function elementsOf (claims: readonly SetClaim[]): Set<Element> {
+  const [elements, contested] = [new Set<Element>(), new Set<Element>()]
+  for (const { kind, element } of claims) if (kind === 'add') elements.add(element)
+  for (const { kind, element } of claims) {
+    if (kind === 'remove' && elements.delete(element)) contested.add(element)
+  }
+  if (contested.size === 0) return elements
+  const rivals = claims.filter(({ element }) => contested.has(element))
+  for (const { kind, element } of latestOf(rivals, nameOf, lastWord)) {
+    if (kind === 'add') elements.add(element)
+  }
+  return elements
 }
 
 /** Whether a removal takes the place of an add, or hides it while both live. */
