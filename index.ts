@@ -25,6 +25,7 @@ export type { NameOf, RecordOf, RegistersOf, Schema } from './node/cache/cache-s
 export type { PutOptions, RepeatableOptions, WriteOptions } from './node/cache/cache-writes.js'
 export type { StatusOptions } from './node/caches.js'
 export type { AckOptions } from './node/cache/ack-options.js'
+export type { IfForgotten } from './node/cache/if-forgotten.js'
 export type { Patch, RegisterPatch, SequencedPatch } from './node/cache/patch.js'
 export type { WriteConcern } from './replication/deltas/write-concern.js'
 export type { ConsumedBatch as Batch, ConsumeOptions } from './pubsub/consumer/options.js'
@@ -38,11 +39,11 @@ export type { IndexDeclaration, IndexKind, Operators, Scalar, Where } from './en
 
 // Errors. Each says whether anything changed and whether to retry; docs/errors.md lists the codes.
 export { AbortedError, BusyError, ClosedError, ConfigConflictError, ConfigError, ConnectionError,
-  CounterFullError, CursorError, EnvelopeError, FutureVersionError, KindError, LimitError, LogError,
-  MillpondError, NotIndexedError, OutcomeUnknownError, OvertakenError, QueryError, RemoteError,
-  ShadowedError, StoreError, TimeoutError, UnavailableError, UpdateRefusedError, ValueError,
-  WriteConcernError, WritesFailedError, NameTakenError, type Changed, type ErrorFacts,
-  type FailedWrite } from './engine/errors.js'
+  CounterFullError, CursorError, EnvelopeError, EventTooOldError, FutureVersionError, KindError,
+  LimitError, LogError, MillpondError, NotIndexedError, OutcomeUnknownError, OvertakenError,
+  QueryError, RemoteError, ShadowedError, StoreError, TimeoutError, UnavailableError,
+  UpdateRefusedError, ValueError, WriteConcernError, WritesFailedError, NameTakenError,
+  type Changed, type ErrorFacts, type FailedWrite } from './engine/errors.js'
 
 // Bounds, and the ports that Wiring takes.
 export { limits, limitsWith, type Limits } from './engine/limits.js'

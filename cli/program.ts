@@ -21,6 +21,7 @@ import { runGet } from './commands/get.js'
 import type { IngestFlags } from './commands/ingest.js'
 import type { NodeFlags } from './commands/node.js'
 import { runStatus, type StatusFlags } from './commands/status.js'
+import { IF_FORGOTTEN } from '../node/cache/if-forgotten.js'
 import { usualSettings } from '../node/config.js'
 import type { LogLevel } from '../node/observe/logger.js'
 import type { CacheFlags, ClusterFlags } from './cluster.js'
@@ -165,6 +166,7 @@ function createProgram (end: (status: number) => void): Command {
         'number; durable:2 for the stores of two (default: most of the replicas that are there)',
       writeConcern
     )
+    .addOption(ifForgottenOption())
     .option('--strict', 'stop at the first row that cannot be used, with exit status 1')
     .action(async (file: string, flags: IngestFlags) => {
       const { runIngest } = await import('./commands/ingest.js')
@@ -308,6 +310,9 @@ const atOption = (): Option =>
     '--at <field>',
     'the column that holds the event time; of two writes the later event wins'
   )
+const ifForgottenOption = (): Option =>
+  new Option('--if-forgotten <what>', 'for rows that may be older than a forgotten delete')
+    .choices(IF_FORGOTTEN).default('refuse')
 const fieldsOption = (): Option =>
   new Option('--fields <a,b,c>', 'the columns to take as fields (default: all but the key)')
     .argParser(names)

@@ -57,8 +57,7 @@ export interface ChangedRecord {
    * concurrent operations the one with the lower version may win, and a delete may end operations
    * that have a higher version than the delete. The version of registers may go back for one reason
    * alone: an event comes that is older than an unset field, and the shard has dropped that
-   * tombstone and has had limits.maxGravesPerShard later ones since. Fields themselves never go
-   * back.
+   * tombstone and forgotten its grave (SPEC E28). Fields themselves never go back.
    */
   readonly version: number
 }

@@ -106,6 +106,19 @@ export class ShadowedError extends MillpondError {
   }
 }
 
+/** An event may be older than a delete that its shard no longer remembers exactly. */
+export class EventTooOldError extends MillpondError {
+  constructor (key: string, field: string, atMs: number) {
+    super(
+      'EVENT_TOO_OLD',
+      `${JSON.stringify(key)}: field ${field} may have been deleted after this event of ` +
+        `${new Date(atMs).toISOString()}, and its shard has forgotten that. Leave the event out, ` +
+        "or write it with ifForgotten: 'take' (ingest: --if-forgotten take) if it is to count",
+      REFUSED
+    )
+  }
+}
+
 /**
  * A write without event time was overtaken, and could not be sent again as a later one: another
  * write of the same process depends on its place, or a copy of it may have been seen.

@@ -278,11 +278,15 @@ const usual = Object.freeze({
    */
   maxWaitingIncarnations: 256,
   /**
-   * Deletes a shard remembers after their tombstones were dropped, 16 bytes each, or 24 beside
-   * deletes with event times. An event older than a remembered delete is known to be deleted.
-   * A shard remembers as many removals from sets besides, about 20 bytes each.
+   * Deleted names that a shard remembers after their tombstones were dropped, 31 bytes each with
+   * their share of the sketch. Each fold writes them all, and each collection copies them. An event
+   * that is older than a forgotten one may be refused (SPEC E28).
    */
-  maxGravesPerShard: 1024,
+  maxGravesPerShard: 16_384,
+  /** Bytes of those, for all shards of a cache in equal shares: 577 names each of 30,000 shards. */
+  maxGraveBytes: 512 * MIB,
+  /** Removals from sets that a shard remembers after they were dropped, about 20 bytes each. */
+  maxRemovalGraves: 1024,
   /**
    * Tombstones of a shard that wait for replicas and consumers which have not seen them, at 200 to
    * 300 bytes each; four for each record where that is more. The oldest go first, and who has not

@@ -73,7 +73,9 @@ export class Shard {
 
   /** The greatest version in a record, as ChangedRecord.version (changes.ts) describes it. */
   versionOf (head: Entry): number {
-    return Math.max(versionOf(head), shownVersion(this.#state.floor, head.key))
+    const { floor } = this.#state
+    const version = versionOf(head)
+    return version >= floor.newest ? version : Math.max(version, shownVersion(floor, head.key))
   }
 
   /** The version-time now. */
@@ -105,7 +107,8 @@ export class Shard {
    *   that they hold it
    * @returns false when the write changed nothing here: it was older than the record, or a retry
    * @throws KindError when the write uses a field as another kind than it is, LimitError,
-   *   CounterFullError when a counter remembers as many ids as it may, LogError (nothing changed)
+   *   CounterFullError when a counter remembers as many ids as it may, EventTooOldError, LogError
+   *   (nothing changed)
    */
   write (write: Write, keepLoser = false): boolean {
     return take(this.#state, write, keepLoser)

@@ -124,9 +124,8 @@ export const TimingConfig = v.strictObject({
    */
   collectIntervalMs: v.optional(interval(10), 60_000),
   /**
-   * A delete hides events that happened before it, however late they enter, for at least this long,
-   * up to 366 days. Longer forgives later events, and keeps tombstones in memory. Default 10
-   * minutes.
+   * How long the tombstone of a delete stays at least, up to 366 days. Longer forgives replicas
+   * that take longer to hear of each other's writes, and costs memory. Default 10 minutes.
    */
   tombstoneMinAgeMs: v.optional(interval(0, 366 * DAY_MS), 600_000),
   /**
@@ -135,6 +134,12 @@ export const TimingConfig = v.strictObject({
    * and not less than tombstoneMinAgeMs. Default 7 days.
    */
   tombstoneMaxAgeMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
+  /**
+   * How long a shard remembers each delete exactly, at least, up to 366 days: an older event of its
+   * key then has no effect. Afterwards, or beyond limits.maxGraveBytes, such an event is refused
+   * with EVENT_TOO_OLD. Longer lets older events be replayed, shorter frees memory. Default 7 days.
+   */
+  deleteMemoryMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
   /**
    * How long another node may take to answer one question, or to take a write that others could
    * take too, 10 to 3,600,000: then the next one is asked, or the same one again with twice the

@@ -18,6 +18,7 @@ import { BusyError, ConfigError, MillpondError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { ingestTimeoutMs } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
+import type { IfForgotten } from '../../node/cache/if-forgotten.js'
 import type { MillpondClient } from '../../node/client.js'
 import { textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
 import { withClient, type CacheFlags } from '../cluster.js'
@@ -32,10 +33,12 @@ export interface IngestFlags extends CacheFlags, EventFlags {
   readonly key: string
   readonly ack?: WriteConcern
   readonly strict?: boolean
+  readonly ifForgotten: IfForgotten
 }
 
 /** Codes of refusals for which the row itself is to blame. */
-const ROW_REFUSED = new Set(['LIMIT_EXCEEDED', 'VALUE_REFUSED', 'FIELD_KIND', 'VERSION_IN_FUTURE'])
+const ROW_REFUSED = new Set(['LIMIT_EXCEEDED', 'VALUE_REFUSED', 'FIELD_KIND', 'VERSION_IN_FUTURE',
+  'EVENT_TOO_OLD'])
 
 export async function runIngest (file: string, flags: IngestFlags): Promise<number> {
   const events = readEvents(file, flags)
@@ -70,6 +73,7 @@ class Ingest {
   readonly #cache: Cache
   readonly #ack: WriteConcern
   readonly #isStrict: boolean
+  readonly #ifForgotten: IfForgotten
   /** Whether rows have event times: written twice, they change nothing. */
   #isDated: boolean
   #isOfDump = false
@@ -83,11 +87,13 @@ class Ingest {
   #failure: { readonly line: number, readonly error: CommandError } | undefined
   #wake: (() => void) | undefined
 
-  constructor (client: MillpondClient, ack: WriteConcern, { cache, strict, at }: IngestFlags) {
+  constructor (client: MillpondClient, ack: WriteConcern, flags: IngestFlags) {
+    const { cache, strict, at, ifForgotten } = flags
     this.#client = client
     this.#cache = client.cache(cache)
     this.#ack = ack
     this.#isStrict = strict === true
+    this.#ifForgotten = ifForgotten
     this.#isDated = at !== undefined
   }
 
@@ -144,7 +150,7 @@ class Ingest {
         const done = this.#cache.put(key, fields, {
           ack: this.#ack,
           timeoutMs: ingestTimeoutMs(this.#client.timing),
-          ...at === undefined ? {} : { at }
+          ...at === undefined ? {} : { at, ifForgotten: this.#ifForgotten }
         })
         this.#underWay++
         done.then(() => {

@@ -13,9 +13,14 @@ export function hash32 (text: string, seed = 0): number {
   return api.h32(text, seed)
 }
 
-/** 53-bit hash of a text's UTF-8 bytes: a safe integer. */
+/** 64-bit hash of a text's UTF-8 bytes. */
+export function hashOfText (text: string): bigint {
+  return api.h64(text)
+}
+
+/** 53 bits of it: a safe integer. */
 export function hash53 (text: string): number {
-  return Number(BigInt.asUintN(53, api.h64(text)))
+  return Number(BigInt.asUintN(53, hashOfText(text)))
 }
 
 /** 32-bit checksum of bytes: it finds damage, and is no protection against malice. */

@@ -15,7 +15,7 @@ import type { Limits } from '../limits.js'
 import { readFacts, writeFacts, type FoldFacts } from './facts.js'
 
 /** Raised with every change of a snapshot, a block or a key page. No older snapshot began so. */
-const FORM = 2
+const FORM = 3
 
 /** The dot at which an indexed block begins, and how many entries the blocks before it have. */
 export interface BlockStart {

@@ -3,18 +3,22 @@
  * that own nothing live. Its floor is raised above all that it drops. See garbage.ts.
  */
 import { floorOf, joinFloors, NO_FLOOR } from './floor.js'
-import { collectable, type CollectOptions } from './garbage.js'
+import { collectable, writtenAt, type CollectOptions } from './garbage.js'
+import type { Entry } from '../record/entry.js'
 import type { ShardState } from '../shard-state.js'
 import type { StateVector } from '../base/state-vector.js'
 
 /** Drops tombstones. @returns how many */
 export function collectTombstones (state: ShardState, options: CollectOptions): number {
-  const dropped = collectable(state.index, options, state.now())
+  const now = state.now()
+  const dropped = collectable(state.index, options, now)
   if (dropped.length === 0) return 0
-  state.floor = joinFloors(state.floor, floorOf(dropped), state.limits)
-  const forced =
-    dropped.filter(({ incarnation, clock }) => clock >= (options.stable.get(incarnation) ?? 0))
-      .length
+  const isForced = ({ incarnation, clock }: Entry): boolean =>
+    clock >= (options.stable.get(incarnation) ?? 0)
+  // A replica that has not seen a tombstone needs its grave, however long the tombstone has waited.
+  const dug = floorOf(dropped, entry => Math.max(writtenAt(entry, now), isForced(entry) ? now : 0))
+  state.floor = joinFloors(state.floor, dug, state.limits, options.memory)
+  const forced = dropped.filter(isForced).length
   for (const entry of dropped) state.drop(entry)
   state.report({
     type: 'tombstones-collected',

@@ -1,78 +1,68 @@
 /**
  * The floor of a shard: the little that is remembered of tombstones that were dropped.
  *
+ *   tombstone --dropped--> grave --timing.deleteMemoryMs, or too many--> sketch, for ever
+ *
  *   below       a state vector above all their dots
- *   graves      of the newest of them: a hash of the name that was deleted (a key, or a field of a
- *               key), and the version of the tombstone. An event older than that version is known
- *               to be deleted, however late it comes. A reader who saw the tombstone is never shown
- *               the record in an older version
- *   stamps      of these tombstones, where they are not the version: between events of one time
- *               the stamp decides
- *   forgotten   a version: no tombstone whose grave is forgotten was newer
+ *   graves      a hash of the name that was deleted (a key, or a field of a key), and the date of
+ *               the tombstone (graves.ts). An event older than that is known to be deleted. A
+ *               reader who saw the tombstone is never shown the record in an older version
+ *   sketch      of the graves that are forgotten (grave-sketch.ts). An event older than its cell
+ *               may be deleted (write/forgotten-deletes.ts)
  *   removals    the graves of the newest removals from sets (removal-graves.ts)
  *
- * The number of graves is bounded, so that a shard of many deletes does not grow for ever.
- * late-writes.ts handles events whose grave may have been forgotten.
+ *   invariants   no dropped tombstone of a name is newer than both its grave and its cell
  */
-import type { Entry } from '../record/entry.js'
-import { hash53 } from '../base/hash.js'
-import type { Limits } from '../limits.js'
+import { hashOfText } from '../base/hash.js'
+import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { covers, decodeStateVector, encodeStateVector, join,
   type StateVector } from '../base/state-vector.js'
 import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
+import type { Limits } from '../limits.js'
+import type { Entry } from '../record/entry.js'
+import { joinSketches, newestSketched, NO_SKETCH, readSketch, SKETCH_CELL_BYTES, sketchedVersion,
+  sketchOf, writeSketch, type GraveSketch } from './grave-sketch.js'
+import { bytesOfGraves, findGrave, GRAVE_BYTES, gravesOf, isAfter, joinGraves, NO_GRAVES,
+  readGraves, thinned, type Dated, type Grave, type Graves } from './graves.js'
 import { joinRemovalGraves, readRemovalGraves, removalGravesOf, writeRemovalGraves,
   type RemovalGraves } from './removal-graves.js'
 
 export interface Floor {
   readonly below: StateVector
-  readonly graves: ReadonlyMap<number, number>
-  readonly stamps: ReadonlyMap<number, number>
+  readonly graves: Graves
+  readonly sketch: GraveSketch
+  /** The greatest version in the sketch; 0 where that is empty. */
   readonly forgotten: number
   readonly removals: RemovalGraves
   /** The greatest version of a dropped tombstone. */
   readonly newest: number
 }
 
-const NUL = '\u0000'
-/** The hashes below this one are those of builds that had 32 bits for a name. */
-const LEAST_HASH = 2 ** 32
+/** Which graves a shard keeps. */
+export interface GraveMemory {
+  /** A version-time: graves of earlier burials are forgotten. */
+  readonly since: number
+  /** Of the graves and the sketch together. Beyond, those of the oldest events are forgotten. */
+  readonly bytes: number
+}
 
+const NUL = '\u0000'
 /** Stands in a grave for a record of which some field was unset. No field has an empty name. */
 const SHOWN = ''
+const NO_DATE: Dated = { version: -1, stamp: -1 }
+const ALL: GraveMemory = { since: 0, bytes: Infinity }
+/** A grave tells more than a cell, so the sketch has a tenth of the bytes. */
+const GRAVES_PER_CELL = 4
+const SECOND = 1000 * VERSION_UNITS_PER_MS
 
 export const NO_FLOOR: Floor = {
   below: new Map(),
-  graves: new Map(),
-  stamps: new Map(),
+  graves: NO_GRAVES,
+  sketch: NO_SKETCH,
   forgotten: 0,
   removals: new Map(),
   newest: 0
-}
-
-type Graves = Pick<Floor, 'graves' | 'stamps'>
-type Dated = Pick<Entry, 'version' | 'stamp'>
-
-/** The date of the tombstone in a grave; -1 in both where there is none. */
-function dateIn ({ graves, stamps }: Graves, hash: number): Dated {
-  const version = graves.get(hash) ?? -1
-  return { version, stamp: stamps.get(hash) ?? version }
-}
-
-function isAfter (a: Dated, b: Dated): boolean {
-  return a.version === b.version ? a.stamp > b.stamp : a.version > b.version
-}
-
-/** Of two tombstones of one name the grave keeps the later one. */
-function bury (
-  into: { readonly [part in keyof Graves]: Map<number, number> },
-  hash: number,
-  date: Dated
-): void {
-  if (!isAfter(date, dateIn(into, hash))) return
-  into.graves.set(hash, date.version)
-  if (date.stamp === date.version) into.stamps.delete(hash)
-  else into.stamps.set(hash, date.stamp)
 }
 
 /**
@@ -83,57 +73,52 @@ export function canPatch ({ below }: Floor, seen: StateVector): boolean {
   return covers(seen, below)
 }
 
-export function joinFloors (a: Floor, b: Floor, limits: Limits): Floor {
-  const both = { graves: new Map(a.graves), stamps: new Map(a.stamps) }
-  for (const hash of b.graves.keys()) bury(both, hash, dateIn(b, hash))
-  return bounded({
+/** @param memory default: as many graves as limits.maxGravesPerShard, of whatever age */
+export function joinFloors (a: Floor, b: Floor, limits: Limits, memory = ALL): Floor {
+  const fitting = memory.bytes / (GRAVE_BYTES + SKETCH_CELL_BYTES / GRAVES_PER_CELL)
+  const most = Math.max(1, Math.min(limits.maxGravesPerShard, Math.floor(fitting)))
+  const { kept, gone } = thinned(joinGraves(a.graves, b.graves), most, memory.since / SECOND)
+  const cells = cellsFor(most)
+  const sketch = joinSketches(joinSketches(a.sketch, b.sketch, cells), sketchOf(gone), cells)
+  return {
     below: join(a.below, b.below),
-    ...both,
-    forgotten: Math.max(a.forgotten, b.forgotten),
+    graves: kept,
+    sketch,
+    forgotten: newestSketched(sketch),
     removals: joinRemovalGraves(a.removals, b.removals, limits),
     newest: Math.max(a.newest, b.newest)
-  }, limits)
-}
-
-/** Forgets the oldest graves, where there are too many. */
-function bounded (floor: Floor, { maxGravesPerShard }: Limits): Floor {
-  const excess = floor.graves.size - maxGravesPerShard
-  if (excess <= 0) return floor
-  const byAge = [...floor.graves].sort(([, a], [, b]) => a - b)
-  return forgetting(floor, byAge.slice(0, excess))
-}
-
-function forgetting (floor: Floor, gone: ReadonlyArray<[hash: number, version: number]>): Floor {
-  const [graves, stamps] = [new Map(floor.graves), new Map(floor.stamps)]
-  let { forgotten } = floor
-  for (const [hash, version] of gone) {
-    graves.delete(hash)
-    stamps.delete(hash)
-    forgotten = Math.max(forgotten, version)
   }
-  return { ...floor, graves, stamps, forgotten }
+}
+
+function cellsFor (graves: number): number {
+  return Math.ceil(graves / GRAVES_PER_CELL)
 }
 
 /**
  * The floor above these tombstones, and above nothing else. The version of one that was raised says
  * nothing about the events that it hid (late-writes.ts): it counts as forgotten.
+ * @param buriedAt the version-time from which the grave of a tombstone is remembered
  */
-export function floorOf (dropped: readonly Entry[]): Floor {
+export function floorOf (
+  dropped: readonly Entry[],
+  buriedAt: (entry: Entry) => number = ({ stamp }) => stamp
+): Floor {
   const below = new Map<number, number>()
-  const dug = { graves: new Map<number, number>(), stamps: new Map<number, number>() }
+  const [dug, raised]: [Grave[], Grave[]] = [[], []]
   let newest = 0
-  let forgotten = 0
-  for (const { key, incarnation, clock, version, stamp, clears, fields, extra } of dropped) {
+  for (const entry of dropped) {
+    const { key, incarnation, clock, version, stamp, clears, fields, extra } = entry
     below.set(incarnation, Math.max(clock + 1, below.get(incarnation) ?? 0))
     newest = Math.max(newest, version)
-    const isRaised = extra !== null && extra.late > 0
-    if (isRaised) forgotten = Math.max(forgotten, version)
-    const names = isRaised ? [SHOWN] : [SHOWN, ...Object.keys(fields)]
-    for (const hash of clears ? [hashOf(key)] : names.map(name => hashOf(key, name))) {
-      bury(dug, hash, { version, stamp })
-    }
+    const sinceS = Math.ceil(buriedAt(entry) / SECOND)
+    const graveFor = (field?: string) => ({ hash: hashOf(key, field), version, stamp, sinceS })
+    dug.push(clears ? graveFor() : graveFor(SHOWN))
+    const into = extra !== null && extra.late > 0 ? raised : dug
+    for (const field of clears ? [] : Object.keys(fields)) into.push(graveFor(field))
   }
-  return { below, ...dug, forgotten, removals: removalGravesOf(dropped), newest }
+  const sketch = sketchOf(raised)
+  const [forgotten, removals] = [newestSketched(sketch), removalGravesOf(dropped)]
+  return { below, graves: gravesOf(dug), sketch, forgotten, removals, newest }
 }
 
 /**
@@ -141,17 +126,16 @@ export function floorOf (dropped: readonly Entry[]): Floor {
  * is remembered.
  */
 export function graveOf (floor: Floor, key: string, field?: string): number {
-  if (floor.graves.size === 0) return -1
-  const ofRecord = floor.graves.get(hashOf(key)) ?? -1
-  return field === undefined
-    ? ofRecord
-    : Math.max(ofRecord, floor.graves.get(hashOf(key, field)) ?? -1)
+  return graveDateOf(floor, key, field).version
 }
 
-/** The date of the latest dropped tombstone that hid a field; -1 in both for none. */
-export function graveDateOf (floor: Floor, key: string, field: string): Dated {
-  const [ofRecord, ofField] = [dateIn(floor, hashOf(key)), dateIn(floor, hashOf(key, field))]
-  return isAfter(ofField, ofRecord) ? ofField : ofRecord
+/** The date of the latest grave of a record, or of one of its fields; -1 in both for none. */
+export function graveDateOf ({ graves }: Floor, key: string, field?: string): Dated {
+  if (graves.size === 0) return NO_DATE
+  const ofRecord = findGrave(graves, hashOf(key)) ?? NO_DATE
+  const ofField = field === undefined ? NO_DATE : findGrave(graves, hashOf(key, field)) ?? NO_DATE
+  const { version, stamp } = isAfter(ofField, ofRecord) ? ofField : ofRecord
+  return { version, stamp }
 }
 
 /** Whether a dropped tombstone would have hidden this field of an entry or a write (SPEC E3). */
@@ -163,14 +147,19 @@ export function isBuried (
   return isAfter(graveDateOf(floor, written.key, field), written)
 }
 
+/** A version that no forgotten tombstone of the field exceeds; -1 where it had none. */
+export function forgottenOf ({ sketch }: Floor, key: string, field: string): number {
+  if (sketch.cells.length === 0) return -1
+  return Math.max(sketchedVersion(sketch, hashOf(key)), sketchedVersion(sketch, hashOf(key, field)))
+}
+
 /**
  * A version that no dropped tombstone of the field exceeds: the epoch for a new claim on it.
  * `newest` would be a worse epoch, because it may come from any record, and from a writer whose
  * clock is ahead. A delete by a writer whose clock is behind would then not end the claim.
  */
 export function lastDropped (floor: Floor, key: string, field: string): number {
-  const grave = graveOf(floor, key, field)
-  return grave === -1 ? floor.forgotten : grave
+  return Math.max(0, graveOf(floor, key, field), forgottenOf(floor, key, field))
 }
 
 /**
@@ -183,38 +172,30 @@ export function shownVersion (floor: Floor, key: string): number {
 
 /** A version that no dropped tombstone of the record exceeds, of whatever field; 0 for none. */
 export function lastBuried (floor: Floor, key: string): number {
-  return Math.max(0, floor.forgotten, shownVersion(floor, key))
+  return lastDropped(floor, key, SHOWN)
 }
 
 /**
  * Two names may share a hash. Then an event of one name counts as deleted if it is older than the
- * grave of the other: for each grave a chance of one in 2^53. Where claims of a field that are
+ * grave of the other: for each grave a chance of one in 2^64. Where claims of a field that are
  * older than the grave live already, it is known to be of another name (merging.ts).
  *
  * The hash must not be the one that routes keys, with whatever seed: the keys of one shard agree in
  * a part of that one (ADR 8).
  */
-function hashOf (key: string, field?: string): number {
+function hashOf (key: string, field?: string): bigint {
   // A key with NUL in it would pass for a key and a field.
   const name = key.includes(NUL) ? `${NUL}${key.length}${NUL}${key}` : key
-  const hash = hash53(field === undefined ? name : `${name}${NUL}${field}`)
-  return hash < LEAST_HASH ? hash + LEAST_HASH : hash
+  return hashOfText(field === undefined ? name : `${name}${NUL}${field}`)
 }
 
-/**
- * [state vector, forgotten, newest, number of graves, then hash and version of each, by hash]. The
- * stamp of each follows in the same order, where any is not the version, or removals come behind.
- */
-export function encodeFloor (floor: Floor): Uint8Array {
-  const { below, graves, stamps, forgotten, removals, newest } = floor
+/** [state vector, newest, graves, sketch, removals] */
+export function encodeFloor ({ below, graves, sketch, removals, newest }: Floor): Uint8Array {
   const writer = ByteWriter.begin()
   writer.bytes(encodeStateVector(below))
-  for (const value of [forgotten, newest, graves.size]) writer.count(value)
-  const byHash = [...graves].sort(([a], [b]) => a - b)
-  for (const value of byHash.flat()) writer.count(value)
-  if (stamps.size > 0 || removals.size > 0) {
-    for (const [hash, version] of byHash) writer.count(stamps.get(hash) ?? version)
-  }
+  writer.count(newest)
+  writer.bytes(bytesOfGraves(graves))
+  writeSketch(writer, sketch)
   writeRemovalGraves(writer, removals)
   return writer.end()
 }
@@ -223,34 +204,10 @@ export function encodeFloor (floor: Floor): Uint8Array {
 export function decodeFloor (bytes: Uint8Array, limits: Limits): Floor {
   const reader = new ByteReader(bytes)
   const below = decodeStateVector(reader.bytes(), limits)
-  const [forgotten, newest, count] = [reader.count(), reader.count(), reader.count()]
-  if (count > limits.maxGravesPerShard) {
-    throw new RangeError(
-      `${count} graves in a floor, at most ${limits.maxGravesPerShard} are allowed`
-    )
-  }
-  const graves = new Map<number, number>()
-  let previous = -1
-  for (let i = 0; i < count; i++) {
-    const hash = reader.count()
-    if (hash <= previous) throw new RangeError(`a floor is not canonical at grave ${hash}`)
-    graves.set(hash, reader.count())
-    previous = hash
-  }
-  const stamps = new Map<number, number>()
-  const hasStamps = reader.left > 0
-  for (const [hash, version] of hasStamps ? graves : []) {
-    const stamp = reader.count()
-    if (stamp !== version) stamps.set(hash, stamp)
-  }
+  const newest = reader.count()
+  const graves = readGraves(reader.bytes(), limits.maxGravesPerShard)
+  const sketch = readSketch(reader, cellsFor(limits.maxGravesPerShard))
   const removals = readRemovalGraves(reader, limits)
-  if (reader.left > 0 || (hasStamps && stamps.size === 0 && removals.size === 0)) {
-    throw new RangeError('a floor has bytes behind its end')
-  }
-  return withoutNarrowGraves({ below, graves, stamps, forgotten, removals, newest })
-}
-
-/** No name is found by the hash that an older build gave it, so its grave counts as forgotten. */
-function withoutNarrowGraves (floor: Floor): Floor {
-  return forgetting(floor, [...floor.graves].filter(([hash]) => hash < LEAST_HASH))
+  if (reader.left > 0) throw new RangeError('a floor has bytes behind its end')
+  return { below, graves, sketch, forgotten: newestSketched(sketch), removals, newest }
 }

@@ -17,6 +17,7 @@ import { claimsOf, entriesOf, type Index } from '../record/record.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import type { StateVector } from '../base/state-vector.js'
 import { intervals } from '../timing.js'
+import type { GraveMemory } from './floor.js'
 
 const CLOCK_UNITS = intervals.clockMarginMs * VERSION_UNITS_PER_MS
 
@@ -32,6 +33,8 @@ export interface CollectOptions {
   readonly forcedBefore: number
   /** How many more may wait for those who lack them: the oldest go. Default: all wait. */
   readonly mayWait?: number
+  /** Which graves stay. Default: limits.maxGravesPerShard of them, of whatever age. */
+  readonly memory?: GraveMemory
 }
 
 /** Whether an entry shows nothing. */
@@ -63,7 +66,7 @@ function* idle (index: Index, before: number, now: number): Generator<Entry, voi
  * Fields that have expired were unset when their time came: that write has the date of the entry it
  * ends. The clock may have gone back since.
  */
-function writtenAt ({ stamp, extra }: Entry, now: number): number {
+export function writtenAt ({ stamp, extra }: Entry, now: number): number {
   const expires = extra?.expires ?? 0
   return expires > stamp && expires <= now + CLOCK_UNITS ? expires : stamp
 }

@@ -5,7 +5,7 @@
  * longer than the removal is kept. Its copy then meets the grave, from which the removal is made
  * anew (merge/old-removals.ts).
  *
- *   bound        limits.maxGravesPerShard, apart from the graves of deletes: a busy set pushes none
+ *   bound        limits.maxRemovalGraves, apart from the graves of deletes: a busy set pushes none
  *                of those out. The oldest go first
  *   invariants   a grave takes back exactly the adds that its removal would have taken back
  */
@@ -17,14 +17,14 @@ import type { Limits } from '../limits.js'
 import type { Entry } from '../record/entry.js'
 import { claimsOf } from '../record/record.js'
 
-type Grave = Pick<SetClaim, 'sequence' | 'epoch'>
+type RemovalGrave = Pick<SetClaim, 'sequence' | 'epoch'>
 
 /** By the hash of key, field, element and the writer of the add. */
-export type RemovalGraves = ReadonlyMap<number, Grave>
+export type RemovalGraves = ReadonlyMap<number, RemovalGrave>
 
 /** The graves of the removals in these entries. */
 export function removalGravesOf (dropped: readonly Entry[]): RemovalGraves {
-  const graves = new Map<number, Grave>()
+  const graves = new Map<number, RemovalGrave>()
   for (const entry of dropped) {
     for (const claim of claimsOf(entry)) {
       if (claim.kind !== 'remove') continue
@@ -37,14 +37,14 @@ export function removalGravesOf (dropped: readonly Entry[]): RemovalGraves {
 export function joinRemovalGraves (
   a: RemovalGraves,
   b: RemovalGraves,
-  { maxGravesPerShard }: Limits
+  { maxRemovalGraves }: Limits
 ): RemovalGraves {
   if (b.size === 0) return a
   const both = new Map(a)
   for (const [hash, grave] of b) bury(both, hash, grave)
-  if (both.size <= maxGravesPerShard) return both
+  if (both.size <= maxRemovalGraves) return both
   const newestFirst = [...both].sort(([hashA, x], [hashB, y]) => y.epoch - x.epoch || hashA - hashB)
-  return new Map(newestFirst.slice(0, maxGravesPerShard))
+  return new Map(newestFirst.slice(0, maxRemovalGraves))
 }
 
 /** The dropped removal that takes this add back, where its grave is remembered. */
@@ -60,7 +60,7 @@ export function buriedRemovalOf (
 }
 
 /** Of two removals the grave keeps the one that takes back more. */
-function bury (graves: Map<number, Grave>, hash: number, grave: Grave): void {
+function bury (graves: Map<number, RemovalGrave>, hash: number, grave: RemovalGrave): void {
   const before = graves.get(hash)
   const isLater = before === undefined ||
     (grave.sequence - before.sequence || grave.epoch - before.epoch) > 0
@@ -83,13 +83,13 @@ export function writeRemovalGraves (writer: ByteWriter, graves: RemovalGraves): 
 /** @throws RangeError when the bytes are not canonical, or not within limits */
 export function readRemovalGraves (
   reader: ByteReader,
-  { maxGravesPerShard }: Limits
+  { maxRemovalGraves }: Limits
 ): RemovalGraves {
-  const graves = new Map<number, Grave>()
+  const graves = new Map<number, RemovalGrave>()
   if (reader.left === 0) return graves
   const count = reader.count()
-  if (count === 0 || count > maxGravesPerShard) {
-    throw new RangeError(`${count} removals in a floor, 1 to ${maxGravesPerShard} are allowed`)
+  if (count === 0 || count > maxRemovalGraves) {
+    throw new RangeError(`${count} removals in a floor, 1 to ${maxRemovalGraves} are allowed`)
   }
   let previous = -1
   for (let i = 0; i < count; i++) {

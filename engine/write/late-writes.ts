@@ -5,16 +5,16 @@
  *   replica B   has the tombstone               hides it: equal entries, different records
  *
  * Where the floor remembers the grave of the tombstone, the event counts as deleted here too. Where
- * the grave may have been forgotten, the event is raised: its entry gets a version above every
- * forgotten tombstone, and keeps the time of the event beside it (`late`), so that of two late
- * events of a field the later one still wins. An event is not raised where a value in the field
- * proves that no tombstone hides it.
+ * the grave may have been forgotten, the event is refused (forgotten-deletes.ts) or raised: its
+ * entry gets a version above every forgotten tombstone, and keeps the time of the event beside it
+ * (`late`), so that of two late events of a field the later one still wins. An event is not raised
+ * where a value in the field proves that no tombstone hides it.
  */
 import { bufferFields } from './buffered-fields.js'
 import type { Entry } from '../record/entry.js'
 import { keepOf, NO_ROW } from '../row/row.js'
 import { NO_NAMES } from '../row/shape.js'
-import { graveOf, isBuried, type Floor } from '../garbage/floor.js'
+import { forgottenOf, graveOf, isBuried, type Floor } from '../garbage/floor.js'
 import { entriesOf, plainEntriesOf } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
 import { unsetting, type Write } from './write.js'
@@ -96,13 +96,31 @@ function versionAbove (entry: Entry, { stamp }: Write): number {
   return entry.stamp < stamp ? entry.version : entry.version + 1
 }
 
+/** The first field to which the write would give a value that a forgotten tombstone may hide. */
+export function mayRevive (
+  head: Entry | undefined,
+  write: Write,
+  floor: Floor
+): string | undefined {
+  const { key, version, row: { shape } } = write
+  const entries = [...plainEntriesOf(head)]
+  if (isCleared(entries, write)) return undefined
+  return shape.names.slice(0, shape.set).find(name => {
+    const winner = entries.find(entry => entry.shape.has(name))
+    const isDecided = winner !== undefined && (winner.shape.sets(name) || !isLater(write, winner))
+    return !isDecided && version <= forgottenOf(floor, key, name) && !isBuried(floor, write, name)
+  })
+}
+
+/** Whether the record has a newer clear: it hides the write on every replica. */
+function isCleared (entries: readonly Entry[], { version, stamp }: Write): boolean {
+  return entries.some(entry => entry.clears && !entry.isOlderThan(version, stamp))
+}
+
 function cutLate (head: Entry | undefined, write: Write, floor: Floor): LateWrites {
   const { key, version, stamp, row } = write
   const entries = head === undefined ? [] : entriesOf(head).filter(entry => !entry.hasClaims)
-  // The record has a newer clear: it hides the write on every replica.
-  if (entries.some(entry => entry.clears && !entry.isOlderThan(version, stamp))) {
-    return { entering: [write], tombstones: [] }
-  }
+  if (isCleared(entries, write)) return { entering: [write], tombstones: [] }
   const asItIs = new Set<string>()
   const above = new Set<string>()
   const buried = new Map<number, string[]>()
@@ -115,8 +133,9 @@ function cutLate (head: Entry | undefined, write: Write, floor: Floor): LateWrit
     if (isSafe(winner, write, name) || (isUnset && !isRaised)) asItIs.add(name)
     else if (!isUnset && isBuried(floor, write, name)) {
       buried.set(grave, [...buried.get(grave) ?? [], name])
-    } else if (version > floor.forgotten && !isOverRaised(winner, write)) asItIs.add(name)
-    else {
+    } else if (version > forgottenOf(floor, key, name) && !isOverRaised(winner, write)) {
+      asItIs.add(name)
+    } else {
       above.add(name)
       if (winner !== undefined) raisedTo = Math.max(raisedTo, versionAbove(winner, write))
     }
@@ -161,6 +180,11 @@ function isLater (write: Write, winner: Entry): boolean {
   const late = lateOf(winner)
   if (late === 0) return winner.isOlderThan(write.version, write.stamp)
   return late === write.version ? winner.stamp < write.stamp : late < write.version
+}
+
+/** The time of the event, also where its entry was raised. */
+export function eventTimeOf (entry: Entry): number {
+  return lateOf(entry) || entry.version
 }
 
 function lateOf (entry: Entry): number {

@@ -17,6 +17,7 @@ import type { ShardState } from '../shard-state.js'
 import { assertRegisters } from './buffered-fields.js'
 import { bufferInPieces } from './buffered-operations.js'
 import { flush } from './flushing.js'
+import { pastForgotten } from './forgotten-deletes.js'
 import { comesLate } from './late-writes.js'
 import { endsOperation, epochOf, resetWrittenAt } from './operations.js'
 import type { Reset, TakenOnField } from './recent-operations.js'
@@ -24,11 +25,18 @@ import { assertRecordHasRoom } from './record-size.js'
 import { bufferWrite } from './write-buffer.js'
 import { isClearing, type Taken, type Write } from './write.js'
 
-/** @returns and throws as bufferWrite */
+/** @returns as bufferWrite. @throws as bufferWrite; EventTooOldError (nothing changed) */
 export function take (state: ShardState, write: Write, keepLoser: boolean): boolean {
-  const { key, version, stamp, row, operations } = write
   assertRecordHasRoom(state, write)
-  if (operations !== undefined) return bufferWrite(state, write, keepLoser)
+  if (write.operations !== undefined) return bufferWrite(state, write, keepLoser)
+  const unsets = pastForgotten(state, write)
+  if (unsets.length === 0) return takeFields(state, write, keepLoser)
+  if (!isClearing(write)) assertRegisters(state, write.key, write.row.shape)
+  return [...unsets, write].map(part => takeFields(state, part, keepLoser)).includes(true)
+}
+
+function takeFields (state: ShardState, write: Write, keepLoser: boolean): boolean {
+  const { key, version, stamp, row } = write
   const seen = version === stamp ? [] : addsSeenBy(state, write)
   const isInParts = seen.length > 0 || comesLate(state, write)
   // Where it is refused, no part of it may have been taken.

@@ -28,10 +28,13 @@ const HAS_ROW = 4
 const EXPIRES = 8
 const HAS_OPERATIONS = 16
 const HAS_WRITER = 32
-const ALL_MARKS = 63
+const TAKES_FORGOTTEN = 64
+const ALL_MARKS = 127
 
 /** A write as it arrived: its key and its operations are not checked yet. */
-export interface ArrivedWrite extends Pick<Write, 'version' | 'stamp' | 'clears' | 'expires'> {
+export interface ArrivedWrite
+  extends Pick<Write, 'version' | 'stamp' | 'clears' | 'expires' | 'takesForgotten'>
+{
   readonly key: string
   /** Null where it is larger or nested deeper than it may be here, or is no row. */
   readonly row: Row | null
@@ -54,7 +57,7 @@ export function encodeWrites (writes: readonly Write[], sender: number): Uint8Ar
 
 function put (
   writer: ByteWriter,
-  { key, version, stamp, row, clears, expires, operations, entered }: Write,
+  { key, version, stamp, row, clears, expires, operations, entered, takesForgotten }: Write,
   base: number,
   shapes: ShapeTable,
   sender: number
@@ -64,7 +67,8 @@ function put (
   writer.byte(
     (clears === true ? CLEARS : 0) | (stamp === version ? 0 : HAS_STAMP) |
       (hasRow ? HAS_ROW : 0) | (expires === undefined ? 0 : EXPIRES) |
-      (operations === undefined ? 0 : HAS_OPERATIONS) | (hasWriter ? HAS_WRITER : 0)
+      (operations === undefined ? 0 : HAS_OPERATIONS) | (hasWriter ? HAS_WRITER : 0) |
+      (takesForgotten === true ? TAKES_FORGOTTEN : 0)
   )
   writer.text(key)
   writer.difference(version - base)
@@ -118,6 +122,7 @@ function take (
     stamp,
     row,
     ...has(CLEARS) ? { clears: true } : {},
+    ...has(TAKES_FORGOTTEN) ? { takesForgotten: true } : {},
     ...has(EXPIRES) ? { expires: countOf(version + reader.difference()) } : {}
   }
   if (!has(HAS_OPERATIONS)) return write

@@ -37,6 +37,8 @@ export interface Write extends WriteBody {
    * shard: its process life, and the stamp.
    */
   readonly entered?: Entered
+  /** Whether it is taken although a forgotten delete may be newer (forgotten-deletes.ts). */
+  readonly takesForgotten?: boolean
   /** The operations that this write takes again (recent-operations.ts). */
   readonly again?: readonly Taken[]
 }

@@ -17,6 +17,7 @@ import { checkFields, checkId, checkKey } from '../../engine/base/values.js'
 import { NO_ROW, rowOf, type Row } from '../../engine/row/row.js'
 import { checkBody, type Write } from '../../engine/write/write.js'
 import type { FieldKinds, NameOf, RegistersOf, Schema } from './cache-schema.js'
+import { assertIfForgotten, type IfForgotten } from './if-forgotten.js'
 import { cutPatch, type Patch } from './patch.js'
 import { RecentAdds } from './recent-adds.js'
 import { ACK, ACK_OPTIONS, type AckOptions } from './ack-options.js'
@@ -31,6 +32,13 @@ export interface WriteOptions extends AckOptions {
    * is there, so that the write has its effect however wrong the clock of this process is.
    */
   readonly at?: Date | number
+  /**
+   * For an event that may be older than a delete which its shard no longer remembers exactly: after
+   * `timing.deleteMemoryMs`, or after very many deletes. 'refuse' rejects with the code
+   * EVENT_TOO_OLD, and nothing changes. 'take' is for a backfill: the event counts, and may bring
+   * back what was deleted. Default 'refuse'.
+   */
+  readonly ifForgotten?: IfForgotten
 }
 
 export interface PutOptions extends WriteOptions {
@@ -55,8 +63,9 @@ export interface RepeatableOptions extends AckOptions {
 }
 
 const REPEATABLE: ReadonlySet<string> = new Set<keyof RepeatableOptions>([...ACK_OPTIONS, 'id'])
-const WRITE: ReadonlySet<string> = new Set<keyof WriteOptions>([...ACK_OPTIONS, 'at'])
-const PUT: ReadonlySet<string> = new Set<keyof PutOptions>([...ACK_OPTIONS, 'at', 'ttlMs'])
+const WRITE_OPTIONS = [...ACK_OPTIONS, 'at', 'ifForgotten'] as const
+const WRITE: ReadonlySet<string> = new Set<keyof WriteOptions>(WRITE_OPTIONS)
+const PUT: ReadonlySet<string> = new Set<keyof PutOptions>([...WRITE_OPTIONS, 'ttlMs'])
 
 export interface WritesOptions extends WriteDispatcherOptions {
   readonly limits: Limits
@@ -87,14 +96,14 @@ export class CacheWrites<S extends Schema = Schema> {
    *   code FIELD_KIND, when the record has a field as another kind (nothing changed),
    *   WriteConcernError (the write stands), TimeoutError or UnavailableError; without `at` with
    *   ShadowedError, when a clock that was far ahead has dated what is there, and rarely with
-   *   OvertakenError
+   *   OvertakenError; with `at` with the code EVENT_TOO_OLD (see `ifForgotten`)
    */
   put (key: string, fields: RegistersOf<S>, options: PutOptions = NONE): Promise<void> {
     checkOptions(options, PUT, 'put')
     return this.dispatcher.send({
       key: checkKey(key, this.#limits),
       row: this.#registers(fields),
-      ...this.dispatcher.stamp(options.at, options.ttlMs)
+      ...this.dispatcher.stamp(options.at, options.ttlMs, options.ifForgotten)
     }, options)
   }
 
@@ -105,7 +114,7 @@ export class CacheWrites<S extends Schema = Schema> {
       key: checkKey(key, this.#limits),
       row: this.#registers(fields),
       clears: true,
-      ...this.dispatcher.stamp(options.at, options.ttlMs)
+      ...this.dispatcher.stamp(options.at, options.ttlMs, options.ifForgotten)
     }, options)
   }
 
@@ -126,10 +135,14 @@ export class CacheWrites<S extends Schema = Schema> {
     checkOptions(options, WRITE, 'patch')
     const checked = checkKey(key, this.#limits)
     const parts = cutPatch(fields, this.#kinds, this.#limits)
+    const { ifForgotten } = options
+    assertIfForgotten(ifForgotten) // a patch of sequenced fields alone is not stamped
     const writes = parts.map(({ body, at = options.at }): Write => ({
       key: checked,
       ...body,
-      ...body.operations === undefined ? this.dispatcher.stamp(at) : this.dispatcher.mark()
+      ...body.operations === undefined
+        ? this.dispatcher.stamp(at, undefined, ifForgotten)
+        : this.dispatcher.mark()
     }))
     return this.dispatcher.sendAll(writes, options)
   }
@@ -143,7 +156,7 @@ export class CacheWrites<S extends Schema = Schema> {
     return this.dispatcher.send({
       key: checkKey(key, this.#limits),
       ...checkBody({ unset: names }, this.#limits),
-      ...this.dispatcher.stamp(options.at)
+      ...this.dispatcher.stamp(options.at, undefined, options.ifForgotten)
     }, options)
   }
 
@@ -154,7 +167,11 @@ export class CacheWrites<S extends Schema = Schema> {
   delete (key: string, options: WriteOptions = NONE): Promise<void> {
     checkOptions(options, WRITE, 'delete')
     return this.dispatcher.send(
-      { key: checkKey(key, this.#limits), row: NO_ROW, ...this.dispatcher.stamp(options.at) },
+      {
+        key: checkKey(key, this.#limits),
+        row: NO_ROW,
+        ...this.dispatcher.stamp(options.at, undefined, options.ifForgotten)
+      },
       options
     )
   }

@@ -30,6 +30,7 @@ import { datedAbove } from '../../replication/writes/overtaking.js'
 import type { WriteForwarder } from '../../replication/writes/write-forwarder.js'
 import { ACK, type AckOptions } from './ack-options.js'
 import { expiryOf } from './expiry.js'
+import { assertIfForgotten, type IfForgotten } from './if-forgotten.js'
 import { UpdatesUnderWay } from './updates-under-way.js'
 import { WriteAccounts, type FailureLimits, type WriteAccount } from './write-account.js'
 
@@ -74,9 +75,11 @@ export class WriteDispatcher {
    */
   stamp (
     at: Date | number | undefined,
-    ttlMs?: number
-  ): { version: number, stamp: number, expires?: number } {
+    ttlMs?: number,
+    ifForgotten?: IfForgotten
+  ): Pick<Write, 'version' | 'stamp' | 'expires' | 'takesForgotten'> {
     const { clock } = this.#options
+    assertIfForgotten(ifForgotten)
     const expiring = (from: number) => ttlMs === undefined ? {} : { expires: expiryOf(from, ttlMs) }
     if (at === undefined) {
       const expires = expiring(clock.now())
@@ -90,7 +93,8 @@ export class WriteDispatcher {
     clock.stamp()
     const stamp = clock.stamp()
     // Equal, they would say that it has no event time.
-    return { version, stamp: stamp === version ? clock.stamp() : stamp, ...expires }
+    const dated = { version, stamp: stamp === version ? clock.stamp() : stamp, ...expires }
+    return ifForgotten === 'take' ? { ...dated, takesForgotten: true } : dated
   }
 
   /**
@@ -171,13 +175,15 @@ export class WriteDispatcher {
 
   /** @throws as send does for its options, and as stamp */
   check (
-    { ack = 'buffered', timeoutMs = 0, signal, at, ttlMs }: AckOptions & {
+    { ack = 'buffered', timeoutMs = 0, signal, at, ifForgotten, ttlMs }: AckOptions & {
       readonly at?: Date | number,
+      readonly ifForgotten?: IfForgotten,
       readonly ttlMs?: number
     }
   ): void {
     this.#checkAck(ack, timeoutMs, signal)
     const { clock } = this.#options
+    assertIfForgotten(ifForgotten)
     if (at !== undefined) clock.versionAt(at)
     if (ttlMs !== undefined) expiryOf(clock.now(), ttlMs)
   }

@@ -1,4 +1,5 @@
 /** Events as counters: every name with its meaning and labels, and which event counts where. */
+import { MillpondError } from '../../engine/errors.js'
 import type { MillpondEvent } from '../events.js'
 
 export const COUNTERS = {
@@ -66,6 +67,7 @@ export const COUNTERS = {
   millpond_store_failures_total: ['commits that failed and will be tried again', ['cache']],
   millpond_store_slow_writes_total: ['writes to the store that took over a second', ['cache']],
   millpond_writes_failed_total: ['writes that failed after they were accepted', ['cache']],
+  millpond_events_too_old_total: ['of those, events that a forgotten delete may hide', ['cache']],
   millpond_hints_dropped_total: [
     'hints to consumers that the transport took no more; digests make up for them',
     ['cache']
@@ -193,6 +195,9 @@ export function countEvent (event: MillpondEvent, count: Count): void {
     case 'store-recovered':
       return
     case 'write-failed':
+      if (event.error instanceof MillpondError && event.error.code === 'EVENT_TOO_OLD') {
+        count('millpond_events_too_old_total', { cache: event.cache })
+      }
       return count('millpond_writes_failed_total', { cache: event.cache })
     case 'hint-dropped':
       return count('millpond_hints_dropped_total', { cache: event.cache }, event.count)

@@ -86,6 +86,10 @@ export class TombstoneCollector {
     const nowMs = membership.time.nowMs()
     const before = (nowMs - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS
     const forcedBefore = (nowMs - timing.tombstoneMaxAgeMs) * VERSION_UNITS_PER_MS
+    const memory = {
+      since: (nowMs - timing.deleteMemoryMs) * VERSION_UNITS_PER_MS,
+      bytes: limits.maxGraveBytes / this.#context.shape.shards
+    }
     for (const some of piecesOf(topology.shardsOf(group), limits.maxShardsPerCollection)) {
       if (this.#closed) return
       await turns.next() // other work goes first
@@ -102,7 +106,7 @@ export class TombstoneCollector {
       for (const shard of page) {
         await turns.run(() => {
           if (this.#closed || held.phase(group) !== 'ready') return
-          this.#drop(shard, seen.get(shard) ?? NOTHING, { before, forcedBefore })
+          this.#drop(shard, seen.get(shard) ?? NOTHING, { before, forcedBefore, memory })
         })
       }
     }
@@ -111,7 +115,7 @@ export class TombstoneCollector {
   #drop (
     shard: number,
     byReplicas: StateVector,
-    ages: Pick<CollectOptions, 'before' | 'forcedBefore'>
+    ages: Pick<CollectOptions, 'before' | 'forcedBefore' | 'memory'>
   ): void {
     const { shards } = this.#parts
     const stable = this.#seenByConsumers(shard, byReplicas)

@@ -14,7 +14,7 @@
  */
 
 /** Raised with every change of the tables, or of the form of their blobs. */
-export const SCHEMA_VERSION = 8
+export const SCHEMA_VERSION = 9
 
 /** Tells our files from other programs' SQLite files ('mill' in ASCII). */
 export const APPLICATION_ID = 0x6d696c6c

@@ -6,7 +6,7 @@
 import test from 'ava'
 import { digestOf, encodeStateVector } from '../../engine/base/state-vector.js'
 import { encodeCursor, startOf } from '../../engine/cursor.js'
-import { encodeFloor, floorOf } from '../../engine/garbage/floor.js'
+import { encodeFloor, floorOf, joinFloors, NO_FLOOR } from '../../engine/garbage/floor.js'
 import { limits } from '../../engine/limits.js'
 import { Entry } from '../../engine/record/entry.js'
 import { foldWhole } from '../../engine/blocks/fold.js'
@@ -69,6 +69,8 @@ test('equal shards, groups and cursors have the same digests in every release (S
   })
 })
 
+const FORGET_ALL = { since: Infinity, bytes: Infinity }
+
 test('a floor and a snapshot have the same bytes for ever', t => {
   const deletes = [new Entry('k', 1000, 1000, NO_ROW, true, 7, 4),
     new Entry('other', 900, 900, rowOf({ price: undefined }), false, 300, 1)]
@@ -79,12 +81,17 @@ test('a floor and a snapshot have the same bytes for ever', t => {
   t.deepEqual({
     floor: hex(encodeFloor(floorOf(deletes))),
     stamped: hex(encodeFloor(floorOf([new Entry('k', 1000, 1001, NO_ROW, true, 7, 4)]))),
+    sketched: hex(encodeFloor(joinFloors(NO_FLOOR, floorOf(deletes), limits, FORGET_ALL))),
     snapshot: hex(snapshot),
     blocks: blocks.map(hex)
   }, {
-    floor: '0602ac0202070500e80703daf2b0a3e3e1d5038407e3b6aca8aca4c609e807eca48997ecd4f10a8407',
-    stamped: '0301070500e80701e3b6aca8aca4c609e807e907',
-    snapshot: '02030107020501000000000102e907ffffffffffffff0fffffffffffffff0f0100' +
+    floor: '0602ac02020705e80754' +
+      '03f5c6a6c2e2526c408c200000000000408c20000000000000000001' +
+      '4047570e346c395a408c200000000000408c20000000000000000001' +
+      'c3d31922c50b1b63408f400000000000408f4000000000000000000100',
+    stamped: '03010705e8071cc3d31922c50b1b63408f400000000000408f4800000000000000000100',
+    sketched: '0602ac02020705e807000320a68dd71f84078eae9d82048407a2b2cc9e0ce807',
+    snapshot: '03030107020501000000000102e907ffffffffffffff0fffffffffffffff0f0100' +
       '020700000701010103d5ce949805fbb585d109cdaff9b10a',
     blocks: [
       '000100e2010101057072696365e807010700010304016b000003f94100',
@@ -101,7 +108,7 @@ test('the grave of a removal has the same bytes for ever', t => {
   const removal = new Entry('k', 9, 9, NO_ROW, false, 7, 4, { expires: 0, late: 0, claims })
   t.is(
     hex(encodeFloor(floorOf([removal]))),
-    '03010705000901d48efbdea39def05090901e7c5cbdbfaefeb070309'
+    '03010705091c1b4bbcea3bdec75440220000000000004022000000000000000000010001e7c5cbdbfaefeb070309'
   )
 })
 

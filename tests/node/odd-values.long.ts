@@ -69,7 +69,7 @@ async function openBoth (t: ExecutionContext) {
 test('writes refuse what they cannot take in words of their own (SPEC B3)', async t => {
   for (const opened of await openBoth(t)) {
     const cache = opened.cache('offers')
-    const options = ['ack', 'timeoutMs', 'signal', 'at', 'ttlMs', 'unknown']
+    const options = ['ack', 'timeoutMs', 'signal', 'at', 'ifForgotten', 'ttlMs', 'unknown']
     await callAll(t, {
       'key of put': value => cache.put(value, { n: 1 }),
       'fields of put': value => cache.put('k', value),

@@ -8,7 +8,7 @@
  * itself went.
  */
 import type { ExecutionContext } from 'ava'
-import { limits } from '../../engine/limits.js'
+import { limits, type Limits } from '../../engine/limits.js'
 import type { Fields } from '../../engine/base/values.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { ClientConfig, NodeConfig } from '../../node/config.js'
@@ -34,6 +34,7 @@ export interface ClusterOptions {
   readonly groups?: number
   readonly replicas?: number
   readonly timing?: NodeConfig['timing']
+  readonly limits?: Limits
   readonly expectNodes?: number
   /** Whether nodes keep their data in memory, and lose it when they end. */
   readonly inMemory?: boolean
@@ -103,6 +104,7 @@ export class Cluster {
     return {
       network,
       ports: this.time.ports(name),
+      limits: this.#options.limits ?? limits,
       onEvent: (event: MillpondEvent) => {
         this.events.push({ node: name, event })
       }

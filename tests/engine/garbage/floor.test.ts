@@ -1,11 +1,15 @@
 /** A grave decides between writes of one event time as its tombstone did (SPEC E2, E3, E21). */
 import test from 'ava'
+import fc from 'fast-check'
 import { hash32 } from '../../../engine/base/hash.js'
 import { decodeFloor, encodeFloor, floorOf, isBuried, joinFloors,
   type Floor } from '../../../engine/garbage/floor.js'
-import { limits, limitsWith } from '../../../engine/limits.js'
+import { bytesOfGraves, GRAVE_BYTES, gravesOf, joinGraves, readGraves, thinned,
+  type Graves } from '../../../engine/garbage/graves.js'
+import { limits } from '../../../engine/limits.js'
 import { Entry } from '../../../engine/record/entry.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
+import { assertProperty } from '../../support/properties.js'
 import { del, openShard, type TestShard } from '../shards.js'
 
 const AT = 100
@@ -55,19 +59,46 @@ test('of two graves of a name the later one stays, in whichever order they are j
   }
 })
 
-test('a stamp is forgotten with its grave', t => {
-  const one = limitsWith({ maxGravesPerShard: 1 })
-  t.is(joinFloors(floorWith('a', 1, 50), floorWith('b', 2, 2), one).stamps.size, 0)
+test('graves are joined and thinned out as a list of them would be (SPEC E28)', t => {
+  const Some = fc.array(fc.record({
+    hash: fc.bigInt(0n, 15n).map(n => n % 4n << 62n | n / 4n << 30n),
+    version: fc.nat(3),
+    stamp: fc.nat(1),
+    sinceS: fc.nat(3)
+  }))
+  const hex = (graves: Graves): string => Buffer.from(bytesOfGraves(graves)).toString('hex')
+  assertProperty(
+    t,
+    'tests/engine/garbage/floor.test.ts',
+    fc.property(Some, Some, fc.nat(8), fc.nat(3), (a, b, most, sinceS) => {
+      const both = joinGraves(gravesOf(a), gravesOf(b))
+      const { kept, gone } = thinned(both, most, sinceS)
+      const young = thinned(both, 0, 0).gone.filter(grave => grave.sinceS >= sinceS)
+      const newest = young.toSorted((x, y) => x.version - y.version).toReversed().slice(0, most)
+      return hex(both) === hex(gravesOf([...a, ...b])) && hex(kept) === hex(gravesOf(newest)) &&
+        hex(joinGraves(kept, gravesOf(gone))) === hex(both)
+    }),
+    300
+  )
 })
 
-test('a floor with stamps that no replica would write is refused', t => {
-  const bytes = encodeFloor(floorWith('k', 10, 10))
-  t.notThrows(() => decodeFloor(Uint8Array.of(...bytes, 11), limits))
-  for (const tail of [[10], [11, 11]]) {
-    t.throws(() => decodeFloor(Uint8Array.of(...bytes, ...tail), limits), {
-      instanceOf: RangeError
+test('graves that no replica would write are refused', t => {
+  const { graves } = joinFloors(floorWith('a', 1, 50), floorWith('b', 2, 2), limits)
+  const rows = Buffer.from(bytesOfGraves(graves))
+  t.deepEqual(readGraves(rows, 2), graves)
+  const [first, second] = [rows.subarray(0, GRAVE_BYTES), rows.subarray(GRAVE_BYTES)]
+  const withTimes = [NaN, -1, -0, 0.5, 2 ** 53].flatMap(time =>
+    [8, 16].map(at => {
+      const row = Buffer.from(first)
+      row.writeDoubleBE(time, at)
+      return row
     })
+  )
+  const misplaced = [Buffer.concat([second, first]), Buffer.concat([first, first])]
+  for (const bytes of [...withTimes, ...misplaced, rows.subarray(1)]) {
+    t.throws(() => readGraves(bytes, 2), { instanceOf: RangeError })
   }
+  t.throws(() => readGraves(rows, 1), { instanceOf: RangeError })
 })
 
 test('the grave of a key buries no other key that is routed by the same hash (SPEC E3)', t => {
@@ -86,10 +117,4 @@ test('300,000 names have as many graves, where 32 bits would give ten of them no
     (_, i) => new Entry(`order-${i}`, AT, AT, NO_ROW, true, 1, i)
   )
   t.is(floorOf(tombstones).graves.size, tombstones.length)
-})
-
-test('the graves of a build with hashes of 32 bits count as forgotten', t => {
-  const stamped = Buffer.from('0301070500e80701a4b8c1d20ee807e907', 'hex')
-  const { graves, stamps, forgotten } = decodeFloor(stamped, limits)
-  t.deepEqual([graves.size, stamps.size, forgotten], [0, 0, 1000])
 })

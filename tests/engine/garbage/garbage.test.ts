@@ -5,6 +5,8 @@
 import test, { type ExecutionContext } from 'ava'
 import { canPatch, decodeFloor, encodeFloor, floorOf, graveOf,
   NO_FLOOR } from '../../../engine/garbage/floor.js'
+import { sketchOf } from '../../../engine/garbage/grave-sketch.js'
+import { gravesOf } from '../../../engine/garbage/graves.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import type { Entry } from '../../../engine/record/entry.js'
 import { changesSince } from '../../../engine/changes.js'
@@ -191,8 +193,13 @@ test('an incarnation owning nothing live is retired, and returns whole if alive 
 test('a floor is the same after a journey as bytes', t => {
   const floors = [NO_FLOOR, {
     below: new Map([[0xffffffff, 2 ** 40], [7, 3]]),
-    graves: new Map([[2 ** 32, 1.6e15], [Number.MAX_SAFE_INTEGER, 0]]),
-    stamps: new Map([[2 ** 32, 1.7e15]]),
+    graves: gravesOf([{ hash: 0n, version: 1.6e15, stamp: 1.7e15, sinceS: 1.7e9 }, {
+      hash: 2n ** 64n - 1n,
+      version: 0,
+      stamp: 0,
+      sinceS: 0
+    }]),
+    sketch: sketchOf([{ hash: 2n ** 64n - 1n, version: 12 }]),
     removals: new Map([[7, { sequence: 3, epoch: 1.7e15 }]]),
     forgotten: 12,
     newest: 1.7e15
@@ -592,6 +599,7 @@ test('a claim that stands proves that an equal hash is that of another name (SPE
       incarnation: 1,
       clock: 0,
       version: 20,
+      stamp: 20,
       clears: false,
       fields: { b: 0 }
     }

@@ -176,7 +176,7 @@ test('a grave leaves adds that its removal had not seen (SPEC E16)', t => {
 })
 
 test('a shard keeps the graves of its latest removals only', t => {
-  const few = { ...limits, maxGravesPerShard: 2 }
+  const few = { ...limits, maxRemovalGraves: 2 }
   const apart = openShardWithClock(1, () => 100, few, MIN_AGE_MS)
   const dropped = openShardWithClock(2, () => 100, few, MIN_AGE_MS)
   for (const i of [10, 20, 30]) {

@@ -50,8 +50,11 @@ class World {
 /** An event as it is written down anew each time that it is read. */
 type Event = Omit<Write, 'stamp'>
 
-/** The stamp before it is the write's as well (node/cache/write-dispatcher.ts). */
-const written = (event: Event, stamp: number): Write => ({ ...event, stamp })
+/**
+ * The stamp before it is the write's as well (node/cache/write-dispatcher.ts). All are written as
+ * by a backfill: forgotten-deletes.test.ts has the events that are refused.
+ */
+const written = (event: Event, stamp: number): Write => ({ ...event, stamp, takesForgotten: true })
 
 test('the delete of an event ends older events, however old they are (SPEC E3)', t => {
   const put = (version: number, fields: EntryFields): Event => ({

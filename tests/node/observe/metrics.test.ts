@@ -4,7 +4,7 @@
 import test from 'ava'
 import { createMetrics } from '../../../node/observe/metrics.js'
 import type { MillpondEvent } from '../../../node/events.js'
-import { StoreError } from '../../../engine/errors.js'
+import { EventTooOldError, StoreError } from '../../../engine/errors.js'
 import type { ConsumerStatus, NodeStatus } from '../../../pubsub/requests/status-protocol.js'
 
 const EVENTS: {
@@ -175,8 +175,13 @@ const EVENTS: {
     'millpond_writes_failed_total{cache="c"} 1']
 }
 
-for (const [event, line] of Object.values(EVENTS)) {
-  test(`${event.type} is counted`, async t => {
+const TOO_OLD: typeof EVENTS['write-failed'] = [
+  { type: 'write-failed', cache: 'c', key: 'k', error: new EventTooOldError('k', 'f', 0) },
+  'millpond_events_too_old_total{cache="c"} 1'
+]
+
+for (const [event, line] of [...Object.values(EVENTS), TOO_OLD]) {
+  test(`${event === TOO_OLD[0] ? 'an event that is too old' : event.type} is counted`, async t => {
     const metrics = createMetrics()
     metrics.onEvent(event)
     const lines = (await metrics.text()).split('\n')

@@ -1,0 +1,123 @@
+/**
+ * The sketch of graves that a shard has forgotten (SPEC E28, ADR 41). A cell stands for all names
+ * whose hashes begin with the same bits, and has the greatest version of their graves. A sketch
+ * with too many cells gives up a bit, and neighbours become one cell. It is a count-min sketch of
+ * one row, with maxima for counts (Cormode and Muthukrishnan, 2005).
+ *
+ *   invariants   no forgotten grave of a name is newer than its cell: the only error is towards
+ *                "deleted". Joins come to the same in any order
+ */
+import type { ByteReader } from '../bytes/byte-reader.js'
+import type { ByteWriter } from '../bytes/byte-writer.js'
+import type { Grave } from './graves.js'
+
+export interface GraveSketch {
+  /** How many bits of a hash name its cell. */
+  readonly bits: number
+  /** Those that are in use, ascending. */
+  readonly cells: Uint32Array
+  readonly versions: Float64Array
+}
+
+export const SKETCH_CELL_BYTES = 12
+const MOST_BITS = 32
+
+export const NO_SKETCH: GraveSketch = {
+  bits: MOST_BITS,
+  cells: new Uint32Array(0),
+  versions: new Float64Array(0)
+}
+
+type Cell = [cell: number, version: number]
+
+export function sketchOf (graves: ReadonlyArray<Pick<Grave, 'hash' | 'version'>>): GraveSketch {
+  if (graves.length === 0) return NO_SKETCH
+  return packed(MOST_BITS, graves.map(({ hash, version }) => [cellOf(hash, MOST_BITS), version]))
+}
+
+function cellOf (hash: bigint, bits: number): number {
+  return Number(hash >> BigInt(64 - bits))
+}
+
+/** @param mostCells from 1 up */
+export function joinSketches (a: GraveSketch, b: GraveSketch, mostCells: number): GraveSketch {
+  const bits = Math.min(a.bits, b.bits)
+  const both = b === NO_SKETCH ? a : packed(bits, [...cellsAt(a, bits), ...cellsAt(b, bits)])
+  let fewer = bits
+  while (cellsLeft(both, fewer) > mostCells) fewer--
+  return fewer === bits ? both : packed(fewer, cellsAt(both, fewer))
+}
+
+function cellsAt ({ bits, cells, versions }: GraveSketch, fewerBits: number): Cell[] {
+  const width = 2 ** (bits - fewerBits)
+  return Array.from(cells, (cell, i) => [Math.floor(cell / width), versions[i] as number])
+}
+
+/** How many cells the sketch would have with fewer bits. */
+function cellsLeft ({ bits, cells }: GraveSketch, fewerBits: number): number {
+  const width = 2 ** (bits - fewerBits)
+  let [count, last] = [0, -1]
+  for (const cell of cells) {
+    if (Math.floor(cell / width) !== last) count++
+    last = Math.floor(cell / width)
+  }
+  return count
+}
+
+function packed (bits: number, given: Cell[]): GraveSketch {
+  const kept = given.sort((a, b) => a[0] - b[0] || b[1] - a[1])
+    .filter(([cell], i) => i === 0 || cell !== given[i - 1]?.[0])
+  return {
+    bits,
+    cells: Uint32Array.from(kept, ([cell]) => cell),
+    versions: Float64Array.from(kept, ([, version]) => version)
+  }
+}
+
+/** A version that no forgotten grave of the name exceeds; -1 where it had none. */
+export function sketchedVersion ({ bits, cells, versions }: GraveSketch, hash: bigint): number {
+  const wanted = cellOf(hash, bits)
+  for (let from = 0, to = cells.length; from < to;) {
+    const middle = (from + to) >>> 1
+    const cell = cells[middle] as number
+    if (cell === wanted) return versions[middle] as number
+    if (cell < wanted) from = middle + 1
+    else to = middle
+  }
+  return -1
+}
+
+/** A version that no forgotten grave exceeds; 0 where there is none. */
+export function newestSketched ({ versions }: GraveSketch): number {
+  return versions.reduce((newest, version) => Math.max(newest, version), 0)
+}
+
+/** [number of cells, bits where there are any, then cell and version of each] */
+export function writeSketch (writer: ByteWriter, { bits, cells, versions }: GraveSketch): void {
+  writer.count(cells.length)
+  if (cells.length > 0) writer.byte(bits)
+  cells.forEach((cell, i) => {
+    writer.count(cell)
+    writer.count(versions[i] as number)
+  })
+}
+
+/** @throws RangeError when the bytes are not one canonical sketch of at most so many cells */
+export function readSketch (reader: ByteReader, mostCells: number): GraveSketch {
+  const count = reader.count()
+  if (count === 0) return NO_SKETCH
+  const bits = reader.byte()
+  if (count > mostCells || bits > MOST_BITS) {
+    throw new RangeError(`a sketch of ${count} cells and ${bits} bits, at most ${mostCells} cells`)
+  }
+  const [cells, versions] = [new Uint32Array(count), new Float64Array(count)]
+  for (let i = 0, previous = -1; i < count; i++) {
+    const cell = reader.count()
+    if (cell <= previous || cell >= 2 ** bits) {
+      throw new RangeError(`a sketch is not canonical at cell ${cell}`)
+    }
+    cells[i] = previous = cell
+    versions[i] = reader.count()
+  }
+  return { bits, cells, versions }
+}

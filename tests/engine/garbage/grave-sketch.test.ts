@@ -1,0 +1,42 @@
+/** The sketch of forgotten graves errs in one direction only (SPEC E28). */
+import test from 'ava'
+import fc from 'fast-check'
+import { ByteReader } from '../../../engine/bytes/byte-reader.js'
+import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
+import { joinSketches, NO_SKETCH, readSketch, sketchedVersion, sketchOf, writeSketch,
+  type GraveSketch } from '../../../engine/garbage/grave-sketch.js'
+import { assertProperty } from '../../support/properties.js'
+
+const Graves = fc.array(
+  fc.record({ hash: fc.bigInt(0n, 2n ** 64n - 1n), version: fc.nat(50) }),
+  { maxLength: 12 }
+)
+
+function bytesOf (sketch: GraveSketch): Uint8Array {
+  const writer = ByteWriter.begin()
+  writeSketch(writer, sketch)
+  return writer.end()
+}
+
+test('a sketch is bounded, hides no grave, and is the same in any order (SPEC E28)', t => {
+  assertProperty(
+    t,
+    'tests/engine/garbage/grave-sketch.test.ts',
+    fc.property(fc.array(Graves), fc.integer({ min: 1, max: 40 }), (lists, most) => {
+      const joined = (order: typeof lists): GraveSketch =>
+        order.reduce((all, list) => joinSketches(all, sketchOf(list), most), NO_SKETCH)
+      const sketch = readSketch(new ByteReader(bytesOf(joined(lists))), most)
+      return lists.flat().every(({ hash, version }) => sketchedVersion(sketch, hash) >= version) &&
+        Buffer.from(bytesOf(sketch)).equals(bytesOf(joined([...lists.toReversed(), ...lists])))
+    }),
+    200
+  )
+})
+
+test('a sketch that no replica would write is refused', t => {
+  const read = (...bytes: number[]) => readSketch(new ByteReader(Uint8Array.from(bytes)), 2)
+  t.is(sketchedVersion(read(2, 1, 0, 7, 1, 9), 2n ** 63n), 9)
+  for (
+    const bytes of [[2, 1, 1, 9, 0, 7], [1, 1, 2, 7], [1, 33, 0, 7], [3, 2, 0, 7, 1, 7, 2, 7], [1]]
+  ) t.throws(() => read(...bytes), { instanceOf: RangeError })
+})

@@ -1,0 +1,167 @@
+/** An event either has the effect that it would have with all tombstones there, or is refused. */
+import test from 'ava'
+import fc from 'fast-check'
+import { isDeepStrictEqual } from 'node:util'
+import { EventTooOldError } from '../../../engine/errors.js'
+import type { Operation } from '../../../engine/fields/kinds.js'
+import { encodeFloor, forgottenOf, graveOf } from '../../../engine/garbage/floor.js'
+import { limits, limitsWith } from '../../../engine/limits.js'
+import { NO_ROW, rowOf } from '../../../engine/row/row.js'
+import type { Write } from '../../../engine/write/write.js'
+import { assertProperty } from '../../support/properties.js'
+import { del, dump, openShard, openShardWithClock, put, replace,
+  type TestShard } from '../shards.js'
+
+const SECOND = 1e6
+const NOW = 1000 * SECOND
+const ONE_GRAVE = limitsWith({ maxGravesPerShard: 1 })
+const TOO_OLD = { instanceOf: EventTooOldError, code: 'EVENT_TOO_OLD' }
+
+function collect (shard: TestShard, memory = { since: 0, bytes: Infinity }): void {
+  shard.collect({ stable: shard.stateVector, before: Infinity, forcedBefore: 0, memory })
+}
+
+function operate (key: string, at: number, operation: Operation): Write {
+  return { key, version: at, stamp: at, row: NO_ROW, operations: [operation] }
+}
+
+/** Its one cell says of every name that it may have been deleted at 500. */
+function forgetful (): TestShard {
+  const shard = openShardWithClock(1, () => 0, ONE_GRAVE)
+  for (let i = 0; i < 40; i++) shard.write(del(`other ${i}`, 500, NOW))
+  collect(shard)
+  return shard
+}
+
+test('an event that a forgotten delete may hide is refused, unless it asks (SPEC E28)', t => {
+  const shard = forgetful()
+  shard.write(put('k', 600, { there: 1 }, NOW))
+  const before = shard.encode()
+  for (const event of [put, replace].map(call => call('k', 500, { there: 2, not: 2 }, NOW + 2))) {
+    t.throws(() => shard.write(event), { ...TOO_OLD, message: /"k": field not .*1970.*'take'/ })
+  }
+  t.false(shard.write(put('k', 500, { there: 2 }, NOW + 4)), 'a value decides')
+  t.deepEqual(shard.encode(), before)
+  shard.write(put('k', 501, { later: 3 }, NOW + 6))
+  shard.write({ ...put('k', 400, { backfilled: 4 }, NOW + 8), takesForgotten: true })
+  shard.write(put('k', 450, { backfilled: 5 }, NOW + 10))
+  t.deepEqual(shard.get('k'), { there: 1, later: 3, backfilled: 5 })
+})
+
+test('an old delete ends counters and sets, or is refused (SPEC E18, E28)', t => {
+  for (
+    const [event, left] of [[del('k', 400), undefined], [replace('k', 400, { n: 9 }), {
+      n: 9
+    }]] as const
+  ) {
+    const [shard, other] = [forgetful(), openShard(2)]
+    shard.write(operate('k', NOW, { kind: 'increment', field: 'n', by: 1 }))
+    shard.write(operate('k', NOW, { kind: 'add', field: 'tags', element: 'x' }))
+    t.throws(() => shard.write({ ...event, stamp: NOW + 2 }), TOO_OLD)
+    t.deepEqual(shard.get('k'), { n: 1, tags: ['x'] })
+    shard.write({ ...event, stamp: NOW + 4, takesForgotten: true })
+    other.merge(shard.encode())
+    t.deepEqual([shard.get('k'), other.get('k')], [left, left])
+    shard.write(operate('k', NOW + 6, { kind: 'increment', field: 'm', by: 1 }))
+    shard.write(operate('k', NOW + 6, { kind: 'add', field: 'tags', element: 'y' }))
+    shard.write({ ...del('k', 399, NOW + 8) })
+    t.like(shard.get('k'), { m: 1, tags: ['y'] }, 'a delete before a known one ends nothing')
+  }
+})
+
+test('a grave is forgotten by its age, and its cell refuses no other name (SPEC E28)', t => {
+  const shard = openShard(1)
+  for (let i = 0; i < 1000; i++) shard.write(del(`old ${i}`, 500, 10 * SECOND))
+  shard.write(del('young', 400, 20 * SECOND))
+  collect(shard, { since: 20 * SECOND, bytes: Infinity })
+  t.is(shard.floor.graves.size, 1)
+  t.false(shard.write(put('young', 100, { v: 1 }, NOW)))
+  for (let i = 0; i < 1000; i++) {
+    t.throws(() => shard.write(put(`old ${i}`, 100, { v: 1 }, NOW)), TOO_OLD)
+    shard.write(put(`new ${i}`, 100, { v: 1 }, NOW))
+  }
+  t.is(shard.countRecords(), 1000)
+})
+
+test('the age of a grave counts from an expiry, and from a forced drop (SPEC E28)', t => {
+  const shard = openShardWithClock(1, () => NOW)
+  const memory = { since: NOW - SECOND, bytes: Infinity }
+  shard.write({ ...put('expired', 5, { v: 1 }), expires: NOW })
+  shard.expire()
+  collect(shard, memory)
+  shard.write(del('forced', 6))
+  shard.collect({ stable: new Map(), before: NOW, forcedBefore: NOW, memory })
+  t.deepEqual([graveOf(shard.floor, 'expired', 'v'), graveOf(shard.floor, 'forced')], [5, 6])
+})
+
+test('graves and sketch keep to their bytes, at any number of deletes (SPEC E28)', t => {
+  const shard = openShard(1)
+  const bytes = Math.floor(limits.maxGraveBytes / 30_000)
+  const keys = Array.from({ length: 20_000 }, (_, i) => `k${i}`)
+  keys.forEach((key, i) => {
+    shard.write(del(key, 1.7e15 + i))
+    if (i % 2000 === 1999) collect(shard, { since: 0, bytes })
+  })
+  const { floor } = shard
+  t.is(floor.graves.size, 577)
+  t.true(encodeFloor(floor).length <= bytes)
+  t.true(
+    keys.every((key, i) =>
+      Math.max(graveOf(floor, key), forgottenOf(floor, key, 'v')) >= 1.7e15 + i
+    )
+  )
+})
+
+const Step = fc.record({
+  kind: fc.constantFrom('put', 'replace', 'unset', 'delete', 'increment', 'add', 'collect'),
+  key: fc.constantFrom('k', 'l', 'm'),
+  field: fc.constantFrom('a', 'b'),
+  at: fc.integer({ min: 1, max: 12 }),
+  replica: fc.nat(1),
+  isConfirmed: fc.boolean()
+})
+
+function writeOf (
+  { kind, key, field, at }: typeof Step extends fc.Arbitrary<infer S> ? S : never,
+  stamp: number
+): Write {
+  const version = at * 10
+  if (kind === 'increment') return operate(key, stamp, { kind, field: 'n', by: 1 })
+  if (kind === 'add') return operate(key, stamp, { kind, field: 's', element: stamp })
+  if (kind === 'delete') return del(key, version, stamp)
+  const unset = { [field]: undefined, [field === 'a' ? 'n' : 's']: undefined }
+  if (kind === 'unset') return { key, version, stamp, row: rowOf(unset) }
+  return (kind === 'put' ? put : replace)(key, version, { [field]: stamp }, stamp)
+}
+
+test('an event that is taken has the effect that it has with all tombstones (SPEC E28)', t => {
+  let refused = 0
+  const History = fc.array(Step, { maxLength: 40, size: 'max' })
+  assertProperty(
+    t,
+    'tests/engine/write/forgotten-deletes.test.ts',
+    fc.property(History, fc.constantFrom(1, 2, 8), (history, maxGravesPerShard) => {
+      let now = NOW
+      const few = limitsWith({ maxGravesPerShard })
+      const replicas = [1, 2].map(id => openShardWithClock(id, () => now, few))
+      const whole = openShardWithClock(9, () => now)
+      return history.every(step => {
+        const write = writeOf(step, now += 10)
+        try {
+          if (step.kind === 'collect') replicas.forEach(shard => collect(shard))
+          else replicas[step.replica]?.write(write, step.isConfirmed)
+          if (step.kind !== 'collect') whole.write(write)
+        } catch (error) {
+          if (!(error instanceof EventTooOldError)) throw error
+          refused++
+        }
+        for (const from of [...replicas, ...replicas]) {
+          for (const to of replicas) to.merge(from.encode(to.known))
+        }
+        return replicas.every(shard => isDeepStrictEqual(dump(shard), dump(whole)))
+      })
+    }),
+    400
+  )
+  t.true(refused > 0)
+})

@@ -1,0 +1,73 @@
+/** A topic is replayed long after its deletes, through a restart and a new replica. */
+import test from 'ava'
+import { limitsWith } from '../../../engine/limits.js'
+import { MillpondError } from '../../../engine/errors.js'
+import type { Cache } from '../../../node/cache/cache.js'
+import type { WriteOptions } from '../../../node/cache/cache-writes.js'
+import { startCluster } from '../../support/cluster.js'
+
+const TIMING = { tombstoneMinAgeMs: 100, collectIntervalMs: 500 }
+const KEYS = Array.from({ length: 1500 }, (_, i) => `k${i}`)
+
+/** @returns how many puts were refused */
+async function replay (cache: Cache): Promise<number> {
+  const codes = await Promise.all(
+    KEYS.map((key, i) =>
+      cache.put(key, { i }, { at: 1000 + i }).catch((error: unknown) => {
+        if (!(error instanceof MillpondError)) throw error
+        if (error.code !== 'EVENT_TOO_OLD' || error.changed !== 'no') throw error
+        return error.code
+      })
+    )
+  )
+  return codes.filter(code => code !== undefined).length
+}
+
+for (
+  const [what, bounds, memory, refused] of [
+    ['is remembered', {}, {}, 0],
+    ['is older than deleteMemoryMs', {}, { deleteMemoryMs: 0 }, 1500],
+    ['is one of too many', { maxGraveBytes: 100 * 31 }, {}, 1400]
+  ] as const
+) {
+  test(`no event brings a record back whose delete ${what} (SPEC E28)`, async t => {
+    const cluster = await startCluster(t, ['a'], {
+      shards: 1,
+      groups: 1,
+      replicas: 1,
+      timing: { ...TIMING, ...memory },
+      limits: limitsWith(bounds)
+    })
+    const { time } = cluster
+    const cache = await cluster.client('w')
+    await time.wait(Promise.all(KEYS.map((key, i) => cache.delete(key, { at: 2000 + i }))))
+    await time.advance(2500)
+    if ('deleteMemoryMs' in memory) await time.wait(cache.delete('graves age with the next drop'))
+    await time.advance(2500)
+    const assertGone = async (): Promise<void> => {
+      t.is(await time.wait(replay(cache)), refused)
+      t.is((await cluster.scan(cache)).size, 0)
+    }
+    await assertGone()
+    await cluster.close('a')
+    await cluster.start('a', 'b')
+    await cluster.untilSettled()
+    await cluster.close('a')
+    await cluster.untilSettled()
+    await assertGone()
+    await time.wait(cache.put('k0', { i: 0 }, { at: 1000, ifForgotten: 'take' }))
+    t.deepEqual(await time.wait(cache.get('k0')), refused > 0 ? { i: 0 } : undefined)
+  })
+}
+
+test('ifForgotten is checked by every call that takes it', async t => {
+  const cache = (await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1 })).cache('a')
+  const wrong = { ifForgotten: 'skip' } as unknown as WriteOptions
+  const error = { instanceOf: TypeError, message: /ifForgotten must be 'refuse' or 'take'.*skip/ }
+  t.throws(() => cache.put('k', { a: 1 }, wrong), error)
+  t.throws(() => cache.replace('k', { a: 1 }, wrong), error)
+  t.throws(() => cache.patch('k', { a: { value: 1, sequence: 1 } }, wrong), error)
+  t.throws(() => cache.unset('k', ['a'], wrong), error)
+  t.throws(() => cache.delete('k', wrong), error)
+  t.throws(() => cache.update('k', () => ({ a: 1 }), wrong), error)
+})
