@@ -16,7 +16,7 @@ import { ROWS_PER_STEP, SQL } from '../sqlite-statements.js'
 import { inspectShard, snapshotChecksum, type DeltaRow } from '../stored-blobs.js'
 import { quarantining, type Quarantining } from './quarantine.js'
 import { readCommit } from './read-commit.js'
-import { finishRebuild } from './rebuild.js'
+import { finishRebuild, forgetRebuild } from './rebuild.js'
 import { setAside } from './set-aside.js'
 
 /** Null between the steps. */
@@ -37,7 +37,8 @@ export function* readShards (
   const aside = quarantining(sql, limits)
   /** Blobs of which nobody knows any more whose they were. They count with the first shard. */
   let astray = yield* mendOrder(file, aside)
-  astray += finishRebuild(file, aside)
+  const lostByRebuild = finishRebuild(file, aside)
+  astray += lostByRebuild
   // Without the row of its snapshot, folded deltas would pass for a shard's tail.
   const orphans = new Set(astray === 0 ? [] : db.prepare<[], number>(SQL.orphans).pluck().all())
   const folded = yield* readFolded(file)
@@ -75,6 +76,9 @@ export function* readShards (
     yield { ...stored, damaged: stored.damaged + astray }
     astray = 0
   }
+  if (lostByRebuild === 0) return
+  yield null // as before a shard is set aside
+  forgetRebuild(file)
 }
 
 /** @param isOrphan whether its blocks are in the quarantine already, without their snapshot */

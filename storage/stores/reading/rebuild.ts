@@ -33,6 +33,9 @@ type TableRow = unknown[]
 
 /** A setting of a file that was made anew, until it is read: in how many places rows were lost. */
 const REBUILT = 'rebuilt'
+const ORPHANS_KEPT = ', orphans kept'
+/** Behind damage so many keys are tried one by one. Then the steps grow by this share. */
+const KEYS_ONE_BY_ONE = 256
 
 /** @throws StoreError; no row of the file has changed then */
 export function openSoundFile (options: SqliteStoreOptions): SqliteFile {
@@ -53,13 +56,20 @@ export function openSoundFile (options: SqliteStoreOptions): SqliteFile {
  * @returns in how many places it has lost rows; 0 where there was none
  */
 export function finishRebuild ({ db, sql }: SqliteFile, aside: Quarantining): number {
-  const damaged = Number(sql.getMeta.get(REBUILT)?.value ?? 0)
-  if (damaged === 0) return 0
-  aside(() => {
-    db.exec(SQL.keepOrphans)
-    db.prepare(SQL.dropMeta).run(REBUILT)
-  })
-  return damaged
+  const told = sql.getMeta.get(REBUILT)?.value
+  if (told === undefined) return 0
+  if (!told.endsWith(ORPHANS_KEPT)) {
+    aside(() => {
+      db.exec(SQL.keepOrphans)
+      sql.setMeta.run(REBUILT, told + ORPHANS_KEPT, settingChecksum(REBUILT, told + ORPHANS_KEPT))
+    })
+  }
+  return Number.parseInt(told) || 1
+}
+
+/** Once every shard was read: a start that ends earlier leaves the same to the next one. */
+export function forgetRebuild ({ db }: SqliteFile): void {
+  db.prepare(SQL.dropMeta).run(REBUILT)
 }
 
 function openEvenIfCutShort (options: SqliteStoreOptions) {
@@ -150,13 +160,16 @@ function copy (from: SqliteFile, to: SqliteFile, table: string, key: string): nu
   return damaged
 }
 
-/** The least number above `from` of which it holds, found by doubling and halving. */
+/**
+ * The least number above `from` of which it holds. More damage may follow after a few rows, so the
+ * steps grow slowly, and only the last one is halved.
+ */
 function firstTrue (from: number, holds: (at: number) => boolean): number | undefined {
   let [low, high] = [from, from + 1]
   while (!holds(high)) {
     if (high > 2 ** 50) return undefined
     low = high
-    high += high - from
+    high += Math.ceil((high - from) / KEYS_ONE_BY_ONE)
   }
   while (high - low > 1) {
     const middle = Math.floor((low + high) / 2)

@@ -137,19 +137,59 @@ test('a file that is cut short keeps the rows before the cut (SPEC S12)', async 
   }
 })
 
-test('a folded delta does not pass for the tail of a lost snapshot (SPEC S11, S12)', async t => {
+for (const ends of [false, true]) {
+  const when = ends ? ', after a start that ended early' : ''
+  test(`a folded delta is no tail of a lost snapshot${when} (SPEC S11, S12)`, async t => {
+    const path = join(temporaryFolder(t), 'c.sqlite')
+    const store = openSqliteStore({ path, limits })
+    await store.commit(batch({ deltas: [0, 1].map(shard => ({ shard, delta: blob('old', 9) })) }))
+    await store.commit(batch({
+      blocks: [{ shard: 0, index: 0, block: blob('block', 9) }],
+      snapshots: [{ shard: 0, snapshot: blob('snapshot', 9) }]
+    }))
+    await store.close()
+    const bytes = readFileSync(path).fill(0, 2 * PAGE_BYTES, 3 * PAGE_BYTES)
+    if (ends) await endBeforeFirstShard(path, bytes)
+    else writeFileSync(path, bytes)
+    const again = openSqliteStore({ path, limits })
+    t.deepEqual(readAll(again).map(({ deltas }) => deltas.length), [0, 1])
+    const kinds = (await again.quarantined?.(0))?.blobs.map(({ kind }) => kind)
+    t.deepEqual(kinds, ['snapshot', 'block', 'delta'])
+    await again.close()
+    const later = openSqliteStore({ path, limits })
+    t.false(readAll(later).some(({ damaged }) => damaged > 0))
+    await later.close()
+  })
+}
+
+async function endBeforeFirstShard (path: string, bytes: Uint8Array): Promise<void> {
+  writeFileSync(path, bytes)
+  const whole = openSqliteStore({ path, limits })
+  let left = [...whole.shards()].findIndex(step => step !== null)
+  await whole.close()
+  writeFileSync(path, bytes)
+  const ended = openSqliteStore({ path, limits })
+  for (const _ of ended.shards()) if (--left === 0) break
+  await ended.close()
+}
+
+test('the rows between zeroed pages are kept (SPEC S12)', async t => {
   const path = join(temporaryFolder(t), 'c.sqlite')
+  const shards = Array.from({ length: 50 }, (_, shard) => shard)
   const store = openSqliteStore({ path, limits })
-  await store.commit(batch({ deltas: [0, 1].map(shard => ({ shard, delta: blob('old', 9) })) }))
   await store.commit(batch({
-    blocks: [{ shard: 0, index: 0, block: blob('block', 9) }],
-    snapshots: [{ shard: 0, snapshot: blob('snapshot', 9) }]
+    blocks: shards.map(shard => ({ shard, index: 0, block: blob(`${shard}`, 3000) })),
+    snapshots: shards.map(shard => ({ shard, snapshot: blob('snapshot', 9) }))
   }))
   await store.close()
-  writeFileSync(path, readFileSync(path).fill(0, 2 * PAGE_BYTES, 3 * PAGE_BYTES))
+  const [bytes, zeroed] = [readFileSync(path), [10, 11, 13, 17, 25, 41]]
+  for (const shard of zeroed) {
+    const from = Math.floor(bytes.lastIndexOf(blob(`${shard}`, 3000)) / PAGE_BYTES) * PAGE_BYTES
+    bytes.fill(0, from, from + PAGE_BYTES)
+  }
+  writeFileSync(path, bytes)
   const again = openSqliteStore({ path, limits })
-  t.deepEqual(readAll(again).map(({ deltas }) => deltas.length), [0, 1])
-  t.deepEqual((await again.quarantined?.(0))?.blobs.map(({ kind }) => kind), ['snapshot', 'block',
-    'delta'])
+  const lacking = readAll(again).filter(({ blocks }) => blocks.length === 0)
+  t.deepEqual(lacking.map(({ shard }) => shard), zeroed)
   await again.close()
 })
