@@ -7,7 +7,7 @@ import type { Fields } from '../../engine/base/values.js'
 import { isPlainObject } from '../../engine/checks/plain.js'
 import { limits } from '../../engine/limits.js'
 import type { Line } from './lines.js'
-import { quoteRounded } from './numbers.js'
+import { quoteRounded, readsBackInDump } from './numbers.js'
 import type { GoodRow, FileRow } from './row-types.js'
 
 export async function* ndjsonRows (
@@ -46,12 +46,9 @@ function parseLine ({ line, bytes }: Line, maxRowBytes: number): FileRow | undef
     }
   }
   const row = value as GoodRow['value']
-  const exact = quoteRounded(text)
-  return {
-    line,
-    value: exact === text ? row : JSON.parse(exact) as GoodRow['value'],
-    ...isOfDump(row) ? { dumped: row['fields'] as Fields } : {}
-  }
+  const parsed = (json: string) => json === text ? row : JSON.parse(json) as GoodRow['value']
+  const dumped = isOfDump(row) && parsed(quoteRounded(text, readsBackInDump))['fields'] as Fields
+  return { line, value: parsed(quoteRounded(text)), ...dumped === false ? {} : { dumped } }
 }
 
 function isOfDump (row: GoodRow['value']): boolean {

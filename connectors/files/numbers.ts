@@ -30,11 +30,16 @@ function digitsOf (text: string): string {
   return text.replace(/e.*|[-.]/gi, '').replace(/^0+|0+$/g, '')
 }
 
+/** A dump prints a double as JavaScript does, also a large whole one. */
+export function readsBackInDump (text: string): boolean {
+  return String(Number(text)) === text || readsBack(text)
+}
+
 /** @param json valid JSON. @returns it with quotes around each number that does not read back */
-export function quoteRounded (json: string): string {
+export function quoteRounded (json: string, isExact = readsBack): string {
   if (!MAY_BE_ROUNDED.test(json)) return json
   return json.replace(
     TEXT_OR_NUMBER,
-    token => token.startsWith('"') || readsBack(token) ? token : `"${token}"`
+    token => token.startsWith('"') || isExact(token) ? token : `"${token}"`
   )
 }

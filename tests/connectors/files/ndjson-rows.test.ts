@@ -1,8 +1,10 @@
 /**
  * NDJSON rows: one object per line, every other line a problem of its own.
  */
+import { Readable } from 'node:stream'
 import test from 'ava'
 import * as fc from 'fast-check'
+import { ndjsonRows } from '../../../connectors/files/ndjson-rows.js'
 import { limits } from '../../../engine/limits.js'
 import { rowsOf, summary } from './input-files.js'
 
@@ -69,4 +71,11 @@ test('a number that would not read back as it was written is text (SPEC I1)', as
   t.deepEqual(await rowsOf('ndjson', line), [
     { line: 1, value: { a: texts, b: numbers.map(Number), 'c"1e400': '\\', d: ' 1e400' } }
   ])
+})
+
+test('a line like a dump keeps its doubles, and rounds nothing (SPEC I1, I3)', async t => {
+  const fields = '{"double":9007199254740992,"large":1e+21,"id":9007199254740993}'
+  const bytes = Buffer.from(`{"key":"a","fields":${fields},"version":3}`)
+  const { value } = await ndjsonRows(Readable.from([[{ line: 1, bytes }]])).next()
+  t.like(value, { dumped: { double: 2 ** 53, large: 1e21, id: '9007199254740993' } })
 })
