@@ -21,7 +21,7 @@ export function assertRecordHasRoom ({ index, limits }: ShardState, write: Write
   const crowd = crowdOf(head)
   const most = crowd?.mostBytes ?? bytesOfRecord(head)
   if (most + added <= limits.maxRecordBytes) return
-  const growth = added - freedBy(write, head)
+  const growth = added - idleIn(write, head) - freedBy(write, head)
   if (growth <= 0 || (crowd?.countBytes() ?? most) + growth <= limits.maxRecordBytes) return
   throw new LimitError(
     `record ${JSON.stringify(write.key)} would have more than ${limits.maxRecordBytes} bytes; ` +
@@ -42,8 +42,27 @@ function addedBy ({ row, operations }: Write): number {
   return operations.reduce((sum, each) => each.kind === 'remove' ? sum : sum + bytesOfUse(each), 0)
 }
 
+/** An entry that was raised may be of an earlier event (late-writes.ts). */
+function isBeaten (entry: Entry, { version, stamp }: Write): boolean {
+  return entry.isOlderThan(version, stamp) || (entry.extra?.late ?? 0) > 0
+}
+
+/** The bytes of its fields that lose, and of old unsets of counters, sets and the like. */
+function idleIn (write: Write, head: Entry): number {
+  const { row } = write
+  const names = new Set<string>()
+  for (const entry of entriesTouchedBy(head, row.shape, false)) {
+    if (isBeaten(entry, write)) continue
+    for (const name of entry.shape.names) names.add(name)
+    for (const { field } of claimsOf(entry)) if (!row.shape.sets(field)) names.add(field)
+  }
+  const idle = keepOf(row, name => names.has(name))
+  return idle.shape.names.length === 0 ? 0 : bytesOfRow(idle)
+}
+
 /** The bytes of all that the write takes the place of. */
-function freedBy ({ row: { shape }, operations, version, stamp }: Write, head: Entry): number {
+function freedBy (write: Write, head: Entry): number {
+  const { row: { shape }, operations } = write
   let bytes = 0
   for (const operation of operations ?? []) {
     // An operation may lose, so it makes no room for others.
@@ -54,7 +73,7 @@ function freedBy ({ row: { shape }, operations, version, stamp }: Write, head: E
     if (operation.kind !== 'remove') bytes += Math.min(met, bytesOfUse(operation))
   }
   for (const entry of operations === undefined ? entriesTouchedBy(head, shape, false) : []) {
-    if (!entry.isOlderThan(version, stamp)) continue
+    if (!isBeaten(entry, write)) continue
     if (shape.meets(entry.shape)) bytes += bytesOfRow(keepOf(entry.row, name => shape.has(name)))
     else bytes += bytesOfClaims(claimsOf(entry).filter(({ field }) => shape.has(field)))
   }

@@ -78,3 +78,15 @@ test('a full record takes operations that make it no larger (SPEC B7)', t => {
   t.throws(() => operate({ kind: 'increment', field: 'other', by: 1 }), REFUSED)
   t.true(shard.write({ key: 'k', version: 99, stamp: 99, row: unsetting(['n']) }))
 })
+
+test('a full record takes writes that lose, and old unsets of its fields (SPEC B7)', t => {
+  const shard = filled(1)
+  const operations = [{ kind: 'add', field: 's', element: 1 }] as const
+  shard.write({ key: 'k', version: 10, stamp: 10, row: NO_ROW, operations })
+  shard.merge(filled(2).encode())
+  t.false(shard.write(put('k', 1, { '1 3': `${text}y` })))
+  t.notThrows(() => shard.write(put('k', 3, { '1 3': text })), 'a copy')
+  t.false(shard.write({ key: 'k', version: 1, stamp: 20, row: unsetting(['1 3']) }))
+  shard.write({ key: 'k', version: 5, stamp: 22, row: unsetting(['s']) })
+  t.is(shard.get('k')?.['s'], undefined)
+})
