@@ -283,6 +283,11 @@ const usual = Object.freeze({
    * that is older than a forgotten one may be refused (SPEC E28).
    */
   maxGravesPerShard: 16_384,
+  /**
+   * So many of them stay whatever their age, where there is room. Only a grave holds against the
+   * writes of a node that returns, or of a salvage.
+   */
+  minGravesPerShard: 1024,
   /** Bytes of those, for all shards of a cache in equal shares: 577 names each of 30,000 shards. */
   maxGraveBytes: 512 * MIB,
   /** Removals from sets that a shard remembers after they were dropped, about 20 bytes each. */

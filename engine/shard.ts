@@ -25,7 +25,8 @@ import { collectTombstones, retireIncarnations } from './garbage/collecting.js'
 import type { Entry } from './record/entry.js'
 import { flush } from './write/flushing.js'
 import { LogError, type NewerForm } from './errors.js'
-import { joinFloors, shownVersion, type Floor } from './garbage/floor.js'
+import { forgetting, joinFloors, shownVersion, type Floor,
+  type GraveMemory } from './garbage/floor.js'
 import { hasMute, type CollectOptions } from './garbage/garbage.js'
 import type { ShardLog } from './log/log.js'
 import { mergeUpdate, readUpdate, type MergeResult, type UpdateOrRuns } from './merge/merging.js'
@@ -195,6 +196,13 @@ export class Shard {
   collect (options: CollectOptions): number {
     this.flush()
     return collectTombstones(this.#state, options)
+  }
+
+  /** Forgets graves that are too old or too many. The store keeps them until the next fold. */
+  forgetGraves (memory: GraveMemory): void {
+    const { floor, limits } = this.#state
+    const left = forgetting(floor, limits, memory)
+    if (left !== floor) this.#state.floor = left
   }
 
   /** Whether tombstones written before this version-time are waiting to be collected. */

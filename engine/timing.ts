@@ -136,8 +136,9 @@ export const TimingConfig = v.strictObject({
   tombstoneMaxAgeMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
   /**
    * How long a shard remembers each delete exactly, at least, up to 366 days: an older event of its
-   * key then has no effect. Afterwards, or beyond limits.maxGraveBytes, such an event is refused
-   * with EVENT_TOO_OLD. Longer lets older events be replayed, shorter frees memory. Default 7 days.
+   * key then has no effect. Afterwards such an event may be refused with EVENT_TOO_OLD, and sooner
+   * beyond limits.maxGravesPerShard or limits.maxGraveBytes. Longer lets older events be replayed,
+   * shorter frees memory. Default 7 days.
    */
   deleteMemoryMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
   /**

@@ -75,19 +75,31 @@ export function canPatch ({ below }: Floor, seen: StateVector): boolean {
 
 /** @param memory default: as many graves as limits.maxGravesPerShard, of whatever age */
 export function joinFloors (a: Floor, b: Floor, limits: Limits, memory = ALL): Floor {
-  const fitting = memory.bytes / (GRAVE_BYTES + SKETCH_CELL_BYTES / GRAVES_PER_CELL)
-  const most = Math.max(1, Math.min(limits.maxGravesPerShard, Math.floor(fitting)))
-  const { kept, gone } = thinned(joinGraves(a.graves, b.graves), most, memory.since / SECOND)
-  const cells = cellsFor(most)
-  const sketch = joinSketches(joinSketches(a.sketch, b.sketch, cells), sketchOf(gone), cells)
-  return {
+  const sketch = joinSketches(a.sketch, b.sketch, cellsFor(mostGraves(limits, memory)))
+  const both = {
     below: join(a.below, b.below),
-    graves: kept,
+    graves: joinGraves(a.graves, b.graves),
     sketch,
     forgotten: newestSketched(sketch),
     removals: joinRemovalGraves(a.removals, b.removals, limits),
     newest: Math.max(a.newest, b.newest)
   }
+  return forgetting(both, limits, memory)
+}
+
+/** Puts the graves that are too old or too many into the sketch. The same object for none. */
+export function forgetting (floor: Floor, limits: Limits, memory: GraveMemory): Floor {
+  const [least, most] = [limits.minGravesPerShard, mostGraves(limits, memory)]
+  if (floor.graves.size <= Math.min(least, most)) return floor
+  const { kept, gone } = thinned(floor.graves, { least, most, sinceS: memory.since / SECOND })
+  if (gone.length === 0) return floor
+  const sketch = joinSketches(floor.sketch, sketchOf(gone), cellsFor(most))
+  return { ...floor, graves: kept, sketch, forgotten: newestSketched(sketch) }
+}
+
+function mostGraves ({ maxGravesPerShard }: Limits, { bytes }: GraveMemory): number {
+  const fitting = Math.floor(bytes / (GRAVE_BYTES + SKETCH_CELL_BYTES / GRAVES_PER_CELL))
+  return Math.max(1, Math.min(maxGravesPerShard, fitting))
 }
 
 function cellsFor (graves: number): number {

@@ -100,22 +100,22 @@ export function joinGraves (a: Graves, b: Graves): Graves {
 }
 
 /**
- * Takes out the graves from before a second, and of the others those of the oldest events until
- * `most` are left: then the sketch refuses the fewest other events.
+ * Takes out the graves from before `sinceS` while more than `least` are left, then others until
+ * `most` are left. Those of the oldest events go first: then the sketch refuses the fewest.
  */
 export function thinned (
   graves: Graves,
-  most: number,
-  sinceS: number
+  { least, most, sinceS }: Readonly<Record<'least' | 'most' | 'sinceS', number>>
 ): { readonly kept: Graves, readonly gone: Grave[] } {
   const { size, rows } = graves
   const ranks = new Float64Array(size)
   let aged = 0
   for (let i = 0, at = 0; i < size; i++, at += GRAVE_BYTES) {
-    ranks[i] = rows.getUint32(at + SINCE_AT) < sinceS ? -1 : rows.getFloat64(at + VERSION_AT)
-    if (ranks[i] === -1) aged++
+    const isAged = rows.getUint32(at + SINCE_AT) < sinceS
+    ranks[i] = rows.getFloat64(at + VERSION_AT) - (isAged ? 2 ** 53 : 0)
+    if (isAged) aged++
   }
-  const count = Math.max(aged, size - most)
+  const count = Math.max(0, Math.min(aged, size - least), size - most)
   if (count === 0) return { kept: graves, gone: [] }
   const sorted = ranks.toSorted()
   const last = sorted[count - 1] as number

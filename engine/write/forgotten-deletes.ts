@@ -3,10 +3,8 @@
  * cannot tell whether such an event would count. So it refuses the event, unless the caller has
  * said that no such delete is to be expected.
  *
- *   the event                                      is refused, or it would
- *   sets a field that has no value                 bring back what was deleted
- *   resets a counter, a set or the like            end what began after that delete, or else
- *                                                  be without effect and say nothing
+ * Two kinds of events are in doubt. One sets a field that has no value: it could bring back what
+ * was deleted. The other resets a counter, a set or the like that may have begun later.
  *
  *   invariants   a refused write has changed nothing
  */

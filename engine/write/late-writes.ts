@@ -19,6 +19,8 @@ import { entriesOf, plainEntriesOf } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
 import { unsetting, type Write } from './write.js'
 
+const NO_FIELDS: ReadonlySet<string> = new Set()
+
 interface LateWrites {
   /** The parts of the write that enter: none, one as it is, one raised, or both. */
   readonly entering: readonly Write[]
@@ -45,15 +47,26 @@ export function comesLate ({ floor, index }: ShardState, write: Write): boolean 
  */
 export function bufferLate (state: ShardState, write: Write, keepLoser: boolean): boolean {
   if (write.row.shape === NO_NAMES) return bufferLateDelete(state, write, keepLoser)
-  if (write.clears === true) {
-    // A replacement is a delete and a put right after it. Its writer has given out neither stamp to
-    // another write (node/cache/write-dispatcher.ts).
-    const { clears: _, ...put } = write
-    const { key, version, stamp } = write
-    bufferLateDelete(state, { key, version, stamp: Math.max(0, stamp - 1), row: NO_ROW }, keepLoser)
-    return bufferLate(state, put, keepLoser)
-  }
-  const { entering, tombstones } = cutLate(state.index.get(write.key), write, state.floor)
+  if (write.clears !== true) return bufferLatePut(state, write, keepLoser, NO_FIELDS)
+  // A replacement is a delete and a put right after it. Its writer has given out neither stamp to
+  // another write (node/cache/write-dispatcher.ts).
+  const { clears: _, ...put } = write
+  const { key, version, stamp } = write
+  const proving = entriesOf(state.index.get(key)).filter(entry => lateOf(entry) === 0)
+  const hadValues = new Set(proving.flatMap(({ shape }) => shape.names.slice(0, shape.set)))
+  bufferLateDelete(state, { key, version, stamp: Math.max(0, stamp - 1), row: NO_ROW }, keepLoser)
+  return bufferLatePut(state, put, keepLoser, hadValues)
+}
+
+/** @param hadValues fields of which a value has just proved that no forgotten tombstone hides it */
+function bufferLatePut (
+  state: ShardState,
+  write: Write,
+  keepLoser: boolean,
+  hadValues: ReadonlySet<string>
+): boolean {
+  const head = state.index.get(write.key)
+  const { entering, tombstones } = cutLate(head, write, state.floor, hadValues)
   if (keepLoser) { for (const tombstone of tombstones) bufferFields(state, tombstone, false) }
   return entering.map(part => bufferFields(state, part, keepLoser, true)).includes(true)
 }
@@ -117,7 +130,12 @@ function isCleared (entries: readonly Entry[], { version, stamp }: Write): boole
   return entries.some(entry => entry.clears && !entry.isOlderThan(version, stamp))
 }
 
-function cutLate (head: Entry | undefined, write: Write, floor: Floor): LateWrites {
+function cutLate (
+  head: Entry | undefined,
+  write: Write,
+  floor: Floor,
+  hadValues: ReadonlySet<string>
+): LateWrites {
   const { key, version, stamp, row } = write
   const entries = head === undefined ? [] : entriesOf(head).filter(entry => !entry.hasClaims)
   if (isCleared(entries, write)) return { entering: [write], tombstones: [] }
@@ -130,12 +148,12 @@ function cutLate (head: Entry | undefined, write: Write, floor: Floor): LateWrit
     const grave = graveOf(floor, key, name)
     const isUnset = !row.shape.sets(name)
     const isRaised = winner !== undefined && lateOf(winner) > 0 && isLater(write, winner)
+    const isProven = hadValues.has(name) || version > forgottenOf(floor, key, name)
     if (isSafe(winner, write, name) || (isUnset && !isRaised)) asItIs.add(name)
     else if (!isUnset && isBuried(floor, write, name)) {
       buried.set(grave, [...buried.get(grave) ?? [], name])
-    } else if (version > forgottenOf(floor, key, name) && !isOverRaised(winner, write)) {
-      asItIs.add(name)
-    } else {
+    } else if (isProven && !isOverRaised(winner, write)) asItIs.add(name)
+    else {
       above.add(name)
       if (winner !== undefined) raisedTo = Math.max(raisedTo, versionAbove(winner, write))
     }

@@ -16,6 +16,7 @@
  * round retires incarnations that own nothing live.
  */
 import { decodeCursor } from '../../engine/cursor.js'
+import type { GraveMemory } from '../../engine/garbage/floor.js'
 import type { CollectOptions } from '../../engine/garbage/garbage.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { piecesOf } from '../../engine/base/pieces.js'
@@ -96,7 +97,7 @@ export class TombstoneCollector {
       const page: number[] = []
       // To look for tombstones costs a walk over the records of a shard, and so does dropping them.
       for (const shard of some) {
-        if (await turns.run(() => this.#isWorthIt(shard, before))) page.push(shard)
+        if (await turns.run(() => this.#isWorthIt(shard, before, memory))) page.push(shard)
       }
       if (this.#closed || page.length === 0) continue
       const seen = await this.#seenByAll(group, page).catch((error: unknown) => {
@@ -135,12 +136,14 @@ export class TombstoneCollector {
       : maxWaitingTombstones
   }
 
-  #isWorthIt (shard: number, before: number): boolean {
+  /** Graves age here, in every round: so all replicas forget the same ones at about one time. */
+  #isWorthIt (shard: number, before: number, memory: GraveMemory): boolean {
     const { maxIdleIncarnations } = this.#context.limits
     const residency = this.#parts.shards.at(shard)
     switch (residency.state) {
       case 'resident': {
         const { shard: found } = residency
+        found.forgetGraves(memory)
         return found.stateVector.size > maxIdleIncarnations || found.hasTombstones(before)
       }
       case 'cold': {

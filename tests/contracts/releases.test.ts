@@ -81,7 +81,11 @@ test('a floor and a snapshot have the same bytes for ever', t => {
   t.deepEqual({
     floor: hex(encodeFloor(floorOf(deletes))),
     stamped: hex(encodeFloor(floorOf([new Entry('k', 1000, 1001, NO_ROW, true, 7, 4)]))),
-    sketched: hex(encodeFloor(joinFloors(NO_FLOOR, floorOf(deletes), limits, FORGET_ALL))),
+    sketched: hex(
+      encodeFloor(
+        joinFloors(NO_FLOOR, floorOf(deletes), { ...limits, minGravesPerShard: 0 }, FORGET_ALL)
+      )
+    ),
     snapshot: hex(snapshot),
     blocks: blocks.map(hex)
   }, {

@@ -72,8 +72,10 @@ test('graves are joined and thinned out as a list of them would be (SPEC E28)', 
     'tests/engine/garbage/floor.test.ts',
     fc.property(Some, Some, fc.nat(8), fc.nat(3), (a, b, most, sinceS) => {
       const both = joinGraves(gravesOf(a), gravesOf(b))
-      const { kept, gone } = thinned(both, most, sinceS)
-      const young = thinned(both, 0, 0).gone.filter(grave => grave.sinceS >= sinceS)
+      const { kept, gone } = thinned(both, { least: 0, most, sinceS })
+      const young = thinned(both, { least: 0, most: 0, sinceS: 0 }).gone.filter(grave =>
+        grave.sinceS >= sinceS
+      )
       const newest = young.toSorted((x, y) => x.version - y.version).toReversed().slice(0, most)
       return hex(both) === hex(gravesOf([...a, ...b])) && hex(kept) === hex(gravesOf(newest)) &&
         hex(joinGraves(kept, gravesOf(gone))) === hex(both)

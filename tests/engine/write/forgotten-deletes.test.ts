@@ -15,6 +15,7 @@ import { del, dump, openShard, openShardWithClock, put, replace,
 const SECOND = 1e6
 const NOW = 1000 * SECOND
 const ONE_GRAVE = limitsWith({ maxGravesPerShard: 1 })
+const ONE_FOR_EVER = limitsWith({ minGravesPerShard: 1 })
 const TOO_OLD = { instanceOf: EventTooOldError, code: 'EVENT_TOO_OLD' }
 
 function collect (shard: TestShard, memory = { since: 0, bytes: Infinity }): void {
@@ -48,6 +49,23 @@ test('an event that a forgotten delete may hide is refused, unless it asks (SPEC
   t.deepEqual(shard.get('k'), { there: 1, later: 3, backfilled: 5 })
 })
 
+test('a replacement of a value is not raised above later events (SPEC E3, E28)', t => {
+  for (
+    const [later, left] of [[del('k', 50), undefined], [put('k', 50, { a: 50 }), {
+      a: 50
+    }]] as const
+  ) {
+    const [shard, other] = [forgetful(), openShard(2)]
+    other.write(put('k', 10, { a: 10 }))
+    shard.merge(other.encode())
+    other.write(later)
+    shard.write(replace('k', 20, { a: 20 }, NOW))
+    t.deepEqual(shard.get('k'), { a: 20 })
+    shard.merge(other.encode())
+    t.deepEqual(shard.get('k'), left)
+  }
+})
+
 test('an old delete ends counters and sets, or is refused (SPEC E18, E28)', t => {
   for (
     const [event, left] of [[del('k', 400), undefined], [replace('k', 400, { n: 9 }), {
@@ -70,7 +88,7 @@ test('an old delete ends counters and sets, or is refused (SPEC E18, E28)', t =>
 })
 
 test('a grave is forgotten by its age, and its cell refuses no other name (SPEC E28)', t => {
-  const shard = openShard(1)
+  const shard = openShardWithClock(1, () => 0, ONE_FOR_EVER)
   for (let i = 0; i < 1000; i++) shard.write(del(`old ${i}`, 500, 10 * SECOND))
   shard.write(del('young', 400, 20 * SECOND))
   collect(shard, { since: 20 * SECOND, bytes: Infinity })
@@ -84,7 +102,7 @@ test('a grave is forgotten by its age, and its cell refuses no other name (SPEC 
 })
 
 test('the age of a grave counts from an expiry, and from a forced drop (SPEC E28)', t => {
-  const shard = openShardWithClock(1, () => NOW)
+  const shard = openShardWithClock(1, () => NOW, ONE_FOR_EVER)
   const memory = { since: NOW - SECOND, bytes: Infinity }
   shard.write({ ...put('expired', 5, { v: 1 }), expires: NOW })
   shard.expire()

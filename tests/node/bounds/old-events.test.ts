@@ -26,7 +26,7 @@ async function replay (cache: Cache): Promise<number> {
 for (
   const [what, bounds, memory, refused] of [
     ['is remembered', {}, {}, 0],
-    ['is older than deleteMemoryMs', {}, { deleteMemoryMs: 0 }, 1500],
+    ['is older than deleteMemoryMs', {}, { deleteMemoryMs: 3000 }, 1500 - 1024],
     ['is one of too many', { maxGraveBytes: 100 * 31 }, {}, 1400]
   ] as const
 ) {
@@ -41,9 +41,7 @@ for (
     const { time } = cluster
     const cache = await cluster.client('w')
     await time.wait(Promise.all(KEYS.map((key, i) => cache.delete(key, { at: 2000 + i }))))
-    await time.advance(2500)
-    if ('deleteMemoryMs' in memory) await time.wait(cache.delete('graves age with the next drop'))
-    await time.advance(2500)
+    await time.advance(6000)
     const assertGone = async (): Promise<void> => {
       t.is(await time.wait(replay(cache)), refused)
       t.is((await cluster.scan(cache)).size, 0)
