@@ -16,13 +16,13 @@
  * round retires incarnations that own nothing live.
  */
 import { decodeCursor } from '../../engine/cursor.js'
-import type { GraveMemory } from '../../engine/garbage/floor.js'
 import type { CollectOptions } from '../../engine/garbage/garbage.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { piecesOf } from '../../engine/base/pieces.js'
 import type { Timer } from '../../engine/ports.js'
 import { covers, join, meet, type StateVector } from '../../engine/base/state-vector.js'
 import { turnsOf } from '../../engine/turns.js'
+import { onlyIfResident } from '../../storage/residency/residency.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
@@ -97,7 +97,12 @@ export class TombstoneCollector {
       const page: number[] = []
       // To look for tombstones costs a walk over the records of a shard, and so does dropping them.
       for (const shard of some) {
-        if (await turns.run(() => this.#isWorthIt(shard, before, memory))) page.push(shard)
+        const isWorthIt = await turns.run(() => {
+          // In every round: so all replicas forget the same graves at about one time.
+          onlyIfResident(this.#parts.shards.at(shard))?.forgetGraves(memory)
+          return this.#isWorthIt(shard, before)
+        })
+        if (isWorthIt) page.push(shard)
       }
       if (this.#closed || page.length === 0) continue
       const seen = await this.#seenByAll(group, page).catch((error: unknown) => {
@@ -136,14 +141,12 @@ export class TombstoneCollector {
       : maxWaitingTombstones
   }
 
-  /** Graves age here, in every round: so all replicas forget the same ones at about one time. */
-  #isWorthIt (shard: number, before: number, memory: GraveMemory): boolean {
+  #isWorthIt (shard: number, before: number): boolean {
     const { maxIdleIncarnations } = this.#context.limits
     const residency = this.#parts.shards.at(shard)
     switch (residency.state) {
       case 'resident': {
         const { shard: found } = residency
-        found.forgetGraves(memory)
         return found.stateVector.size > maxIdleIncarnations || found.hasTombstones(before)
       }
       case 'cold': {
