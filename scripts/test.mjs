@@ -27,11 +27,13 @@ if ((only && given.length === 0) || (!only && !real && mode !== undefined)) {
 const ALONE = ['tests/**/*.long.js', '--concurrency=1', '--timeout=5m']
 /** The nodes of these tests share one process, which leaves a processor for a second file. */
 const PAIRED = 'tests/{engine,node,replication}/**/*.long.js'
+/** These have virtual time, so they do not mind how many processes run beside them. */
+const VIRTUAL = 'tests/{sim,fuzz}/**/*.long.js'
 /** For all runs of long tests together. They take 27 minutes, or twice that on a slow day. */
 const LONG_TOTAL_MS = 58 * 60_000
 const longRuns = given.length > 0
   ? [[...ALONE, ...given]] // an option such as --match may leave one of two runs without tests
-  : [[PAIRED, '--timeout=5m'], [...ALONE, `!${PAIRED}`]]
+  : [[PAIRED, '--timeout=5m'], [VIRTUAL, '--timeout=5m'], [...ALONE, `!${PAIRED}`, `!${VIRTUAL}`]]
 const runs = only ? [given] : real ? longRuns : [['tests/**/*.test.js']]
 
 ensureInstalled()
