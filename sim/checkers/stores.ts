@@ -29,7 +29,7 @@ export function checkStores (machines: readonly NodeMachine[], cache: string): v
       const beforeLast = deltas.slice(0, -1).reduce((sum, { length }) => sum + length, 0)
       const deltaBytes = beforeLast + (deltas.at(-1)?.length ?? 0)
       const bytes = snapshot === undefined ? 0 : sizeOf({ snapshot, blocks })
-      const allowed = Math.max(limits.minStoredDeltaBytes, bytes)
+      const allowed = Math.max(limits.minStoredDeltaBytes, bytes < 32 * 1024 ? bytes : bytes * 1.25)
       const most = Math.max(limits.maxStoredDeltas, Math.floor(bytes / 256))
       if (beforeLast > allowed || deltas.length > most) {
         throw new Violation(

@@ -4,7 +4,8 @@
  *
  * A snapshot costs about its own size to write. One that is written whenever the deltas have
  * outgrown it at most doubles the bytes written, and a restart reads at most twice the bytes it
- * needs. A bound on the number of deltas keeps tails of tiny ones short.
+ * needs. A bound on the number of deltas keeps tails of tiny ones short. The tail of a large shard
+ * may be a quarter longer: the store shares the shapes that each delta counts here (ADR 39).
  *
  * A small shard that is folded alone writes whole pages for its snapshot and for its old block. So
  * among many shards it waits for a neighbour, up to twice limits.minStoredDeltaBytes (ADR 38).
@@ -14,6 +15,10 @@ import type { Limits } from '../../engine/limits.js'
 
 /** A large shard may have a delta for so many of its bytes: a few hundred do not pay a fold. */
 const SNAPSHOT_BYTES_PER_DELTA = 256
+
+/** From this size on, a snapshot waits for so many times its bytes in deltas. */
+const LARGE_SNAPSHOT_BYTES = 32 * 1024
+const LARGE_TAIL_SHARE = 1.25
 
 /** Shards whose snapshots lie on about one page of a file. */
 const NEIGHBOURS = 32
@@ -79,7 +84,8 @@ export class TailSizes {
     if (tail === undefined) return false
     const { snapshotBytes, deltas, deltaBytes } = tail
     const paidDeltas = Math.floor(snapshotBytes / SNAPSHOT_BYTES_PER_DELTA)
+    const paidBytes = snapshotBytes * (snapshotBytes < LARGE_SNAPSHOT_BYTES ? 1 : LARGE_TAIL_SHARE)
     return deltas >= Math.max(this.#limits.maxStoredDeltas, paidDeltas) ||
-      deltaBytes > Math.max(leastBytes, snapshotBytes)
+      deltaBytes > Math.max(leastBytes, paidBytes)
   }
 }

@@ -514,6 +514,15 @@ test('a shard wants a snapshot once its deltas clearly outgrow the last one (SPE
   t.false(persister.wantsSnapshot(1))
 })
 
+test('the deltas of a large shard may be a quarter more than its snapshot (SPEC S3)', t => {
+  const { persister } = create()
+  persister.snapshot(1, new Uint8Array(40_000))
+  persister.delta(1, new Uint8Array(50_000))
+  t.false(persister.wantsSnapshot(1))
+  persister.delta(1, bytesOf(1))
+  t.true(persister.wantsSnapshot(1))
+})
+
 test('a shard wants a snapshot when it has too many deltas, counting those found at start', t => {
   const { persister } = create()
   const deltas = Array.from({ length: limits.maxStoredDeltas - 1 }, () => bytesOf(1))
