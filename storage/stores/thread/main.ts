@@ -4,7 +4,7 @@ import type { Limits } from '../../../engine/limits.js'
 import type { Store, StoredShard } from '../../store.js'
 import { asOnThread } from '../sqlite-options.js'
 import { openSqliteStore } from '../sqlite-store.js'
-import { failureOfError, unpackedBatch, type Numbered, type ShardPage, type StoreReply,
+import { failureOfError, packedBlock, unpackedBatch, type Numbered, type ShardPage, type StoreReply,
   type StoreRequest, type ThreadData } from './messages.js'
 
 interface Opened {
@@ -58,7 +58,9 @@ function serve (request: StoreRequest): unknown {
       readers.get(request.reader)?.return?.()
       return readers.delete(request.reader)
     case 'block':
-      return store.readBlock(request.shard, request.index)
+      return store.readBlock(request.shard, request.index).then(block =>
+        block && packedBlock(block)
+      )
     case 'quarantined':
       return store.quarantined?.(request.after)
     case 'commit':

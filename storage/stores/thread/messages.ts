@@ -121,3 +121,18 @@ export function unpackedBatch ({ buffer, deltas: numbers, ...rest }: PackedBatch
   }
   return { ...rest, deltas }
 }
+
+/**
+ * A block travels as a text. Reads make many buffers and little else, and V8 frees buffers with a
+ * collection of the whole heap unless the young one has filled before. A text fills that.
+ */
+export function packedBlock ({ buffer, byteOffset, length }: Uint8Array): string {
+  return Buffer.from(buffer, byteOffset, length).toString('latin1')
+}
+
+/** @returns bytes with memory of their own */
+export function unpackedBlock (text: string): Uint8Array {
+  const block = new Uint8Array(text.length)
+  Buffer.from(block.buffer).write(text, 'latin1')
+  return block
+}

@@ -16,7 +16,8 @@ import { intervals } from '../../../engine/timing.js'
 import type { QuarantinePage, Store, StoreBatch, StoredShard } from '../../store.js'
 import { closedError } from '../sqlite-errors.js'
 import { checkSqliteOptions } from '../sqlite-options.js'
-import { packedBatch, type ShardPage, type ThreadedStoreOptions } from './messages.js'
+import { packedBatch, unpackedBlock, type ShardPage,
+  type ThreadedStoreOptions } from './messages.js'
 import type { StoreThread, ThreadCall } from './store-thread.js'
 
 /** Most steps of a read take less. A longer one leaves the rest of the turn to the caller. */
@@ -86,7 +87,8 @@ export class ThreadedStore implements Store {
   async readBlock (shard: number, index: number): Promise<Uint8Array | undefined> {
     this.#assertOpen('read')
     const call = this.#thread.send({ type: 'block', store: this.#id, shard, index })
-    return await this.#thread.result(call) as Uint8Array | undefined
+    const block = await this.#thread.result(call) as string | undefined
+    return block === undefined ? undefined : unpackedBlock(block)
   }
 
   async quarantined (after: number): Promise<QuarantinePage> {
