@@ -20,6 +20,17 @@ export function latin1Of ({ bytes, from, to }: ByteRange): string {
   return (bytes as SlicedBuffer).latin1Slice(from, to)
 }
 
+/** For each length up to which a call of the runtime takes longer than a loop: keys, as a rule. */
+const CODES = Array.from({ length: 25 }, (_, length) => Array.from({ length }, () => 0))
+
+function shortAscii (bytes: Buffer, from: number, to: number): string | undefined {
+  const codes = CODES[to - from]
+  if (codes === undefined) return undefined
+  let all = 0
+  for (let i = 0; i < codes.length; i++) all |= codes[i] = bytes[from + i] as number
+  return all < 0x80 ? String.fromCharCode.apply(null, codes) : undefined
+}
+
 export class ByteReader {
   readonly #bytes: Buffer
   #at = 0
@@ -65,6 +76,8 @@ export class ByteReader {
   /** @throws RangeError also where the bytes are no UTF-8: they would be written as others */
   text (): string {
     const from = this.#skip()
+    const short = shortAscii(this.#bytes, from, this.#at)
+    if (short !== undefined) return short
     const text = (this.#bytes as SlicedBuffer).utf8Slice(from, this.#at)
     if (
       text.includes(REPLACEMENT) && !Buffer.from(text).equals(this.#bytes.subarray(from, this.#at))

@@ -30,6 +30,15 @@ test('a number that is too large, or longer than it has to be, is refused', t =>
   }
 })
 
+test('short texts read back at each length, with and without a character beyond ASCII', t => {
+  for (let length = 0; length <= 30; length++) {
+    const ascii = Array.from({ length }, (_, i) => String.fromCharCode(i * 37 % 128)).join('')
+    for (const text of [ascii, `${ascii}ü`, `ü${ascii}`]) {
+      t.is(new ByteReader(written(writer => writer.text(text))).text(), text)
+    }
+  }
+})
+
 test('a text reads back as it was written, and bytes that are none are refused', t => {
   for (const text of ['', 'a', 'ü', '\ufffd', 'a\ufffdb', '😀', 'x'.repeat(200)]) {
     t.is(new ByteReader(written(writer => writer.text(text))).text(), text)
