@@ -10,7 +10,7 @@ const ROOMS = {
   storage: ['stores', 'residency', 'write-behind'],
   replication: ['transport', 'messages', 'membership', 'roster', 'groups', 'deltas', 'peers',
     'repair', 'writes', 'moves', 'upkeep'],
-  pubsub: ['requests', 'consumer-state', 'hints', 'consumer'],
+  pubsub: ['requests', 'consumer-state', 'hints', 'consumer', 'portable'],
   node: ['observe', 'guards', 'cache', 'replica', 'life'],
   connectors: ['files'],
   chaos: ['network', 'machines', 'crew', 'work', 'faults', 'report', 'scenarios'],

@@ -29,6 +29,11 @@ export type { IfForgotten } from './node/cache/if-forgotten.js'
 export type { Patch, RegisterPatch, SequencedPatch } from './node/cache/patch.js'
 export type { WriteConcern } from './replication/deltas/write-concern.js'
 export type { ConsumedBatch as Batch, ConsumeOptions } from './pubsub/consumer/options.js'
+export type { ListedGroup } from './pubsub/consumer/list-groups.js'
+export type { ExportOptions } from './pubsub/portable/export.js'
+export type { Exported, ExportedClaim, ExportedEntry, ExportEnd,
+  ExportHead } from './pubsub/portable/exported.js'
+export type { ImportOptions, ImportResult } from './pubsub/portable/import.js'
 export type { Change } from './engine/changes.js'
 
 // Values, fields, queries.

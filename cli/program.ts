@@ -1,11 +1,10 @@
 /**
- * The commands and their flags. commander, which only this file of the product imports, reads the
- * arguments and writes the help, and each of its objections becomes one line and exit status 2.
+ * The commands and their flags. commander reads the arguments and writes the help, and each of its
+ * objections becomes one line and exit status 2.
  * Commands with many modules of their own are loaded when they run: a node that starts again
  * should not wait for the chaos suite to be compiled.
  */
 import { existsSync, readFileSync } from 'node:fs'
-import { Command, CommanderError, Option } from 'commander'
 import { MOST_MINUTES, USUAL_RATE } from '../chaos/scenarios/storm-size.js'
 import { knownNames } from '../engine/checks/known.js'
 import { describe } from '../engine/checks/plain.js'
@@ -15,20 +14,23 @@ import type { ChaosFlags } from './commands/chaos.js'
 import type { ConsumeFlags } from './commands/consume.js'
 import type { DemoFlags } from './commands/demo.js'
 import { runDump, type DumpFlags } from './commands/dump.js'
+import { runExport, type ExportFlags } from './commands/export.js'
 import { runForget } from './commands/forget.js'
 import { runForgetGroup } from './commands/forget-group.js'
 import { runGet } from './commands/get.js'
+import { runGroups } from './commands/groups.js'
+import { runImport, type ImportFlags } from './commands/import.js'
 import type { IngestFlags } from './commands/ingest.js'
 import type { NodeFlags } from './commands/node.js'
 import { runStatus, type StatusFlags } from './commands/status.js'
-import { IF_FORGOTTEN } from '../node/cache/if-forgotten.js'
 import { usualSettings } from '../node/config.js'
-import type { LogLevel } from '../node/observe/logger.js'
 import type { CacheFlags, ClusterFlags } from './cluster.js'
 import { EXIT } from './failure.js'
 import { leastRatePerSecond } from '../engine/timing.js'
-import { durability, format, groupArgument, indexes, keyArgument, logLevel, names, positiveNumber,
-  storeArgument, wholeNumber, writeConcern } from './flags.js'
+import { durability, groupArgument, indexes, keyArgument, positiveNumber, storeArgument,
+  wholeNumber, writeConcern } from './flags.js'
+import { atOption, Command, CommanderError, fieldsOption, formatOption, ifForgottenOption,
+  keyOption, logLevelOption, metricsPortOption, withCache, withCluster } from './shared-options.js'
 
 /**
  * Runs the command the arguments name. @returns the exit status @throws what failureOf knows how to
@@ -205,6 +207,29 @@ function createProgram (end: (status: number) => void): Command {
     .option('--node <id>', 'the replica of this node, and only what it holds')
     .action(async (flags: DumpFlags) => end(await runDump(flags)))
 
+  withCache(
+    program.command('export').description('write all records with their kinds, times and deletes')
+      .argument('[file]', 'a new file, gzip where it ends with .gz; - is standard output', '-')
+  )
+    .option('--after <key>', 'go on behind this key', keyArgument)
+    .option('--cursors [group...]', 'with the positions of these consumer groups, or of all')
+    .action(async (file: string, flags: ExportFlags) => end(await runExport(file, flags)))
+
+  withCache(
+    program.command('import').description('merge an export into a cache of any name and size')
+      .argument('<file>', 'the file, plain or gzip; - is standard input')
+  )
+    .option('--after <key>', 'go on behind this key', keyArgument)
+    .option(
+      '--stores <n>',
+      'replicas that must have stored a record (default: most of those that are there)',
+      wholeNumber('--stores', 1, limits.maxReplicas)
+    )
+    .action(async (file: string, flags: ImportFlags) => end(await runImport(file, flags)))
+
+  withCache(program.command('groups').description('print the consumer groups as NDJSON'))
+    .action(async (flags: CacheFlags) => end(await runGroups(flags)))
+
   withCluster(
     program.command('forget')
       .description('a store will not come back: begin without it, and lose what it alone had')
@@ -264,58 +289,6 @@ function createProgram (end: (status: number) => void): Command {
     })
   return program
 }
-
-function withCluster (command: Command): Command {
-  return command
-    .option('--cluster <name>', 'name of the cluster', 'millpond')
-    .option(
-      '--nats <url>',
-      'NATS server, or several with commas between them',
-      'nats://127.0.0.1:4222'
-    )
-    .addOption(new Option('--nats-user <user>', 'login').env('MILLPOND_NATS_USER'))
-    .addOption(
-      new Option('--nats-pass <password>', 'better given in the environment').env(
-        'MILLPOND_NATS_PASS'
-      )
-    )
-    .addOption(
-      new Option('--nats-token <token>', 'better given in the environment').env(
-        'MILLPOND_NATS_TOKEN'
-      )
-    )
-}
-
-function withCache (command: Command): Command {
-  return withCluster(command).option('--cache <name>', 'name of the cache', 'default')
-}
-
-const metricsPortOption = (): Option =>
-  new Option(
-    '--metrics-port <port>',
-    'serve /metrics, /healthz and /readyz on 127.0.0.1; 0 takes any free port'
-  ).argParser(wholeNumber('--metrics-port', 0, 65_535))
-const logLevelOption = (usual: LogLevel): Option =>
-  new Option(
-    '--log-level <level>',
-    'silent, error, warn, info, debug or trace; the log goes to standard error'
-  ).argParser(logLevel).default(usual)
-const formatOption = (): Option =>
-  new Option('--format <format>', 'csv or ndjson (default: from the name of the file)').argParser(
-    format
-  )
-const keyOption = (): Option => new Option('--key <field>', 'the column that holds the key')
-const atOption = (): Option =>
-  new Option(
-    '--at <field>',
-    'the column that holds the event time; of two writes the later event wins'
-  )
-const ifForgottenOption = (): Option =>
-  new Option('--if-forgotten <what>', 'for rows that may be older than a forgotten delete')
-    .choices(IF_FORGOTTEN).default('refuse')
-const fieldsOption = (): Option =>
-  new Option('--fields <a,b,c>', 'the columns to take as fields (default: all but the key)')
-    .argParser(names)
 
 /** package.json lies one level above the source of this file, and two above what it is built to. */
 function readVersion (): string {

@@ -79,6 +79,11 @@ export interface Cursor {
   readonly origin?: Origin
   /** Its consumer group was forgotten, and nothing was committed under that name since. */
   readonly isForgotten?: true
+  /**
+   * A version-time at which its consumer group was in use. Holders put it on few of the committed
+   * cursors, and tell it to no consumer (replication/upkeep/idle-groups.ts).
+   */
+  readonly usedAt?: number
 }
 
 type Position = Pick<Cursor, 'seen' | 'retired'>
@@ -89,6 +94,8 @@ const FORGOTTEN = 4
 const WITH_ORIGIN = 5
 const WITH_BOTH = 6
 const FORMATS: readonly number[] = [WITHOUT_ROUND, WITH_ROUND, FORGOTTEN, WITH_ORIGIN, WITH_BOTH]
+/** Is added to any format but FORGOTTEN. */
+const DATED = 8
 const NONE: StateVector = new Map()
 const NOTHING = new Uint8Array(0)
 
@@ -137,6 +144,16 @@ export function joinCursors (a: Cursor, b: Cursor): Cursor {
   }
   if (a.generation !== b.generation) return a.generation > b.generation ? a : b
   if (a.isForgotten !== b.isForgotten) return a.isForgotten === true ? b : a
+  const usedAt = Math.max(a.usedAt ?? 0, b.usedAt ?? 0)
+  return usedAt === 0 ? joinReaders(a, b) : { ...joinReaders(a, b), usedAt }
+}
+
+export function undated (cursor: Cursor): Cursor {
+  const { usedAt, ...rest } = cursor
+  return usedAt === undefined ? cursor : rest
+}
+
+function joinReaders (a: Cursor, b: Cursor): Cursor {
   const order = comparePositions(a, b)
   const witness = join(a.witness, b.witness)
   if (isStart(a) || isStart(b)) return isStart(a) ? b : a
@@ -194,15 +211,15 @@ export function entriesBelow (sv: StateVector): number {
 
 /**
  * [format, shard, generation, seen, witness or empty when equal to seen, floor or empty, retired or
- * empty, the round, the origin, checksum of the parts before]. A round is [since, until or empty
- * when equal to the witness, looked], an origin [began, skipped]. The format says whether they are
- * there. Of a forgotten group there is nothing between the generation and the checksum. One cursor
- * has one encoding.
+ * empty, the round, the origin, the date, checksum of the parts before]. A round is [since, until
+ * or empty when equal to the witness, looked], an origin [began, skipped]. The format says whether
+ * they are there. Of a forgotten group there is nothing between the generation and the checksum.
+ * One cursor has one encoding.
  */
 export function encodeCursor (cursor: Cursor): Uint8Array {
-  const { origin, isForgotten } = cursor
+  const { origin, isForgotten, usedAt } = cursor
   const body = ByteWriter.begin()
-  body.byte(formatOf(cursor))
+  body.byte(formatOf(cursor) + (usedAt === undefined ? 0 : DATED))
   body.count(cursor.shard)
   body.count(cursor.generation)
   if (isForgotten !== true) writeVectors(body, cursor)
@@ -210,6 +227,7 @@ export function encodeCursor (cursor: Cursor): Uint8Array {
     body.bytes(encodeStateVector(origin.began))
     body.bytes(encodeStateVector(origin.skipped))
   }
+  if (usedAt !== undefined) body.count(usedAt)
   const parts = body.end()
   const writer = ByteWriter.begin()
   writer.bare(parts)
@@ -241,7 +259,9 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
   const reader = new ByteReader(bytes)
   let cursor: Cursor
   try {
-    const format = reader.byte()
+    const first = reader.byte()
+    const isDated = first !== FORGOTTEN + DATED && FORMATS.includes(first - DATED)
+    const format = isDated ? first - DATED : first
     if (!FORMATS.includes(format)) {
       throw new CursorError(
         `cursor format ${format} is not known here (${FORMATS.join()} are); was it written by a ` +
@@ -258,7 +278,8 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
         ...readVectors(reader, format === WITH_ROUND || format === WITH_BOTH, limits),
         ...format === WITH_ORIGIN || format === WITH_BOTH
           ? { origin: readOrigin(reader, limits) }
-          : {}
+          : {},
+        ...isDated ? { usedAt: reader.count() } : {}
       }
     const body = bytes.subarray(0, bytes.length - reader.left)
     if (reader.count() !== checksum32(body) || reader.left > 0) {

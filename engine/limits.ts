@@ -160,15 +160,16 @@ const usual = Object.freeze({
   maxRosterStores: 1024,
   /**
    * Consumer groups whose cursors one shard remembers: all of them are looked at before a tombstone
-   * is dropped, and each costs a cursor in memory and on disk.
+   * is dropped, and each costs a cursor in memory and on disk. Groups that nobody uses expire
+   * (timing.consumerGroupIdleMs), so only a program that makes up names comes to so many.
    */
-  maxConsumerGroups: 256,
+  maxConsumerGroups: 4096,
   /**
-   * Consumer groups that were forgotten and of which one shard knows that, so that no replica that
-   * was away brings them back: 50 bytes each, and a row of the store. One more takes the place of
-   * the first.
+   * Consumer groups that were forgotten or have expired, and of which one shard knows that: no
+   * replica that was away brings them back, and one that returns is told. 50 bytes each, and a row
+   * of the store. One more takes the place of the first.
    */
-  maxForgottenGroups: 256,
+  maxForgottenGroups: 4096,
   /**
    * Bytes of the name of a consumer group: it stands beside its cursor in each shard, in memory, on
    * disk and in each commit.
@@ -234,6 +235,10 @@ const usual = Object.freeze({
    * many bytes of cursors or state vectors go in one request.
    */
   maxDiffReplyBytes: 4 * MIB,
+  /** A peer is asked for so many before its link was measured: a quarter of a second at 1 MB/s. */
+  firstAnswerBytes: 256 * KIB,
+  /** And for no fewer than these, however slow its link is: about one block. */
+  minAnswerBytes: 32 * KIB,
   /**
    * Memory for the decoded blocks of one transfer, about: a faulty peer could send for ever. That
    * is eight million retail records in one shard. A larger shard gets no new replica.
@@ -566,6 +571,11 @@ const usual = Object.freeze({
    * metrics has a line for each. Shards or placement groups that one event of a consumer names.
    */
   maxStatusItems: 256,
+  /**
+   * Incarnations of one import, 10 bytes each in every cursor: enough for three consumer groups
+   * that each stand elsewhere. Beyond them, groups are given records again that they had seen.
+   */
+  maxImportLives: 8,
   /** Shards named in one hint, about 3 bytes each; more make several hints. */
   maxShardsPerHint: 8192,
 
@@ -574,6 +584,8 @@ const usual = Object.freeze({
    * quote left open costs no more.
    */
   maxRowBytes: MIB,
+  /** Bytes of a line of an export: the largest entry, where JSON takes 16 bytes for each of it. */
+  maxExportLineBytes: 4 * MIB,
   /**
    * Rows that `ingest` has handed over and that are not confirmed yet: half of maxWritesInFlight,
    * so the cache refuses none for their number; where it does for their bytes, `ingest` waits.

@@ -142,6 +142,13 @@ export const TimingConfig = v.strictObject({
    */
   deleteMemoryMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
   /**
+   * A consumer group of which no consumer has run for so long expires, as by `forgetGroup`, or up
+   * to a quarter later. One that returns reads everything again, and is told so in `resets`. From a
+   * second up to 3,660 days; have the same on every node. Longer spares jobs that run seldom a new
+   * start, shorter frees their cursors and the tombstones that wait for them. Default 30 days.
+   */
+  consumerGroupIdleMs: v.optional(interval(1000, 3660 * DAY_MS), 30 * DAY_MS),
+  /**
    * How long another node may take to answer one question, or to take a write that others could
    * take too, 10 to 3,600,000: then the next one is asked, or the same one again with twice the
    * time. Also the time of a read, commit or status whose caller gives no
@@ -387,6 +394,21 @@ export function newerFormMemoryMs (): number {
   return intervals.newerReleaseToldMs * 2
 }
 
+/** The date on which a consumer group was in use is renewed when it is so old. */
+export function groupRenewalMs ({ consumerGroupIdleMs }: Timing): number {
+  return consumerGroupIdleMs / 8
+}
+
+/** How often nodes look for idle consumer groups. */
+export function groupSweepMs (timing: Timing): number {
+  return Math.min(groupRenewalMs(timing), HOUR_MS)
+}
+
+/** How often a consumer says that it runs: twice between the start of a node and its first look. */
+export function groupAliveMs (timing: Timing): number {
+  return Math.floor(groupSweepMs(timing) / 2)
+}
+
 /** The smallest rate that a consumer can be given, in records per second. */
 export function leastRatePerSecond (): number {
   return 1000 / intervals.maxRecordGapMs
@@ -496,6 +518,13 @@ export const intervals = Object.freeze({
    * within 15 s, and the next exchange follows within seconds.
    */
   brokenTransferMs: 60_000,
+  /**
+   * How long an answer of a repair should take on its link. Heartbeats and live deltas wait for as
+   * long: one usual heartbeat, of the six after which a node counts as gone.
+   */
+  answerOnLinkMs: 500,
+  /** The speed of a link that was not used for so long is measured anew. */
+  linkMemoryMs: 30_000,
   /**
    * Writes that are on their way to a holder for so long take no room any more
    * (maxWriteBytesAhead) once they have left: the holder has them, and waits for its replicas.
@@ -620,6 +649,10 @@ export const intervals = Object.freeze({
    * nothing of it. The program of that one may be deleting millions of rows; or it has ended.
    */
   forgettingPatienceMs: 300_000,
+  /** Pause before a consumer says again that it runs, where no node was heard to take that. */
+  aliveRetryMs: 10_000,
+  /** How long a batch of an import may take, where the caller does not say: a node may die. */
+  importTimeoutMs: 30_000,
   /** How often a tally is told: of events that may come thousands of times a second. */
   tallyMs: 1000,
   /**

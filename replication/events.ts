@@ -115,14 +115,24 @@ export type ReplicationEvent =
     readonly error: unknown
   }
   /**
+   * No consumer of this group has run for timing.consumerGroupIdleMs. It is forgotten in so many
+   * placement groups; other nodes tell of the others.
+   */
+  | {
+    readonly type: 'consumer-group-expired',
+    readonly cache: string,
+    readonly consumerGroup: string,
+    readonly groups: number
+  }
+  /**
    * Work that a node does on its own shards failed, and is tried with the next round: `expiry`
    * unsets what has expired, `tombstones` drops what no replica or consumer needs any more,
-   * `roster` writes down which stores hold what.
+   * `roster` writes down which stores hold what, `groups` forgets idle consumer groups.
    */
   | {
     readonly type: 'upkeep-failed',
     readonly cache: string,
-    readonly work: 'expiry' | 'tombstones' | 'roster',
+    readonly work: 'expiry' | 'tombstones' | 'roster' | 'groups',
     readonly error: unknown
   }
 

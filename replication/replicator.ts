@@ -53,8 +53,7 @@ import { PeerServer } from './peers/peer-server.js'
 import { Repairs } from './repair/repairs.js'
 import { RepairRest } from './repair/repair-rest.js'
 import { Salvage } from './repair/salvage.js'
-import { ExpirySweep } from './upkeep/expiry-sweep.js'
-import { TombstoneCollector } from './upkeep/tombstone-collector.js'
+import { Upkeep } from './upkeep/upkeep.js'
 import { LocalWrites } from './writes/local-writes.js'
 
 export interface ReplicatorParts {
@@ -80,6 +79,8 @@ export class Replicator {
   readonly inbox: Inbox
   readonly peerServer: PeerServer
   readonly salvage: Salvage
+  readonly upkeep: Upkeep
+  readonly fetches: Exchange['progress']
   readonly #store: OwnStore
   readonly #persister: Persister
   readonly #watch: RosterWatch
@@ -144,6 +145,7 @@ export class Replicator {
     })
     const stores = { shards, persister }
     const exchange = new Exchange(context, { ...stores, client, held, inbox, rest, named })
+    this.fetches = exchange.progress
     const coverage = new Coverage(context, client, shards)
     const brought = this.#brought = new Brought(context, client)
     const readiness = this.readiness = new CacheReadiness(context, { held, brought, persister })
@@ -234,11 +236,17 @@ export class Replicator {
       written: () => watch.written(),
       fetch: (peer, group) => repairs.differing(peer, group)
     })
-    const expiries = new ExpirySweep(context, { shards, held, peers, roster })
-    const tombstones = new TombstoneCollector(context, { shards, held, peers, coverage })
+    this.upkeep = new Upkeep(context, {
+      shards,
+      held,
+      peers,
+      roster,
+      coverage,
+      writes: this.writes
+    })
     this.salvage = new Salvage(context, { ...stores, client, held, peers, roster, exchange })
-    this.#closing = [this.writes, flushes, expiries, tombstones, this.#members, repairs, exchange,
-      moves, acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage]
+    this.#closing = [this.writes, flushes, this.upkeep, this.#members, repairs, exchange, moves,
+      acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage]
   }
 
   /** Whether the time is that of several nodes, and not of this one's own clock. */

@@ -11,6 +11,7 @@ import { decodeCursor, encodeCursor, joinCursors, type Cursor } from '../engine/
 import { LimitError, MillpondError } from '../engine/errors.js'
 import { hexOf } from '../engine/base/hash.js'
 import type { Limits } from '../engine/limits.js'
+import { GroupUses, type GroupUse } from './group-uses.js'
 import { ShardCursors } from './shard-cursors.js'
 import type { ShardSetEvent } from './shard-set-context.js'
 
@@ -18,6 +19,8 @@ export type NamedCursor = [shard: number, consumerGroup: string, cursor: Uint8Ar
 
 export interface CommittedCursorsOptions {
   readonly limits: Limits
+  /** The placement group of a shard. Default: 0. */
+  readonly groupOf?: (shard: number) => number
   /** A committed cursor moved; `cursor` is its encoding now, or null where nothing is kept. */
   readonly onMoved: (shard: number, consumerGroup: string, cursor: Uint8Array | null) => void
   readonly onEvent: (event: ShardSetEvent) => void
@@ -28,6 +31,7 @@ export class CommittedCursors {
   readonly #byShard = new Map<number, ShardCursors>()
   /** By consumer group, in how many shards it has a cursor. */
   readonly #shardsOf = new Map<string, number>()
+  readonly #uses = new GroupUses()
   #starts = 0
 
   constructor (options: CommittedCursorsOptions) {
@@ -45,7 +49,10 @@ export class CommittedCursors {
    * @throws LimitError when the shard remembers as many consumer groups as it may
    */
   commit (consumerGroup: string, cursor: Cursor): Uint8Array | null {
-    const moved = this.#join(consumerGroup, cursor, true)
+    // A new start takes the place of all that stands, and the group is no less in use for that.
+    const usedAt = cursor.usedAt ?? this.standing(cursor.shard, consumerGroup)?.usedAt
+    const dated = usedAt === undefined || !isLive(cursor) ? cursor : { ...cursor, usedAt }
+    const moved = this.#join(consumerGroup, dated, true)
     if (moved !== null) this.#moved(cursor.shard, consumerGroup, moved)
     return moved
   }
@@ -63,28 +70,32 @@ export class CommittedCursors {
     if (before === undefined && this.#isLongForgotten(cursor)) return null
     const joined = before === undefined ? cursor : joinCursors(before.cursor, cursor)
     const isNew = isLive(joined) && !isLive(before?.cursor)
-    if (isNew && isBounded) this.#assertRoom(ofShard, cursor.shard, consumerGroup)
+    if (isNew && isBounded) this.assertRoom(cursor.shard, consumerGroup)
     const bytes = encodeCursor(joined)
     if (before !== undefined && Buffer.compare(before.bytes, bytes) === 0) return null
     ofShard.set(consumerGroup, { cursor: joined, bytes })
     if (joined.generation > (before?.cursor.generation ?? 0)) this.#starts++
-    if (isNew) this.#count(consumerGroup, 1)
-    else if (isLive(before?.cursor) && !isLive(joined)) this.#count(consumerGroup, -1)
+    const more = Number(isLive(joined)) - Number(isLive(before?.cursor))
+    if (more !== 0 || joined.usedAt !== undefined) this.#count(joined, consumerGroup, more)
     return bytes
   }
 
-  #assertRoom (ofShard: ShardCursors, shard: number, consumerGroup: string): void {
+  /** @throws LimitError when the shard has no cursor of the group, and would take none */
+  assertRoom (shard: number, consumerGroup: string): void {
     const { maxConsumerGroups } = this.#options.limits
-    if (ofShard.live < maxConsumerGroups) return
+    const ofShard = this.#byShard.get(shard)
+    if (ofShard === undefined || ofShard.live < maxConsumerGroups) return
+    if (isLive(ofShard.get(consumerGroup)?.cursor)) return
     throw new LimitError(
       `shard ${shard} remembers ${ofShard.live} consumer groups, ` +
         `at most ${maxConsumerGroups} are allowed; ` +
         `${JSON.stringify(consumerGroup)} is one too many: forget one that nobody uses ` +
-        '(forgetGroup of the cache, or millpond forget-group)'
+        '(forgetGroup of the cache, or millpond forget-group; millpond groups lists them)'
     )
   }
 
-  #count (consumerGroup: string, more: 1 | -1): void {
+  #count ({ shard, usedAt }: Cursor, consumerGroup: string, more: number): void {
+    this.#uses.note(this.#options.groupOf?.(shard) ?? 0, consumerGroup, more, usedAt)
     const shards = (this.#shardsOf.get(consumerGroup) ?? 0) + more
     if (shards > 0) this.#shardsOf.set(consumerGroup, shards)
     else this.#shardsOf.delete(consumerGroup)
@@ -196,9 +207,14 @@ export class CommittedCursors {
     return new Map([...this.#shardsOf].sort(([a], [b]) => a < b ? -1 : 1))
   }
 
+  /** The consumer groups that have cursors in a placement group. It changes with them. */
+  usesOf (group: number): ReadonlyMap<string, Readonly<GroupUse>> {
+    return this.#uses.of(group)
+  }
+
   drop (shard: number): void {
     for (const [name, { cursor }] of this.#byShard.get(shard)?.entries() ?? []) {
-      if (isLive(cursor)) this.#count(name, -1)
+      if (isLive(cursor)) this.#count(cursor, name, -1)
     }
     this.#byShard.delete(shard)
   }

@@ -12,11 +12,15 @@ export interface Committed {
   readonly bytes: Uint8Array
 }
 
+type GroupMark = readonly [consumerGroup: string, generation: number]
+
 export class ShardCursors {
   readonly #shard: number
   readonly #cursors = new Map<string, Committed>()
   /** The generations of the marks. */
   readonly #forgotten = new Map<string, number>()
+  /** Marks that all others are later than, the first one last. Some may be gone. */
+  #oldest: GroupMark[] = []
   #digest = 0n
 
   constructor (shard: number) {
@@ -59,6 +63,7 @@ export class ShardCursors {
     if (isForgotten === true) {
       this.#cursors.delete(consumerGroup)
       this.#forgotten.set(consumerGroup, generation)
+      if (generation <= (this.#oldest[0]?.[1] ?? -1)) this.#oldest = []
     } else {
       this.#forgotten.delete(consumerGroup)
       this.#cursors.set(consumerGroup, committed)
@@ -75,13 +80,13 @@ export class ShardCursors {
   }
 
   /** The group that was forgotten first, and when. All replicas agree on it. */
-  get firstForgotten (): readonly [consumerGroup: string, generation: number] | undefined {
-    let first: readonly [string, number] | undefined
-    for (const mark of this.#forgotten) {
-      const later = first === undefined ? -1 : mark[1] - first[1]
-      if (first === undefined || later < 0 || (later === 0 && mark[0] < first[0])) first = mark
+  get firstForgotten (): GroupMark | undefined {
+    for (;;) {
+      if (this.#oldest.length === 0) this.#oldest = [...this.#forgotten].sort(laterFirst)
+      const first = this.#oldest.at(-1)
+      if (first === undefined || this.#forgotten.get(first[0]) === first[1]) return first
+      this.#oldest.pop()
     }
-    return first
   }
 
   /** Drops the mark of a group. */
@@ -89,4 +94,8 @@ export class ShardCursors {
     this.#digest ^= this.#hashOf(consumerGroup)
     this.#forgotten.delete(consumerGroup)
   }
+}
+
+function laterFirst ([nameA, a]: GroupMark, [nameB, b]: GroupMark): number {
+  return b - a || (nameA < nameB ? 1 : -1)
 }

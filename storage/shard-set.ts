@@ -63,6 +63,7 @@ export class ShardSet extends ShardTable {
     this.cursors = new CommittedCursors({
       limits,
       onEvent,
+      groupOf: shard => topology.groupOf(shard),
       onMoved: (shard, consumerGroup, cursor) => {
         this.#digests.cursorMoved(shard)
         persister.cursor(shard, consumerGroup, cursor)

@@ -127,6 +127,7 @@ function describeCache (cache: string, nodes: readonly Held[]): string {
       ) => [owners, String(groups)])
     ),
     ...nodes.flatMap(({ node, status }) => proof(node, status)),
+    ...nodes.flatMap(({ node, status }) => fetches(node, status)),
     ...nodes.flatMap(({ node, status }) => unreadable(node, status)),
     describeConsumerGroups(nodes)
   ].join('')
@@ -140,6 +141,18 @@ function proof (node: string, { waitsFor, lostGroups }: CacheStatus): string[] {
       ? []
       : [`${node} went on without stores that had held placement groups ${lostGroups.join(', ')}\n`]
   ]
+}
+
+/** How far the fetches of a node are that is not ready, and the large shards of any node. */
+function fetches (node: string, status: CacheStatus): string[] {
+  const { waitsFor, fetchedBytes, shardsToFetch, transfers } = status
+  const lines = transfers.map(({ shard, node: from, bytes, percent }) =>
+    `${node} has ${bytes} bytes of shard ${shard} from ${from}, about ${percent} %\n`
+  )
+  return waitsFor === undefined || shardsToFetch === 0
+    ? lines
+    : [`${node} has fetched ${fetchedBytes} bytes, and asks for ${shardsToFetch} shards\n`,
+      ...lines]
 }
 
 /** A line for each shard that waits for an upgrade of its node. */

@@ -120,6 +120,7 @@ export class IncomingDiff implements TransferPosition {
   readonly #limits: Limits
   readonly #runs: Run[] = []
   #keptBytes = 0
+  #blockBytes = 0
   #first: SenderState | undefined
 
   /** @param isHasty whether the first answer is as large as a rest, and so may be the last */
@@ -127,6 +128,26 @@ export class IncomingDiff implements TransferPosition {
     this.since = new Map(since)
     this.until = isHasty ? new Map() : null
     this.#limits = limits
+  }
+
+  /** The bytes of the blocks that are kept. */
+  get blockBytes (): number {
+    return this.#blockBytes
+  }
+
+  /** How much of the pass has come, from 0 to 1. It goes by clocks, and so is an estimate. */
+  get share (): number {
+    const { known = new Map<number, number>(), below = known } = this.#first ?? {}
+    const since = covers(this.since, below) ? this.since : new Map<number, number>()
+    let [come, all] = [0, 0]
+    for (const [incarnation, end] of known) {
+      const from = since.get(incarnation) ?? 0
+      const reached = this.reached.get(incarnation) ?? 0
+      if (reached === 0 && (below.get(incarnation) ?? 0) >= end) continue // it may be retired
+      all += Math.max(0, end - from)
+      come += Math.max(0, Math.min(end, reached) - from)
+    }
+    return all === 0 ? 0 : come / all
   }
 
   /** Takes note of an answer, before its blocks are kept. @returns null where they may be */
@@ -151,6 +172,7 @@ export class IncomingDiff implements TransferPosition {
     if (runs.length === 0) throw new UpdateRefusedError('malformed', 'a block has no run')
     const objects = entriesIn(runs).reduce((sum, entry) => sum + 1 + claimsOf(entry).length, 0)
     this.#keptBytes += block.length + (runs.length + objects) * OBJECT_BYTES
+    this.#blockBytes += block.length
     const { maxTransferBytes } = this.#limits
     if (this.#keptBytes > maxTransferBytes) {
       throw new LimitError(

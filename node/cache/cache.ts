@@ -1,9 +1,10 @@
 /**
  * The cache as its users see it: the same on a node, which may hold the record itself, and on a
- * client, which holds nothing. Writes are in cache-writes.ts.
+ * client, which holds nothing. Writes are in cache-writes.ts, and calls about the whole cache in
+ * cache-admin.ts.
  */
 import type { Element } from '../../engine/fields/set.js'
-import { ClosedError, KindError } from '../../engine/errors.js'
+import { KindError } from '../../engine/errors.js'
 import { parseWhere, type Where } from '../../engine/query/query.js'
 import { assertKnown, readOptions } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
@@ -14,17 +15,15 @@ import { abortedBy, assertNoOptions, CALL_OPTIONS, checkCall, checkCallOptions, 
   type Call, type CallOptions } from '../../engine/calls/call.js'
 import { intervals } from '../../engine/timing.js'
 import { consume } from '../../pubsub/consumer/consume.js'
-import { forgetGroup } from '../../pubsub/consumer/forget-group.js'
-import { checkGroup, type ConsumedBatch,
-  type ConsumeOptions } from '../../pubsub/consumer/options.js'
-import type { ConsumerContext } from '../../pubsub/context.js'
+import type { ConsumedBatch, ConsumeOptions } from '../../pubsub/consumer/options.js'
 import { checkLimit, queryRecords } from '../../pubsub/requests/ask/query-records.js'
 import { assertNodeName } from '../../pubsub/requests/ask/request-client.js'
 import { scanRecords } from '../../pubsub/requests/ask/scan-records.js'
 import { decodeRows } from '../../pubsub/requests/record-bytes.js'
 import type { NameOf, RecordOf, RegistersOf, Schema } from './cache-schema.js'
 import { isPromise, whenRejected } from '../guards/checks.js'
-import { CacheWrites, readPutOptions, type PutOptions, type WritesOptions } from './cache-writes.js'
+import { CacheAdmin, type CacheOptions } from './cache-admin.js'
+import { readPutOptions, type PutOptions } from './cache-writes.js'
 import { checkKeys, getMany } from '../../pubsub/requests/ask/get-many.js'
 import { HERE, placeToRead } from '../../pubsub/requests/ask/place-to-read.js'
 
@@ -56,24 +55,14 @@ const READ_OPTIONS = [...CALL_OPTIONS, 'node'] as const satisfies ReadonlyArray<
 const READ: ReadonlySet<string> = new Set(READ_OPTIONS)
 const QUERY: ReadonlySet<string> = new Set<keyof QueryOptions>([...READ_OPTIONS, 'limit'])
 
-export interface CacheOptions
-  extends Omit<WritesOptions, 'name' | 'limits' | 'router' | 'monotonic' | 'turns'>
-{
-  /** Shared by the cache's reads and its consumers; its writes take their surroundings from it. */
-  readonly readers: ConsumerContext
-}
-
-export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
+export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
   readonly #options: CacheOptions
   readonly #turns: Turns
-  readonly #closing = new AbortController()
 
   constructor (options: CacheOptions) {
-    const { router, limits, ports } = options.readers
-    const turns = turnsOf(ports)
-    super({ ...options, name: router.cache, limits, router, monotonic: ports.clock, turns })
+    super(options)
     this.#options = options
-    this.#turns = turns
+    this.#turns = turnsOf(options.readers.ports)
   }
 
   /**
@@ -87,7 +76,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
    *   AbortedError
    */
   get (key: string, options: CallOptions = NONE): Promise<RecordOf<S> | undefined> {
-    this.#assertOpen()
+    this.assertOpen()
     checkCallOptions(options, 'get')
     const checked = checkKey(key, this.#options.readers.limits)
     return this.#turns.isOverAtLast()
@@ -134,7 +123,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
     keys: readonly string[],
     options: CallOptions = NONE
   ): Promise<Array<RecordOf<S> | undefined>> {
-    this.#assertOpen()
+    this.assertOpen()
     checkCallOptions(options, 'getMany')
     const { readers, local } = this.#options
     const records = getMany(readers, local, checkKeys(keys, readers.limits), options)
@@ -224,7 +213,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
    * @throws TypeError at once; while reading UnavailableError, TimeoutError
    */
   scan (options: ReadOptions = {}): AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined> {
-    this.#assertOpen()
+    this.assertOpen()
     assertKnown(options, READ, 'scan')
     checkCall(options)
     if (options.node !== undefined) assertNodeName(options.node)
@@ -244,7 +233,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
     where: Where,
     options: QueryOptions = {}
   ): AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined> {
-    this.#assertOpen()
+    this.assertOpen()
     assertKnown(options, QUERY, 'query')
     checkCall(options)
     if (options.node !== undefined) assertNodeName(options.node)
@@ -270,27 +259,8 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
    *   trying again does not mend
    */
   consume (options: ConsumeOptions): AsyncGenerator<ConsumedBatch, void, undefined> {
-    this.#assertOpen()
-    return consume(this.#options.readers, options, this.#closing.signal)
-  }
-
-  /**
-   * Forgets a consumer group that is not needed any more: its committed cursors hold back no
-   * dropping of tombstones from then on, and its name is free. End its consumers first: one that
-   * goes on brings the group back when it commits. Who consumes under the name later begins anew,
-   * with all shards that have something in `resets`.
-   * @returns whether there was such a group; false needs a proven holder of each placement group
-   * @throws TypeError, ConfigError, LimitError, ValueError at once, and FutureVersionError where
-   *   the clock of this process is too far ahead; rejects with UnavailableError or TimeoutError
-   *   when a placement group has no holder that answers, AbortedError: the call may be repeated
-   */
-  forgetGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
-    this.#assertOpen()
-    const { readers, readers: { limits } } = this.#options
-    checkGroup(group, limits)
-    checkCallOptions(options, 'forgetGroup')
-    const { version } = this.dispatcher.stamp(undefined)
-    return this.#turns.atEnd(forgetGroup(readers, group, version, options))
+    this.assertOpen()
+    return consume(this.#options.readers, options, this.closing.signal)
   }
 
   /**
@@ -302,7 +272,7 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
    */
   flush (none?: never): Promise<void> {
     assertNoOptions(none, 'flush')
-    this.#assertOpen()
+    this.assertOpen()
     return this.#turns.atEnd(this.#flush(), Infinity)
   }
 
@@ -317,13 +287,8 @@ export class Cache<S extends Schema = Schema> extends CacheWrites<S> {
    */
   async close (): Promise<void> {
     this.dispatcher.close()
-    this.#closing.abort()
+    this.closing.abort()
     await this.dispatcher.allSent()
-  }
-
-  /** @throws ClosedError */
-  #assertOpen (): void {
-    if (this.#closing.signal.aborted) throw new ClosedError(`cache ${this.name}`)
   }
 }
 

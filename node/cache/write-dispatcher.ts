@@ -22,7 +22,6 @@ import { intervals } from '../../engine/timing.js'
 import type { Turns } from '../../engine/turns.js'
 import { checkConcern, demandOf,
   type WriteConcern } from '../../replication/deltas/write-concern.js'
-import { isTakenIn } from '../../replication/writes/local-writes.js'
 import { isReadHere } from '../../replication/membership/phase-names.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { Router } from '../../replication/membership/router.js'
@@ -242,7 +241,7 @@ export class WriteDispatcher {
     const { router } = this.#options
     const group = router.topology.groupOf(shard)
     const phase = local.held.phase(group)
-    if (!isTakenIn(phase, write) || local.held.isParting(group)) return false
+    if (!local.writes.takes(group, write) || local.held.isParting(group)) return false
     return write.operations !== undefined || isReadHere(phase) ||
       router.holders(group)[0] === router.here
   }

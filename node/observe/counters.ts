@@ -76,6 +76,9 @@ export const COUNTERS = {
     'confirmations to peers that the transport took no more; digests make up for them',
     ['cache']
   ],
+  millpond_consumer_group_expiries_total: ['idle consumer groups that were forgotten here', [
+    'cache'
+  ]],
   millpond_consumers_started_total: ['consumers of this process that began to read', ['cache']],
   millpond_consumers_ended_total: [
     'consumers of this process that ended: stopped, idle, closed or error',
@@ -145,6 +148,8 @@ export function countEvent (event: MillpondEvent, count: Count): void {
       return count('millpond_repair_failures_total', { cache: event.cache })
     case 'upkeep-failed':
       return count('millpond_upkeep_failures_total', { cache: event.cache, work: event.work })
+    case 'consumer-group-expired':
+      return count('millpond_consumer_group_expiries_total', { cache: event.cache })
     case 'update-refused':
       return count('millpond_updates_refused_total', { cache: event.cache, reason: event.reason })
     case 'newer-release':

@@ -8,6 +8,9 @@ export const GAUGES = {
   millpond_live_entries: ['entries in memory that records consist of', ['cache']],
   millpond_dead_entries: ['superseded entries still in memory', ['cache']],
   millpond_replication_lag_batches: ['batches of peers heard of and not merged yet', ['cache']],
+  millpond_fetched_bytes: ['bytes this life of the node fetched from peers', ['cache']],
+  millpond_shards_to_fetch: ['shards that the fetches under way have yet to get', ['cache']],
+  millpond_transfer_bytes: ['bytes that have come of shards which are not whole yet', ['cache']],
   millpond_unstored_bytes: ['bytes waiting to be stored', ['cache']],
   millpond_groups: ['placement groups held here, by phase', ['cache', 'phase']],
   millpond_published_batches: ['batches this life of the node published, over its groups', [
@@ -78,6 +81,10 @@ export function setStatus ({ members, caches = {}, consumers }: Shown, set: SetG
     set('millpond_live_entries', { cache }, of.liveEntries)
     set('millpond_dead_entries', { cache }, of.deadEntries)
     set('millpond_replication_lag_batches', { cache }, of.lag)
+    set('millpond_fetched_bytes', { cache }, of.fetchedBytes)
+    set('millpond_shards_to_fetch', { cache }, of.shardsToFetch)
+    const transferBytes = of.transfers.reduce((sum, { bytes }) => sum + bytes, 0)
+    set('millpond_transfer_bytes', { cache }, transferBytes)
     set('millpond_unstored_bytes', { cache }, of.unstoredBytes)
     set(
       'millpond_published_batches',

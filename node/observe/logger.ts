@@ -109,6 +109,7 @@ function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
       return event.why === 'error' ? 'warn' : 'info'
     case 'member-joined':
     case 'consumer-started':
+    case 'consumer-group-expired':
       return 'info'
     case 'group-phase':
     case 'gap-repaired':

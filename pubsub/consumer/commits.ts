@@ -34,7 +34,7 @@ export class Commits {
   async read (
     groups: readonly number[],
     call?: Call,
-    demand: Pick<Asked<'cursors'>, 'mayBeOld'> = {}
+    demand: Pick<Asked<'cursors'>, 'mayBeOld' | 'isStart'> = {}
   ): Promise<{ readonly cursors: ShardCursor[], readonly left: number[] }> {
     const { context: { router, requests, limits }, holders, report, ending } = this.#scope
     const cursors: ShardCursor[] = []

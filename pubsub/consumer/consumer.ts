@@ -20,6 +20,7 @@ import { ChangeWatch } from '../hints/change-watch.js'
 import type { ConsumerStatus } from '../requests/status-protocol.js'
 import { Commits, type ShardCursor, type Standing } from './commits.js'
 import { CursorSearch } from './cursor-search.js'
+import { keepAlive } from './keep-alive.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
 import type { LiveConsumer } from './live-consumers.js'
 import { RateLimit } from './rate-limit.js'
@@ -98,6 +99,7 @@ export class Consumer implements LiveConsumer {
     if (this.#options.signal !== undefined) this.#endWith(this.#options.signal)
     await this.#heard()
     if (this.#closed) return
+    void keepAlive(this.#scope)
     this.#search.begin()
     this.#watch.listen()
     this.#watch.lookSoon()

@@ -67,7 +67,7 @@ export class CursorSearch {
     const { commits, reader, onNews } = this.#parts
     const turns = turnsOf(ports)
     const asked = [...positions.unknownGroups]
-    const { cursors, left } = await commits.read(asked)
+    const { cursors, left } = await commits.read(asked, undefined, { isStart: true })
     for (const [shard, cursor] of cursors) {
       if (turns.isOverAtLast()) await turns.next()
       if (reader.resume(shard, cursor)) this.#committedShards++

@@ -1,11 +1,12 @@
 /**
- * The requests of readers to a node, and its replies. Every request is harmless to repeat. Two
- * leave something behind on the node: `commit`, which only joins, and `forget`, which gives stores
- * up.
+ * The requests of readers to a node, and its replies. Every request is harmless to repeat. Some
+ * leave something behind on the node: `commit` and `import` only join, `alive` renews a date, and
+ * `forget` gives stores up.
  */
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Where } from '../../engine/query/query.js'
+import { intervals } from '../../engine/timing.js'
 import { NodeStatus } from './status-protocol.js'
 
 const cache = v.string()
@@ -50,8 +51,14 @@ export function requestWithin (limits: Limits) {
       /** How many of them the asker has. */
       from: v.optional(v.count),
       /** Asks also a holder that waits for a lost store. Default: false. */
-      mayBeOld: v.optional(v.boolean())
+      mayBeOld: v.optional(v.boolean()),
+      /** A consumer starts: it is refused where it could not commit. Default: false. */
+      isStart: v.optional(v.boolean())
     }),
+    /** A consumer of the group runs, however little it commits. */
+    v.object({ op: v.literal('alive'), cache, consumerGroup: v.string() }),
+    /** The consumer groups that have cursors in a placement group. */
+    v.object({ op: v.literal('groups'), cache, shape, group }),
     v.object({
       op: v.literal('commit'),
       cache,
@@ -81,6 +88,25 @@ export function requestWithin (limits: Limits) {
       after: v.nullable(v.string()),
       limit: upTo(limits.maxQueryPage)
     }),
+    /** As `scan`, with deleted records, and with all that is kept of each. */
+    v.object({
+      op: v.literal('export'),
+      cache,
+      shape,
+      shard,
+      after: v.nullable(v.string()),
+      consumerGroups: few(v.string())
+    }),
+    /** Updates for shards of one placement group. Answered once so many stores have them. */
+    v.object({
+      op: v.literal('import'),
+      cache,
+      shape,
+      updates: few(v.tuple([shard, v.bytes])),
+      /** Null for most of the owners in view. */
+      stores: v.nullable(upTo(limits.maxReplicas)),
+      timeoutMs: upTo(intervals.maxCallTimeoutMs)
+    }),
     /** The placement groups that the node is a replica of (answer/held-shards.ts). */
     v.object({ op: v.literal('held'), cache, shape }),
     /** A store will not come back, by its id or the name of its node: nothing waits for it. */
@@ -97,6 +123,10 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   digests: false,
   cursors: false,
   commit: true,
+  alive: true,
+  groups: false,
+  export: false,
+  import: true,
   scan: false,
   find: false,
   held: false,
@@ -139,6 +169,20 @@ export const ReadReplies = {
    * lack deletes: this consumer has to start over then (SPEC C15).
    */
   commit: v.array(v.tupleWithRest([shard, v.count], v.boolean())),
+  /** The milliseconds after which the consumer is to say so again. */
+  alive: v.pipe(v.count, v.minValue(1)),
+  /** Each with its number of shards, and the version-time of its last use or 0. */
+  groups: v.array(v.tuple([v.string(), v.count, v.count])),
+  /**
+   * Each record with the places of the consumer groups that were given it, and with its entries:
+   * dot and bytes (engine/record/entry-bytes.ts). Those in `resets` have to read the shard anew.
+   */
+  export: v.object({
+    records: v.array(v.tuple([v.array(v.count), v.array(v.tuple([v.count, v.count, v.bytes]))])),
+    resets: v.array(v.count),
+    more: v.boolean()
+  }),
+  import: v.null(),
   /** Records, as record-bytes.ts has them. */
   scan: v.object({ records: v.bytes, more: v.boolean() }),
   /**

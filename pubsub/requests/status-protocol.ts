@@ -57,6 +57,18 @@ const CacheStatus = v.object({
   deadEntries: v.count,
   /** Batches heard of and not merged yet. */
   lag: v.count,
+  /** Bytes that were fetched from peers since the node started: to join, and to repair. */
+  fetchedBytes: v.optional(v.count, 0),
+  /**
+   * Shards that the fetches under way have yet to get. Placement groups are fetched some at a time:
+   * those that wait for their turn are `syncing` in `held`.
+   */
+  shardsToFetch: v.optional(v.count, 0),
+  /** Large shards that are on their way here in blocks. The percentage is an estimate. */
+  transfers: v.optional(
+    v.array(v.object({ shard: v.count, node: v.string(), bytes: v.count, percent: v.count })),
+    []
+  ),
   unstoredBytes: v.count,
   /** The placement groups held here. */
   held: v.array(

@@ -3,9 +3,12 @@
  * question is for one process life of the peer: under its name another may run by now.
  */
 import * as v from '../../engine/checks/schema.js'
-import { EnvelopeError, MillpondError, UnavailableError } from '../../engine/errors.js'
+import { EnvelopeError, MillpondError, TimeoutError,
+  UnavailableError } from '../../engine/errors.js'
 import type { CacheContext } from '../contexts.js'
 import type { NodeLife } from '../membership/heartbeat.js'
+import { AnswerSizes } from './answer-size.js'
+import { BYTES_OF, type SizedOp } from './answer-bytes.js'
 import { PeerAnswers, type PeerAnswer, type PeerOp, type PeerQuestion } from './peer-protocol.js'
 
 /** A question without its operation, the cache, and the life that is asked. */
@@ -26,9 +29,22 @@ export function isOutOfReach (error: unknown): boolean {
 
 export class PeerClient {
   readonly #context: CacheContext
+  readonly #sizes: AnswerSizes
+  #fetchedBytes = 0
 
   constructor (context: CacheContext) {
     this.#context = context
+    this.#sizes = new AnswerSizes(context.ports.clock, context.limits)
+  }
+
+  /** Bytes of the batches, diffs and blocks that peers have answered with, in this life. */
+  get fetchedBytes (): number {
+    return this.#fetchedBytes
+  }
+
+  /** How many bytes of these the peer would be asked for now. */
+  roomAt (peer: NodeLife): number {
+    return this.#sizes.next(peer.id)
   }
 
   /** The life under this name, as last heard. @throws UnavailableError when it has left */
@@ -50,7 +66,28 @@ export class PeerClient {
     question: QuestionBody<Op>,
     isRepeated = false
   ): Promise<PeerAnswer<Op>> {
-    const { cache, messenger, subjects, self, timing } = this.#context
+    if (!Object.hasOwn(BYTES_OF, op)) return await this.#ask(peer, op, question, isRepeated)
+    const { maxBytes, answered, failed } = this.#sizes.begin(peer.id)
+    try {
+      const answer = await this.#ask(peer, op, { ...question, maxBytes }, isRepeated)
+      const bytes = BYTES_OF[op as SizedOp](answer as never)
+      this.#fetchedBytes += bytes
+      answered(bytes)
+      return answer
+    } catch (error) {
+      failed(error instanceof TimeoutError)
+      throw error
+    }
+  }
+
+  async #ask<Op extends PeerOp> (
+    peer: NodeLife,
+    op: Op,
+    question: QuestionBody<Op>,
+    isRepeated: boolean
+  ): Promise<PeerAnswer<Op>> {
+    const { cache, messenger, subjects, self, timing, ports: { clock } } = this.#context
+    const askedMs = clock.monotonicMs()
     const asked = { op, cache, to: peer.incarnation, ...question }
     const answer = await messenger.request(
       subjects.peer(peer.id, self.id),
@@ -64,6 +101,7 @@ export class PeerClient {
         ...isRepeated ? { messageAgain: () => asked } : {}
       }
     )
+    this.#sizes.trip(peer.id, clock.monotonicMs() - askedMs)
     const parsed = v.safeParse(PeerAnswers[op], answer)
     if (!parsed.success) {
       throw new EnvelopeError(

@@ -32,12 +32,21 @@ const cache = v.string()
  */
 const to = v.count
 
+/** The answer ends at about so many bytes. Default, and at most: limits.maxDiffReplyBytes. */
+const maxBytes = v.optional(v.pipe(v.count, v.minValue(1)))
+
 /** The schema of a question, which names a bounded number of each thing. */
 export function peerQuestionWithin (limits: Limits) {
   const few = <T extends v.GenericSchema>(item: T) =>
     v.pipe(v.array(item), v.maxLength(limits.maxItemsPerRequest))
   return v.variant('op', [
-    v.object({ op: v.literal('resend'), cache, to, groups: few(v.tuple([group, v.count])) }),
+    v.object({
+      op: v.literal('resend'),
+      cache,
+      to,
+      maxBytes,
+      groups: few(v.tuple([group, v.count]))
+    }),
     v.object({
       op: v.literal('digests'),
       cache,
@@ -46,11 +55,18 @@ export function peerQuestionWithin (limits: Limits) {
       /** Whether the answer may have the committed cursors too: that saves a trip. */
       withCursors: v.optional(v.boolean())
     }),
-    v.object({ op: v.literal('diffs'), cache, to, shards: few(v.tuple([shard, v.bytes])) }),
+    v.object({
+      op: v.literal('diffs'),
+      cache,
+      to,
+      maxBytes,
+      shards: few(v.tuple([shard, v.bytes]))
+    }),
     v.object({
       op: v.literal('blocks'),
       cache,
       to,
+      maxBytes,
       shard,
       since: v.bytes,
       reached: v.bytes,
@@ -154,8 +170,8 @@ export const PeerAnswers = {
   /**
    * Updates, each to be applied whole; `rest` did not fit into this answer. Of the groups that were
    * asked about, `gone` are held no longer, and `unproven` without a proof now: they may have been
-   * given up since the digests were asked for. Shards that are `tooLarge` for any answer are named
-   * with their least bytes: their diffs are asked for in blocks.
+   * given up since the digests were asked for. Shards that are `tooLarge` for such an answer are
+   * named with their least bytes: their diffs are asked for in blocks.
    */
   diffs: v.object({
     diffs: v.array(ShardDiff),

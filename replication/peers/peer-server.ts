@@ -6,6 +6,7 @@ import * as v from '../../engine/checks/schema.js'
 import { covers, decodeStateVector, encodeStateVector,
   type StateVector } from '../../engine/base/state-vector.js'
 import { EnvelopeError } from '../../engine/errors.js'
+import type { Limits } from '../../engine/limits.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { Present } from '../../storage/residency/residency.js'
 import { asManyAsFit, mayGoOn } from '../messages/shard-lists.js'
@@ -20,7 +21,8 @@ import type { NamedShards } from './named-shards.js'
 import { NO_ANSWER } from '../messages/request-reply.js'
 import { peerQuestionWithin, type HeldDigests, type PeerAnswer, type PeerOp, type PeerQuestion,
   type ShardDiff } from './peer-protocol.js'
-import { blocksOfDiff, bytesOfDiff, decodePosition, diffOf } from './shard-diffs.js'
+import { bytesOfBatches, bytesOfDiff } from './answer-bytes.js'
+import { blocksOfDiff, decodePosition, diffOf } from './shard-diffs.js'
 
 export interface PeerServerParts {
   readonly shards: ShardSet
@@ -70,11 +72,11 @@ export class PeerServer {
     const { shards } = this.#parts
     switch (question.op) {
       case 'resend':
-        return this.#resend(question.groups)
+        return this.#resend(question.groups, this.#limitsFor(question))
       case 'digests':
         return this.#digestsAndCursors(question)
       case 'diffs':
-        return this.#diffs(question.shards)
+        return this.#diffs(question.shards, this.#limitsFor(question))
       case 'blocks':
         return this.#blocks(question)
       case 'covers':
@@ -97,6 +99,13 @@ export class PeerServer {
     }
   }
 
+  /** The bounds of this node, with answers as small as the one who asks wants them. */
+  #limitsFor ({ maxBytes = Infinity }: { readonly maxBytes?: number | undefined }): Limits {
+    const { limits } = this.#context
+    const wanted = Math.max(limits.minAnswerBytes, maxBytes)
+    return wanted < limits.maxDiffReplyBytes ? { ...limits, maxDiffReplyBytes: wanted } : limits
+  }
+
   #cursors ({ groups, from }: Extract<PeerQuestion, { op: 'cursors' }>): PeerAnswer<'cursors'> {
     const { topology, limits } = this.#context
     const { cursors } = this.#parts.shards
@@ -104,21 +113,15 @@ export class PeerServer {
     return from === undefined ? cursors.of(shards) : asManyAsFit(cursors.each(shards, from), limits)
   }
 
-  #resend (groups: ReadonlyArray<readonly [number, number]>): PeerAnswer<'resend'> {
+  #resend (
+    groups: ReadonlyArray<readonly [number, number]>,
+    { maxDiffReplyBytes }: Limits
+  ): PeerAnswer<'resend'> {
     const answer: PeerAnswer<'resend'> = []
     let bytes = 0
     for (const [group, from] of groups) {
       const batches = this.#parts.outbox.batchesFrom(group, from)
-      const size = batches === null
-        ? 0
-        : batches.reduce(
-          (sum, { deltas, heads, cursors }) =>
-            sum + deltas.reduce((all, [, delta]) => all + delta.length, 0) +
-            (heads?.all ?? []).reduce((all, head) => all + head.length, 0) +
-            cursors.reduce((all, [, , cursor]) => all + cursor.length, 0),
-          0
-        )
-      const { maxDiffReplyBytes } = this.#context.limits
+      const size = bytesOfBatches(batches)
       if (size > maxDiffReplyBytes) {
         answer.push([group, null]) // the asker fetches what it lacks, in as many answers as needed
         continue
@@ -149,9 +152,12 @@ export class PeerServer {
     })
   }
 
-  #diffs (wanted: ReadonlyArray<readonly [number, Uint8Array]>): PeerAnswer<'diffs'> {
+  #diffs (
+    wanted: ReadonlyArray<readonly [number, Uint8Array]>,
+    limits: Limits
+  ): PeerAnswer<'diffs'> {
     const { shards, held } = this.#parts
-    const { limits, topology } = this.#context
+    const { topology, limits: { maxDiffReplyBytes: mostWorkBytes } } = this.#context
     const groups = [...new Set(wanted.map(([shard]) => topology.groupOf(shard)))]
     const answer: PeerAnswer<'diffs'> = {
       diffs: [],
@@ -160,19 +166,19 @@ export class PeerServer {
       unproven: groups.filter(group => !isProven(held.phase(group))),
       tooLarge: []
     }
-    let bytes = 0
+    let [bytes, workBytes] = [0, 0]
     for (const [shard, sv] of wanted) {
       const residency = shards.at(shard)
       if (residency.state === 'absent') continue
-      if (bytes >= limits.maxDiffReplyBytes) {
+      if (bytes >= limits.maxDiffReplyBytes || bytes + workBytes >= mostWorkBytes) {
         answer.rest.push(shard)
         continue
       }
-      const diff = this.#diffOf(residency, decodeStateVector(sv, limits))
+      const diff = this.#diffOf(residency, decodeStateVector(sv, limits), limits)
       if (diff === null) continue
       if (typeof diff === 'number') {
         answer.tooLarge.push([shard, diff])
-        bytes += diff // to find that out took its time
+        workBytes += diff // to find that out took its time
         continue
       }
       const size = bytesOfDiff(diff)
@@ -189,8 +195,7 @@ export class PeerServer {
   }
 
   /** A cold shard is read back only when its row says that there is something to send. */
-  #diffOf (residency: Present, since: StateVector): ShardDiff | number | null {
-    const { limits } = this.#context
+  #diffOf (residency: Present, since: StateVector, limits: Limits): ShardDiff | number | null {
     const { shards } = this.#parts
     switch (residency.state) {
       case 'resident':
@@ -202,8 +207,8 @@ export class PeerServer {
 
   #blocks (question: Extract<PeerQuestion, { op: 'blocks' }>): PeerAnswer<'blocks'> {
     const { shards, held } = this.#parts
-    const { limits, topology } = this.#context
-    const group = topology.groupOf(question.shard)
+    const limits = this.#limitsFor(question)
+    const group = this.#context.topology.groupOf(question.shard)
     const shard = held.has(group) ? shards.withRecords(question.shard) : undefined
     if (shard === undefined) return null
     const blocks = blocksOfDiff(shard, decodePosition(question, limits), limits)

@@ -8,14 +8,6 @@ import type { Limits } from '../../engine/limits.js'
 import type { Shard } from '../../engine/shard.js'
 import type { DiffEnd, ShardBlocks, ShardDiff } from './peer-protocol.js'
 
-/** A pair of numbers in CBOR, at most: a retired incarnation and its end. */
-const PAIR_BYTES = 15
-
-/** A shard whose records were deleted is little else than its floor. */
-export function bytesOfDiff ({ update, known, floor, retired }: ShardDiff): number {
-  return update.length + known.length + (floor?.length ?? 0) + retired.length * PAIR_BYTES
-}
-
 /**
  * The diff for a replica that has seen `since`.
  * @param inMemory the shard itself, asked for only when there is something to send

@@ -30,6 +30,8 @@ import type { NamedShards } from '../peers/named-shards.js'
 import { applyDiff, retireAsSender, retiresMore, type FetchedDiff } from './apply-diff.js'
 import { AskedShards } from './asked-shards.js'
 import { CursorFetch } from './cursor-fetch.js'
+import { FetchProgress, type ShardsLeft } from './fetch-progress.js'
+import { LargeDiffs } from './large-diffs.js'
 import { MovingGroups } from './moving-groups.js'
 import type { RepairRest } from './repair-rest.js'
 import { Transfers } from './transfers.js'
@@ -71,6 +73,7 @@ export function hasNothingOf (
 
 export class Exchange {
   readonly moving = new MovingGroups()
+  readonly progress: FetchProgress
   readonly #context: CacheContext
   readonly #parts: ExchangeParts
   readonly #asked: AskedShards
@@ -84,6 +87,7 @@ export class Exchange {
     this.#asked = new AskedShards(context)
     this.#cursors = new CursorFetch(context, parts)
     this.#transfers = new Transfers(context, parts)
+    this.progress = new FetchProgress(parts.client, this.#transfers)
   }
 
   /**
@@ -119,10 +123,8 @@ export class Exchange {
       // First: the answers with diffs say whether the peer still holds the groups.
       if (Array.isArray(answer)) await this.#cursors.fetch(asked, answers.map(([group]) => group))
       else await this.#cursors.take(answer.cursors)
-      const { merged, failed, refused, givenBack, unproven, below, ...rests } = await this.#fetch(
-        asked,
-        wanted
-      )
+      const { merged, failed, refused, givenBack, unproven, below, ...rests } = await this.progress
+        .during(left => this.#fetch(asked, wanted, left))
       named.fetched(peer, wanted.filter(shard => !givenBack.has(topology.groupOf(shard))))
       repaired += merged
       bytes += rests.bytes
@@ -163,7 +165,7 @@ export class Exchange {
    * @returns how many brought something new, and the groups where one was not merged, or which the
    *   peer has given up; in those of `refused` it was refused, now or a short while ago
    */
-  async #fetch (peer: NodeLife, wanted: readonly number[]): Promise<Fetched> {
+  async #fetch (peer: NodeLife, wanted: readonly number[], left: ShardsLeft): Promise<Fetched> {
     const { client, shards, held, rest, persister } = this.#parts
     const { topology, limits } = this.#context
     const failed = new Set<number>()
@@ -173,7 +175,7 @@ export class Exchange {
     const refused = new Set(
       wanted.filter(shard => !isAwake(shard)).map(shard => topology.groupOf(shard))
     )
-    const large: number[] = []
+    const large = new LargeDiffs()
     let failure: Error | undefined
     const givenBack = new Set<number>()
     const isWanted = (shard: number): boolean => {
@@ -198,10 +200,11 @@ export class Exchange {
     let answered: unknown
     /** @returns the shards that did not fit into the answer */
     const mergePage = async (page: Array<[shard: number, known: Uint8Array]>) => {
+      const roomBytes = client.roomAt(peer)
       const { diffs, rest: unsent, ...now } = await client.ask(peer, 'diffs', { shards: page })
       answered = page
       for (const group of now.gone) failed.add(group)
-      for (const [shard] of now.tooLarge) large.push(shard)
+      for (const [shard, least] of now.tooLarge) large.add(shard, Math.max(least, roomBytes))
       for (const group of now.unproven) unproven.add(group)
       for (const { update } of diffs) bytes += update.length
       await this.#inPieces(diffs, merge)
@@ -223,13 +226,15 @@ export class Exchange {
     }
     let isStoring = true
     let waiting = wanted.filter(isAwake)
-    while ((waiting = waiting.filter(isWanted)).length + large.length > 0 && !this.#closed) {
+    while ((waiting = waiting.filter(isWanted)).length + large.size > 0 && !this.#closed) {
+      left.shards = waiting.length + large.size
       // Writes wait behind what is not stored yet, and a store is slower than the network.
       if (isStoring && persister.unstoredBytes > limits.maxDiffReplyBytes) {
         isStoring = await this.#isStored()
       }
+      if (waiting.length === 0) waiting = large.takeFitting(client.roomAt(peer))
       if (waiting.length === 0) {
-        await transfer(large.shift() as number)
+        await transfer(large.takeFirst())
         continue
       }
       const free = waiting.filter(shard => !this.#asked.isTaken(shard))
@@ -253,7 +258,7 @@ export class Exchange {
       }
       waiting = unsent.concat(free.slice(page.length), taken)
     }
-    for (const shard of [...waiting, ...large]) failed.add(topology.groupOf(shard)) // closed
+    for (const shard of [...waiting, ...large.all]) failed.add(topology.groupOf(shard)) // closed
     await this.#offer(peer, below)
     const groupsBelow = new Set(below.map(shard => topology.groupOf(shard)))
     return { merged, bytes, failed, refused, givenBack, unproven, below: groupsBelow, failure }

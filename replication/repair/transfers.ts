@@ -43,6 +43,13 @@ export interface TransferOrder {
  */
 type TransferOutcome = 'fetched' | 'waited' | 'given up'
 
+export interface TransferProgress {
+  readonly shard: number
+  readonly node: string
+  readonly bytes: number
+  readonly percent: number
+}
+
 type TransfersContext = Pick<CacheContext, 'limits' | 'ports' | 'timing'>
 
 export class Transfers {
@@ -54,11 +61,19 @@ export class Transfers {
     { readonly shard: number, readonly over: Promise<unknown> }
   >()
   readonly #broken = new Map<string, { readonly incoming: IncomingDiff, readonly timer: Timer }>()
+  readonly #incoming = new Map<TransferOrder, IncomingDiff>()
   #closed = false
 
   constructor (context: TransfersContext, parts: TransfersParts) {
     this.#context = context
     this.#parts = parts
+  }
+
+  /** Of those that are under way. */
+  get progress (): TransferProgress[] {
+    return [...this.#incoming].map(([{ shard, peer }, { blockBytes, share }]) => (
+      { shard, node: peer.id, bytes: blockBytes, percent: Math.floor(share * 100) }
+    ))
   }
 
   /**
@@ -75,7 +90,10 @@ export class Transfers {
     }
     const same = this.#underWay.get(name)
     if (same !== undefined) return await same.over.then(() => 'waited' as const)
-    const work = this.#fetch(order).finally(() => this.#underWay.delete(name))
+    const work = this.#fetch(order).finally(() => {
+      this.#underWay.delete(name)
+      this.#incoming.delete(order)
+    })
     this.#underWay.set(name, { shard: order.shard, over: work.catch(() => {}) })
     return await work
   }
@@ -86,6 +104,7 @@ export class Transfers {
     let incoming = this.#takeBroken(nameOf(order))
     for (let starts = 1;; starts++, incoming = undefined) {
       incoming ??= new IncomingDiff(this.#parts.shards.known(shard), limits, starts > 1)
+      this.#incoming.set(order, incoming)
       const outcome = await this.#goOn(order, incoming)
       if (outcome === 'fetched' || outcome === 'waited' || outcome === 'given up') return outcome
       if (starts < limits.maxTransferStarts) continue

@@ -16,15 +16,10 @@ import { intervals } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
-import type { CachePeers } from '../groups/cache-peers.js'
-import type { HeldGroups } from '../groups/held-groups.js'
-import type { Roster } from '../roster/roster.js'
+import { hasOwnTimeOnly, isFirstOwner, type FirstOwnerParts } from './first-owner.js'
 
-export interface ExpirySweepParts {
+export interface ExpirySweepParts extends FirstOwnerParts {
   readonly shards: ShardSet
-  readonly held: HeldGroups
-  readonly peers: CachePeers
-  readonly roster: Pick<Roster, 'absent'>
 }
 
 export class ExpirySweep {
@@ -51,15 +46,15 @@ export class ExpirySweep {
    *   over, and the next sweep goes on there
    */
   sweep (): boolean {
-    const { topology, limits, ports, membership } = this.#context
-    const { held, roster } = this.#parts
-    if (!membership.time.isShared && roster.absent.length > 0) return true
+    const { topology, limits, ports } = this.#context
+    const { held } = this.#parts
+    if (hasOwnTimeOnly(this.#context, this.#parts)) return true
     const turns = turnsOf(ports)
     const groups = [...held.all]
     let expired = 0
     for (let left = groups.length; left > 0; left--) {
       const group = groups[this.#next % groups.length] as number
-      if (held.phase(group) === 'ready' && this.#isFirst(group)) {
+      if (isFirstOwner(this.#context, this.#parts, group)) {
         for (const shard of topology.shardsOf(group)) {
           expired += this.#expire(shard)
           if (expired >= limits.maxExpiredPerSweep || (expired > 0 && turns.isOver())) return false
@@ -69,16 +64,6 @@ export class ExpirySweep {
       if (left > 1 && turns.isOver()) return false
     }
     return true
-  }
-
-  /** An owner that still fetches the group lacks what is to expire. */
-  #isFirst (group: number): boolean {
-    const { self, membership: { members } } = this.#context
-    const { held, peers } = this.#parts
-    const first = held.owners(group).find(owner =>
-      owner === self.id || peers.groupAt(members.get(owner), group)?.phase === 'ready'
-    )
-    return first === undefined || first === self.id
   }
 
   #expire (shard: number): number {

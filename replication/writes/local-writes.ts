@@ -3,7 +3,9 @@
  * replicas.
  */
 import type { Cursor } from '../../engine/cursor.js'
-import { LogError, MillpondError, TimeoutError, UnavailableError } from '../../engine/errors.js'
+import { LogError, MillpondError, TimeoutError, UnavailableError,
+  UpdateRefusedError } from '../../engine/errors.js'
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
 import { checkText } from '../../engine/base/values.js'
 import { intervals } from '../../engine/timing.js'
@@ -18,7 +20,7 @@ import type { Outbox } from '../deltas/outbox.js'
 import { demandOf, type WriteConcern } from '../deltas/write-concern.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Remembered } from '../peers/remembered.js'
-import { isProven, type Phase } from '../membership/phase-names.js'
+import { isProven } from '../membership/phase-names.js'
 import { Deadlines } from '../../engine/calls/deadlines.js'
 
 export interface LocalWritesParts {
@@ -56,7 +58,7 @@ export class LocalWrites {
    * @param timeoutMs how long that may take, in milliseconds
    * @param onOwnTaken for a write of this process: is called at once, unless that is refused
    * @throws UnavailableError (code UNAVAILABLE, nothing changed) when this node does not hold the
-   *   shard's placement group, or has not all of it and the write is an operation; BusyError,
+   *   shard's placement group, or has not all of it and needs that (`takes`); BusyError,
    *   KindError, LimitError, LogError (nothing changed); WriteConcernError (the write stands);
    *   StoreError, TimeoutError, or code LOG_FAILED, when a durable write may not be durable
    */
@@ -73,8 +75,9 @@ export class LocalWrites {
     if (this.#closed || !held.has(group) || held.isParting(group)) {
       throw new UnavailableError(`${self.id} does not hold placement group ${group} of ${cache}`)
     }
-    if (!isTakenIn(held.phase(group), write)) {
-      throw new UnavailableError(`${held.lack(group)}, and takes no operation until then`)
+    if (!this.takes(group, write)) {
+      const what = write.operations === undefined ? 'event as old as this one' : 'operation'
+      throw new UnavailableError(`${held.lack(group)}, and takes no ${what} until then`)
     }
     const { replicas, isDurable } = demandOf(concern, shape.replicas)
     if (replicas > 1) acks.assertRoom(this.#batch?.length)
@@ -88,6 +91,53 @@ export class LocalWrites {
       // The next writes of other processes come in messages, which have their own pace.
       await (onOwnTaken === undefined ? this.#turns.next() : this.#turns.nextForCall(timeoutMs))
     }
+  }
+
+  /**
+   * Whether the phase of the group lets this node take the write. The meaning of an operation
+   * depends on the entries that its replica has seen: on a replica that is still fetching, an
+   * increment might belong to an epoch that has ended, and a removal would find nothing to remove.
+   * Such a replica also lacks the floor, which alone knows of a delete that ends an old event.
+   */
+  takes (group: number, { operations, version, stamp, takesForgotten, row }: Write): boolean {
+    const phase = this.#parts.held.phase(group)
+    if (isProven(phase)) return true
+    if (phase === undefined || operations !== undefined) return false
+    if (version === stamp || takesForgotten === true || row.shape.set === 0) return true
+    const { membership: { time }, timing } = this.#context
+    return version >= (time.nowMs() - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS
+  }
+
+  /**
+   * Merges the updates of an import, which have their dots, and publishes them as its own deltas.
+   * One that is known is published again: its first holder may have told nobody.
+   * @throws UnavailableError when this node lacks the updates before, or gives the group up;
+   *   UpdateRefusedError; otherwise as `take` does for a durable write
+   */
+  async takeUpdates (
+    updates: ReadonlyArray<readonly [shard: number, update: Uint8Array]>,
+    concern: WriteConcern,
+    timeoutMs: number
+  ): Promise<void> {
+    const { shards, outbox, flushes, held } = this.#parts
+    const { self, topology, shape } = this.#context
+    demandOf(concern, shape.replicas)
+    for (const [shard, update] of updates) {
+      const group = topology.groupOf(shard)
+      if (this.#closed || held.isParting(group)) {
+        throw new UnavailableError(`${self.id} is about to give placement group ${group} up`)
+      }
+      const result = shards.merge(shard, update)
+      if (result.outcome === 'refused') {
+        throw new UpdateRefusedError(result.reason, `shard ${shard} does not take the import`)
+      }
+      if (result.outcome === 'gap') {
+        throw new UnavailableError(`${self.id} lacks what was imported before into shard ${shard}`)
+      }
+      outbox.addDelta(shard, update)
+      flushes.soon()
+    }
+    await Promise.all(updates.map(([shard]) => this.#durable(shard, concern, timeoutMs)))
   }
 
   /**
@@ -212,13 +262,4 @@ export class LocalWrites {
   close (): void {
     this.#closed = true
   }
-}
-
-/**
- * Whether a holder takes the write in this phase. The meaning of an operation depends on the
- * entries that its replica has seen: on a replica that is still fetching, an increment might belong
- * to an epoch that has ended, and a removal would find nothing to remove.
- */
-export function isTakenIn (phase: Phase | undefined, { operations }: Write): boolean {
-  return phase !== undefined && (operations === undefined || isProven(phase))
 }

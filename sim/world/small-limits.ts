@@ -19,6 +19,8 @@ const SMALL: Limits = limitsWith({
   maxRecordBytes: 512 * KIB,
   maxWholeMessageBytes: 1536 * KIB,
   maxDiffReplyBytes: 4 * KIB,
+  firstAnswerBytes: KIB,
+  minAnswerBytes: 512,
   maxGapBufferBytes: 8 * KIB,
   maxItemsPerRequest: 3,
   maxCursorsPerCommit: 2,

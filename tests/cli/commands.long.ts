@@ -68,6 +68,24 @@ async function oneNode (
 const INGEST = ['ingest', '-', '--format', 'ndjson', '--key', 'sku', '--at', 'at', '--fields',
   'price,tags']
 
+test.serial('an export is imported into another cluster, with its group (SPEC I6)', async t => {
+  const [from, to] = [place(), place()]
+  await Promise.all([
+    oneNode(t, from),
+    startNode(t, [...to.cache, '--name', 'n1', '--shards', '3', '--replicas', '2'])
+  ])
+  const consume = ['consume', '--group', 'g', '--until-idle', '300']
+  await output(t, [...INGEST, ...from.cache], NDJSON)
+  await output(t, [...consume, ...from.cache])
+  const file = join(temporary(t), 'offers.ndjson.gz')
+  await output(t, ['export', file, ...from.cache, '--cursors'])
+  t.like(await millpond(t, ['export', file, ...from.cache]), { status: 2 }, 'it is there')
+  t.like(parseLines(await output(t, ['import', file, ...to.cache]))[0], { groups: ['g'] })
+  t.is(await output(t, ['dump', ...to.cache]), await output(t, ['dump', ...from.cache]))
+  t.like(parseLines(await output(t, ['groups', ...to.cache])), [{ group: 'g' }])
+  t.is(await output(t, [...consume, ...to.cache]), '')
+})
+
 test.serial('an ingested record is printed by get, dump and consume', async t => {
   const where = place()
   const node = await oneNode(t, where)

@@ -24,6 +24,7 @@ import type { Timers } from '../../engine/ports.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
 import type { Store } from '../../storage/store.js'
 import { describeSeed, pickSeed } from './ports.js'
+import { narrow, type SlowLink } from './slow-link.js'
 import { VirtualTime } from './virtual-time.js'
 
 export interface ClusterOptions {
@@ -56,6 +57,8 @@ export class Cluster {
   readonly events: Array<{ readonly node: string, readonly event: MillpondEvent }> = []
   /** The transport of each connection, for tests that listen in or interfere. */
   readonly transports = new Map<string, Transport>()
+  /** For processes that start from now on, by their names. */
+  readonly slowLinks = new Map<string, SlowLink>()
   /** How long a commit takes that begins from now on, at any store. */
   commitMs = 0
   readonly #options: ClusterOptions
@@ -91,19 +94,22 @@ export class Cluster {
   }
 
   #wiring (name: string) {
+    const ports = this.time.ports(name)
     const network = {
       connect: (
         _: string,
         options: { onProblem: (error: unknown) => void }
       ): Transport => {
         const transport = this.network.connect(name, options)
+        const link = this.slowLinks.get(name)
+        if (link !== undefined) narrow(transport, link, ports)
         this.transports.set(name, transport)
         return transport
       }
     }
     return {
       network,
-      ports: this.time.ports(name),
+      ports,
       limits: this.#options.limits ?? limits,
       onEvent: (event: MillpondEvent) => {
         this.events.push({ node: name, event })

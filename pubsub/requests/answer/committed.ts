@@ -1,5 +1,6 @@
 /** Answers consumers with what their group has committed, and takes what it commits. */
-import { decodeCursor, isStart, mayLackDeletes, type Cursor } from '../../../engine/cursor.js'
+import { decodeCursor, encodeCursor, isStart, mayLackDeletes, undated,
+  type Cursor } from '../../../engine/cursor.js'
 import type { Limits } from '../../../engine/limits.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { asManyAsFit } from '../../../replication/messages/shard-lists.js'
@@ -10,11 +11,12 @@ import type { Asked, ReadReply } from '../request-protocol.js'
  * The committed cursors that are here. An old one would let the consumer be shown older records
  * than its group has committed, so only a proven holder tells them (SPEC C8). To see that a
  * consumer group exists, old ones will do where nothing better can come soon.
- * @throws UnavailableError when another holder has to be asked, or this one later
+ * @throws UnavailableError when another holder has to be asked, or this one later; LimitError for
+ *   a consumer that starts, where a shard has no room for its group
  */
 export function committedCursors (
   replicator: Replicator,
-  { consumerGroup, groups, from = 0, mayBeOld = false }: Asked<'cursors'>,
+  { consumerGroup, groups, from = 0, mayBeOld = false, isStart: starts }: Asked<'cursors'>,
   limits: Limits
 ): ReadReply<'cursors'> | Promise<ReadReply<'cursors'>> {
   const { shards, held, topology } = replicator
@@ -26,12 +28,25 @@ export function committedCursors (
   }
   const found = groups.flatMap(group => topology.shardsOf(group)).flatMap(
     (shard): ReadReply<'cursors'> => {
-      const cursor = shards.cursors.get(shard, consumerGroup)
-      return cursor === undefined ? [] : [[shard, cursor]]
+      if (starts === true) shards.cursors.assertRoom(shard, consumerGroup)
+      const [cursor, bytes] = [shards.cursors.standing(shard, consumerGroup),
+        shards.cursors.get(shard, consumerGroup)]
+      if (cursor === undefined || bytes === undefined) return []
+      return [[shard, cursor.usedAt === undefined ? bytes : encodeCursor(undated(cursor))]]
     }
   )
   const page = asManyAsFit(found.slice(from), limits)
   return afterStarts(replicator, consumerGroup, page, page)
+}
+
+/** @throws UnavailableError when another holder has to be asked, or this one later */
+export function consumerGroupsIn (
+  replicator: Replicator,
+  { group }: Asked<'groups'>
+): ReadReply<'groups'> {
+  assertReadable(replicator, replicator.topology.shardsOf(group)[0] ?? -1)
+  const uses = [...replicator.shards.cursors.usesOf(group)]
+  return uses.map(([name, { shards, usedAt }]) => [name, shards, usedAt])
 }
 
 export function commitCursors (
@@ -43,7 +58,7 @@ export function commitCursors (
   const others: ReadReply<'commit'> = []
   for (const [shard, bytes] of cursors) {
     assertHeld(replicator, shard)
-    const cursor = decodeCursor(bytes, shard, limits)
+    const cursor = undated(decodeCursor(bytes, shard, limits))
     replicator.writes.commitCursor(shard, consumerGroup, cursor)
     const standing = committed.standing(shard, consumerGroup)
     if (standing === undefined) continue

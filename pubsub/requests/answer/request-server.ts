@@ -9,7 +9,8 @@ import * as v from '../../../engine/checks/schema.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { queryPage } from './query-page.js'
 import { getRecords, scanShard } from './get-and-scan.js'
-import { commitCursors, committedCursors } from './committed.js'
+import { commitCursors, committedCursors, consumerGroupsIn } from './committed.js'
+import { exportPage, importUpdates } from './export-and-import.js'
 import { digests } from './digests.js'
 import { assertShape, replicaGroups } from './held-shards.js'
 import { poll } from './poll.js'
@@ -35,7 +36,7 @@ export class RequestServer {
    * @throws EnvelopeError, UnavailableError (not held here), CursorError, QueryError,
    * NotIndexedError, LimitError
    */
-  answer (value: unknown): ReadReply<ReadRequest['op']> | Promise<ReadReply<'commit' | 'cursors'>> {
+  answer (value: unknown): ReadReply<ReadRequest['op']> | Promise<ReadReply<ReadRequest['op']>> {
     const { replicatorOf, status, limits } = this.#options
     const parsed = v.safeParse(this.#request, value)
     if (!parsed.success) {
@@ -56,6 +57,14 @@ export class RequestServer {
         return committedCursors(replicator, request, limits)
       case 'commit':
         return commitCursors(replicator, request, limits)
+      case 'alive':
+        return replicator.upkeep.idleGroups.heard(request.consumerGroup)
+      case 'groups':
+        return consumerGroupsIn(replicator, request)
+      case 'export':
+        return exportPage(replicator, request, limits)
+      case 'import':
+        return importUpdates(replicator, request, limits)
       case 'scan':
         return scanShard(replicator, request, limits)
       case 'find':

@@ -4,7 +4,7 @@ import { limitsWith } from '../../../engine/limits.js'
 import { MillpondError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { WriteOptions } from '../../../node/cache/cache-writes.js'
-import { startCluster } from '../../support/cluster.js'
+import { CACHE, startCluster } from '../../support/cluster.js'
 
 const TIMING = { tombstoneMinAgeMs: 100, collectIntervalMs: 500 }
 const KEYS = Array.from({ length: 1500 }, (_, i) => `k${i}`)
@@ -68,4 +68,30 @@ test('ifForgotten is checked by every call that takes it', async t => {
   t.throws(() => cache.unset('k', ['a'], wrong), error)
   t.throws(() => cache.delete('k', wrong), error)
   t.throws(() => cache.update('k', () => ({ a: 1 }), wrong), error)
+})
+
+test('a holder that lacks the floor takes no old event (SPEC E28)', async t => {
+  const cluster = await startCluster(t, ['a'], {
+    shards: 1,
+    groups: 1,
+    replicas: 1,
+    timing: { ...TIMING, deleteMemoryMs: 0 },
+    limits: limitsWith({ minGravesPerShard: 1 })
+  })
+  const { time } = cluster
+  const keys = KEYS.slice(0, 20)
+  await time.wait(
+    Promise.all(keys.map((key, i) => cluster.cache('a').delete(key, { at: 2000 + i })))
+  )
+  await time.advance(3000)
+  await cluster.close('a')
+  const cache = (await cluster.startNode('b', { expectNodes: 2 })).cache(CACHE)
+  const put = (key: string, options: WriteOptions) =>
+    time.wait(cache.put(key, { i: 0 }, { timeoutMs: 500, ...options }))
+  await t.throwsAsync(put('k0', { at: 1000 }), { code: 'UNAVAILABLE', message: /as old as this/ })
+  await put('recent', { at: time.wallMs() })
+  await put('backfill', { at: 1000, ifForgotten: 'take' })
+  await cluster.startNode('a')
+  await cluster.untilSettled()
+  t.deepEqual([...(await cluster.scan(cache)).keys()], ['backfill', 'recent'])
 })

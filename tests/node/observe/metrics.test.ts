@@ -53,6 +53,10 @@ const EVENTS: {
     'millpond_repair_failures_total{cache="c"} 1'],
   'upkeep-failed': [{ type: 'upkeep-failed', cache: 'c', work: 'expiry', error: new Error('no') },
     'millpond_upkeep_failures_total{cache="c",work="expiry"} 1'],
+  'consumer-group-expired': [
+    { type: 'consumer-group-expired', cache: 'c', consumerGroup: 'g', groups: 2 },
+    'millpond_consumer_group_expiries_total{cache="c"} 1'
+  ],
   'update-refused': [{ type: 'update-refused', cache: 'c', shard: 1, reason: 'form', detail: '' },
     'millpond_updates_refused_total{cache="c",reason="form"} 1'],
   'newer-release': [{
@@ -207,6 +211,9 @@ function status (phase: string): NodeStatus {
         liveEntries: 12,
         deadEntries: 3,
         lag: 2,
+        fetchedBytes: 0,
+        shardsToFetch: 0,
+        transfers: [],
         unstoredBytes: 99,
         held: [{ group: 0, phase, owners: ['a', 'b'], sequence: 5, root: 'x' }],
         consumerGroups: [{ name: 'g', shards: 3 }],

@@ -1,0 +1,99 @@
+/**
+ * `millpond export [FILE]`: all that a cache keeps, as lines of JSON (docs/export.md). A file that
+ * is there is never overwritten. An export that breaks off leaves a file without an end, which
+ * `import` reads up to the cut, and says after which key to go on.
+ */
+import { open } from 'node:fs/promises'
+import { PassThrough, type Writable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { createGzip } from 'node:zlib'
+import { lineOf } from '../../connectors/files/export-lines.js'
+import { asError, messageOf } from '../../engine/base/thrown.js'
+import { ConfigError } from '../../engine/errors.js'
+import { intervals } from '../../engine/timing.js'
+import type { Cache } from '../../node/cache/cache.js'
+import type { Exported } from '../../pubsub/portable/exported.js'
+import { withClient, type CacheFlags } from '../cluster.js'
+import { CommandError, EXIT } from '../failure.js'
+import { LineWriter, OutputError, writeNdjson } from '../output.js'
+import { onInterrupt } from '../signals.js'
+
+export interface ExportFlags extends CacheFlags {
+  readonly after?: string
+  /** The names of consumer groups, or true for all. */
+  readonly cursors?: readonly string[] | true
+}
+
+const PATIENT = { timeoutMs: intervals.importTimeoutMs } as const
+
+export async function runExport (file: string, flags: ExportFlags): Promise<number> {
+  const interrupt = onInterrupt()
+  try {
+    return await withClient(flags, async client => {
+      const cache = client.cache(flags.cache)
+      const { after } = flags
+      const options = { ...PATIENT, signal: interrupt.signal, groups: await groupsOf(cache, flags) }
+      const items = cache.export(after === undefined ? options : { ...options, after })
+      if (file === '-') await write(items, process.stdout, interrupt.signal)
+      else await writeNdjson([{ file, entries: await writeFile(items, file, interrupt.signal) }])
+      return EXIT.ok
+    })
+  } finally {
+    interrupt.end()
+  }
+}
+
+/** @throws ConfigError for a name that no group has */
+async function groupsOf (cache: Cache, { cursors }: ExportFlags): Promise<readonly string[]> {
+  if (cursors === undefined) return []
+  const all = (await cache.consumerGroups(PATIENT)).map(({ name }) => name)
+  const unknown = cursors === true ? undefined : cursors.find(name => !all.includes(name))
+  if (unknown === undefined) return cursors === true ? all : cursors
+  throw new ConfigError(
+    `--cursors ${JSON.stringify(unknown)}: no such consumer group; millpond groups lists them`
+  )
+}
+
+async function writeFile (
+  items: AsyncIterable<Exported>,
+  file: string,
+  signal: AbortSignal
+): Promise<number> {
+  const handle = await open(file, 'wx').catch((error: unknown) => {
+    throw new ConfigError(`cannot make ${file}: ${messageOf(error)}`, error)
+  })
+  const disk = handle.createWriteStream({ flush: true })
+  const stream = /\.gz$/i.test(file) ? createGzip() : new PassThrough()
+  const ended = pipeline(stream, disk).then(() => undefined, (error: unknown) => error)
+  const written = await write(items, stream, signal).catch(asError)
+  stream.end()
+  const failure = await ended
+  if (failure !== undefined) {
+    throw new OutputError(`writing ${file} failed: ${messageOf(failure)}`, failure)
+  }
+  if (written instanceof Error) throw written
+  return written
+}
+
+/** @returns how many entries were written */
+async function write (
+  items: AsyncIterable<Exported>,
+  stream: Writable,
+  signal: AbortSignal
+): Promise<number> {
+  const lines = new LineWriter(stream)
+  if (stream === process.stdout) signal.addEventListener('abort', () => lines.abandon())
+  let entries = 0
+  try {
+    for await (const item of items) {
+      if (!await lines.writeText(lineOf(item))) break
+      if ('key' in item) entries++
+    }
+  } catch (error) {
+    if (!signal.aborted) throw error
+  } finally {
+    await lines.flush()
+  }
+  if (signal.aborted) throw new CommandError(EXIT.no, `interrupted after ${entries} entries`)
+  return entries
+}

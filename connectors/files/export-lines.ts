@@ -1,0 +1,73 @@
+/**
+ * The items of an export as lines of JSON, and back. JSON has no bytes: they are written as
+ * `{"$bytes": base64}`. A name of a value that begins with `$` gets one more, so that no value of a
+ * program passes for bytes.
+ */
+import { messageOf } from '../../engine/base/thrown.js'
+import { isPlainObject } from '../../engine/checks/plain.js'
+import { limits } from '../../engine/limits.js'
+import type { Exported } from '../../pubsub/portable/exported.js'
+import { InputError, inputName, readBytes } from './input.js'
+import { readLines } from './lines.js'
+
+const MARK = '$'
+const BYTES = '$bytes'
+/** A value lies so deep in its item: claims, a claim, its value. */
+const DEPTH_AROUND_VALUES = 4
+
+export function lineOf (item: Exported): string {
+  return `${JSON.stringify(escaped(item))}\n`
+}
+
+function escaped (value: unknown): unknown {
+  if (value instanceof Uint8Array) return { [BYTES]: Buffer.from(value).toString('base64') }
+  if (Array.isArray(value)) return value.map(escaped)
+  if (typeof value !== 'object' || value === null) return value
+  return Object.fromEntries(
+    Object.entries(value).map((
+      [name, member]
+    ) => [name.startsWith(MARK) ? MARK + name : name, escaped(member)])
+  )
+}
+
+/** @param depth what lies deeper stays as it is, to be refused by the cache */
+function unescaped (value: unknown, depth: number): unknown {
+  if (depth < 0) return value
+  if (Array.isArray(value)) return value.map(member => unescaped(member, depth - 1))
+  if (!isPlainObject(value)) return value
+  const members = Object.entries(value)
+  const [name, text] = members[0] ?? []
+  if (members.length === 1 && name === BYTES && typeof text === 'string') {
+    const bytes = Buffer.from(text, 'base64')
+    if (bytes.toString('base64') !== text) throw new RangeError(`${BYTES} is not base64`)
+    return new Uint8Array(bytes)
+  }
+  return Object.fromEntries(
+    members.map((
+      [each, member]
+    ) => [each.startsWith(MARK + MARK) ? each.slice(1) : each, unescaped(member, depth - 1)])
+  )
+}
+
+/**
+ * One item for each line. The cache checks what they are.
+ * @param file a path, or '-' for standard input; plain or gzip
+ * @throws as readBytes; InputError naming the line
+ */
+export async function* readExport (file: string): AsyncGenerator<Exported, void, undefined> {
+  const text = new TextDecoder('utf-8', { fatal: true })
+  for await (const lines of readLines(readBytes(file), limits.maxExportLineBytes)) {
+    for (const { line, bytes } of lines) {
+      let item: unknown
+      try {
+        if (bytes === undefined) {
+          throw new RangeError(`it has over ${limits.maxExportLineBytes} bytes`)
+        }
+        item = unescaped(JSON.parse(text.decode(bytes)), limits.maxValueDepth + DEPTH_AROUND_VALUES)
+      } catch (error) {
+        throw new InputError(`line ${line} of ${inputName(file)}: ${messageOf(error)}`, error)
+      }
+      yield item as Exported
+    }
+  }
+}

@@ -1,0 +1,35 @@
+/** The consumer groups of a cache, from a proven holder of each placement group. */
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
+import type { CallOptions } from '../../engine/calls/call.js'
+import type { ReadContext } from '../context.js'
+
+export interface ListedGroup {
+  readonly name: string
+  /** In how many shards it has a committed cursor. */
+  readonly shards: number
+  /**
+   * When a consumer of it ran, in milliseconds since 1970. One may have run up to an eighth of
+   * timing.consumerGroupIdleMs later. Null in the first two hours of a group.
+   */
+  readonly usedAtMs: number | null
+}
+
+/** @param options the time is for each placement group. @throws as RequestClient.askHolder */
+export async function listGroups (
+  { router, requests }: ReadContext,
+  options: CallOptions
+): Promise<ListedGroup[]> {
+  if (router.isUnheard) await requests.heard(router, requests.begin(options))
+  const { cache, topology } = router
+  const found = new Map<string, ListedGroup>()
+  for (const group of topology.allGroups()) {
+    const request = { cache, shape: topology.shape, group }
+    const uses = await requests.askHolder(router, group, 'groups', request, requests.begin(options))
+    for (const [name, more, usedAt] of uses) {
+      const { shards = 0, usedAtMs } = found.get(name) ?? {}
+      const latestMs = Math.max(usedAtMs ?? 0, Math.floor(usedAt / VERSION_UNITS_PER_MS))
+      found.set(name, { name, shards: shards + more, usedAtMs: latestMs === 0 ? null : latestMs })
+    }
+  }
+  return [...found.values()].sort((a, b) => a.name < b.name ? -1 : 1)
+}

@@ -1,0 +1,169 @@
+/**
+ * What an export is made of (SPEC I6, ADR 43): a head, the entries of all records, and an end. An
+ * entry is one write as far as it still stands, with its times. It has no dot and no shard, so that
+ * any cache can take it. The entries of one record follow each other, the oldest first.
+ */
+import { groupedBy } from '../../engine/base/grouped.js'
+import { checkFields, checkKey, checkUnset, type Fields,
+  type Value } from '../../engine/base/values.js'
+import * as v from '../../engine/checks/schema.js'
+import { ValueError } from '../../engine/errors.js'
+import { counter, type CounterClaim } from '../../engine/fields/counter.js'
+import type { Claim } from '../../engine/fields/kinds.js'
+import type { Element } from '../../engine/fields/set.js'
+import type { Limits } from '../../engine/limits.js'
+import { decodeEntry, encodeEntry } from '../../engine/record/entry-bytes.js'
+import { Entry } from '../../engine/record/entry.js'
+import { claimsOf } from '../../engine/record/record.js'
+import { rowOf } from '../../engine/row/row.js'
+
+/** Raised with every change of the form. */
+export const EXPORT_FORM = 1
+
+export interface ExportHead {
+  readonly millpondExport: number
+  readonly cache: string
+  /** The consumer groups whose positions it has. */
+  readonly groups: readonly string[]
+  /** Of an export that goes on behind this key. */
+  readonly after?: string
+}
+
+/** A part of a field that is more than a register. A reset after its epoch ends it. */
+export type ExportedClaim =
+  & { readonly field: string, readonly epoch: number }
+  & (
+    | { readonly kind: 'counter' | 'max' | 'min', readonly value: number }
+    | { readonly kind: 'sequenced', readonly sequence: number, readonly value?: Value }
+    | {
+      readonly kind: 'add' | 'remove',
+      readonly element: Element,
+      readonly writer: number,
+      readonly sequence: number
+    }
+  )
+
+/** All times are microseconds since 1970. */
+export interface ExportedEntry {
+  readonly key: string
+  /** Its event time, or when it was written. */
+  readonly version: number
+  /** When it was written. Default: its version. */
+  readonly stamp?: number
+  /** It hides all that is older: a delete, or with fields a replacement. */
+  readonly clears?: true
+  readonly fields?: Fields
+  readonly unset?: readonly string[]
+  readonly expires?: number
+  /** Of a backfill: its event time, where its version had to be raised. */
+  readonly late?: number
+  readonly claims?: readonly ExportedClaim[]
+  /** The consumer groups of the head that have committed the record as it is. */
+  readonly seenBy?: readonly string[]
+}
+
+export interface ExportEnd {
+  /** How many entries came before. */
+  readonly end: number
+  /** Consumer groups that have to read everything again. */
+  readonly resets: readonly string[]
+}
+
+export type Exported = ExportHead | ExportedEntry | ExportEnd
+
+/** The increments of a counter become one sum, in the last entry that had a part of it. */
+export function exportedOf (entries: readonly Entry[]): ExportedEntry[] {
+  const parts = groupedBy(entries.flatMap(claimsOf).filter(isOfCounter), ({ field }) => field)
+  return entries.flatMap(entry => {
+    const { key, version, stamp, clears, shape: { names, set }, extra } = entry
+    const claims = claimsOf(entry).flatMap((claim): ExportedClaim[] => {
+      if (!isOfCounter(claim)) return [withoutUndefined(claim) as ExportedClaim]
+      const all = parts.get(claim.field) ?? []
+      if (claim !== all.at(-1)) return []
+      const epoch = all.reduce((latest, each) => Math.max(latest, each.epoch), 0)
+      return [{ kind: 'counter', field: claim.field, epoch, value: counter.read(all) ?? 0 }]
+    })
+    if (entry.hasClaims && claims.length === 0) return []
+    return [withoutUndefined({
+      key,
+      version,
+      stamp: stamp === version ? undefined : stamp,
+      clears: clears || undefined,
+      fields: set === 0 ? undefined : withoutUndefined(entry.fields),
+      unset: set === names.length ? undefined : names.slice(set),
+      expires: extra?.expires || undefined,
+      late: extra?.late || undefined,
+      claims: claims.length === 0 ? undefined : claims
+    }) as ExportedEntry]
+  })
+}
+
+function isOfCounter (claim: Claim): claim is CounterClaim {
+  return claim.kind === 'counter' || claim.kind === 'once'
+}
+
+function withoutUndefined (object: object): object {
+  return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined))
+}
+
+const about = { field: v.string(), epoch: v.count }
+const ClaimShape = v.variant('kind', [
+  v.strictObject({ kind: v.picklist(['counter', 'max', 'min']), ...about, value: v.number() }),
+  v.strictObject({
+    kind: v.literal('sequenced'),
+    ...about,
+    sequence: v.count,
+    value: v.optional(v.unknown())
+  }),
+  v.strictObject({
+    kind: v.picklist(['add', 'remove']),
+    ...about,
+    element: v.unknown(),
+    writer: v.count,
+    sequence: v.count
+  })
+])
+const EntryShape = v.strictObject({
+  key: v.string(),
+  version: v.count,
+  stamp: v.optional(v.count),
+  clears: v.optional(v.literal(true)),
+  fields: v.optional(v.unknown()),
+  unset: v.optional(v.array(v.string())),
+  expires: v.optional(v.count),
+  late: v.optional(v.count),
+  claims: v.optional(v.array(ClaimShape)),
+  seenBy: v.optional(v.array(v.string()))
+})
+
+/**
+ * A sum is imported as one increment with an id (engine/fields/counter.ts). The id is always the
+ * same, so that the copies of several imports count once.
+ */
+const IMPORTED_SUM = { kind: 'once', writer: 1, sequence: 0, at: 0, of: 1, clock: 0 } as const
+
+/**
+ * The entry without a dot, checked by the rule of every decoder, and its bytes at most.
+ * @throws TypeError, ValueError, LimitError naming what is wrong
+ */
+export function entryOf (given: ExportedEntry, limits: Limits): { entry: Entry, bytes: number } {
+  const parsed = v.safeParse(EntryShape, given)
+  if (!parsed.success) {
+    const [{ path = [], message }] = parsed.issues
+    throw new ValueError(`${path.map(({ key }) => String(key)).join('.')}: ${message}`)
+  }
+  const { version, stamp = version, clears = false, unset, expires = 0, late = 0 } = given
+  const key = checkKey(given.key, limits)
+  const set = given.fields === undefined ? {} : checkFields(given.fields, limits)
+  const names = unset === undefined ? [] : checkUnset(unset, set, limits)
+  const row = rowOf({ ...set, ...Object.fromEntries(names.map(name => [name, undefined])) })
+  const claims = (given.claims ?? []).map(claim =>
+    claim.kind === 'counter' ? { ...claim, ...IMPORTED_SUM, by: claim.value } : claim
+  ) as Claim[]
+  const bytes = encodeEntry(
+    new Entry(key, version, stamp, row, clears, 0, 0, { expires, late, claims })
+  )
+  const entry = decodeEntry(bytes, { of: 1, clock: 0 }, limits)
+  if (entry === null) throw new ValueError('no write makes such an entry, or it is too large')
+  return { entry, bytes: bytes.length }
+}

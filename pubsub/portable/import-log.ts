@@ -1,0 +1,71 @@
+/**
+ * The dots of an import. An import is a writer with incarnations of its own, and numbers its
+ * entries itself. So a holder that gets some twice knows them, and so does the next holder.
+ *
+ * Records that the same consumer groups have seen share an incarnation. The cursor of a group then
+ * covers exactly the incarnations that it has seen, and no write of anybody else (ADR 43).
+ */
+import { groupedBy } from '../../engine/base/grouped.js'
+import { startOf, type Cursor } from '../../engine/cursor.js'
+import type { Limits } from '../../engine/limits.js'
+import type { Run } from '../../engine/log/run.js'
+import { encodeUpdate } from '../../engine/log/update.js'
+import type { Entry } from '../../engine/record/entry.js'
+
+interface ImportLife {
+  readonly incarnation: number
+  readonly seenBy: readonly string[]
+}
+
+export class ImportLog {
+  readonly #drawIncarnation: () => number
+  readonly #limits: Limits
+  readonly #lives = new Map<string, ImportLife>()
+  /** By shard, the state vector of all that was logged. */
+  readonly #ends = new Map<number, Map<number, number>>()
+
+  constructor (drawIncarnation: () => number, limits: Limits) {
+    this.#drawIncarnation = drawIncarnation
+    this.#limits = limits
+  }
+
+  /** The incarnation for such a record. Where there are too many, nobody has seen it. */
+  lifeOf (seenBy: readonly string[]): number {
+    const name = JSON.stringify(seenBy)
+    let life = this.#lives.get(name)
+    if (life === undefined) {
+      if (seenBy.length > 0 && this.#lives.size >= this.#limits.maxImportLives) {
+        return this.lifeOf([])
+      }
+      this.#lives.set(name, life = { incarnation: this.#drawIncarnation(), seenBy })
+    }
+    return life.incarnation
+  }
+
+  /** The next update of a shard. Its place in that says the dot of an entry. */
+  append (shard: number, items: ReadonlyArray<{ entry: Entry, incarnation: number }>): Uint8Array {
+    const ends = this.#ends.get(shard) ?? new Map<number, number>()
+    this.#ends.set(shard, ends)
+    const runs: Run[] = []
+    for (const [incarnation, its] of groupedBy(items, item => item.incarnation)) {
+      const clock = ends.get(incarnation) ?? 0
+      ends.set(incarnation, clock + its.length)
+      runs.push({ incarnation, clock, length: its.length, entries: its.map(({ entry }) => entry) })
+    }
+    return encodeUpdate(runs)
+  }
+
+  /**
+   * Also where the group has seen nothing of a shard: a reader without a cursor would pass over
+   * imported deletes that were dropped meanwhile, and may have their records from before.
+   */
+  cursorsOf (consumerGroup: string): Cursor[] {
+    const lives = [...this.#lives.values()].filter(({ seenBy }) => seenBy.includes(consumerGroup))
+    const its = new Set(lives.map(({ incarnation }) => incarnation))
+    return [...this.#ends].map(([shard, witness]) => ({
+      ...startOf(shard),
+      witness,
+      seen: new Map([...witness].filter(([incarnation]) => its.has(incarnation)))
+    }))
+  }
+}

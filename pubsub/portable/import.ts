@@ -1,0 +1,205 @@
+/**
+ * Merges an export into a cache (SPEC I6, ADR 43). Its entries keep their times, so they win and
+ * lose against what is there as they would have, and a second import changes no record.
+ *
+ *   head --> entries, in batches --> end --> the positions of consumer groups
+ *
+ * Nothing is passed over: an item that cannot be used ends the import. All before it is stored.
+ */
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
+import { messageOf } from '../../engine/base/thrown.js'
+import type { CallOptions } from '../../engine/calls/call.js'
+import { describe, isPlainObject } from '../../engine/checks/plain.js'
+import * as v from '../../engine/checks/schema.js'
+import { encodeCursor } from '../../engine/cursor.js'
+import { MillpondError, ValueError } from '../../engine/errors.js'
+import { intervals } from '../../engine/timing.js'
+import { turnsOf } from '../../engine/turns.js'
+import { commitsOf, markForgotten } from '../consumer/forget-group.js'
+import { checkGroup } from '../consumer/options.js'
+import type { ConsumerContext } from '../context.js'
+import { entryOf, EXPORT_FORM, type Exported, type ExportedEntry } from './exported.js'
+import { ImportBatches, type BatchesParts } from './import-batches.js'
+import { ImportLog } from './import-log.js'
+
+/** `timeoutMs` is for each batch; default 30,000. */
+export interface ImportOptions extends CallOptions {
+  /** Passes over all up to this key, and its own entries. Default: nothing is passed over. */
+  readonly after?: string
+  /** How many stores must have each record. Default: most of its holders. */
+  readonly stores?: number
+  /** Is told after each batch how far the import is. Where it fails, go on `after` this key. */
+  readonly onStored?: (progress: { readonly entries: number, readonly lastKey: string }) => void
+  /** Is told of each counter that was left out, because the cache has another value there. */
+  readonly onKept?: (key: string, field: string) => void
+}
+
+export interface ImportResult {
+  readonly entries: number
+  /** Counters that were left out, because the cache has another value there. */
+  readonly keptCounters: number
+  /** Consumer groups that go on where they were. */
+  readonly groups: readonly string[]
+  /** Consumer groups that read everything again, and are told so. */
+  readonly resetGroups: readonly string[]
+}
+
+export interface ImportParts extends Pick<BatchesParts, 'read'> {
+  readonly drawIncarnation: () => number
+  /** The date of a write that enters now. @throws FutureVersionError for an `atMs` too far ahead */
+  readonly dateOf: (atMs?: number) => number
+}
+
+const HeadShape = v.strictObject({
+  millpondExport: v.literal(EXPORT_FORM),
+  cache: v.string(),
+  groups: v.array(v.string()),
+  after: v.optional(v.string())
+})
+const EndShape = v.strictObject({ end: v.count, resets: v.array(v.string()) })
+
+export class Import {
+  readonly #context: ConsumerContext
+  readonly #parts: ImportParts
+  readonly #options: ImportOptions
+  readonly #bounds: BatchesParts['bounds']
+  readonly #log: ImportLog
+  readonly #batches: ImportBatches
+  #head: v.InferOutput<typeof HeadShape> | undefined
+  #end: v.InferOutput<typeof EndShape> | undefined
+  /** Whether `after` is yet to come, or is being passed over. */
+  #passing: 'before' | 'within' | undefined
+  #read = 0
+  #added = 0
+  #keptCounters = 0
+  /** The record that is being read, and the one before it: only that one is known to be whole. */
+  #key: string | undefined
+  #wholeKey: string | undefined
+
+  constructor (context: ConsumerContext, parts: ImportParts, options: ImportOptions) {
+    const { timeoutMs = intervals.importTimeoutMs, signal, stores, after, onKept } = options
+    this.#context = context
+    this.#parts = parts
+    this.#options = options
+    this.#bounds = { timeoutMs, ...signal === undefined ? {} : { signal } }
+    this.#passing = after === undefined ? undefined : 'before'
+    const log = this.#log = new ImportLog(parts.drawIncarnation, context.limits)
+    this.#batches = new ImportBatches(context, {
+      log,
+      stores,
+      bounds: this.#bounds,
+      read: parts.read,
+      onKept: (key, field) => {
+        this.#keptCounters++
+        onKept?.(key, field)
+      }
+    })
+  }
+
+  async run (items: AsyncIterable<Exported> | Iterable<Exported>): Promise<ImportResult> {
+    const { router, requests, ports } = this.#context
+    const turns = turnsOf(ports)
+    if (router.isUnheard) await requests.heard(router, requests.begin(this.#bounds))
+    let isSending = false
+    try {
+      let number = 0
+      for await (const item of items) {
+        if (turns.isOver()) await turns.next()
+        const taken = this.#checked(item, ++number)
+        if (taken === undefined) continue
+        isSending = !this.#batches.hasRoomFor(taken.bytes)
+        if (isSending) await this.#send()
+        isSending = false
+        this.#batches.add(taken.entry, taken.bytes, taken.incarnation)
+        this.#added++
+      }
+    } finally {
+      if (!isSending) await this.#send() // also where the input broke off
+    }
+    return await this.#finish()
+  }
+
+  async #send (): Promise<void> {
+    await this.#batches.send()
+    const lastKey = this.#wholeKey
+    if (lastKey !== undefined) this.#options.onStored?.({ entries: this.#added, lastKey })
+  }
+
+  /** @returns undefined for all but an entry that is to be imported */
+  #checked (item: unknown, number: number) {
+    try {
+      if (!isPlainObject(item)) throw new ValueError(`it is ${describe(item)}`)
+      if (this.#end !== undefined) throw new ValueError('it comes behind the end')
+      if (this.#head === undefined) this.#takeHead(item)
+      else if (Object.hasOwn(item, 'end')) this.#takeEnd(item)
+      else return this.#entry(item as unknown as ExportedEntry, this.#head.groups)
+      return undefined
+    } catch (cause) {
+      throw unusable(`item ${number} of the export cannot be used: ${messageOf(cause)}`, cause)
+    }
+  }
+
+  #takeHead (item: unknown): void {
+    const head = v.safeParse(HeadShape, item)
+    if (!head.success) {
+      throw new ValueError(`it is not the head of an export of form ${EXPORT_FORM}`)
+    }
+    for (const group of head.output.groups) checkGroup(group, this.#context.limits)
+    this.#head = head.output
+  }
+
+  #takeEnd (item: unknown): void {
+    const end = v.safeParse(EndShape, item)
+    if (!end.success) throw new ValueError('it is not the end of an export')
+    if (end.output.end !== this.#read) {
+      throw new ValueError(`${end.output.end} entries were exported, and ${this.#read} have come`)
+    }
+    this.#end = end.output
+    this.#wholeKey = this.#key
+  }
+
+  #entry (item: ExportedEntry, groups: readonly string[]) {
+    this.#read++
+    if (item.key === this.#options.after && this.#passing !== undefined) this.#passing = 'within'
+    else if (this.#passing === 'within') this.#passing = undefined
+    if (this.#passing !== undefined) return undefined
+    const { entry, bytes } = entryOf(item, this.#context.limits)
+    const epochs = (item.claims ?? []).map(({ epoch }) => epoch)
+    this.#parts.dateOf(Math.max(entry.version, entry.stamp, ...epochs) / VERSION_UNITS_PER_MS)
+    if (entry.key !== this.#key) [this.#wholeKey, this.#key] = [this.#key, entry.key]
+    const seenBy = groups.filter(group => item.seenBy?.includes(group))
+    return { entry, bytes, incarnation: this.#log.lifeOf(seenBy) }
+  }
+
+  async #finish (): Promise<ImportResult> {
+    const { after } = this.#options
+    const [head, end] = [this.#head, this.#end]
+    if (this.#passing === 'before') throw unusable(`the export has no key ${describe(after)}`)
+    if (head === undefined || end === undefined) {
+      const whole = this.#wholeKey ?? after ?? head?.after
+      const rest = whole === undefined ? 'again' : `the rest, after ${JSON.stringify(whole)}`
+      throw unusable(`the export is cut off; all before the cut is imported. Export ${rest}`)
+    }
+    // Of an import in several runs, no run knows what the groups have seen of the others.
+    const isWhole = after === undefined && head.after === undefined
+    const groups = head.groups.filter(group => isWhole && !end.resets.includes(group))
+    const resetGroups = head.groups.filter(group => !groups.includes(group))
+    for (const group of head.groups) {
+      const commits = commitsOf(this.#context, group, this.#bounds)
+      const call = this.#context.requests.begin(this.#bounds)
+      if (groups.includes(group)) {
+        const cursors = this.#log.cursorsOf(group)
+        await commits.write(cursors.map(cursor => [cursor.shard, encodeCursor(cursor)]), call)
+      } else await markForgotten(this.#context, commits, this.#parts.dateOf(), call)
+    }
+    return { entries: this.#added, keptCounters: this.#keptCounters, groups, resetGroups }
+  }
+}
+
+function unusable (message: string, cause?: unknown): MillpondError {
+  return new MillpondError('INPUT_UNREADABLE', message, {
+    changed: 'maybe',
+    retryable: false,
+    cause
+  })
+}

@@ -1,0 +1,32 @@
+/** The bytes of the answers that carry records: both sides count them in the same way. */
+import type { DeltaBatch } from '../deltas/outbox.js'
+import type { PeerAnswer, ShardDiff } from './peer-protocol.js'
+
+/** A pair of numbers in CBOR, at most: a retired incarnation and its end. */
+const PAIR_BYTES = 15
+
+export type SizedOp = 'resend' | 'diffs' | 'blocks'
+
+/** A shard whose records were deleted is little else than its floor. */
+export function bytesOfDiff ({ update, known, floor, retired }: ShardDiff): number {
+  return update.length + known.length + (floor?.length ?? 0) + retired.length * PAIR_BYTES
+}
+
+export function bytesOfBatches (batches: readonly DeltaBatch[] | null): number {
+  return sumOf(
+    batches ?? [],
+    ({ deltas, heads, cursors }) =>
+      sumOf(deltas, ([, delta]) => delta.length) + sumOf(heads?.all ?? [], head => head.length) +
+      sumOf(cursors, ([, , cursor]) => cursor.length)
+  )
+}
+
+export const BYTES_OF: { readonly [op in SizedOp]: (answer: PeerAnswer<op>) => number } = {
+  resend: groups => sumOf(groups, ([, batches]) => bytesOfBatches(batches)),
+  diffs: ({ diffs }) => sumOf(diffs, bytesOfDiff),
+  blocks: answer => sumOf(answer?.blocks ?? [], block => block.length)
+}
+
+function sumOf<T> (items: readonly T[], bytesOf: (item: T) => number): number {
+  return items.reduce((sum, item) => sum + bytesOf(item), 0)
+}

@@ -1,0 +1,32 @@
+/** Which node writes down what time alone has brought about, and when it may. */
+import type { CacheContext } from '../contexts.js'
+import type { CachePeers } from '../groups/cache-peers.js'
+import type { HeldGroups } from '../groups/held-groups.js'
+import type { Roster } from '../roster/roster.js'
+
+export interface FirstOwnerParts {
+  readonly held: HeldGroups
+  readonly peers: CachePeers
+  readonly roster: Pick<Roster, 'absent'>
+}
+
+/** Whether this node is the first owner that is ready: one that still fetches lacks something. */
+export function isFirstOwner (
+  { self, membership: { members } }: CacheContext,
+  { held, peers }: FirstOwnerParts,
+  group: number
+): boolean {
+  if (held.phase(group) !== 'ready') return false
+  const first = held.owners(group).find(owner =>
+    owner === self.id || peers.groupAt(members.get(owner), group)?.phase === 'ready'
+  )
+  return first === undefined || first === self.id
+}
+
+/** Whether it has heard no other clock, while a node that it knew may come back (SPEC T3). */
+export function hasOwnTimeOnly (
+  { membership }: CacheContext,
+  { roster }: FirstOwnerParts
+): boolean {
+  return !membership.time.isShared && roster.absent.length > 0
+}

@@ -1,0 +1,26 @@
+/** All work that a node does on a cache as time goes by, begun and ended together. */
+import { everyStep } from '../../engine/base/every-step.js'
+import type { CacheContext } from '../contexts.js'
+import { ExpirySweep, type ExpirySweepParts } from './expiry-sweep.js'
+import { IdleGroups, type IdleGroupsParts } from './idle-groups.js'
+import { TombstoneCollector, type TombstoneCollectorParts } from './tombstone-collector.js'
+
+export class Upkeep {
+  readonly idleGroups: IdleGroups
+  readonly #all: ReadonlyArray<{ close(): void }>
+
+  constructor (
+    context: CacheContext,
+    parts: ExpirySweepParts & TombstoneCollectorParts & Pick<IdleGroupsParts, 'writes'>
+  ) {
+    this.#all = [
+      new ExpirySweep(context, parts),
+      new TombstoneCollector(context, parts),
+      this.idleGroups = new IdleGroups(context, { ...parts, cursors: parts.shards.cursors })
+    ]
+  }
+
+  close (): void {
+    everyStep(this.#all.map(work => () => work.close()))
+  }
+}

@@ -1,0 +1,185 @@
+/** An export goes through its lines of JSON into another cluster, with other shards. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import test, { type ExecutionContext } from 'ava'
+import { lineOf, readExport } from '../../../connectors/files/export-lines.js'
+import { limitsWith } from '../../../engine/limits.js'
+import type { Cache, Exported, ExportedEntry, ExportOptions } from '../../../index.js'
+import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
+import { startCluster, type Cluster, type ClusterOptions } from '../../support/cluster.js'
+
+const KEYS = Array.from({ length: 60 }, (_, i) => `k${i}`)
+const ODD = {
+  bytes: Uint8Array.of(0, 255),
+  like: { $bytes: 'AA==', $$: [{ $bytes: 1 }] },
+  $: 1e308
+}
+
+async function all (items: AsyncIterable<Exported>): Promise<Exported[]> {
+  const found: Exported[] = []
+  for await (const item of items) found.push(item)
+  return found
+}
+
+async function side (t: ExecutionContext, options: ClusterOptions) {
+  const cluster = await startCluster(t, ['a', 'b'], options)
+  const { time } = cluster
+  const cache = await cluster.client('w')
+  const exported = (given?: ExportOptions) => time.wait(all(cache.export(given)))
+  const entries = async (): Promise<ExportedEntry[]> =>
+    (await exported()).filter(item => 'key' in item).sort((a, b) => a.key.localeCompare(b.key))
+  const records = async () => Object.fromEntries(await cluster.scan(cache))
+  return { cluster, time, cache, exported, entries, records }
+}
+
+async function twoSides (t: ExecutionContext, options: ClusterOptions = {}) {
+  const from = await side(t, { shards: 4, groups: 2 })
+  const limits = limitsWith({ maxWritesPerBatch: 8 })
+  const to = await side(t, { shards: 7, groups: 3, limits, ...options })
+  await from.time.wait(Promise.all(KEYS.map(key => from.cache.put(key, { key }, { ack: 'all' }))))
+  await to.time.advance(2000)
+  return { from, to }
+}
+
+async function consumed ({ time }: Cluster, cache: Cache, group: string) {
+  const seen = { keys: [] as string[], resets: 0 }
+  await time.wait((async () => {
+    for await (const batch of cache.consume({ group, stopWhenIdleMs: 200 })) {
+      seen.keys.push(...batch.changes.map(({ key }) => key))
+      seen.resets += batch.resets.length
+      await batch.commit()
+    }
+  })())
+  return { ...seen, keys: seen.keys.sort() }
+}
+
+test('kinds, times, expiries and tombstones arrive, and go on working (SPEC I6)', async t => {
+  const { from, to } = await twoSides(t)
+  const ack = { ack: 'all' } as const
+  for (const cache of [from.cluster.cache('a'), from.cluster.cache('b')]) {
+    await from.time.wait(Promise.all([
+      cache.increment('kinds', 'n', 2.5, ack),
+      cache.increment('kinds', 'n', 1, { ...ack, id: 'once' }),
+      cache.addToSet('kinds', 'tags', ['x', 1, true], ack),
+      cache.raiseTo('kinds', 'most', 7, ack),
+      cache.lowerTo('kinds', 'least', -7, ack)
+    ]))
+  }
+  await from.time.wait(Promise.all([
+    from.cache.removeFromSet('kinds', 'tags', 1, ack),
+    from.cache.patch('kinds', { stock: { value: ODD, sequence: 5 }, gone: { sequence: 5 } }, ack),
+    from.cache.put('odd', ODD, ack),
+    from.cache.patch('dated', {
+      a: { value: 1, at: 1000 },
+      b: { value: 1, at: 3000 },
+      c: { at: 3000 }
+    }, ack),
+    from.cache.delete('deleted', { ...ack, at: 3000 }),
+    from.cache.put('brief', { n: 1 }, { ...ack, ttlMs: 20_000 })
+  ]))
+  const file = join(temporaryFolder(t), 'export')
+  writeFileSync(file, (await from.exported()).map(lineOf).join(''))
+  const items = await all(readExport(file))
+  for (let run = 0; run < 2; run++) {
+    t.like(await to.time.wait(to.cache.import(items)), { keptCounters: 0 })
+    if (run === 0) t.deepEqual(await to.entries(), await from.entries())
+    t.deepEqual(await to.records(), await from.records())
+  }
+  await to.time.wait(Promise.all([
+    to.cache.increment('kinds', 'n', 1, ack),
+    to.cache.removeFromSet('kinds', 'tags', 'x', ack),
+    to.cache.patch('kinds', { gone: { value: 1, sequence: 4 } }, ack),
+    ...['dated', 'deleted'].map(key =>
+      to.cache.put(key, { a: 2, b: 2, c: 2 }, { ...ack, at: 2000 })
+    )
+  ]))
+  await to.time.advance(25_000)
+  t.deepEqual(await to.time.wait(to.cache.getMany(['kinds', 'dated', 'deleted', 'brief', 'odd'])), [
+    { n: 7, tags: [true], most: 7, least: -7, stock: ODD },
+    { a: 2, b: 1 },
+    undefined,
+    undefined,
+    ODD
+  ])
+})
+
+test('a counter that is there counts once, and a difference is told (SPEC I6)', async t => {
+  const { time, cache, exported } = await side(t, {})
+  await time.wait(
+    Promise.all(['same', 'more'].map(key => cache.increment(key, 'n', 5, { ack: 2 })))
+  )
+  const items = await exported()
+  await time.wait(cache.increment('more', 'n', 1, { ack: 2 }))
+  const kept: string[] = []
+  t.like(await time.wait(cache.import(items, { onKept: key => kept.push(key) })), {
+    keptCounters: 1
+  })
+  t.deepEqual(kept, ['more'])
+  t.deepEqual(await time.wait(cache.getMany(['same', 'more'])), [{ n: 5 }, { n: 6 }])
+})
+
+test('each group goes on with what it had not seen, and with what was there (SPEC I6)', async t => {
+  const { from, to } = await twoSides(t)
+  await consumed(from.cluster, from.cache, 'early')
+  await from.time.wait(from.cache.delete('k1', { ack: 2 }))
+  await consumed(from.cluster, from.cache, 'late')
+  await from.time.wait(from.cache.put('k2', { more: 1 }, { ack: 2 }))
+  await to.time.wait(to.cache.put('there', { n: 1 }, { ack: 2 }))
+  const groups = ['early', 'late']
+  t.like(await to.time.wait(to.cache.import(await from.exported({ groups }))), { groups })
+  t.deepEqual(await consumed(to.cluster, to.cache, 'early'), {
+    keys: ['k1', 'k2', 'there'],
+    resets: 0
+  })
+  t.deepEqual(await consumed(to.cluster, to.cache, 'late'), { keys: ['k2', 'there'], resets: 0 })
+})
+
+test('an export that was cut off goes on by key, and its groups are reset (SPEC I6)', async t => {
+  const { from, to } = await twoSides(t)
+  await consumed(from.cluster, from.cache, 'g')
+  const cut = (await from.exported({ groups: ['g'] })).slice(0, 25)
+  const error = await t.throwsAsync(to.time.wait(to.cache.import(cut)), {
+    code: 'INPUT_UNREADABLE'
+  })
+  const [, after = ''] = /after "(.*)"/.exec(error.message) ?? []
+  const rest = await from.exported({ groups: ['g'], after })
+  t.is(rest.length, KEYS.length - 23 + 2)
+  t.like(await to.time.wait(to.cache.import(rest)), { groups: [], resetGroups: ['g'] })
+  t.deepEqual(await to.entries(), await from.entries())
+  t.deepEqual(await consumed(to.cluster, to.cache, 'g'), { keys: KEYS.toSorted(), resets: 7 })
+})
+
+test('an import ends at an item that cannot be, and goes on by key (SPEC I6)', async t => {
+  const { from, to } = await twoSides(t)
+  const items = await from.exported()
+  let after = ''
+  const onStored = ({ lastKey }: { lastKey: string }): void => void (after = lastKey)
+  for (
+    const [wrong, message] of [
+      [{ key: 'k', version: 1, feilds: {} }, /item 31 .* feilds/],
+      [{ key: 'k', version: 1 }, /item 31 .* no write makes/],
+      [{ key: 'k', version: 2 ** 52, clears: true }, /item 31 .* in the future/],
+      [items.at(-1), /60 entries were exported, and 29 have come/]
+    ] as const
+  ) {
+    const damaged = items.with(30, wrong as Exported)
+    await t.throwsAsync(to.time.wait(to.cache.import(damaged, { onStored })), { message })
+  }
+  t.like(await to.time.wait(to.cache.import(items, { after })), { entries: KEYS.length - 28 })
+  t.deepEqual(await to.entries(), await from.entries())
+  await t.throwsAsync(to.time.wait(to.cache.import(items, { after: 'x' })), {
+    message: /no key "x"/
+  })
+})
+
+test('an import outlives lost messages and a holder, and is in the stores (SPEC I6)', async t => {
+  const { from, to } = await twoSides(t, { faults: { loss: 0.03, duplicate: 0.1 } })
+  let batches = 0
+  const onStored = (): void => void (++batches === 3 && to.cluster.kill('a'))
+  await to.time.wait(to.cache.import(await from.exported(), { onStored }))
+  to.cluster.kill('b')
+  to.cluster.network.setFaults({ loss: 0 })
+  await to.cluster.start('a', 'b')
+  await to.cluster.untilSettled()
+  t.deepEqual(await to.entries(), await from.entries())
+})
