@@ -7,7 +7,7 @@ import { open } from 'node:fs/promises'
 import { PassThrough, type Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
-import { lineOf } from '../../connectors/files/export-lines.js'
+import { exportLineOf } from '../../connectors/files/export-lines.js'
 import { asError, messageOf } from '../../engine/base/thrown.js'
 import { ConfigError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
@@ -86,7 +86,7 @@ async function write (
   let entries = 0
   try {
     for await (const item of items) {
-      if (!await lines.writeText(lineOf(item))) break
+      if (!await lines.writeText(exportLineOf(item))) break
       if ('key' in item) entries++
     }
   } catch (error) {

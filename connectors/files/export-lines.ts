@@ -15,7 +15,7 @@ const BYTES = '$bytes'
 /** A value lies so deep in its item: claims, a claim, its value. */
 const DEPTH_AROUND_VALUES = 4
 
-export function lineOf (item: Exported): string {
+export function exportLineOf (item: Exported): string {
   return `${JSON.stringify(escaped(item))}\n`
 }
 

@@ -1,5 +1,5 @@
 /**
- * What an export is made of (SPEC I6, ADR 43): a head, the entries of all records, and an end. An
+ * The items of an export (SPEC I6, ADR 43): a head, the entries of all records, and an end. An
  * entry is one write as far as it still stands, with its times. It has no dot and no shard, so that
  * any cache can take it. The entries of one record follow each other, the oldest first.
  */

@@ -12,7 +12,7 @@ import type { Fields } from '../../engine/base/values.js'
 import type { ReadContext } from '../context.js'
 import type { ImportLog } from './import-log.js'
 
-/** What an update has beside its entries: its head, and that of a section for each life. */
+/** The bytes of an update beside its entries: its head, and that of a section for each life. */
 const HEAD_BYTES = 1024
 
 export interface BatchesParts {

@@ -20,7 +20,7 @@ import type { Outbox } from '../deltas/outbox.js'
 import { demandOf, type WriteConcern } from '../deltas/write-concern.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Remembered } from '../peers/remembered.js'
-import { isProven } from '../membership/phase-names.js'
+import { isProven, type Phase } from '../membership/phase-names.js'
 import { Deadlines } from '../../engine/calls/deadlines.js'
 
 export interface LocalWritesParts {
@@ -93,19 +93,12 @@ export class LocalWrites {
     }
   }
 
-  /**
-   * Whether the phase of the group lets this node take the write. The meaning of an operation
-   * depends on the entries that its replica has seen: on a replica that is still fetching, an
-   * increment might belong to an epoch that has ended, and a removal would find nothing to remove.
-   * Such a replica also lacks the floor, which alone knows of a delete that ends an old event.
-   */
-  takes (group: number, { operations, version, stamp, takesForgotten, row }: Write): boolean {
+  /** As isTakenIn, here and now. */
+  takes (group: number, write: Write): boolean {
     const phase = this.#parts.held.phase(group)
-    if (isProven(phase)) return true
-    if (phase === undefined || operations !== undefined) return false
-    if (version === stamp || takesForgotten === true || row.shape.set === 0) return true
+    if (isProven(phase)) return true // as a rule, and without a look at the clock
     const { membership: { time }, timing } = this.#context
-    return version >= (time.nowMs() - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS
+    return isTakenIn(phase, write, (time.nowMs() - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS)
   }
 
   /**
@@ -262,4 +255,18 @@ export class LocalWrites {
   close (): void {
     this.#closed = true
   }
+}
+
+/**
+ * Whether a holder takes the write in this phase. The meaning of an operation depends on the
+ * entries that its replica has seen: on a replica that is still fetching, an increment might belong
+ * to an epoch that has ended, and a removal would find nothing to remove. Such a replica also lacks
+ * the floor, which alone knows of the deletes that end an old event.
+ * @param oldest the version below which an event is old
+ */
+export function isTakenIn (phase: Phase | undefined, write: Write, oldest: number): boolean {
+  const { operations, version, stamp, takesForgotten, row } = write
+  const isOld = version < oldest && version !== stamp && row.shape.set > 0 &&
+    takesForgotten !== true
+  return phase !== undefined && (isProven(phase) || (operations === undefined && !isOld))
 }

@@ -72,6 +72,8 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['get', 'a', 'b'], /too many arguments/],
   [['get', ''], /^key "": a key must not be empty/],
   [['get', 'x'.repeat(100_000)], /^key "x{40}…": key .* at most \d+ are allowed/],
+  [['export', '--after', ''], /^key "": a key must not be empty/],
+  [['import', '-', '--stores', '0'], /^--stores "0": give a whole number from 1/],
   [['forget', ''], /^store "": give the id of a store/],
   [['forget-group', ''], /^group "": group must be the name of the consumer group/],
   [['help', 'stauts'], /^help "stauts": there is no such command; known are status, .*--help$/],
@@ -157,7 +159,9 @@ test.serial('a password in a URL is not repeated', async t => {
 test.serial('a server that is not there is named, by every command that needs one', async t => {
   const url = `nats://127.0.0.1:${await freePort()}`
   const commands = [['node'], ['ingest', '-', '--format', 'csv', '--key', 'k'], ['consume',
-    '--group', 'g'], ['get', 'k'], ['dump'], ['forget', 'n1'], ['forget-group', 'g'], ['status']]
+    '--group', 'g'], ['get', 'k'], ['dump'], ['forget', 'n1'], ['forget-group', 'g'], ['status'], [
+    'groups'
+  ]]
   await Promise.all(
     commands.map(command =>
       refuses(

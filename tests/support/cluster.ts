@@ -24,7 +24,7 @@ import type { Timers } from '../../engine/ports.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
 import type { Store } from '../../storage/store.js'
 import { describeSeed, pickSeed } from './ports.js'
-import { narrow, type SlowLink } from './slow-link.js'
+import { narrow, type SlowLink } from './links/slow-link.js'
 import { VirtualTime } from './virtual-time.js'
 
 export interface ClusterOptions {

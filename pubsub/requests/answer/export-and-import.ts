@@ -54,7 +54,7 @@ function wasGiven ({ seen }: Cursor, entries: readonly Entry[]): boolean {
 function owesReset (shard: Shard | undefined, cursor: Cursor): boolean {
   if (mayLackDeletes(cursor) || (cursor.generation > 0 && isStart(cursor))) return true
   if (shard === undefined) return !isStart(cursor)
-  // What it has seen beyond this replica may be lost: the export would not have it.
+  // Entries that it has seen beyond this replica may be lost: the export would not have them.
   return !covers(shard.known, join(cursor.seen, cursor.retired)) ||
     pageWithoutLog(shard, cursor)?.outcome === 'reset'
 }

@@ -11,6 +11,7 @@ import type { SubmitOptions } from '../../../replication/writes/write-forwarder.
 import { WriteDispatcher,
   type WriteDispatcherOptions } from '../../../node/cache/write-dispatcher.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
+import { isTakenIn } from '../../../replication/writes/local-writes.js'
 
 const SHAPE = { shards: 4, groups: 2, replicas: 2 }
 
@@ -38,6 +39,7 @@ function dispatcherOn (
     local: {
       held: { phase: () => phase, isParting: () => false },
       writes: {
+        takes: (_: number, write: Write) => isTakenIn(phase, write, 0),
         take: (_: number, write: Write) => {
           here.push(write.key)
           return outcome(write)

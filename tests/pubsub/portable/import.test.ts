@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { lineOf, readExport } from '../../../connectors/files/export-lines.js'
+import { exportLineOf, readExport } from '../../../connectors/files/export-lines.js'
 import { limitsWith } from '../../../engine/limits.js'
 import type { Cache, Exported, ExportedEntry, ExportOptions } from '../../../index.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
@@ -78,7 +78,7 @@ test('kinds, times, expiries and tombstones arrive, and go on working (SPEC I6)'
     from.cache.put('brief', { n: 1 }, { ...ack, ttlMs: 20_000 })
   ]))
   const file = join(temporaryFolder(t), 'export')
-  writeFileSync(file, (await from.exported()).map(lineOf).join(''))
+  writeFileSync(file, (await from.exported()).map(exportLineOf).join(''))
   const items = await all(readExport(file))
   for (let run = 0; run < 2; run++) {
     t.like(await to.time.wait(to.cache.import(items)), { keptCounters: 0 })

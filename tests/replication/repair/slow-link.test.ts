@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import { describeStatus } from '../../../cli/commands/status.js'
 import { setStatus } from '../../../node/observe/gauges.js'
 import { CACHE, startCluster, type ClusterOptions } from '../../support/cluster.js'
-import { slowLink } from '../../support/slow-link.js'
+import { slowLink } from '../../support/links/slow-link.js'
 
 const RECORD_BYTES = 10_000
 
