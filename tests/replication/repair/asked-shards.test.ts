@@ -50,6 +50,7 @@ function fetcher (phase: string | undefined, floorOfPeers?: Floor) {
     persister: { unstoredBytes: 0 },
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
+      roomAt: () => limits.maxDiffReplyBytes,
       ask: async ({ id }: { id: string }, op: string, { groups = [], shards = [] }) =>
         op === 'digests'
           ? { digests: groups.map(asked => [asked[0], 5, ['another']]), cursors: [] }

@@ -39,6 +39,7 @@ test('an exchange closed half-way claims nothing that it did not fetch (SPEC R3)
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
+      roomAt: () => limits.maxDiffReplyBytes,
       ask: async (_: unknown, op: string) => {
         exchange.close()
         return op === 'digests' ? [[0, 5, ['another', 'another']], [1, 5, null]] : []
@@ -81,6 +82,7 @@ async function merging (bytes: number, retired: Array<[life: number, end: number
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
+      roomAt: () => limits.maxDiffReplyBytes,
       ask: async (_: unknown, op: string) => {
         if (op === 'digests') {
           return [[0, 5, ['another', 'another']], [1, 5, ['another', 'another']]]
@@ -156,6 +158,7 @@ test('all committed cursors are fetched, in answers of a bounded size (SPEC C3)'
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
+      roomAt: () => limits.maxDiffReplyBytes,
       ask: async (_: unknown, op: string, question: object) => {
         if (op === 'digests') return [[0, 5, null], [1, 5, null]]
         const answer = await peer.answer({ op, cache: 'prices', to: 7, ...question })
@@ -181,6 +184,7 @@ test('cursors are merged turn by turn, none once the exchange is closed (SPEC C3
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
+      roomAt: () => limits.maxDiffReplyBytes,
       ask: async (_: unknown, op: string) => {
         if (op === 'digests') return [[0, 5, null], [1, 5, null]]
         setImmediate(() => exchange.close())
@@ -204,6 +208,7 @@ test('a group that is fetched has the floors of equal shards, too (SPEC E21)', a
       persister,
       client: {
         life: (id: string) => ({ id, incarnation: 7 }),
+        roomAt: () => limits.maxDiffReplyBytes,
         ask: async (
           _: unknown,
           op: string,
@@ -243,6 +248,7 @@ async function fetchAll (answer: object, blocks: object | null = null) {
     },
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
+      roomAt: () => limits.maxDiffReplyBytes,
       ask: async (_: unknown, op: string) => {
         if (op === 'digests') return [0, 1, 2, 3].map(group => [group, 5, null, true])
         if (op === 'blocks') return blocks
@@ -293,6 +299,7 @@ test('a peer that may have what was deleted has to fetch first (SPEC E21)', asyn
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
+      roomAt: () => limits.maxDiffReplyBytes,
       ask: async (_: unknown, op: string, { shards }: { readonly shards: readonly unknown[] }) => {
         if (op === 'digests') return [[0, 5, null, true]]
         if (op === 'cursors') return []
