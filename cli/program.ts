@@ -225,6 +225,7 @@ function createProgram (end: (status: number) => void): Command {
       'replicas that must have stored a record (default: most of those that are there)',
       wholeNumber('--stores', 1, limits.maxReplicas)
     )
+    .addOption(ifForgottenOption())
     .action(async (file: string, flags: ImportFlags) => end(await runImport(file, flags)))
 
   withCache(program.command('groups').description('print the consumer groups as NDJSON'))

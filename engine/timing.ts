@@ -143,9 +143,9 @@ export const TimingConfig = v.strictObject({
   deleteMemoryMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
   /**
    * A consumer group of which no consumer has run for so long expires, as by `forgetGroup`, or up
-   * to a quarter later. One that returns reads everything again, and is told so in `resets`. From a
-   * second up to 3,660 days; have the same on every node. Longer spares jobs that run seldom a new
-   * start, shorter frees their cursors and the tombstones that wait for them. Default 30 days.
+   * to half of it later. One that returns reads everything again, and is told so in `resets`. From
+   * a second up to 3,660 days; have the same on every node. Longer spares jobs that run seldom a
+   * new start, shorter frees their cursors and the tombstones that wait for them. Default 30 days.
    */
   consumerGroupIdleMs: v.optional(interval(1000, 3660 * DAY_MS), 30 * DAY_MS),
   /**
@@ -404,7 +404,7 @@ export function groupSweepMs (timing: Timing): number {
   return Math.min(groupRenewalMs(timing), HOUR_MS)
 }
 
-/** How often a consumer says that it runs: twice between the start of a node and its first look. */
+/** How often a consumer says that it runs: twice between two of these looks. */
 export function groupAliveMs (timing: Timing): number {
   return Math.floor(groupSweepMs(timing) / 2)
 }
@@ -649,8 +649,8 @@ export const intervals = Object.freeze({
    * nothing of it. The program of that one may be deleting millions of rows; or it has ended.
    */
   forgettingPatienceMs: 300_000,
-  /** Pause before a consumer says again that it runs, where no node was heard to take that. */
-  aliveRetryMs: 10_000,
+  /** How often a consumer looks for nodes that have yet to hear that it runs. */
+  aliveLookMs: 10_000,
   /** How long a batch of an import may take, where the caller does not say: a node may die. */
   importTimeoutMs: 30_000,
   /** How often a tally is told: of events that may come thousands of times a second. */

@@ -75,6 +75,10 @@ export class CommittedCursors {
     if (before !== undefined && Buffer.compare(before.bytes, bytes) === 0) return null
     ofShard.set(consumerGroup, { cursor: joined, bytes })
     if (joined.generation > (before?.cursor.generation ?? 0)) this.#starts++
+    const { usedAt = 0 } = before?.cursor ?? {}
+    if (usedAt > (joined.usedAt ?? 0)) {
+      this.#uses.undate(this.#groupOf(joined), consumerGroup, usedAt)
+    }
     const more = Number(isLive(joined)) - Number(isLive(before?.cursor))
     if (more !== 0 || joined.usedAt !== undefined) this.#count(joined, consumerGroup, more)
     return bytes
@@ -94,8 +98,12 @@ export class CommittedCursors {
     )
   }
 
-  #count ({ shard, usedAt }: Cursor, consumerGroup: string, more: number): void {
-    this.#uses.note(this.#options.groupOf?.(shard) ?? 0, consumerGroup, more, usedAt)
+  #groupOf ({ shard }: Cursor): number {
+    return this.#options.groupOf?.(shard) ?? 0
+  }
+
+  #count (cursor: Cursor, consumerGroup: string, more: number): void {
+    this.#uses.note(this.#groupOf(cursor), consumerGroup, more, cursor.usedAt)
     const shards = (this.#shardsOf.get(consumerGroup) ?? 0) + more
     if (shards > 0) this.#shardsOf.set(consumerGroup, shards)
     else this.#shardsOf.delete(consumerGroup)

@@ -19,6 +19,12 @@ export class GroupUses {
     return this.#byGroup.get(group) ?? NOBODY
   }
 
+  /** A cursor of this date has given way to one without it. The group counts as undated then. */
+  undate (group: number, consumerGroup: string, usedAt: number): void {
+    const use = this.#byGroup.get(group)?.get(consumerGroup)
+    if (use !== undefined && use.usedAt <= usedAt) use.usedAt = 0
+  }
+
   /** @param more by how many the cursors of the consumer group have become more */
   note (group: number, consumerGroup: string, more: number, usedAt = 0): void {
     let uses = this.#byGroup.get(group)

@@ -1,10 +1,11 @@
 /**
  * `millpond import FILE`: merges an export into a cache (docs/export.md). Status 1 says that not
- * all of it is there: the import broke off, or counters were left out.
+ * all of it is there: the import broke off, or parts were left out.
  */
 import { readExport } from '../../connectors/files/export-lines.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { ConfigError } from '../../engine/errors.js'
+import type { IfForgotten } from '../../node/cache/if-forgotten.js'
 import { withClient, type CacheFlags } from '../cluster.js'
 import { CommandError, EXIT } from '../failure.js'
 import { writeNdjson } from '../output.js'
@@ -14,10 +15,11 @@ import { onInterrupt } from '../signals.js'
 export interface ImportFlags extends CacheFlags {
   readonly after?: string
   readonly stores?: number
+  readonly ifForgotten: IfForgotten
 }
 
 export async function runImport (file: string, flags: ImportFlags): Promise<number> {
-  const { after, stores } = flags
+  const { after, stores, ifForgotten } = flags
   const interrupt = onInterrupt()
   const { signal } = interrupt
   // A read that waits for the next line would not notice the interrupt otherwise.
@@ -29,31 +31,32 @@ export async function runImport (file: string, flags: ImportFlags): Promise<numb
     client =>
       client.cache(flags.cache).import(readExport(file), {
         signal,
+        ifForgotten,
         ...after === undefined ? {} : { after },
         ...stores === undefined ? {} : { stores },
         onStored: ({ entries, lastKey }) => {
           last = lastKey
           progress.update(entries)
         },
-        onKept: (key, field) => {
-          const [record, counter] = [key, field].map(name => JSON.stringify(name))
-          process.stderr.write(`millpond: ${counter} of ${record} has another value, which stays\n`)
+        onLeftOut: (key, why) => {
+          process.stderr.write(`millpond: left out of ${JSON.stringify(key)}: ${why}\n`)
         }
       }).catch((error: unknown) => {
         if (error instanceof ConfigError) throw error
-        const stored = last === undefined
-          ? ''
-          : `. All is stored up to --after ${JSON.stringify(last)}`
-        throw new CommandError(
-          EXIT.no,
-          `${signal.aborted ? 'interrupted' : messageOf(error)}${stored}`
-        )
+        const why = signal.aborted ? 'interrupted' : messageOf(error)
+        throw new CommandError(EXIT.no, last === undefined ? why : `${why}; ${adviceAfter(last)}`)
       })
   ).finally(() => {
     progress.stop()
     interrupt.end()
   })
   await writeNdjson([result])
-  if (result.keptCounters === 0) return EXIT.ok
-  throw new CommandError(EXIT.no, `${result.keptCounters} counters were there, and are left out`)
+  if (result.leftOut === 0) return EXIT.ok
+  throw new CommandError(EXIT.no, `${result.leftOut} parts were left out; the lines above say why`)
+}
+
+/** The key is quoted for a shell: another key would pass over records without a word. */
+function adviceAfter (key: string): string {
+  const flag = `--after='${key.replaceAll("'", String.raw`'\''`)}'`
+  return `a part is stored. Go on with ${flag}: of import where the file is whole, else of export`
 }

@@ -6,6 +6,9 @@
  *   the log as far as it went at the   all that was logged since,     of all blocks, which the
  *   first answer, in many answers      in one answer                  receiver has kept decoded
  *
+ * A rest that takes seconds on a slow link would keep the heartbeats back. There it is cut, and
+ * becomes another pass, for as long as each pass is shorter than the one before.
+ *
  *   invariants   no block is merged without all others: an entry may stand as superseded in one,
  *                because of an entry in another. For each kept entry that the sender has lost
  *                since, the entry that took it away is kept as well, or is yet to come
@@ -27,6 +30,9 @@ const LEAST_HEAD_BYTES = 3
 /** About what an entry, a claim or a run takes in memory beside its bytes. */
 const OBJECT_BYTES = 140
 
+/** A pass with more of the one before it than this gains too little on the writers. */
+const MOST_PASS_SHARE = 0.9
+
 /** The sender's shard at the moment of an answer. */
 export interface SenderState {
   /** The id under which it writes. A shard that was dropped and fetched again has another. */
@@ -43,6 +49,8 @@ export interface TransferPosition {
   readonly reached: StateVector
   /** Where the pass ends; null for the end of the log. */
   readonly until: StateVector | null
+  /** Whether a rest is cut like a pass. Default: false. */
+  readonly cutsRest?: boolean | undefined
 }
 
 export interface SentBlocks {
@@ -86,7 +94,7 @@ export function asOneUpdate (runs: readonly Run[], { maxUpdateBytes }: Limits): 
  */
 export function sendBlocks (
   { log, incarnation, known, floor }: Shard,
-  { since, reached, until }: TransferPosition,
+  { since, reached, until, cutsRest = false }: TransferPosition,
   limits: Limits
 ): SentBlocks {
   const end = log.stateVector
@@ -94,7 +102,7 @@ export function sendBlocks (
   const endOfPass = meet(until ?? end, end)
   const isRest = covers(from, endOfPass)
   const blocks: Uint8Array[] = []
-  let room = isRest ? limits.maxUpdateBytes : limits.maxDiffReplyBytes
+  let room = isRest && !cutsRest ? limits.maxUpdateBytes : limits.maxDiffReplyBytes
   while (room > 0 && !covers(from, end)) {
     const runs = cutBlock(log, from, covers(from, endOfPass) ? end : endOfPass, limits)
     for (const run of runs) from.set(run.incarnation, run.clock + run.length)
@@ -117,10 +125,14 @@ export class IncomingDiff implements TransferPosition {
   readonly since: StateVector
   readonly reached = new Map<number, number>()
   until: StateVector | null
+  cutsRest = false
   readonly #limits: Limits
   readonly #runs: Run[] = []
   #keptBytes = 0
   #blockBytes = 0
+  /** The bytes that had come when this pass began, and those of the pass before. */
+  #passFrom = 0
+  #lastPassBytes = Infinity
   #first: SenderState | undefined
 
   /** @param isHasty whether the first answer is as large as a rest, and so may be the last */
@@ -150,6 +162,12 @@ export class IncomingDiff implements TransferPosition {
     return all === 0 ? 0 : come / all
   }
 
+  /** Call it before each question. */
+  prepare (isSlow: boolean): void {
+    const isShorter = this.#blockBytes - this.#passFrom <= this.#lastPassBytes * MOST_PASS_SHARE
+    this.cutsRest = isSlow && isShorter && this.#first !== undefined
+  }
+
   /** Takes note of an answer, before its blocks are kept. @returns null where they may be */
   hear ({ sender, isRest, isLast }: Omit<SentBlocks, 'blocks'>): TransferSetback | null {
     const first = this.#first
@@ -163,7 +181,12 @@ export class IncomingDiff implements TransferPosition {
     // from the beginning: that one hides nothing that was sent.
     const harmless = covers(this.since, first.below) ? this.since : join(first.known, this.reached)
     if (!covers(harmless, sender.below)) return 'has dropped tombstones that had yet to travel'
-    return isRest && !isLast ? 'has taken more writes than one answer holds' : null
+    if (!isRest || isLast) return null
+    if (!this.cutsRest) return 'has taken more writes than one answer holds'
+    this.#lastPassBytes = this.#blockBytes - this.#passFrom
+    this.#passFrom = this.#blockBytes
+    this.until = sender.known
+    return null
   }
 
   /** @throws UpdateRefusedError, NewerReleaseError, LimitError: this object is of no use then */

@@ -187,6 +187,11 @@ export function lastBuried (floor: Floor, key: string): number {
   return lastDropped(floor, key, SHOWN)
 }
 
+/** The same of forgotten tombstones alone; -1 for none. */
+export function lastForgotten (floor: Floor, key: string): number {
+  return forgottenOf(floor, key, SHOWN)
+}
+
 /**
  * Two names may share a hash. Then an event of one name counts as deleted if it is older than the
  * grave of the other: for each grave a chance of one in 2^64. Where claims of a field that are

@@ -13,15 +13,15 @@ import type { ConsumerContext } from '../../pubsub/context.js'
 import { exportAll, type ExportOptions } from '../../pubsub/portable/export.js'
 import type { Exported } from '../../pubsub/portable/exported.js'
 import { Import, type ImportOptions, type ImportResult } from '../../pubsub/portable/import.js'
-import { getMany } from '../../pubsub/requests/ask/get-many.js'
 import { drawIncarnation } from '../incarnation.js'
 import type { Schema } from './cache-schema.js'
 import { CacheWrites, type WritesOptions } from './cache-writes.js'
+import { assertIfForgotten } from './if-forgotten.js'
 
 const EXPORT: ReadonlySet<string> = new Set<keyof ExportOptions>([...CALL_OPTIONS, 'after',
   'groups'])
 const IMPORT: ReadonlySet<string> = new Set<keyof ImportOptions>([...CALL_OPTIONS, 'after',
-  'stores', 'onStored', 'onKept'])
+  'stores', 'onStored', 'ifForgotten', 'onLeftOut'])
 
 export interface CacheOptions
   extends Omit<WritesOptions, 'name' | 'limits' | 'router' | 'monotonic' | 'turns'>
@@ -91,8 +91,9 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
 
   /**
    * Merges an export of any cache into this one: `await to.import(from.export())`. Of two writes of
-   * a field the later one stands. A counter that is here already stays as it is. A second import
-   * changes no record, and gives consumers the records again.
+   * a field the later one stands. Whatever cannot be merged with what is here is left out, and
+   * told: look at `leftOut`. A second import changes no record, and gives consumers the records
+   * again.
    * @throws TypeError, ValueError, LimitError at once; rejects with the code INPUT_UNREADABLE where
    *   an item cannot be used or the end is missing, with ConfigError for more `stores` than
    *   replicas, and as a durable put does. A part may be imported then
@@ -102,25 +103,36 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
     given: ImportOptions = {}
   ): Promise<ImportResult> {
     const options = this.#checked(given, IMPORT, 'import')
-    const { stores, onStored, onKept, after: _, ...bounds } = options
-    const { readers, local } = this.#options
+    const { stores, onStored, onLeftOut, ifForgotten } = options
+    const { readers } = this.#options
     if (
       typeof items !== 'object' || items === null ||
       !(Symbol.asyncIterator in items || Symbol.iterator in items)
     ) {
       throw new TypeError(`import needs the items of an export, got ${describe(items)}`)
     }
+    assertIfForgotten(ifForgotten)
     if (stores !== undefined) this.dispatcher.check({ ack: { durable: stores } })
-    for (const [name, listener] of Object.entries({ onStored, onKept })) {
+    for (const [name, listener] of Object.entries({ onStored, onLeftOut })) {
       if (listener === undefined || typeof listener === 'function') continue
       throw new TypeError(`${name} must be a function, got ${describe(listener)}`)
     }
     const importing = new Import(readers, {
-      read: keys => getMany(readers, local, keys, bounds),
       drawIncarnation: () => drawIncarnation(readers.ports),
       dateOf: atMs => this.dispatcher.stamp(atMs).version
     }, options)
     return turnsOf(readers.ports).atEnd(importing.run(items))
+  }
+
+  /**
+   * The shard of a key, as `change.shard` and `resets` name it. A program that keeps the shard with
+   * its records needs it after an import into another number of shards.
+   * @throws TypeError, ValueError, LimitError; UnavailableError before a node was heard of that
+   *   runs the cache
+   */
+  shardOf (key: string): number {
+    const { router, limits } = this.#options.readers
+    return router.topology.shardOf(checkKey(key, limits))
   }
 
   #checked<T extends ExportOptions> (given: T, known: ReadonlySet<string>, call: string): T {

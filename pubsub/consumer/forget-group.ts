@@ -56,7 +56,7 @@ export function commitsOf (
 }
 
 /** Gives every shard the mark. @throws as Commits.write */
-export async function markForgotten (
+async function markForgotten (
   { router: { topology } }: ConsumerContext,
   commits: Commits,
   version: number,

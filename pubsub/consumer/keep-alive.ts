@@ -12,16 +12,22 @@ export async function keepAlive ({ context, consumerGroup, ending }: ConsumerSco
   const { router, requests, ports } = context
   const pauses = new Wake(ports.timers)
   ending.addEventListener('abort', () => pauses.end(), { once: true })
-  const tell = async (node: string): Promise<number> => {
+  /** By node, which of its lives was told, and when it is to be told again. */
+  const told = new Map<string, { readonly life: number | undefined, readonly dueMs: number }>()
+  let pauseMs: number = intervals.aliveLookMs
+  const tell = async (node: string): Promise<void> => {
+    const [life, nowMs] = [router.incarnationOf(node), ports.clock.monotonicMs()]
+    const last = told.get(node)
+    if (last !== undefined && last.life === life && nowMs + pauseMs <= last.dueMs) return
     const request = { cache: router.cache, consumerGroup }
-    return await requests.ask(node, 'alive', request, requests.begin({ signal: ending }))
+    const afterMs = await requests.ask(node, 'alive', request, requests.begin({ signal: ending }))
+    told.set(node, { life, dueMs: nowMs + afterMs })
+    pauseMs = Math.min(pauseMs, afterMs)
   }
-  for (let askedMs = Infinity; !ending.aborted;) {
-    const holders = [...router.topology.allGroups()].map(group => router.holders(group))
-    const told = await Promise.allSettled([...new Set(holders.flat())].map(tell))
-    const wishes = told.flatMap(outcome => outcome.status === 'fulfilled' ? [outcome.value] : [])
-    if (wishes.length > 0) askedMs = Math.min(intervals.maxCallTimeoutMs, ...wishes)
-    const isHeard = wishes.length === told.length && holders.every(({ length }) => length > 0)
-    await pauses.sleep(isHeard ? askedMs : Math.min(askedMs, intervals.aliveRetryMs))
+  while (!ending.aborted) {
+    const nodes = new Set([...router.topology.allGroups()].flatMap(group => router.holders(group)))
+    for (const node of told.keys()) if (!nodes.has(node)) told.delete(node)
+    await Promise.allSettled([...nodes].map(tell))
+    await pauses.sleep(pauseMs)
   }
 }

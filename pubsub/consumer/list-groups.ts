@@ -9,7 +9,7 @@ export interface ListedGroup {
   readonly shards: number
   /**
    * When a consumer of it ran, in milliseconds since 1970. One may have run up to an eighth of
-   * timing.consumerGroupIdleMs later. Null in the first two hours of a group.
+   * timing.consumerGroupIdleMs later. Null in the first hour of a group.
    */
   readonly usedAtMs: number | null
 }

@@ -53,7 +53,7 @@ export async function* exportAll (
       for (const [places, sent] of page.records) {
         if (turns.isOver()) await turns.next()
         const seenBy = groups.filter((_, place) => places.includes(place))
-        for (const entry of exportedOf(decoded(sent, limits))) {
+        for (const entry of exportedOf(entriesSent(sent, limits))) {
           end++
           after = entry.key
           yield seenBy.length === 0 ? entry : { ...entry, seenBy }
@@ -65,7 +65,11 @@ export async function* exportAll (
   yield { end, resets: groups.filter((_, place) => resets.has(place)) }
 }
 
-function decoded (sent: ReadReply<'export'>['records'][number][1], limits: Limits): Entry[] {
+/** @throws EnvelopeError */
+export function entriesSent (
+  sent: ReadReply<'export'>['records'][number][1],
+  limits: Limits
+): Entry[] {
   return sent.map(([of, clock, bytes]) => {
     const entry = decodeEntry(bytes, { of, clock }, limits)
     if (entry === null) throw new EnvelopeError('content', 'an exported entry cannot be read')

@@ -142,6 +142,9 @@ const EntryShape = v.strictObject({
  */
 const IMPORTED_SUM = { kind: 'once', writer: 1, sequence: 0, at: 0, of: 1, clock: 0 } as const
 
+/** In an update, the version of an entry and the epoch of a claim may take so many bytes more. */
+const NUMBER_BYTES = 10
+
 /**
  * The entry without a dot, checked by the rule of every decoder, and its bytes at most.
  * @throws TypeError, ValueError, LimitError naming what is wrong
@@ -165,5 +168,5 @@ export function entryOf (given: ExportedEntry, limits: Limits): { entry: Entry, 
   )
   const entry = decodeEntry(bytes, { of: 1, clock: 0 }, limits)
   if (entry === null) throw new ValueError('no write makes such an entry, or it is too large')
-  return { entry, bytes: bytes.length }
+  return { entry, bytes: bytes.length + (1 + claims.length) * NUMBER_BYTES }
 }

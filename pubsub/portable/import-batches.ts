@@ -7,10 +7,15 @@ import { piecesOf } from '../../engine/base/pieces.js'
 import { allOf } from '../../engine/calls/all-of.js'
 import type { CallOptions } from '../../engine/calls/call.js'
 import type { Entry } from '../../engine/record/entry.js'
-import { claimsOf } from '../../engine/record/record.js'
-import type { Fields } from '../../engine/base/values.js'
+import { encodeCursor, type Cursor } from '../../engine/cursor.js'
+import { turnsOf } from '../../engine/turns.js'
+import { questionsOf } from '../../replication/messages/shard-lists.js'
+import type { NamedCursor } from '../../storage/committed-cursors.js'
 import type { ReadContext } from '../context.js'
+import type { Asked } from '../requests/request-protocol.js'
+import { entriesSent } from './export.js'
 import type { ImportLog } from './import-log.js'
+import { StandingRecord, type OnLeftOut } from './standing-record.js'
 
 /** The bytes of an update beside its entries: its head, and that of a section for each life. */
 const HEAD_BYTES = 1024
@@ -20,9 +25,8 @@ export interface BatchesParts {
   readonly bounds: CallOptions & { readonly timeoutMs: number }
   /** How many stores must have an entry. Default: most of those that hold it at that time. */
   readonly stores: number | undefined
-  readonly read: (keys: readonly string[]) => Promise<ReadonlyArray<Fields | undefined>>
-  /** The cache has another value where a counter was to be imported. That value stays. */
-  readonly onKept: (key: string, field: string) => void
+  readonly takesForgotten: boolean
+  readonly onLeftOut: OnLeftOut
 }
 
 interface ImportedItem {
@@ -35,6 +39,8 @@ export class ImportBatches {
   readonly #parts: BatchesParts
   #items: ImportedItem[] = []
   #bytes = HEAD_BYTES
+  /** A record of many batches is read once. */
+  #last: readonly [key: string, record: StandingRecord] | undefined
 
   constructor (context: ReadContext, parts: BatchesParts) {
     this.#context = context
@@ -57,44 +63,87 @@ export class ImportBatches {
 
   /** Resolves when all that was added is stored. @throws as RequestClient.askHolder */
   async send (): Promise<void> {
-    const { router: { topology } } = this.#context
+    const { router: { topology }, ports } = this.#context
+    const turns = turnsOf(ports)
     const items = this.#items
     this.#items = []
     this.#bytes = HEAD_BYTES
-    await this.#leaveCounters(items.map(({ entry }) => entry))
-    const left = items.filter(({ entry }) =>
-      entry.hasClaims || entry.clears || entry.shape.names.length > 0
-    )
+    const records = await this.#standing([...new Set(items.map(({ entry }) => entry.key))])
+    const left: ImportedItem[] = []
+    for (const item of items) {
+      if (turns.isOver()) await turns.next()
+      const { key } = item.entry
+      const record = records.get(key) as StandingRecord
+      this.#last = [key, record]
+      if (record.fit(item.entry, this.#parts.onLeftOut)) left.push(item)
+    }
     const updates = [...groupedBy(left, ({ entry }) => topology.shardOf(entry.key))].map(
       ([shard, its]): [number, Uint8Array] => [shard, this.#parts.log.append(shard, its)]
     )
-    const byGroup = [...groupedBy(updates, ([shard]) => topology.groupOf(shard))]
-    for (const some of piecesOf(byGroup, Math.ceil(this.#context.limits.maxRequestsInFlight / 8))) {
-      await allOf(some.map(([group, its]) => this.#store(group, its)), 'others may be imported')
-    }
+    await this.#byGroup(
+      updates,
+      ([shard]) => shard,
+      (group, its) => this.#store(group, { updates: its, cursors: [] })
+    )
   }
 
-  /** Sums add up: a counter that is there, perhaps the exported one itself, would count twice. */
-  async #leaveCounters (entries: readonly Entry[]): Promise<void> {
-    const counting = entries.filter(entry => claimsOf(entry).some(({ kind }) => kind === 'once'))
-    if (counting.length === 0) return
-    const records = await this.#parts.read(counting.map(({ key }) => key))
-    counting.forEach(({ key, extra }, i) => {
-      const record = records[i]
-      if (record === undefined || extra === null) return
-      extra.claims = extra.claims.filter(claim => {
-        if (claim.kind !== 'once' || !Object.hasOwn(record, claim.field)) return true
-        if (record[claim.field] !== claim.by) this.#parts.onKept(key, claim.field)
-        return false
-      })
+  /** Resolves when these cursors are in as many stores as the entries. */
+  async commit (consumerGroup: string, cursors: readonly Cursor[]): Promise<void> {
+    const { limits } = this.#context
+    const named = cursors.map((
+      cursor
+    ): NamedCursor => [cursor.shard, consumerGroup, encodeCursor(cursor)])
+    await this.#byGroup(named, ([shard]) => shard, async (group, its) => {
+      for (const some of questionsOf(its, limits, limits.maxCursorsPerCommit)) {
+        await this.#store(group, { updates: [], cursors: some })
+      }
     })
   }
 
-  async #store (group: number, updates: Array<[number, Uint8Array]>): Promise<void> {
+  async #standing (keys: readonly string[]): Promise<Map<string, StandingRecord>> {
+    const { router, requests, limits } = this.#context
+    const { cache, topology } = router
+    const { bounds, takesForgotten } = this.#parts
+    const records = new Map(this.#last === undefined ? [] : [this.#last])
+    const unknown = keys.filter(key => !records.has(key))
+    await this.#byGroup(unknown, key => topology.shardOf(key), async (group, left) => {
+      while (left.length > 0) {
+        const request = { cache, shape: topology.shape, keys: left }
+        const found = await requests.askHolder(
+          router,
+          group,
+          'standing',
+          request,
+          requests.begin(bounds)
+        )
+        left.splice(0, found.length).forEach((key, i) => {
+          const [buried, above, sent] = found[i] as typeof found[number]
+          const forgotten = takesForgotten ? -1 : above - 1
+          records.set(key, new StandingRecord(entriesSent(sent, limits), { buried, forgotten }))
+        })
+      }
+    })
+    return records
+  }
+
+  /** Does the work of many placement groups at once. */
+  async #byGroup<T> (
+    items: readonly T[],
+    shardOf: (item: T) => number,
+    work: (group: number, its: T[]) => Promise<void>
+  ): Promise<void> {
+    const { router: { topology }, limits } = this.#context
+    const groups = [...groupedBy(items, item => topology.groupOf(shardOf(item)))]
+    for (const some of piecesOf(groups, Math.ceil(limits.maxRequestsInFlight / 8))) {
+      await allOf(some.map(([group, its]) => work(group, its)), 'others may be imported')
+    }
+  }
+
+  async #store (group: number, what: Pick<Asked<'import'>, 'updates' | 'cursors'>): Promise<void> {
     const { router, requests } = this.#context
     const { bounds, stores = null } = this.#parts
     const { cache, topology: { shape } } = router
-    const request = { cache, shape, updates, stores, timeoutMs: Math.ceil(bounds.timeoutMs / 4) }
+    const request = { cache, shape, ...what, stores, timeoutMs: Math.ceil(bounds.timeoutMs / 4) }
     await requests.askHolder(router, group, 'import', request, requests.begin(bounds))
   }
 }

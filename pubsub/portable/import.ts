@@ -11,11 +11,11 @@ import { messageOf } from '../../engine/base/thrown.js'
 import type { CallOptions } from '../../engine/calls/call.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import * as v from '../../engine/checks/schema.js'
-import { encodeCursor } from '../../engine/cursor.js'
+import { decodeCursor, startOf } from '../../engine/cursor.js'
 import { MillpondError, ValueError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
-import { commitsOf, markForgotten } from '../consumer/forget-group.js'
+import { commitsOf } from '../consumer/forget-group.js'
 import { checkGroup } from '../consumer/options.js'
 import type { ConsumerContext } from '../context.js'
 import { entryOf, EXPORT_FORM, type Exported, type ExportedEntry } from './exported.js'
@@ -28,23 +28,30 @@ export interface ImportOptions extends CallOptions {
   readonly after?: string
   /** How many stores must have each record. Default: most of its holders. */
   readonly stores?: number
-  /** Is told after each batch how far the import is. Where it fails, go on `after` this key. */
+  /**
+   * Is told after each batch how far the import is. Where it fails, go on `after` this key: with
+   * the import, or with the export where that was cut off.
+   */
   readonly onStored?: (progress: { readonly entries: number, readonly lastKey: string }) => void
-  /** Is told of each counter that was left out, because the cache has another value there. */
-  readonly onKept?: (key: string, field: string) => void
+  /** Whether entries are taken that a forgotten delete may hide, as for a put. Default 'refuse'. */
+  readonly ifForgotten?: 'refuse' | 'take'
+  /** Is told of all that is left out because of what the cache has (docs/export.md), in words. */
+  readonly onLeftOut?: (key: string, why: string) => void
 }
 
 export interface ImportResult {
   readonly entries: number
-  /** Counters that were left out, because the cache has another value there. */
-  readonly keptCounters: number
+  /** The key behind which it began, where that was not the beginning. */
+  readonly after?: string
+  /** How often `onLeftOut` was told of something. */
+  readonly leftOut: number
   /** Consumer groups that go on where they were. */
   readonly groups: readonly string[]
   /** Consumer groups that read everything again, and are told so. */
   readonly resetGroups: readonly string[]
 }
 
-export interface ImportParts extends Pick<BatchesParts, 'read'> {
+export interface ImportParts {
   readonly drawIncarnation: () => number
   /** The date of a write that enters now. @throws FutureVersionError for an `atMs` too far ahead */
   readonly dateOf: (atMs?: number) => number
@@ -71,13 +78,13 @@ export class Import {
   #passing: 'before' | 'within' | undefined
   #read = 0
   #added = 0
-  #keptCounters = 0
+  #leftOut = 0
   /** The record that is being read, and the one before it: only that one is known to be whole. */
   #key: string | undefined
   #wholeKey: string | undefined
 
   constructor (context: ConsumerContext, parts: ImportParts, options: ImportOptions) {
-    const { timeoutMs = intervals.importTimeoutMs, signal, stores, after, onKept } = options
+    const { timeoutMs = intervals.importTimeoutMs, signal, stores, after, onLeftOut } = options
     this.#context = context
     this.#parts = parts
     this.#options = options
@@ -88,10 +95,10 @@ export class Import {
       log,
       stores,
       bounds: this.#bounds,
-      read: parts.read,
-      onKept: (key, field) => {
-        this.#keptCounters++
-        onKept?.(key, field)
+      takesForgotten: options.ifForgotten === 'take',
+      onLeftOut: (key, why) => {
+        this.#leftOut++
+        onLeftOut?.(key, why)
       }
     })
   }
@@ -176,23 +183,39 @@ export class Import {
     const [head, end] = [this.#head, this.#end]
     if (this.#passing === 'before') throw unusable(`the export has no key ${describe(after)}`)
     if (head === undefined || end === undefined) {
-      const whole = this.#wholeKey ?? after ?? head?.after
-      const rest = whole === undefined ? 'again' : `the rest, after ${JSON.stringify(whole)}`
-      throw unusable(`the export is cut off; all before the cut is imported. Export ${rest}`)
+      throw unusable('the export is cut off')
     }
     // Of an import in several runs, no run knows what the groups have seen of the others.
     const isWhole = after === undefined && head.after === undefined
-    const groups = head.groups.filter(group => isWhole && !end.resets.includes(group))
-    const resetGroups = head.groups.filter(group => !groups.includes(group))
+    const [groups, resetGroups]: [string[], string[]] = [[], []]
     for (const group of head.groups) {
-      const commits = commitsOf(this.#context, group, this.#bounds)
-      const call = this.#context.requests.begin(this.#bounds)
-      if (groups.includes(group)) {
-        const cursors = this.#log.cursorsOf(group)
-        await commits.write(cursors.map(cursor => [cursor.shard, encodeCursor(cursor)]), call)
-      } else await markForgotten(this.#context, commits, this.#parts.dateOf(), call)
+      const standing = await this.#generationOf(group)
+      const goesOn = isWhole && standing === -1 && !end.resets.includes(group)
+      const generation = Math.max(standing + 1, this.#parts.dateOf())
+      const shards = [...this.#context.router.topology.allShards()]
+      await this.#batches.commit(
+        group,
+        goesOn ? this.#log.cursorsOf(group) : shards.map(shard => startOf(shard, generation))
+      )
+      const told = goesOn ? groups : resetGroups
+      told.push(group)
     }
-    return { entries: this.#added, keptCounters: this.#keptCounters, groups, resetGroups }
+    const begun = after ?? head.after
+    const figures = { entries: this.#added, leftOut: this.#leftOut, groups, resetGroups }
+    return begun === undefined ? figures : { ...figures, after: begun }
+  }
+
+  /** The latest among the cursors and marks that a consumer group has here; -1 for none. */
+  async #generationOf (consumerGroup: string): Promise<number> {
+    const { router, requests, limits } = this.#context
+    const commits = commitsOf(this.#context, consumerGroup, this.#bounds)
+    let latest = -1
+    for (const group of router.topology.allGroups()) {
+      for (const [shard, bytes] of await commits.readProven(group, requests.begin(this.#bounds))) {
+        latest = Math.max(latest, decodeCursor(bytes, shard, limits).generation)
+      }
+    }
+    return latest
   }
 }
 

@@ -97,12 +97,15 @@ export function requestWithin (limits: Limits) {
       after: v.nullable(v.string()),
       consumerGroups: few(v.string())
     }),
-    /** Updates for shards of one placement group. Answered once so many stores have them. */
+    /** The entries of these records, for an import. */
+    v.object({ op: v.literal('standing'), cache, shape, keys: few(v.string()) }),
+    /** Updates and cursors of one placement group. Answered once so many stores have them. */
     v.object({
       op: v.literal('import'),
       cache,
       shape,
       updates: few(v.tuple([shard, v.bytes])),
+      cursors: few(v.tuple([shard, v.string(), v.bytes])),
       /** Null for most of the owners in view. */
       stores: v.nullable(upTo(limits.maxReplicas)),
       timeoutMs: upTo(intervals.maxCallTimeoutMs)
@@ -126,6 +129,7 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   alive: true,
   groups: false,
   export: false,
+  standing: false,
   import: true,
   scan: false,
   find: false,
@@ -151,6 +155,9 @@ const PollPage = v.object({
 })
 export type PollPage = v.InferOutput<typeof PollPage>
 
+/** Each with its dot, as engine/record/entry-bytes.ts has it. */
+const SentEntries = v.array(v.tuple([v.count, v.count, v.bytes]))
+
 export const ReadReplies = {
   /**
    * Rows, as record-bytes.ts has them, one per key. Keys at the end did not fit and are to be asked
@@ -174,14 +181,19 @@ export const ReadReplies = {
   /** Each with its number of shards, and the version-time of its last use or 0. */
   groups: v.array(v.tuple([v.string(), v.count, v.count])),
   /**
-   * Each record with the places of the consumer groups that were given it, and with its entries:
-   * dot and bytes (engine/record/entry-bytes.ts). Those in `resets` have to read the shard anew.
+   * Each record with the places of the consumer groups that were given it, and with its entries.
+   * Those in `resets` have to read the shard anew.
    */
   export: v.object({
-    records: v.array(v.tuple([v.array(v.count), v.array(v.tuple([v.count, v.count, v.bytes]))])),
+    records: v.array(v.tuple([v.array(v.count), SentEntries])),
     resets: v.array(v.count),
     more: v.boolean()
   }),
+  /**
+   * For the first of the keys: a version that no dropped tombstone exceeds, one above all forgotten
+   * ones, and the entries.
+   */
+  standing: v.pipe(v.array(v.tuple([v.count, v.count, SentEntries])), v.minLength(1)),
   import: v.null(),
   /** Records, as record-bytes.ts has them. */
   scan: v.object({ records: v.bytes, more: v.boolean() }),

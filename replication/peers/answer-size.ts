@@ -15,6 +15,7 @@
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
+import type { ClusterContext } from '../contexts.js'
 
 const MOST_GROWTH = 4
 
@@ -33,6 +34,17 @@ export interface SizedQuestion {
 }
 
 type AnswerBounds = Pick<Limits, 'minAnswerBytes' | 'firstAnswerBytes' | 'maxDiffReplyBytes'>
+
+const ofConnections = new WeakMap<object, AnswerSizes>()
+
+/** The caches of a node share its link. */
+export function answerSizesOf (
+  { messenger, ports, limits }: Pick<ClusterContext, 'messenger' | 'ports' | 'limits'>
+): AnswerSizes {
+  const sizes = ofConnections.get(messenger) ?? new AnswerSizes(ports.clock, limits)
+  ofConnections.set(messenger, sizes)
+  return sizes
+}
 
 export class AnswerSizes {
   readonly #clock: Pick<Clock, 'monotonicMs'>

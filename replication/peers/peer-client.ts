@@ -7,7 +7,7 @@ import { EnvelopeError, MillpondError, TimeoutError,
   UnavailableError } from '../../engine/errors.js'
 import type { CacheContext } from '../contexts.js'
 import type { NodeLife } from '../membership/heartbeat.js'
-import { AnswerSizes } from './answer-size.js'
+import { answerSizesOf, type AnswerSizes } from './answer-size.js'
 import { BYTES_OF, type SizedOp } from './answer-bytes.js'
 import { PeerAnswers, type PeerAnswer, type PeerOp, type PeerQuestion } from './peer-protocol.js'
 
@@ -34,7 +34,7 @@ export class PeerClient {
 
   constructor (context: CacheContext) {
     this.#context = context
-    this.#sizes = new AnswerSizes(context.ports.clock, context.limits)
+    this.#sizes = answerSizesOf(context)
   }
 
   /** Bytes of the batches, diffs and blocks that peers have answered with, in this life. */

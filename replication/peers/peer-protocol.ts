@@ -70,7 +70,8 @@ export function peerQuestionWithin (limits: Limits) {
       shard,
       since: v.bytes,
       reached: v.bytes,
-      until: v.nullable(v.bytes)
+      until: v.nullable(v.bytes),
+      cutsRest: v.optional(v.boolean())
     }),
     v.object({
       op: v.literal('covers'),

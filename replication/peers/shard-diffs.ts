@@ -31,8 +31,9 @@ export function diffOf (
   return { shard, update, known: encodeStateVector(known), ...end }
 }
 
-export function encodePosition ({ since, reached, until }: TransferPosition) {
+export function encodePosition ({ since, reached, until, cutsRest }: TransferPosition) {
   return {
+    ...cutsRest === true ? { cutsRest } : {},
     since: encodeStateVector(since),
     reached: encodeStateVector(reached),
     until: until && encodeStateVector(until)
@@ -41,10 +42,13 @@ export function encodePosition ({ since, reached, until }: TransferPosition) {
 
 /** @throws as decodeStateVector */
 export function decodePosition (
-  { since, reached, until }: ReturnType<typeof encodePosition>,
+  { since, reached, until, cutsRest }:
+    & Omit<ReturnType<typeof encodePosition>, 'cutsRest'>
+    & Pick<TransferPosition, 'cutsRest'>,
   limits: Limits
 ): TransferPosition {
   return {
+    cutsRest,
     since: decodeStateVector(since, limits),
     reached: decodeStateVector(reached, limits),
     until: until && decodeStateVector(until, limits)

@@ -24,7 +24,7 @@ import { encodePosition } from '../peers/shard-diffs.js'
 import type { FetchedDiff } from './apply-diff.js'
 
 export interface TransfersParts {
-  readonly client: Pick<PeerClient, 'ask'>
+  readonly client: Pick<PeerClient, 'ask' | 'roomAt'>
   readonly shards: Pick<ShardSet, 'known' | 'floor'>
 }
 
@@ -156,6 +156,7 @@ export class Transfers {
   }
 
   async #ask ({ peer, shard }: TransferOrder, incoming: IncomingDiff): Promise<ShardBlocks | null> {
+    incoming.prepare(this.#parts.client.roomAt(peer) < this.#context.limits.maxDiffReplyBytes)
     try {
       return await this.#parts.client.ask(peer, 'blocks', { shard, ...encodePosition(incoming) })
     } catch (error) {

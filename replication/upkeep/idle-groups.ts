@@ -3,12 +3,12 @@
  * itself. One committed cursor in it has the date on which the consumer group was in use, and that
  * travels and rests with the cursor.
  *
- *   undated --a sweep--> dated --a consumer says that it runs, as it does first--> dated anew
+ *   undated --a sweep--> dated --a consumer commits, or says that it runs--> dated anew
  *                          +--a sweep after timing.consumerGroupIdleMs--> forgotten (ADR 24)
  *
  * A date is renewed only once it is an eighth of that time old, so it may be older than the last
  * use by as much: the sweep waits that much longer. Consumers cannot say anything while no node
- * runs. So a node sweeps only placement groups that were ready at its sweep before, too.
+ * runs, and a clock may jump. So two sweeps in a row have to find a group overdue.
  */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { piecesOf } from '../../engine/base/pieces.js'
@@ -30,7 +30,9 @@ export interface IdleGroupsParts extends FirstOwnerParts {
 export class IdleGroups {
   readonly #context: CacheContext
   readonly #parts: IdleGroupsParts
-  #wereReady = new Set<number>()
+  /** At the last sweep and at this one: a placement group and a name each. */
+  #wereOverdue = new Set<string>()
+  #overdue = new Set<string>()
   #timer: Timer | undefined
   #closed = false
 
@@ -73,17 +75,17 @@ export class IdleGroups {
   /** Never rejects: what fails is reported, and the next sweep tries again. */
   async #sweepAll (): Promise<void> {
     const { cache, onEvent } = this.#context
-    const ready = this.#parts.held.in('ready')
+    this.#wereOverdue = this.#overdue
+    this.#overdue = new Set()
     const expired = new Map<string, number>()
     try {
-      for (const group of ready) if (this.#wereReady.has(group)) await this.#sweep(group, expired)
+      for (const group of this.#parts.held.in('ready')) await this.#sweep(group, expired)
     } catch (error) {
       if (!isOutOfReach(error)) onEvent({ type: 'upkeep-failed', cache, work: 'groups', error })
     }
     for (const [consumerGroup, groups] of expired) {
       onEvent({ type: 'consumer-group-expired', cache, consumerGroup, groups })
     }
-    this.#wereReady = new Set(ready)
     this.#plan()
   }
 
@@ -98,6 +100,9 @@ export class IdleGroups {
       const usedAt = uses.get(consumerGroup)?.usedAt ?? Infinity
       if (usedAt === 0) this.#date(group, consumerGroup)
       else if (usedAt < this.#versionAgo(timing.consumerGroupIdleMs + groupRenewalMs(timing))) {
+        const name = `${group} ${consumerGroup}`
+        this.#overdue.add(name)
+        if (!this.#wereOverdue.has(name)) continue
         await this.#forget(group, consumerGroup)
         expired.set(consumerGroup, (expired.get(consumerGroup) ?? 0) + 1)
       }

@@ -84,7 +84,7 @@ export class LocalWrites {
     shards.write(shard, write, replicas > 1)
     onOwnTaken?.()
     if (isDurable) {
-      await this.#afterBatch(() => this.#durable(shard, concern, timeoutMs))
+      await this.#afterBatch(() => this.durable(shard, concern, timeoutMs))
     } else if (replicas > 1) await acks.confirmed(group, shard, concern, timeoutMs)
     else if (persister.backlogged) await this.#brake(timeoutMs)
     else if (this.#isOver(write)) {
@@ -102,35 +102,33 @@ export class LocalWrites {
   }
 
   /**
-   * Merges the updates of an import, which have their dots, and publishes them as its own deltas.
-   * One that is known is published again: its first holder may have told nobody.
+   * Merges an update of an import, which has its dots, and publishes it as a delta of its own. One
+   * that is known is published again: its first holder may have told nobody.
    * @throws UnavailableError when this node lacks the updates before, or gives the group up;
-   *   UpdateRefusedError; otherwise as `take` does for a durable write
+   *   UpdateRefusedError
    */
-  async takeUpdates (
-    updates: ReadonlyArray<readonly [shard: number, update: Uint8Array]>,
-    concern: WriteConcern,
-    timeoutMs: number
-  ): Promise<void> {
-    const { shards, outbox, flushes, held } = this.#parts
-    const { self, topology, shape } = this.#context
-    demandOf(concern, shape.replicas)
-    for (const [shard, update] of updates) {
-      const group = topology.groupOf(shard)
-      if (this.#closed || held.isParting(group)) {
-        throw new UnavailableError(`${self.id} is about to give placement group ${group} up`)
-      }
-      const result = shards.merge(shard, update)
-      if (result.outcome === 'refused') {
-        throw new UpdateRefusedError(result.reason, `shard ${shard} does not take the import`)
-      }
-      if (result.outcome === 'gap') {
-        throw new UnavailableError(`${self.id} lacks what was imported before into shard ${shard}`)
-      }
-      outbox.addDelta(shard, update)
-      flushes.soon()
+  takeUpdate (shard: number, update: Uint8Array): void {
+    const { shards, outbox, flushes } = this.#parts
+    this.#assertStaying(shard)
+    const result = shards.merge(shard, update)
+    if (result.outcome === 'refused') {
+      throw new UpdateRefusedError(result.reason, `shard ${shard} does not take the import`)
     }
-    await Promise.all(updates.map(([shard]) => this.#durable(shard, concern, timeoutMs)))
+    if (result.outcome === 'gap') {
+      const { id } = this.#context.self
+      throw new UnavailableError(`${id} lacks what was imported before into shard ${shard}`)
+    }
+    outbox.addDelta(shard, update)
+    flushes.soon()
+  }
+
+  #assertStaying (shard: number): void {
+    const { self, topology } = this.#context
+    if (this.#closed) throw new UnavailableError(`${self.id} is closing`)
+    const group = topology.groupOf(shard)
+    if (this.#parts.held.isParting(group)) {
+      throw new UnavailableError(`${self.id} is about to give placement group ${group} up`)
+    }
   }
 
   /**
@@ -153,7 +151,7 @@ export class LocalWrites {
   }
 
   /** Resolves when as many stores as the concern names have all that is buffered in the shard. */
-  async #durable (shard: number, concern: WriteConcern, timeoutMs: number): Promise<void> {
+  async durable (shard: number, concern: WriteConcern, timeoutMs: number): Promise<void> {
     const { held, acks, persister, remembered } = this.#parts
     const group = this.#context.topology.groupOf(shard)
     this.#log(shard)
@@ -221,13 +219,9 @@ export class LocalWrites {
    *   consumer groups as it may
    */
   commitCursor (shard: number, consumerGroup: string, cursor: Cursor): void {
-    const { shards, outbox, flushes, held } = this.#parts
-    const { self, limits, topology } = this.#context
-    if (this.#closed) throw new UnavailableError(`${self.id} is closing`)
-    const group = topology.groupOf(shard)
-    if (held.isParting(group)) {
-      throw new UnavailableError(`${self.id} is about to give placement group ${group} up`)
-    }
+    const { shards, outbox, flushes } = this.#parts
+    const { limits } = this.#context
+    this.#assertStaying(shard)
     checkText(consumerGroup, 'consumer group', limits.maxConsumerGroupBytes)
     const moved = shards.cursors.commit(consumerGroup, cursor)
     if (moved === null) return

@@ -150,3 +150,12 @@ test('replicas that took different last groups agree, beyond the bound of each (
   }
   t.is(new Set(replicas.map(cursors => cursors.digest([1]))).size, 1)
 })
+
+test('the date of a group goes with the cursor that had it (SPEC C18)', t => {
+  const cursors = open()
+  cursors.commit('g', { ...at(1, { 5: 1 }), usedAt: 7 })
+  cursors.commit('g', { ...at(1, { 5: 1 }), generation: 1 })
+  t.deepEqual(cursors.usesOf(0).get('g'), { shards: 1, usedAt: 7 })
+  cursors.merge(1, 'g', encodeCursor({ ...at(1, { 5: 1 }), generation: 99 }))
+  t.deepEqual(cursors.usesOf(0).get('g'), { shards: 1, usedAt: 0 })
+})

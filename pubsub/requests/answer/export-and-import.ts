@@ -1,8 +1,8 @@
 /** The part of a node in an export and an import (pubsub/portable/). */
-import { covers, join } from '../../../engine/base/state-vector.js'
 import { pageWithoutLog } from '../../../engine/changes.js'
-import { isStart, mayLackDeletes, type Cursor } from '../../../engine/cursor.js'
+import { decodeCursor, isStart, mayLackDeletes, type Cursor } from '../../../engine/cursor.js'
 import { EnvelopeError } from '../../../engine/errors.js'
+import { lastBuried, lastForgotten, NO_FLOOR } from '../../../engine/garbage/floor.js'
 import type { Limits } from '../../../engine/limits.js'
 import { firstKeys } from '../../../engine/query/first-keys.js'
 import { encodeEntry } from '../../../engine/record/entry-bytes.js'
@@ -30,9 +30,7 @@ export function exportPage (
   for (const key of keys.slice(0, limits.maxWritesPerBatch)) {
     if (bytes >= limits.maxDeltaBytes) break
     const entries = entriesOf(found?.index.get(key))
-    const sent = entries.map((
-      entry
-    ): [number, number, Uint8Array] => [entry.incarnation, entry.clock, encodeEntry(entry)])
+    const sent = entries.map(withDot)
     for (const [, , { length }] of sent) bytes += length
     records.push([placesOf(cursors, cursor => wasGiven(cursor, entries)), sent])
   }
@@ -54,24 +52,55 @@ function wasGiven ({ seen }: Cursor, entries: readonly Entry[]): boolean {
 function owesReset (shard: Shard | undefined, cursor: Cursor): boolean {
   if (mayLackDeletes(cursor) || (cursor.generation > 0 && isStart(cursor))) return true
   if (shard === undefined) return !isStart(cursor)
-  // Entries that it has seen beyond this replica may be lost: the export would not have them.
-  return !covers(shard.known, join(cursor.seen, cursor.retired)) ||
-    pageWithoutLog(shard, cursor)?.outcome === 'reset'
+  // Behind: the group has passed over entries because of others, which the export would lack.
+  const outcome = pageWithoutLog(shard, cursor)?.outcome
+  return outcome === 'reset' || outcome === 'behind'
 }
 
-/** @throws as LocalWrites.takeUpdates; EnvelopeError */
+function withDot (entry: Entry): [incarnation: number, clock: number, bytes: Uint8Array] {
+  return [entry.incarnation, entry.clock, encodeEntry(entry)]
+}
+
+/** Takes the keys in turn until the reply is full. @throws as exportPage */
+export function standingRecords (
+  replicator: Replicator,
+  { keys }: Asked<'standing'>,
+  { maxDeltaBytes }: Limits
+): ReadReply<'standing'> {
+  const records: ReadReply<'standing'> = []
+  let bytes = 0
+  for (const key of keys) {
+    if (bytes >= maxDeltaBytes) break
+    const shard = replicator.topology.shardOf(key)
+    assertReadable(replicator, shard)
+    const found = replicator.shards.withRecords(shard)
+    found?.flush()
+    const { floor = NO_FLOOR } = found ?? {}
+    const sent = entriesOf(found?.index.get(key)).map(withDot)
+    for (const [, , { length }] of sent) bytes += length
+    records.push([lastBuried(floor, key), lastForgotten(floor, key) + 1, sent])
+  }
+  return records
+}
+
+/** @throws as LocalWrites.takeUpdate, commitCursor and take; EnvelopeError, CursorError */
 export async function importUpdates (
   replicator: Replicator,
-  { updates, stores, timeoutMs }: Asked<'import'>,
-  { maxDeltaBytes }: Limits
+  { updates, cursors, stores, timeoutMs }: Asked<'import'>,
+  limits: Limits
 ): Promise<null> {
-  for (const [shard, update] of updates) {
-    assertReadable(replicator, shard)
-    if (update.length <= maxDeltaBytes) continue
-    throw new EnvelopeError('shape', `an imported update has ${update.length} bytes`)
-  }
   const { held, topology, writes } = replicator
-  const owners = held.owners(topology.groupOf(updates[0]?.[0] ?? 0)).length
-  await writes.takeUpdates(updates, { durable: stores ?? Math.floor(owners / 2) + 1 }, timeoutMs)
+  const shards = [...updates, ...cursors].map(([shard]) => shard)
+  for (const shard of shards) assertReadable(replicator, shard)
+  if (updates.some(([, update]) => update.length > limits.maxDeltaBytes)) {
+    throw new EnvelopeError('shape', 'an imported update is larger than a delta')
+  }
+  for (const [shard, update] of updates) writes.takeUpdate(shard, update)
+  for (const [shard, consumerGroup, cursor] of cursors) {
+    writes.commitCursor(shard, consumerGroup, decodeCursor(cursor, shard, limits))
+  }
+  const owners = held.owners(topology.groupOf(shards[0] ?? 0)).length
+  const concern = { durable: stores ?? Math.floor(owners / 2) + 1 }
+  await Promise.all(shards.map(shard => writes.durable(shard, concern, timeoutMs)))
   return null
 }

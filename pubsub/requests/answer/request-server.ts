@@ -10,7 +10,7 @@ import type { Replicator } from '../../../replication/replicator.js'
 import { queryPage } from './query-page.js'
 import { getRecords, scanShard } from './get-and-scan.js'
 import { commitCursors, committedCursors, consumerGroupsIn } from './committed.js'
-import { exportPage, importUpdates } from './export-and-import.js'
+import { exportPage, importUpdates, standingRecords } from './export-and-import.js'
 import { digests } from './digests.js'
 import { assertShape, replicaGroups } from './held-shards.js'
 import { poll } from './poll.js'
@@ -56,6 +56,7 @@ export class RequestServer {
       case 'cursors':
         return committedCursors(replicator, request, limits)
       case 'commit':
+        replicator.upkeep.idleGroups.heard(request.consumerGroup)
         return commitCursors(replicator, request, limits)
       case 'alive':
         return replicator.upkeep.idleGroups.heard(request.consumerGroup)
@@ -63,6 +64,8 @@ export class RequestServer {
         return consumerGroupsIn(replicator, request)
       case 'export':
         return exportPage(replicator, request, limits)
+      case 'standing':
+        return standingRecords(replicator, request, limits)
       case 'import':
         return importUpdates(replicator, request, limits)
       case 'scan':

@@ -81,7 +81,7 @@ test('kinds, times, expiries and tombstones arrive, and go on working (SPEC I6)'
   writeFileSync(file, (await from.exported()).map(exportLineOf).join(''))
   const items = await all(readExport(file))
   for (let run = 0; run < 2; run++) {
-    t.like(await to.time.wait(to.cache.import(items)), { keptCounters: 0 })
+    t.like(await to.time.wait(to.cache.import(items)), { leftOut: 0 })
     if (run === 0) t.deepEqual(await to.entries(), await from.entries())
     t.deepEqual(await to.records(), await from.records())
   }
@@ -111,8 +111,8 @@ test('a counter that is there counts once, and a difference is told (SPEC I6)', 
   const items = await exported()
   await time.wait(cache.increment('more', 'n', 1, { ack: 2 }))
   const kept: string[] = []
-  t.like(await time.wait(cache.import(items, { onKept: key => kept.push(key) })), {
-    keptCounters: 1
+  t.like(await time.wait(cache.import(items, { onLeftOut: key => kept.push(key) })), {
+    leftOut: 1
   })
   t.deepEqual(kept, ['more'])
   t.deepEqual(await time.wait(cache.getMany(['same', 'more'])), [{ n: 5 }, { n: 6 }])
@@ -138,10 +138,9 @@ test('an export that was cut off goes on by key, and its groups are reset (SPEC 
   const { from, to } = await twoSides(t)
   await consumed(from.cluster, from.cache, 'g')
   const cut = (await from.exported({ groups: ['g'] })).slice(0, 25)
-  const error = await t.throwsAsync(to.time.wait(to.cache.import(cut)), {
-    code: 'INPUT_UNREADABLE'
-  })
-  const [, after = ''] = /after "(.*)"/.exec(error.message) ?? []
+  let after = ''
+  const onStored = ({ lastKey }: { lastKey: string }): void => void (after = lastKey)
+  await t.throwsAsync(to.time.wait(to.cache.import(cut, { onStored })), { message: /cut off/ })
   const rest = await from.exported({ groups: ['g'], after })
   t.is(rest.length, KEYS.length - 23 + 2)
   t.like(await to.time.wait(to.cache.import(rest)), { groups: [], resetGroups: ['g'] })
@@ -182,4 +181,65 @@ test('an import outlives lost messages and a holder, and is in the stores (SPEC 
   await to.cluster.start('a', 'b')
   await to.cluster.untilSettled()
   t.deepEqual(await to.entries(), await from.entries())
+})
+
+test('a reset of one cache ends no later counter of the other (SPEC I6)', async t => {
+  const { from, to } = await twoSides(t)
+  const ack = { ack: 2 } as const
+  await from.time.wait(from.cache.replace('here', { price: 1 }, ack))
+  await to.time.wait(to.cache.replace('there', { price: 1 }, ack))
+  await to.time.wait(to.cache.increment('here', 'n', 7, ack))
+  await from.time.advance(5000)
+  await from.time.wait(from.cache.increment('there', 'n', 3, ack))
+  const told: string[] = []
+  await to.time.wait(to.cache.import(await from.exported(), { onLeftOut: key => told.push(key) }))
+  t.deepEqual(told, ['here'])
+  t.deepEqual(await to.time.wait(to.cache.getMany(['here', 'there'])), [{ n: 7 }, {
+    price: 1,
+    n: 3
+  }])
+  await from.time.wait(from.cache.delete('there', ack))
+  await from.time.wait(from.cache.increment('there', 'n', 3, ack))
+  await to.time.wait(to.cache.import(await from.exported()))
+  t.deepEqual(await to.time.wait(to.cache.get('there')), { n: 3 })
+})
+
+test('an import brings back no record whose delete is forgotten (SPEC I6, E28)', async t => {
+  const timing = { tombstoneMinAgeMs: 100, collectIntervalMs: 500 }
+  const limits = limitsWith({ maxGravesPerShard: 16, minGravesPerShard: 1 })
+  const { time, cache, exported, records } = await side(t, { shards: 1, groups: 1, timing, limits })
+  await time.wait(Promise.all(KEYS.map(key => cache.put(key, { key }, { ack: 2 }))))
+  const items = await exported()
+  await time.wait(Promise.all(KEYS.map(key => cache.delete(key, { ack: 2 }))))
+  await time.advance(3000)
+  t.true((await time.wait(cache.import(items))).leftOut >= KEYS.length - 16)
+  t.deepEqual(await records(), {})
+})
+
+test('a group that is there is reset in every shard, and that is stored (SPEC I6)', async t => {
+  const { from, to } = await twoSides(t, { shards: 256 })
+  await to.time.wait(to.cache.put('there', { n: 1 }, { ack: 2 }))
+  await consumed(to.cluster, to.cache, 'g')
+  await consumed(from.cluster, from.cache, 'g')
+  const result = await to.time.wait(to.cache.import(await from.exported({ groups: ['g'] })))
+  t.like(result, { groups: [], resetGroups: ['g'] })
+  for (const name of ['a', 'b']) to.cluster.kill(name)
+  await to.cluster.start('a', 'b')
+  await to.cluster.untilSettled()
+  t.is((await consumed(to.cluster, to.cache, 'g')).resets, 256)
+})
+
+test('a full batch of entries whose times lie far apart is taken (SPEC I6)', async t => {
+  const { time, cache } = await side(t, { shards: 8, groups: 8 })
+  const keys = Array.from({ length: 1500 }, (_, i) => `{a}${i}`.padEnd(400))
+  const entries = keys.map((key, i) => ({
+    key,
+    version: i === 0 ? 1.7e15 : 0,
+    clears: true as const
+  }))
+  const head = { millpondExport: 1, cache: 'c', groups: [] }
+  t.like(await time.wait(cache.import([head, ...entries, { end: 1500, resets: [] }])), {
+    entries: 1500
+  })
+  t.is(cache.shardOf('{a}1'), cache.shardOf('{a}2'))
 })

@@ -81,3 +81,14 @@ test('status and metrics say how far a transfer is (SPEC R30)', async t => {
   t.like(node.status().caches[CACHE], { shardsToFetch: 0, transfers: [] })
   t.true((node.status().caches[CACHE]?.fetchedBytes ?? 0) >= one.bytes)
 })
+
+test('a large shard comes although a quarter of the link is new writes (SPEC R30)', async t => {
+  const one = { shards: 1, groups: 1, bytes: 12e6, bytesPerSecond: 1e6 }
+  const { cluster, link, untilReady } = await joining(t, ['a'], one)
+  const text = 'y'.repeat(RECORD_BYTES * 1.25)
+  let puts = 0
+  await untilReady(() => {
+    for (let i = 0; i < 2; i++) void cluster.cache('a').put(`k${puts++ % 1200}`, { text })
+  })
+  t.true(link.longestBeatMs <= 1500)
+})

@@ -22,7 +22,7 @@ function pair (onAsked: (question: number) => unknown = () => {}) {
     return blocksOfDiff(ends.from, decodePosition(asked, limits), limits)
   }
   const parts = {
-    client: { ask },
+    client: { ask, roomAt: () => Infinity },
     shards: { known: () => ends.to.known, floor: () => ends.to.floor }
   }
   const transfers = new Transfers(

@@ -38,7 +38,7 @@ test('an idle group expires, and is told so when it returns (SPEC C18)', async t
   const [listed] = await time.wait(cache.consumerGroups())
   t.like(listed, { name: 'idle', shards: 4 })
   t.true((listed?.usedAtMs ?? 0) > time.wallMs() - IDLE_MS)
-  await time.advance(IDLE_MS / 2)
+  await time.advance(IDLE_MS / 2 + 200)
   t.deepEqual(await names(), [])
   t.like(cluster.eventsOf('consumer-group-expired')[0], { consumerGroup: 'idle' })
   t.deepEqual(await read('idle'), { keys: KEYS.length, resets: 4 })
@@ -94,7 +94,7 @@ test('a group for which there is no room is refused before any work (SPEC C18)',
   })
   t.false(await time.wait(cache.forgetGroup('second')))
   t.deepEqual(await read('first'), { keys: 0, resets: 0 })
-  await time.advance(IDLE_MS * 1.5)
+  await time.advance(IDLE_MS * 1.5 + 200)
   t.is((await read('second')).keys, KEYS.length)
 })
 
@@ -107,4 +107,18 @@ test('300 groups commit, and all are listed (SPEC C18)', async t => {
     await consumer.return()
   })))
   t.deepEqual(await names(), all)
+})
+
+test('a clock that jumps ends no group whose consumer runs (SPEC C18)', async t => {
+  const { cluster, time, cache, read } = await withRecords(t)
+  await read('running')
+  const consumer = cache.consume({ group: 'running' })
+  const next = consumer.next()
+  await time.advance(IDLE_MS / 4)
+  for (let step = 1; step <= 6; step++) {
+    for (const name of ['a', 'b', 'reader']) time.setWrong(name, step * IDLE_MS * 2)
+    await time.advance(IDLE_MS / 4 + 370)
+  }
+  await time.wait(Promise.all([consumer.return(), next]))
+  t.deepEqual(cluster.eventsOf('consumer-group-expired'), [])
 })
