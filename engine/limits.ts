@@ -235,8 +235,8 @@ const usual = Object.freeze({
    * many bytes of cursors or state vectors go in one request.
    */
   maxDiffReplyBytes: 4 * MIB,
-  /** A peer is asked for so many before its link was measured: a quarter of a second at 1 MB/s. */
-  firstAnswerBytes: 256 * KIB,
+  /** A peer is asked for so many before its link was measured: under two seconds at 100 KB/s. */
+  firstAnswerBytes: 128 * KIB,
   /** And for no fewer than these, however slow its link is: about one block. */
   minAnswerBytes: 32 * KIB,
   /**
@@ -246,6 +246,8 @@ const usual = Object.freeze({
   maxTransferBytes: 2048 * MIB,
   /** How often one exchange begins a transfer in blocks. Then it fails, and the next one tries. */
   maxTransferStarts: 2,
+  /** Passes of a transfer in a row that gain nothing on the writers: fewer may be a burst. */
+  maxVainPasses: 4,
   /** Transfers that broke off and are kept, to go on later: each may have most of a shard. */
   maxBrokenTransfers: 4,
   /** Small diffs or batches that a repair merges at once: a quarter of the largest delta ... */

@@ -146,6 +146,7 @@ export const TimingConfig = v.strictObject({
    * to half of it later. One that returns reads everything again, and is told so in `resets`. From
    * a second up to 3,660 days; have the same on every node. Longer spares jobs that run seldom a
    * new start, shorter frees their cursors and the tombstones that wait for them. Default 30 days.
+   * Below a minute, a restart of nodes may end groups that run.
    */
   consumerGroupIdleMs: v.optional(interval(1000, 3660 * DAY_MS), 30 * DAY_MS),
   /**

@@ -67,6 +67,7 @@ export class Caches {
 
   /** The life of this process: operations that enter here are told by it. */
   readonly #writer: number
+  #operations = 0
   #closed = false
 
   /** @param self absent on a client */
@@ -158,6 +159,7 @@ export class Caches {
       clock: this.#clock,
       forwarder,
       writer: this.#writer,
+      nextOperation: () => ++this.#operations,
       readers: {
         router,
         requests: this.requests,

@@ -7,7 +7,7 @@
  *   first answer, in many answers      in one answer                  receiver has kept decoded
  *
  * A rest that takes seconds on a slow link would keep the heartbeats back. There it is cut, and
- * becomes another pass, for as long as each pass is shorter than the one before.
+ * becomes another pass, until several in a row were no shorter than the one before.
  *
  *   invariants   no block is merged without all others: an entry may stand as superseded in one,
  *                because of an entry in another. For each kept entry that the sender has lost
@@ -120,11 +120,13 @@ export type TransferSetback =
   | 'has dropped tombstones that had yet to travel'
   | 'has heard of tombstones that are dropped here'
   | 'has taken more writes than one answer holds'
+  | 'takes writes as fast as they travel'
 
 export class IncomingDiff implements TransferPosition {
   readonly since: StateVector
   readonly reached = new Map<number, number>()
   until: StateVector | null
+  /** Is set before each question. */
   cutsRest = false
   readonly #limits: Limits
   readonly #runs: Run[] = []
@@ -133,6 +135,8 @@ export class IncomingDiff implements TransferPosition {
   /** The bytes that had come when this pass began, and those of the pass before. */
   #passFrom = 0
   #lastPassBytes = Infinity
+  /** Passes in a row that gained nothing on the writers. */
+  #vainPasses = 0
   #first: SenderState | undefined
 
   /** @param isHasty whether the first answer is as large as a rest, and so may be the last */
@@ -162,12 +166,6 @@ export class IncomingDiff implements TransferPosition {
     return all === 0 ? 0 : come / all
   }
 
-  /** Call it before each question. */
-  prepare (isSlow: boolean): void {
-    const isShorter = this.#blockBytes - this.#passFrom <= this.#lastPassBytes * MOST_PASS_SHARE
-    this.cutsRest = isSlow && isShorter && this.#first !== undefined
-  }
-
   /** Takes note of an answer, before its blocks are kept. @returns null where they may be */
   hear ({ sender, isRest, isLast }: Omit<SentBlocks, 'blocks'>): TransferSetback | null {
     const first = this.#first
@@ -183,7 +181,10 @@ export class IncomingDiff implements TransferPosition {
     if (!covers(harmless, sender.below)) return 'has dropped tombstones that had yet to travel'
     if (!isRest || isLast) return null
     if (!this.cutsRest) return 'has taken more writes than one answer holds'
-    this.#lastPassBytes = this.#blockBytes - this.#passFrom
+    const passBytes = this.#blockBytes - this.#passFrom
+    this.#vainPasses = passBytes > this.#lastPassBytes * MOST_PASS_SHARE ? this.#vainPasses + 1 : 0
+    if (this.#vainPasses >= this.#limits.maxVainPasses) return 'takes writes as fast as they travel'
+    this.#lastPassBytes = passBytes
     this.#passFrom = this.#blockBytes
     this.until = sender.known
     return null

@@ -39,6 +39,8 @@ export interface WriteDispatcherOptions {
   readonly clock: HybridClock
   /** The life of this process, by which the operations that enter here are told. */
   readonly writer: number
+  /** Numbers the operations of that life in all its caches: an import takes claims to another. */
+  readonly nextOperation: () => number
   /** Measures how much of a write's time is left. */
   readonly monotonic: Pick<Clock, 'monotonicMs'>
   /** Calls that end without any work give way too: a loop may repeat them until they succeed. */
@@ -56,9 +58,7 @@ export class WriteDispatcher {
   readonly #accounts: WriteAccounts
   /** The account of a call that is making its write right now. */
   #writingIn: WriteAccount | undefined
-  /** How many entered here: their numbers. */
-  #operations = 0
-  /** The date of the last of them. */
+  /** The date of the last operation that entered here. */
   #lastOperation = 0
   readonly #reading = new UpdatesUnderWay()
   #closed = false
@@ -103,13 +103,13 @@ export class WriteDispatcher {
    * @param id tells the operation from others, if its program may call it again
    */
   mark (id?: string, isRemoval = false): { version: number, stamp: number, entered: Entered } {
-    const { clock, writer } = this.#options
+    const { clock, writer, nextOperation } = this.#options
     const stamp = clock.stamp()
     const version = isRemoval
       ? Math.min(stamp, Math.max(clock.now(), this.#lastOperation + 1))
       : stamp
     this.#lastOperation = version
-    const entered = id === undefined ? { writer, sequence: ++this.#operations } : enteredAs(id)
+    const entered = id === undefined ? { writer, sequence: nextOperation() } : enteredAs(id)
     return { version, stamp, entered }
   }
 

@@ -12,10 +12,10 @@ import { turnsOf } from '../../engine/turns.js'
 import { questionsOf } from '../../replication/messages/shard-lists.js'
 import type { NamedCursor } from '../../storage/committed-cursors.js'
 import type { ReadContext } from '../context.js'
-import type { Asked } from '../requests/request-protocol.js'
+import type { Asked, ReadReply } from '../requests/request-protocol.js'
 import { entriesSent } from './export.js'
 import type { ImportLog } from './import-log.js'
-import { StandingRecord, type OnLeftOut } from './standing-record.js'
+import { StandingRecord, type DroppedVersions, type OnLeftOut } from './standing-record.js'
 
 /** The bytes of an update beside its entries: its head, and that of a section for each life. */
 const HEAD_BYTES = 1024
@@ -39,6 +39,8 @@ export class ImportBatches {
   readonly #parts: BatchesParts
   #items: ImportedItem[] = []
   #bytes = HEAD_BYTES
+  /** By shard, the greatest version of a tombstone that it had dropped before the import. */
+  readonly #newestDropped = new Map<number, number>()
   /** A record of many batches is read once. */
   #last: readonly [key: string, record: StandingRecord] | undefined
 
@@ -103,7 +105,7 @@ export class ImportBatches {
   async #standing (keys: readonly string[]): Promise<Map<string, StandingRecord>> {
     const { router, requests, limits } = this.#context
     const { cache, topology } = router
-    const { bounds, takesForgotten } = this.#parts
+    const { bounds } = this.#parts
     const records = new Map(this.#last === undefined ? [] : [this.#last])
     const unknown = keys.filter(key => !records.has(key))
     await this.#byGroup(unknown, key => topology.shardOf(key), async (group, left) => {
@@ -117,13 +119,26 @@ export class ImportBatches {
           requests.begin(bounds)
         )
         left.splice(0, found.length).forEach((key, i) => {
-          const [buried, above, sent] = found[i] as typeof found[number]
-          const forgotten = takesForgotten ? -1 : above - 1
-          records.set(key, new StandingRecord(entriesSent(sent, limits), { buried, forgotten }))
+          const { entries, ...dropped } = found[i] as typeof found[number]
+          records.set(
+            key,
+            new StandingRecord(entriesSent(entries, limits), this.#versionsOf(key, dropped))
+          )
         })
       }
     })
     return records
+  }
+
+  /** Tombstones that this import has brought, and that were dropped meanwhile, raise no doubt. */
+  #versionsOf (key: string, told: Omit<ReadReply<'standing'>[number], 'entries'>): DroppedVersions {
+    const shard = this.#context.router.topology.shardOf(key)
+    const newest = this.#newestDropped.get(shard) ?? told.newest
+    this.#newestDropped.set(shard, newest)
+    const doubt = (version: number): number =>
+      this.#parts.takesForgotten ? -1 : Math.min(version, newest) || -1
+    const { buried, stamp, forgotten } = told
+    return { buried, stamp, forgotten: doubt(forgotten), removed: doubt(buried) }
   }
 
   /** Does the work of many placement groups at once. */

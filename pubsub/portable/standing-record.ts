@@ -13,16 +13,22 @@ import { counter, type CounterClaim } from '../../engine/fields/counter.js'
 import { isEndedBy } from '../../engine/fields/claims.js'
 import type { Claim } from '../../engine/fields/kinds.js'
 import { kindOf } from '../../engine/fields/lookup.js'
+import { tupleOf } from '../../engine/record/claim-tuples.js'
+import { crowdOf } from '../../engine/record/crowds.js'
 import { twinOf, type Entry } from '../../engine/record/entry.js'
-import { admit, claimsAbout, claimsOf, entriesTouchedBy, plainEntriesOf, UNHEARD,
+import { admit, claimsAbout, claimsOf, entriesOf, entriesTouchedBy, plainEntriesOf, UNHEARD,
   type Index } from '../../engine/record/record.js'
 
 export type OnLeftOut = (key: string, why: string) => void
 
-/** Versions that no dropped tombstone of the record exceeds, and no forgotten one. */
+/** Of the tombstones of the record that were dropped; -1 for none. */
 export interface DroppedVersions {
+  /** A version that none of them exceeds, and the stamp of the last one that has a grave. */
   readonly buried: number
+  readonly stamp: number
+  /** A write up to this version may have been deleted, and an add up to that one removed. */
   readonly forgotten: number
+  readonly removed: number
 }
 
 export class StandingRecord {
@@ -36,42 +42,68 @@ export class StandingRecord {
 
   /** Changes the claims of an entry so that they fit. @returns whether anything is left of it */
   fit (entry: Entry, onLeftOut: OnLeftOut): boolean {
-    const head = this.#index.get(entry.key)
+    const { key, version, extra } = entry
+    const head = this.#index.get(key)
     const problem = this.#mayRevive(head, entry) ?? endsLaterClaim(head, entry)
     if (problem !== undefined) {
-      onLeftOut(entry.key, problem)
+      onLeftOut(key, problem)
       return false
     }
-    const { extra } = entry
     if (extra !== null && entry.hasClaims) {
-      extra.claims = extra.claims.filter(claim => !hasCounter(head, claim, onLeftOut))
-        .map(claim => this.#withEpoch(head, claim, entry.version))
+      extra.claims = extra.claims.filter(claim => {
+        if (hasCounter(head, claim, onLeftOut)) return false
+        if (!this.#isInDoubt(claim, version)) return true
+        if (!stands(head, claim)) onLeftOut(key, inDoubt(claim.field))
+        return false
+      }).map(claim => this.#withEpoch(head, claim, version))
       if (extra.claims.length === 0) return false
     }
     admit(this.#index, twinOf(entry), UNHEARD)
     return true
   }
 
-  #mayRevive (head: Entry | undefined, entry: Entry): string | undefined {
-    if (entry.version > this.#dropped.forgotten) return undefined
-    const shown = claimsOf(entry).filter(claim => !kindOf(claim).isMute(claim))
-    const names = [...entry.shape.names.slice(0, entry.shape.set),
-      ...shown.map(({ field }) => field)]
-    const absent = names.find(name =>
-      claimsAbout(head, name).length === 0 &&
-      ![...plainEntriesOf(head)].some(({ shape }) => shape.has(name))
-    )
-    return absent && `the write of ${JSON.stringify(absent)} may be older than a forgotten delete`
+  /** A register that has a value is later than every delete of it, and wins or loses by itself. */
+  #mayRevive (head: Entry | undefined, { version, shape }: Entry): string | undefined {
+    if (version > this.#dropped.forgotten) return undefined
+    const others = [...plainEntriesOf(head)]
+    const absent = shape.names.slice(0, shape.set)
+      .find(name => !others.some(other => other.shape.sets(name)))
+    return absent && inDoubt(absent)
   }
 
+  #isInDoubt (claim: Claim, version: number): boolean {
+    const { forgotten, removed } = this.#dropped
+    return !kindOf(claim).isMute(claim) &&
+      (kindOf(claim).isDated ? claim.epoch <= removed : version <= forgotten)
+  }
+
+  /** The reset of an event counts from when it was written: one written later ends the claim. */
   #withEpoch (head: Entry | undefined, claim: Claim, version: number): Claim {
     if (kindOf(claim).isDated) return claim
-    let last = this.#dropped.buried
-    for (const other of plainEntriesOf(head)) {
-      if (other.clears || other.shape.has(claim.field)) last = Math.max(last, other.version)
+    const { buried, stamp } = this.#dropped
+    const resets = [...plainEntriesOf(head)].filter(({ clears, shape }) =>
+      clears || shape.has(claim.field)
+    )
+    let epoch = claim.epoch
+    for (const reset of [{ version: buried, stamp }, ...resets]) {
+      if (reset.version <= version && version < reset.stamp) continue
+      epoch = Math.max(epoch, Math.min(reset.version, version))
     }
-    return { ...claim, epoch: Math.max(claim.epoch, Math.min(last, version)) }
+    return { ...claim, epoch }
   }
+}
+
+function inDoubt (field: string): string {
+  return `the write of ${JSON.stringify(field)} may be older than a forgotten delete or removal`
+}
+
+/** Whether the record has the claim, of whatever epoch. */
+function stands (head: Entry | undefined, claim: Claim): boolean {
+  const textOf = (each: Claim): string => JSON.stringify(tupleOf({ ...each, epoch: 0 }))
+  const kind = kindOf(claim)
+  const [text, part] = [textOf(claim), kind.partOf(claim)]
+  const found = crowdOf(head)?.claiming(claim.field, each => each === kind, part) ?? entriesOf(head)
+  return [...found].flatMap(claimsOf).some(other => textOf(other) === text)
 }
 
 function endsLaterClaim (head: Entry | undefined, reset: Entry): string | undefined {

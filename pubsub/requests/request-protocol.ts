@@ -190,10 +190,21 @@ export const ReadReplies = {
     more: v.boolean()
   }),
   /**
-   * For the first of the keys: a version that no dropped tombstone exceeds, one above all forgotten
-   * ones, and the entries.
+   * For the first of the keys. No dropped tombstone of the record exceeds `buried`, no forgotten
+   * one `forgotten`, and none of its shard `newest`. `stamp` is that of its grave. 0 for none.
    */
-  standing: v.pipe(v.array(v.tuple([v.count, v.count, SentEntries])), v.minLength(1)),
+  standing: v.pipe(
+    v.array(
+      v.object({
+        entries: SentEntries,
+        buried: v.count,
+        stamp: v.count,
+        forgotten: v.count,
+        newest: v.count
+      })
+    ),
+    v.minLength(1)
+  ),
   import: v.null(),
   /** Records, as record-bytes.ts has them. */
   scan: v.object({ records: v.bytes, more: v.boolean() }),

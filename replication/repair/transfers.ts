@@ -103,7 +103,8 @@ export class Transfers {
     const { shard, peer } = order
     let incoming = this.#takeBroken(nameOf(order))
     for (let starts = 1;; starts++, incoming = undefined) {
-      incoming ??= new IncomingDiff(this.#parts.shards.known(shard), limits, starts > 1)
+      const isHasty = starts > 1 && !this.#isSlow(peer)
+      incoming ??= new IncomingDiff(this.#parts.shards.known(shard), limits, isHasty)
       this.#incoming.set(order, incoming)
       const outcome = await this.#goOn(order, incoming)
       if (outcome === 'fetched' || outcome === 'waited' || outcome === 'given up') return outcome
@@ -156,7 +157,7 @@ export class Transfers {
   }
 
   async #ask ({ peer, shard }: TransferOrder, incoming: IncomingDiff): Promise<ShardBlocks | null> {
-    incoming.prepare(this.#parts.client.roomAt(peer) < this.#context.limits.maxDiffReplyBytes)
+    incoming.cutsRest = this.#isSlow(peer)
     try {
       return await this.#parts.client.ask(peer, 'blocks', { shard, ...encodePosition(incoming) })
     } catch (error) {
@@ -166,6 +167,10 @@ export class Transfers {
       }
       throw error
     }
+  }
+
+  #isSlow (peer: NodeLife): boolean {
+    return this.#parts.client.roomAt(peer) < this.#context.limits.maxDiffReplyBytes
   }
 
   #keepBroken (name: string, incoming: IncomingDiff): void {

@@ -2,7 +2,7 @@
 import { pageWithoutLog } from '../../../engine/changes.js'
 import { decodeCursor, isStart, mayLackDeletes, type Cursor } from '../../../engine/cursor.js'
 import { EnvelopeError } from '../../../engine/errors.js'
-import { lastBuried, lastForgotten, NO_FLOOR } from '../../../engine/garbage/floor.js'
+import { graveDateOf, lastBuried, lastForgotten, NO_FLOOR } from '../../../engine/garbage/floor.js'
 import type { Limits } from '../../../engine/limits.js'
 import { firstKeys } from '../../../engine/query/first-keys.js'
 import { encodeEntry } from '../../../engine/record/entry-bytes.js'
@@ -78,7 +78,13 @@ export function standingRecords (
     const { floor = NO_FLOOR } = found ?? {}
     const sent = entriesOf(found?.index.get(key)).map(withDot)
     for (const [, , { length }] of sent) bytes += length
-    records.push([lastBuried(floor, key), lastForgotten(floor, key) + 1, sent])
+    records.push({
+      entries: sent,
+      buried: lastBuried(floor, key),
+      stamp: Math.max(0, graveDateOf(floor, key).stamp),
+      forgotten: Math.max(0, lastForgotten(floor, key)),
+      newest: floor.newest
+    })
   }
   return records
 }

@@ -28,11 +28,13 @@ function dispatcherOn (
   above = 0
 ) {
   const [here, elsewhere, failed] = [[] as string[], [] as string[], [] as unknown[]]
+  let operations = 0
   const options: { [name in keyof WriteDispatcherOptions]: unknown } = {
     name: 'prices',
     limits,
     clock: new HybridClock({ wallMs: () => NOW_MS, monotonicMs: () => 0 }, limits),
     writer: 1,
+    nextOperation: () => ++operations,
     monotonic: { monotonicMs: () => 0 },
     turns: { giveWay: () => Promise.resolve() },
     router: { shape: SHAPE, topology: new Topology(SHAPE), holders: () => holders, here: 'here' },

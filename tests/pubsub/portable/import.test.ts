@@ -3,10 +3,11 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { exportLineOf, readExport } from '../../../connectors/files/export-lines.js'
+import { pause } from '../../../engine/base/pause.js'
 import { limitsWith } from '../../../engine/limits.js'
 import type { Cache, Exported, ExportedEntry, ExportOptions } from '../../../index.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
-import { startCluster, type Cluster, type ClusterOptions } from '../../support/cluster.js'
+import { Cluster, startCluster, type ClusterOptions } from '../../support/cluster.js'
 
 const KEYS = Array.from({ length: 60 }, (_, i) => `k${i}`)
 const ODD = {
@@ -242,4 +243,57 @@ test('a full batch of entries whose times lie far apart is taken (SPEC I6)', asy
     entries: 1500
   })
   t.is(cache.shardOf('{a}1'), cache.shardOf('{a}2'))
+})
+
+test('the process that has copied a cache goes on changing its sets (SPEC I6)', async t => {
+  const cluster = new Cluster(t)
+  const node = await cluster.startNode('a', { caches: { from: {}, to: {} } })
+  const [from, to] = [node.cache('from'), node.cache('to')]
+  await cluster.time.wait((async () => {
+    await node.whenReady()
+    for (const element of ['w', 'x', 'y']) await from.addToSet('k', 's', element)
+    await from.removeFromSet('k', 's', 'x')
+    await to.import(from.export())
+    await to.addToSet('k', 's', 'x')
+    await to.removeFromSet('k', 's', 'y')
+    t.deepEqual(await to.get('k'), { s: ['w', 'x'] })
+  })())
+})
+
+test('a second import undoes no delete and no removal (SPEC I6, E18, E28)', async t => {
+  const timing = { tombstoneMinAgeMs: 100, collectIntervalMs: 500, deleteMemoryMs: 0 }
+  const limits = limitsWith({ minGravesPerShard: 1, maxRemovalGraves: 1 })
+  const { time, cache, exported, records } = await side(t, { shards: 1, groups: 1, timing, limits })
+  const each = (write: (key: string) => Promise<void>) =>
+    time.wait(Promise.all(['a', 'b', 'c'].map(write)))
+  const ack = { ack: 2 } as const
+  await each(key => cache.addToSet(`set ${key}`, 's', ['x', 'y'], ack))
+  await each(key => cache.raiseTo(`max ${key}`, 'm', 100, ack))
+  await each(key => cache.increment(`dated ${key}`, 'n', 5, ack))
+  const items = await exported()
+  await each(key => cache.removeFromSet(`set ${key}`, 's', 'x', ack))
+  await each(key => cache.delete(`max ${key}`, ack))
+  await time.advance(3000)
+  await each(key => cache.raiseTo(`max ${key}`, 'm', 1, ack))
+  await each(key =>
+    cache.delete(`dated ${key}`, { ...ack, at: time.wallMs() - 60_000, ifForgotten: 'take' })
+  )
+  const before = await records()
+  await time.wait(cache.import(items))
+  await time.advance(200)
+  t.deepEqual(await records(), before)
+})
+
+test('the tombstones of an import put none of its records in doubt (SPEC I6)', async t => {
+  const timing = { tombstoneMinAgeMs: 100, collectIntervalMs: 500 }
+  const limits = limitsWith({ maxGravesPerShard: 4, minGravesPerShard: 1, maxWritesPerBatch: 8 })
+  const { cluster, time, cache } = await side(t, { shards: 1, groups: 1, timing, limits })
+  async function* items (): AsyncGenerator<Exported> {
+    yield { millpondExport: 1, cache: 'c', groups: [] }
+    for (const key of KEYS) yield { key: `gone ${key}`, version: 2000, clears: true }
+    await pause(cluster.time.ports('pause').timers, 3000)
+    for (const key of KEYS) yield { key, version: 1000, fields: { key } }
+    yield { end: KEYS.length * 2, resets: [] }
+  }
+  t.like(await time.wait(cache.import(items())), { leftOut: 0 })
 })

@@ -82,13 +82,14 @@ test('status and metrics say how far a transfer is (SPEC R30)', async t => {
   t.true((node.status().caches[CACHE]?.fetchedBytes ?? 0) >= one.bytes)
 })
 
-test('a large shard comes although a quarter of the link is new writes (SPEC R30)', async t => {
-  const one = { shards: 1, groups: 1, bytes: 12e6, bytesPerSecond: 1e6 }
+test('a large shard comes beside its writers, and a burst of them (SPEC R30)', async t => {
+  const one = { shards: 1, groups: 1, bytes: 1.5e6, bytesPerSecond: 1e5 }
   const { cluster, link, untilReady } = await joining(t, ['a'], one)
-  const text = 'y'.repeat(RECORD_BYTES * 1.25)
-  let puts = 0
+  const text = 'y'.repeat(RECORD_BYTES)
+  let step = 0
   await untilReady(() => {
-    for (let i = 0; i < 2; i++) void cluster.cache('a').put(`k${puts++ % 1200}`, { text })
+    const every = ++step > 200 && step < 350 ? 2 : 5
+    if (step % every === 0) void cluster.cache('a').put(`k${step % 149}`, { text })
   })
-  t.true(link.longestBeatMs <= 1500)
+  t.true(link.longestBeatMs < 3000)
 })
