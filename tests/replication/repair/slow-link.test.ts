@@ -88,7 +88,7 @@ test('a large shard comes beside its writers, and a burst of them (SPEC R30)', a
   const text = 'y'.repeat(RECORD_BYTES)
   let step = 0
   await untilReady(() => {
-    const every = ++step > 200 && step < 350 ? 2 : 5
+    const every = ++step > 120 && step < 270 ? 2 : 5
     if (step % every === 0) void cluster.cache('a').put(`k${step % 149}`, { text })
   })
   t.true(link.longestBeatMs < 3000)
