@@ -402,7 +402,7 @@ export function groupRenewalMs ({ consumerGroupIdleMs }: Timing): number {
 
 /** How often nodes look for idle consumer groups. */
 export function groupSweepMs (timing: Timing): number {
-  return Math.min(groupRenewalMs(timing), HOUR_MS)
+  return Math.min(groupRenewalMs(timing), intervals.maxAliveMs * 2)
 }
 
 /** How often a consumer says that it runs: twice between two of these looks. */
@@ -650,7 +650,9 @@ export const intervals = Object.freeze({
    * nothing of it. The program of that one may be deleting millions of rows; or it has ended.
    */
   forgettingPatienceMs: 300_000,
-  /** How often a consumer looks for nodes that have yet to hear that it runs. */
+  /** A consumer says so often at least that it runs (groupAliveMs). */
+  maxAliveMs: HOUR_MS / 2,
+  /** How often it looks whether that is due: nodes may want it sooner, or may not have answered. */
   aliveLookMs: 10_000,
   /** How long a batch of an import may take, where the caller does not say: a node may die. */
   importTimeoutMs: 30_000,

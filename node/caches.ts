@@ -194,6 +194,7 @@ export class Caches {
         id: self.id,
         incarnation: self.incarnation,
         topology: local.topology,
+        ...local.upkeep.idleGroups.wish,
         phase: group => local.held.phase(group),
         root: group => local.shards.loggedRoot(group)
       }

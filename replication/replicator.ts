@@ -310,6 +310,7 @@ export class Replicator {
       store: { ...this.#store },
       isStored: this.#persister.unstoredBytes === 0,
       keepsFetched: this.readiness.keepsFetched,
+      ...this.upkeep.idleGroups.wish,
       ...without.size === 0 ? {} : { broughtWithout: bytesOfStores(without) },
       held: held.all.filter(group => !this.#drain.gaveUp(group)).map(
         // Equal digests would vouch for this replica.

@@ -176,8 +176,7 @@ export const ReadReplies = {
    * lack deletes: this consumer has to start over then (SPEC C15).
    */
   commit: v.array(v.tupleWithRest([shard, v.count], v.boolean())),
-  /** The milliseconds after which the consumer is to say so again. */
-  alive: v.pipe(v.count, v.minValue(1)),
+  alive: v.null(),
   /** Each with its number of shards, and the version-time of its last use or 0. */
   groups: v.array(v.tuple([v.string(), v.count, v.count])),
   /**

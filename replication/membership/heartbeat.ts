@@ -64,6 +64,8 @@ export function heartbeatSchema (limits: Limits) {
      * Nodes of an older version leave it out, which says yes.
      */
     keepsFetched: v.optional(v.boolean()),
+    /** How often consumers are to say that they run. Left out where it is intervals.maxAliveMs. */
+    aliveMs: v.optional(v.pipe(v.count, v.minValue(1))),
     /**
      * While the node has entries of its last life in groups that are not proven: the names of the
      * stores that were out of view when that life ended, and may lack much of it. Left out where

@@ -3,6 +3,7 @@
  * nodes and on clients, which hold nothing.
  */
 import { UnavailableError } from '../../engine/errors.js'
+import { intervals } from '../../engine/timing.js'
 import { isSameTopology, Topology, type TopologyShape } from '../../engine/topology/topology.js'
 import type { CacheShape } from './cache-shape.js'
 import { cachesRunBy } from './heartbeat.js'
@@ -25,6 +26,7 @@ export interface Self {
   readonly topology: Topology
   readonly phase: (group: number) => Phase | undefined
   readonly root: (group: number) => string
+  readonly aliveMs?: number
 }
 
 export interface RouterOptions {
@@ -220,6 +222,13 @@ export class Router {
   incarnationOf (node: string): number | undefined {
     const { membership, self } = this.#options
     return node === self?.id ? self.incarnation : membership.members.get(node)?.incarnation
+  }
+
+  /** How often consumers are to say that they run: as the most impatient node wants it. */
+  get aliveMs (): number {
+    const { membership: { members }, self } = this.#options
+    const nodes = [self, ...[...members.values()].map(({ caches }) => caches[this.cache])]
+    return Math.min(...nodes.map(node => node?.aliveMs ?? intervals.maxAliveMs))
   }
 
   /** Whether this node is known to run the cache, with whatever settings. */

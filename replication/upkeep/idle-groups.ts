@@ -3,7 +3,7 @@
  * itself. One committed cursor in it has the date on which the consumer group was in use, and that
  * travels and rests with the cursor.
  *
- *   undated --a sweep--> dated --a consumer commits, or says that it runs--> dated anew
+ *   undated --a sweep--> dated --a consumer starts, commits or says that it runs--> dated anew
  *                          +--a sweep after timing.consumerGroupIdleMs--> forgotten (ADR 24)
  *
  * A date is renewed only once it is an eighth of that time old, so it may be older than the last
@@ -14,7 +14,7 @@ import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { piecesOf } from '../../engine/base/pieces.js'
 import { forgottenAt } from '../../engine/cursor.js'
 import type { Timer } from '../../engine/ports.js'
-import { groupAliveMs, groupRenewalMs, groupSweepMs } from '../../engine/timing.js'
+import { groupAliveMs, groupRenewalMs, groupSweepMs, intervals } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { CommittedCursors } from '../../storage/committed-cursors.js'
 import type { CacheContext } from '../contexts.js'
@@ -42,15 +42,20 @@ export class IdleGroups {
     this.#plan()
   }
 
-  /** A consumer of this group runs. @returns the milliseconds after which it is to say so again */
-  heard (consumerGroup: string): number {
+  /** For heartbeats. */
+  get wish (): { readonly aliveMs?: number } {
+    const aliveMs = groupAliveMs(this.#context.timing)
+    return aliveMs < intervals.maxAliveMs ? { aliveMs } : {}
+  }
+
+  /** A consumer of this group runs. */
+  heard (consumerGroup: string): void {
     const { cursors, held } = this.#parts
     const due = this.#versionAgo(groupRenewalMs(this.#context.timing))
     for (const group of held.all) {
       const usedAt = cursors.usesOf(group).get(consumerGroup)?.usedAt ?? 0
       if (usedAt > 0 && usedAt <= due && !held.isParting(group)) this.#date(group, consumerGroup)
     }
-    return groupAliveMs(this.#context.timing)
   }
 
   #date (group: number, consumerGroup: string): void {

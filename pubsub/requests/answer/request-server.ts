@@ -54,12 +54,14 @@ export class RequestServer {
       case 'digests':
         return digests(replicator, request)
       case 'cursors':
+        if (request.isStart === true) replicator.upkeep.idleGroups.heard(request.consumerGroup)
         return committedCursors(replicator, request, limits)
       case 'commit':
         replicator.upkeep.idleGroups.heard(request.consumerGroup)
         return commitCursors(replicator, request, limits)
       case 'alive':
-        return replicator.upkeep.idleGroups.heard(request.consumerGroup)
+        replicator.upkeep.idleGroups.heard(request.consumerGroup)
+        return null
       case 'groups':
         return consumerGroupsIn(replicator, request)
       case 'export':
