@@ -19,7 +19,7 @@ export const programs: readonly Scenario[] = [{
   nodes: ['a', 'b'],
   replicas: 3,
   ack: 'durable',
-  run: async ({ cluster, until, expect }) => {
+  run: async ({ cluster, truth, until, expect }) => {
     const { folder, ...orders } = cluster.crewOrders()
     const file = `${folder}-loop.txt`
     const program: LoopOrders = {
@@ -57,6 +57,8 @@ export const programs: readonly Scenario[] = [{
       `each record has its last of ${acked} writes that were a second old; ${lost.length} have ` +
         `not: ${lost[0]}`
     )
+    // The loop may have left the load too little of a slow machine.
+    await until(() => truth.judgedReads > 0, 'a read of a record that changes')
   }
 }]
 
