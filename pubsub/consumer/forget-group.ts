@@ -2,7 +2,7 @@
  * Forgets a consumer group: a mark takes the place of its committed cursors (docs/adr/0024). Every
  * shard gets one, also those without a cursor: a replica that is away may have one.
  */
-import type { Call, CallOptions } from '../../engine/calls/call.js'
+import type { CallOptions } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, forgottenAt } from '../../engine/cursor.js'
 import { scopeOf } from '../consumer-state/scope.js'
 import type { ConsumerContext } from '../context.js'
@@ -39,7 +39,13 @@ export async function forgetGroup (
   // In turn: a thousand that wait at once would use up the requests of this process.
   for (const group of left) isThere ||= (await commits.readProven(group, call)).some(isLive)
   if (!isThere) return false
-  await markForgotten(context, commits, version, call)
+  // By placement group: where a holder does not answer, each is tried again by itself.
+  let marks = groups.flatMap(group => topology.shardsOf(group).map(shard => markOf(shard, version)))
+  while (marks.length > 0) {
+    const others = await commits.write(marks, call)
+    // It was forgotten before, by a clock that is ahead of this one.
+    marks = others.map(([shard, generation]) => markOf(shard, generation + 1))
+  }
   return true
 }
 
@@ -53,23 +59,6 @@ export function commitsOf (
   const silent = { ...context, onEvent: () => {} }
   const signal = options.signal ?? new AbortController().signal
   return new Commits(scopeOf(silent, consumerGroup, signal))
-}
-
-/** Gives every shard the mark. @throws as Commits.write */
-async function markForgotten (
-  { router: { topology } }: ConsumerContext,
-  commits: Commits,
-  version: number,
-  call: Call
-): Promise<void> {
-  const groups = [...topology.allGroups()]
-  // By placement group: where a holder does not answer, each is tried again by itself.
-  let marks = groups.flatMap(group => topology.shardsOf(group).map(shard => markOf(shard, version)))
-  while (marks.length > 0) {
-    const others = await commits.write(marks, call)
-    // It was forgotten before, by a clock that is ahead of this one.
-    marks = others.map(([shard, generation]) => markOf(shard, generation + 1))
-  }
 }
 
 function markOf (shard: number, version: number): ShardCursor {
