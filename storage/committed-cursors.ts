@@ -220,6 +220,11 @@ export class CommittedCursors {
     return this.#uses.of(group)
   }
 
+  /** As GroupUses.datedUpTo. */
+  datedUpTo (consumerGroup: string, version: number): number[] {
+    return this.#uses.datedUpTo(consumerGroup, version)
+  }
+
   drop (shard: number): void {
     for (const [name, { cursor }] of this.#byShard.get(shard)?.entries() ?? []) {
       if (isLive(cursor)) this.#count(cursor, name, -1)

@@ -19,6 +19,16 @@ export class GroupUses {
     return this.#byGroup.get(group) ?? NOBODY
   }
 
+  /** The placement groups in which the consumer group has a date, and no later one than this. */
+  datedUpTo (consumerGroup: string, version: number): number[] {
+    const groups: number[] = []
+    for (const [group, uses] of this.#byGroup) {
+      const usedAt = uses.get(consumerGroup)?.usedAt ?? 0
+      if (usedAt > 0 && usedAt <= version) groups.push(group)
+    }
+    return groups
+  }
+
   /** A cursor of this date has given way to one without it. The group counts as undated then. */
   undate (group: number, consumerGroup: string, usedAt: number): void {
     const use = this.#byGroup.get(group)?.get(consumerGroup)

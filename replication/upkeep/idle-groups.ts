@@ -52,9 +52,8 @@ export class IdleGroups {
   heard (consumerGroup: string): void {
     const { cursors, held } = this.#parts
     const due = this.#versionAgo(groupRenewalMs(this.#context.timing))
-    for (const group of held.all) {
-      const usedAt = cursors.usesOf(group).get(consumerGroup)?.usedAt ?? 0
-      if (usedAt > 0 && usedAt <= due && !held.isParting(group)) this.#date(group, consumerGroup)
+    for (const group of cursors.datedUpTo(consumerGroup, due)) {
+      if (held.has(group) && !held.isParting(group)) this.#date(group, consumerGroup)
     }
   }
 
