@@ -14,15 +14,16 @@
  * with the latest changes. A record that is given out ahead like this comes once more when the walk
  * reaches its place.
  */
-import { entriesBelow, isStart, mayLackDeletes, type Cursor, type Round } from './cursor.js'
-import { canPatch } from './garbage/floor.js'
+import { entriesBelow, type Cursor, type Round } from './cursor.js'
+import { floorOfReader, onFloor, originOf } from './cursor-floors.js'
+import { hasSeen } from './garbage/floor.js'
 import { isMute } from './garbage/garbage.js'
 import type { Entry } from './record/entry.js'
 import { currentRow, joinedRow } from './record/reading.js'
 import { claimsOf } from './record/record.js'
 import type { Shard } from './shard.js'
 import { hash32 } from './base/hash.js'
-import { covers, join, type StateVector } from './base/state-vector.js'
+import { covers, type StateVector } from './base/state-vector.js'
 import type { Fields } from './base/values.js'
 import { NO_ROW, sizeOfRow, type Row } from './row/row.js'
 
@@ -86,42 +87,22 @@ export type ShardVectors = Pick<Shard, 'stateVector' | 'known' | 'floor'>
  * The page that vectors alone decide: the shard is behind the cursor, or has to be read from the
  * start, or has nothing above the cursor. Null when its log has to be read.
  */
-export function pageWithoutLog (
+export function pageWithoutLog (vectors: ShardVectors, cursor: Cursor): ChangePage | null {
+  const found = pageOrCursor(vectors, cursor)
+  return 'outcome' in found ? found : null
+}
+
+/** That page, or the cursor from which to read the log. */
+function pageOrCursor (
   { stateVector, known, floor }: ShardVectors,
-  cursor: Cursor
-): ChangePage | null {
-  if (!covers(known, cursor.witness)) return { outcome: 'behind' }
-  const seen = join(join(cursor.seen, cursor.retired), floorOfReader(known, cursor))
-  if (!canPatch(floor, seen) || mayLackDeletes(cursor)) return { outcome: 'reset' }
-  if (!covers(cursor.seen, stateVector)) return null
-  return {
-    outcome: 'changes',
-    changes: [],
-    cursor: atEnd({ stateVector, known, floor }, cursor),
-    more: false
-  }
-}
-
-/**
- * Tombstones below it were known when this reader began: it is given nothing that they hide, and
- * lacks nothing once they are dropped.
- */
-function floorOfReader (known: StateVector, cursor: Cursor): StateVector {
-  return isStart(cursor) ? known : cursor.floor
-}
-
-/** The origin of the next cursor. Only the first generation has one (docs/adr/0029). */
-function originOf ({ known, floor }: ShardVectors, cursor: Cursor): Pick<Cursor, 'origin'> {
-  const { origin, generation, seen, retired } = cursor
-  if (generation > 0) return {}
-  const skipped = new Map(
-    [...floor.below].filter(([incarnation, end]) =>
-      end > Math.max(seen.get(incarnation) ?? 0, retired.get(incarnation) ?? 0)
-    )
-  )
-  if (skipped.size === 0) return origin === undefined ? {} : { origin }
-  const began = origin?.began ?? new Map(floorOfReader(known, cursor))
-  return { origin: { began, skipped: join(origin?.skipped ?? skipped, skipped) } }
+  asked: Cursor
+): ChangePage | Cursor {
+  const vectors = { stateVector, known, floor } // a shard computes them for each look
+  if (!hasSeen(vectors, asked.witness)) return { outcome: 'behind' }
+  const cursor = onFloor(vectors, asked)
+  if (cursor === null) return { outcome: 'reset' }
+  if (!covers(cursor.seen, stateVector)) return cursor
+  return { outcome: 'changes', changes: [], cursor: atEnd(vectors, cursor), more: false }
 }
 
 /** At the end, what was seen is exactly what is there, so that its digest is the shard's. */
@@ -146,14 +127,14 @@ function atEnd (vectors: ShardVectors, cursor: Cursor): Cursor {
  */
 export function changesSince (
   shard: Shard,
-  cursor: Cursor,
+  asked: Cursor,
   limit: number,
   maxBytes = Infinity,
   maxPassed = Infinity
 ): ChangePage {
   const { stateVector, known } = shard
-  const page = pageWithoutLog(shard, cursor)
-  if (page !== null) return page
+  const cursor = pageOrCursor(shard, asked)
+  if ('outcome' in cursor) return cursor
   const { round } = cursor
   const seen = new Map(cursor.seen)
   const met = new Set<string>()

@@ -23,8 +23,8 @@ import { messageOf } from './base/thrown.js'
 import type { Limits } from './limits.js'
 import { checksum32 } from './base/hash.js'
 import { CursorError } from './errors.js'
-import { covers, decodeStateVector, encodeStateVector, join, meet, sameVector,
-  type StateVector } from './base/state-vector.js'
+import { compareHeights, heightsOf, covers, decodeStateVector, encodeStateVector, join, meet,
+  sameVector, type StateVector } from './base/state-vector.js'
 import { ByteReader } from './bytes/byte-reader.js'
 import { ByteWriter } from './bytes/byte-writer.js'
 
@@ -190,13 +190,14 @@ function compareRounds (a: Round, b: Round): number {
 }
 
 /**
- * A total order of positions: by the number of entries below them, those of retired incarnations
- * included, then by their encodings. A reader that reads on only moves up in this order, so a join
- * never takes a reader back behind a cursor that it committed itself.
+ * A total order of positions: by their eras, by the number of entries below them, those of retired
+ * incarnations included, then by their encodings. A reader that reads on only moves up in this
+ * order, so a join never takes a reader back behind a cursor that it committed itself.
  * @returns above 0 when `a` lies further on, 0 when they are the same
  */
 export function comparePositions (a: Position, b: Position): number {
-  return entriesBelow(join(a.seen, a.retired)) - entriesBelow(join(b.seen, b.retired)) ||
+  return compareHeights(heightsOf(a.retired), heightsOf(b.retired)) ||
+    entriesBelow(join(a.seen, a.retired)) - entriesBelow(join(b.seen, b.retired)) ||
     entriesBelow(a.retired) - entriesBelow(b.retired) ||
     Buffer.compare(encodeStateVector(a.seen), encodeStateVector(b.seen)) ||
     Buffer.compare(encodeStateVector(a.retired), encodeStateVector(b.retired))

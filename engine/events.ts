@@ -68,3 +68,5 @@ export type EngineEvent =
   | { readonly type: 'shard-reset', readonly shard: number, readonly dropped: number }
   /** Incarnations that own nothing live were taken out of the state vector. */
   | { readonly type: 'incarnations-retired', readonly shard: number, readonly count: number }
+  /** State vectors name some retired incarnations by one element from now on. */
+  | { readonly type: 'era-closed', readonly shard: number }

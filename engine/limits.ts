@@ -105,8 +105,7 @@ const usual = Object.freeze({
    */
   maxIncarnationsPerShard: 65_536,
   /**
-   * Incarnations that one shard has ever seen, retired ones included: 10 bytes each in its snapshot
-   * and twice in cursors. Beyond them the shard cannot be read any more.
+   * The same with the retired ones that are in no era yet. Upkeep holds them to a few hundred.
    */
   maxKnownIncarnations: 65_536,
   /**
@@ -284,6 +283,20 @@ const usual = Object.freeze({
    * not start over. Above that they do: each costs every cursor of the shard 10 bytes.
    */
   maxWaitingIncarnations: 256,
+  /**
+   * Ended incarnations that may own entries of a shard. Beyond, the smaller half are taken over.
+   * Fewer make cursors shorter, and give consumers unchanged records more often.
+   */
+  maxEndedIncarnations: 24,
+  /** The speed of the takeovers of a cache: a third of a slow link. */
+  maxTakeoverBytesPerMs: 333,
+  /** So many retired incarnations become one element of state vectors, the last era among them. */
+  membersPerEra: 17,
+  /**
+   * Eras whose members a shard remembers: 8,192 incarnations, in 60 KB of its floor. A store that
+   * was away for longer brings its old entries as new ones, against which only graves hold.
+   */
+  maxEras: 512,
   /**
    * Deleted names that a shard remembers after their tombstones were dropped, 31 bytes each with
    * their share of the sketch. Each fold writes them all, and each collection copies them. An event
@@ -664,6 +677,8 @@ export function assertLimits (l: Limits): void {
     [l.maxQueryBytes < l.maxPartBytes, 'a query must fit into one part of a message'],
     [l.maxIncarnationsPerShard <= l.maxKnownIncarnations,
       'a shard has seen every incarnation that it lists'],
+    [l.membersPerEra >= 2 && l.membersPerEra * 32 <= l.maxDeltaBytes,
+      'an era must shorten a state vector, and fit into a delta'],
     [l.maxQuarantinedBlobs > l.maxStoredDeltas,
       'the quarantine must hold everything a small shard has stored'],
     [l.idMemoryMs > intervals.maxCallTimeoutMs,

@@ -15,7 +15,7 @@ import { keepOf } from './row/row.js'
 import type { NewerForm, NewerReleaseError } from './errors.js'
 import type { EngineEvent } from './events.js'
 import { Expiries } from './garbage/expiries.js'
-import { NO_FLOOR, type Floor } from './garbage/floor.js'
+import { endBelow, NO_FLOOR, type Floor } from './garbage/floor.js'
 import { LastingLog } from './log/lasting-log.js'
 import type { Limits } from './limits.js'
 import { NewerForms } from './merge/newer-forms.js'
@@ -73,6 +73,8 @@ export class ShardState implements AdmitSinks {
   /** The number of records above which the shard is reported as large. */
   #largeAt: number
   #digest: string | null = null
+  /** Where our own incarnation ended when it left the log: its era may be forgotten. */
+  #ownEnd = 0
 
   constructor (options: ShardOptions) {
     const { limits, shard, incarnation, now, onDelta, onEvent, onRecord, recent, decoded } = options
@@ -234,7 +236,15 @@ export class ShardState implements AdmitSinks {
 
   /** The next clock of an incarnation, also of a retired one. */
   end (incarnation: number): number {
-    return this.log.end(incarnation) || (this.floor.below.get(incarnation) ?? 0)
+    const least = incarnation === this.incarnation ? this.#ownEnd : 0
+    return this.log.end(incarnation) || Math.max(least, endBelow(this.floor, incarnation))
+  }
+
+  /** Takes incarnations that own nothing live out of the log. The floor has to lie above them. */
+  forget (incarnations: readonly number[]): void {
+    this.#ownEnd = Math.max(this.#ownEnd, this.log.end(this.incarnation))
+    this.log.forget(incarnations)
+    this.moved()
   }
 
   /** The state vector, with the ends of retired incarnations. */

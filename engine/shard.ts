@@ -29,7 +29,7 @@ import { forgetting, joinFloors, shownVersion, type Floor,
   type GraveMemory } from './garbage/floor.js'
 import { hasMute, type CollectOptions } from './garbage/garbage.js'
 import type { ShardLog } from './log/log.js'
-import { mergeUpdate, readUpdate, type MergeResult, type UpdateOrRuns } from './merge/merging.js'
+import { mergeAny, readUpdate, type MergeResult, type UpdateOrRuns } from './merge/merging.js'
 import { fieldsOf, isDeleted, versionOf } from './record/reading.js'
 import type { Index } from './record/record.js'
 import { resetTo } from './merge/resetting.js'
@@ -94,6 +94,11 @@ export class Shard {
     return this.#state.pending.size
   }
 
+  /** The size of the state vector, without a flush. */
+  get loggedIncarnations (): number {
+    return this.#state.log.stateVector.size
+  }
+
   /** Records that exist now. O(records). */
   countRecords (): number {
     let count = 0
@@ -144,8 +149,7 @@ export class Shard {
    *   when the update first came
    */
   merge (update: UpdateOrRuns, isFromStore = false): MergeResult {
-    const runs = readUpdate(this.#state, update, isFromStore)
-    return Array.isArray(runs) ? mergeUpdate(this.#state, runs, isFromStore) : runs
+    return mergeAny(this.#state, update, isFromStore)
   }
 
   /**

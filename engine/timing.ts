@@ -496,6 +496,10 @@ export const intervals = Object.freeze({
   expirySweepMs: 1000,
   /** The pause within a long sweep, so that the node does other things most of the time. */
   expiryRestMs: 50,
+  /** The first look for ended incarnations. Each wait doubles, up to collectIntervalMs. */
+  firstLivesLookMs: 1000,
+  /** The shortest pause by which takeovers keep to limits.maxTakeoverBytesPerMs. */
+  takeoverRestMs: 50,
   /**
    * How often it is told again that a shard cannot read what a newer release wrote, and that a
    * peer is asked for such a shard again: it may have become history meanwhile.

@@ -127,13 +127,21 @@ export type ReplicationEvent =
   /**
    * Work that a node does on its own shards failed, and is tried with the next round: `expiry`
    * unsets what has expired, `tombstones` drops what no replica or consumer needs any more,
-   * `roster` writes down which stores hold what, `groups` forgets idle consumer groups.
+   * `roster` writes down which stores hold what, `groups` forgets idle consumer groups,
+   * `incarnations` takes ended ones out of state vectors.
    */
   | {
     readonly type: 'upkeep-failed',
     readonly cache: string,
-    readonly work: 'expiry' | 'tombstones' | 'roster' | 'groups',
+    readonly work: 'expiry' | 'tombstones' | 'roster' | 'groups' | 'incarnations',
     readonly error: unknown
+  }
+  /** Entries of ended incarnations were copied. Consumers are given their records again. */
+  | {
+    readonly type: 'entries-taken-over',
+    readonly cache: string,
+    readonly shard: number,
+    readonly entries: number
   }
 
 export type OnEvent = (event: ReplicationEvent) => void

@@ -8,6 +8,8 @@
  * missed it (docs/adr/0024). It travels and rests as any cursor does, and holds back no tombstone.
  */
 import { decodeCursor, encodeCursor, joinCursors, type Cursor } from '../engine/cursor.js'
+import { withShortWitness } from '../engine/cursor-floors.js'
+import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
 import { LimitError, MillpondError } from '../engine/errors.js'
 import { hexOf } from '../engine/base/hash.js'
 import type { Limits } from '../engine/limits.js'
@@ -21,6 +23,8 @@ export interface CommittedCursorsOptions {
   readonly limits: Limits
   /** The placement group of a shard. Default: 0. */
   readonly groupOf?: (shard: number) => number
+  /** The floor of a shard. Default: none. */
+  readonly floorOf?: (shard: number) => Floor
   /** A committed cursor moved; `cursor` is its encoding now, or null where nothing is kept. */
   readonly onMoved: (shard: number, consumerGroup: string, cursor: Uint8Array | null) => void
   readonly onEvent: (event: ShardSetEvent) => void
@@ -68,7 +72,7 @@ export class CommittedCursors {
     }
     const before = ofShard.get(consumerGroup)
     if (before === undefined && this.#isLongForgotten(cursor)) return null
-    const joined = before === undefined ? cursor : joinCursors(before.cursor, cursor)
+    const joined = before === undefined ? cursor : this.#joined(before.cursor, cursor)
     const isNew = isLive(joined) && !isLive(before?.cursor)
     if (isNew && isBounded) this.assertRoom(cursor.shard, consumerGroup)
     const bytes = encodeCursor(joined)
@@ -82,6 +86,13 @@ export class CommittedCursors {
     const more = Number(isLive(joined)) - Number(isLive(before?.cursor))
     if (more !== 0 || joined.usedAt !== undefined) this.#count(joined, consumerGroup, more)
     return bytes
+  }
+
+  #joined (a: Cursor, b: Cursor): Cursor {
+    const joined = joinCursors(a, b)
+    const haveSameLives = joined.witness.size === Math.min(a.witness.size, b.witness.size)
+    if (haveSameLives) return joined // nearly always, and the look at the eras takes its time
+    return withShortWitness(joined, this.#options.floorOf?.(a.shard) ?? NO_FLOOR)
   }
 
   /** @throws LimitError when the shard has no cursor of the group, and would take none */
@@ -176,7 +187,7 @@ export class CommittedCursors {
     const committed = this.#byShard.get(shard)?.get(consumerGroup)
     return committed === undefined
       ? this.#isLongForgotten(cursor)
-      : Buffer.compare(encodeCursor(joinCursors(committed.cursor, cursor)), committed.bytes) === 0
+      : Buffer.compare(encodeCursor(this.#joined(committed.cursor, cursor)), committed.bytes) === 0
   }
 
   /** Every committed cursor of these shards. */

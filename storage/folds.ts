@@ -57,6 +57,11 @@ export class Folds {
     this.#options.onPending()
   }
 
+  /** The floor of a shard has risen: a fold that is under way has to begin anew. */
+  restart (shard: number): void {
+    if (this.isUnderWay(shard)) this.#wanted.set(shard, undefined)
+  }
+
   /** The shard's stored deltas have grown by so many bytes, perhaps beyond its snapshot. */
   grown (shard: number, bytes: number): void {
     this.#dueBytes = this.isIdle ? 0 : this.#dueBytes + bytes * DUE_PER_DELTA_BYTE

@@ -14,6 +14,7 @@
  */
 import type { StateVector } from '../engine/base/state-vector.js'
 import type { ShardRemains } from '../engine/blocks/salvage.js'
+import { takeOver } from '../engine/blocks/takeover.js'
 import { asOneUpdate } from '../engine/blocks/transfer.js'
 import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
 import type { CollectOptions } from '../engine/garbage/garbage.js'
@@ -64,6 +65,7 @@ export class ShardSet extends ShardTable {
       limits,
       onEvent,
       groupOf: shard => topology.groupOf(shard),
+      floorOf: shard => this.floor(shard),
       onMoved: (shard, consumerGroup, cursor) => {
         this.#digests.cursorMoved(shard)
         persister.cursor(shard, consumerGroup, cursor)
@@ -177,7 +179,9 @@ export class ShardSet extends ShardTable {
 
   #merge (shard: number, update: UpdateOrRuns, isFromStore: boolean): MergeResult {
     const found = this.open(shard)
+    const { floor } = found
     const result = found.merge(update, isFromStore)
+    if (found.floor !== floor) this.#folds.restart(shard) // an era was closed
     if (found.pendingEntries > 0) this.#queue.flushSoon(shard)
     if (result.outcome === 'merged') {
       this.#clock.merged(shard, result.maxStamp)
@@ -267,6 +271,11 @@ export class ShardSet extends ShardTable {
     if (retired.length === 0) return
     this.#digests.changed(shard)
     this.#folds.soon(shard)
+  }
+
+  /** The deltas after which more of these incarnations own nothing (engine/blocks/takeover.ts). */
+  takeOver (shard: number, ended: StateVector): ReturnType<typeof takeOver> {
+    return takeOver(this.open(shard), ended, this.#context)
   }
 
   /** One digest over all shards of a group, buffered writes included (they are logged). */

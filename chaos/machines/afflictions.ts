@@ -18,7 +18,7 @@ import { rmSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { join } from '../../engine/base/state-vector.js'
+import { heightsOf, join } from '../../engine/base/state-vector.js'
 import { decodeCursor, entriesBelow } from '../../engine/cursor.js'
 import { limits } from '../../engine/limits.js'
 import { Turns } from '../../engine/turns.js'
@@ -91,7 +91,8 @@ function encodings (set: ShardSet, number: number): ShardEncodings[] {
 function cursors (set: ShardSet, shard: number): Array<[name: string, place: number[]]> {
   return set.cursors.of([shard]).map(([, group, bytes]) => {
     const { generation, seen, retired } = decodeCursor(bytes, shard, limits)
-    return [`${group} in shard ${shard}`, [generation, entriesBelow(join(seen, retired))]]
+    return [`${group} in shard ${shard}`, [generation, entriesBelow(join(seen, retired)),
+      ...heightsOf(retired)]]
   })
 }
 

@@ -3,14 +3,16 @@
  * Commits may be on their way then: so the holder that is furthest on has to have what the holder
  * that was furthest behind had the time before.
  */
+import { compareHeights } from '../../engine/base/state-vector.js'
 
-/** A later generation lies further on, however little of it was read (engine/cursor.ts). */
-export type CursorPlace = readonly [generation: number, entries: number]
+/** A later generation or era lies further on, however little of it was read (engine/cursor.ts). */
+export type CursorPlace = readonly [generation: number, entries: number, ...eraHeights: number[]]
 
 /** The committed cursors of one node, by consumer group and shard in words. */
 export type NodeCursors = Readonly<Record<string, CursorPlace>>
 
-const compare = (a: CursorPlace, b: CursorPlace): number => a[0] - b[0] || a[1] - b[1]
+const compare = (a: CursorPlace, b: CursorPlace): number =>
+  a[0] - b[0] || compareHeights(a.slice(2), b.slice(2)) || a[1] - b[1]
 
 export class CursorWatch {
   /** Cursors that could have gone back. */
@@ -40,6 +42,8 @@ export class CursorWatch {
   }
 }
 
-function inWords ([generation, entries]: CursorPlace): string {
-  return `entry ${entries} of generation ${generation}`
+function inWords ([generation, entries, era]: CursorPlace): string {
+  return `entry ${entries}${
+    era === undefined ? '' : ` after era ${era}`
+  } of generation ${generation}`
 }

@@ -7,10 +7,29 @@
 import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
 import { digest64 } from './hash.js'
-import { isIncarnation } from '../checks/decoded-values.js'
 import type { Limits } from '../limits.js'
 
 export type StateVector = ReadonlyMap<number, number>
+
+/** Ids from here on are those of eras, each of many retired incarnations (garbage/eras.ts). */
+export const FIRST_ERA = 2 ** 32
+
+export function erasIn (sv: StateVector): Map<number, number> {
+  return new Map([...sv].filter(([id]) => id >= FIRST_ERA))
+}
+
+/** The heights of its eras, the greatest first. */
+export function heightsOf (sv: StateVector): number[] {
+  const heights: number[] = []
+  for (const [id, height] of sv) if (id >= FIRST_ERA) heights.push(height)
+  return heights.sort((a, b) => b - a)
+}
+
+/** A vector moves up in this order with each era that it gains: that replaces only lower ones. */
+export function compareHeights (mine: readonly number[], theirs: readonly number[]): number {
+  const at = mine.findIndex((height, i) => height !== theirs[i])
+  return at === -1 ? mine.length - theirs.length : (mine[at] as number) - (theirs[at] ?? 0)
+}
 
 /** True when everything `other` has seen was also seen by `sv`. */
 export function covers (sv: StateVector, other: StateVector): boolean {
@@ -74,7 +93,7 @@ export function decodeStateVector (
   for (let i = 0; i < count; i++) {
     const incarnation = reader.count()
     const clock = reader.count()
-    if (incarnation >= previous || !isIncarnation(incarnation) || clock === 0) {
+    if (incarnation >= previous || incarnation === 0 || clock === 0) {
       throw new RangeError(`state vector is not canonical at incarnation ${incarnation}`)
     }
     previous = incarnation

@@ -13,7 +13,8 @@
  *                not reset: an earlier block may have what the tombstone hides
  */
 import { checksum32 } from '../base/hash.js'
-import { covers, type StateVector } from '../base/state-vector.js'
+import { covers, join, type StateVector } from '../base/state-vector.js'
+import { membersOf } from '../garbage/eras.js'
 import { isMute } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import { entriesIn, type Run } from '../log/run.js'
@@ -84,7 +85,8 @@ export class ShardFold {
 
   /** As many as half a block holds. */
   #retired (): Block['retired'] {
-    const lives = [...this.#shard.floor.below].filter(([life]) => !this.#began.has(life))
+    const { eras, below } = this.#shard.floor
+    const lives = [...join(membersOf(eras), below)].filter(([life]) => !this.#began.has(life))
     return lives.slice(-Math.floor(this.#limits.maxBlockBytes / 2 / LIFE_BYTES))
   }
 

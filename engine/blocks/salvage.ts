@@ -15,6 +15,7 @@ import { join, type StateVector } from '../base/state-vector.js'
 import { UpdateRefusedError } from '../errors.js'
 import { isEndedBy } from '../fields/claims.js'
 import type { Limits } from '../limits.js'
+import { partsOfDelta } from '../log/premise.js'
 import { runFrom, runsOf, type Run } from '../log/run.js'
 import { decodeUpdate } from '../log/update.js'
 import { ANY_SIZE } from '../merge/merging.js'
@@ -57,8 +58,10 @@ export class ShardRemains {
   }
 
   /** @throws UpdateRefusedError, NewerReleaseError */
-  delta (update: Uint8Array): void {
-    for (const whole of decodeUpdate(update, this.#limits)) {
+  delta (delta: Uint8Array): void {
+    const { premise, update } = partsOfDelta(delta, this.#limits)
+    if (update === null) this.#retired = join(this.#retired, premise)
+    for (const whole of update === null ? [] : decodeUpdate(update, this.#limits)) {
       const run = runFrom(whole, this.#known.get(whole.incarnation) ?? 0)
       if (run === null) continue
       const life: LifeRemains = this.#lives.get(run.incarnation) ??

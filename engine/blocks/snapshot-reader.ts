@@ -12,6 +12,8 @@ import { covers, type StateVector } from '../base/state-vector.js'
 import type { Fields } from '../base/values.js'
 import { changeOf, type ChangedRecord } from '../changes.js'
 import { shownVersion } from '../garbage/floor.js'
+import { endBelow } from '../garbage/floor.js'
+import { partsOfDelta } from '../log/premise.js'
 import { entriesIn, runFrom } from '../log/run.js'
 import { decodeEntries, decodeUpdate } from '../log/update.js'
 import { twinOf, type Entry } from '../record/entry.js'
@@ -63,8 +65,10 @@ export class SnapshotReader {
    */
   append (delta: Uint8Array): void {
     const { snapshot: { floor }, limits } = this.#source
-    const endOf = (life: number): number => this.#ends.get(life) ?? floor.below.get(life) ?? 0
-    const runs = decodeUpdate(delta, limits)
+    const endOf = (life: number): number => this.#ends.get(life) ?? endBelow(floor, life)
+    const { premise, update } = partsOfDelta(delta, limits)
+    if (update === null || [...premise].some(([life, end]) => end > endOf(life))) return
+    const runs = decodeUpdate(update, limits)
     const firsts = runs.filter(({ incarnation }, i) => runs[i - 1]?.incarnation !== incarnation)
     if (firsts.some(({ incarnation, clock }) => clock > endOf(incarnation))) return
     for (const run of runs) {

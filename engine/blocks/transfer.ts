@@ -15,6 +15,7 @@
  */
 import { covers, join, meet, type StateVector } from '../base/state-vector.js'
 import { LimitError, UpdateRefusedError } from '../errors.js'
+import { spelledOut } from '../garbage/eras.js'
 import { canPatch, type Floor } from '../garbage/floor.js'
 import type { Limits } from '../limits.js'
 import { entriesIn, type Run } from '../log/run.js'
@@ -219,7 +220,8 @@ export class IncomingDiff implements TransferPosition {
    * @param known of the sender, with its last blocks
    */
   mayRevive (known: StateVector, ofReceiver: Floor): boolean {
-    return !covers(this.#first?.known ?? known, meet(known, ofReceiver.below))
+    const dropped = spelledOut(ofReceiver.eras, ofReceiver.below)
+    return !covers(this.#first?.known ?? known, meet(known, dropped))
   }
 
   /** Whether all of the pass has come in another way. @param known of the receiver */

@@ -10,9 +10,19 @@ import type { StateVector } from '../base/state-vector.js'
 
 /** Drops tombstones. @returns how many */
 export function collectTombstones (state: ShardState, options: CollectOptions): number {
+  const dropped = collectable(state.index, options, state.now())
+  dropTombstones(state, dropped, options)
+  return dropped.length
+}
+
+/** @param dropped entries that are collectable with these options */
+export function dropTombstones (
+  state: ShardState,
+  dropped: readonly Entry[],
+  options: CollectOptions
+): void {
+  if (dropped.length === 0) return
   const now = state.now()
-  const dropped = collectable(state.index, options, now)
-  if (dropped.length === 0) return 0
   const isForced = ({ incarnation, clock }: Entry): boolean =>
     clock >= (options.stable.get(incarnation) ?? 0)
   // A replica that has not seen a tombstone needs its grave, however long the tombstone has waited.
@@ -27,7 +37,6 @@ export function collectTombstones (state: ShardState, options: CollectOptions): 
     forced
   })
   state.settle()
-  return dropped.length
 }
 
 /** Takes incarnations that own nothing live out of the state vector. @returns their ids */
@@ -48,8 +57,7 @@ export function retireIncarnations (
     ...NO_FLOOR,
     below: new Map(retired.map(incarnation => [incarnation, log.end(incarnation)]))
   }, state.limits)
-  log.forget(retired)
-  state.moved()
+  state.forget(retired)
   state.report({ type: 'incarnations-retired', shard: state.shard, count: retired.length })
   return retired
 }

@@ -4,6 +4,7 @@
  *   tombstone --dropped--> grave --timing.deleteMemoryMs, or too many--> sketch, for ever
  *
  *   below       a state vector above all their dots
+ *   eras        the retired incarnations that `below` names together (eras.ts)
  *   graves      a hash of the name that was deleted (a key, or a field of a key), and the date of
  *               the tombstone (graves.ts). An event older than that is known to be deleted. A
  *               reader who saw the tombstone is never shown the record in an older version
@@ -21,6 +22,8 @@ import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
 import type { Limits } from '../limits.js'
 import type { Entry } from '../record/entry.js'
+import { endInEras, joinEras, NO_ERAS, readEras, withoutMembers, writeEras,
+  type Eras } from './eras.js'
 import { joinSketches, newestSketched, NO_SKETCH, readSketch, SKETCH_CELL_BYTES, sketchedVersion,
   sketchOf, writeSketch, type GraveSketch } from './grave-sketch.js'
 import { bytesOfGraves, findGrave, GRAVE_BYTES, gravesOf, isAfter, joinGraves, NO_GRAVES,
@@ -30,6 +33,7 @@ import { joinRemovalGraves, readRemovalGraves, removalGravesOf, writeRemovalGrav
 
 export interface Floor {
   readonly below: StateVector
+  readonly eras: Eras
   readonly graves: Graves
   readonly sketch: GraveSketch
   /** The greatest version in the sketch; 0 where that is empty. */
@@ -37,6 +41,12 @@ export interface Floor {
   readonly removals: RemovalGraves
   /** The greatest version of a dropped tombstone. */
   readonly newest: number
+}
+
+/** All that a shard has seen, and the floor that explains the eras in it. */
+export interface SeenAbove {
+  readonly known: StateVector
+  readonly floor: Floor
 }
 
 /** Which graves a shard keeps. */
@@ -58,6 +68,7 @@ const SECOND = 1000 * VERSION_UNITS_PER_MS
 
 export const NO_FLOOR: Floor = {
   below: new Map(),
+  eras: NO_ERAS,
   graves: NO_GRAVES,
   sketch: NO_SKETCH,
   forgotten: 0,
@@ -73,11 +84,23 @@ export function canPatch ({ below }: Floor, seen: StateVector): boolean {
   return covers(seen, below)
 }
 
+/** Whether a shard has seen all of a vector, which may be from before its last eras. */
+export function hasSeen ({ known, floor }: SeenAbove, vector: StateVector): boolean {
+  return covers(known, vector) || covers(known, withoutMembers(floor.eras, vector))
+}
+
+/** Up to which clock an incarnation lies below the floor. */
+export function endBelow ({ below, eras }: Floor, incarnation: number): number {
+  return below.get(incarnation) ?? endInEras(eras, incarnation)
+}
+
 /** @param memory default: as many graves as limits.maxGravesPerShard, of whatever age */
 export function joinFloors (a: Floor, b: Floor, limits: Limits, memory = ALL): Floor {
   const sketch = joinSketches(a.sketch, b.sketch, cellsFor(mostGraves(limits, memory)))
+  const eras = joinEras(a.eras, b.eras)
   const both = {
-    below: join(a.below, b.below),
+    below: withoutMembers(eras, join(a.below, b.below)),
+    eras: eras.length > limits.maxEras ? eras.slice(-limits.maxEras) : eras,
     graves: joinGraves(a.graves, b.graves),
     sketch,
     forgotten: newestSketched(sketch),
@@ -130,7 +153,7 @@ export function floorOf (
   }
   const sketch = sketchOf(raised)
   const [forgotten, removals] = [newestSketched(sketch), removalGravesOf(dropped)]
-  return { below, graves: gravesOf(dug), sketch, forgotten, removals, newest }
+  return { below, eras: NO_ERAS, graves: gravesOf(dug), sketch, forgotten, removals, newest }
 }
 
 /**
@@ -206,14 +229,15 @@ function hashOf (key: string, field?: string): bigint {
   return hashOfText(field === undefined ? name : `${name}${NUL}${field}`)
 }
 
-/** [state vector, newest, graves, sketch, removals] */
-export function encodeFloor ({ below, graves, sketch, removals, newest }: Floor): Uint8Array {
+/** [state vector, newest, graves, sketch, removals, eras]; the last two only as far as needed. */
+export function encodeFloor ({ below, eras, graves, sketch, removals, newest }: Floor): Uint8Array {
   const writer = ByteWriter.begin()
   writer.bytes(encodeStateVector(below))
   writer.count(newest)
   writer.bytes(bytesOfGraves(graves))
   writeSketch(writer, sketch)
-  writeRemovalGraves(writer, removals)
+  if (removals.size + eras.length > 0) writeRemovalGraves(writer, removals)
+  writeEras(writer, eras)
   return writer.end()
 }
 
@@ -225,6 +249,6 @@ export function decodeFloor (bytes: Uint8Array, limits: Limits): Floor {
   const graves = readGraves(reader.bytes(), limits.maxGravesPerShard)
   const sketch = readSketch(reader, cellsFor(limits.maxGravesPerShard))
   const removals = readRemovalGraves(reader, limits)
-  if (reader.left > 0) throw new RangeError('a floor has bytes behind its end')
-  return { below, graves, sketch, forgotten: newestSketched(sketch), removals, newest }
+  const eras = readEras(reader, limits)
+  return { below, eras, graves, sketch, forgotten: newestSketched(sketch), removals, newest }
 }

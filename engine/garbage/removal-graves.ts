@@ -71,9 +71,8 @@ function hashOf (key: string, { field, element, writer }: SetClaim): number {
   return hash53(JSON.stringify([key, field, element, writer]))
 }
 
-/** [their number, then hash, sequence and epoch of each, by hash]; nothing where there is none. */
+/** [their number, then hash, sequence and epoch of each, by hash] */
 export function writeRemovalGraves (writer: ByteWriter, graves: RemovalGraves): void {
-  if (graves.size === 0) return
   writer.count(graves.size)
   for (const [hash, { sequence, epoch }] of [...graves].sort(([a], [b]) => a - b)) {
     for (const value of [hash, sequence, epoch]) writer.count(value)
@@ -88,7 +87,7 @@ export function readRemovalGraves (
   const graves = new Map<number, RemovalGrave>()
   if (reader.left === 0) return graves
   const count = reader.count()
-  if (count === 0 || count > maxRemovalGraves) {
+  if ((count === 0 && reader.left === 0) || count > maxRemovalGraves) {
     throw new RangeError(`${count} removals in a floor, 1 to ${maxRemovalGraves} are allowed`)
   }
   let previous = -1

@@ -178,6 +178,10 @@ export class ShardLog {
     return this.#stateVector.has(incarnation) && !this.#slots(incarnation).isEmpty
   }
 
+  countLive (incarnation: number): number {
+    return this.#stateVector.has(incarnation) ? this.#slots(incarnation).live : 0
+  }
+
   /** The entries of an incarnation from `clock` on. */
   live (incarnation: number, clock: number): Entry[] {
     const found: Entry[] = []

@@ -24,6 +24,9 @@ export class Slots {
   get holes (): number {
     return this.#chunks.reduce((sum, { holes }) => sum + holes, 0)
   }
+  get live (): number {
+    return this.#chunks.reduce((sum, { live }) => sum + live, 0)
+  }
   get isEmpty (): boolean {
     return this.#chunks.length === 0
   }

@@ -8,7 +8,7 @@
  */
 import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
-import { graveOf } from '../garbage/floor.js'
+import { graveOf, hasSeen } from '../garbage/floor.js'
 import { claimsAbout, claimsOf, fieldsClaimed } from '../record/record.js'
 import { LogError, NewerReleaseError, UpdateRefusedError, type NewerForm } from '../errors.js'
 import { isMute } from '../garbage/garbage.js'
@@ -18,6 +18,8 @@ import { flush } from '../write/flushing.js'
 import { buryAgain } from '../write/ending-writes.js'
 import type { TakenOnField } from '../write/recent-operations.js'
 import { takeAgain } from '../write/taking.js'
+import { closeEra } from './closing-eras.js'
+import { partsOfDelta } from '../log/premise.js'
 import { OldRemovals } from './old-removals.js'
 import { decodeUpdate } from '../log/update.js'
 
@@ -61,13 +63,38 @@ export function readUpdate (
   }
 }
 
+/** Merges any delta, diff or snapshot, unless the shard lacks its premise (log/premise.ts). */
+export function mergeAny (
+  state: ShardState,
+  given: UpdateOrRuns,
+  isFromStore: boolean
+): MergeResult {
+  let update = given
+  try {
+    if (!Array.isArray(given)) {
+      const { premise, update: rest } = partsOfDelta(given, state.limits)
+      if (premise.size > 0 && !hasSeen(state, premise)) return { outcome: 'gap' }
+      if (rest === null) {
+        flush(state)
+        const outcome = closeEra(state, premise)
+        return outcome === 'merged' ? { outcome, entries: 0, maxStamp: 0 } : { outcome }
+      }
+      update = rest
+    }
+  } catch (error) {
+    return refusedFor(state, error)
+  }
+  const runs = readUpdate(state, update, isFromStore)
+  return Array.isArray(runs) ? mergeUpdate(state, runs, isFromStore) : runs
+}
+
 /**
  * Merges an update, and lets the shard write what follows from it: it unsets new entries that
  * tombstones dropped here would have hidden, takes operations again that are dated later, and
  * repeats old removals (old-removals.ts).
  * @param isFromStore whether such entries were unset when the update first came
  */
-export function mergeUpdate (
+function mergeUpdate (
   state: ShardState,
   runs: readonly Run[],
   isFromStore: boolean

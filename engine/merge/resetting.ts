@@ -8,6 +8,7 @@ import { isEndedBy } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
+import { spelledOut, withoutMembers } from '../garbage/eras.js'
 import { graveDateOf, joinFloors, type Floor } from '../garbage/floor.js'
 import { isMute } from '../garbage/garbage.js'
 import { mergeRuns, type MergeResult } from './merging.js'
@@ -22,11 +23,11 @@ import { covers } from '../base/state-vector.js'
 
 /** @param runs the peer's whole state; `floor` is the peer's too */
 export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor): MergeResult {
-  const before = new Map(state.known)
+  const before = spelledOut(state.floor.eras, state.known)
   // An entry that is new here is as the peer has it. For a new replica that is each of them.
   const isNew = ({ incarnation, clock }: Entry): boolean => clock >= (before.get(incarnation) ?? 0)
   const live = new Map<string, Content>()
-  const seen = new Map(floor.below)
+  const seen = spelledOut(floor.eras, floor.below)
   for (const { incarnation, clock, length, entries } of runs) {
     seen.set(incarnation, clock + length)
     for (const entry of entries ?? []) if (!isNew(entry)) live.set(dotOf(entry), contentOf(entry))
@@ -67,7 +68,7 @@ export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor):
     if (theirsToo && isNew(entry)) buryAgain(state, entry, state.floor)
   }
   state.floor = joinFloors(state.floor, floor, state.limits)
-  forgetRetired(state)
+  forgetRetired(state, floor)
   removals.writeAgain()
   for (const taken of ended) takeAgain(state, taken)
   takeAgainAfterGraves(state, floor)
@@ -97,16 +98,17 @@ function takeAgainAfterGraves (state: ShardState, floor: Floor): void {
 
 /**
  * Forgets lives that the peer has retired, and of which this shard had not seen everything. Left in
- * the log, one would hold up its own later entries, and every reader (SPEC E22).
+ * the log, one would hold up its own later entries, and every reader (SPEC E22). The members of the
+ * peer's eras go too.
  */
-function forgetRetired (state: ShardState): void {
+function forgetRetired (state: ShardState, { eras }: Floor): void {
   const { log, floor: { below } } = state
+  const others = withoutMembers(eras, log.stateVector)
   const retired = [...log.stateVector].filter(([incarnation, end]) =>
-    end < (below.get(incarnation) ?? 0) && !log.current.hasLive(incarnation)
+    (end < (below.get(incarnation) ?? 0) || !others.has(incarnation)) &&
+    !log.current.hasLive(incarnation)
   )
-  if (retired.length === 0) return
-  log.forget(retired.map(([incarnation]) => incarnation))
-  state.moved()
+  state.forget(retired.map(([incarnation]) => incarnation))
 }
 
 /**

@@ -57,6 +57,8 @@ export const COUNTERS = {
     ['cache']
   ],
   millpond_shards_large_total: ['times a shard held more records than it should', ['cache']],
+  millpond_entries_taken_over_total: ['entries copied from ended incarnations', ['cache']],
+  millpond_eras_closed_total: ['eras that were made of retired incarnations', ['cache']],
   millpond_incarnations_retired_total: ['incarnations taken out of state vectors', ['cache']],
   millpond_compacted_entries_total: ['superseded entries taken out of logs', ['cache']],
   millpond_damaged_blobs_total: ['stored blobs that were damaged and set aside', ['cache']],
@@ -177,6 +179,10 @@ export function countEvent (event: MillpondEvent, count: Count): void {
       return count('millpond_shard_resets_total', { cache: event.cache })
     case 'shard-large':
       return count('millpond_shards_large_total', { cache: event.cache })
+    case 'entries-taken-over':
+      return count('millpond_entries_taken_over_total', { cache: event.cache }, event.entries)
+    case 'era-closed':
+      return count('millpond_eras_closed_total', { cache: event.cache })
     case 'incarnations-retired':
       return count('millpond_incarnations_retired_total', { cache: event.cache }, event.count)
     case 'field-kind-conflict':

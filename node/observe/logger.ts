@@ -116,6 +116,8 @@ function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'digest-repaired':
     case 'compacted':
     case 'tombstones-collected':
+    case 'entries-taken-over':
+    case 'era-closed':
     case 'incarnations-retired':
     case 'hint-dropped':
     case 'confirmation-dropped':

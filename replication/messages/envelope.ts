@@ -29,7 +29,7 @@ export const MESSAGE_KINDS = {
 } as const
 export type MessageKind = keyof typeof MESSAGE_KINDS
 
-const VERSION = 4
+const VERSION = 5
 /** The checksums of earlier formats leave the version out. */
 const FIRST_CHECKED_VERSION = 3
 const HEADER_BYTES = 16

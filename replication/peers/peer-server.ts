@@ -3,7 +3,7 @@
  * here. Two of them tell this node what it lacks: it fetches that itself, after `takes` at once.
  */
 import * as v from '../../engine/checks/schema.js'
-import { covers, decodeStateVector, encodeStateVector,
+import { decodeStateVector, encodeStateVector,
   type StateVector } from '../../engine/base/state-vector.js'
 import { EnvelopeError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
@@ -235,7 +235,7 @@ export class PeerServer {
     const { limits } = this.#context
     const { shards, fetch } = this.#parts
     const lacking = offered.filter(([shard, sv]) =>
-      !covers(shards.known(shard), decodeStateVector(sv, limits))
+      !shards.hasSeen(shard, decodeStateVector(sv, limits))
     ).map(([shard]) => shard)
     for (const group of this.#note(from, lacking)) fetch(from, group)
     return lacking
@@ -258,6 +258,6 @@ export class PeerServer {
     const { shards, held } = this.#parts
     const group = topology.groupOf(shard)
     return held.phase(group) === 'ready' && !held.isParting(group) &&
-      covers(shards.known(shard), decodeStateVector(sv, limits))
+      shards.hasSeen(shard, decodeStateVector(sv, limits))
   }
 }

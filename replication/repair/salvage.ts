@@ -13,6 +13,7 @@ import { messageOf } from '../../engine/base/thrown.js'
 import { ShardRemains } from '../../engine/blocks/salvage.js'
 import { ClosedError, UnavailableError } from '../../engine/errors.js'
 import { gapPatienceMs } from '../../engine/timing.js'
+import { spelledOut } from '../../engine/garbage/eras.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { IntactBlob, Store } from '../../storage/store.js'
@@ -86,7 +87,8 @@ export class Salvage {
     const { limits, ports, topology } = this.#context
     const { shards, client, exchange } = this.#parts
     const group = topology.groupOf(shard)
-    const remains = new ShardRemains(shards.known(shard), limits)
+    const known = spelledOut(shards.floor(shard).eras, shards.known(shard))
+    const remains = new ShardRemains(known, limits)
     const fetched = new Set<string>()
     try {
       for (const { kind, bytes } of blobs) await turnsOf(ports).run(() => remains[kind](bytes))

@@ -1,8 +1,6 @@
 /**
  * Decides when tombstones are dropped (D6). At intervals each holder of a placement group finds out
- * which entries of its shards the other holders have seen: from their heartbeats where these agree
- * with it, else by asking. An entry is stable when all holders and all committed cursors have seen
- * it.
+ * which entries of its shards are stable (stability.ts).
  *
  *   tombstone   younger than tombstoneMinAgeMs    stays: an earlier event may still be on its way
  *               stable                            dropped
@@ -15,27 +13,16 @@
  * comes to its own conclusion, and those that drop later agree on every record meanwhile. The same
  * round retires incarnations that own nothing live.
  */
-import { decodeCursor } from '../../engine/cursor.js'
 import type { CollectOptions } from '../../engine/garbage/garbage.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { piecesOf } from '../../engine/base/pieces.js'
 import type { Timer } from '../../engine/ports.js'
-import { covers, join, meet, type StateVector } from '../../engine/base/state-vector.js'
+import type { StateVector } from '../../engine/base/state-vector.js'
 import { turnsOf } from '../../engine/turns.js'
 import { onlyIfResident } from '../../storage/residency/residency.js'
-import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
-import type { CachePeers } from '../groups/cache-peers.js'
-import type { HeldGroups } from '../groups/held-groups.js'
-import type { Coverage } from '../peers/coverage.js'
 import { isOutOfReach } from '../peers/peer-client.js'
-
-export interface TombstoneCollectorParts {
-  readonly shards: ShardSet
-  readonly held: HeldGroups
-  readonly peers: CachePeers
-  readonly coverage: Coverage
-}
+import { Stability, type StabilityParts } from './stability.js'
 
 const NOTHING: StateVector = new Map()
 /**
@@ -46,13 +33,15 @@ const TOMBSTONES_PER_RECORD = 4
 
 export class TombstoneCollector {
   readonly #context: CacheContext
-  readonly #parts: TombstoneCollectorParts
+  readonly #parts: StabilityParts
+  readonly #stability: Stability
   #timer: Timer | undefined
   #closed = false
 
-  constructor (context: CacheContext, parts: TombstoneCollectorParts) {
+  constructor (context: CacheContext, parts: StabilityParts) {
     this.#context = context
     this.#parts = parts
+    this.#stability = new Stability(context, parts)
     this.#plan()
   }
 
@@ -105,7 +94,7 @@ export class TombstoneCollector {
         if (isWorthIt) page.push(shard)
       }
       if (this.#closed || page.length === 0) continue
-      const seen = await this.#seenByAll(group, page).catch((error: unknown) => {
+      const seen = await this.#stability.seenByReplicas(group, page).catch((error: unknown) => {
         this.#failed(error)
         return new Map<number, StateVector>()
       })
@@ -124,11 +113,11 @@ export class TombstoneCollector {
     ages: Pick<CollectOptions, 'before' | 'forcedBefore' | 'memory'>
   ): void {
     const { shards } = this.#parts
-    const stable = this.#seenByConsumers(shard, byReplicas)
+    const stable = this.#stability.seenByConsumers(shard, byReplicas)
     shards.collect(shard, { stable, ...ages, mayWait: this.#mayWait(shard) })
     // A consumer that has not read an incarnation to its end would have to start over.
     const isCrowded = shards.stateVector(shard).size > this.#context.limits.maxWaitingIncarnations
-    shards.retire(shard, isCrowded ? byReplicas : stable, this.#inUse(shard))
+    shards.retire(shard, isCrowded ? byReplicas : stable, this.#stability.inUse(shard))
   }
 
   /** How many tombstones may wait for those who have not seen them. */
@@ -156,62 +145,6 @@ export class TombstoneCollector {
       case 'absent':
         return false
     }
-  }
-
-  /**
-   * The state vector that every replica has seen, per shard; empty unless as many replicas are
-   * there as there should be, and all of them ready.
-   */
-  async #seenByAll (group: number, page: readonly number[]): Promise<Map<number, StateVector>> {
-    const { shape: { replicas }, self } = this.#context
-    const { held, shards, peers, coverage } = this.#parts
-    const holders = peers.all().filter(peer => peers.groupAt(peer, group) !== undefined)
-    const isSettled = holders.every(peer => peers.groupAt(peer, group)?.phase === 'ready')
-    if (
-      !isSettled || held.owners(group).length < replicas || holders.length + 1 < replicas ||
-      !held.owners(group).includes(self.id)
-    ) return new Map()
-    const seen = new Map<number, StateVector>(
-      page.map(shard => [shard, shards.known(shard)])
-    )
-    const root = shards.root(group)
-    for (const holder of holders) {
-      // Its heartbeat said that it has seen all that is here.
-      if (peers.groupAt(holder, group)?.root === root) continue
-      const theirs = await coverage.vectors(holder.id, page)
-      for (const [shard, mine] of seen) {
-        seen.set(shard, this.#seenByBoth(shard, mine, theirs.get(shard) ?? NOTHING))
-      }
-    }
-    return seen
-  }
-
-  /**
-   * Nothing while the peer has seen entries that are not here. Among these may be some that its
-   * tombstones hide; such an entry may still be on its way to this node, as it was before.
-   */
-  #seenByBoth (shard: number, mine: StateVector, theirs: StateVector): StateVector {
-    return covers(this.#parts.shards.known(shard), theirs)
-      ? meet(mine, theirs)
-      : NOTHING
-  }
-
-  #seenByConsumers (shard: number, stable: StateVector): StateVector {
-    return this.#parts.shards.cursors.of([shard]).reduce<StateVector>((all, [, , bytes]) => {
-      const { seen, retired, isForgotten } = decodeCursor(bytes, shard, this.#context.limits)
-      return isForgotten === true ? all : meet(all, join(seen, retired))
-    }, stable)
-  }
-
-  /**
-   * Process lives that may write again, as far as is known here. A life that is missing among them
-   * is listed again with its next write.
-   */
-  #inUse (shard: number): Set<number> {
-    const own = this.#parts.shards.incarnationOf(shard)
-    return new Set([own, ...[...this.#context.membership.members.values()].map(({ incarnation }) =>
-      incarnation
-    )])
   }
 
   close (): void {

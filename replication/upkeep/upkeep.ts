@@ -1,9 +1,10 @@
 /** All work that a node does on a cache as time goes by, begun and ended together. */
 import { everyStep } from '../../engine/base/every-step.js'
 import type { CacheContext } from '../contexts.js'
+import { EndedLives, type EndedLivesParts } from './ended-lives.js'
 import { ExpirySweep, type ExpirySweepParts } from './expiry-sweep.js'
 import { IdleGroups, type IdleGroupsParts } from './idle-groups.js'
-import { TombstoneCollector, type TombstoneCollectorParts } from './tombstone-collector.js'
+import { TombstoneCollector } from './tombstone-collector.js'
 
 export class Upkeep {
   readonly idleGroups: IdleGroups
@@ -11,11 +12,12 @@ export class Upkeep {
 
   constructor (
     context: CacheContext,
-    parts: ExpirySweepParts & TombstoneCollectorParts & Pick<IdleGroupsParts, 'writes'>
+    parts: ExpirySweepParts & EndedLivesParts & Pick<IdleGroupsParts, 'writes'>
   ) {
     this.#all = [
       new ExpirySweep(context, parts),
       new TombstoneCollector(context, parts),
+      new EndedLives(context, parts),
       this.idleGroups = new IdleGroups(context, { ...parts, cursors: parts.shards.cursors })
     ]
   }

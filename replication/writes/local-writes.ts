@@ -102,8 +102,8 @@ export class LocalWrites {
   }
 
   /**
-   * Merges an update of an import, which has its dots, and publishes it as a delta of its own. One
-   * that is known is published again: its first holder may have told nobody.
+   * Merges an update of an import or of upkeep, which has its dots, and publishes it as a delta.
+   * One that is known is published again: its first holder may have told nobody.
    * @throws UnavailableError when this node lacks the updates before, or gives the group up;
    *   UpdateRefusedError
    */
@@ -112,7 +112,7 @@ export class LocalWrites {
     this.#assertStaying(shard)
     const result = shards.merge(shard, update)
     if (result.outcome === 'refused') {
-      throw new UpdateRefusedError(result.reason, `shard ${shard} does not take the import`)
+      throw new UpdateRefusedError(result.reason, `shard ${shard} does not take the update`)
     }
     if (result.outcome === 'gap') {
       const { id } = this.#context.self

@@ -4,6 +4,8 @@
  */
 import { comparePositions, decodeCursor, type Cursor } from '../../engine/cursor.js'
 import { covers } from '../../engine/base/state-vector.js'
+import { spelledOut } from '../../engine/garbage/eras.js'
+import type { Floor } from '../../engine/garbage/floor.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
 
@@ -41,7 +43,7 @@ export class CursorWatch {
         const before = seen.get(name)
         if (before?.bytes === bytes) continue
         const cursor = decodeCursor(bytes, shard, world.limits)
-        if (before !== undefined && !isNoEarlier(cursor, before.cursor)) {
+        if (before !== undefined && !isNoEarlier(cursor, before.cursor, shards.floor(shard))) {
           throw new Violation(
             'a committed cursor never goes back',
             `${process?.label} ${cache} ${name}`
@@ -53,7 +55,7 @@ export class CursorWatch {
   }
 }
 
-function isNoEarlier (now: Cursor, before: Cursor): boolean {
+function isNoEarlier (now: Cursor, before: Cursor, { eras }: Floor): boolean {
   if (now.generation !== before.generation) return now.generation > before.generation
-  return comparePositions(now, before) >= 0 && covers(now.witness, before.witness)
+  return comparePositions(now, before) >= 0 && covers(spelledOut(eras, now.witness), before.witness)
 }

@@ -137,6 +137,8 @@ export interface Plan {
   /** How long it may take afterwards until all replicas and consumers agree. */
   readonly settleMs: number
   readonly limits: 'usual' | 'small'
+  /** Whether a few ended incarnations are enough for a takeover, and for an era. Default: no. */
+  readonly hasShortVectors?: boolean
   readonly maxMessageBytes: number
   readonly clusters: readonly ClusterPlan[]
   readonly writes: ReadonlyArray<WritesPlan & { readonly cluster: string }>

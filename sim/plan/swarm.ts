@@ -40,6 +40,7 @@ export function planOf (seed: number, safetyMs: number): Plan {
     // A consumer may have to find out first that no replica has what it saw.
     settleMs: SETTLE_MS + behindPatienceMs(slowestPace(timing)),
     limits: small ? 'small' : 'usual',
+    hasShortVectors: new SimRandom(seed).fork('short vectors').chance(1 / 3),
     maxMessageBytes: random.chance(0.4) ? (small ? 12 : 64) * 1024 : 900 * 1024,
     clusters: fields.clusters.map((cluster, i) => i > 0 ? cluster : withMix(cluster, mix)),
     writes: [...clusters.flatMap(cluster => writesOf(random, cluster)), ...mix.writes,

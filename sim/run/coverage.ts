@@ -32,6 +32,8 @@ export const REPAIR_PATHS = [
   'reconnected',
   'tombstones-collected',
   'incarnations-retired',
+  'entries-taken-over',
+  'era-closed',
   'shard-reset',
   'crash-at-ack',
   'crash-at-ack wiped',

@@ -229,8 +229,9 @@ async function quietSubjects (world: World, plan: Plan, seenMs: number): Promise
 
 /** How often tombstones or incarnations were dropped, or shards reset, so far. */
 function collections ({ coverage: { counts } }: World): number {
-  return ['tombstones-collected', 'incarnations-retired', 'shard-reset'].reduce(
-    (sum, path) => sum + (counts.get(path) ?? 0),
-    0
-  )
+  return ['tombstones-collected', 'entries-taken-over', 'incarnations-retired', 'era-closed',
+    'shard-reset'].reduce(
+      (sum, path) => sum + (counts.get(path) ?? 0),
+      0
+    )
 }

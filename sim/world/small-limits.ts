@@ -44,7 +44,10 @@ const SMALL: Limits = limitsWith({
   maxExpiredPerSweep: 4
 })
 
+const SHORT_VECTORS = { maxEndedIncarnations: 1, membersPerEra: 2 }
+
 /** The bounds of a world whose plan asks for these. */
-export function limitsOf (which: 'usual' | 'small'): Limits {
-  return which === 'small' ? SMALL : limits
+export function limitsOf (which: 'usual' | 'small', hasShortVectors = false): Limits {
+  const chosen = which === 'small' ? SMALL : limits
+  return hasShortVectors ? limitsWith({ ...chosen, ...SHORT_VECTORS }) : chosen
 }

@@ -55,7 +55,7 @@ export class World implements Stage, Watched {
 
   /** @param guestsOf programs of others: what they write is theirs to judge */
   constructor (plan: Plan, trace: Trace, guestsOf?: (world: World) => Guests) {
-    this.limits = limitsOf(plan.limits)
+    this.limits = limitsOf(plan.limits, plan.hasShortVectors)
     this.model = guestsOf === undefined ? new Model() : new OpenModel()
     this.#plan = plan
     this.random = new SimRandom(plan.seed)

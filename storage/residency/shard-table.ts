@@ -12,7 +12,7 @@
 import { digestOf, type StateVector } from '../../engine/base/state-vector.js'
 import type { Fields } from '../../engine/base/values.js'
 import type { NewerForm } from '../../engine/errors.js'
-import { NO_FLOOR, type Floor } from '../../engine/garbage/floor.js'
+import { hasSeen, NO_FLOOR, type Floor } from '../../engine/garbage/floor.js'
 import { currentRow } from '../../engine/record/reading.js'
 import { NO_ROW, type Row } from '../../engine/row/row.js'
 import type { Shard } from '../../engine/shard.js'
@@ -155,6 +155,11 @@ export abstract class ShardTable {
   /** The same without the incarnations that were retired. */
   stateVector (shard: number): StateVector {
     return this.#summary(shard).stateVector
+  }
+
+  /** Whether this node has seen all entries of a vector. */
+  hasSeen (shard: number, vector: StateVector): boolean {
+    return hasSeen(this.#summary(shard), vector)
   }
 
   /** Every tombstone of the shard that was dropped here lies below it. */

@@ -13,6 +13,9 @@ import { fromYjsUpdate, toYjsUpdate } from '../../engine/log/yjs-update.js'
 import { decodeBlock } from '../../engine/blocks/block.js'
 import { foldWhole, type FoldedShard } from '../../engine/blocks/fold.js'
 import { decodeSnapshot, encodeSnapshot } from '../../engine/blocks/snapshot.js'
+import { eraOf } from '../../engine/garbage/eras.js'
+import { decodeFloor, encodeFloor, NO_FLOOR } from '../../engine/garbage/floor.js'
+import { withPremise } from '../../engine/log/premise.js'
 import { decodeEntries } from '../../engine/log/update.js'
 import { openShard } from '../engine/shards.js'
 import { decodeCursor, encodeCursor } from '../../engine/cursor.js'
@@ -140,6 +143,26 @@ export const decoders: readonly Decoder[] = [
         again => decodeStateVector(again, limits),
         RangeError
       )
+  },
+  {
+    name: 'a floor with an era',
+    sample: random => encodeFloor({ ...NO_FLOOR, eras: [eraOf(drawVector(random))] }),
+    take: bytes =>
+      attempt(
+        () => decodeFloor(bytes, limits),
+        encodeFloor,
+        it => decodeFloor(it, limits),
+        RangeError
+      )
+  },
+  {
+    name: 'a delta with a premise',
+    sample: random =>
+      withPremise({
+        premise: drawVector(random),
+        update: random.pick([null, ...drawUpdates(random, [3, 2])])
+      }),
+    take: bytes => openShard(1).merge(bytes).outcome === 'refused' ? 'refused' : 'understood'
   },
   {
     name: 'a cursor',

@@ -6,6 +6,7 @@ import test, { type ExecutionContext } from 'ava'
 import { canPatch, decodeFloor, encodeFloor, floorOf, graveOf,
   NO_FLOOR } from '../../../engine/garbage/floor.js'
 import { sketchOf } from '../../../engine/garbage/grave-sketch.js'
+import { eraOf } from '../../../engine/garbage/eras.js'
 import { gravesOf } from '../../../engine/garbage/graves.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import type { Entry } from '../../../engine/record/entry.js'
@@ -191,7 +192,9 @@ test('an incarnation owning nothing live is retired, and returns whole if alive 
 })
 
 test('a floor is the same after a journey as bytes', t => {
-  const floors = [NO_FLOOR, {
+  const eras = [eraOf(new Map([[5, 1], [9, 2 ** 40]]))]
+  const floors = [NO_FLOOR, { ...NO_FLOOR, eras }, {
+    eras,
     below: new Map([[0xffffffff, 2 ** 40], [7, 3]]),
     graves: gravesOf([{ hash: 0n, version: 1.6e15, stamp: 1.7e15, sinceS: 1.7e9 }, {
       hash: 2n ** 64n - 1n,

@@ -86,6 +86,10 @@ const EVENTS: {
     'millpond_shard_resets_total{cache="c"} 1'],
   'shard-large': [{ type: 'shard-large', cache: 'c', shard: 1, records: 200_000 },
     'millpond_shards_large_total{cache="c"} 1'],
+  'entries-taken-over': [{ type: 'entries-taken-over', cache: 'c', shard: 1, entries: 7 },
+    'millpond_entries_taken_over_total{cache="c"} 7'],
+  'era-closed': [{ type: 'era-closed', cache: 'c', shard: 1 },
+    'millpond_eras_closed_total{cache="c"} 1'],
   'incarnations-retired': [{ type: 'incarnations-retired', cache: 'c', shard: 1, count: 4 },
     'millpond_incarnations_retired_total{cache="c"} 4'],
   'field-kind-conflict': [{

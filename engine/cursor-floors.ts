@@ -1,0 +1,67 @@
+/**
+ * How a cursor stands to the floor of its shard: whether its reader can go on, which tombstones it
+ * passes over (SPEC C15), and which of its incarnations have become an era (SPEC E30).
+ */
+import { covers, erasIn, join, meet, type StateVector } from './base/state-vector.js'
+import { isStart, mayLackDeletes, type Cursor } from './cursor.js'
+import { membersOf, spelledOut, withoutMembers } from './garbage/eras.js'
+import { canPatch, type Floor, type SeenAbove } from './garbage/floor.js'
+
+/**
+ * The cursor, with the eras of the shard in the place of their members.
+ * @returns null where its reader has to start over
+ */
+export function onFloor ({ known, floor }: SeenAbove, cursor: Cursor): Cursor | null {
+  if (mayLackDeletes(cursor)) return null
+  const passed = join(cursor.seen, cursor.retired)
+  const needless = join(passed, floorOfReader(known, cursor))
+  if (canPatch(floor, needless)) return cursor
+  const { eras, below } = floor
+  if (!canPatch(floor, spelledOut(eras, needless))) return null
+  // An era does not tell which of its members were read, and which were passed over.
+  const skipped = cursor.floor.size === 0
+    ? cursor.floor
+    : beyond(meet(cursor.floor, membersOf(eras)), spelledOut(eras, passed))
+  return {
+    ...cursor,
+    ...originAfter(skipped, known, cursor),
+    seen: withoutMembers(eras, cursor.seen),
+    floor: withoutMembers(eras, cursor.floor),
+    retired: join(withoutMembers(eras, cursor.retired), erasIn(below))
+  }
+}
+
+/**
+ * Tombstones below it were known when this reader began: it is given nothing that they hide, and
+ * lacks nothing once they are dropped.
+ */
+export function floorOfReader (known: StateVector, cursor: Cursor): StateVector {
+  return isStart(cursor) ? known : cursor.floor
+}
+
+/** The origin of the next cursor. Only the first generation has one (docs/adr/0029). */
+export function originOf ({ known, floor }: SeenAbove, cursor: Cursor): Pick<Cursor, 'origin'> {
+  return originAfter(beyond(beyond(floor.below, cursor.seen), cursor.retired), known, cursor)
+}
+
+function originAfter (
+  skipped: StateVector,
+  known: StateVector,
+  cursor: Cursor
+): Pick<Cursor, 'origin'> {
+  const { origin, generation } = cursor
+  if (generation > 0) return {}
+  if (skipped.size === 0) return origin === undefined ? {} : { origin }
+  const began = origin?.began ?? new Map(floorOfReader(known, cursor))
+  return { origin: { began, skipped: join(origin?.skipped ?? skipped, skipped) } }
+}
+
+function beyond (vector: StateVector, other: StateVector): StateVector {
+  return new Map([...vector].filter(([id, end]) => end > (other.get(id) ?? 0)))
+}
+
+/** A join of cursors keeps all that their witnesses ever named. This takes out what eras say. */
+export function withShortWitness (cursor: Cursor, { eras, below }: Floor): Cursor {
+  if (eras.length === 0 || !covers(cursor.witness, erasIn(below))) return cursor
+  return { ...cursor, witness: withoutMembers(eras, cursor.witness) }
+}

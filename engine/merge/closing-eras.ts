@@ -1,0 +1,49 @@
+/**
+ * How a shard closes an era (garbage/eras.ts). One replica names the members in a delta, and each
+ * replica merges that. Those that have yet to drop the tombstones of the members do it now. A
+ * replica that misses the delta lies below the floor of the others, and is reset.
+ */
+import type { StateVector } from '../base/state-vector.js'
+import { dropTombstones } from '../garbage/collecting.js'
+import { eraOf } from '../garbage/eras.js'
+import { joinFloors, NO_FLOOR, type Floor } from '../garbage/floor.js'
+import { collectable } from '../garbage/garbage.js'
+import type { Limits } from '../limits.js'
+import { withPremise } from '../log/premise.js'
+import type { Entry } from '../record/entry.js'
+import type { ShardState } from '../shard-state.js'
+
+/** The delta of the next era; null while too few incarnations are retired. */
+export function nextEra (
+  { below }: Floor,
+  stateVector: StateVector,
+  { membersPerEra }: Limits
+): Uint8Array | null {
+  if (below.size < membersPerEra) return null
+  // Eras have the greatest ids, so the last one is always a member of the next.
+  const retired = [...below].filter(([id]) => !stateVector.has(id)).sort(([a], [b]) => b - a)
+  if (retired.length < membersPerEra) return null
+  return withPremise({ premise: new Map(retired.slice(0, membersPerEra)), update: null })
+}
+
+/**
+ * @param members which the shard has seen
+ * @returns `gap` where an entry of them is still needed: the one that supersedes it has yet to come
+ */
+export function closeEra (state: ShardState, members: StateVector): 'merged' | 'known' | 'gap' {
+  const { log, index, limits, shard } = state
+  const era = eraOf(members)
+  if (state.end(era.id) > 0) return 'known'
+  const left = [...members].flatMap(([incarnation, end]) =>
+    log.current.live(incarnation, 0).filter(({ clock }) => clock < end)
+  )
+  const records = new Map(left.map(({ key }) => [key, index.get(key) as Entry]))
+  const options = { stable: members, before: Infinity, forcedBefore: 0 }
+  if (collectable(records, options, state.now()).length < left.length) return 'gap'
+  dropTombstones(state, left, options)
+  const below = new Map([[era.id, era.height]])
+  state.floor = joinFloors(state.floor, { ...NO_FLOOR, below, eras: [era] }, limits)
+  state.forget([...members].filter(([id, end]) => log.end(id) <= end).map(([id]) => id))
+  state.report({ type: 'era-closed', shard })
+  return 'merged'
+}

@@ -1,0 +1,145 @@
+/**
+ * Keeps state vectors and cursors short, however often nodes restart (SPEC E29, E30, ADR 44).
+ *
+ *   ended --its entries are taken over--> owns nothing --retired--> in the floor --> in an era
+ *
+ * The first owner that is ready does it, and the others merge its deltas. Two that do it at once
+ * make needless copies, and no more. Each step waits for the replicas and consumer groups that it
+ * would reset, until a shard names more than limits.maxWaitingIncarnations.
+ *
+ * The first rounds of a life come early: a node that keeps crashing is the one that needs them.
+ */
+import { pause } from '../../engine/base/pause.js'
+import { piecesOf } from '../../engine/base/pieces.js'
+import { digestOf, type StateVector } from '../../engine/base/state-vector.js'
+import { nextEra } from '../../engine/merge/closing-eras.js'
+import type { Timer } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
+import { turnsOf } from '../../engine/turns.js'
+import { onlyIfResident } from '../../storage/residency/residency.js'
+import type { CacheContext } from '../contexts.js'
+import { isOutOfReach } from '../peers/peer-client.js'
+import type { LocalWrites } from '../writes/local-writes.js'
+import { isFirstOwner, type FirstOwnerParts } from './first-owner.js'
+import { Stability, type StabilityParts } from './stability.js'
+
+export interface EndedLivesParts extends FirstOwnerParts, StabilityParts {
+  readonly writes: Pick<LocalWrites, 'takeUpdate'>
+}
+
+export class EndedLives {
+  readonly #context: CacheContext
+  readonly #parts: EndedLivesParts
+  readonly #stability: Stability
+  /** By shard, the digest of the ended incarnations when no takeover came of them. */
+  readonly #triedInVain = new Map<number, string>()
+  #timer: Timer | undefined
+  #owedRestMs = 0
+  #closed = false
+
+  constructor (context: CacheContext, parts: EndedLivesParts) {
+    this.#context = context
+    this.#parts = parts
+    this.#stability = new Stability(context, parts)
+    this.#plan(intervals.firstLivesLookMs)
+  }
+
+  #plan (wantedMs: number): void {
+    if (this.#closed) return
+    const delayMs = Math.min(wantedMs, this.#context.timing.collectIntervalMs)
+    this.#timer = this.#context.ports.timers.after(delayMs, () => {
+      void this.#run().then(() => this.#plan(delayMs * 2))
+    })
+  }
+
+  /** Never rejects: what fails is reported, and the next round tries again. */
+  async #run (): Promise<void> {
+    const { topology, limits, ports } = this.#context
+    const turns = turnsOf(ports)
+    for (const group of this.#parts.held.all) {
+      if (!this.#isInCharge(group)) continue
+      const long = topology.shardsOf(group).filter(shard => this.#mayBeLong(shard))
+      for (const page of piecesOf(long, limits.maxShardsPerCollection)) {
+        if (!this.#isInCharge(group)) break
+        const seen = await this.#stability.seenByReplicas(group, page).catch(this.#failed)
+        for (const shard of page) await this.#shorten(shard, seen?.get(shard)).catch(this.#failed)
+      }
+      if (turns.isOver()) await turns.next()
+    }
+  }
+
+  readonly #failed = (error: unknown): undefined => {
+    const { cache, onEvent } = this.#context
+    if (this.#closed || isOutOfReach(error)) return
+    onEvent({ type: 'upkeep-failed', cache, work: 'incarnations', error })
+  }
+
+  #isInCharge (group: number): boolean {
+    return !this.#closed && isFirstOwner(this.#context, this.#parts, group)
+  }
+
+  #mayBeLong (shard: number): boolean {
+    const { maxEndedIncarnations, membersPerEra } = this.#context.limits
+    const found = onlyIfResident(this.#parts.shards.at(shard))
+    return found !== undefined &&
+      (found.loggedIncarnations > maxEndedIncarnations || found.floor.below.size >= membersPerEra)
+  }
+
+  async #shorten (shard: number, byReplicas: StateVector | undefined): Promise<void> {
+    const { ports, topology, limits } = this.#context
+    const { shards, writes } = this.#parts
+    const found = onlyIfResident(shards.at(shard))
+    const deltas = this.#deltas(shard, byReplicas)
+    const step = (): boolean => {
+      const isSame = onlyIfResident(shards.at(shard)) === found // not dropped and fetched again
+      if (!isSame || !this.#isInCharge(topology.groupOf(shard))) return false
+      const { done, value: delta } = deltas.next()
+      if (done === true) return false
+      writes.takeUpdate(shard, delta)
+      this.#owedRestMs += delta.length / limits.maxTakeoverBytesPerMs
+      return true
+    }
+    while (await turnsOf(ports).run(step)) {
+      if (this.#owedRestMs < intervals.takeoverRestMs) continue
+      await pause(ports.timers, Math.ceil(this.#owedRestMs))
+      this.#owedRestMs = 0
+    }
+  }
+
+  /** @param byReplicas undefined while a replica is missing */
+  *#deltas (shard: number, byReplicas: StateVector | undefined): Generator<Uint8Array, void> {
+    const { limits } = this.#context
+    const { shards } = this.#parts
+    const known = shards.known(shard)
+    const stable = known.size > limits.maxWaitingIncarnations
+      ? new Map(known)
+      : byReplicas && this.#stability.seenByConsumers(shard, byReplicas)
+    if (stable === undefined) return
+    const inUse = this.#stability.inUse(shard)
+    yield* this.#takeover(shard, new Map([...stable].filter(([life]) => !inUse.has(life))))
+    shards.retire(shard, stable, inUse)
+    for (let left = shards.floor(shard).below.size; left > 0; left--) {
+      const era = nextEra(shards.floor(shard), shards.stateVector(shard), limits)
+      if (era === null) return
+      yield era
+    }
+  }
+
+  /** An heir is drawn by chance. With a draw in each round a quiet cluster would never rest. */
+  *#takeover (shard: number, ended: StateVector): Generator<Uint8Array, void> {
+    const { cache, onEvent } = this.#context
+    const digest = digestOf(ended)
+    if (this.#triedInVain.get(shard) === digest) return
+    this.#triedInVain.set(shard, digest)
+    for (const { delta, entries } of this.#parts.shards.takeOver(shard, ended)) {
+      this.#triedInVain.delete(shard)
+      yield delta
+      onEvent({ type: 'entries-taken-over', cache, shard, entries })
+    }
+  }
+
+  close (): void {
+    this.#closed = true
+    this.#timer?.cancel()
+  }
+}

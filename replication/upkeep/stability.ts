@@ -1,0 +1,86 @@
+/**
+ * Which entries of a shard are stable: all holders and all committed cursors have seen them. The
+ * other holders tell by their heartbeats where these agree with this node, and else are asked.
+ */
+import { covers, join, meet, type StateVector } from '../../engine/base/state-vector.js'
+import { decodeCursor } from '../../engine/cursor.js'
+import type { ShardSet } from '../../storage/shard-set.js'
+import type { CacheContext } from '../contexts.js'
+import type { CachePeers } from '../groups/cache-peers.js'
+import type { HeldGroups } from '../groups/held-groups.js'
+import type { Coverage } from '../peers/coverage.js'
+
+export interface StabilityParts {
+  readonly shards: ShardSet
+  readonly held: HeldGroups
+  readonly peers: CachePeers
+  readonly coverage: Coverage
+}
+
+const NOTHING: StateVector = new Map()
+
+export class Stability {
+  readonly #context: CacheContext
+  readonly #parts: StabilityParts
+
+  constructor (context: CacheContext, parts: StabilityParts) {
+    this.#context = context
+    this.#parts = parts
+  }
+
+  /**
+   * The state vector that every replica has seen, per shard; empty unless as many replicas are
+   * there as there should be, and all of them ready.
+   */
+  async seenByReplicas (group: number, page: readonly number[]): Promise<Map<number, StateVector>> {
+    const { shape: { replicas }, self } = this.#context
+    const { held, shards, peers, coverage } = this.#parts
+    const holders = peers.all().filter(peer => peers.groupAt(peer, group) !== undefined)
+    const isSettled = holders.every(peer => peers.groupAt(peer, group)?.phase === 'ready')
+    if (
+      !isSettled || held.owners(group).length < replicas || holders.length + 1 < replicas ||
+      !held.owners(group).includes(self.id)
+    ) return new Map()
+    const seen = new Map<number, StateVector>(
+      page.map(shard => [shard, new Map(shards.known(shard))])
+    )
+    const root = shards.root(group)
+    for (const holder of holders) {
+      // Its heartbeat said that it has seen all that is here.
+      if (peers.groupAt(holder, group)?.root === root) continue
+      const theirs = await coverage.vectors(holder.id, page)
+      for (const [shard, mine] of seen) {
+        seen.set(shard, this.#seenByBoth(shard, mine, theirs.get(shard) ?? NOTHING))
+      }
+    }
+    return seen
+  }
+
+  /**
+   * Nothing while the peer has seen entries that are not here. Among these may be some that its
+   * tombstones hide; such an entry may still be on its way to this node, as it was before.
+   */
+  #seenByBoth (shard: number, mine: StateVector, theirs: StateVector): StateVector {
+    return covers(this.#parts.shards.known(shard), theirs)
+      ? meet(mine, theirs)
+      : NOTHING
+  }
+
+  seenByConsumers (shard: number, stable: StateVector): StateVector {
+    return this.#parts.shards.cursors.of([shard]).reduce<StateVector>((all, [, , bytes]) => {
+      const { seen, retired, isForgotten } = decodeCursor(bytes, shard, this.#context.limits)
+      return isForgotten === true ? all : meet(all, join(seen, retired))
+    }, stable)
+  }
+
+  /**
+   * Process lives that may write again, as far as is known here. A life that is missing among them
+   * is listed again with its next write.
+   */
+  inUse (shard: number): Set<number> {
+    const own = this.#parts.shards.incarnationOf(shard)
+    return new Set([own, ...[...this.#context.membership.members.values()].map(({ incarnation }) =>
+      incarnation
+    )])
+  }
+}

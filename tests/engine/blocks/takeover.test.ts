@@ -1,0 +1,75 @@
+/** Copies of the entries of ended incarnations change no record, wherever they are merged. */
+import test from 'ava'
+import { NO_ROW } from '../../../engine/row/row.js'
+import { inherit, lifeOf, openWithFewLives, plus } from '../lives.js'
+import { assertWhole, del, dump, put, replace } from '../shards.js'
+
+function replicas () {
+  const [a, b] = [openWithFewLives(1), openWithFewLives(2)]
+  lifeOf(10, [put('other', 1, { x: 1 })], a, b)
+  return { a, b }
+}
+
+test('two heirs at once leave each entry once, and the ended lives nothing (SPEC E29)', t => {
+  const { a, b } = replicas()
+  const operations = [{ kind: 'add', field: 'tags', element: 'new' }, {
+    kind: 'max',
+    field: 'top',
+    value: 7
+  }, { kind: 'increment', field: 'once', by: 3, once: true }] as const
+  lifeOf(11, [plus('k', 5, 2), { key: 'ops', version: 5, stamp: 5, row: NO_ROW, operations }], a, b)
+  lifeOf(12, [plus('k', 6, 3), del('gone', 6), { ...put('ttl', 6, { x: 1 }), expires: 9 }], a, b)
+  const [records, entries] = [dump(a), a.liveEntries]
+  const [ofA, ofB] = [inherit(a, () => 100), inherit(b, () => 200)]
+  for (const delta of ofA) b.merge(delta)
+  for (const delta of ofB) a.merge(delta)
+  t.deepEqual([dump(a), a.liveEntries], [records, entries])
+  t.deepEqual(a.encode(), b.encode())
+  t.deepEqual(a.retire(a.known, new Set()), [10, 11, 12, 100])
+  t.is(a.index.get('ttl')?.extra?.expires, 9)
+  assertWhole(t, a)
+})
+
+test('a life that had not ended counts on from its inherited total (SPEC E29, E15)', t => {
+  const { a } = replicas()
+  const life = lifeOf(11, [plus('k', 5, 2)], a)
+  inherit(a, () => 100)
+  life.merge(a.encode())
+  life.write(plus('k', 6, 1))
+  a.merge(life.encode())
+  t.deepEqual([a.get('k'), life.get('k'), a.liveEntries], [{ n: 3 }, { n: 3 }, 2])
+})
+
+test('a write that the heir had not seen wins over the copy, by one stamp (SPEC E29, E10)', t => {
+  const { a } = replicas()
+  lifeOf(11, [put('k', 5, { x: 'first' }, 7)], a)
+  inherit(a, () => 100)
+  lifeOf(3, [put('k', 5, { x: 'second' }, 8)], a)
+  t.deepEqual(a.get('k'), { x: 'second' })
+})
+
+test('the copy of a replacement waits for the write that took its fields (SPEC E29)', t => {
+  const { a, b } = replicas()
+  lifeOf(11, [replace('k', 5, { x: 1 })], a, b)
+  const later = lifeOf(500, [put('k', 6, { x: 2 })], a)
+  const [copies = new Uint8Array()] = inherit(a, () => 100)
+  t.is(b.merge(copies).outcome, 'gap')
+  t.deepEqual(b.get('k'), { x: 1 })
+  b.merge(later.encode())
+  t.is(b.merge(copies).outcome, 'merged')
+  t.deepEqual(b.encode(), a.encode())
+})
+
+test('a delete that has lost a tie is not copied above the winner (SPEC E29)', t => {
+  const { a } = replicas()
+  lifeOf(12, [put('k', 5, { x: 1 })], a)
+  lifeOf(11, [del('k', 5)], a)
+  t.is(inherit(a, () => 100).length, 1)
+  t.deepEqual(a.get('k'), { x: 1 })
+})
+
+test('an id that the shard has seen is no heir (SPEC E29, A5)', t => {
+  const { a } = replicas()
+  for (const id of [11, 100]) lifeOf(id, [put(`k${id}`, 5, { x: 1 })], a)
+  t.deepEqual(inherit(a, () => 100), [])
+})
