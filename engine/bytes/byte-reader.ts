@@ -53,6 +53,14 @@ export class ByteReader {
 
   /** @throws RangeError also for a number that is no safe integer, or longer than it has to be */
   count (): number {
+    const first = this.#bytes[this.#at]
+    if (first === undefined || first > 127) return this.#longCount()
+    this.#at++
+    return first
+  }
+
+  /** Apart, so that V8 inlines the case of one byte. */
+  #longCount (): number {
     let count = 0
     for (let i = 0, weight = 1;; i++, weight *= 128) {
       const byte = this.byte()

@@ -56,7 +56,8 @@ const HAS_EXTRA = 4
 const HAS_NEXT = 8
 const HAS_PLACE = 16
 const HAS_BOTH = HAS_EXTRA | HAS_NEXT
-const MARKS = CLEARS | DEAD | HAS_BOTH | HAS_PLACE
+const OF_OBJECT = DEAD | HAS_BOTH | HAS_PLACE
+const MARKS = CLEARS | OF_OBJECT
 
 /** Hangs behind an entry that has an extra and a next entry. */
 interface Both {
@@ -280,6 +281,19 @@ export class Entry {
     this.clock = 0
     this.dotIncarnation = 0
     this.moveTo(version, stamp)
+  }
+
+  /** As become, for an entry that has its dot. The halves are copied: no large number is made. */
+  becomeTwinOf (other: Entry): void {
+    const { extra, stampHighIfFar } = other
+    this.row = other
+    if (extra !== this.extra) this.extra = extra
+    this.highs = other.highs & ~OF_OBJECT | this.highs & OF_OBJECT
+    this.clock = other.clock
+    this.dotIncarnation = other.dotIncarnation
+    this.versionLow = other.versionLow
+    this.stampLow = other.stampLow
+    if (stampHighIfFar !== this.stampHighIfFar) this.stampHighIfFar = stampHighIfFar
   }
 
   /**

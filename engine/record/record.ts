@@ -95,12 +95,12 @@ function replacesAll (head: Entry, shape: Shape, clears: boolean): boolean {
  */
 export function replacedBy (
   head: Entry,
-  { version, stamp }: Pick<Entry, 'version' | 'stamp'>,
+  date: Pick<Entry, 'version' | 'stamp'>,
   shape: Shape,
   clears: boolean
 ): Entry | undefined {
   if (head.next === null) {
-    return head.isOlderThan(version, stamp) && replacesAll(head, shape, clears) ? head : undefined
+    return isBefore(head, date) && replacesAll(head, shape, clears) ? head : undefined
   }
   if (clears || crowdOf(head) !== undefined) return undefined
   let replaced: Entry | undefined
@@ -111,7 +111,13 @@ export function replacedBy (
     else if (shape.meets(entry.shape)) return undefined
     last = entry
   }
-  return last.isOlderThan(version, stamp) ? replaced : undefined
+  return isBefore(last, date) ? replaced : undefined
+}
+
+/** As Entry.isOlderThan. The stamp of an entry is computed, and is seldom needed. */
+function isBefore (entry: Entry, date: Pick<Entry, 'version' | 'stamp'>): boolean {
+  const ahead = date.version - entry.version
+  return ahead === 0 ? entry.stamp < date.stamp : ahead > 0
 }
 
 /** An entry that replacedBy gave has become the latest of its record. */

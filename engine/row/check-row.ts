@@ -16,17 +16,28 @@ const LONG_TEXT = 100
 
 /** @param count how many values there have to be */
 export function isRow (piece: ByteRange, count: number, limits: Limits): boolean {
+  const { bytes, to } = piece
   let at = piece.from
   for (let i = 0; i < count; i++) {
-    at = endOfValue(piece, at, limits)
+    if (at >= to) return false
+    // Most values are short texts in ASCII.
+    const length = (bytes[at] as number) - (TEXT << 5)
+    const end = at + 1 + length
+    const isShort = length >= 0 && length < 24 && end <= to && isAscii(bytes, at + 1, end)
+    at = isShort ? end : endOfValue(piece, at, limits)
     if (at === -1) return false
   }
-  return at === piece.to
+  return at === to
+}
+
+function isAscii (bytes: Buffer, from: number, end: number): boolean {
+  let all = 0
+  for (let at = from; at < end; at++) all |= bytes[at] as number
+  return all < 0x80
 }
 
 /** Where the value at `at` ends, or -1 where it is none. */
 function endOfValue ({ bytes, to }: ByteRange, at: number, limits: Limits): number {
-  if (at >= to) return -1
   const head = bytes[at] as number
   const major = head >> 5
   const info = head & 31
@@ -71,12 +82,9 @@ function isHalf (bits: number): boolean {
 
 function isText (bytes: Buffer, from: number, end: number): boolean {
   if (end - from > LONG_TEXT) return isUtf8(bytes.subarray(from, end))
-  for (let i = from; i < end; i++) {
-    if ((bytes[i] as number) < 0x80) continue
-    const part = bytes.subarray(from, end)
-    return Buffer.from(part.toString()).equals(part)
-  }
-  return true
+  if (isAscii(bytes, from, end)) return true
+  const part = bytes.subarray(from, end)
+  return Buffer.from(part.toString()).equals(part)
 }
 
 /** How long the array or object is that the bytes begin with, or a negative number. */
