@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava'
 import { hash53 } from '../../../engine/base/hash.js'
 import { asError } from '../../../engine/base/thrown.js'
+import type { Value } from '../../../engine/base/values.js'
 import { MillpondError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { openNode } from '../../../index.js'
@@ -82,6 +83,79 @@ test('the largest put or patch that is accepted is read back (SPEC B8)', async t
     t.is(String((await cluster.time.wait(cache.get(key)))?.['text']).length, taken)
   }
   await assertReadBack(t, cluster)
+})
+
+test('random calls of all kinds at their bounds are read back (SPEC B8)', async t => {
+  const seed = pickSeed()
+  const cluster = await startCluster(t, ['a'], { ...ONE_SHARD, seed })
+  const random = new SimRandom(seed)
+  const cache = await cluster.client('w')
+  const near = (most: number): number => most - random.pick([0, 0, 0, 1, 20, -1])
+  const text = (mark: string | number, bytes: number): string => {
+    const [char, left] = [random.pick(['x', 'é', '€', '😀']), bytes - String(mark).length]
+    const size = Buffer.byteLength(char)
+    return `${mark}${char.repeat(Math.floor(left / size))}${'x'.repeat(left % size)}`
+  }
+  const nested = (depth: number): Value => depth === 0 ? new Uint8Array(9) : [nested(depth - 1)]
+  const many = <T>(most: number, make: (i: number) => T): T[] =>
+    Array.from({ length: near(most) }, (_, i) => make(i))
+  const elements = (): string[] =>
+    many(limits.maxClaimsPerEntry, i => String(i).padEnd(limits.maxElementLength, '€'))
+  const nameOf = (mark: string | number): string => text(mark, limits.maxFieldNameBytes)
+  const [set, most] = [nameOf('set'), Number.MAX_SAFE_INTEGER]
+  const calls: Array<(key: string) => Promise<unknown>> = [
+    key => cache.replace(key, { deep: nested(limits.maxValueDepth - random.int(0, 3)) }),
+    key => cache.put(key, { text: text('', limits.maxEntryBytes - random.int(0, 8000)) }),
+    key => cache.unset(key, many(limits.maxFieldsPerWrite, nameOf)),
+    key => cache.addToSet(key, set, elements()),
+    key => cache.removeFromSet(key, set, elements()),
+    key => cache.increment(key, nameOf('n'), most, { id: String(random.uint32()) }),
+    key => cache.raiseTo(key, nameOf('max'), Number.MAX_VALUE),
+    key => cache.lowerTo(key, nameOf('min'), -most),
+    key => {
+      const value = text('', limits.maxSequencedBytes - random.int(0, 2000))
+      return cache.patch(key, { [nameOf('s')]: { value, sequence: most } })
+    }
+  ]
+  const keys = Array.from({ length: 8 }, (_, i) => text(i, limits.maxKeyBytes))
+  const taken = new Set<unknown>()
+  for (let round = 0; round < 100 || (taken.size < calls.length && round < 1000); round++) {
+    const call = random.pick(calls)
+    try {
+      await cluster.time.wait(call(random.pick(keys)))
+      taken.add(call)
+    } catch (error) {
+      t.regex((error as MillpondError).code, /LIMIT_EXCEEDED|VALUE_REFUSED/)
+    }
+  }
+  t.is(taken.size, calls.length)
+  await assertReadBack(t, cluster)
+})
+
+test('event time 0 is a time like others, and nanoseconds are refused (SPEC E10)', async t => {
+  const cluster = await startCluster(t, ['a'], ONE_SHARD)
+  const [cache, { time }] = [await cluster.client('w'), cluster]
+  for (const n of [1, 2]) await time.wait(cache.put('k', { n }, { at: 0 }))
+  t.deepEqual(await time.wait(cache.get('k')), { n: 2 })
+  await time.wait(cache.delete('k', { at: 0 }))
+  t.is(await time.wait(cache.get('k')), undefined)
+  t.throws(() => cache.put('k', { n: 3 }, { at: 1.7e18 }), { code: 'VERSION_IN_FUTURE' })
+})
+
+test('one commit has more shards than a request may name (SPEC C8, B8)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { shards: 30_000, groups: 1 })
+  const cache = await cluster.client('w')
+  const keys = Array.from({ length: 4800 }, (_, i) => `k${i}`)
+  await cluster.time.wait(Promise.all(keys.map(key => cache.put(key, { n: 1 }, { ack: 2 }))))
+  await cluster.time.wait((async () => {
+    let left = keys.length
+    for await (const batch of cache.consume({ group: 'g' })) {
+      if ((left -= batch.changes.length) === 0) return await batch.commit()
+    }
+  })())
+  const [listed] = await cluster.time.wait(cache.consumerGroups())
+  const written = new Set(keys.map(key => cache.shardOf(key))).size
+  t.true(written > limits.maxItemsPerRequest && (listed?.shards ?? 0) >= written)
 })
 
 test('a record grows to its bound, and is read in the smallest messages (SPEC B7)', async t => {

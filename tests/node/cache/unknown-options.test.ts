@@ -43,6 +43,26 @@ test('a call with an option it does not read is refused at once (SPEC B3)', asyn
   }
 })
 
+test('options that are undefined count as left out, also at the holder (SPEC B3)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  const cache = await cluster.client('c')
+  const blank = (names: string): object =>
+    Object.fromEntries(names.split(' ').map(name => [name, undefined]))
+  const seen: unknown[] = []
+  await cluster.time.wait((async () => {
+    await cache.put('k', { n: 1 }, blank('at ttlMs ack timeoutMs signal ifForgotten'))
+    await cache.increment('k', 'c', undefined, blank('id ack'))
+    await cache.patch('k', { p: { value: 1, ...blank('at sequence') } })
+    seen.push(await cache.get('k', blank('timeoutMs signal')))
+    for await (const { fields } of cache.scan(blank('node timeoutMs'))) seen.push(fields)
+    for await (const batch of cache.consume({ group: 'g', ...blank('batchSize ratePerSecond') })) {
+      seen.push(batch.changes[0]?.fields)
+      return await batch.commit()
+    }
+  })())
+  t.deepEqual(seen, Array.from({ length: 3 }, () => ({ n: 1, c: 1, p: 1 })))
+})
+
 test('a query with a limit that cannot be is refused by the call (SPEC B3)', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
   t.throws(() => cluster.cache('a').query({ n: 1 }, { limit: 0 }), { instanceOf: TypeError })

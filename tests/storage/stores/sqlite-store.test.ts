@@ -394,20 +394,22 @@ test('a setting whose name has rotted does not pass for one that was never set',
   }
 })
 
-test('a file from a newer version is refused and left as it is', async t => {
-  const path = await createFilled(t)
-  const db = new Database(path)
-  db.pragma('user_version = 10')
-  db.close()
-  t.throws(() => openSqliteStore({ path, limits }), {
-    instanceOf: StoreError,
-    message: /schema version 10.*reads 9/
+for (const version of [1, 10]) {
+  test(`a file of schema version ${version} is refused in one line, and left as it is`, async t => {
+    const path = await createFilled(t)
+    const db = new Database(path)
+    db.pragma(`user_version = ${version}`)
+    db.close()
+    t.throws(() => openSqliteStore({ path, limits }), {
+      instanceOf: StoreError,
+      message: new RegExp(`^.*schema version ${version}\\b.*reads 9.*$`)
+    })
+    const after = new Database(path)
+    t.is(after.pragma('user_version', { simple: true }), version)
+    t.deepEqual(after.prepare('SELECT COUNT(*) AS n FROM commits').get(), { n: 1 })
+    after.close()
   })
-  const after = new Database(path)
-  t.is(after.pragma('user_version', { simple: true }), 10)
-  t.deepEqual(after.prepare('SELECT COUNT(*) AS n FROM commits').get(), { n: 1 })
-  after.close()
-})
+}
 
 test('a SQLite file of another program is refused', t => {
   const path = createPath(t)
