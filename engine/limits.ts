@@ -131,8 +131,8 @@ const usual = Object.freeze({
   /** ... but never for fewer holes than this. */
   minHolesToPack: 8,
   /**
-   * A shard of more records than this reports itself as large, and again at each doubling. It is
-   * stored, sent to new replicas and compared as one piece.
+   * A shard of more records than this reports itself as large, and again at each doubling. A new
+   * replica merges it in one turn.
    */
   warnRecordsPerShard: 131_072,
   /** Shards per cache. Each costs a Y.Doc (about 2.5 KB when empty). */
@@ -247,6 +247,8 @@ const usual = Object.freeze({
   maxTransferStarts: 2,
   /** Passes of a transfer in a row that gain nothing on the writers: fewer may be a burst. */
   maxVainPasses: 4,
+  /** A larger diff is fetched after the other placement groups, or beside their repairs. */
+  maxPromptDiffBytes: 4 * MIB,
   /** Transfers that broke off and are kept, to go on later: each may have most of a shard. */
   maxBrokenTransfers: 4,
   /** Small diffs or batches that a repair merges at once: a quarter of the largest delta ... */

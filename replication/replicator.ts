@@ -80,7 +80,7 @@ export class Replicator {
   readonly peerServer: PeerServer
   readonly salvage: Salvage
   readonly upkeep: Upkeep
-  readonly fetches: Exchange['progress']
+  readonly exchange: Pick<Exchange, 'progress' | 'transfers'>
   readonly #store: OwnStore
   readonly #persister: Persister
   readonly #watch: RosterWatch
@@ -145,7 +145,7 @@ export class Replicator {
     })
     const stores = { shards, persister }
     const exchange = new Exchange(context, { ...stores, client, held, inbox, rest, named })
-    this.fetches = exchange.progress
+    this.exchange = exchange
     const coverage = new Coverage(context, client, shards)
     const brought = this.#brought = new Brought(context, client)
     const readiness = this.readiness = new CacheReadiness(context, { held, brought, persister })
@@ -263,6 +263,7 @@ export class Replicator {
       this.#brought.add(shard, known)
       this.held.tell(this.topology.groupOf(shard), 'restored')
     }
+    this.exchange.transfers.restore()
   }
 
   /** Takes its place in the cluster: call it when the shards are loaded and members were heard. */

@@ -35,6 +35,7 @@ export class Folds {
   readonly #options: FoldsOptions
   /** In the order in which they came; with its fold, where that is under way. */
   readonly #wanted = new Map<number, ShardFold | undefined>()
+  readonly #held = new Set<number>()
   #dueBytes = 0
 
   constructor (options: FoldsOptions) {
@@ -52,9 +53,23 @@ export class Folds {
 
   /** The shard is to be stored anew. Asks for a flush: on a node that only merges no write does. */
   soon (shard: number): void {
-    if (this.#wanted.has(shard)) return
+    if (this.#wanted.has(shard) || this.#held.has(shard)) return
     this.#wanted.set(shard, undefined)
     this.#options.onPending()
+  }
+
+  /** Only `now` folds the shard, until it is released (journals.ts). */
+  hold (shard: number): void {
+    this.#held.add(shard)
+    this.forget(shard)
+  }
+
+  isHeld (shard: number): boolean {
+    return this.#held.has(shard)
+  }
+
+  release (shard: number): void {
+    if (this.#held.delete(shard)) this.soon(shard)
   }
 
   /** The floor of a shard has risen: a fold that is under way has to begin anew. */

@@ -13,6 +13,7 @@ import { checksum32 } from '../engine/base/hash.js'
 import { decodeBlock } from '../engine/blocks/block.js'
 import type { FoldedShard } from '../engine/blocks/fold.js'
 import { decodeSnapshot, isKeyPage } from '../engine/blocks/snapshot.js'
+import { JOURNAL_FORM } from '../engine/log/premise.js'
 import type { MergeResult } from '../engine/shard.js'
 import type { ShardSetContext } from './shard-set-context.js'
 import type { Store, StoredShard } from './store.js'
@@ -32,6 +33,7 @@ export interface LoadTarget {
   /** Merges an update that this node has stored before. */
   readonly merge: (shard: number, update: Uint8Array) => MergeResult
   readonly restoreFloor: (shard: number, floor: Floor) => void
+  readonly restoreJournal: (shard: number, delta: Uint8Array) => void
   readonly restoreCursor: (shard: number, consumerGroup: string, cursor: Uint8Array) => void
 }
 
@@ -93,7 +95,8 @@ function* loadShard (
       yield null
       bytes = 0
     }
-    merge(shard, delta, target)
+    if (delta[0] === JOURNAL_FORM) target.restoreJournal(shard, delta)
+    else merge(shard, delta, target)
     bytes += Math.max(delta.length, LEAST_DELTA_BYTES)
   }
   for (const { consumerGroup, cursor } of cursors) {

@@ -26,6 +26,7 @@ import type { Write } from '../engine/write/write.js'
 import { ClockFollowing } from './clock-following.js'
 import { CommittedCursors } from './committed-cursors.js'
 import { GroupDigests } from './group-digests.js'
+import { Journals } from './journals.js'
 import { loadShards } from './loading.js'
 import { onlyIfResident, type Residency } from './residency/residency.js'
 import { ShardTable } from './residency/shard-table.js'
@@ -39,6 +40,7 @@ export class ShardSet extends ShardTable {
   readonly topology: Topology
   readonly cursors: CommittedCursors
   readonly indexes: ShardIndexes
+  readonly journals: Journals
   readonly #context: ShardSetContext
   readonly #listener: ShardSetListener
   readonly #digests: GroupDigests
@@ -75,6 +77,7 @@ export class ShardSet extends ShardTable {
     this.#decoded = new DecodedRecords(limits)
     const { onPending } = listener
     this.#folds = new Folds({ table: this, persister, limits, onPending })
+    this.journals = new Journals(this, persister, this.#folds)
     this.#queue = new FlushQueue({ table: this, folds: this.#folds, onPending })
   }
 
@@ -90,6 +93,7 @@ export class ShardSet extends ShardTable {
       open: shard => this.open(shard),
       merge: (shard, update) => this.#merge(shard, update, true),
       restoreFloor: (shard, floor) => this.open(shard).restoreFloor(floor),
+      restoreJournal: (shard, delta) => this.journals.restore(shard, delta),
       restoreCursor: (shard, consumerGroup, cursor) => {
         this.cursors.restore(shard, consumerGroup, cursor)
         this.#digests.cursorMoved(shard)

@@ -13,10 +13,11 @@
  *                because of an entry in another. For each kept entry that the sender has lost
  *                since, the entry that took it away is kept as well, or is yet to come
  */
+import { digest64 } from '../base/hash.js'
 import { covers, join, meet, type StateVector } from '../base/state-vector.js'
 import { LimitError, UpdateRefusedError } from '../errors.js'
 import { spelledOut } from '../garbage/eras.js'
-import { canPatch, type Floor } from '../garbage/floor.js'
+import { canPatch, encodeFloor, type Floor } from '../garbage/floor.js'
 import type { Limits } from '../limits.js'
 import { entriesIn, type Run } from '../log/run.js'
 import { decodeUpdate, encodeUpdate } from '../log/update.js'
@@ -41,6 +42,7 @@ export interface SenderState {
   readonly known: StateVector
   /** Of its floor. */
   readonly below: StateVector
+  readonly floorDigest: string
 }
 
 export interface TransferPosition {
@@ -63,16 +65,22 @@ export interface SentBlocks {
   readonly isLast: boolean
 }
 
-/** The least bytes of the diff above `since`. The count stops once it is above `enough`. */
+/** The least bytes of the diff above `since`. Above `enough` it is an estimate, from those. */
 export function leastDiffBytes ({ log }: Shard, since: StateVector, enough: number): number {
-  let bytes = 0
+  let [bytes, counted] = [0, 0]
   for (const incarnation of log.stateVector.keys()) {
     log.eachLive(incarnation, since.get(incarnation) ?? 0, entry => {
       bytes += leastBytesOf(entry)
+      counted++
       return bytes <= enough
     })
   }
-  return bytes
+  if (bytes <= enough) return bytes
+  let most = 0
+  for (const [life, end] of log.stateVector) {
+    most += Math.min(log.countLive(life), Math.max(0, end - (since.get(life) ?? 0)))
+  }
+  return Math.ceil(bytes * most / counted)
 }
 
 function leastBytesOf (entry: Entry): number {
@@ -111,13 +119,14 @@ export function sendBlocks (
     blocks.push(block)
     room -= block.length
   }
-  const sender = { incarnation, known: new Map(known), below: floor.below }
+  const floorDigest = digest64(encodeFloor(floor))
+  const sender = { incarnation, known: new Map(known), below: floor.below, floorDigest }
   return { sender, blocks, isRest, isLast: covers(from, end) }
 }
 
 /** Why a transfer has to begin anew, in words about its sender. */
 export type TransferSetback =
-  | 'has fetched it anew'
+  | 'cannot continue the blocks of another'
   | 'has dropped tombstones that had yet to travel'
   | 'has heard of tombstones that are dropped here'
   | 'has taken more writes than one answer holds'
@@ -139,6 +148,7 @@ export class IncomingDiff implements TransferPosition {
   /** Passes in a row that gained nothing on the writers. */
   #vainPasses = 0
   #first: SenderState | undefined
+  #last: SenderState | undefined
 
   /** @param isHasty whether the first answer is as large as a rest, and so may be the last */
   constructor (since: StateVector, limits: Limits, isHasty = false) {
@@ -169,13 +179,14 @@ export class IncomingDiff implements TransferPosition {
 
   /** Takes note of an answer, before its blocks are kept. @returns null where they may be */
   hear ({ sender, isRest, isLast }: Omit<SentBlocks, 'blocks'>): TransferSetback | null {
-    const first = this.#first
-    if (first === undefined) {
+    const [first, last] = [this.#first, this.#last]
+    this.#last = sender
+    if (first === undefined || last === undefined) {
       this.#first = sender
       this.until = sender.known
       return null
     }
-    if (sender.incarnation !== first.incarnation) return 'has fetched it anew'
+    if (!this.#mayFollow(last, sender)) return 'cannot continue the blocks of another'
     // A diff must not turn into a reset half-way. A reset needs no tombstone that the sender had
     // from the beginning: that one hides nothing that was sent.
     const harmless = covers(this.since, first.below) ? this.since : join(first.known, this.reached)
@@ -189,6 +200,16 @@ export class IncomingDiff implements TransferPosition {
     this.#passFrom = this.#blockBytes
     this.until = sender.known
     return null
+  }
+
+  /**
+   * Another sender may go on where the last one could have become it by merging. The blocks of a
+   * reset lack the tombstones that the last one had dropped, so they need the same graves.
+   */
+  #mayFollow (last: SenderState, next: SenderState): boolean {
+    if (next.incarnation === last.incarnation) return true
+    return covers(next.known, last.known) &&
+      (covers(this.since, last.below) || next.floorDigest === last.floorDigest)
   }
 
   /** @throws UpdateRefusedError, NewerReleaseError, LimitError: this object is of no use then */

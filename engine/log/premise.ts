@@ -14,6 +14,8 @@ import type { Limits } from '../limits.js'
 
 /** No update begins so (update.ts). */
 const FORM = 0xd1
+/** Of a blob that rests among the deltas of a shard, and is none (storage/journals.ts). */
+export const JOURNAL_FORM = 0xd2
 const NOTHING: StateVector = new Map()
 
 export interface DeltaParts {

@@ -162,7 +162,7 @@ export class CacheReplica {
       ...lack === undefined ? {} : { waitsFor: lack },
       lostGroups,
       lag: inbox.lag,
-      ...this.replicator.fetches.figures,
+      ...this.replicator.exchange.progress.figures,
       unstoredBytes: this.#persister.unstoredBytes,
       held: held.all.map(group => ({
         group,

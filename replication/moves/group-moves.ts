@@ -29,6 +29,7 @@ import type { HeldGroups } from '../groups/held-groups.js'
 import { isProven } from '../membership/phase-names.js'
 import type { NodeStore } from '../roster/node-stores.js'
 import type { Roster } from '../roster/roster.js'
+import { PeerRosters } from './peer-rosters.js'
 import { Reuniter } from './reunite.js'
 import type { RollCall } from './roll-call.js'
 import type { RosterWatch } from './roster-watch.js'
@@ -54,6 +55,7 @@ export class GroupMoves {
   readonly #failures = new Map<number, number>()
   /** Groups that have waited for a holder that does not answer, and wait for it no longer. */
   readonly #waited = new Set<number>()
+  readonly #rosters: PeerRosters
   readonly #reuniter: Reuniter
   readonly #departures: Departures
   readonly #steps = new OneAtATime(() => this.#reported(this.#step()))
@@ -64,11 +66,12 @@ export class GroupMoves {
     this.#context = context
     this.#parts = parts
     const onFailed = (error: unknown): void => this.#failed(context.self.id, error)
+    this.#rosters = new PeerRosters(parts, (peer, error) => this.#failed(peer, error))
     this.#departures = new Departures({ ...parts, onFailed }, context.limits)
     this.#reuniter = new Reuniter({
       held: parts.held,
       canAsk: peer => !this.#closed && parts.peers.has(peer),
-      learnRoster: peer => this.#learnRoster(peer),
+      learnRoster: peer => this.#rosters.of(peer),
       fetch: async (peer, groups, grown) => {
         const fetched: number[] = []
         await this.#exchange(peer, groups, group => fetched.push(group), grown)
@@ -109,7 +112,11 @@ export class GroupMoves {
     for (const group of this.#waited) {
       if (!held.has(group) || isProven(held.phase(group))) this.#waited.delete(group)
     }
-    await this.#fetchFromSources()
+    const { moving } = this.#parts.exchange
+    const large = await moving.puttingOff(putOff =>
+      this.#fetchFromSources(held.in('syncing'), putOff)
+    )
+    if (large.size > 0) await this.#fetchFromSources(held.in('syncing').filter(it => large.has(it)))
     await this.#proveTogether()
     watch.look() // a node that is alone hears no heartbeat
     await this.#departures.step()
@@ -120,17 +127,17 @@ export class GroupMoves {
    * beside the next fetch where the store or repairs have brought most of those groups. On a narrow
    * link the trips would wait behind groups that come whole.
    */
-  async #fetchFromSources (): Promise<void> {
+  async #fetchFromSources (wanted: readonly number[], putOff?: Set<number>): Promise<void> {
     const { limits, self, topology } = this.#context
     const { held, shards } = this.#parts
     const proofs: Array<Promise<void>> = []
-    for (const [source, groups] of this.#sources()) {
+    for (const [source, groups] of this.#sources(wanted)) {
       const empty = groups.filter(group => hasNothingOf(shards, topology.shardsOf(group)))
       if (empty.length > groups.length / 2) await Promise.all(proofs.splice(0))
       if (proofs.length === limits.maxPeersAtOnce) await proofs.shift()
       const { contactLosses } = held
       const grown = { groups: 0 }
-      const fetch: FetchAgain = some => this.#fetch(source, some, grown)
+      const fetch: FetchAgain = some => this.#fetch(source, some, grown, putOff)
       const proof = this.#prove(source, await fetch(groups), contactLosses, fetch)
       proofs.push(proof.catch((error: unknown) => this.#failed(self.id, error)))
     }
@@ -148,7 +155,7 @@ export class GroupMoves {
     const { held } = this.#parts
     let fetchedMs = goneByMs(clock)
     // Later, with nobody proven, this node has to know who is gone for good.
-    await this.#learnFrom(source, fetched)
+    await this.#rosters.from(source, fetched)
     let whole = await this.#whole(await this.#takenBy(source, fetched), contactLosses, fetch)
     if (whole.size > 0 && !this.#isHeardSince(source, fetchedMs)) {
       const again = await fetch([...whole]) // little is new: this is short
@@ -163,14 +170,25 @@ export class GroupMoves {
   }
 
   /** @returns those that the source had, and was proven to have */
-  async #fetch (source: string, groups: readonly number[], grown: PieceSize): Promise<number[]> {
+  async #fetch (
+    source: string,
+    groups: readonly number[],
+    grown: PieceSize,
+    putOff?: Set<number>
+  ): Promise<number[]> {
     const fetched = new Set<number>()
-    await this.#exchange(source, groups, (group, wasProven) => {
-      if (!wasProven) return
-      fetched.add(group)
-      this.#parts.held.fetchedWhole(group)
-    }, grown)
-    for (const group of groups) if (!fetched.has(group)) this.#missed(group)
+    await this.#exchange(
+      source,
+      groups,
+      (group, wasProven) => {
+        if (!wasProven) return
+        fetched.add(group)
+        this.#parts.held.fetchedWhole(group)
+      },
+      grown,
+      putOff
+    )
+    for (const group of groups) if (!fetched.has(group) && !putOff?.has(group)) this.#missed(group)
     return [...fetched]
   }
 
@@ -233,10 +251,10 @@ export class GroupMoves {
   }
 
   /** The syncing groups by the proven holder to fetch them from: after a failure the next one. */
-  #sources (): Map<string, number[]> {
+  #sources (wanted: readonly number[]): Map<string, number[]> {
     const { held, peers } = this.#parts
     const all = peers.all()
-    const bySource = groupedBy(held.in('syncing'), group => {
+    const bySource = groupedBy(wanted, group => {
       if (held.isDeferred(group)) return undefined
       // One that came from the other side of a cut has to hear the others first.
       const proven = peers.provenAt(group, all).filter(({ isApart }) => isApart !== true)
@@ -257,7 +275,7 @@ export class GroupMoves {
     if (held.in('syncing').length === 0) rollCall.rest()
     this.#ask(waiting.filter(group => !held.allHeard(group)))
     const heard = waiting.filter(group => held.allHeard(group))
-    const told = await this.#learn(heard)
+    const told = await this.#rosters.fromAll(heard)
     const unproven = heard.filter(group => told.has(group) && !held.waits(group))
     const lost = new Map<number, NodeStore[]>()
     const { contactLosses } = held
@@ -281,32 +299,6 @@ export class GroupMoves {
     watch.beganWithout(lost)
   }
 
-  /** Asks the peers who is gone of these groups. @returns the groups of which all have said it */
-  async #learn (groups: readonly number[]): Promise<Set<number>> {
-    const { held, peers } = this.#parts
-    for (const { id } of peers.all()) await this.#learnFrom(id, groups)
-    return new Set(
-      groups.filter(group => peers.all().every(({ id }) => held.yetToSay(id, [group]).length === 0))
-    )
-  }
-
-  async #learnFrom (peer: string, groups: readonly number[]): Promise<void> {
-    const { held } = this.#parts
-    const unsaid = held.yetToSay(peer, groups)
-    if (unsaid.length > 0 && await this.#learnRoster(peer)) held.saidWhoIsGone(peer, unsaid)
-  }
-
-  /** @returns whether the peer has told it */
-  async #learnRoster (peer: string): Promise<boolean> {
-    try {
-      await this.#parts.watch.learn(peer)
-      return true
-    } catch (error) {
-      this.#failed(peer, error)
-      return false
-    }
-  }
-
   /** Finds out whether a node is there that is not heard, and takes the next step if none is. */
   #ask (groups: readonly number[]): void {
     void this.#parts.rollCall.call(groups).then(allHeard => {
@@ -325,10 +317,19 @@ export class GroupMoves {
     peer: string,
     groups: readonly number[],
     fetched: (group: number, wasProven: boolean) => void,
-    grown: PieceSize
+    grown: PieceSize,
+    putOff?: Set<number>
   ): Promise<void> {
     const { exchange } = this.#parts
-    await fetchWhole(exchange, peer, groups, fetched, error => this.#failed(peer, error), grown)
+    await fetchWhole(
+      exchange,
+      peer,
+      groups,
+      fetched,
+      error => this.#failed(peer, error),
+      grown,
+      putOff
+    )
   }
 
   /** From now on no group is given up here: the node is about to close. */

@@ -24,7 +24,7 @@ export interface PieceSize {
 }
 
 /**
- * @param fetched as Exchange.exchange has it
+ * @param fetched as Exchange.exchange has it, and so is `putOff`
  * @param onFailed hears of each piece that was not fetched whole. The others are, where the peer is
  *   still there and answers
  * @param grown the size that pieces have reached, for fetches of the same groups from several peers
@@ -35,7 +35,8 @@ export async function fetchWhole (
   groups: readonly number[],
   fetched: (group: number, wasProven: boolean) => void,
   onFailed: (error: Error) => void,
-  grown: PieceSize = { groups: 0 }
+  grown: PieceSize = { groups: 0 },
+  putOff?: Set<number>
 ): Promise<void> {
   const moving = new Map<number, FetchMark>(groups.map(group => [group, 'waits']))
   exchange.moving.fetches.add(moving)
@@ -46,7 +47,7 @@ export async function fetchWhole (
     const isGuess = left.length === groups.length && size > least
     const some = left.splice(0, size)
     for (const group of some) moving.set(group, isGuess ? 'waits' : 'is fetched')
-    const outcome = await exchange.exchange(peer, some, fetched).catch(asError)
+    const outcome = await exchange.exchange(peer, some, fetched, putOff).catch(asError)
     for (const group of some) moving.delete(group)
     if (typeof outcome === 'number') {
       const growth = Math.min(MOST_GROWTH, 1 / outcome)

@@ -136,11 +136,12 @@ const ShardDiff = v.object({
 export type ShardDiff = v.InferOutput<typeof ShardDiff>
 
 /** SentBlocks of engine/blocks/transfer.ts. The last ones come with the end of their diff. */
-const ShardBlocks = v.pipe(
+export const ShardBlocks = v.pipe(
   v.object({
     incarnation: v.count,
     known: v.bytes,
     below: v.bytes,
+    floorDigest: v.string(),
     isRest: v.boolean(),
     isProven: v.boolean(),
     blocks: v.array(v.bytes),
@@ -172,7 +173,8 @@ export const PeerAnswers = {
    * Updates, each to be applied whole; `rest` did not fit into this answer. Of the groups that were
    * asked about, `gone` are held no longer, and `unproven` without a proof now: they may have been
    * given up since the digests were asked for. Shards that are `tooLarge` for such an answer are
-   * named with their least bytes: their diffs are asked for in blocks.
+   * named with an estimate of their bytes:
+   * their diffs are asked for in blocks.
    */
   diffs: v.object({
     diffs: v.array(ShardDiff),

@@ -178,7 +178,7 @@ export class PeerServer {
       if (diff === null) continue
       if (typeof diff === 'number') {
         answer.tooLarge.push([shard, diff])
-        workBytes += diff // to find that out took its time
+        workBytes += Math.min(diff, limits.maxDiffReplyBytes) // to find that out took its time
         continue
       }
       const size = bytesOfDiff(diff)

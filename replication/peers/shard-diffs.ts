@@ -11,7 +11,7 @@ import type { DiffEnd, ShardBlocks, ShardDiff } from './peer-protocol.js'
 /**
  * The diff for a replica that has seen `since`.
  * @param inMemory the shard itself, asked for only when there is something to send
- * @returns null when it lacks nothing of the shard; the least bytes of a diff that is too large
+ * @returns null when it lacks nothing of the shard; about the bytes of a diff that is too large
  */
 export function diffOf (
   vectors: ShardVectors & { readonly shard: number },

@@ -74,11 +74,11 @@ export function hasNothingOf (
 export class Exchange {
   readonly moving = new MovingGroups()
   readonly progress: FetchProgress
+  readonly transfers: Transfers
   readonly #context: CacheContext
   readonly #parts: ExchangeParts
   readonly #asked: AskedShards
   readonly #cursors: CursorFetch
-  readonly #transfers: Transfers
   #closed = false
 
   constructor (context: CacheContext, parts: ExchangeParts) {
@@ -86,8 +86,8 @@ export class Exchange {
     this.#parts = parts
     this.#asked = new AskedShards(context)
     this.#cursors = new CursorFetch(context, parts)
-    this.#transfers = new Transfers(context, parts)
-    this.progress = new FetchProgress(parts.client, this.#transfers)
+    this.transfers = new Transfers(context, parts)
+    this.progress = new FetchProgress(parts.client, this.transfers)
   }
 
   /**
@@ -98,6 +98,8 @@ export class Exchange {
    *   soon as it was: what was fetched stays fetched where the rest fails. It is told whether the
    *   peer had all that was acknowledged of the group, by its own word when it was asked: the
    *   heartbeat by which it was chosen may have been an old one
+   * @param putOff is given the groups with a diff above limits.maxPromptDiffBytes, which is not
+   *   fetched then. Default: all are fetched
    * @returns how much came, in full answers (limits.maxDiffReplyBytes); it may be a fraction
    * @throws UnavailableError when the peer has left; as PeerClient.ask does; in the end as
    *   Transfers.fetch does
@@ -105,7 +107,8 @@ export class Exchange {
   async exchange (
     peer: string,
     groups: readonly number[],
-    fetched: (group: number, wasProven: boolean) => void = () => {}
+    fetched: (group: number, wasProven: boolean) => void = () => {},
+    putOff?: Set<number>
   ): Promise<number> {
     const { cache, limits, topology, onEvent } = this.#context
     const { client, shards, inbox, rest, named } = this.#parts
@@ -124,19 +127,21 @@ export class Exchange {
       if (Array.isArray(answer)) await this.#cursors.fetch(asked, answers.map(([group]) => group))
       else await this.#cursors.take(answer.cursors)
       const { merged, failed, refused, givenBack, unproven, below, ...rests } = await this.progress
-        .during(left => this.#fetch(asked, wanted, left))
-      named.fetched(peer, wanted.filter(shard => !givenBack.has(topology.groupOf(shard))))
+        .during(left => this.#fetch(asked, wanted, left, putOff))
+      const isLeft = (group: number): boolean => givenBack.has(group) || putOff?.has(group) === true
+      named.fetched(peer, wanted.filter(shard => !isLeft(topology.groupOf(shard))))
       repaired += merged
       bytes += rests.bytes
       failure ??= rests.failure
       for (const [group, sequence, , wasProven = true] of answers) {
-        if (givenBack.has(group)) continue
+        if (isLeft(group)) continue
         if (failed.has(group)) rest.failed(peer, group)
         else if (refused.has(group)) rest.begin(peer, group)
         else if (below.has(group)) rest.below(peer, group)
         else rest.fetched(peer, group)
         if (failed.has(group) || refused.has(group) || below.has(group)) continue
         inbox.caughtUp(peer, asked.incarnation, group, sequence)
+        if (wasProven) this.transfers.broken.forget(shard => topology.groupOf(shard) === group)
         fetched(group, wasProven && !unproven.has(group))
       }
     }
@@ -165,7 +170,12 @@ export class Exchange {
    * @returns how many brought something new, and the groups where one was not merged, or which the
    *   peer has given up; in those of `refused` it was refused, now or a short while ago
    */
-  async #fetch (peer: NodeLife, wanted: readonly number[], left: ShardsLeft): Promise<Fetched> {
+  async #fetch (
+    peer: NodeLife,
+    wanted: readonly number[],
+    left: ShardsLeft,
+    putOff?: Set<number>
+  ): Promise<Fetched> {
     const { client, shards, held, rest, persister } = this.#parts
     const { topology, limits } = this.#context
     const failed = new Set<number>()
@@ -204,7 +214,10 @@ export class Exchange {
       const { diffs, rest: unsent, ...now } = await client.ask(peer, 'diffs', { shards: page })
       answered = page
       for (const group of now.gone) failed.add(group)
-      for (const [shard, least] of now.tooLarge) large.add(shard, Math.max(least, roomBytes))
+      for (const [shard, size] of now.tooLarge) {
+        if (putOff && size > limits.maxPromptDiffBytes) putOff.add(topology.groupOf(shard))
+        else large.add(shard, Math.max(size, roomBytes))
+      }
       for (const group of now.unproven) unproven.add(group)
       for (const { update } of diffs) bytes += update.length
       await this.#inPieces(diffs, merge)
@@ -217,7 +230,7 @@ export class Exchange {
         for (const block of answer.blocks) bytes += block.length
       }
       const order = { peer, shard, isWanted: () => isWanted(shard), onAnswer, merge }
-      const outcome = await this.#transfers.fetch(order).catch((error: unknown) => {
+      const outcome = await this.transfers.fetch(order).catch((error: unknown) => {
         if (isOutOfReach(error) || error instanceof TimeoutError) throw error // each would wait
         failure ??= asError(error)
       })
@@ -329,6 +342,6 @@ export class Exchange {
   close (): void {
     this.#closed = true
     this.#cursors.close()
-    this.#transfers.close()
+    this.transfers.close()
   }
 }

@@ -30,6 +30,8 @@ import type { RepairRest } from './repair-rest.js'
 interface RepairWork {
   readonly missing: Set<number>
   readonly differing: Set<number>
+  /** Those with a large diff, which are fetched beside the others, the first one now. */
+  readonly large: Set<number>
   busy: boolean
 }
 
@@ -97,7 +99,12 @@ export class Repairs {
    * @throws UnavailableError when the peer has left; as PeerClient.ask does
    */
   async now (peer: string, groups: readonly number[]): Promise<void> {
-    const work: RepairWork = { missing: new Set(groups), differing: new Set(), busy: true }
+    const work: RepairWork = {
+      missing: new Set(groups),
+      differing: new Set(),
+      large: new Set(),
+      busy: true
+    }
     await this.#resend(peer, work)
     if (work.differing.size > 0) await this.#parts.exchange.exchange(peer, [...work.differing])
   }
@@ -109,7 +116,10 @@ export class Repairs {
   #work (peer: string): RepairWork {
     let work = this.#peers.get(peer)
     if (work === undefined) {
-      this.#peers.set(peer, work = { missing: new Set(), differing: new Set(), busy: false })
+      this.#peers.set(
+        peer,
+        work = { missing: new Set(), differing: new Set(), large: new Set(), busy: false }
+      )
     }
     return work
   }
@@ -127,6 +137,10 @@ export class Repairs {
     try {
       let failure: Error | undefined
       for (const group of work.missing) if (this.isNeedless(group)) work.missing.delete(group)
+      for (const group of work.large) {
+        work.missing.delete(group)
+        work.differing.delete(group)
+      }
       if (work.missing.size > 0) {
         await this.#resend(peer, work).catch((error: unknown) => {
           failure = asError(error)
@@ -136,20 +150,38 @@ export class Repairs {
       if (work.differing.size > 0 && !isOutOfReach(failure)) {
         const groups = [...work.differing]
         work.differing.clear()
-        await this.#parts.exchange.exchange(peer, groups)
+        const putOff = new Set<number>()
+        await this.#parts.exchange.exchange(peer, groups, undefined, putOff)
+        void this.#fetchLarge(peer, work.large, putOff)
       } else if (failure !== undefined) throw failure
     } catch (error) {
-      const { cache, onEvent } = this.#context
-      if (!this.#closed && !isOutOfReach(error)) {
-        onEvent({ type: 'repair-failed', cache, node: peer, error })
-      }
+      this.#failed(peer, error)
       work.missing.clear()
       work.differing.clear()
-      this.#parts.digests.repairFailed(peer)
     } finally {
       work.busy = false
     }
     if (work.missing.size + work.differing.size > 0) this.#start(peer, 0)
+  }
+
+  async #fetchLarge (peer: string, large: Set<number>, more: ReadonlySet<number>): Promise<void> {
+    const isRunning = large.size > 0
+    for (const group of more) large.add(group)
+    for (const group of isRunning ? [] : large) {
+      if (!this.#closed && this.#parts.exchange.moving.get(group) !== 'is fetched') {
+        await this.#parts.exchange.exchange(peer, [group])
+          .catch((error: unknown) => this.#failed(peer, error))
+      }
+      large.delete(group)
+    }
+  }
+
+  #failed (peer: string, error: unknown): void {
+    const { cache, onEvent } = this.#context
+    if (!this.#closed && !isOutOfReach(error)) {
+      onEvent({ type: 'repair-failed', cache, node: peer, error })
+    }
+    this.#parts.digests.repairFailed(peer)
   }
 
   /** Asks for batches again. Groups where that is not enough are left as differing. */

@@ -3,29 +3,29 @@
  *
  *   under way --the last blocks--> handed to the exchange
  *     |   ^
- *     v   | the same peer is asked again
- *   broken off --intervals.brokenTransferMs, or too many others--> forgotten
+ *     v   | a holder is asked again
+ *   broken off (broken-transfers.ts)
  *
- *   invariants   a shard has one transfer from each peer at most, under way or broken off
+ *   invariants   a shard has one transfer from each peer under way at most
  */
 import { settledWithin } from '../../engine/base/settled-within.js'
 import { covers, decodeStateVector } from '../../engine/base/state-vector.js'
+import { asError } from '../../engine/base/thrown.js'
 import { IncomingDiff, type TransferSetback } from '../../engine/blocks/transfer.js'
-import { LimitError, NewerReleaseError, RemoteError } from '../../engine/errors.js'
-import type { Timer } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
+import { LimitError, NewerReleaseError, TimeoutError } from '../../engine/errors.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ShardSet } from '../../storage/shard-set.js'
-import type { CacheContext } from '../contexts.js'
 import type { NodeLife } from '../membership/heartbeat.js'
-import type { PeerClient } from '../peers/peer-client.js'
+import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
 import type { ShardBlocks } from '../peers/peer-protocol.js'
 import { encodePosition } from '../peers/shard-diffs.js'
 import type { FetchedDiff } from './apply-diff.js'
+import { BrokenTransfers } from './broken-transfers.js'
+import { KeptTransfer, type TransfersContext } from './kept-transfer.js'
 
 export interface TransfersParts {
   readonly client: Pick<PeerClient, 'ask' | 'roomAt'>
-  readonly shards: Pick<ShardSet, 'known' | 'floor'>
+  readonly shards: Pick<ShardSet, 'known' | 'floor' | 'journals'>
 }
 
 export interface TransferOrder {
@@ -50,23 +50,32 @@ export interface TransferProgress {
   readonly percent: number
 }
 
-type TransfersContext = Pick<CacheContext, 'limits' | 'ports' | 'timing'>
-
 export class Transfers {
+  readonly broken: BrokenTransfers
   readonly #context: TransfersContext
   readonly #parts: TransfersParts
-  /** These two by nameOf, the oldest first. */
+  /** By nameOf, the oldest first. */
   readonly #underWay = new Map<
     string,
     { readonly shard: number, readonly over: Promise<unknown> }
   >()
-  readonly #broken = new Map<string, { readonly incoming: IncomingDiff, readonly timer: Timer }>()
   readonly #incoming = new Map<TransferOrder, IncomingDiff>()
   #closed = false
 
   constructor (context: TransfersContext, parts: TransfersParts) {
     this.#context = context
     this.#parts = parts
+    this.broken = new BrokenTransfers(context)
+  }
+
+  /** Takes up the transfers of the last life. Call it once the store was read. */
+  restore (): void {
+    const { journals } = this.#parts.shards
+    for (const [shard, pages] of journals.takeRestored()) {
+      const kept = KeptTransfer.from(this.#context, journals, shard, pages)
+      if (kept === undefined) journals.end(shard)
+      else this.broken.keep(kept)
+    }
   }
 
   /** Of those that are under way. */
@@ -101,12 +110,16 @@ export class Transfers {
   async #fetch (order: TransferOrder): Promise<TransferOutcome> {
     const { limits } = this.#context
     const { shard, peer } = order
-    let incoming = this.#takeBroken(nameOf(order))
-    for (let starts = 1;; starts++, incoming = undefined) {
+    const { shards } = this.#parts
+    let broken = this.broken.take(shard)
+    for (let starts = broken === undefined ? 1 : 0;; starts++, broken = undefined) {
       const isHasty = starts > 1 && !this.#isSlow(peer)
-      incoming ??= new IncomingDiff(this.#parts.shards.known(shard), limits, isHasty)
+      const incoming = broken?.incoming ?? new IncomingDiff(shards.known(shard), limits, isHasty)
+      const kept = broken ?? new KeptTransfer(this.#context, shards.journals, shard, incoming)
       this.#incoming.set(order, incoming)
-      const outcome = await this.#goOn(order, incoming)
+      const outcome = await this.#goOn(order, kept).catch(asError)
+      if (!this.#closed) this.#settle(kept, outcome)
+      if (outcome instanceof Error) throw outcome
       if (outcome === 'fetched' || outcome === 'waited' || outcome === 'given up') return outcome
       if (starts < limits.maxTransferStarts) continue
       throw new LimitError(
@@ -115,22 +128,32 @@ export class Transfers {
     }
   }
 
+  /** Blocks are kept where the peer was not reached. One that refused would refuse again. */
+  #settle (kept: KeptTransfer, outcome: unknown): void {
+    const isBroken = isOutOfReach(outcome) || outcome instanceof TimeoutError
+    if (isBroken && kept.incoming.reached.size > 0) this.broken.keep(kept)
+    else kept.end()
+  }
+
   async #goOn (
     order: TransferOrder,
-    incoming: IncomingDiff
+    kept: KeptTransfer
   ): Promise<TransferOutcome | TransferSetback> {
     const { limits, ports } = this.#context
     const { shard, isWanted, onAnswer, merge } = order
+    const { incoming, restored } = kept
     const turns = turnsOf(ports)
     for (;;) {
       if (incoming.isOvertakenBy(this.#parts.shards.known(shard))) return 'waited'
-      const answer = isWanted() && !this.#closed ? await this.#ask(order, incoming) : null
+      if (!isWanted() || this.#closed) return 'given up'
+      const isNew = restored.length === 0
+      const answer = restored.shift() ?? await this.#ask(order, incoming)
       if (answer === null) return 'given up'
-      onAnswer(answer)
-      const { incarnation, isRest, blocks, end } = answer
+      if (isNew) onAnswer(answer)
+      const { incarnation, floorDigest, isRest, blocks, end } = answer
       const known = decodeStateVector(answer.known, limits)
       const below = decodeStateVector(answer.below, limits)
-      const sender = { incarnation, known, below }
+      const sender = { incarnation, known, below, floorDigest }
       const setback = incoming.hear({ sender, isRest, isLast: end !== null })
       if (setback !== null) return setback
       const diff = { shard, known: answer.known, floor: null, retired: [] }
@@ -143,7 +166,10 @@ export class Transfers {
           return 'fetched'
         }
       }
-      if (end === null) continue
+      if (end === null) {
+        if (isNew && !this.#closed && isWanted()) kept.note(answer)
+        continue
+      }
       return await turns.runAhead(() => {
         // The shard may have been dropped here meanwhile.
         if (!covers(this.#parts.shards.known(shard), incoming.since)) return 'given up'
@@ -156,41 +182,18 @@ export class Transfers {
     }
   }
 
-  async #ask ({ peer, shard }: TransferOrder, incoming: IncomingDiff): Promise<ShardBlocks | null> {
+  #ask ({ peer, shard }: TransferOrder, incoming: IncomingDiff): Promise<ShardBlocks | null> {
     incoming.cutsRest = this.#isSlow(peer)
-    try {
-      return await this.#parts.client.ask(peer, 'blocks', { shard, ...encodePosition(incoming) })
-    } catch (error) {
-      // A question that the peer refused would be refused again.
-      if (incoming.reached.size > 0 && !this.#closed && !(error instanceof RemoteError)) {
-        this.#keepBroken(nameOf({ shard, peer }), incoming)
-      }
-      throw error
-    }
+    return this.#parts.client.ask(peer, 'blocks', { shard, ...encodePosition(incoming) })
   }
 
   #isSlow (peer: NodeLife): boolean {
     return this.#parts.client.roomAt(peer) < this.#context.limits.maxDiffReplyBytes
   }
 
-  #keepBroken (name: string, incoming: IncomingDiff): void {
-    const { limits, ports } = this.#context
-    const timer = ports.timers.after(intervals.brokenTransferMs, () => this.#takeBroken(name))
-    this.#broken.set(name, { incoming, timer })
-    const [oldest = name] = this.#broken.keys()
-    if (this.#broken.size > limits.maxBrokenTransfers) this.#takeBroken(oldest)
-  }
-
-  #takeBroken (name: string): IncomingDiff | undefined {
-    const broken = this.#broken.get(name)
-    this.#broken.delete(name)
-    broken?.timer.cancel()
-    return broken?.incoming
-  }
-
   close (): void {
     this.#closed = true
-    for (const name of this.#broken.keys()) this.#takeBroken(name)
+    this.broken.close()
   }
 }
 

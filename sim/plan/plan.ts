@@ -137,7 +137,7 @@ export interface Plan {
   /** How long it may take afterwards until all replicas and consumers agree. */
   readonly settleMs: number
   readonly limits: 'usual' | 'small'
-  /** Whether a few ended incarnations are enough for a takeover, and for an era. Default: no. */
+  /** Whether takeovers, eras and diffs that are put off come early. Default: no. */
   readonly hasShortVectors?: boolean
   readonly maxMessageBytes: number
   readonly clusters: readonly ClusterPlan[]

@@ -44,7 +44,7 @@ const SMALL: Limits = limitsWith({
   maxExpiredPerSweep: 4
 })
 
-const SHORT_VECTORS = { maxEndedIncarnations: 1, membersPerEra: 2 }
+const SHORT_VECTORS = { maxEndedIncarnations: 1, membersPerEra: 2, maxPromptDiffBytes: 8 * KIB }
 
 /** The bounds of a world whose plan asks for these. */
 export function limitsOf (which: 'usual' | 'small', hasShortVectors = false): Limits {

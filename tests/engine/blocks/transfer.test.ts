@@ -110,9 +110,26 @@ test('blocks of another replica, and a block that comes twice, are not kept', t 
   const incoming = new IncomingDiff(new Map(), TINY)
   const { blocks, ...sent } = sendBlocks(shardWith(1, 'ab'), incoming, TINY)
   t.is(incoming.hear(sent), null)
-  t.is(incoming.hear(sendBlocks(shardWith(2, 'ab'), incoming, TINY)), 'has fetched it anew')
+  t.is(
+    incoming.hear(sendBlocks(shardWith(2, 'ab'), incoming, TINY)),
+    'cannot continue the blocks of another'
+  )
   incoming.keep(blocks[0] as Uint8Array)
   t.throws(() => incoming.keep(blocks[0] as Uint8Array), { message: /goes on at clock 0/ })
+})
+
+test('another sender continues a reset only with the same graves (SPEC R31)', t => {
+  const [from, other] = [shardWith(1, 'abc'), openShard(2)]
+  from.write(del('c', 2))
+  other.merge(from.encode())
+  tidy(from)
+  const setbacks = [false, true].map(isTidy => {
+    if (isTidy) tidy(other)
+    const incoming = new IncomingDiff(new Map(), TINY)
+    incoming.hear(sendBlocks(from, incoming, TINY))
+    return incoming.hear(sendBlocks(other, incoming, TINY))
+  })
+  t.deepEqual(setbacks, ['cannot continue the blocks of another', null])
 })
 
 test('a sender that never ends its pass meets the bound of a transfer (SPEC R28)', t => {

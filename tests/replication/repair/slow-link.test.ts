@@ -93,3 +93,47 @@ test('a large shard comes beside its writers, and a burst of them (SPEC R30)', a
   })
   t.true(link.longestBeatMs < 3000)
 })
+
+const DEATHS = [['its receiver restarts', ['a'], 'new'], ['its sender restarts', ['a'], 'a'], [
+  'its sender is gone',
+  ['a', 'b'],
+  'sender'
+]] as const
+for (const [title, holders, victim] of DEATHS) {
+  test(`a transfer goes on after ${title} (SPEC R31)`, async t => {
+    const one = { shards: 1, groups: 1, bytes: 3e6, bytesPerSecond: 2e5 }
+    const { cluster, link } = await joining(t, holders, one)
+    const status = () => cluster.node('new').status().caches[CACHE]
+    await cluster.time.until(() => link.bytes > one.bytes * 0.7, 'most of the shard')
+    cluster.kill(victim === 'sender' ? status()?.transfers?.[0]?.node ?? '' : victim)
+    if (victim !== 'sender') await cluster.start(victim)
+    await cluster.untilSettled()
+    t.is(status()?.records, one.bytes / RECORD_BYTES)
+    t.log(`${link.bytes} bytes`)
+    t.true(link.bytes < one.bytes * 1.2)
+    await cluster.time.advance(1000)
+    await cluster.close('new')
+    const stored = [...cluster.disks.get('new')?.open().shards() ?? []]
+    t.deepEqual(stored.map(shard => shard?.deltas.length), [0], 'the journal is gone')
+  })
+}
+
+test('one large shard keeps no other placement group waiting (SPEC R31)', async t => {
+  const cluster = await startCluster(t, ['a'], { shards: 64, groups: 16 })
+  const [cache, text] = [cluster.cache('a'), 'x'.repeat(RECORD_BYTES)]
+  for (let i = 0; i < 800; i++) void cache.put(`{large}${i}`, { text })
+  for (let i = 0; i < 800; i++) void cache.put(`k${i}`, { i })
+  await cluster.flush()
+  const link = slowLink(1e6)
+  cluster.slowLinks.set('new', link)
+  const node = await cluster.startNode('new')
+  const ready = () => node.status().caches[CACHE]?.held.filter(it => it.phase === 'ready').length
+  await cluster.time.until(() => (ready() ?? 0) >= 15, 'the small placement groups')
+  t.log(`${link.bytes} bytes`)
+  t.true(link.bytes < 1e6)
+  await cluster.time.advance(2000)
+  await cluster.time.wait(cache.put('k0', { live: true }, { ack: 2, timeoutMs: 1500 }))
+  t.is(ready(), 15)
+  await cluster.untilSettled()
+  t.is(node.status().caches[CACHE]?.records, 1600)
+})

@@ -46,7 +46,7 @@ function loseThird (question: number): void {
 
 const RETURNS = [
   ['goes on where it stopped', 0, 1, RECORDS - 2],
-  ['begins anew at another life of its peer', 0, 3, RECORDS],
+  ['goes on at another life of its peer', 0, 3, RECORDS - 2],
   ['is forgotten after a while', intervals.brokenTransferMs + 1, 1, RECORDS]
 ] as const
 for (const [title, afterMs, incarnation, questions] of RETURNS) {
