@@ -286,12 +286,14 @@ const usual = Object.freeze({
    */
   maxWaitingIncarnations: 256,
   /**
-   * Ended incarnations that may own entries of a shard. Beyond, the smaller half are taken over.
+   * Ended incarnations that may own entries of a shard. Beyond, the smallest are taken over.
    * Fewer make cursors shorter, and give consumers unchanged records more often.
    */
   maxEndedIncarnations: 24,
   /** The speed of the takeovers of a cache: a third of a slow link. */
   maxTakeoverBytesPerMs: 333,
+  /** Entries that the copies of one delta are held against: a counter has one for each life. */
+  maxTakeoverMeetings: 4096,
   /** So many retired incarnations become one element of state vectors, the last era among them. */
   membersPerEra: 17,
   /**

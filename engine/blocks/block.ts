@@ -25,7 +25,7 @@ import type { Shape } from '../row/shape.js'
 
 /** The most that the numbers of an entry take, with its place and two runs; or of a section. */
 const HEAD_BYTES = 44
-/** The most that an extra without claims takes. */
+/** The most that an extra without claims takes, or a lineage. */
 const EXTRA_BYTES = 24
 
 /** The most that a retired life takes. */
@@ -68,11 +68,11 @@ export function cutBlock (
 }
 
 /** @param shapes those of the block so far; it is given that of the entry */
-function mostBytesOf (entry: Entry, shapes: Set<Shape>): number {
+export function mostBytesOf (entry: Entry, shapes: Set<Shape>): number {
   if (entry.hasClaims) return HEAD_BYTES + encodeEntry(entry).length
-  const { key, bytes, shape, extra } = entry
+  const { key, bytes, shape, extra, copied } = entry
   const size = HEAD_BYTES + key.length * MOST_BYTES_PER_UNIT + bytes.length +
-    (extra === null ? 0 : EXTRA_BYTES)
+    (extra === null ? 0 : EXTRA_BYTES) + (copied === null ? 0 : EXTRA_BYTES)
   if (shapes.has(shape)) return size
   shapes.add(shape)
   return size + shape.nameBytes

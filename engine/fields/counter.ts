@@ -22,7 +22,7 @@ import { isCount, isIncarnation, isNumber } from '../checks/decoded-values.js'
 import { CounterFullError, LimitError } from '../errors.js'
 import { numberOf } from './arguments.js'
 import { contestBest, difference, latestOf } from './deciding.js'
-import type { ClaimOrigin, Dot, DottedClaim, FieldKindCells } from './kind.js'
+import type { ClaimOrigin, DottedClaim, FieldKindCells } from './kind.js'
 
 interface TotalClaim extends DottedClaim {
   readonly kind: 'counter'
@@ -69,18 +69,15 @@ export const counter: FieldKindCells<CounterKind> = {
     return isSameIncrement(a, b) ? later(a, b, aIsLater) : 0
   },
 
-  encode: claim => {
-    const parts: [number, ...number[]] = claim.kind === 'counter'
+  encode: claim =>
+    claim.kind === 'counter'
       ? [claim.total, claim.folded]
-      : [claim.by, claim.writer, claim.sequence, claim.at]
-    return claim.isInherited === true ? [...parts, claim.of, claim.clock] : parts
-  },
+      : [claim.by, claim.writer, claim.sequence, claim.at],
 
-  decode: (kind, tuple, ofEntry) => {
+  decode: (kind, tuple, { of, clock }) => {
     const [, field, epoch, number, ...rest] = tuple
-    const dot = dotOf(rest.splice(kind === 'counter' ? 1 : 3), ofEntry)
-    if (!isNumber(number) || dot === null) return null
-    const base = { field, epoch, ...dot }
+    if (!isNumber(number)) return null
+    const base = { field, epoch, of, clock }
     if (kind === 'counter') {
       const [folded] = rest
       return rest.length === 1 && isCount(folded) ? { kind, ...base, total: number, folded } : null
@@ -124,9 +121,7 @@ export const counter: FieldKindCells<CounterKind> = {
     if (Math.max(Math.abs(all), Math.abs(nextTotal)) > Number.MAX_SAFE_INTEGER) {
       throw new LimitError(`counter ${field} would leave the range of safe integers with ${by}`)
     }
-    const made: CounterClaim[] = kept.map(({ isInherited: _, ...claim }) => (
-      { ...claim, ...base, at: writer.now }
-    ))
+    const made: CounterClaim[] = kept.map(claim => ({ ...claim, ...base, at: writer.now }))
     if (once === true) {
       // Those that another incarnation took too may have to be remembered for ever.
       const elsewhere = copiesOf(before, writer.incarnation)
@@ -179,19 +174,6 @@ export const counter: FieldKindCells<CounterKind> = {
   partOf: () => undefined,
   nameOf: claim => claim.kind === 'once' ? identityOf(claim) : '',
   sizeOf: () => 0
-}
-
-/** The claim for a copy of its entry. It keeps its dot, so that the two count once. */
-export function inherited (claim: CounterClaim): CounterClaim {
-  return { ...claim, isInherited: true }
-}
-
-/** @param parts those behind the claim's own; null where they are no dot */
-function dotOf (parts: unknown[], ofEntry: Dot): Dot & Pick<DottedClaim, 'isInherited'> | null {
-  if (parts.length === 0) return ofEntry
-  const [of, clock] = parts
-  const isDot = parts.length === 2 && isIncarnation(of) && isCount(clock)
-  return isDot ? { of, clock, isInherited: true } : null
 }
 
 function later (a: CounterClaim, b: CounterClaim, aIsLater: boolean): number {

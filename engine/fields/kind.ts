@@ -30,8 +30,6 @@ export interface Dot {
 export interface DottedClaim extends ClaimBase {
   of: number
   clock: number
-  /** Its entry is a copy, and the dot is that of the original (blocks/takeover.ts). */
-  readonly isInherited?: true
 }
 
 interface OperationBase {

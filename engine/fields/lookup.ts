@@ -2,7 +2,6 @@
  * Which kind a claim, a code or an operation belongs to. The tables are made from the registry
  * once, so that finding a kind costs one lookup by name and allocates nothing.
  */
-import type { CounterClaim } from './counter.js'
 import type { ClaimBase, FieldKindCells, KindTypes } from './kind.js'
 import { KINDS, type Claim, type ClaimedKind, type FieldKind, type Operation } from './kinds.js'
 
@@ -110,8 +109,4 @@ export function findKindOfOperation (operation: unknown): Kind | undefined {
 export function isRepeatable (operation: Operation): boolean {
   return (OPERATIONS[operation.kind] as KnownOperation).repeatable ||
     ('once' in operation && operation.once)
-}
-
-export function isOfCounter (claim: Claim): claim is CounterClaim {
-  return claim.kind === 'counter' || claim.kind === 'once'
 }

@@ -6,7 +6,7 @@
  *   base      the version of the first entry: others are told by their distance from it
  *   section   incarnation, first clock, runs    one for each incarnation, descending
  *   run       length * 2, for so many superseded entries; or length * 2 + 1, then the entries
- *   entry     marks, key, version - base, stamp - version?, shape?, row?, extra?
+ *   entry     marks, key, lineage?, version - base, stamp - version?, shape?, row?, extra?
  *
  * The encoding is canonical: shapes are numbered by their first use, sections and runs have one
  * order. Two replicas with equal state vectors and equal floors (D6) encode to the same bytes. A

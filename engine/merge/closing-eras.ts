@@ -5,7 +5,7 @@
  */
 import type { StateVector } from '../base/state-vector.js'
 import { dropTombstones } from '../garbage/collecting.js'
-import { eraOf } from '../garbage/eras.js'
+import { eraOf, withoutMembers } from '../garbage/eras.js'
 import { joinFloors, NO_FLOOR, type Floor } from '../garbage/floor.js'
 import { collectable } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
@@ -33,7 +33,8 @@ export function nextEra (
 export function closeEra (state: ShardState, members: StateVector): 'merged' | 'known' | 'gap' {
   const { log, index, limits, shard } = state
   const era = eraOf(members)
-  if (state.end(era.id) > 0) return 'known'
+  const { known } = state
+  if (state.end(era.id) > 0 && withoutMembers([era], known).size === known.size) return 'known'
   const left = [...members].flatMap(([incarnation, end]) =>
     log.current.live(incarnation, 0).filter(({ clock }) => clock < end)
   )

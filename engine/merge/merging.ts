@@ -20,6 +20,7 @@ import type { TakenOnField } from '../write/recent-operations.js'
 import { takeAgain } from '../write/taking.js'
 import { closeEra } from './closing-eras.js'
 import { partsOfDelta } from '../log/premise.js'
+import { arrivingCopies, trimCopies } from './late-copies.js'
 import { OldRemovals } from './old-removals.js'
 import { decodeUpdate } from '../log/update.js'
 
@@ -160,12 +161,15 @@ export function mergeRuns (
   if (unknown > 0 && stateVector.size + unknown + own > most) {
     return refuse(state, 'too-many-incarnations', `${unknown} more`)
   }
+  const copies = arrivingCopies(state, fresh)
   try {
     state.log.append(fresh)
   } catch (error) {
     return refusedFor(state, error)
   }
-  return admitRuns(state, fresh, ended, removals, late)
+  const result = admitRuns(state, fresh, ended, removals, late)
+  trimCopies(state, copies)
+  return result
 }
 
 function admitRuns (

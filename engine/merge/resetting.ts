@@ -5,18 +5,19 @@
  * claims that the peer no longer has, and the entry when nothing is left.
  */
 import { isEndedBy } from '../fields/claims.js'
-import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
 import { spelledOut, withoutMembers } from '../garbage/eras.js'
 import { graveDateOf, joinFloors, type Floor } from '../garbage/floor.js'
 import { isMute } from '../garbage/garbage.js'
 import { mergeRuns, type MergeResult } from './merging.js'
+import { contentOf, nameOfClaim, type EntryContent } from '../record/entry-content.js'
+import { trimCopies, unseenCopies } from './late-copies.js'
 import { OldRemovals } from './old-removals.js'
 import { buryAgain } from '../write/ending-writes.js'
 import type { TakenOnField } from '../write/recent-operations.js'
 import { takeAgain, takeAgainAfter } from '../write/taking.js'
-import { claimsAbout, claimsOf, entriesOf } from '../record/record.js'
+import { claimsAbout, entriesOf } from '../record/record.js'
 import type { Run } from '../log/run.js'
 import type { ShardState } from '../shard-state.js'
 import { covers } from '../base/state-vector.js'
@@ -26,16 +27,18 @@ export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor):
   const before = spelledOut(state.floor.eras, state.known)
   // An entry that is new here is as the peer has it. For a new replica that is each of them.
   const isNew = ({ incarnation, clock }: Entry): boolean => clock >= (before.get(incarnation) ?? 0)
-  const live = new Map<string, Content>()
+  const live = new Map<string, EntryContent>()
   const seen = spelledOut(floor.eras, floor.below)
   for (const { incarnation, clock, length, entries } of runs) {
     seen.set(incarnation, clock + length)
-    for (const entry of entries ?? []) if (!isNew(entry)) live.set(dotOf(entry), contentOf(entry))
+    for (const entry of entries ?? []) if (!isNew(entry)) live.set(dotOf(entry), contentOf([entry]))
   }
   const ended: TakenOnField[] = []
   const removals = new OldRemovals(state)
+  const copies = unseenCopies(state, runs, seen)
   const result = mergeRuns(state, runs, ended, removals)
   if (result.outcome === 'gap' || result.outcome === 'refused') return result
+  trimCopies(state, copies)
   // A new replica has no entry to compare, and no floor that could hide one.
   const entries = before.size === 0 ? [] : [...state.index.values()].flatMap(entriesOf)
   let dropped = 0
@@ -47,7 +50,7 @@ export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor):
       !state.keepOnly(
         entry,
         name => theirs.fields.has(name),
-        claim => theirs.claims.has(nameOf(claim))
+        claim => theirs.claims.has(nameOfClaim(claim))
       )
     ) {
       state.drop(entry)
@@ -111,27 +114,6 @@ function forgetRetired (state: ShardState, { eras }: Floor): void {
   state.forget(retired.map(([incarnation]) => incarnation))
 }
 
-/**
- * The fields and claims that an entry still wins at the peer. Noted before the entry is admitted
- * here, where it may lose more.
- */
-interface Content {
-  readonly fields: ReadonlySet<string>
-  readonly claims: ReadonlySet<string>
-}
-
-function contentOf (entry: Entry): Content {
-  return {
-    fields: new Set(entry.shape.names),
-    claims: new Set(claimsOf(entry).map(nameOf))
-  }
-}
-
 function dotOf ({ incarnation, clock }: Entry): string {
   return `${incarnation}:${clock}`
-}
-
-/** Tells the claims of one entry apart. */
-function nameOf (claim: Claim): string {
-  return JSON.stringify([claim.kind, claim.field, kindOf(claim).nameOf(claim)])
 }

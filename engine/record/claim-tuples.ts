@@ -12,13 +12,15 @@ export function tupleOf (claim: Claim): ClaimTuple {
 
 /**
  * The claims that tuples stand for, or null when no writer could have made them.
+ * @param original the dot that tells the claims: a counter counts a copy as its original
  * @throws NewerReleaseError on a code that is not known here
  */
 export function readClaims (
   tuples: readonly unknown[],
   key: string,
   dot: Dot,
-  limits: Limits
+  limits: Limits,
+  original = dot
 ): readonly Claim[] | null {
   const claims: Claim[] = []
   for (const tuple of tuples) {
@@ -28,7 +30,7 @@ export function readClaims (
     if (known === undefined) {
       throw new NewerReleaseError({ incarnation: dot.of, clock: dot.clock, key, field, code })
     }
-    const claim = known.kind.decode(known.claim, tuple, dot, limits)
+    const claim = known.kind.decode(known.claim, tuple, original, limits)
     if (claim === null) return null
     claims.push(claim)
   }

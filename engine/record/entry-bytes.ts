@@ -1,9 +1,10 @@
 /**
  * Entries as bytes of an update (log/update.ts):
  *
- *   marks, key, version - base, stamp - version?, shape?, row?, extra?
+ *   marks, key, lineage?, version - base, stamp - version?, shape?, row?, extra?
  *
  *   marks   what follows, and whether the entry clears
+ *   lineage of a copy: incarnation, clock, copies. It counts for no bound of an entry
  *   extra   [expires, late, claims]; claims are [code, field, epoch, ...what its kind adds] each
  *
  * Two things can be wrong with bytes from outside: no writer could have made them, or a writer of a
@@ -11,7 +12,7 @@
  * not known here. It is thrown, because the operator of this node has to hear of it (ADR 12).
  */
 import { decodePlain, encodeCbor } from '../bytes/cbor.js'
-import { isCount } from '../checks/decoded-values.js'
+import { isCount, isIncarnation } from '../checks/decoded-values.js'
 import { NewerReleaseError } from '../errors.js'
 import { NO_CLAIMS } from '../fields/claims.js'
 import type { Dot } from '../fields/kind.js'
@@ -22,13 +23,14 @@ import { NO_ROW, type Row } from '../row/row.js'
 import { NO_NAMES, type Shape } from '../row/shape.js'
 import { readRow, readShapes, ShapeTable } from '../row/shape-table.js'
 import { readClaims, tupleOf } from './claim-tuples.js'
-import { Entry, type Extra } from './entry.js'
+import { Entry, type Extra, type Lineage } from './entry.js'
 
 const CLEARS = 1
 const HAS_STAMP = 2
 const HAS_ROW = 4
 const HAS_EXTRA = 8
-const ALL_MARKS = 15
+const IS_COPY = 16
+const ALL_MARKS = 31
 const PARTS_OF_EXTRA = 3
 
 export function writeEntry (
@@ -37,14 +39,15 @@ export function writeEntry (
   base: number,
   shapes: ShapeTable
 ): void {
-  const { key, version, stamp, clears, shape, extra } = entry
+  const { key, version, stamp, clears, shape, extra, copied } = entry
   const hasRow = shape !== NO_NAMES
   const hasExtra = extra !== null && saysSomething(extra)
   writer.byte(
     (clears ? CLEARS : 0) | (stamp === version ? 0 : HAS_STAMP) | (hasRow ? HAS_ROW : 0) |
-      (hasExtra ? HAS_EXTRA : 0)
+      (hasExtra ? HAS_EXTRA : 0) | (copied === null ? 0 : IS_COPY)
   )
   writer.text(key)
+  if (copied !== null) [copied.of, copied.clock, copied.copies].forEach(it => writer.count(it))
   writer.difference(version - base)
   if (stamp !== version) writer.difference(stamp - version)
   if (hasRow) shapes.writeRow(writer, entry)
@@ -89,20 +92,32 @@ export function readEntry (
   if (marks > ALL_MARKS) {
     throw new NewerReleaseError({ incarnation: dot.of, clock: dot.clock, key, marks })
   }
+  const keyBytes = before - reader.left
+  const copied = (marks & IS_COPY) === 0 ? null : readLineage(reader)
+  const rest = reader.left
   const version = base + reader.difference()
   const stamp = (marks & HAS_STAMP) === 0 ? version : version + reader.difference()
   if (!isCount(version) || !isCount(stamp)) return null
   const row = (marks & HAS_ROW) === 0 ? NO_ROW : readRow(reader, shapes, limits)
   if (row === null) return null
   const extra = (marks & HAS_EXTRA) !== 0
-    ? readExtra(reader.bytes(), key, dot, limits)
+    ? readExtra(reader.bytes(), key, dot, copied ?? dot, limits)
     : row.shape.set < row.shape.names.length
     ? { expires: 0, late: 0, claims: NO_CLAIMS }
     : null
   const clears = (marks & CLEARS) !== 0
   if (extra === undefined || !isWhole(row, clears, extra)) return null
-  if (before - reader.left > limits.maxEntryBytes) return null
-  return new Entry(key, version, stamp, row, clears, dot.of, dot.clock, extra)
+  if (keyBytes + rest - reader.left > limits.maxEntryBytes) return null
+  const entry = new Entry(key, version, stamp, row, clears, dot.of, dot.clock, extra)
+  if (copied !== null) entry.copied = copied
+  return entry
+}
+
+/** @throws RangeError */
+function readLineage (reader: ByteReader): Lineage {
+  const lineage = { of: reader.count(), clock: reader.count(), copies: reader.count() }
+  if (isIncarnation(lineage.of) && lineage.copies > 0) return lineage
+  throw new RangeError('a copy names no original')
 }
 
 /** Goes past an entry by its lengths. @throws RangeError when the bytes end too early */
@@ -110,6 +125,7 @@ export function skipEntry (reader: ByteReader): void {
   const marks = reader.byte()
   if (marks > ALL_MARKS) throw new RangeError(`an entry is marked ${marks}`)
   reader.piece()
+  if ((marks & IS_COPY) !== 0) readLineage(reader)
   reader.difference()
   if ((marks & HAS_STAMP) !== 0) reader.difference()
   if ((marks & HAS_ROW) !== 0) {
@@ -120,7 +136,13 @@ export function skipEntry (reader: ByteReader): void {
 }
 
 /** Undefined when no writer could have made it. */
-function readExtra (bytes: Uint8Array, key: string, dot: Dot, limits: Limits): Extra | undefined {
+function readExtra (
+  bytes: Uint8Array,
+  key: string,
+  dot: Dot,
+  original: Dot,
+  limits: Limits
+): Extra | undefined {
   const raw = decodePlain(bytes, limits.maxValueDepth + 4)
   if (!Array.isArray(raw) || raw.length < PARTS_OF_EXTRA) return undefined
   const [expires, late, tuples] = raw as unknown[]
@@ -131,7 +153,7 @@ function readExtra (bytes: Uint8Array, key: string, dot: Dot, limits: Limits): E
   if (raw.length > PARTS_OF_EXTRA) {
     throw new NewerReleaseError({ incarnation: dot.of, clock: dot.clock, key, parts: raw.length })
   }
-  const claims = tuples.length === 0 ? NO_CLAIMS : readClaims(tuples, key, dot, limits)
+  const claims = tuples.length === 0 ? NO_CLAIMS : readClaims(tuples, key, dot, limits, original)
   const extra = claims === null ? undefined : { expires, late, claims }
   return extra !== undefined && saysSomething(extra) ? extra : undefined
 }

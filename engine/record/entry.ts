@@ -13,7 +13,7 @@
  * that has lost all its fields, and hides nothing, is dead. Each replica does this by itself and
  * comes to the same result, so superseding is never sent.
  */
-import type { DottedClaim } from '../fields/kind.js'
+import type { Dot, DottedClaim } from '../fields/kind.js'
 import type { Claim } from '../fields/kinds.js'
 import type { Fields } from '../base/values.js'
 import { fieldsIn, NO_ROW, type EntryFields, type Row } from '../row/row.js'
@@ -33,6 +33,11 @@ export interface Extra {
    * not clear.
    */
   claims: readonly Claim[]
+}
+
+/** The dot under which an entry was first logged, and how often it was copied since (ADR 44). */
+export interface Lineage extends Dot {
+  readonly copies: number
 }
 
 /**
@@ -84,8 +89,11 @@ export class Entry {
   private stampLow: number
   /** Only of entries that are FAR. Others read the 0 of the prototype, which takes no room. */
   declare private stampHighIfFar: number
+  /** Only of copies. Others read the null of the prototype. */
+  declare copied: Lineage | null
 
   static {
+    this.prototype.copied = null
     this.prototype.stampHighIfFar = 0
     // V8 learns from the first few objects of a class how large its objects are. These are as small
     // as nearly all others.
@@ -238,6 +246,10 @@ export class Entry {
     return this.dotIncarnation >>> 0
   }
 
+  get lineage (): Lineage {
+    return this.copied ?? { of: this.incarnation, clock: this.clock, copies: 0 }
+  }
+
   /** Whether it has claims about fields that are more than registers. */
   get hasClaims (): boolean {
     const { extra } = this
@@ -280,10 +292,11 @@ export class Entry {
     this.clears = clears
     this.clock = 0
     this.dotIncarnation = 0
+    if (this.copied !== null) this.copied = null
     this.moveTo(version, stamp)
   }
 
-  /** As become, for an entry that has its dot. The halves are copied: no large number is made. */
+  /** As become, for an entry that has its dot. Neither may be a copy. No large number is made. */
   becomeTwinOf (other: Entry): void {
     const { extra, stampHighIfFar } = other
     this.row = other
@@ -298,20 +311,33 @@ export class Entry {
 
   /**
    * The total order of writes: by version, then stamp, then dot. Strict: an entry is not later than
-   * itself.
+   * itself. A copy has the place of its original, right behind that and earlier copies.
    */
   isLaterThan (other: Entry): boolean {
     const { version, stamp } = this
     if (version !== other.version) return version > other.version
     if (stamp !== other.stamp) return stamp > other.stamp
+    const [mine, theirs] = [this.lineage, other.lineage]
+    const ahead = mine.of - theirs.of || mine.clock - theirs.clock || mine.copies - theirs.copies
+    if (ahead !== 0) return ahead > 0
     if (this.dotIncarnation !== other.dotIncarnation) return this.incarnation > other.incarnation
     return this.clock > other.clock
   }
 }
 
-/** A copy, in no record. An entry loses fields and claims where it is admitted. */
-export function twinOf (
-  { key, version, stamp, row, clears, incarnation, clock, extra }: Entry
-): Entry {
-  return new Entry(key, version, stamp, row, clears, incarnation, clock, extra && { ...extra })
+/** An equal object, in no record. An entry loses fields and claims where it is admitted. */
+export function twinOf (entry: Entry): Entry {
+  const { key, version, stamp, row, clears, incarnation, clock, extra, copied } = entry
+  const twin = new Entry(
+    key,
+    version,
+    stamp,
+    row,
+    clears,
+    incarnation,
+    clock,
+    extra && { ...extra }
+  )
+  if (copied !== null) twin.copied = copied
+  return twin
 }

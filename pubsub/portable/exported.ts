@@ -8,9 +8,8 @@ import { checkFields, checkKey, checkUnset, type Fields,
   type Value } from '../../engine/base/values.js'
 import * as v from '../../engine/checks/schema.js'
 import { ValueError } from '../../engine/errors.js'
-import { counter } from '../../engine/fields/counter.js'
+import { counter, type CounterClaim } from '../../engine/fields/counter.js'
 import type { Claim } from '../../engine/fields/kinds.js'
-import { isOfCounter } from '../../engine/fields/lookup.js'
 import type { Element } from '../../engine/fields/set.js'
 import type { Limits } from '../../engine/limits.js'
 import { decodeEntry, encodeEntry } from '../../engine/record/entry-bytes.js'
@@ -97,6 +96,10 @@ export function exportedOf (entries: readonly Entry[]): ExportedEntry[] {
       claims: claims.length === 0 ? undefined : claims
     }) as ExportedEntry]
   })
+}
+
+function isOfCounter (claim: Claim): claim is CounterClaim {
+  return claim.kind === 'counter' || claim.kind === 'once'
 }
 
 function withoutUndefined (object: object): object {

@@ -8,10 +8,12 @@
  * would reset, until a shard names more than limits.maxWaitingIncarnations.
  *
  * The first rounds of a life come early: a node that keeps crashing is the one that needs them.
+ * Each life begins at another shard, so that short lives come to all of them.
  */
+import { hash32 } from '../../engine/base/hash.js'
 import { pause } from '../../engine/base/pause.js'
 import { piecesOf } from '../../engine/base/pieces.js'
-import { digestOf, type StateVector } from '../../engine/base/state-vector.js'
+import type { StateVector } from '../../engine/base/state-vector.js'
 import { nextEra } from '../../engine/merge/closing-eras.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
@@ -31,8 +33,6 @@ export class EndedLives {
   readonly #context: CacheContext
   readonly #parts: EndedLivesParts
   readonly #stability: Stability
-  /** By shard, the digest of the ended incarnations when no takeover came of them. */
-  readonly #triedInVain = new Map<number, string>()
   #timer: Timer | undefined
   #owedRestMs = 0
   #closed = false
@@ -41,25 +41,37 @@ export class EndedLives {
     this.#context = context
     this.#parts = parts
     this.#stability = new Stability(context, parts)
+    parts.held.listen({ taken: () => {}, dropped: () => {}, proven: group => this.#ready(group) })
     this.#plan(intervals.firstLivesLookMs)
+  }
+
+  /** A placement group is ready. This life may end before any timer, as the last ones did. */
+  #ready (group: number): void {
+    if (this.#timer === undefined) return // a round is under way
+    if (!this.#context.topology.shardsOf(group).some(shard => this.#isCrowded(shard))) return
+    this.#timer.cancel()
+    this.#round(intervals.firstLivesLookMs)
   }
 
   #plan (wantedMs: number): void {
     if (this.#closed) return
     const delayMs = Math.min(wantedMs, this.#context.timing.collectIntervalMs)
-    this.#timer = this.#context.ports.timers.after(delayMs, () => {
-      void this.#run().then(() => this.#plan(delayMs * 2))
-    })
+    this.#timer = this.#context.ports.timers.after(delayMs, () => this.#round(delayMs * 2))
+  }
+
+  #round (nextMs: number): void {
+    this.#timer = undefined
+    void Promise.resolve().then(() => this.#run()).then(() => this.#plan(nextMs))
   }
 
   /** Never rejects: what fails is reported, and the next round tries again. */
   async #run (): Promise<void> {
     const { topology, limits, ports } = this.#context
     const turns = turnsOf(ports)
-    for (const group of this.#parts.held.all) {
+    for (const group of this.#rotated([...this.#parts.held.all])) {
       if (!this.#isInCharge(group)) continue
       const long = topology.shardsOf(group).filter(shard => this.#mayBeLong(shard))
-      for (const page of piecesOf(long, limits.maxShardsPerCollection)) {
+      for (const page of piecesOf(this.#rotated(long), limits.maxShardsPerCollection)) {
         if (!this.#isInCharge(group)) break
         const seen = await this.#stability.seenByReplicas(group, page).catch(this.#failed)
         for (const shard of page) await this.#shorten(shard, seen?.get(shard)).catch(this.#failed)
@@ -76,6 +88,17 @@ export class EndedLives {
 
   #isInCharge (group: number): boolean {
     return !this.#closed && isFirstOwner(this.#context, this.#parts, group)
+  }
+
+  #rotated (all: readonly number[]): number[] {
+    const first = hash32(all.join(), this.#context.self.incarnation) % all.length
+    return [...all.slice(first), ...all.slice(0, first)]
+  }
+
+  #isCrowded (shard: number): boolean {
+    const found = onlyIfResident(this.#parts.shards.at(shard))
+    return found !== undefined && this.#context.limits.maxWaitingIncarnations <
+        Math.max(found.loggedIncarnations, found.floor.below.size)
   }
 
   #mayBeLong (shard: number): boolean {
@@ -108,33 +131,29 @@ export class EndedLives {
 
   /** @param byReplicas undefined while a replica is missing */
   *#deltas (shard: number, byReplicas: StateVector | undefined): Generator<Uint8Array, void> {
-    const { limits } = this.#context
+    const { cache, onEvent } = this.#context
     const { shards } = this.#parts
-    const known = shards.known(shard)
-    const stable = known.size > limits.maxWaitingIncarnations
-      ? new Map(known)
-      : byReplicas && this.#stability.seenByConsumers(shard, byReplicas)
-    if (stable === undefined) return
+    const seen = this.#isCrowded(shard) ? shards.known(shard) : byReplicas
+    if (seen === undefined) return
     const inUse = this.#stability.inUse(shard)
-    yield* this.#takeover(shard, new Map([...stable].filter(([life]) => !inUse.has(life))))
-    shards.retire(shard, stable, inUse)
-    for (let left = shards.floor(shard).below.size; left > 0; left--) {
-      const era = nextEra(shards.floor(shard), shards.stateVector(shard), limits)
-      if (era === null) return
-      yield era
+    const ended = new Map(
+      [...this.#stability.retirable(shard, seen)].filter(([id]) => !inUse.has(id))
+    )
+    yield* this.#eras(shard, ended) // the last life may have ended within its takeover
+    for (const { delta, entries } of shards.takeOver(shard, ended)) {
+      onEvent({ type: 'entries-taken-over', cache, shard, entries })
+      yield delta
     }
+    yield* this.#eras(shard, ended)
   }
 
-  /** An heir is drawn by chance. With a draw in each round a quiet cluster would never rest. */
-  *#takeover (shard: number, ended: StateVector): Generator<Uint8Array, void> {
-    const { cache, onEvent } = this.#context
-    const digest = digestOf(ended)
-    if (this.#triedInVain.get(shard) === digest) return
-    this.#triedInVain.set(shard, digest)
-    for (const { delta, entries } of this.#parts.shards.takeOver(shard, ended)) {
-      this.#triedInVain.delete(shard)
-      yield delta
-      onEvent({ type: 'entries-taken-over', cache, shard, entries })
+  *#eras (shard: number, ended: StateVector): Generator<Uint8Array, void> {
+    const { shards } = this.#parts
+    shards.retire(shard, ended, new Set())
+    for (let left = shards.floor(shard).below.size; left > 0; left--) {
+      const era = nextEra(shards.floor(shard), shards.stateVector(shard), this.#context.limits)
+      if (era === null) return
+      yield era
     }
   }
 

@@ -67,10 +67,27 @@ export class Stability {
   }
 
   seenByConsumers (shard: number, stable: StateVector): StateVector {
-    return this.#parts.shards.cursors.of([shard]).reduce<StateVector>((all, [, , bytes]) => {
+    return this.#positions(shard).reduce(meet, stable)
+  }
+
+  /**
+   * The same for incarnations that are to leave the state vector. A consumer group that has not
+   * read one to its end has to start over then. Where too many wait, those that lag most do.
+   */
+  retirable (shard: number, stable: StateVector): StateVector {
+    const { maxWaitingIncarnations: most } = this.#context.limits
+    const lives = [...this.#parts.shards.stateVector(shard)]
+    const lagsFar = (position: StateVector): boolean =>
+      lives.filter(([life, end]) => (position.get(life) ?? 0) < end).length > most / 2
+    return this.#positions(shard).filter(it => lives.length <= most || !lagsFar(it))
+      .reduce(meet, stable)
+  }
+
+  #positions (shard: number): StateVector[] {
+    return this.#parts.shards.cursors.of([shard]).flatMap(([, , bytes]) => {
       const { seen, retired, isForgotten } = decodeCursor(bytes, shard, this.#context.limits)
-      return isForgotten === true ? all : meet(all, join(seen, retired))
-    }, stable)
+      return isForgotten === true ? [] : [join(seen, retired)]
+    })
   }
 
   /**

@@ -115,9 +115,7 @@ export class TombstoneCollector {
     const { shards } = this.#parts
     const stable = this.#stability.seenByConsumers(shard, byReplicas)
     shards.collect(shard, { stable, ...ages, mayWait: this.#mayWait(shard) })
-    // A consumer that has not read an incarnation to its end would have to start over.
-    const isCrowded = shards.stateVector(shard).size > this.#context.limits.maxWaitingIncarnations
-    shards.retire(shard, isCrowded ? byReplicas : stable, this.#stability.inUse(shard))
+    shards.retire(shard, this.#stability.retirable(shard, byReplicas), this.#stability.inUse(shard))
   }
 
   /** How many tombstones may wait for those who have not seen them. */

@@ -116,7 +116,7 @@ export class LocalWrites {
     }
     if (result.outcome === 'gap') {
       const { id } = this.#context.self
-      throw new UnavailableError(`${id} lacks what was imported before into shard ${shard}`)
+      throw new UnavailableError(`${id} lacks the updates that came before in shard ${shard}`)
     }
     outbox.addDelta(shard, update)
     flushes.soon()

@@ -118,6 +118,10 @@ export const wireMutations: readonly Mutation[] = [
   bentEntry('other marks', (entry, random) => {
     entry.marks = random.chance(0.8) ? entry.marks ^ 1 << random.int(0, 3) : random.int(0, 255)
   }),
+  bentEntry('a copy of some dot', (entry, random, { sections }) => {
+    entry.marks |= 16
+    entry.lineage = [random.pick(sections).incarnation, near(random, 2), near(random, 1)]
+  }),
   bentEntry('a row under another shape', (entry, random, { shapes }) => {
     entry.shape = random.int(0, shapes.length)
   }),

@@ -13,6 +13,8 @@ export interface WireEntry {
   /** Say which of the parts are written. */
   marks: number
   key: Uint8Array
+  /** Of a copy: incarnation, clock, copies. */
+  lineage?: number[]
   /** The distance from the base, and that of the stamp from the version. */
   version: number
   stamp: number
@@ -43,7 +45,7 @@ export interface WireUpdate {
   count?: number
 }
 
-export const MARKS = { clears: 1, stamp: 2, row: 4, extra: 8 } as const
+export const MARKS = { clears: 1, stamp: 2, row: 4, extra: 8, copy: 16 } as const
 export const FORM = 0xe2
 
 class Reader {
@@ -103,6 +105,7 @@ function readEntry (reader: Reader): WireEntry {
   return {
     marks,
     key: reader.part(),
+    lineage: has(MARKS.copy) ? [reader.number(), reader.number(), reader.number()] : [],
     version: reader.signed(),
     stamp: has(MARKS.stamp) ? reader.signed() : 0,
     shape: has(MARKS.row) ? reader.number() : 0,
@@ -132,10 +135,12 @@ export function writeWire (wire: WireUpdate): Uint8Array {
   return Uint8Array.from(Buffer.concat(parts))
 }
 
-function entryBytes ({ marks, key, version, stamp, shape, row, extra }: WireEntry): Uint8Array {
+function entryBytes (
+  { marks, key, lineage = [], version, stamp, shape, row, extra }: WireEntry
+): Uint8Array {
   const has = (mark: number): boolean => (marks & mark) !== 0
-  return Buffer.concat([Uint8Array.of(marks), sized(key), signedBytes(version),
-    ...has(MARKS.stamp) ? [signedBytes(stamp)] : [],
+  return Buffer.concat([Uint8Array.of(marks), sized(key), ...lineage.map(it => numberBytes(it)),
+    signedBytes(version), ...has(MARKS.stamp) ? [signedBytes(stamp)] : [],
     ...has(MARKS.row) ? [numberBytes(shape), sized(row)] : [],
     ...has(MARKS.extra) ? [sized(extra)] : []])
 }

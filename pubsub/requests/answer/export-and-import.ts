@@ -4,6 +4,7 @@ import { decodeCursor, isStart, mayLackDeletes, type Cursor } from '../../../eng
 import { EnvelopeError } from '../../../engine/errors.js'
 import { graveDateOf, lastBuried, lastForgotten, NO_FLOOR } from '../../../engine/garbage/floor.js'
 import type { Limits } from '../../../engine/limits.js'
+import { UPDATE_FORM } from '../../../engine/log/update.js'
 import { firstKeys } from '../../../engine/query/first-keys.js'
 import { encodeEntry } from '../../../engine/record/entry-bytes.js'
 import type { Entry } from '../../../engine/record/entry.js'
@@ -98,8 +99,13 @@ export async function importUpdates (
   const { held, topology, writes } = replicator
   const shards = [...updates, ...cursors].map(([shard]) => shard)
   for (const shard of shards) assertReadable(replicator, shard)
-  if (updates.some(([, update]) => update.length > limits.maxDeltaBytes)) {
-    throw new EnvelopeError('shape', 'an imported update is larger than a delta')
+  if (
+    updates.some(([, update]) => update.length > limits.maxDeltaBytes || update[0] !== UPDATE_FORM)
+  ) {
+    throw new EnvelopeError(
+      'shape',
+      'an imported update is larger than a delta, or of another form'
+    )
   }
   for (const [shard, update] of updates) writes.takeUpdate(shard, update)
   for (const [shard, consumerGroup, cursor] of cursors) {

@@ -1,8 +1,14 @@
 /** Copies of the entries of ended incarnations change no record, wherever they are merged. */
+import assert from 'node:assert/strict'
 import test from 'ava'
+import fc from 'fast-check'
 import { NO_ROW } from '../../../engine/row/row.js'
-import { inherit, lifeOf, openWithFewLives, plus } from '../lives.js'
-import { assertWhole, del, dump, put, replace } from '../shards.js'
+import type { Shard } from '../../../engine/shard.js'
+import { NO_FLOOR } from '../../../engine/garbage/floor.js'
+import { assertProperty } from '../../support/properties.js'
+import { histories, play } from '../histories.js'
+import { closeEras, inherit, lifeOf, openWithFewLives, plus } from '../lives.js'
+import { assertWhole, del, dump, openShard, put, replace } from '../shards.js'
 
 function replicas () {
   const [a, b] = [openWithFewLives(1), openWithFewLives(2)]
@@ -20,12 +26,16 @@ test('two heirs at once leave each entry once, and the ended lives nothing (SPEC
   lifeOf(11, [plus('k', 5, 2), { key: 'ops', version: 5, stamp: 5, row: NO_ROW, operations }], a, b)
   lifeOf(12, [plus('k', 6, 3), del('gone', 6), { ...put('ttl', 6, { x: 1 }), expires: 9 }], a, b)
   const [records, entries] = [dump(a), a.liveEntries]
-  const [ofA, ofB] = [inherit(a, () => 100), inherit(b, () => 200)]
+  const twice = (
+    shard: Shard,
+    heir: number
+  ): Uint8Array[] => [...inherit(shard, () => heir + 1), ...inherit(shard, () => heir)]
+  const [ofA, ofB] = [twice(a, 100), twice(b, 200)]
   for (const delta of ofA) b.merge(delta)
   for (const delta of ofB) a.merge(delta)
   t.deepEqual([dump(a), a.liveEntries], [records, entries])
   t.deepEqual(a.encode(), b.encode())
-  t.deepEqual(a.retire(a.known, new Set()), [10, 11, 12, 100])
+  t.deepEqual(a.retire(a.known, new Set()), [10, 11, 12, 101, 100, 201])
   t.is(a.index.get('ttl')?.extra?.expires, 9)
   assertWhole(t, a)
 })
@@ -51,7 +61,7 @@ test('a write that the heir had not seen wins over the copy, by one stamp (SPEC 
 test('the copy of a replacement waits for the write that took its fields (SPEC E29)', t => {
   const { a, b } = replicas()
   lifeOf(11, [replace('k', 5, { x: 1 })], a, b)
-  const later = lifeOf(500, [put('k', 6, { x: 2 })], a)
+  const later = lifeOf(500, [put('k', 6, { x: 2 }), put('large', 6, { x: 1 })], a)
   const [copies = new Uint8Array()] = inherit(a, () => 100)
   t.is(b.merge(copies).outcome, 'gap')
   t.deepEqual(b.get('k'), { x: 1 })
@@ -60,11 +70,11 @@ test('the copy of a replacement waits for the write that took its fields (SPEC E
   t.deepEqual(b.encode(), a.encode())
 })
 
-test('a delete that has lost a tie is not copied above the winner (SPEC E29)', t => {
+test('a delete that has lost a tie stays below the winner as a copy (SPEC E29)', t => {
   const { a } = replicas()
-  lifeOf(12, [put('k', 5, { x: 1 })], a)
   lifeOf(11, [del('k', 5)], a)
   t.is(inherit(a, () => 100).length, 1)
+  lifeOf(12, [put('k', 5, { x: 1 })], a)
   t.deepEqual(a.get('k'), { x: 1 })
 })
 
@@ -72,4 +82,45 @@ test('an id that the shard has seen is no heir (SPEC E29, A5)', t => {
   const { a } = replicas()
   for (const id of [11, 100]) lifeOf(id, [put(`k${id}`, 5, { x: 1 })], a)
   t.deepEqual(inherit(a, () => 100), [])
+})
+
+for (const way of ['a delta', 'a reset', 'a reset of the other side'] as const) {
+  test(`a copy that comes by ${way} undoes no delete whose grave is gone (SPEC E29)`, t => {
+    const { a, b } = replicas()
+    lifeOf(11, [put('k', 5, { x: 1 }), plus('k', 5, 2), put('stays', 5, { x: 1 })], a, b)
+    const copies = inherit(a, () => 100)
+    b.write(del('k', 6))
+    b.collect({ stable: b.known, before: Infinity, forcedBefore: 0 })
+    const forgetful = openWithFewLives(3)
+    forgetful.reset(b.encode(), { ...NO_FLOOR, below: b.floor.below })
+    if (way === 'a delta') copies.forEach(delta => forgetful.merge(delta))
+    if (way === 'a reset of the other side') forgetful.reset(a.encode(), a.floor)
+    a.reset(forgetful.encode(), forgetful.floor)
+    forgetful.merge(a.encode(forgetful.known))
+    t.deepEqual(dump(a), { other: { x: 1 }, stays: { x: 1 } })
+    t.deepEqual(forgetful.encode(), a.encode())
+  })
+}
+
+test('the copies of a counter of many lives come a few at a time (SPEC E29, B6)', t => {
+  const a = openWithFewLives(1)
+  for (let id = 10; id < 266; id++) lifeOf(id, [plus('k', id, 1)], a)
+  t.is(inherit(a, () => 5).length, 16)
+  t.deepEqual(a.get('k'), { n: 256 })
+})
+
+test('takeovers and eras at any points of a history change no record (SPEC E29, E1)', t => {
+  const points = fc.array(fc.boolean(), { minLength: 8 })
+  const property = fc.property(histories, points, (steps, takes) => {
+    const [plain, heir, peer] = [openShard(1), openShard(2), openShard(3)]
+    for (const [at, delta] of play(steps, false).deltas.entries()) {
+      for (const shard of [plain, heir, peer]) shard.merge(delta)
+      if (takes[at % takes.length] === true) {
+        for (const each of [...inherit(heir, () => 7000 - at), ...closeEras(heir)]) peer.merge(each)
+      }
+      assert.deepEqual([dump(heir), dump(peer), peer.digest], [dump(plain), dump(plain),
+        heir.digest])
+    }
+  })
+  assertProperty(t, 'tests/engine/blocks/takeover.test.ts', property, 200)
 })

@@ -54,3 +54,33 @@ test('a consumer of two nodes that crash by turns is never reset (SPEC E29, E30)
   t.deepEqual([copy.size, copy.get('lives')], [LIVES + 1, { n: LIVES }])
   t.deepEqual([...cluster.eventsOf('consumer-reset'), ...cluster.eventsOf('upkeep-failed')], [])
 })
+
+test('lives of a moment each leave a short vector too (SPEC E29, B8)', async t => {
+  const cluster = await startCluster(t, ['a'], options)
+  for (let life = 0; life < LIVES; life++) {
+    await cluster.time.wait(cluster.cache('a').put(`k${life}`, { life }, { ack: 'durable' }))
+    await cluster.close('a')
+    await cluster.time.wait((await cluster.startNode('a')).whenReady())
+  }
+  await cluster.start('new')
+  await cluster.untilSettled()
+  t.is((await cluster.scan(cluster.cache('new'), 'new')).size, LIVES)
+})
+
+test('a group that was abandoned has no other one reset (SPEC E29)', async t => {
+  const cluster = await startCluster(t, ['a'], { ...options, replicas: 1 })
+  const read = async (group: string): Promise<void> => {
+    for await (const batch of cluster.cache('a').consume({ group, stopWhenIdleMs: 50 })) {
+      await batch.commit()
+    }
+  }
+  for (let life = 0; life < 30; life++) {
+    if (life % 4 === 1) await cluster.time.wait(read(life === 1 ? 'abandoned' : 'healthy'))
+    await cluster.time.wait(cluster.cache('a').put(`k${life}`, { life }))
+    await cluster.time.advance(1500)
+    await cluster.close('a')
+    await cluster.time.wait((await cluster.startNode('a')).whenReady())
+  }
+  t.not(cluster.eventsOf('era-closed').length, 0)
+  t.deepEqual(cluster.eventsOf('consumer-reset'), [])
+})

@@ -1,0 +1,77 @@
+/**
+ * Copies that come after the tombstone of their original was dropped (SPEC E29). A node may make
+ * one just before it is cut off, and the grave may be forgotten by its return.
+ *
+ * A replica that has seen the original knows how much of it still counts: as much as it holds, in
+ * the original or in a copy. So a copy shows no more than that. Every other replica that has the
+ * copy either gets the tombstone, or is reset.
+ */
+import type { StateVector } from '../base/state-vector.js'
+import { kindOf } from '../fields/lookup.js'
+import { spelledOut } from '../garbage/eras.js'
+import { entriesIn, type Run } from '../log/run.js'
+import type { Entry } from '../record/entry.js'
+import { contentOf, nameOfClaim, type EntryContent } from '../record/entry-content.js'
+import { entriesMeeting } from '../record/record.js'
+import type { ShardState } from '../shard-state.js'
+
+/** Each with as much of it as counts. */
+export type LateCopies = ReadonlyArray<readonly [copy: Entry, counts: EntryContent]>
+
+/** The copies in runs that are about to be appended, by the word of this shard. */
+export function arrivingCopies (state: ShardState, runs: readonly Run[]): LateCopies {
+  // Nothing was dropped then. Or blocks are read back, where a copy may follow its dead original.
+  if (state.floor.below.size === 0) return []
+  const copies = entriesIn(runs).filter(isCopy)
+  if (copies.length === 0) return []
+  const seen = spelledOut(state.floor.eras, state.known)
+  return copies.filter(copy => hasOriginal(seen, copy)).map(copy => {
+    const held = entriesMeeting(state.index, copy)
+      .filter(other => other.stamp === copy.stamp && originalOf(other) === originalOf(copy))
+    return [copy, contentOf(held)]
+  })
+}
+
+/**
+ * The copies here that a peer has not seen, by the word of that peer.
+ * @param runs its whole state, before it is merged; `seen` is all that it has seen
+ */
+export function unseenCopies (
+  { log }: ShardState,
+  runs: readonly Run[],
+  seen: StateVector
+): LateCopies {
+  const copies = [...log.stateVector.keys()]
+    .flatMap(life => log.current.live(life, seen.get(life) ?? 0))
+    .filter(entry => isCopy(entry) && hasOriginal(seen, entry))
+  if (copies.length === 0) return []
+  const held = new Map(copies.map(copy => [originalOf(copy), [] as Entry[]]))
+  for (const entry of entriesIn(runs)) held.get(originalOf(entry))?.push(entry)
+  return copies.map(copy => [copy, contentOf(held.get(originalOf(copy)) ?? [])])
+}
+
+/** Call it after the merge. The parts that only hide stay: a reader may have yet to meet them. */
+export function trimCopies (state: ShardState, copies: LateCopies): void {
+  for (const [copy, { fields, claims }] of copies) {
+    if (!copy.live) continue
+    const { shape } = copy
+    const isLeft = state.keepOnly(
+      copy,
+      name => fields.has(name) || !shape.sets(name),
+      claim => claims.has(nameOfClaim(claim)) || kindOf(claim).isMute(claim)
+    )
+    if (!isLeft) state.drop(copy)
+  }
+}
+
+function isCopy ({ copied }: Entry): boolean {
+  return copied !== null
+}
+
+function hasOriginal (seen: StateVector, { lineage: { of, clock } }: Entry): boolean {
+  return clock < (seen.get(of) ?? 0)
+}
+
+function originalOf ({ lineage: { of, clock } }: Entry): string {
+  return `${of}:${clock}`
+}

@@ -1,0 +1,23 @@
+/** The fields and claims that entries still win, noted before a merge takes more from them. */
+import type { Claim } from '../fields/kinds.js'
+import { kindOf } from '../fields/lookup.js'
+import { claimsOf } from './crowds.js'
+import type { Entry } from './entry.js'
+
+export interface EntryContent {
+  readonly fields: ReadonlySet<string>
+  /** By nameOfClaim. */
+  readonly claims: ReadonlySet<string>
+}
+
+export function contentOf (entries: readonly Entry[]): EntryContent {
+  return {
+    fields: new Set(entries.flatMap(({ shape }) => shape.names)),
+    claims: new Set(entries.flatMap(claimsOf).map(nameOfClaim))
+  }
+}
+
+/** Tells the claims of one entry apart. */
+export function nameOfClaim (claim: Claim): string {
+  return JSON.stringify([claim.kind, claim.field, kindOf(claim).nameOf(claim)])
+}
