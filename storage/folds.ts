@@ -35,7 +35,8 @@ export class Folds {
   readonly #options: FoldsOptions
   /** In the order in which they came; with its fold, where that is under way. */
   readonly #wanted = new Map<number, ShardFold | undefined>()
-  readonly #held = new Set<number>()
+  /** Each with whether it has something to fold. */
+  readonly #held = new Map<number, boolean>()
   #dueBytes = 0
 
   constructor (options: FoldsOptions) {
@@ -53,6 +54,7 @@ export class Folds {
 
   /** The shard is to be stored anew. Asks for a flush: on a node that only merges no write does. */
   soon (shard: number): void {
+    if (this.#held.has(shard)) this.#held.set(shard, true)
     if (this.#wanted.has(shard) || this.#held.has(shard)) return
     this.#wanted.set(shard, undefined)
     this.#options.onPending()
@@ -60,7 +62,7 @@ export class Folds {
 
   /** Only `now` folds the shard, until it is released (journals.ts). */
   hold (shard: number): void {
-    this.#held.add(shard)
+    this.#held.set(shard, true)
     this.forget(shard)
   }
 
@@ -69,7 +71,9 @@ export class Folds {
   }
 
   release (shard: number): void {
-    if (this.#held.delete(shard)) this.soon(shard)
+    const isWanted = this.#held.get(shard) === true
+    this.#held.delete(shard)
+    if (isWanted) this.soon(shard)
   }
 
   /** The floor of a shard has risen: a fold that is under way has to begin anew. */
@@ -93,6 +97,7 @@ export class Folds {
     const { snapshot, blocks } = foldWhole(found, limits)
     blocks.forEach((block, index) => persister.block(shard, index, block))
     persister.snapshot(shard, snapshot)
+    if (this.#held.has(shard)) this.#held.set(shard, false)
     this.forget(shard)
   }
 

@@ -171,7 +171,12 @@ export class ShardSet extends ShardTable {
   /** Merges a peer's update and stores it. */
   merge (shard: number, update: UpdateOrRuns): MergeResult {
     // Blocks are stored as one delta, or as a snapshot: of several deltas a crash could leave some.
-    const delta = Array.isArray(update) ? asOneUpdate(update, this.#context.limits) : update
+    // Only a snapshot frees a journal, and the disk may have no room for the shard a third time.
+    const delta = !Array.isArray(update)
+      ? update
+      : this.journals.isOpen(shard)
+      ? null
+      : asOneUpdate(update, this.#context.limits)
     const result = this.#merge(shard, update, false)
     // Writes that follow from it are stored with it: after a restart nobody would make them.
     this.#queue.log(shard)

@@ -19,6 +19,7 @@ import { LimitError, UpdateRefusedError } from '../errors.js'
 import { spelledOut } from '../garbage/eras.js'
 import { canPatch, encodeFloor, type Floor } from '../garbage/floor.js'
 import type { Limits } from '../limits.js'
+import type { ShardLog } from '../log/log.js'
 import { entriesIn, type Run } from '../log/run.js'
 import { decodeUpdate, encodeUpdate } from '../log/update.js'
 import type { Entry } from '../record/entry.js'
@@ -28,6 +29,9 @@ import { cutBlock } from './block.js'
 
 /** The least that the numbers of an entry take, or a claim. */
 const LEAST_HEAD_BYTES = 3
+
+/** Entries by which a diff is estimated, evenly spread over its clocks. */
+const SAMPLES = 256
 
 /** About what an entry, a claim or a run takes in memory beside its bytes. */
 const OBJECT_BYTES = 140
@@ -65,22 +69,32 @@ export interface SentBlocks {
   readonly isLast: boolean
 }
 
-/** The least bytes of the diff above `since`. Above `enough` it is an estimate, from those. */
+/** The least bytes of the diff above `since`. Above `enough` it is an estimate. */
 export function leastDiffBytes ({ log }: Shard, since: StateVector, enough: number): number {
-  let [bytes, counted] = [0, 0]
+  let bytes = 0
   for (const incarnation of log.stateVector.keys()) {
     log.eachLive(incarnation, since.get(incarnation) ?? 0, entry => {
       bytes += leastBytesOf(entry)
-      counted++
       return bytes <= enough
     })
   }
-  if (bytes <= enough) return bytes
-  let most = 0
+  return bytes <= enough ? bytes : Math.max(bytes, sampledBytes(log, since))
+}
+
+function sampledBytes (log: ShardLog, since: StateVector): number {
+  let bytes = 0
   for (const [life, end] of log.stateVector) {
-    most += Math.min(log.countLive(life), Math.max(0, end - (since.get(life) ?? 0)))
+    const from = since.get(life) ?? 0
+    const entries = Math.min(log.countLive(life), end - from)
+    const samples = Math.min(entries, Math.ceil(SAMPLES / log.stateVector.size))
+    for (let i = 0; i < samples; i++) {
+      log.eachLive(life, from + Math.floor((end - from) * (i + 0.5) / samples), entry => {
+        bytes += leastBytesOf(entry) * entries / samples
+        return false
+      })
+    }
   }
-  return Math.ceil(bytes * most / counted)
+  return Math.ceil(bytes)
 }
 
 function leastBytesOf (entry: Entry): number {

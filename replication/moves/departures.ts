@@ -24,9 +24,12 @@ export class Departures {
     this.#limits = limits
   }
 
-  /** A hand-over that fails holds up no others, and is tried again with the next step. */
-  async step (): Promise<void> {
-    await Promise.all(this.#inTurn().map(group => this.#handOver(group)))
+  /**
+   * A hand-over that fails holds up no others, and is tried again with the next step.
+   * @param fetched groups that stay for now: one that came back empty would pass for fetched
+   */
+  async step (fetched: ReadonlySet<number> = new Set()): Promise<void> {
+    await Promise.all(this.#inTurn(fetched).map(group => this.#handOver(group)))
   }
 
   /** From now on no group is given up. */
@@ -42,10 +45,10 @@ export class Departures {
     }).catch(onFailed)
   }
 
-  #inTurn (): number[] {
+  #inTurn (fetched: ReadonlySet<number>): number[] {
     const { held } = this.#parts
     if (this.#keepsAll) return []
-    const going = held.all.filter(group => held.isGoing(group))
+    const going = held.all.filter(group => held.isGoing(group) && !fetched.has(group))
     const inTurn = [...going.filter(group => group > this.#lookedAt),
       ...going.filter(group => group <= this.#lookedAt)]
     return inTurn.slice(0, this.#limits.maxHandOversPerStep)

@@ -4,7 +4,7 @@
  *
  *   stale    from each holder that was met again (reunite.ts)
  *   syncing  from one proven holder, which takes what this node brought (brought.ts); where there
- *            is none, from every holder
+ *            is none, from every holder (joint-proof.ts)
  *   both     and then what holders published meanwhile (catch-up.ts)
  *
  * One step runs at a time, however often one is asked for; a step that fails is reported, and taken
@@ -24,10 +24,11 @@ import type { CachePeers } from '../groups/cache-peers.js'
 import type { Brought } from './brought.js'
 import { Departures } from './departures.js'
 import type { HandOver } from './hand-over.js'
+import { JointProof } from './joint-proof.js'
+import { LargeFetches } from './large-fetches.js'
 import { OneAtATime } from './one-at-a-time.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import { isProven } from '../membership/phase-names.js'
-import type { NodeStore } from '../roster/node-stores.js'
 import type { Roster } from '../roster/roster.js'
 import { PeerRosters } from './peer-rosters.js'
 import { Reuniter } from './reunite.js'
@@ -56,6 +57,8 @@ export class GroupMoves {
   /** Groups that have waited for a holder that does not answer, and wait for it no longer. */
   readonly #waited = new Set<number>()
   readonly #rosters: PeerRosters
+  readonly #large: LargeFetches
+  readonly #joint: JointProof
   readonly #reuniter: Reuniter
   readonly #departures: Departures
   readonly #steps = new OneAtATime(() => this.#reported(this.#step()))
@@ -67,14 +70,26 @@ export class GroupMoves {
     this.#parts = parts
     const onFailed = (error: unknown): void => this.#failed(context.self.id, error)
     this.#rosters = new PeerRosters(parts, (peer, error) => this.#failed(peer, error))
+    this.#large = new LargeFetches(
+      parts.exchange,
+      group => this.#reported(this.#fetchFromSources([group]))
+    )
+    this.#joint = new JointProof({
+      ...parts,
+      rosters: this.#rosters,
+      fetch: (...asked) => this.#exchange(...asked),
+      whole: (fetched, contactLosses) => this.#whole(fetched, contactLosses),
+      onAllHeard: () => this.step(),
+      onFailed
+    })
     this.#departures = new Departures({ ...parts, onFailed }, context.limits)
     this.#reuniter = new Reuniter({
       held: parts.held,
       canAsk: peer => !this.#closed && parts.peers.has(peer),
       learnRoster: peer => this.#rosters.of(peer),
-      fetch: async (peer, groups, grown) => {
+      fetch: async (peer, groups, grown, putOff) => {
         const fetched: number[] = []
-        await this.#exchange(peer, groups, group => fetched.push(group), grown)
+        await this.#exchange(peer, groups, group => fetched.push(group), grown, putOff)
         return fetched
       },
       whole: (fetched, contactLosses, again) => this.#whole(fetched, contactLosses, again),
@@ -112,14 +127,10 @@ export class GroupMoves {
     for (const group of this.#waited) {
       if (!held.has(group) || isProven(held.phase(group))) this.#waited.delete(group)
     }
-    const { moving } = this.#parts.exchange
-    const large = await moving.puttingOff(putOff =>
-      this.#fetchFromSources(held.in('syncing'), putOff)
-    )
-    if (large.size > 0) await this.#fetchFromSources(held.in('syncing').filter(it => large.has(it)))
-    await this.#proveTogether()
+    await this.#large.after(held.in('syncing'), (...some) => this.#fetchFromSources(...some))
+    await this.#joint.prove()
     watch.look() // a node that is alone hears no heartbeat
-    await this.#departures.step()
+    await this.#departures.step(this.#large.groups)
   }
 
   /**
@@ -255,62 +266,13 @@ export class GroupMoves {
     const { held, peers } = this.#parts
     const all = peers.all()
     const bySource = groupedBy(wanted, group => {
-      if (held.isDeferred(group)) return undefined
+      if (held.isDeferred(group) || held.phase(group) !== 'syncing') return undefined
       // One that came from the other side of a cut has to hear the others first.
       const proven = peers.provenAt(group, all).filter(({ isApart }) => isApart !== true)
       return proven[(this.#failures.get(group) ?? 0) % Math.max(1, proven.length)]?.id
     })
     bySource.delete(undefined)
     return bySource as Map<string, number[]>
-  }
-
-  /**
-   * Where no holder is proven, those that there are have together what there is: a group of which
-   * everything was fetched from each of them is proven, once it is known that no other node is
-   * there, and no store that had the group may come back.
-   */
-  async #proveTogether (): Promise<void> {
-    const { held, peers, roster, rollCall, watch } = this.#parts
-    const waiting = held.in('syncing').filter(group => this.#isUnproven(group))
-    if (held.in('syncing').length === 0) rollCall.rest()
-    this.#ask(waiting.filter(group => !held.allHeard(group)))
-    const heard = waiting.filter(group => held.allHeard(group))
-    const told = await this.#rosters.fromAll(heard)
-    const unproven = heard.filter(group => told.has(group) && !held.waits(group))
-    const lost = new Map<number, NodeStore[]>()
-    const { contactLosses } = held
-    const fetched = new Map<number, Set<string>>(unproven.map(group => [group, new Set()]))
-    const grown = { groups: 0 }
-    for (const peer of peers.all()) {
-      const theirs = unproven.filter(group => peers.groupAt(peer, group) !== undefined)
-      if (theirs.length === 0) continue
-      await this.#exchange(peer.id, theirs, group => fetched.get(group)?.add(peer.id), grown)
-    }
-    const whole = await this.#whole(unproven, contactLosses)
-    for (const [group, from] of fetched) {
-      const isWhole = whole.has(group) &&
-        peers.all().every(peer => from.has(peer.id) || peers.groupAt(peer, group) === undefined)
-      if (
-        !isWhole || !this.#isUnproven(group) || !held.allHeard(group) || held.waits(group)
-      ) continue
-      lost.set(group, [...roster.lost(group), ...rollCall.overlooked])
-      held.tell(group, 'proven')
-    }
-    watch.beganWithout(lost)
-  }
-
-  /** Finds out whether a node is there that is not heard, and takes the next step if none is. */
-  #ask (groups: readonly number[]): void {
-    void this.#parts.rollCall.call(groups).then(allHeard => {
-      if (allHeard) this.step()
-    }, (error: unknown) => this.#failed(this.#context.self.id, error))
-  }
-
-  /** Whether all peers were heard since the group began to sync, and none of them is proven. */
-  #isUnproven (group: number): boolean {
-    const { held, peers } = this.#parts
-    const all = peers.all()
-    return held.hasHeard(group, all) && peers.provenAt(group, all).length === 0
   }
 
   async #exchange (

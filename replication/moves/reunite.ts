@@ -22,11 +22,12 @@ export interface ReuniteParts {
   readonly canAsk: (peer: string) => boolean
   /** @returns whether the peer has told it */
   readonly learnRoster: (peer: string) => Promise<boolean>
-  /** @returns the groups that were fetched. `grown` is that of fetchWhole */
+  /** @returns the groups that were fetched. The last two are those of fetchWhole */
   readonly fetch: (
     peer: string,
     groups: readonly number[],
-    grown: PieceSize
+    grown: PieceSize,
+    putOff?: Set<number>
   ) => Promise<number[]>
   /** @returns those that lack nothing which a holder published meanwhile */
   readonly whole: (
@@ -48,6 +49,8 @@ export class Reuniter {
   /** The first fetch since a contact was lost, while it is under way; and that count of losses. */
   #first: Promise<unknown> | undefined
   #firstAt = -1
+  /** Large diffs are fetched last, and from one holder at a time (SPEC R31). */
+  #large: Promise<unknown> = Promise.resolve()
   #grown = { groups: 0 }
 
   constructor (parts: ReuniteParts, limits: Limits) {
@@ -105,13 +108,22 @@ export class Reuniter {
     const groups = reunions.waitingFor(peer, awaited)
     if (!canAsk(peer) || groups.length === 0 || reunions.needsRoster(peer, groups)) return
     const { contactLosses } = held
-    const fetched = fetch(groups)
+    const putOff = new Set<number>()
+    const fetched = this.#parts.fetch(peer, groups, this.#grown, putOff)
     if (this.#firstAt !== contactLosses) {
       this.#firstAt = contactLosses
       this.#first ??= Promise.allSettled([fetched]).then(() => this.#first = undefined)
     }
-    for (const group of await whole(await fetched, contactLosses, fetch)) {
-      reunions.exchanged(group, peer)
+    const finish = async (some: Promise<readonly number[]>): Promise<void> => {
+      for (const group of await whole(await some, contactLosses, fetch)) {
+        reunions.exchanged(group, peer)
+      }
+    }
+    await finish(fetched)
+    for (const group of putOff) {
+      const large = this.#large.then(() => canAsk(peer) ? fetch([group]) : [])
+      this.#large = Promise.allSettled([large])
+      await finish(large)
     }
   }
 }

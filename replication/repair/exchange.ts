@@ -10,11 +10,9 @@
  * so flow control is the asking. When exchanges are worth their trips is decided in repairs.ts.
  */
 import { packed, piecesOf } from '../../engine/base/pieces.js'
-import { settledWithin } from '../../engine/base/settled-within.js'
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { asError } from '../../engine/base/thrown.js'
 import { TimeoutError } from '../../engine/errors.js'
-import { intervals } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import { asManyAsFit, questionsOf } from '../messages/shard-lists.js'
 import type { ShardSet } from '../../storage/shard-set.js'
@@ -34,6 +32,7 @@ import { FetchProgress, type ShardsLeft } from './fetch-progress.js'
 import { LargeDiffs } from './large-diffs.js'
 import { MovingGroups } from './moving-groups.js'
 import type { RepairRest } from './repair-rest.js'
+import { StorePace } from '../../storage/write-behind/store-pace.js'
 import { Transfers } from './transfers.js'
 
 export interface ExchangeParts {
@@ -86,7 +85,8 @@ export class Exchange {
     this.#parts = parts
     this.#asked = new AskedShards(context)
     this.#cursors = new CursorFetch(context, parts)
-    this.transfers = new Transfers(context, parts)
+    const isAwaited = (shard: number): boolean => this.moving.has(context.topology.groupOf(shard))
+    this.transfers = new Transfers(context, { ...parts, isAwaited })
     this.progress = new FetchProgress(parts.client, this.transfers)
   }
 
@@ -141,7 +141,9 @@ export class Exchange {
         else rest.fetched(peer, group)
         if (failed.has(group) || refused.has(group) || below.has(group)) continue
         inbox.caughtUp(peer, asked.incarnation, group, sequence)
-        if (wasProven) this.transfers.broken.forget(shard => topology.groupOf(shard) === group)
+        if (wasProven) {
+          this.transfers.broken.forget(({ shard }) => topology.groupOf(shard) === group)
+        }
         fetched(group, wasProven && !unproven.has(group))
       }
     }
@@ -185,6 +187,7 @@ export class Exchange {
     const refused = new Set(
       wanted.filter(shard => !isAwake(shard)).map(shard => topology.groupOf(shard))
     )
+    const pace = new StorePace(this.#context, persister)
     const large = new LargeDiffs()
     let failure: Error | undefined
     const givenBack = new Set<number>()
@@ -225,9 +228,10 @@ export class Exchange {
     }
     const transfer = async (shard: number): Promise<void> => {
       const group = topology.groupOf(shard)
-      const onAnswer = (answer: ShardBlocks): void => {
+      const onAnswer = async (answer: ShardBlocks): Promise<void> => {
         if (!answer.isProven) unproven.add(group)
         for (const block of answer.blocks) bytes += block.length
+        if (pace.isAhead && answer.end === null) await pace.wait()
       }
       const order = { peer, shard, isWanted: () => isWanted(shard), onAnswer, merge }
       const outcome = await this.transfers.fetch(order).catch((error: unknown) => {
@@ -237,14 +241,10 @@ export class Exchange {
       if (outcome === 'waited') waiting.push(shard)
       else if (outcome !== 'fetched') failed.add(group)
     }
-    let isStoring = true
     let waiting = wanted.filter(isAwake)
     while ((waiting = waiting.filter(isWanted)).length + large.size > 0 && !this.#closed) {
       left.shards = waiting.length + large.size
-      // Writes wait behind what is not stored yet, and a store is slower than the network.
-      if (isStoring && persister.unstoredBytes > limits.maxDiffReplyBytes) {
-        isStoring = await this.#isStored()
-      }
+      if (pace.isAhead) await pace.wait()
       if (waiting.length === 0) waiting = large.takeFitting(client.roomAt(peer))
       if (waiting.length === 0) {
         await transfer(large.takeFirst())
@@ -302,17 +302,6 @@ export class Exchange {
     for (const { items } of packed(diffs, roomOf, room)) {
       await turnsOf(ports).runAhead(() => items.forEach(diff => merge(diff)))
     }
-  }
-
-  /** Waits for the store, as long as it does not fail. @returns whether it keeps up */
-  async #isStored (): Promise<boolean> {
-    const { ports: { timers } } = this.#context
-    let isStored = false
-    const stored = this.#parts.persister.synced().then(() => {
-      isStored = true
-    })
-    await settledWithin(stored, timers, intervals.maxStoreRetryMs)
-    return isStored
   }
 
   /**

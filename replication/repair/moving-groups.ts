@@ -7,21 +7,12 @@ export type FetchMark = 'waits' | 'is fetched'
 export class MovingGroups {
   /** By fetch that is under way, the groups that it has yet to bring. */
   readonly fetches = new Set<ReadonlyMap<number, FetchMark>>()
-  readonly #putOff = new Set<number>()
-
-  /** Groups that the work puts off for their size wait until it ends. @returns these */
-  async puttingOff (work: (putOff: Set<number>) => Promise<void>): Promise<Set<number>> {
-    try {
-      await work(this.#putOff)
-      return new Set(this.#putOff)
-    } finally {
-      this.#putOff.clear()
-    }
-  }
+  /** Those that wait because they are large (moves/large-fetches.ts). */
+  putOff: ReadonlySet<number> = new Set()
 
   /** The mark of the fetch that is furthest on; undefined where none has the group. */
   get (group: number): FetchMark | undefined {
-    let found: FetchMark | undefined = this.#putOff.has(group) ? 'waits' : undefined
+    let found: FetchMark | undefined = this.putOff.has(group) ? 'waits' : undefined
     for (const marks of this.fetches) if (found !== 'is fetched') found = marks.get(group) ?? found
     return found
   }

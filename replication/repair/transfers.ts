@@ -26,6 +26,8 @@ import { KeptTransfer, type TransfersContext } from './kept-transfer.js'
 export interface TransfersParts {
   readonly client: Pick<PeerClient, 'ask' | 'roomAt'>
   readonly shards: Pick<ShardSet, 'known' | 'floor' | 'journals'>
+  /** Whether a fetch of the shard waits for its turn. Default: none does. */
+  readonly isAwaited?: (shard: number) => boolean
 }
 
 export interface TransferOrder {
@@ -33,7 +35,8 @@ export interface TransferOrder {
   readonly shard: number
   /** Is asked before each question. */
   readonly isWanted: () => boolean
-  readonly onAnswer: (answer: ShardBlocks) => void
+  /** The transfer waits for it. */
+  readonly onAnswer: (answer: ShardBlocks) => Promise<void> | void
   readonly merge: (diff: FetchedDiff) => void
 }
 
@@ -65,7 +68,7 @@ export class Transfers {
   constructor (context: TransfersContext, parts: TransfersParts) {
     this.#context = context
     this.#parts = parts
-    this.broken = new BrokenTransfers(context)
+    this.broken = new BrokenTransfers(context, parts.isAwaited)
   }
 
   /** Takes up the transfers of the last life. Call it once the store was read. */
@@ -111,7 +114,7 @@ export class Transfers {
     const { limits } = this.#context
     const { shard, peer } = order
     const { shards } = this.#parts
-    let broken = this.broken.take(shard)
+    let broken = this.broken.take(shard, shards.known(shard))
     for (let starts = broken === undefined ? 1 : 0;; starts++, broken = undefined) {
       const isHasty = starts > 1 && !this.#isSlow(peer)
       const incoming = broken?.incoming ?? new IncomingDiff(shards.known(shard), limits, isHasty)
@@ -128,10 +131,11 @@ export class Transfers {
     }
   }
 
-  /** Blocks are kept where the peer was not reached. One that refused would refuse again. */
+  /** Blocks are kept where a node went away, or the group did. A refusal would come again. */
   #settle (kept: KeptTransfer, outcome: unknown): void {
-    const isBroken = isOutOfReach(outcome) || outcome instanceof TimeoutError
-    if (isBroken && kept.incoming.reached.size > 0) this.broken.keep(kept)
+    const isBroken = outcome === 'given up' || isOutOfReach(outcome) ||
+      outcome instanceof TimeoutError
+    if (isBroken && kept.incoming.reached.size + kept.restored.length > 0) this.broken.keep(kept)
     else kept.end()
   }
 
@@ -149,7 +153,7 @@ export class Transfers {
       const isNew = restored.length === 0
       const answer = restored.shift() ?? await this.#ask(order, incoming)
       if (answer === null) return 'given up'
-      if (isNew) onAnswer(answer)
+      if (isNew) await onAnswer(answer)
       const { incarnation, floorDigest, isRest, blocks, end } = answer
       const known = decodeStateVector(answer.known, limits)
       const below = decodeStateVector(answer.below, limits)

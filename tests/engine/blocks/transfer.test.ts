@@ -140,3 +140,11 @@ test('a sender that never ends its pass meets the bound of a transfer (SPEC R28)
   for (let kept = 0; kept < 3; kept++) keepNext()
   t.throws(keepNext, { code: 'LIMIT_EXCEEDED', message: /use more shards/ })
 })
+
+test('the size of a diff is estimated from all of it (SPEC R31)', t => {
+  const shard = openShard(1)
+  for (let i = 0; i < 2000; i++) {
+    shard.write(put(`k${i}`, 1, { text: 'x'.repeat(i < 1900 ? 1 : 1e4) }))
+  }
+  t.true(Math.abs(leastDiffBytes(shard, new Map(), 1000) / shard.encode().length - 1) < 0.2)
+})

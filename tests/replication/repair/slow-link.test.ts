@@ -94,7 +94,8 @@ test('a large shard comes beside its writers, and a burst of them (SPEC R30)', a
   t.true(link.longestBeatMs < 3000)
 })
 
-const DEATHS = [['its receiver restarts', ['a'], 'new'], ['its sender restarts', ['a'], 'a'], [
+const DEATHS = [['its receiver was closed', ['a'], 'new'], ['its receiver restarts', ['a'], 'new'],
+  ['its sender restarts', ['a'], 'a'], [
   'its sender is gone',
   ['a', 'b'],
   'sender'
@@ -105,7 +106,8 @@ for (const [title, holders, victim] of DEATHS) {
     const { cluster, link } = await joining(t, holders, one)
     const status = () => cluster.node('new').status().caches[CACHE]
     await cluster.time.until(() => link.bytes > one.bytes * 0.7, 'most of the shard')
-    cluster.kill(victim === 'sender' ? status()?.transfers?.[0]?.node ?? '' : victim)
+    if (title === 'its receiver was closed') await cluster.close(victim)
+    else cluster.kill(victim === 'sender' ? status()?.transfers?.[0]?.node ?? '' : victim)
     if (victim !== 'sender') await cluster.start(victim)
     await cluster.untilSettled()
     t.is(status()?.records, one.bytes / RECORD_BYTES)
@@ -136,4 +138,19 @@ test('one large shard keeps no other placement group waiting (SPEC R31)', async 
   t.is(ready(), 15)
   await cluster.untilSettled()
   t.is(node.status().caches[CACHE]?.records, 1600)
+})
+
+test('after a cut, small placement groups are ready before a large one (SPEC R31)', async t => {
+  const shape = { shards: 8, groups: 4, bytes: 1e5, bytesPerSecond: 1e6 }
+  const { cluster, node, link, untilReady } = await joining(t, ['a'], shape)
+  await untilReady()
+  cluster.network.partition(['a'], ['new'])
+  await cluster.time.advance(5000)
+  const text = 'x'.repeat(RECORD_BYTES)
+  for (let i = 0; i < 800; i++) void cluster.cache('a').put(`{large}${i}`, { text })
+  await cluster.time.advance(1000)
+  cluster.network.heal()
+  await cluster.time.until(() => link.bytes > 4e6, 'half of the large shard')
+  t.is(node.status().caches[CACHE]?.held.filter(({ phase }) => phase === 'ready').length, 3)
+  await cluster.untilSettled()
 })
