@@ -7,17 +7,29 @@ import { statSync } from 'node:fs'
 
 export class SameFile {
   readonly #path: string
+  readonly #mayShrinkToBytes: number
   #id: string | undefined
+  #leastBytes = 0
+  #isCut = false
 
-  constructor (path: string) {
+  /** @param mayShrinkToBytes as far as its own writer cuts it. Default: that never does */
+  constructor (path: string, mayShrinkToBytes = Infinity) {
     this.#path = path
+    this.#mayShrinkToBytes = mayShrinkToBytes
   }
 
-  /** False once the path leads elsewhere than at the first call that found a file there. */
+  /**
+   * False once the path leads elsewhere than at the first call that found a file there, or the file
+   * was cut short. Ask before a write: that fills the cut with zeros.
+   */
   get isThere (): boolean {
     const found = statSync(this.#path, { bigint: true, throwIfNoEntry: false })
     const id = found === undefined ? undefined : `${found.dev} ${found.ino}`
     this.#id ??= id
-    return this.#id === id
+    if (this.#id !== id) return false
+    const bytes = Number(found?.size ?? 0)
+    this.#isCut ||= bytes < this.#leastBytes
+    this.#leastBytes = Math.min(bytes, this.#mayShrinkToBytes)
+    return !this.#isCut
   }
 }

@@ -63,7 +63,7 @@ class SqliteStore implements Store {
     this.#settings = new SqliteSettings(file, durability === 'sync')
     this.#limits = limits
     this.#pace = pace
-    this.#files = [new SameFile(path), new SameFile(`${path}-wal`)]
+    this.#files = [new SameFile(path), new SameFile(`${path}-wal`, limits.maxIdleWalBytes)]
     this.#assertThere('open')
   }
 
@@ -110,8 +110,8 @@ class SqliteStore implements Store {
   // that an error rejects.
   async commit (batch: StoreBatch): Promise<void> {
     this.#guard('write to', () => {
-      writeBatch(this.#contents, batch)
       this.#assertThere('write to')
+      writeBatch(this.#contents, batch)
     })
     this.#walPages += pagesOf(batch)
     const wasteful = this.#contents.live.wasteful(this.#limits)
@@ -140,7 +140,8 @@ class SqliteStore implements Store {
     if (this.#files.every(({ isThere }) => isThere)) return
     throw new StoreError(
       `cannot ${doing} the store ${this.#path}: the file was removed or replaced while it was ` +
-        'open. Restart the node; it fetches what other nodes have'
+        'open, or cut short. Restart the node; it fetches what other nodes have. Without a ' +
+        'replica, export the cache first'
     )
   }
 

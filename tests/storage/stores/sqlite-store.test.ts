@@ -51,6 +51,8 @@ for (
   const [what, lose] of [
     ['is removed', (path: string) => rmSync(dirname(path), { recursive: true })],
     ['has lost its log', (path: string) => rmSync(`${path}-wal`)],
+    ['is cut short', (path: string) => writeFileSync(path, '')],
+    ['has its log cut short', (path: string) => writeFileSync(`${path}-wal`, '')],
     ['is replaced', (path: string) => {
       rmSync(path)
       writeFileSync(path, '')
@@ -68,7 +70,8 @@ for (
         message: /the file was removed or replaced while it was open/
       })
     }
-    await store.close()
+    if (what === 'has its log cut short') await t.throwsAsync(store.close(), { code: 'STORE' })
+    else await store.close()
   })
 }
 
