@@ -270,6 +270,8 @@ const usual = Object.freeze({
    * to 10 ms.
    */
   maxCursorsPerCommit: 512,
+  /** Cursors of one call that are on their way at once. It has its usual time for each so many. */
+  maxCursorsInFlight: 2048,
   /**
    * Shards whose tombstones are looked at in one go: a request to each replica, then a walk over
    * their records.
@@ -532,6 +534,8 @@ const usual = Object.freeze({
    * at least: some hundred records.
    */
   minPollReplyBytes: 64 * KIB,
+  /** Bytes of records in the first reply of a node. Later ones follow the speed of the link. */
+  firstReplyBytes: 512 * KIB,
   /**
    * Entries that a poll passes because they bring its reader nothing new: about 5 ms. Then the page
    * ends, and may be empty.

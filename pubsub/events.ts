@@ -70,8 +70,9 @@ export type ResetReason = 'floor' | 'patience' | 'group'
 
 /**
  * `stopped`: the program left the loop or aborted its signal. `idle`: nothing new came for
- * stopWhenIdleMs. `closed`: the node or client closed. `error`: see the event's error.
+ * stopWhenIdleMs. `stalled`: the same, but shards are unread, for which no holder answers.
+ * `closed`: the node or client closed. `error`: see the event's error.
  */
-export type EndReason = 'stopped' | 'idle' | 'closed' | 'error'
+export type EndReason = 'stopped' | 'idle' | 'stalled' | 'closed' | 'error'
 
 export type OnPubsubEvent = (event: PubsubEvent) => void

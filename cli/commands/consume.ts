@@ -8,7 +8,7 @@ import { commitPatienceMs, intervals } from '../../engine/timing.js'
 import type { ConsumedBatch } from '../../pubsub/consumer/options.js'
 import type { MillpondClient } from '../../node/client.js'
 import { withClient, type CacheFlags } from '../cluster.js'
-import { EXIT } from '../failure.js'
+import { CommandError, EXIT } from '../failure.js'
 import { observe, type ObservationFlags } from '../observation.js'
 import { jsonFields } from '../../connectors/files/json-fields.js'
 import { LineWriter } from '../output.js'
@@ -28,6 +28,7 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
   const stopWatching = whenReaderGone(() => readerGone.abort())
   let isEnding = false
   const { onEvent, serve } = observe(flags, { cluster: flags.cluster }, () => isEnding)
+  const ends: string[] = []
   try {
     await withClient(flags, async client => {
       const metrics = await serve(() => ({
@@ -43,12 +44,18 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
         isEnding = true
         await metrics?.close()
       }
-    }, { onEvent })
+    }, {
+      onEvent: event => {
+        if (event.type === 'consumer-ended') ends.push(event.why)
+        onEvent(event)
+      }
+    })
   } finally {
     interrupt.end()
     stopWatching()
   }
-  return EXIT.ok
+  if (!ends.includes('stalled')) return EXIT.ok
+  throw new CommandError(EXIT.no, 'no holder answers for some shards: their changes were not read')
 }
 
 async function printAll (

@@ -51,6 +51,10 @@ export async function runImport (file: string, flags: ImportFlags): Promise<numb
     interrupt.end()
   })
   await writeNdjson([result])
+  if (result.deletedUntilMs !== undefined) {
+    const until = new Date(Math.ceil(result.deletedUntilMs)).toISOString()
+    process.stderr.write(`millpond: old deletes stayed behind: replay no event up to ${until}\n`)
+  }
   if (result.leftOut === 0) return EXIT.ok
   throw new CommandError(EXIT.no, `${result.leftOut} parts were left out; the lines above say why`)
 }

@@ -16,14 +16,15 @@
  */
 const CLOCK = String.raw`(\d\d):(\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?`
 const OFFSET = String.raw`([+-]\d\d(?::?\d\d)?)(?: [a-z]{2,5}| [+-]\d{2,4}|\[[\w/+-]+\])?`
+const UTC = String.raw`Z(?:\[[\w/+-]+\])?|UTC|GMT`
 const ISO = new RegExp(
-  String.raw`^(\d{4})[-/](\d\d)[-/](\d\d)(?:[T ]${CLOCK}(?: ?(?:Z|UTC|GMT|${OFFSET}))?)?$`,
+  String.raw`^(\d{4})[-/](\d\d)[-/](\d\d)(?:[T ]${CLOCK}(?: ?(?:${UTC}|${OFFSET}))?)?$`,
   'i'
 )
 const BASIC = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)/i
 const MAIL = /^(?:[a-z]{3}, )?(\d\d?) ([a-z]{3}) (\d{4}) /i
 const MONTHS = 'jan feb mar apr may jun jul aug sep oct nov dec'.split(' ')
-const NUMBER = /^\d+(\.\d+)?$/
+const NUMBER = /^\d+(\.\d+(e\+?\d\d?)?)?$/i
 
 const MAX_TIME_MS = Date.UTC(9999, 11, 31, 23, 59, 59, 999)
 

@@ -2,7 +2,11 @@
  * The items of an export as lines of JSON, and back. JSON has no bytes: they are written as
  * `{"$bytes": base64}`. A name of a value that begins with `$` gets one more, so that no value of a
  * program passes for bytes.
+ *
+ * Each line ends with its checksum. That of gzip comes at the end of the file, when a wrong record
+ * is stored, and no second import would mend it.
  */
+import { hash32 } from '../../engine/base/hash.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { isPlainObject } from '../../engine/checks/plain.js'
 import { limits } from '../../engine/limits.js'
@@ -16,7 +20,17 @@ const BYTES = '$bytes'
 const DEPTH_AROUND_VALUES = 4
 
 export function exportLineOf (item: Exported): string {
-  return `${JSON.stringify(escaped(item))}\n`
+  const open = JSON.stringify(escaped(item)).slice(0, -1)
+  return `${open},"checksum":${hash32(open)}}\n`
+}
+
+/** The line without its checksum. One that was made by hand has none. @throws RangeError */
+function verified (line: string): string {
+  const found = /,"checksum":(\d+)\}\s*$/.exec(line)
+  if (found === null) return line
+  const open = line.slice(0, found.index)
+  if (hash32(open) === Number(found[1])) return `${open}}`
+  throw new RangeError('it is damaged; take "checksum" out of a line that was edited')
 }
 
 function escaped (value: unknown): unknown {
@@ -63,7 +77,10 @@ export async function* readExport (file: string): AsyncGenerator<Exported, void,
         if (bytes === undefined) {
           throw new RangeError(`it has over ${limits.maxExportLineBytes} bytes`)
         }
-        item = unescaped(JSON.parse(text.decode(bytes)), limits.maxValueDepth + DEPTH_AROUND_VALUES)
+        item = unescaped(
+          JSON.parse(verified(text.decode(bytes))),
+          limits.maxValueDepth + DEPTH_AROUND_VALUES
+        )
       } catch (error) {
         throw new InputError(`line ${line} of ${inputName(file)}: ${messageOf(error)}`, error)
       }

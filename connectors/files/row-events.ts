@@ -56,10 +56,13 @@ export type NoEvent = Pick<BadRow, 'problem'>
 /**
  * The event a row stands for, or why it is none. A row that is a problem already stays that
  * problem.
- * @throws ConfigError when a CSV has no column of a given name
+ * @throws ConfigError when a CSV has no column of a given name, or the row begins an export
  */
 export function toEvent (row: FileRow, columns: EventColumns): RowEvent | NoEvent {
   if ('problem' in row) return { problem: row.problem }
+  if (Object.hasOwn(row.value, 'millpondExport')) {
+    throw new ConfigError('the input is an export: give it to millpond import')
+  }
   const key = toKey(read(row, columns.key), columns.key)
   if (typeof key !== 'string') return key
   if (row.dumped !== undefined && columns.key === 'key' && !(columns.fields ?? columns.at)) {

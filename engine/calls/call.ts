@@ -14,7 +14,8 @@ export interface CallOptions {
   /**
    * How long the call may take, in milliseconds from 0 to 3,600,000, with all its attempts. Longer
    * lasts through the restart of a node or of a server, shorter fails sooner. With 0 only this
-   * process can answer. Default: `timing.requestTimeoutMs` (3000), writes 5000.
+   * process can answer. Default: `timing.requestTimeoutMs` (3000), writes 5000. A commit and
+   * `forgetGroup` have that for each 2,048 shards.
    */
   readonly timeoutMs?: number
   /** Ends the call, with AbortedError, when aborted. */

@@ -155,11 +155,13 @@ export class CacheReplica {
     const { maxStatusItems } = this.#limits
     const consumerGroups = [...shards.cursors.consumerGroups()]
     const unreadable = [...shards.unreadable()]
-    const { readiness: { lack }, lostGroups } = this.replicator
+    const { readiness: { lack }, lostGroups, roster } = this.replicator
+    const away = new Set(held.all.flatMap(group => roster.missing(group)).map(({ node }) => node))
     return {
       ...shape,
       ...this.#counts(maxCountAgeMs),
       ...lack === undefined ? {} : { waitsFor: lack },
+      ...away.size === 0 ? {} : { away: [...away].slice(0, maxStatusItems) },
       lostGroups,
       lag: inbox.lag,
       ...this.replicator.exchange.progress.figures,

@@ -104,6 +104,21 @@ export class Commits {
    *   AbortedError. Each says that nothing changed only if no cursor may have been committed
    */
   async write (cursors: readonly ShardCursor[], call: Call): Promise<Standing[]> {
+    const answers: Standing[][] = []
+    // All at once, the last ones would wait at their holder until they are given up.
+    for (const some of piecesOf(cursors, this.#scope.context.limits.maxCursorsInFlight)) {
+      answers.push(
+        await this.#writeAtOnce(some, call).catch((error: unknown) => {
+          throw answers.length > 0 && error instanceof MillpondError
+            ? besides(error, OTHERS)
+            : error
+        })
+      )
+    }
+    return answers.flat()
+  }
+
+  async #writeAtOnce (cursors: readonly ShardCursor[], call: Call): Promise<Standing[]> {
     const { context: { router: { topology }, limits }, holders } = this.#scope
     const byHolder = holders.byHolder(cursors, ([shard]) => topology.groupOf(shard))
     const withoutHolder = cursors.filter(([shard]) =>

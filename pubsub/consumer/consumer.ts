@@ -150,7 +150,7 @@ export class Consumer implements LiveConsumer {
       // Patience begins anew with each consumer. If short-lived consumers ended here, their group
       // would never read the shard again.
       if (this.#isStalledForGood && this.#idleLeftMs <= 0 && !behindShards.isRunningOut) {
-        return 'idle'
+        return 'stalled'
       }
     }
     return this.#closing.aborted ? 'closed' : 'stopped'
@@ -206,10 +206,10 @@ export class Consumer implements LiveConsumer {
     options: CallOptions = {}
   ): Promise<void> {
     checkCallOptions(options, 'commit')
-    const { context: { requests }, report } = this.#scope
+    const { context: { requests, limits }, report } = this.#scope
     let others: readonly Standing[]
     try {
-      const call = requests.begin(options)
+      const call = requests.begin(options, cursors.length / limits.maxCursorsInFlight)
       const settled = told.size === 0 ? cursors : await this.#resets.settle(told, cursors, call)
       others = await this.#commits.write(settled, call)
     } catch (error) {

@@ -20,7 +20,8 @@ export async function forgetGroup (
   options: CallOptions
 ): Promise<boolean> {
   const { router, requests, limits } = context
-  const call = requests.begin(options)
+  const shards = router.isUnheard ? 0 : router.shape.shards
+  const call = requests.begin(options, shards / limits.maxCursorsInFlight)
   if (router.isUnheard) await requests.heard(router, call)
   const { topology } = router
   const commits = commitsOf(context, consumerGroup, options)

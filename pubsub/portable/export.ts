@@ -30,7 +30,7 @@ export async function* exportAll (
   const { cache, topology, topology: { shape } } = router
   const firstShard = first === undefined ? 0 : topology.shardOf(first)
   const resets = new Set<number>()
-  let end = 0
+  let [end, deletedUntil] = [0, 0]
   yield {
     millpondExport: EXPORT_FORM,
     cache,
@@ -59,10 +59,15 @@ export async function* exportAll (
           yield seenBy.length === 0 ? entry : { ...entry, seenBy }
         }
       }
+      deletedUntil = Math.max(deletedUntil, page.dropped)
       isMore = page.more
     }
   }
-  yield { end, resets: groups.filter((_, place) => resets.has(place)) }
+  yield {
+    end,
+    resets: groups.filter((_, place) => resets.has(place)),
+    ...deletedUntil > 0 ? { deletedUntil } : {}
+  }
 }
 
 /** @throws EnvelopeError */

@@ -67,6 +67,8 @@ export interface ExportEnd {
   readonly end: number
   /** Consumer groups that have to read everything again. */
   readonly resets: readonly string[]
+  /** The time of the latest delete that it lacks, because the tombstone was dropped. */
+  readonly deletedUntil?: number
 }
 
 export type Exported = ExportHead | ExportedEntry | ExportEnd

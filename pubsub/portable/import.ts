@@ -49,6 +49,11 @@ export interface ImportResult {
   readonly groups: readonly string[]
   /** Consumer groups that read everything again, and are told so. */
   readonly resetGroups: readonly string[]
+  /**
+   * The export lacked deletes up to this time, in milliseconds since 1970. An event up to then that
+   * is written to this cache may bring a deleted record back.
+   */
+  readonly deletedUntilMs?: number
 }
 
 export interface ImportParts {
@@ -63,7 +68,11 @@ const HeadShape = v.strictObject({
   groups: v.array(v.string()),
   after: v.optional(v.string())
 })
-const EndShape = v.strictObject({ end: v.count, resets: v.array(v.string()) })
+const EndShape = v.strictObject({
+  end: v.count,
+  resets: v.array(v.string()),
+  deletedUntil: v.optional(v.count)
+})
 
 export class Import {
   readonly #context: ConsumerContext
@@ -201,7 +210,15 @@ export class Import {
       told.push(group)
     }
     const begun = after ?? head.after
-    const figures = { entries: this.#added, leftOut: this.#leftOut, groups, resetGroups }
+    const figures = {
+      entries: this.#added,
+      leftOut: this.#leftOut,
+      groups,
+      resetGroups,
+      ...end.deletedUntil === undefined
+        ? {}
+        : { deletedUntilMs: end.deletedUntil / VERSION_UNITS_PER_MS }
+    }
     return begun === undefined ? figures : { ...figures, after: begun }
   }
 

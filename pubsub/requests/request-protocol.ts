@@ -19,6 +19,15 @@ const shard = v.count
 const shape = v.optional(v.object({ shards: v.count, groups: v.count }))
 /** Checked in full where it is answered. */
 const where = v.custom<Where>(value => typeof value === 'object' && value !== null)
+const maxBytes = v.optional(v.count)
+
+/** About how many bytes of records the reply to a request may have; one record at least. */
+export function roomOfReply (
+  asked: { readonly maxBytes?: number | undefined },
+  limits: Limits
+): number {
+  return Math.min(limits.maxPollReplyBytes, Math.max(1, asked.maxBytes ?? Infinity))
+}
 
 /** The schema of requests. Building it costs something: once per server. */
 export function requestWithin (limits: Limits) {
@@ -26,7 +35,7 @@ export function requestWithin (limits: Limits) {
     v.pipe(v.array(item), v.maxLength(limits.maxItemsPerRequest))
   const upTo = (most: number) => v.pipe(v.count, v.minValue(1), v.maxValue(most))
   return v.variant('op', [
-    v.object({ op: v.literal('get'), cache, keys: few(v.string()) }),
+    v.object({ op: v.literal('get'), cache, maxBytes, keys: few(v.string()) }),
     /**
      * Changes since cursors, over several shards; null starts from the beginning. At most `limit`
      * records in all, and about `maxBytes`; one at least.
@@ -36,7 +45,7 @@ export function requestWithin (limits: Limits) {
       cache,
       shape,
       limit: upTo(limits.maxPollLimit),
-      maxBytes: v.optional(v.count),
+      maxBytes,
       shards: few(v.tuple([shard, v.nullable(v.bytes)]))
     }),
     /** The digests of the shards of placement groups, for a consumer that missed hints. */
@@ -73,6 +82,7 @@ export function requestWithin (limits: Limits) {
       shape,
       shard,
       after: v.nullable(v.string()),
+      maxBytes,
       limit: upTo(limits.maxScanPage)
     }),
     /**
@@ -86,6 +96,7 @@ export function requestWithin (limits: Limits) {
       where,
       shards: few(shard),
       after: v.nullable(v.string()),
+      maxBytes,
       limit: upTo(limits.maxQueryPage)
     }),
     /** As `scan`, with deleted records, and with all that is kept of each. */
@@ -186,6 +197,8 @@ export const ReadReplies = {
   export: v.object({
     records: v.array(v.tuple([v.array(v.count), SentEntries])),
     resets: v.array(v.count),
+    /** The greatest version of a tombstone that the shard has dropped; 0 for none. */
+    dropped: v.count,
     more: v.boolean()
   }),
   /**

@@ -107,6 +107,8 @@ const CacheStatus = v.object({
   unlistedUnreadable: v.optional(v.count, 0),
   /** The reason for which the node does not have all that it should hold, in words. */
   waitsFor: v.optional(v.string()),
+  /** Nodes that are not heard, and whose stores no other node has replaced. */
+  away: v.optional(v.array(v.string())),
   /** Placement groups that began without a store that had held them, since the node started. */
   lostGroups: v.optional(v.array(v.count), [])
 })

@@ -439,6 +439,19 @@ test.serial('ingest ends with status 1 when no row could be used (SPEC I4)', asy
   t.like([status, JSON.parse(stdout)], [1, { written: 0, rejected: 1 }])
 })
 
+test.serial('status ends with status 1 once a killed node is out of view (SPEC I4)', async t => {
+  const where = place()
+  const start = (name: string) => startNode(t, [...where.cache, '--name', name, '--shards', '4'])
+  const [, n2] = await Promise.all([start('n1'), start('n2')])
+  await n2.end('SIGKILL')
+  await waitFor(async () => {
+    const { status, stdout } = await millpond(t, ['status', ...where.cluster])
+    return status === 1 && stdout.includes('n2 does not answer: it is away')
+  }, 'n2 to be missed')
+  await output(t, ['forget', 'n2', ...where.cache])
+  t.is((await millpond(t, ['status', ...where.cluster])).status, 0)
+})
+
 test.serial('status ends with status 1 when a node does not answer (SPEC I4)', async t => {
   const where = place()
   await oneNode(t, where)

@@ -35,7 +35,7 @@ export function exportPage (
     for (const [, , { length }] of sent) bytes += length
     records.push([placesOf(cursors, cursor => wasGiven(cursor, entries)), sent])
   }
-  return { records, resets, more: records.length < keys.length }
+  return { records, resets, dropped: found?.floor.newest ?? 0, more: records.length < keys.length }
 }
 
 function placesOf (

@@ -10,20 +10,20 @@ import type { Shard } from '../../../engine/shard.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { assertReadable } from './held-shards.js'
 import { encodeRecords, encodeRows, type LyingRecord } from '../record-bytes.js'
-import type { Asked, ReadReply } from '../request-protocol.js'
+import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
 
 /**
  * Takes the keys in turn until the reply is full. The reply leaves out the keys behind that point.
  */
 export function getRecords (
   replicator: Replicator,
-  { keys }: Asked<'get'>,
+  asked: Asked<'get'>,
   limits: Limits
 ): ReadReply<'get'> {
   const rows: Row[] = []
   let bytes = 0
-  for (const key of keys) {
-    if (bytes >= limits.maxPollReplyBytes) break
+  for (const key of asked.keys) {
+    if (bytes >= roomOfReply(asked, limits)) break
     const shard = replicator.topology.shardOf(key)
     assertReadable(replicator, shard)
     const row = replicator.shards.row(shard, key)
@@ -35,16 +35,16 @@ export function getRecords (
 
 export function scanShard (
   replicator: Replicator,
-  { shard, after, limit }: Asked<'scan'>,
+  { shard, ...asked }: Asked<'scan'>,
   limits: Limits
 ): ReadReply<'scan'> {
   assertReadable(replicator, shard)
   const residency = replicator.shards.at(shard)
   switch (residency.state) {
     case 'resident':
-      return recordsAbove(residency.shard, after, limit, limits)
+      return recordsAbove(residency.shard, asked, limits)
     case 'cold':
-      return recordsAbove(replicator.shards.hydrate(residency.facts), after, limit, limits)
+      return recordsAbove(replicator.shards.hydrate(residency.facts), asked, limits)
     case 'absent':
       return { records: encodeRecords([]), more: false }
   }
@@ -52,8 +52,7 @@ export function scanShard (
 
 function recordsAbove (
   found: Shard,
-  after: string | null,
-  limit: number,
+  { after, limit, ...asked }: Omit<Asked<'scan'>, 'shard'>,
   limits: Limits
 ): ReadReply<'scan'> {
   const { index, now } = found
@@ -65,7 +64,7 @@ function recordsAbove (
   const records: LyingRecord[] = []
   let bytes = 0
   for (const key of keys.slice(0, most)) {
-    if (bytes >= limits.maxPollReplyBytes) break
+    if (bytes >= roomOfReply(asked, limits)) break
     const head = index.get(key) as Entry
     const row = currentRow(head, now)
     bytes += key.length + sizeOfRow(row)

@@ -10,7 +10,7 @@ import type { ShardSet } from '../../../storage/shard-set.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { assertHeld, assertReadable, isProvenHere, isTimelyHere } from './held-shards.js'
 import { encodeChanges } from '../change-bytes.js'
-import type { Asked, PollPage } from '../request-protocol.js'
+import { roomOfReply, type Asked, type PollPage } from '../request-protocol.js'
 
 const NOTHING = encodeChanges([])
 const BEHIND = { outcome: 'behind' } as const
@@ -26,7 +26,7 @@ const BEHIND = { outcome: 'behind' } as const
  */
 export function poll (
   replicator: Replicator,
-  { shards, limit, maxBytes = Infinity }: Asked<'poll'>,
+  { shards, limit, ...asked }: Asked<'poll'>,
   limits: Limits
 ): PollPage[] {
   if (!shards.some(([shard]) => isTimelyHere(replicator, shard))) {
@@ -34,7 +34,7 @@ export function poll (
   }
   const pages: PollPage[] = []
   let left = limit
-  let bytesLeft = Math.min(limits.maxPollReplyBytes, Math.max(1, maxBytes))
+  let bytesLeft = roomOfReply(asked, limits)
   const mayPass = Math.ceil(limits.maxPassedPerPoll / shards.length)
   for (const [shard, bytes] of shards) {
     if (left <= 0 || bytesLeft <= 0) break

@@ -5,7 +5,7 @@ import { parseWhere, type Condition, type Where } from '../../../engine/query/qu
 import type { Replicator } from '../../../replication/replicator.js'
 import { assertReadable } from './held-shards.js'
 import { encodeRecords, type LyingRecord } from '../record-bytes.js'
-import type { Asked, ReadReply } from '../request-protocol.js'
+import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
 
 /**
  * Goes through the shards until the page is full, or has cost so much that other readers should
@@ -13,10 +13,11 @@ import type { Asked, ReadReply } from '../request-protocol.js'
  */
 export function queryPage (
   replicator: Replicator,
-  { where, shards, after, limit }: Asked<'find'>,
+  { where, shards, after, limit, ...asked }: Asked<'find'>,
   limits: Limits
 ): ReadReply<'find'> {
   const conditions = conditionsOf(where, limits)
+  const room = roomOfReply(asked, limits)
   const records: LyingRecord[] = []
   const reply = (next: ReadReply<'find'>['next']): ReadReply<'find'> => ({
     records: encodeRecords(records),
@@ -28,14 +29,14 @@ export function queryPage (
   let above = after
   for (const shard of shards) {
     if (
-      records.length >= limit || bytes >= limits.maxPollReplyBytes ||
+      records.length >= limit || bytes >= room ||
       looked >= limits.maxQueryRecordsPerTurn
     ) return reply({ shard, after: above })
     assertReadable(replicator, shard)
     const page = replicator.shards.indexes.query(shard, conditions, {
       limit: limit - records.length,
       after: above,
-      maxBytes: limits.maxPollReplyBytes - bytes
+      maxBytes: room - bytes
     })
     for (const { key, row } of page.records) {
       const version = replicator.shards.versionOf(shard, key)

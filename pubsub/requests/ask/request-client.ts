@@ -7,7 +7,6 @@ import { pause } from '../../../engine/base/pause.js'
 import { AbortedError, ClosedError, EnvelopeError, MillpondError,
   TimeoutError } from '../../../engine/errors.js'
 import { describe } from '../../../engine/checks/plain.js'
-import type { Limits } from '../../../engine/limits.js'
 import type { Ports } from '../../../engine/ports.js'
 import * as v from '../../../engine/checks/schema.js'
 import { abortedBy, unlessAborted, beginCall, type Call,
@@ -22,6 +21,7 @@ import { isToken } from '../../../engine/checks/names.js'
 import type { Subjects } from '../../../replication/messages/subjects.js'
 import { CHANGES, ReadReplies, type Asked, type ReadRequest,
   type ReadReply } from '../request-protocol.js'
+import { ReplySizes, type ReplyLimits } from './reply-sizes.js'
 
 /** @throws TypeError when it cannot be the name of a node */
 export function assertNodeName (node: unknown): asserts node is string {
@@ -40,7 +40,7 @@ export interface RequestClientOptions {
   readonly subjects: Subjects
   /** How long a call may take that does not say, and the first question to a node of any call. */
   readonly timeoutMs: number
-  readonly limits: Pick<Limits, 'maxPollReplyBytes' | 'minPollReplyBytes'>
+  readonly limits: ReplyLimits
   /** The node this client runs on: it is asked without a message. */
   readonly self?: { readonly id: string, readonly answer: (request: unknown) => unknown }
 }
@@ -61,19 +61,22 @@ export class RequestClient {
   readonly #turns: Turns
   /** By call, the nodes that did not answer one of its questions in time. */
   readonly #silent = new WeakMap<Call, readonly string[]>()
-  /** Polls that wait for an answer. */
-  #polls = 0
+  readonly #sizes: ReplySizes
   #closed = false
 
   constructor (options: RequestClientOptions) {
     this.#options = options
+    this.#sizes = new ReplySizes(options.ports.clock, options.limits)
     this.#turns = turnsOf(options.ports)
   }
 
-  /** @throws AbortedError when it was ended before it began */
-  begin (options: CallOptions): Call {
+  /**
+   * @param pieces it has the usual time for each, where its caller names none
+   * @throws AbortedError when it was ended before it began
+   */
+  begin (options: CallOptions, pieces = 1): Call {
     const { ports: { clock }, timeoutMs } = this.#options
-    return beginCall(options, timeoutMs, clock)
+    return beginCall(options, timeoutMs * Math.max(1, Math.ceil(pieces)), clock)
   }
 
   /**
@@ -106,9 +109,15 @@ export class RequestClient {
       ? leftMs
       : attemptMs({ requestTimeoutMs: timeoutMs }, leftMs, share.nodes, share.silences)
     const changes = CHANGES[op]
-    const answer = op === 'poll'
-      ? this.#poll(node, { op, ...request }, waitMs)
-      : this.#request(node, { op, ...request }, waitMs, { what, changes, node })
+    const kind = { what, changes, node, isPatient: op === 'poll' } // a consumer has no time to keep
+    const isSized = op === 'poll' || op === 'scan' || op === 'find' ||
+      (op === 'get' && (request as object as Asked<'get'>).keys.length > 1)
+    const answer = isSized
+      ? this.#sizes.ask(
+        node,
+        maxBytes => this.#request(node, { op, ...request, maxBytes }, waitMs, kind)
+      )
+      : this.#request(node, { op, ...request }, waitMs, kind)
     let reply: unknown
     try {
       reply = await unlessAborted(answer, call.signal, changes ? 'maybe' : 'no')
@@ -182,26 +191,6 @@ export class RequestClient {
   ): Promise<unknown> {
     const { messenger, subjects } = this.#options
     return await messenger.request(subjects.requests(node), request, waitMs, kind)
-  }
-
-  /**
-   * Polls that go on at a time share the bytes of one: the answers to many consumers of a process
-   * come over one link, and each has to begin before its poll is given up.
-   */
-  async #poll (node: string, request: object, waitMs: number): Promise<unknown> {
-    const { maxPollReplyBytes, minPollReplyBytes } = this.#options.limits
-    const share = Math.floor(maxPollReplyBytes / ++this.#polls)
-    const maxBytes = Math.max(minPollReplyBytes, share)
-    try {
-      return await this.#request(node, { ...request, maxBytes }, waitMs, {
-        what: `poll at ${node}`,
-        changes: false,
-        node,
-        isPatient: true // a consumer has no time to keep
-      })
-    } finally {
-      this.#polls--
-    }
   }
 
   /**

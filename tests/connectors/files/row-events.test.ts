@@ -227,3 +227,15 @@ test('an event time keeps its microseconds (SPEC I2)', t => {
     1676040331123457, '1676040331123457001']
   for (const form of forms) t.is(Math.round((parseEventTime(form) ?? 0) * 1000), 1676040331123457)
 })
+
+test('an export is not taken for rows (SPEC I3)', t => {
+  const head = { line: 1, value: { millpondExport: 1 } }
+  t.throws(() => toEvent(head, { key: 'key' }), { message: /millpond import/ })
+})
+
+test('the times that Java prints of UTC and of a double are read (SPEC I2)', t => {
+  for (const at of ['2023-02-10T14:45:31Z[UTC]', '1.676040331E9']) {
+    const row = { line: 1, value: { key: 'k', at, n: 1 } }
+    t.like(toEvent(row, { key: 'key', at: 'at' }), { at: 1_676_040_331_000 })
+  }
+})

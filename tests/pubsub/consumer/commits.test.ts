@@ -45,7 +45,7 @@ function committing (
       }
     },
     ports: { clock: { wallMs: () => 0, monotonicMs: () => 0 } },
-    limits: limitsWith({ maxCursorsPerCommit: 3 })
+    limits: limitsWith({ maxCursorsPerCommit: 3, maxCursorsInFlight: 8 })
   } as unknown as ConsumerContext
   return {
     commits: new Commits(scopeOf(context, 'test', new AbortController().signal)),
@@ -80,4 +80,12 @@ test('a commit that a silent holder may have taken does not say that nothing cha
     changed: 'maybe',
     message: 'no holder; cursors of other shards may have been committed'
   })
+})
+
+test('a commit of many shards has only some on their way at once (SPEC B1)', async t => {
+  const { commits, asked } = committing([['a'], ['a']])
+  const writing = commits.write([...CURSORS, ...CURSORS], CALL)
+  t.is(asked.length, 3)
+  await writing
+  t.is(asked.length, 6)
 })

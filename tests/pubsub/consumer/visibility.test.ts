@@ -261,3 +261,14 @@ test('hints that the transport drops are counted, and told once a second (SPEC C
     dropped
   )
 })
+
+test('a consumer that gives up on unread shards does not end as idle (SPEC C13)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  for (const key of 'abc') await cluster.time.wait(cluster.cache('a').put(key, { n: 1 }))
+  const cache = await cluster.client('reader')
+  const consumer = cache.consume({ group: 'g', batchSize: 1, stopWhenIdleMs: 100 })
+  await cluster.time.wait(consumer.next())
+  cluster.kill('a')
+  t.true((await cluster.time.wait(consumer.next())).done)
+  t.like(cluster.eventsOf('consumer-ended'), [{ why: 'stalled' }])
+})

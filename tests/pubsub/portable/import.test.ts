@@ -297,3 +297,21 @@ test('the tombstones of an import put none of its records in doubt (SPEC I6)', a
   }
   t.like(await time.wait(cache.import(items())), { leftOut: 0 })
 })
+
+test('a damaged line is not imported (SPEC I6)', async t => {
+  const { from, to } = await twoSides(t)
+  const file = join(temporaryFolder(t), 'export.ndjson')
+  const lines = (await from.exported()).map(exportLineOf).join('')
+  writeFileSync(file, lines.replace('"fields":{"key":"k7"', '"fields":{"key":"k6"'))
+  await t.throwsAsync(all(readExport(file)), { message: /^line \d+ .* it is damaged/ })
+  writeFileSync(file, lines.replace(/,"checksum":\d+/g, ''))
+  t.is((await to.time.wait(to.cache.import(await all(readExport(file))))).entries, KEYS.length)
+})
+
+test('an import tells up to when deletes stayed behind (SPEC I6)', async t => {
+  const from = await side(t, { timing: { collectIntervalMs: 500, tombstoneMinAgeMs: 1000 } })
+  await from.time.wait(from.cache.delete('k', { at: 5000 }))
+  await from.time.advance(3000)
+  const to = await side(t, {})
+  t.like(await to.time.wait(to.cache.import(await from.exported())), { deletedUntilMs: 5000 })
+})

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { TimeoutError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
-import type { StateVector } from '../../../engine/base/state-vector.js'
+import { covers, type StateVector } from '../../../engine/base/state-vector.js'
 import { broughtPatienceMs } from '../../../engine/timing.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
@@ -31,7 +31,9 @@ function bringing () {
     onEvent: (event: ReplicationEvent) => events.push(event)
   } as unknown as CacheContext
   const server = new PeerServer(context, {
-    shards: { known: (shard: number) => theirs.get(shard) ?? new Map() },
+    shards: {
+      hasSeen: (shard: number, all: StateVector) => covers(theirs.get(shard) ?? new Map(), all)
+    },
     held: { has: () => true },
     named: { add: () => {} },
     fetch: (peer: string, group: number) => fetched.push(`${group} of ${peer}`)

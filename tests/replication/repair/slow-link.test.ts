@@ -154,3 +154,20 @@ test('after a cut, small placement groups are ready before a large one (SPEC R31
   t.is(node.status().caches[CACHE]?.held.filter(({ phase }) => phase === 'ready').length, 3)
   await cluster.untilSettled()
 })
+
+test('a consumer and a scan read at the speed of a slow link (SPEC R30)', async t => {
+  const cluster = await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1 })
+  const text = 'x'.repeat(RECORD_BYTES)
+  for (let i = 0; i < 800; i++) void cluster.cache('a').put(`k${i}`, { text })
+  await cluster.flush()
+  cluster.slowLinks.set('reader', slowLink(1e6))
+  const cache = await cluster.client('reader')
+  let given = 0
+  await cluster.time.wait((async () => {
+    for await (const { changes } of cache.consume({ group: 'g', stopWhenIdleMs: 3000 })) {
+      given += changes.length
+    }
+  })())
+  t.deepEqual([given, (await cluster.scan(cache)).size], [800, 800])
+  t.deepEqual(cluster.eventsOf('member-left'), [])
+})
