@@ -183,6 +183,7 @@ export class ShardSet extends ShardTable {
     if (result.outcome !== 'merged') return result
     if (delta === null) this.#folds.now(this.open(shard))
     else this.#store(shard, delta)
+    if (result.isTrimmed === true) this.#folds.soon(shard) // a salvage would take all of it
     return result
   }
 

@@ -9,27 +9,37 @@
 import type { StateVector } from '../base/state-vector.js'
 import { kindOf } from '../fields/lookup.js'
 import { spelledOut } from '../garbage/eras.js'
-import { entriesIn, type Run } from '../log/run.js'
+import { entriesIn, runsOf, type Run } from '../log/run.js'
 import type { Entry } from '../record/entry.js'
 import { contentOf, nameOfClaim, type EntryContent } from '../record/entry-content.js'
-import { entriesMeeting } from '../record/record.js'
+import { claimsOf, entriesMeeting } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
 
 /** Each with as much of it as counts. */
 export type LateCopies = ReadonlyArray<readonly [copy: Entry, counts: EntryContent]>
 
-/** The copies in runs that are about to be appended, by the word of this shard. */
-export function arrivingCopies (state: ShardState, runs: readonly Run[]): LateCopies {
+/**
+ * Trims the copies in runs before they are appended, by the word of this shard.
+ * @returns the same list where nothing was trimmed
+ */
+export function trimArriving (state: ShardState, runs: readonly Run[]): readonly Run[] {
   // Nothing was dropped then. Or blocks are read back, where a copy may follow its dead original.
-  if (state.floor.below.size === 0) return []
-  const copies = entriesIn(runs).filter(isCopy)
-  if (copies.length === 0) return []
+  if (state.floor.below.size === 0 || !runs.some(run => run.entries?.some(isCopy))) return runs
   const seen = spelledOut(state.floor.eras, state.known)
-  return copies.filter(copy => hasOriginal(seen, copy)).map(copy => {
-    const held = entriesMeeting(state.index, copy)
-      .filter(other => other.stamp === copy.stamp && originalOf(other) === originalOf(copy))
-    return [copy, contentOf(held)]
-  })
+  let isTrimmed = false
+  const stays = (entry: Entry): boolean => {
+    if (!isCopy(entry) || !hasOriginal(seen, entry)) return true
+    const held = entriesMeeting(state.index, entry)
+      .filter(other => other.stamp === entry.stamp && originalOf(other) === originalOf(entry))
+    const [shape, claims] = [entry.shape, claimsOf(entry)]
+    const isLeft = trim(state, entry, contentOf(held))
+    isTrimmed ||= entry.shape !== shape || claimsOf(entry) !== claims
+    return isLeft
+  }
+  const left = runs.flatMap(({ incarnation, clock, length, entries }) =>
+    runsOf(incarnation, clock, clock + length, entries?.filter(stays) ?? [])
+  )
+  return isTrimmed ? left : runs
 }
 
 /**
@@ -50,18 +60,19 @@ export function unseenCopies (
   return copies.map(copy => [copy, contentOf(held.get(originalOf(copy)) ?? [])])
 }
 
-/** Call it after the merge. The parts that only hide stay: a reader may have yet to meet them. */
+/** Call it with those after the merge. */
 export function trimCopies (state: ShardState, copies: LateCopies): void {
-  for (const [copy, { fields, claims }] of copies) {
-    if (!copy.live) continue
-    const { shape } = copy
-    const isLeft = state.keepOnly(
-      copy,
-      name => fields.has(name) || !shape.sets(name),
-      claim => claims.has(nameOfClaim(claim)) || kindOf(claim).isMute(claim)
-    )
-    if (!isLeft) state.drop(copy)
-  }
+  for (const [copy, counts] of copies) if (copy.live && !trim(state, copy, counts)) state.drop(copy)
+}
+
+/** The parts that only hide stay: a reader may have yet to meet them. @returns whether any does */
+function trim (state: ShardState, copy: Entry, { fields, claims }: EntryContent): boolean {
+  const { shape } = copy
+  return state.keepOnly(
+    copy,
+    name => fields.has(name) || !shape.sets(name),
+    claim => claims.has(nameOfClaim(claim)) || kindOf(claim).isMute(claim)
+  )
 }
 
 function isCopy ({ copied }: Entry): boolean {

@@ -20,13 +20,19 @@ import type { TakenOnField } from '../write/recent-operations.js'
 import { takeAgain } from '../write/taking.js'
 import { closeEra } from './closing-eras.js'
 import { partsOfDelta } from '../log/premise.js'
-import { arrivingCopies, trimCopies } from './late-copies.js'
+import { trimArriving } from './late-copies.js'
 import { OldRemovals } from './old-removals.js'
 import { decodeUpdate } from '../log/update.js'
 
 export type MergeResult =
   /** `entries` were new; `maxStamp` is the greatest stamp among them. */
-  | { readonly outcome: 'merged', readonly entries: number, readonly maxStamp: number }
+  | {
+    readonly outcome: 'merged',
+    readonly entries: number,
+    readonly maxStamp: number,
+    /** The update has more than counts (late-copies.ts): a store had better not keep it long. */
+    readonly isTrimmed?: true
+  }
   /** Everything in it was known already. */
   | { readonly outcome: 'known' }
   /** It starts behind entries that this replica has not seen: ask for the entries between. */
@@ -161,15 +167,14 @@ export function mergeRuns (
   if (unknown > 0 && stateVector.size + unknown + own > most) {
     return refuse(state, 'too-many-incarnations', `${unknown} more`)
   }
-  const copies = arrivingCopies(state, fresh)
+  const trimmed = trimArriving(state, fresh)
   try {
-    state.log.append(fresh)
+    state.log.append(trimmed)
   } catch (error) {
     return refusedFor(state, error)
   }
-  const result = admitRuns(state, fresh, ended, removals, late)
-  trimCopies(state, copies)
-  return result
+  const result = admitRuns(state, trimmed, ended, removals, late)
+  return trimmed === fresh ? result : { ...result, isTrimmed: true }
 }
 
 function admitRuns (
@@ -178,7 +183,7 @@ function admitRuns (
   ended: TakenOnField[],
   removals: OldRemovals | undefined,
   late: Map<Entry, ReadonlySet<string>>
-): MergeResult {
+): MergeResult & { readonly outcome: 'merged' } {
   const { onRecord, floor: { newest } } = state
   const now = state.now()
   const spared = new Map<string, boolean>()

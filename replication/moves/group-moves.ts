@@ -85,6 +85,7 @@ export class GroupMoves {
     this.#departures = new Departures({ ...parts, onFailed }, context.limits)
     this.#reuniter = new Reuniter({
       held: parts.held,
+      moving: parts.exchange.moving,
       canAsk: peer => !this.#closed && parts.peers.has(peer),
       learnRoster: peer => this.#rosters.of(peer),
       fetch: async (peer, groups, grown, putOff) => {

@@ -13,7 +13,7 @@ export class LargeFetches {
 
   /** @param fetch fetches and proves one; it never rejects */
   constructor ({ moving }: Exchange, fetch: (group: number) => Promise<void>) {
-    moving.putOff = this.groups
+    moving.putOff.add(this.groups)
     this.#lane = new OneAtATime(async () => {
       for (let group; (group = this.#ready.shift()) !== undefined;) {
         await fetch(group)

@@ -14,10 +14,12 @@
 import type { Limits } from '../../engine/limits.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { FetchAgain } from '../repair/catch-up.js'
+import type { MovingGroups } from '../repair/moving-groups.js'
 import type { PieceSize } from './whole-fetch.js'
 
 export interface ReuniteParts {
   readonly held: Pick<HeldGroups, 'reunions' | 'contactLosses'>
+  readonly moving: Pick<MovingGroups, 'putOff'>
   /** Whether the peer was heard, and this node is not closed. */
   readonly canAsk: (peer: string) => boolean
   /** @returns whether the peer has told it */
@@ -85,11 +87,14 @@ export class Reuniter {
   }
 
   async #with (peer: string, awaited: readonly number[]): Promise<void> {
-    const { held, onFailed, onEnded } = this.#parts
+    const { held, moving, onFailed, onEnded } = this.#parts
     // Another holder that is met meanwhile voids the exchange. That costs this one no time.
     for (let round = 0; round < this.#limits.maxCatchUpRounds; round++) {
       const { contactLosses } = held
-      await this.#exchange(peer, awaited).catch(onFailed)
+      const putOff = new Set<number>()
+      moving.putOff.add(putOff)
+      await this.#exchange(peer, awaited, putOff).catch(onFailed)
+      moving.putOff.delete(putOff)
       if (held.contactLosses === contactLosses) break
     }
     const isDue = this.#busy.get(peer) === true
@@ -99,7 +104,7 @@ export class Reuniter {
     onEnded()
   }
 
-  async #exchange (peer: string, awaited: readonly number[]): Promise<void> {
+  async #exchange (peer: string, awaited: readonly number[], putOff: Set<number>): Promise<void> {
     const { held, held: { reunions }, canAsk, learnRoster, whole } = this.#parts
     const fetch: FetchAgain = groups => this.#parts.fetch(peer, groups, this.#grown)
     if (!canAsk(peer)) return
@@ -108,7 +113,6 @@ export class Reuniter {
     const groups = reunions.waitingFor(peer, awaited)
     if (!canAsk(peer) || groups.length === 0 || reunions.needsRoster(peer, groups)) return
     const { contactLosses } = held
-    const putOff = new Set<number>()
     const fetched = this.#parts.fetch(peer, groups, this.#grown, putOff)
     if (this.#firstAt !== contactLosses) {
       this.#firstAt = contactLosses
@@ -121,9 +125,11 @@ export class Reuniter {
     }
     await finish(fetched)
     for (const group of putOff) {
+      if (held.contactLosses !== contactLosses) return // the small ones have to come first again
       const large = this.#large.then(() => canAsk(peer) ? fetch([group]) : [])
       this.#large = Promise.allSettled([large])
       await finish(large)
+      putOff.delete(group)
     }
   }
 }

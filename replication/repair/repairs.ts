@@ -168,7 +168,7 @@ export class Repairs {
     const isRunning = large.size > 0
     for (const group of more) large.add(group)
     for (const group of isRunning ? [] : large) {
-      if (!this.#closed && this.#parts.exchange.moving.get(group) !== 'is fetched') {
+      if (!this.#closed && !this.isMoving(group)) {
         await this.#parts.exchange.exchange(peer, [group])
           .catch((error: unknown) => this.#failed(peer, error))
       }

@@ -54,7 +54,7 @@ test('bytes that are not one canonical vector are refused', t => {
     ['a repeated id', 2, 1, 1, 1, 2],
     ['clock zero', 1, 1, 0],
     ['incarnation zero', 1, 0, 1],
-    ['an id beyond 32 bits', 1, 0x80, 0x80, 0x80, 0x80, 0x10, 1],
+    ['an id beyond those of eras', 1, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10, 1],
     ['a huge count', 0xff, 0xff, 0xff, 0xff, 0x0f]
   ]
   for (const [what, ...bytes] of bad) {

@@ -22,6 +22,7 @@ async function tripsWith (peers: readonly string[], silent = '', late = '') {
     exchanged: (_: number, peer: string) => exchanged.push(peer)
   }
   const reuniter = new Reuniter({
+    moving: { putOff: new Set() },
     held: { reunions, contactLosses: 0 } as unknown as ReuniteParts['held'],
     canAsk: peer => peer !== late || trips.length > 0,
     learnRoster: peer => ask(`roster ${peer}`).then(() => peer !== silent),

@@ -142,9 +142,9 @@ test('one large shard keeps no other placement group waiting (SPEC R31)', async 
 
 test('after a cut, small placement groups are ready before a large one (SPEC R31)', async t => {
   const shape = { shards: 8, groups: 4, bytes: 1e5, bytesPerSecond: 1e6 }
-  const { cluster, node, link, untilReady } = await joining(t, ['a'], shape)
+  const { cluster, node, link, untilReady } = await joining(t, ['a', 'b'], shape)
   await untilReady()
-  cluster.network.partition(['a'], ['new'])
+  cluster.network.partition(['a', 'b'], ['new'])
   await cluster.time.advance(5000)
   const text = 'x'.repeat(RECORD_BYTES)
   for (let i = 0; i < 800; i++) void cluster.cache('a').put(`{large}${i}`, { text })
@@ -153,6 +153,7 @@ test('after a cut, small placement groups are ready before a large one (SPEC R31
   await cluster.time.until(() => link.bytes > 4e6, 'half of the large shard')
   t.is(node.status().caches[CACHE]?.held.filter(({ phase }) => phase === 'ready').length, 3)
   await cluster.untilSettled()
+  t.true(link.bytes < 8e6 * 1.2)
 })
 
 test('a consumer and a scan read at the speed of a slow link (SPEC R30)', async t => {
