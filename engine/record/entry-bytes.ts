@@ -47,7 +47,7 @@ export function writeEntry (
       (hasExtra ? HAS_EXTRA : 0) | (copied === null ? 0 : IS_COPY)
   )
   writer.text(key)
-  if (copied !== null) [copied.of, copied.clock, copied.copies].forEach(it => writer.count(it))
+  if (copied !== null) writeLineage(writer, copied)
   writer.difference(version - base)
   if (stamp !== version) writer.difference(stamp - version)
   if (hasRow) shapes.writeRow(writer, entry)
@@ -111,6 +111,10 @@ export function readEntry (
   const entry = new Entry(key, version, stamp, row, clears, dot.of, dot.clock, extra)
   if (copied !== null) entry.copied = copied
   return entry
+}
+
+function writeLineage (writer: ByteWriter, { of, clock, copies }: Lineage): void {
+  for (const number of [of, clock, copies]) writer.count(number)
 }
 
 /** @throws RangeError */
