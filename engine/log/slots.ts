@@ -36,8 +36,8 @@ export class Slots {
    * yet.
    */
   append (entries: readonly Entry[], clock: number): void {
+    let last = this.#chunks.at(-1)
     for (let i = 0; i < entries.length; i++) {
-      let last = this.#chunks[this.#chunks.length - 1]
       if (last === undefined || !last.takes(clock + i, this.#limits)) {
         last?.trim()
         last = new Chunk(clock + i, Math.min(entries.length - i, this.#limits.maxSlotsPerChunk))
@@ -78,8 +78,9 @@ export class Slots {
 
   /** The last chunk that begins at or below a clock; -1 if none does. */
   #chunkAt (clock: number): number {
-    let low = 0
     let high = this.#chunks.length
+    // New entries stand in the last one.
+    let low = high > 0 && (this.#chunks[high - 1] as Chunk).start <= clock ? high : 0
     while (low < high) {
       const middle = (low + high) >>> 1
       if ((this.#chunks[middle] as Chunk).start <= clock) low = middle + 1

@@ -132,6 +132,7 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
       throw new UpdateRefusedError('incarnation', `incarnation ${incarnation} behind ${previous}`)
     }
     previous = incarnation
+    const dot = { of: incarnation, clock } // one for all its entries: none keeps it
     if (count === 0 || count > reader.left || runs.length + count > limits.maxRunsPerUpdate) {
       throw new UpdateRefusedError('run-count', `${count} runs, with ${reader.left} bytes left`)
     }
@@ -151,7 +152,8 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
           skipEntry(reader)
           continue
         }
-        const entry = readEntry(reader, { of: incarnation, clock: clock + k }, base, shapes, limits)
+        dot.clock = clock + k
+        const entry = readEntry(reader, dot, base, shapes, limits)
         if (entry === null) {
           throw new UpdateRefusedError(
             'entry',

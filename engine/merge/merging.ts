@@ -192,14 +192,15 @@ function admitRuns (
   for (const run of runs) {
     if (run.entries === null) continue
     entries += run.length
+    maxStamp = Math.max(maxStamp, greatestStamp(run.entries))
     for (const entry of run.entries) {
-      if (entry.stamp > maxStamp) maxStamp = entry.stamp
-      if (entry.hasClaims) hear(state, entry, now)
+      const { hasClaims } = entry
+      if (hasClaims) hear(state, entry, now)
       else if (state.recent.has(entry.key)) ended.push(...state.recent.endedBy(entry, now))
-      if (newest > 0 && (entry.version <= newest || entry.hasClaims)) {
-        late.set(entry, entry.hasClaims ? sparedIn(state, entry, spared) : NONE)
+      if (newest > 0 && (entry.version <= newest || hasClaims)) {
+        late.set(entry, hasClaims ? sparedIn(state, entry, spared) : NONE)
       }
-      if (entry.hasClaims) removals?.arrives(entry)
+      if (hasClaims) removals?.arrives(entry)
       if (late.size > 0) state.admit(entry) // those are looked at again, by their objects
       else state.admitLogged(entry)
       onRecord?.(entry.key)
@@ -208,6 +209,13 @@ function admitRuns (
   state.moved()
   state.settle()
   return { outcome: 'merged', entries, maxStamp }
+}
+
+/** A loop of its own, which V8 compiles without a boxed number for each entry. */
+function greatestStamp (entries: readonly Entry[]): number {
+  let greatest = 0
+  for (const { stamp } of entries) if (stamp > greatest) greatest = stamp
+  return greatest
 }
 
 const NONE: ReadonlySet<string> = new Set()

@@ -230,7 +230,11 @@ export class Entry {
   }
 
   set next (next: Entry | null) {
-    this.hang(this.extra, next)
+    if ((this.highs & HAS_EXTRA) !== 0) this.hang(this.extra, next)
+    else {
+      this.mark(HAS_NEXT, next !== null)
+      this.rest = next
+    }
   }
 
   private hang (extra: Extra | null, next: Entry | null): void {
@@ -252,8 +256,7 @@ export class Entry {
 
   /** Whether it has claims about fields that are more than registers. */
   get hasClaims (): boolean {
-    const { extra } = this
-    return extra !== null && extra.claims.length > 0
+    return (this.highs & HAS_EXTRA) !== 0 && (this.extra as Extra).claims.length > 0
   }
 
   /** Gives a pending entry its place in the log. */
