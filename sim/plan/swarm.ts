@@ -10,6 +10,7 @@ import { mixesOf } from './mixes.js'
 import type { Mix } from './mixes/mix.js'
 import { spared } from './mixes/rolling.js'
 import { CALM, FAULT_KINDS, slowestPace, type ClusterPlan, type Fault, type Plan } from './plan.js'
+import { REGRESSIONS } from '../run/regressions.js'
 import { SimRandom } from '../random.js'
 import type { ConsumerPlan } from '../workloads/consumer.js'
 import type { WritesPlan } from '../workloads/writes.js'
@@ -21,6 +22,9 @@ const PACES: ReadonlyArray<Plan['pace']> = ['fast', 'fast', 'collecting', 'forge
 /** Workloads of which a seed picks some; others belong to a mix (mixes.ts) or a scenario. */
 const WRITE_KINDS: ReadonlyArray<WritesPlan['kind']> = ['inserts', 'registers', 'revive', 'hot',
   'bulk']
+
+/** These keep the worlds in which they showed a bug; 17 finds a planted one that few others do. */
+const PINNED = new Set([17, ...REGRESSIONS.map(({ seed }) => seed)])
 
 export function planOf (seed: number, safetyMs: number): Plan {
   const random = new SimRandom(seed).fork('plan')
@@ -40,7 +44,7 @@ export function planOf (seed: number, safetyMs: number): Plan {
     // A consumer may have to find out first that no replica has what it saw.
     settleMs: SETTLE_MS + behindPatienceMs(slowestPace(timing)),
     limits: small ? 'small' : 'usual',
-    hasShortVectors: new SimRandom(seed).fork('short vectors').chance(1 / 3),
+    hasShortVectors: !PINNED.has(seed) && new SimRandom(seed).fork('short vectors').chance(1 / 3),
     maxMessageBytes: random.chance(0.4) ? (small ? 12 : 64) * 1024 : 900 * 1024,
     clusters: fields.clusters.map((cluster, i) => i > 0 ? cluster : withMix(cluster, mix)),
     writes: [...clusters.flatMap(cluster => writesOf(random, cluster)), ...mix.writes,
