@@ -535,7 +535,7 @@ const usual = Object.freeze({
    */
   minPollReplyBytes: 64 * KIB,
   /** Bytes of records in the first reply of a node. Later ones follow the speed of the link. */
-  firstReplyBytes: 512 * KIB,
+  firstReplyBytes: 256 * KIB,
   /**
    * Entries that a poll passes because they bring its reader nothing new: about 5 ms. Then the page
    * ends, and may be empty.

@@ -131,7 +131,7 @@ export class ShardState implements AdmitSinks {
     const head = entry.hasClaims ? undefined : this.index.get(entry.key)
     const old = head && replacedBy(head, entry, shape, clears)
     if (head === undefined || old === undefined) return this.admit(entry)
-    // Copies are looked at again, by their objects (merge/late-copies.ts).
+    // A reset looks at copies again, by their objects (merge/late-copies.ts).
     if (entry.copied !== null || old.copied !== null) return this.admit(entry)
     this.leaving(old)
     old.becomeTwinOf(entry)

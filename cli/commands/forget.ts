@@ -3,12 +3,16 @@
  * begin without it, and what it alone had is lost. If it comes back all the same, it is merged, and
  * counts again.
  */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { withClient, type ClusterFlags } from '../cluster.js'
 import { CommandError, EXIT } from '../failure.js'
 import { writeNdjson } from '../output.js'
 
 export async function runForget (store: string, flags: ClusterFlags): Promise<number> {
-  const given = await withClient(flags, client => client.forget(store))
+  const given = await withClient(flags, async client => {
+    await sleep(client.timing.heartbeatMs) // the client may not have heard every node yet
+    return await client.forget(store)
+  })
   if (given.length === 0) {
     throw new CommandError(
       EXIT.no,

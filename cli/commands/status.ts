@@ -51,14 +51,18 @@ async function ask (
         caches: pick(node.caches, cache),
         consumers: node.consumers.filter(consumer => consumer.cache === cache)
       })),
-    unanswered: [...unanswered, ...awayFrom({ nodes, unanswered })]
+    unanswered: [...unanswered, ...awayFrom({ nodes, unanswered }, cache)]
   }
 }
 
 /** Nodes that have left the view, and that others still miss. */
-function awayFrom ({ nodes, unanswered }: MembersAnswer): MembersAnswer['unanswered'] {
+function awayFrom (
+  { nodes, unanswered }: MembersAnswer,
+  cache?: string
+): MembersAnswer['unanswered'] {
   const away = new Set(
-    nodes.flatMap(({ caches }) => Object.values(caches)).flatMap(it => it.away ?? [])
+    nodes.flatMap(({ caches }) => Object.values(cache === undefined ? caches : pick(caches, cache)))
+      .flatMap(it => it.away ?? [])
   )
   for (const { node } of [...nodes, ...unanswered]) away.delete(node)
   const problem = 'it is away, and not replaced yet; millpond forget gives it up'

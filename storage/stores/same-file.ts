@@ -7,13 +7,13 @@ import { statSync } from 'node:fs'
 
 export class SameFile {
   readonly #path: string
-  readonly #mayShrinkToBytes: number
+  readonly #mayShrinkToBytes: () => number
   #id: string | undefined
-  #leastBytes = 0
+  #lastBytes = 0
   #isCut = false
 
-  /** @param mayShrinkToBytes as far as its own writer cuts it. Default: that never does */
-  constructor (path: string, mayShrinkToBytes = Infinity) {
+  /** @param mayShrinkToBytes as far as its own writer may have cut it */
+  constructor (path: string, mayShrinkToBytes: () => number) {
     this.#path = path
     this.#mayShrinkToBytes = mayShrinkToBytes
   }
@@ -28,8 +28,8 @@ export class SameFile {
     this.#id ??= id
     if (this.#id !== id) return false
     const bytes = Number(found?.size ?? 0)
-    this.#isCut ||= bytes < this.#leastBytes
-    this.#leastBytes = Math.min(bytes, this.#mayShrinkToBytes)
+    this.#isCut ||= bytes < this.#lastBytes && bytes < this.#mayShrinkToBytes()
+    this.#lastBytes = bytes
     return !this.#isCut
   }
 }

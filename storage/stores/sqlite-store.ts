@@ -63,7 +63,10 @@ class SqliteStore implements Store {
     this.#settings = new SqliteSettings(file, durability === 'sync')
     this.#limits = limits
     this.#pace = pace
-    this.#files = [new SameFile(path), new SameFile(`${path}-wal`, limits.maxIdleWalBytes)]
+    // After a damaged log the file may have more pages than count, and a checkpoint cuts these off.
+    const figure = (name: string): number => Number(db.pragma(name, { simple: true }))
+    this.#files = [new SameFile(path, () => figure('page_count') * figure('page_size')),
+      new SameFile(`${path}-wal`, () => limits.maxIdleWalBytes)]
     this.#assertThere('open')
   }
 
@@ -131,6 +134,7 @@ class SqliteStore implements Store {
 
   /** Moves the pages of the write-ahead log into the database. */
   #checkpoint (): void {
+    this.#assertThere('write to')
     this.#walPages = 0
     this.#db.pragma('wal_checkpoint(PASSIVE)')
   }

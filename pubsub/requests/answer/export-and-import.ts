@@ -11,13 +11,13 @@ import type { Entry } from '../../../engine/record/entry.js'
 import { entriesOf } from '../../../engine/record/record.js'
 import type { Shard } from '../../../engine/shard.js'
 import type { Replicator } from '../../../replication/replicator.js'
-import type { Asked, ReadReply } from '../request-protocol.js'
+import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
 import { assertReadable } from './held-shards.js'
 
 /** @throws UnavailableError when another holder has to be asked; LogError */
 export function exportPage (
   replicator: Replicator,
-  { shard, after, consumerGroups }: Asked<'export'>,
+  { shard, after, consumerGroups, ...asked }: Asked<'export'>,
   limits: Limits
 ): ReadReply<'export'> {
   assertReadable(replicator, shard)
@@ -29,7 +29,7 @@ export function exportPage (
   const keys = firstKeys([...found?.index.keys() ?? []], after, limits.maxWritesPerBatch + 1)
   let bytes = 0
   for (const key of keys.slice(0, limits.maxWritesPerBatch)) {
-    if (bytes >= limits.maxDeltaBytes) break
+    if (bytes >= Math.min(limits.maxDeltaBytes, roomOfReply(asked, limits))) break
     const entries = entriesOf(found?.index.get(key))
     const sent = entries.map(withDot)
     for (const [, , { length }] of sent) bytes += length

@@ -13,11 +13,9 @@ export type ReplyLimits = Pick<
   'maxPollReplyBytes' | 'minPollReplyBytes' | 'firstReplyBytes'
 >
 
-export class ReplySizes {
-  readonly #sizes: AnswerSizes
-
+export class ReplySizes extends AnswerSizes {
   constructor (clock: Clock, limits: ReplyLimits) {
-    this.#sizes = new AnswerSizes(clock, {
+    super(clock, {
       minAnswerBytes: limits.minPollReplyBytes,
       firstAnswerBytes: limits.firstReplyBytes,
       maxDiffReplyBytes: limits.maxPollReplyBytes
@@ -26,7 +24,7 @@ export class ReplySizes {
 
   /** Replies that are on their way at once share the link, as those to many consumers do. */
   async ask (node: string, request: (maxBytes: number) => Promise<unknown>): Promise<unknown> {
-    const { maxBytes, answered, failed } = this.#sizes.begin(node)
+    const { maxBytes, answered, failed } = this.begin(node)
     try {
       const reply = await request(maxBytes)
       answered(bytesOf(reply))
@@ -40,9 +38,10 @@ export class ReplySizes {
 
 /** Of the records in a reply that was not checked yet. */
 function bytesOf (reply: unknown): number {
-  return [reply].flat().reduce<number>((sum, part) => {
-    const { records, changes } = (part ?? {}) as Record<string, unknown>
-    const bytes = records ?? changes ?? part
-    return sum + (isBytes(bytes) ? bytes.length : 0)
-  }, 0)
+  const parts = [reply].flat().map(page => {
+    const { records, changes } = (page ?? {}) as Record<string, unknown>
+    return records ?? changes
+  })
+  // Those of an export are lists of entries, each with its dot.
+  return parts.flat(4).filter(isBytes).reduce((sum, { length }) => sum + length, 0)
 }

@@ -110,8 +110,8 @@ export class RequestClient {
       : attemptMs({ requestTimeoutMs: timeoutMs }, leftMs, share.nodes, share.silences)
     const changes = CHANGES[op]
     const kind = { what, changes, node, isPatient: op === 'poll' } // a consumer has no time to keep
-    const isSized = op === 'poll' || op === 'scan' || op === 'find' ||
-      (op === 'get' && (request as object as Asked<'get'>).keys.length > 1)
+    // A get has one time for all its replies, so smaller ones would only cost it trips.
+    const isSized = op === 'poll' || op === 'scan' || op === 'find' || op === 'export'
     const answer = isSized
       ? this.#sizes.ask(
         node,
@@ -189,8 +189,11 @@ export class RequestClient {
     waitMs: number,
     kind: RequestKind
   ): Promise<unknown> {
-    const { messenger, subjects } = this.#options
-    return await messenger.request(subjects.requests(node), request, waitMs, kind)
+    const { messenger, subjects, ports: { clock } } = this.#options
+    const askedMs = clock.monotonicMs()
+    const reply = await messenger.request(subjects.requests(node), request, waitMs, kind)
+    this.#sizes.trip(node, clock.monotonicMs() - askedMs)
+    return reply
   }
 
   /**

@@ -172,3 +172,14 @@ test('a consumer and a scan read at the speed of a slow link (SPEC R30)', async 
   t.deepEqual([given, (await cluster.scan(cache)).size], [800, 800])
   t.deepEqual(cluster.eventsOf('member-left'), [])
 })
+
+test('a reader takes no far node for a slow one (SPEC R30)', async t => {
+  const far = { shards: 1, groups: 1, replicas: 1, faults: { delayMs: [300, 300] } } as const
+  const cluster = await startCluster(t, ['a'], far)
+  const text = 'x'.repeat(RECORD_BYTES)
+  for (let i = 0; i < 600; i++) void cluster.cache('a').put(`k${i}`, { text })
+  const cache = await cluster.client('reader')
+  const beganMs = cluster.time.wallMs()
+  t.is((await cluster.scan(cache)).size, 600)
+  t.true(cluster.time.wallMs() - beganMs <= 6 * 600)
+})
