@@ -448,7 +448,7 @@ test.serial('status ends with status 1 once a killed node is out of view (SPEC I
     const { status, stdout } = await millpond(t, ['status', ...where.cluster])
     return status === 1 && stdout.includes('n2 does not answer: it is away')
   }, 'n2 to be missed')
-  await output(t, ['forget', 'n2', ...where.cache])
+  await output(t, ['forget', 'n2', ...where.cluster])
   t.is((await millpond(t, ['status', ...where.cluster])).status, 0)
 })
 
@@ -501,7 +501,8 @@ test.serial('consume ends when its reader has left, though nothing changes (SPEC
 test.serial('consume ends by SIGTERM while its reader stands still (SPEC I5)', async t => {
   const where = place()
   await oneNode(t, where)
-  const rows = Array.from({ length: 40 }, (_, i) => `k${i},${'x'.repeat(100_000)}\n`)
+  // JSON escapes these: each line has 1.5 MB, so not even the smallest batch fits into the pipe.
+  const rows = Array.from({ length: 8 }, (_, i) => `k${i},${'\u0001'.repeat(250_000)}\n`)
   const ingest = ['ingest', '-', '--format', 'csv', '--key', 'key', ...where.cache]
   await output(t, ingest, `key,text\n${rows.join('')}`)
   const { child } = startMillpond(t, ['consume', '--group', 'g', ...where.cache])
