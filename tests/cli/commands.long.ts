@@ -439,6 +439,32 @@ test.serial('ingest ends with status 1 when no row could be used (SPEC I4)', asy
   t.like([status, JSON.parse(stdout)], [1, { written: 0, rejected: 1 }])
 })
 
+test.serial('a row before a forgotten delete needs --if-forgotten take (SPEC E28)', async t => {
+  const where = place()
+  const node = await openNode({
+    cluster: where.cluster[1] ?? '',
+    name: 'n1',
+    nats: { servers: nats?.url ?? '' },
+    caches: { offers: { shards: 1, replicas: 1 } },
+    timing: { tombstoneMinAgeMs: 100, collectIntervalMs: 500, deleteMemoryMs: 0 }
+  }, { onEvent: () => {} })
+  t.teardown(() => node.close())
+  const cache = node.cache('offers')
+  const keys = Array.from({ length: limits.minGravesPerShard * 2 }, (_, i) => `k${i}`)
+  await Promise.all(keys.map((key, i) => cache.delete(key, { at: AT_MS + 1 + i })))
+  await waitFor(
+    () => cache.put('k0', { price: 0 }, { at: AT_MS }).then(() => false, () => true),
+    'the first delete to be forgotten'
+  )
+  const row = JSON.stringify({ sku: 'k0', price: 1, at: AT_MS })
+  const refused = await millpond(t, [...INGEST, ...where.cache], row)
+  t.like([refused.status, JSON.parse(refused.stdout)], [1, { written: 0, rejected: 1 }])
+  t.regex(refused.stderr, /line 1: .*--if-forgotten take/)
+  t.is(await cache.get('k0'), undefined)
+  await output(t, [...INGEST, '--if-forgotten', 'take', ...where.cache], row)
+  t.deepEqual(await cache.get('k0'), { price: 1 })
+})
+
 test.serial('status ends with status 1 once a killed node is out of view (SPEC I4)', async t => {
   const where = place()
   const start = (name: string) => startNode(t, [...where.cache, '--name', name, '--shards', '4'])

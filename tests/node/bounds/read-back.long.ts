@@ -182,10 +182,12 @@ test('a record grows to its bound, and is read in the smallest messages (SPEC B7
 })
 
 test('a node that is closed behind 10,000 puts has them all (SPEC B8)', async t => {
-  const config = { cluster: 'c', name: 'a', caches: { c: {} }, dataDir: temporaryFolder(t) }
+  // More shards are due for a fold than the last flush folds: no timer may go on with the others.
+  const [caches, text] = [{ c: { shards: 64 } }, 'x'.repeat(500)]
+  const config = { cluster: 'c', name: 'a', caches, dataDir: temporaryFolder(t) }
   const node = await openNode(config)
   await node.whenReady()
-  for (let i = 0; i < 10_000; i++) void node.cache('c').put(`k${i}`, { i })
+  for (let i = 0; i < 10_000; i++) void node.cache('c').put(`k${i}`, { i, text })
   await node.close()
   const again = await openNode(config)
   t.teardown(() => again.close())
