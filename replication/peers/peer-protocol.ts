@@ -173,8 +173,7 @@ export const PeerAnswers = {
    * Updates, each to be applied whole; `rest` did not fit into this answer. Of the groups that were
    * asked about, `gone` are held no longer, and `unproven` without a proof now: they may have been
    * given up since the digests were asked for. Shards that are `tooLarge` for such an answer are
-   * named with an estimate of their bytes:
-   * their diffs are asked for in blocks.
+   * named with an estimate of their bytes: their diffs are asked for in blocks.
    */
   diffs: v.object({
     diffs: v.array(ShardDiff),
