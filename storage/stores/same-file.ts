@@ -3,7 +3,8 @@
  * by another, can be written for as long as it is open: whoever opens the path later finds nothing
  * of that.
  */
-import { statSync } from 'node:fs'
+import { closeSync, ftruncateSync, openSync, readFileSync, renameSync, statSync,
+  writeFileSync } from 'node:fs'
 
 export class SameFile {
   readonly #path: string
@@ -20,7 +21,7 @@ export class SameFile {
 
   /**
    * False once the path leads elsewhere than at the first call that found a file there, or the file
-   * was cut short. Ask before a write: that fills the cut with zeros.
+   * was cut short. Ask before and after each write.
    */
   get isThere (): boolean {
     const found = statSync(this.#path, { bigint: true, throwIfNoEntry: false })
@@ -31,5 +32,18 @@ export class SameFile {
     this.#isCut ||= bytes < this.#lastBytes && bytes < this.#mayShrinkToBytes()
     this.#lastBytes = bytes
     return !this.#isCut
+  }
+
+  /** Where it was cut short, its rest stays at the path, and its writer has an empty file. */
+  withdrawIfCut (): void {
+    if (this.isThere || !this.#isCut) return
+    const [open, copy] = [openSync(this.#path, 'r+'), `${this.#path}.rest`]
+    try {
+      writeFileSync(copy, readFileSync(open), { flush: true, mode: statSync(this.#path).mode })
+      renameSync(copy, this.#path)
+      ftruncateSync(open)
+    } finally {
+      closeSync(open)
+    }
   }
 }

@@ -51,7 +51,7 @@ class SqliteStore implements Store {
   readonly #limits: Limits
   readonly #pace: Pacer
   /** The file, and its write-ahead log, which SQLite keeps while the file is open. */
-  readonly #files: readonly SameFile[]
+  readonly #files: readonly [file: SameFile, log: SameFile]
   /** Pages written since the last checkpoint, about. */
   #walPages = 0
 
@@ -75,7 +75,7 @@ class SqliteStore implements Store {
   }
 
   setMeta (name: string, value: string): void {
-    this.#guard('write a setting to', () => this.#settings.set(name, value))
+    this.#write('write a setting to', () => this.#settings.set(name, value))
   }
 
   *shards (): Iterable<StoredShard | null> {
@@ -112,10 +112,7 @@ class SqliteStore implements Store {
   // The driver is synchronous, and that also keeps commits in the order of the calls. Async, so
   // that an error rejects.
   async commit (batch: StoreBatch): Promise<void> {
-    this.#guard('write to', () => {
-      this.#assertThere('write to')
-      writeBatch(this.#contents, batch)
-    })
+    this.#write('write to', () => writeBatch(this.#contents, batch))
     this.#walPages += pagesOf(batch)
     const wasteful = this.#contents.live.wasteful(this.#limits)
     if (wasteful.length > 0) await this.#upkeep(() => copyRests(this.#contents, wasteful))
@@ -125,7 +122,7 @@ class SqliteStore implements Store {
   async #upkeep (piece: () => void): Promise<void> {
     try {
       await this.#pace(() => {
-        if (this.#db.open) piece()
+        if (this.#db.open) this.#write('write to', piece)
       })
     } catch {
       // The commit itself is stored. The rest is as it was, and a later commit comes back to it.
@@ -134,9 +131,17 @@ class SqliteStore implements Store {
 
   /** Moves the pages of the write-ahead log into the database. */
   #checkpoint (): void {
-    this.#assertThere('write to')
     this.#walPages = 0
     this.#db.pragma('wal_checkpoint(PASSIVE)')
+  }
+
+  /** A write would fill a cut with zeros. The look behind it notes how far the files have grown. */
+  #write (doing: string, run: () => void): void {
+    this.#guard(doing, () => {
+      this.#assertThere(doing)
+      run()
+      this.#assertThere(doing)
+    })
   }
 
   /** @throws StoreError when what was written cannot be found at the path any more */
@@ -152,6 +157,8 @@ class SqliteStore implements Store {
   async close (): Promise<void> {
     if (!this.#db.open) return
     try {
+      // The driver cannot close without a checkpoint, which would copy half a commit into the file.
+      this.#files[1].withdrawIfCut()
       this.#db.pragma('wal_checkpoint(TRUNCATE)')
     } catch (cause) {
       throw storeError('close the store', this.#path, cause)

@@ -1,0 +1,65 @@
+/** Another program cuts a file of an open store short, between two writes. */
+import { cpSync, statSync, truncateSync } from 'node:fs'
+import { join } from 'node:path'
+import test, { type ExecutionContext } from 'ava'
+import { limits, limitsWith } from '../../../engine/limits.js'
+import type { Store } from '../../../storage/store.js'
+import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
+import { temporaryFolder } from './temporary-folder.js'
+
+const CUT = { code: 'STORE', message: /cut short/ }
+
+function commitTo (store: Store, bytes = 5000): Promise<void> {
+  const deltas = [{ shard: 0, delta: new Uint8Array(bytes).fill(7) }]
+  return store.commit({ deltas, blocks: [], snapshots: [], cursors: [], drops: [] })
+}
+
+/** With 20 deltas in its file, and one behind these. */
+async function storeOf (t: ExecutionContext, bounds = limits) {
+  const folder = temporaryFolder(t)
+  const path = join(folder, 'store')
+  const first = openSqliteStore({ path, limits })
+  first.setMeta('roster', 'old')
+  for (let i = 0; i < 20; i++) await commitTo(first)
+  await first.close()
+  const store = openSqliteStore({ path, limits: bounds })
+  await commitTo(store, 50_000)
+  return { store, folder, path, log: `${path}-wal` }
+}
+
+async function contentsOf (folder: string) {
+  const store = openSqliteStore({ path: join(folder, 'store'), limits })
+  const contents = { shards: [...store.shards()].filter(Boolean), roster: store.getMeta('roster') }
+  await store.close()
+  return contents
+}
+
+for (const share of [0, 0.5, 0.999]) {
+  test(`a log that is cut to ${share} costs no more than its end (SPEC S1)`, async t => {
+    const { store, folder, log } = await storeOf(t)
+    truncateSync(log, Math.floor(statSync(log).size * share))
+    const asIfKilled = temporaryFolder(t)
+    cpSync(folder, asIfKilled, { recursive: true })
+    t.throws(() => store.setMeta('roster', 'new'), CUT)
+    await t.throwsAsync(commitTo(store), CUT)
+    await t.throwsAsync(store.close(), { code: 'STORE' })
+    const left = await contentsOf(folder)
+    t.is(left.shards[0]?.deltas.length, 20)
+    t.deepEqual(left, await contentsOf(asIfKilled))
+  })
+}
+
+test('the commits before the cut of a log outlive the close (SPEC S1)', async t => {
+  const { store, folder, log } = await storeOf(t)
+  await commitTo(store)
+  truncateSync(log, statSync(log).size - 100)
+  await t.throwsAsync(store.close(), { code: 'STORE' })
+  t.is((await contentsOf(folder)).shards[0]?.deltas.length, 21)
+})
+
+test('a cut within the pages of the last checkpoint is found (SPEC S1)', async t => {
+  const { store, path } = await storeOf(t, limitsWith({ maxWalPages: 4 }))
+  truncateSync(path, statSync(path).size - 100)
+  await t.throwsAsync(commitTo(store), CUT)
+  await store.close()
+})
