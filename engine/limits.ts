@@ -548,7 +548,7 @@ const usual = Object.freeze({
    * early at maxPollReplyBytes.
    */
   maxKeysPerGet: 256,
-  /** Get requests that one call sends at the same time. Their answers are in memory twice. */
+  /** Get requests that one call sends at the same time. Their answers share maxPollReplyBytes. */
   maxGetsInFlight: 8,
   /** Records one scan page may hold; a node ends it at maxQueryCandidates before that. */
   maxScanPage: 10_000,

@@ -6,12 +6,15 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { withClient, type ClusterFlags } from '../cluster.js'
 import { CommandError, EXIT } from '../failure.js'
+import { askMembers } from '../members.js'
 import { writeNdjson } from '../output.js'
 
 export async function runForget (store: string, flags: ClusterFlags): Promise<number> {
   const given = await withClient(flags, async client => {
     await sleep(client.timing.heartbeatMs) // the client may not have heard every node yet
-    return await client.forget(store)
+    const unheard = (await askMembers(client)).nodes.find(it => !client.nodes.includes(it.node))
+    if (unheard === undefined) return await client.forget(store)
+    throw new CommandError(EXIT.no, `${unheard.node} runs, and was not heard yet; try again`)
   })
   if (given.length === 0) {
     throw new CommandError(

@@ -35,7 +35,7 @@ export function requestWithin (limits: Limits) {
     v.pipe(v.array(item), v.maxLength(limits.maxItemsPerRequest))
   const upTo = (most: number) => v.pipe(v.count, v.minValue(1), v.maxValue(most))
   return v.variant('op', [
-    v.object({ op: v.literal('get'), cache, keys: few(v.string()) }),
+    v.object({ op: v.literal('get'), cache, maxBytes, keys: few(v.string()) }),
     /**
      * Changes since cursors, over several shards; null starts from the beginning. At most `limit`
      * records in all, and about `maxBytes`; one at least.

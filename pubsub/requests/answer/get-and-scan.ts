@@ -17,13 +17,13 @@ import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
  */
 export function getRecords (
   replicator: Replicator,
-  { keys }: Asked<'get'>,
+  asked: Asked<'get'>,
   limits: Limits
 ): ReadReply<'get'> {
   const rows: Row[] = []
   let bytes = 0
-  for (const key of keys) {
-    if (bytes >= limits.maxPollReplyBytes) break
+  for (const key of asked.keys) {
+    if (bytes >= roomOfReply(asked, limits)) break
     const shard = replicator.topology.shardOf(key)
     assertReadable(replicator, shard)
     const row = replicator.shards.row(shard, key)

@@ -56,13 +56,16 @@ export async function getMany (
     elsewhere.push(...await requests.inTurn('getMany at this node', call, readHere))
   }
   const pieces = cut(readers, elsewhere)
+  const lanes = Math.min(limits.maxGetsInFlight, pieces.length)
+  // Heartbeats wait behind all replies that are on their way.
+  const maxBytes = Math.ceil(limits.maxPollReplyBytes / lanes)
   let next = 0
   const lane = async (): Promise<void> => {
     for (let piece = pieces[next++]; piece !== undefined; piece = pieces[next++]) {
-      await askFor(readers, piece, found, call)
+      await askFor(readers, piece, found, call, maxBytes)
     }
   }
-  await Promise.all(Array.from({ length: Math.min(limits.maxGetsInFlight, pieces.length) }, lane))
+  await Promise.all(Array.from({ length: lanes }, lane))
   return keys.map(key => found.get(key))
 }
 
@@ -116,16 +119,17 @@ async function askFor (
   readers: ReadContext,
   { holder, asked }: Piece,
   found: Found,
-  call: Call
+  call: Call,
+  maxBytes: number
 ): Promise<void> {
-  const { router, requests, limits } = readers
+  const { router, router: { cache }, requests, limits } = readers
   const answers = (node: string): boolean => !requests.silentIn(call).includes(node)
   if (holder !== undefined && answers(holder)) {
     try {
       await takeAll(
         asked,
         found,
-        keys => requests.ask(holder, 'get', { cache: router.cache, keys }, call, BEFORE_OTHERS),
+        keys => requests.ask(holder, 'get', { cache, keys, maxBytes }, call, BEFORE_OTHERS),
         limits
       )
       return
@@ -135,7 +139,7 @@ async function askFor (
   }
   if (holder !== undefined && !answers(holder)) {
     const moved = asked.map(one => ({ ...one, holder: router.holders(one.group).find(answers) }))
-    for (const piece of cut(readers, moved)) await askFor(readers, piece, found, call)
+    for (const piece of cut(readers, moved)) await askFor(readers, piece, found, call, maxBytes)
     return
   }
   // That holder has the last writes of this process, also where it refused another record.
@@ -143,7 +147,7 @@ async function askFor (
     await takeAll(
       some,
       found,
-      keys => requests.askHolder(router, group, 'get', { cache: router.cache, keys }, call, holder),
+      keys => requests.askHolder(router, group, 'get', { cache, keys, maxBytes }, call, holder),
       limits
     )
   }

@@ -183,3 +183,16 @@ test('a reader takes no far node for a slow one (SPEC R30)', async t => {
   t.is((await cluster.scan(cache)).size, 600)
   t.true(cluster.time.wallMs() - beganMs <= 6 * 600)
 })
+
+test('the replies to a getMany share the bytes of one reply (SPEC R30)', async t => {
+  const cluster = await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1 })
+  const text = 'x'.repeat(RECORD_BYTES)
+  const keys = Array.from({ length: 1500 }, (_, i) => `k${i}`)
+  for (const key of keys) void cluster.cache('a').put(key, { text })
+  await cluster.flush()
+  cluster.slowLinks.set('reader', slowLink(2e6))
+  const cache = await cluster.client('reader')
+  const records = await cluster.time.wait(cache.getMany(keys, { timeoutMs: 30_000 }))
+  t.is(records.filter(record => record?.['text'] === text).length, keys.length)
+  t.deepEqual(cluster.eventsOf('member-left'), [])
+})
