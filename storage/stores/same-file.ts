@@ -3,7 +3,7 @@
  * by another, can be written for as long as it is open: whoever opens the path later finds nothing
  * of that.
  */
-import { closeSync, ftruncateSync, openSync, readFileSync, renameSync, statSync,
+import { closeSync, ftruncateSync, linkSync, openSync, readFileSync, renameSync, rmSync, statSync,
   writeFileSync } from 'node:fs'
 
 export class SameFile {
@@ -20,24 +20,23 @@ export class SameFile {
   }
 
   /**
-   * False once the path leads elsewhere than at the first call that found a file there, or the file
-   * was cut short. Ask before and after each write.
+   * `gone` where the path leads elsewhere than at the first call that found a file there. A file
+   * that was `cut` short stays so. Look before and after each write.
    */
-  get isThere (): boolean {
+  look (): 'whole' | 'cut' | 'gone' {
     const found = statSync(this.#path, { bigint: true, throwIfNoEntry: false })
     const id = found === undefined ? undefined : `${found.dev} ${found.ino}`
     this.#id ??= id
-    if (this.#id !== id) return false
+    if (this.#id !== id) return 'gone'
     const bytes = Number(found?.size ?? 0)
     this.#isCut ||= bytes < this.#lastBytes && bytes < this.#mayShrinkToBytes()
     this.#lastBytes = bytes
-    return !this.#isCut
+    return this.#isCut ? 'cut' : 'whole'
   }
 
-  /** Where it was cut short, its rest stays at the path, and its writer has an empty file. */
-  withdrawIfCut (): void {
-    if (this.isThere || !this.#isCut) return
-    const [open, copy] = [openSync(this.#path, 'r+'), `${this.#path}.rest`]
+  /** Its bytes stay at the path, and its writer is left with an empty file. */
+  withdraw (): void {
+    const [open, copy] = [openSync(this.#path, 'r+'), this.#sparePath()]
     try {
       writeFileSync(copy, readFileSync(open), { flush: true, mode: statSync(this.#path).mode })
       renameSync(copy, this.#path)
@@ -45,5 +44,20 @@ export class SameFile {
     } finally {
       closeSync(open)
     }
+  }
+
+  /** It is at its path afterwards, even if `run` removes it. */
+  keepDuring (run: () => void): void {
+    const link = this.#sparePath()
+    linkSync(this.#path, link)
+    run()
+    renameSync(link, this.#path)
+    rmSync(link, { force: true }) // a rename leaves both names of one file
+  }
+
+  #sparePath (): string {
+    const path = `${this.#path}.spare`
+    rmSync(path, { force: true })
+    return path
   }
 }

@@ -146,8 +146,11 @@ class SqliteStore implements Store {
 
   /** @throws StoreError when what was written cannot be found at the path any more */
   #assertThere (doing: string): void {
-    if (this.#files.every(({ isThere }) => isThere)) return
-    throw new StoreError(
+    if (this.#files.some(file => file.look() !== 'whole')) throw this.#lostError(doing)
+  }
+
+  #lostError (doing: string): StoreError {
+    return new StoreError(
       `cannot ${doing} the store ${this.#path}: the file was removed or replaced while it was ` +
         'open, or cut short. Restart the node; it fetches what other nodes have. Without a ' +
         'replica, export the cache first'
@@ -157,8 +160,13 @@ class SqliteStore implements Store {
   async close (): Promise<void> {
     if (!this.#db.open) return
     try {
-      // The driver cannot close without a checkpoint, which would copy half a commit into the file.
-      this.#files[1].withdrawIfCut()
+      const [file, log] = this.#files
+      const [ofFile, ofLog] = [file.look(), log.look()]
+      // The driver closes with a checkpoint, and removes the log. A cut log would give the file
+      // half a commit. A whole one may have the pages that were cut off the file.
+      if (ofLog === 'cut') log.withdraw()
+      else if (ofFile === 'cut' && ofLog === 'whole') log.keepDuring(() => this.#db.close())
+      if (ofFile === 'cut' || ofLog === 'cut') throw this.#lostError('close')
       this.#db.pragma('wal_checkpoint(TRUNCATE)')
     } catch (cause) {
       throw storeError('close the store', this.#path, cause)

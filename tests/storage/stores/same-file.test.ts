@@ -1,5 +1,5 @@
 /** Another program cuts a file of an open store short, between two writes. */
-import { cpSync, statSync, truncateSync } from 'node:fs'
+import { cpSync, rmSync, statSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { limits, limitsWith } from '../../../engine/limits.js'
@@ -42,7 +42,7 @@ for (const share of [0, 0.5, 0.999]) {
     cpSync(folder, asIfKilled, { recursive: true })
     t.throws(() => store.setMeta('roster', 'new'), CUT)
     await t.throwsAsync(commitTo(store), CUT)
-    await t.throwsAsync(store.close(), { code: 'STORE' })
+    await t.throwsAsync(store.close(), CUT)
     const left = await contentsOf(folder)
     t.is(left.shards[0]?.deltas.length, 20)
     t.deepEqual(left, await contentsOf(asIfKilled))
@@ -53,13 +53,25 @@ test('the commits before the cut of a log outlive the close (SPEC S1)', async t 
   const { store, folder, log } = await storeOf(t)
   await commitTo(store)
   truncateSync(log, statSync(log).size - 100)
-  await t.throwsAsync(store.close(), { code: 'STORE' })
+  await t.throwsAsync(store.close(), CUT)
   t.is((await contentsOf(folder)).shards[0]?.deltas.length, 21)
 })
 
-test('a cut within the pages of the last checkpoint is found (SPEC S1)', async t => {
-  const { store, path } = await storeOf(t, limitsWith({ maxWalPages: 4 }))
-  truncateSync(path, statSync(path).size - 100)
+test('a cut within the last checkpoint is found, and the log mends it (SPEC S1)', async t => {
+  const { store, folder, path } = await storeOf(t, limitsWith({ maxWalPages: 4 }))
+  truncateSync(path, statSync(path).size - 20_000)
   await t.throwsAsync(commitTo(store), CUT)
-  await store.close()
+  await t.throwsAsync(store.close(), CUT)
+  t.is((await contentsOf(folder)).shards[0]?.deltas.length, 21)
+})
+
+test('a store that was cut leaves the next one at its path alone (SPEC S1)', async t => {
+  const { store, folder, path, log } = await storeOf(t)
+  truncateSync(log)
+  await t.throwsAsync(commitTo(store), CUT)
+  rmSync(folder, { recursive: true })
+  const next = openSqliteStore({ path, limits })
+  await t.throwsAsync(store.close(), { code: 'STORE' })
+  await commitTo(next)
+  await next.close()
 })

@@ -70,7 +70,7 @@ for (
         message: /the file was removed or replaced while it was open/
       })
     }
-    if (what === 'has its log cut short') await t.throwsAsync(store.close(), { code: 'STORE' })
+    if (what.endsWith('cut short')) await t.throwsAsync(store.close(), { code: 'STORE' })
     else await store.close()
   })
 }
