@@ -12,9 +12,10 @@ import { writeNdjson } from '../output.js'
 export async function runForget (store: string, flags: ClusterFlags): Promise<number> {
   const given = await withClient(flags, async client => {
     await sleep(client.timing.heartbeatMs) // the client may not have heard every node yet
-    const unheard = (await askMembers(client)).nodes.find(it => !client.nodes.includes(it.node))
+    const { nodes, unanswered } = await askMembers(client)
+    const unheard = [...nodes, ...unanswered].find(({ node }) => !client.nodes.includes(node))
     if (unheard === undefined) return await client.forget(store)
-    throw new CommandError(EXIT.no, `${unheard.node} runs, and was not heard yet; try again`)
+    throw new CommandError(EXIT.no, `${unheard.node} is a member, and was not heard; try again`)
   })
   if (given.length === 0) {
     throw new CommandError(

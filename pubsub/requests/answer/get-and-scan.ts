@@ -23,11 +23,11 @@ export function getRecords (
   const rows: Row[] = []
   let bytes = 0
   for (const key of asked.keys) {
-    if (bytes >= roomOfReply(asked, limits)) break
     const shard = replicator.topology.shardOf(key)
     assertReadable(replicator, shard)
     const row = replicator.shards.row(shard, key)
     bytes += sizeOfRow(row)
+    if (rows.length > 0 && bytes > roomOfReply(asked, limits)) break
     rows.push(row)
   }
   return encodeRows(rows)

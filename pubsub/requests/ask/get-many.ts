@@ -56,14 +56,15 @@ export async function getMany (
     elsewhere.push(...await requests.inTurn('getMany at this node', call, readHere))
   }
   const pieces = cut(readers, elsewhere)
-  const lanes = Math.min(limits.maxGetsInFlight, pieces.length)
+  let lanes = Math.min(limits.maxGetsInFlight, pieces.length)
   // Heartbeats wait behind all replies that are on their way.
-  const maxBytes = Math.ceil(limits.maxPollReplyBytes / lanes)
+  const share = (): number => Math.ceil(limits.maxPollReplyBytes / lanes)
   let next = 0
   const lane = async (): Promise<void> => {
     for (let piece = pieces[next++]; piece !== undefined; piece = pieces[next++]) {
-      await askFor(readers, piece, found, call, maxBytes)
+      await askFor(readers, piece, found, call, share)
     }
+    lanes--
   }
   await Promise.all(Array.from({ length: lanes }, lane))
   return keys.map(key => found.get(key))
@@ -120,16 +121,17 @@ async function askFor (
   { holder, asked }: Piece,
   found: Found,
   call: Call,
-  maxBytes: number
+  share: () => number
 ): Promise<void> {
-  const { router, router: { cache }, requests, limits } = readers
+  const { router, requests, limits } = readers
+  const request = (keys: string[]) => ({ cache: router.cache, keys, maxBytes: share() })
   const answers = (node: string): boolean => !requests.silentIn(call).includes(node)
   if (holder !== undefined && answers(holder)) {
     try {
       await takeAll(
         asked,
         found,
-        keys => requests.ask(holder, 'get', { cache, keys, maxBytes }, call, BEFORE_OTHERS),
+        keys => requests.ask(holder, 'get', request(keys), call, BEFORE_OTHERS),
         limits
       )
       return
@@ -139,7 +141,7 @@ async function askFor (
   }
   if (holder !== undefined && !answers(holder)) {
     const moved = asked.map(one => ({ ...one, holder: router.holders(one.group).find(answers) }))
-    for (const piece of cut(readers, moved)) await askFor(readers, piece, found, call, maxBytes)
+    for (const piece of cut(readers, moved)) await askFor(readers, piece, found, call, share)
     return
   }
   // That holder has the last writes of this process, also where it refused another record.
@@ -147,7 +149,7 @@ async function askFor (
     await takeAll(
       some,
       found,
-      keys => requests.askHolder(router, group, 'get', { cache, keys, maxBytes }, call, holder),
+      keys => requests.askHolder(router, group, 'get', request(keys), call, holder),
       limits
     )
   }

@@ -196,3 +196,13 @@ test('the replies to a getMany share the bytes of one reply (SPEC R30)', async t
   t.is(records.filter(record => record?.['text'] === text).length, keys.length)
   t.deepEqual(cluster.eventsOf('member-left'), [])
 })
+
+test('the last replies to a getMany have all its bytes (SPEC R30)', async t => {
+  const far = { shards: 1, groups: 1, replicas: 1, faults: { delayMs: [150, 150] } } as const
+  const cluster = await startCluster(t, ['a'], far)
+  const text = 'x'.repeat(RECORD_BYTES * 4)
+  const keys = Array.from({ length: 2048 }, (_, i) => `k${i}`)
+  for (const key of keys.slice(0, 256)) void cluster.cache('a').put(key, { text })
+  const cache = await cluster.client('reader')
+  t.is((await cluster.time.wait(cache.getMany(keys))).filter(Boolean).length, 256)
+})
