@@ -44,6 +44,12 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
   }
 }
 
+/** The size that the file has once its log is moved into it. */
+export function bytesOfPages (db: SqliteFile['db']): number {
+  const figure = (name: string): number => Number(db.pragma(name, { simple: true }))
+  return figure('page_count') * figure('page_size')
+}
+
 /**
  * A setting in the file of a store that nobody has open.
  * @returns undefined where there is none, or the file is damaged or another program's

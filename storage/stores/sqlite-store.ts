@@ -13,7 +13,7 @@
 
 import { StoreError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import type { SqliteFile } from './sqlite-file.js'
+import { bytesOfPages, type SqliteFile } from './sqlite-file.js'
 import { closedError, openingError, storeError } from './sqlite-errors.js'
 import { pagesOf } from './wal-pages.js'
 import { SameFile } from './same-file.js'
@@ -64,8 +64,7 @@ class SqliteStore implements Store {
     this.#limits = limits
     this.#pace = pace
     // After a damaged log the file may have more pages than count, and a checkpoint cuts these off.
-    const figure = (name: string): number => Number(db.pragma(name, { simple: true }))
-    this.#files = [new SameFile(path, () => figure('page_count') * figure('page_size')),
+    this.#files = [new SameFile(path, () => bytesOfPages(db)),
       new SameFile(`${path}-wal`, () => limits.maxIdleWalBytes)]
     this.#assertThere('open')
   }

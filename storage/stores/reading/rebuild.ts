@@ -7,12 +7,12 @@
  *
  *   invariants   the path has the old file or the whole new one; the old one is never overwritten
  */
-import { chmodSync, closeSync, existsSync, fsyncSync, linkSync, openSync, renameSync, rmSync,
-  statSync } from 'node:fs'
+import { chmodSync, closeSync, existsSync, fsyncSync, ftruncateSync, linkSync, openSync, renameSync,
+  rmSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { errorCodeOf } from '../../../engine/base/thrown.js'
 import { openingError } from '../sqlite-errors.js'
-import { openSqliteFile, type SqliteFile } from '../sqlite-file.js'
+import { bytesOfPages, openSqliteFile, type SqliteFile } from '../sqlite-file.js'
 import type { SqliteStoreOptions } from '../sqlite-options.js'
 import { SQL } from '../sqlite-statements.js'
 import { settingChecksum } from '../stored-blobs.js'
@@ -180,11 +180,21 @@ function firstTrue (from: number, holds: (at: number) => boolean): number | unde
 }
 
 function replace ({ db, path }: SqliteFile, by: string): void {
-  db.pragma('wal_checkpoint(TRUNCATE)') // its log must not pass for that of the new file
-  let number = 1
-  while (existsSync(`${path}-damaged-${number}`)) number++
-  linkSync(path, `${path}-damaged-${number}`)
-  renameSync(by, path)
+  const old = openSync(path, 'r+') // to close it gives the lock up, so that comes last
+  try {
+    // Its log must not pass for that of the new file. SQLite moves none into a file that is cut.
+    const checkpoint = (): unknown => db.pragma('wal_checkpoint(TRUNCATE)')
+    if (unlessCorrupt(checkpoint) === undefined) {
+      ftruncateSync(old, Math.max(statSync(path).size, bytesOfPages(db)))
+      checkpoint()
+    }
+    let number = 1
+    while (existsSync(`${path}-damaged-${number}`)) number++
+    linkSync(path, `${path}-damaged-${number}`)
+    renameSync(by, path)
+  } finally {
+    closeSync(old)
+  }
   // After a power cut the old file must not be back beside the log of the new one.
   const folder = openSync(dirname(path), 'r')
   try {

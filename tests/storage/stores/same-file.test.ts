@@ -75,3 +75,14 @@ test('a store that was cut leaves the next one at its path alone (SPEC S1)', asy
   await commitTo(next)
   await next.close()
 })
+
+test('a file that lacks more pages than its log has is made anew (SPEC S12)', async t => {
+  const { store, folder, path } = await storeOf(t)
+  await commitTo(store, 1_000_000)
+  await store.close()
+  const next = openSqliteStore({ path, limits })
+  await commitTo(next)
+  truncateSync(path, statSync(path).size - 500_000)
+  await t.throwsAsync(next.close(), CUT)
+  t.is((await contentsOf(folder)).shards[0]?.deltas.length, 21)
+})
