@@ -2,7 +2,7 @@
  * Opens the file of a SQLite store, and prepares its statements. The only file that imports the
  * driver.
  */
-import { mkdirSync } from 'node:fs'
+import { mkdirSync, statSync, truncateSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { isBytes } from '../../engine/checks/plain.js'
@@ -15,6 +15,8 @@ import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION } from './sqlite-schema.js'
 import { SpareRoster } from './spare-roster.js'
 import { SQL } from './sqlite-statements.js'
 import { blockChecksum, cursorChecksum, placeChecksum, type BlobRow } from './stored-blobs.js'
+
+const FILE_HEAD_BYTES = 100
 
 export interface SqliteFile {
   readonly path: string
@@ -32,6 +34,7 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
   let db: Database.Database | undefined
   try {
     mkdirSync(dirname(path), { recursive: true })
+    padIfEmptied(path)
     db = new Database(path, { timeout: intervals.storeLockWaitMs })
     if (isCutShort) db.unsafeMode().pragma('writable_schema = ON')
     const spare = new SpareRoster(path, options.limits.spareDiskBytes)
@@ -42,6 +45,16 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
     db?.close()
     throw openingError('open the store', path, cause)
   }
+}
+
+export function bytesOfLog (path: string): number {
+  return statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0
+}
+
+/** SQLite takes an emptied file for a new one, and removes its log, which may have every page. */
+function padIfEmptied (path: string): void {
+  const bytes = statSync(path, { throwIfNoEntry: false })?.size ?? Infinity
+  if (bytes < FILE_HEAD_BYTES && bytesOfLog(path) > 0) truncateSync(path, FILE_HEAD_BYTES)
 }
 
 /** The size that the file has once its log is moved into it. */
@@ -58,6 +71,7 @@ export function bytesOfPages (db: SqliteFile['db']): number {
 export function settingIn (path: string, name: string): string | undefined {
   let db: Database.Database | undefined
   try {
+    padIfEmptied(path)
     db = new Database(path, { fileMustExist: true, timeout: intervals.storeLockWaitMs })
     db.pragma('locking_mode = EXCLUSIVE') // as the store that may have it open
     if (db.pragma('application_id', { simple: true }) !== APPLICATION_ID) return undefined

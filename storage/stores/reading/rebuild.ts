@@ -12,7 +12,7 @@ import { chmodSync, closeSync, existsSync, fsyncSync, ftruncateSync, linkSync, o
 import { dirname } from 'node:path'
 import { errorCodeOf } from '../../../engine/base/thrown.js'
 import { openingError } from '../sqlite-errors.js'
-import { bytesOfPages, openSqliteFile, type SqliteFile } from '../sqlite-file.js'
+import { bytesOfLog, bytesOfPages, openSqliteFile, type SqliteFile } from '../sqlite-file.js'
 import type { SqliteStoreOptions } from '../sqlite-options.js'
 import { SQL } from '../sqlite-statements.js'
 import { settingChecksum } from '../stored-blobs.js'
@@ -39,9 +39,11 @@ const KEYS_ONE_BY_ONE = 256
 
 /** @throws StoreError; no row of the file has changed then */
 export function openSoundFile (options: SqliteStoreOptions): SqliteFile {
+  const wasKilled = existsSync(`${options.path}-wal`)
   const { file, isCutShort } = openEvenIfCutShort(options)
   try {
-    if (!isCutShort && !endsWithinPage(file) && isSound(file)) return file
+    const looksWhole = !isCutShort && !endsWithinPage(file) && isSound(file)
+    if (looksWhole && (!wasKilled || fillsUp(file))) return file
     rebuild(file, options)
   } catch (cause) {
     file.db.close()
@@ -84,8 +86,17 @@ function openEvenIfCutShort (options: SqliteStoreOptions) {
 /** A checkpoint that met a full disk may leave a part of a page, and the log has all of it then. */
 function endsWithinPage ({ db, path }: SqliteFile): boolean {
   const pageBytes = Number(db.pragma('page_size', { simple: true }))
-  const logBytes = statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0
-  return logBytes === 0 && statSync(path).size % pageBytes !== 0
+  return bytesOfLog(path) === 0 && statSync(path).size % pageBytes !== 0
+}
+
+/** After a kill the last pages may be in the log alone. @returns false where they cannot be */
+function fillsUp ({ db, path }: SqliteFile): boolean {
+  if (statSync(path).size >= bytesOfPages(db)) return true
+  try {
+    return unlessCorrupt(() => db.pragma('wal_checkpoint(PASSIVE)')) !== undefined
+  } catch {
+    return true // a node starts on a full disk too
+  }
 }
 
 /** Rows that are out of order are mended in place (row-order.ts). */

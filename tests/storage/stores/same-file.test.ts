@@ -7,11 +7,12 @@ import type { Store } from '../../../storage/store.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
 import { temporaryFolder } from './temporary-folder.js'
 
+const NOTHING = { deltas: [], blocks: [], snapshots: [], cursors: [], drops: [] }
 const CUT = { code: 'STORE', message: /cut short/ }
 
-function commitTo (store: Store, bytes = 5000): Promise<void> {
-  const deltas = [{ shard: 0, delta: new Uint8Array(bytes).fill(7) }]
-  return store.commit({ deltas, blocks: [], snapshots: [], cursors: [], drops: [] })
+function commitTo (store: Store, bytes = 5000, shard = 0): Promise<void> {
+  const deltas = [{ shard, delta: new Uint8Array(bytes).fill(7) }]
+  return store.commit({ ...NOTHING, deltas })
 }
 
 /** With 20 deltas in its file, and one behind these. */
@@ -86,3 +87,36 @@ test('a file that lacks more pages than its log has is made anew (SPEC S12)', as
   await t.throwsAsync(next.close(), CUT)
   t.is((await contentsOf(folder)).shards[0]?.deltas.length, 21)
 })
+
+/** The folder as a kill would leave it, with its file cut to a size that follows from its own. */
+function killedAndCut (t: ExecutionContext, folder: string, to: (bytes: number) => number): string {
+  const copy = temporaryFolder(t)
+  cpSync(folder, copy, { recursive: true })
+  truncateSync(join(copy, 'store'), to(statSync(join(copy, 'store')).size))
+  return copy
+}
+
+test('an emptied file beside its log passes for no new one (SPEC S12)', async t => {
+  const folder = temporaryFolder(t)
+  const store = openSqliteStore({ path: join(folder, 'store'), limits })
+  await commitTo(store)
+  for (const bytes of [0, 1]) {
+    t.is((await contentsOf(killedAndCut(t, folder, () => bytes))).shards[0]?.deltas.length, 1)
+  }
+  await store.close()
+})
+
+for (const [what, drops, bytes] of [['free pages', [1], 500_000], ['a page', [], 4000]] as const) {
+  test(`a file that was cut within ${what} opens and closes after a kill (SPEC S12)`, async t => {
+    const { store, folder, path } = await storeOf(t)
+    await commitTo(store, 1_000_000, 1)
+    await store.commit({ ...NOTHING, drops })
+    if (drops.length > 0) await commitTo(store, 1, 2) // the row of a dropped shard goes with it
+    await store.close()
+    const next = openSqliteStore({ path, limits })
+    next.setMeta('roster', 'new')
+    const { shards } = await contentsOf(killedAndCut(t, folder, size => size - bytes))
+    t.is(shards.find(it => it?.shard === 0)?.deltas.length, 21)
+    await next.close()
+  })
+}
