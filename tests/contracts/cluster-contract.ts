@@ -117,7 +117,8 @@ export function clusterContract (
   open: () => Promise<ClusterHarness>
 ): void {
   const check = (title: string, run: (setting: Setting) => Promise<void>): void => {
-    test(`${name}: ${title}`, async t => {
+    // One by one: a dozen clusters in one event loop outlast each other's timeouts.
+    test.serial(`${name}: ${title}`, async t => {
       await run(setting(t, await open()))
     })
   }
