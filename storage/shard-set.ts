@@ -288,6 +288,11 @@ export class ShardSet extends ShardTable {
     return takeOver(this.open(shard), ended, this.#context)
   }
 
+  /** Whether a fold waits or is under way. */
+  get isFolding (): boolean {
+    return !this.#folds.isIdle
+  }
+
   /** One digest over all shards of a group, buffered writes included (they are logged). */
   root (group: number): string {
     for (const shard of this.topology.shardsOf(group)) this.#queue.log(shard)

@@ -12,6 +12,13 @@ import { sameVector } from '../../engine/base/state-vector.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
 
+/** A fold sends no message, so a cluster that is quiet may still be at it. */
+export function isStoring ({ inside }: NodeMachine): boolean {
+  return [...inside?.replicas.values() ?? []].some(({ replicator, unstoredBytes }) =>
+    replicator.shards.isFolding || unstoredBytes > 0
+  )
+}
+
 export function checkStores (machines: readonly NodeMachine[], cache: string): void {
   for (const machine of machines) {
     const { limits } = machine.world

@@ -10,7 +10,7 @@ import { notYetUnset } from '../checkers/expiry.js'
 import { loseHints } from '../checkers/lost-hints.js'
 import { checkReads } from '../checkers/reads.js'
 import { checkYjs } from '../checkers/plain-yjs.js'
-import { checkStores } from '../checkers/stores.js'
+import { checkStores, isStoring } from '../checkers/stores.js'
 import { finalRecords } from '../checkers/truth.js'
 import type { Coverage } from './coverage.js'
 import { slowestPace, type Plan } from '../plan/plan.js'
@@ -195,7 +195,11 @@ async function rest (world: World, plan: Plan): Promise<void> {
   }
   const left = unsettled(world, plan)
   if (left !== null) throw left
+  const untilMs = world.scheduler.nowMs + plan.settleMs
   for (const { name, caches } of plan.clusters) {
+    while (world.scheduler.nowMs < untilMs && world.nodesOf(name).some(isStoring)) {
+      await runUntil(world, world.scheduler.nowMs + CHECK_EVERY_MS)
+    }
     for (const cache of Object.keys(caches)) {
       checkStores(world.nodesOf(name), cache)
       checkYjs(world.nodesOf(name), cache)
