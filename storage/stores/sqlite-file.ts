@@ -2,7 +2,7 @@
  * Opens the file of a SQLite store, and prepares its statements. The only file that imports the
  * driver.
  */
-import { mkdirSync, statSync, truncateSync } from 'node:fs'
+import { existsSync, mkdirSync, statSync, truncateSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { isBytes } from '../../engine/checks/plain.js'
@@ -34,6 +34,13 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
   let db: Database.Database | undefined
   try {
     mkdirSync(dirname(path), { recursive: true })
+    if (isLogAlone(path)) {
+      throw new StoreError(
+        `cannot open the store ${path}: the file is missing, and its log ${path}-wal is there. ` +
+          'Put that same file back, or an empty one to read what the log has. To begin anew, or ' +
+          'from a backup, remove the log'
+      )
+    }
     padIfEmptied(path)
     db = new Database(path, { timeout: intervals.storeLockWaitMs })
     if (isCutShort) db.unsafeMode().pragma('writable_schema = ON')
@@ -49,6 +56,11 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
 
 export function bytesOfLog (path: string): number {
   return statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0
+}
+
+/** SQLite would remove such a log, and only an operator knows whether it is still wanted. */
+export function isLogAlone (path: string): boolean {
+  return bytesOfLog(path) > 0 && !existsSync(path)
 }
 
 /** SQLite takes an emptied file for a new one, and removes its log, which may have every page. */

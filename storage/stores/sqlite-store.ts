@@ -13,7 +13,7 @@
 
 import { StoreError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import { bytesOfPages, type SqliteFile } from './sqlite-file.js'
+import { bytesOfPages, isLogAlone, type SqliteFile } from './sqlite-file.js'
 import { closedError, openingError, storeError } from './sqlite-errors.js'
 import { pagesOf } from './wal-pages.js'
 import { SameFile } from './same-file.js'
@@ -161,11 +161,12 @@ class SqliteStore implements Store {
     try {
       const [file, log] = this.#files
       const [ofFile, ofLog] = [file.look(), log.look()]
+      const lacksPages = ofFile === 'cut' || isLogAlone(this.#path)
       // The driver closes with a checkpoint, and removes the log. A cut log would give the file
       // half a commit. A whole one may have the pages that were cut off the file.
       if (ofLog === 'cut') log.withdraw()
-      else if (ofFile === 'cut' && ofLog === 'whole') log.keepDuring(() => this.#db.close())
-      if (ofFile === 'cut' || ofLog === 'cut') throw this.#lostError('close')
+      else if (lacksPages && ofLog === 'whole') log.keepDuring(() => this.#db.close())
+      if (lacksPages || ofLog === 'cut') throw this.#lostError('close')
       this.#db.pragma('wal_checkpoint(TRUNCATE)')
     } catch (cause) {
       throw storeError('close the store', this.#path, cause)

@@ -1,5 +1,5 @@
 /** Another program cuts a file of an open store short, between two writes. */
-import { cpSync, rmSync, statSync, truncateSync } from 'node:fs'
+import { cpSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { limits, limitsWith } from '../../../engine/limits.js'
@@ -120,3 +120,19 @@ for (const [what, drops, bytes] of [['free pages', [1], 500_000], ['a page', [],
     await next.close()
   })
 }
+
+test('the log of a removed file outlives a close and a start (SPEC S1, S12)', async t => {
+  const folder = temporaryFolder(t)
+  const path = join(folder, 'store')
+  const store = openSqliteStore({ path, limits })
+  await commitTo(store)
+  rmSync(path)
+  const asIfKilled = temporaryFolder(t)
+  cpSync(folder, asIfKilled, { recursive: true })
+  await t.throwsAsync(store.close(), { code: 'STORE', message: /was removed/ })
+  for (const left of [folder, asIfKilled]) {
+    await t.throwsAsync(contentsOf(left), { code: 'STORE', message: /is missing.*store-wal/ })
+    writeFileSync(join(left, 'store'), '')
+    t.is((await contentsOf(left)).shards[0]?.deltas.length, 1)
+  }
+})
