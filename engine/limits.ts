@@ -680,6 +680,8 @@ export function assertLimits (l: Limits): void {
     [l.maxEntryBytes <= l.maxPollReplyBytes, 'a poll reply must hold at least one record'],
     [l.maxKeysPerGet <= l.maxItemsPerRequest,
       'a request must have room for all the keys it may ask for'],
+    [l.maxShardsPerCollection <= l.maxItemsPerRequest,
+      'a request must have room for all the shards of a collection'],
     [l.maxCursorsPerCommit <= l.maxItemsPerRequest,
       'a request must have room for all the cursors of a commit'],
     [l.maxQueryBytes < l.maxPartBytes, 'a query must fit into one part of a message'],

@@ -37,12 +37,11 @@ export function loseHints (world: Deaf, plan: Plan, random: SimRandom): number {
   )
   world.network.loses = subject => hints.some(start => subject.startsWith(start))
   const { scheduler, heartbeatMs } = world
-  const copies = (): number => world.coverage.counts.get('entries-taken-over') ?? 0
-  const before = copies()
+  const before = world.coverage.takeovers
   for (let round = 0; round < ROUNDS; round++) {
     scheduler.after(round * heartbeatMs * 0.6, 'write without a hint', () => {
       for (const place of new Set(world.consumers.map(({ deliveries }) => deliveries.place))) {
-        write(world, plan, random, place, round, () => copies() > before)
+        write(world, plan, random, place, round, () => world.coverage.takeovers > before)
       }
     })
   }

@@ -52,6 +52,11 @@ export const REPAIR_PATHS = [
 export class Coverage {
   readonly counts = new Map<string, number>()
 
+  /** How many deltas of takeovers were made so far. */
+  get takeovers (): number {
+    return this.counts.get('entries-taken-over') ?? 0
+  }
+
   hit (path: string, by = 1): void {
     this.counts.set(path, (this.counts.get(path) ?? 0) + by)
   }

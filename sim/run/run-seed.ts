@@ -104,14 +104,18 @@ function runUntil (world: World, atMs: number): Promise<void> {
   return world.scheduler.run(() => world.scheduler.nowMs >= atMs)
 }
 
-/** Runs until nothing is missing any more. */
+/**
+ * Runs until nothing is missing any more. A takeover waits for the slowest consumer, and then gives
+ * it the records again (SPEC E29). So there is time for a second reading where one comes meanwhile.
+ */
 async function settle (world: World, plan: Plan): Promise<void> {
-  const deadlineMs = world.scheduler.nowMs + plan.settleMs
+  const [fromMs, copiedBefore] = [world.scheduler.nowMs, world.coverage.takeovers]
   for (;;) {
     await runUntil(world, world.scheduler.nowMs + CHECK_EVERY_MS)
     const left = unsettled(world, plan)
     if (left === null) return
-    if (world.scheduler.nowMs > deadlineMs) throw left
+    const readings = world.coverage.takeovers > copiedBefore ? 2 : 1
+    if (world.scheduler.nowMs > fromMs + plan.settleMs * readings) throw left
   }
 }
 

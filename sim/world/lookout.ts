@@ -2,6 +2,7 @@
  * Looks in on a world while it runs: every event that a node or client reports, every write that is
  * acknowledged, and, four times a second, everything that is too slow to check after each step.
  */
+import { RemoteError } from '../../engine/errors.js'
 import type { MillpondEvent } from '../../node/events.js'
 import { checkEqualDigests } from '../checkers/convergence.js'
 import { CursorWatch } from '../checkers/cursors.js'
@@ -153,6 +154,10 @@ function problemOf (event: MillpondEvent): Pick<Violation, 'invariant' | 'detail
     case 'handler-failed':
     case 'connection-problem':
       return { invariant: 'handlers never fail', detail: stackOf(event.error) }
+    case 'upkeep-failed':
+      return event.error instanceof RemoteError && event.error.code === 'ENVELOPE_REFUSED'
+        ? { invariant: 'upkeep asks only what a peer can read', detail: stackOf(event.error) }
+        : null
     case 'own-incarnation':
       return {
         invariant: 'an incarnation id is used once',

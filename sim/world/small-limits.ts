@@ -23,6 +23,7 @@ const SMALL: Limits = limitsWith({
   minAnswerBytes: 512,
   maxGapBufferBytes: 8 * KIB,
   maxItemsPerRequest: 3,
+  maxShardsPerCollection: 3,
   maxCursorsPerCommit: 2,
   maxResendBatches: 4,
   maxResendBytes: 32 * KIB,

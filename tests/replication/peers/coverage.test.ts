@@ -12,7 +12,12 @@ import { peerQuestionWithin, type PeerQuestion } from '../../../replication/peer
 import { CommittedCursors } from '../../../storage/committed-cursors.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
 
-const limits = limitsWith({ maxItemsPerRequest: 10, maxKeysPerGet: 10, maxCursorsPerCommit: 10 })
+const limits = limitsWith({
+  maxItemsPerRequest: 10,
+  maxKeysPerGet: 10,
+  maxCursorsPerCommit: 10,
+  maxShardsPerCollection: 10
+})
 const SHARDS = 4
 const CONSUMER_GROUPS = 7
 

@@ -140,7 +140,12 @@ test('a life that both have retired costs no turn, and no walk of a shard (SPEC 
 })
 
 test('all committed cursors are fetched, in answers of a bounded size (SPEC C3)', async t => {
-  const few = limitsWith({ maxItemsPerRequest: 10, maxKeysPerGet: 10, maxCursorsPerCommit: 10 })
+  const few = limitsWith({
+    maxItemsPerRequest: 10,
+    maxKeysPerGet: 10,
+    maxCursorsPerCommit: 10,
+    maxShardsPerCollection: 10
+  })
   const context = { ...contextOf(), limits: few, self: { id: 'b', incarnation: 7 } }
   const cursorsOf = () =>
     new CommittedCursors({ limits: few, onMoved: () => {}, onEvent: () => {} })
