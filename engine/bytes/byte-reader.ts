@@ -33,10 +33,12 @@ function shortAscii (bytes: Buffer, from: number, to: number): string | undefine
 
 export class ByteReader {
   readonly #bytes: Buffer
+  readonly #piece: { readonly bytes: Buffer, from: number, to: number }
   #at = 0
 
   constructor (bytes: Uint8Array) {
     this.#bytes = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+    this.#piece = { bytes: this.#bytes, from: 0, to: 0 }
   }
 
   /** How many bytes are left. */
@@ -95,10 +97,11 @@ export class ByteReader {
     return text
   }
 
-  /** Where such bytes lie, for one that looks at them there. */
+  /** Where such bytes lie, for one that looks at them there. It holds until the next call. */
   piece (): ByteRange {
-    const from = this.#skip()
-    return { bytes: this.#bytes, from, to: this.#at }
+    this.#piece.from = this.#skip()
+    this.#piece.to = this.#at
+    return this.#piece
   }
 
   /** Where so many pieces lie together, each behind its length. */

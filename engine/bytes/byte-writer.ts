@@ -14,6 +14,9 @@ export const SHORT_TEXT = 32
 export const MOST_BYTES_PER_UNIT = 3
 const MOST_COUNT_BYTES = 8
 
+/** Node's write calls this, undocumented, after checks that take as long (as in byte-reader.ts). */
+type WrittenBuffer = Buffer & { latin1Write(text: string, at: number, length: number): number }
+
 /** Writers that nobody uses: as many as ever wrote inside each other. */
 const idle: ByteWriter[] = []
 
@@ -101,8 +104,7 @@ export class ByteWriter {
   row (row: string): void {
     this.count(row.length)
     this.#reserve(row.length)
-    this.#space.write(row, this.#end, 'latin1')
-    this.#end += row.length
+    this.#end += (this.#space as WrittenBuffer).latin1Write(row, this.#end, row.length)
   }
 
   /** Bytes behind their number. */

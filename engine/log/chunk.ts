@@ -20,12 +20,15 @@ type Offsets = Uint16Array | Uint32Array
 
 export class Chunk {
   holes = 0
-  #entries: (Entry | null)[] = []
+  #entries: (Entry | null)[]
   /** At least as long as the entries. */
   #offsets: Offsets
 
-  constructor (readonly start: number, capacity: number) {
-    this.#offsets = new Uint16Array(capacity)
+  /** @param entries at consecutive clocks from `start` on. The list becomes the chunk's */
+  constructor (readonly start: number, entries: Entry[]) {
+    this.#entries = entries
+    this.#offsets = offsetsFor(entries.length, entries.length - 1)
+    for (let slot = 0; slot < entries.length; slot++) this.#offsets[slot] = slot
   }
 
   get live (): number {
@@ -139,9 +142,13 @@ export class Chunk {
   }
 }
 
+function offsetsFor (length: number, last: number): Offsets {
+  return last > MAX_SHORT_OFFSET ? new Uint32Array(length) : new Uint16Array(length)
+}
+
 /** A copy with this much room, for offsets up to `last`. */
 function resized (offsets: Offsets, length: number, last: number): Offsets {
-  const copy = last > MAX_SHORT_OFFSET ? new Uint32Array(length) : new Uint16Array(length)
+  const copy = offsetsFor(length, last)
   copy.set(length < offsets.length ? offsets.subarray(0, length) : offsets)
   return copy
 }

@@ -210,7 +210,9 @@ export class ShardLog {
   }
 
   #slots (incarnation: number): Slots {
-    if (this.#lastAsked?.incarnation === incarnation) return this.#lastAsked.slots
+    const last = this.#lastAsked
+    // With `last?.`, V8 makes an object of each number to compare it.
+    if (last !== undefined && last.incarnation === incarnation) return last.slots
     const { slots } = (this.#item(incarnation) as Y.Item).content as EntryRun
     this.#lastAsked = { incarnation, slots }
     return slots

@@ -37,13 +37,13 @@ export class Slots {
    */
   append (entries: readonly Entry[], clock: number): void {
     let last = this.#chunks.at(-1)
-    for (let i = 0; i < entries.length; i++) {
-      if (last === undefined || !last.takes(clock + i, this.#limits)) {
-        last?.trim()
-        last = new Chunk(clock + i, Math.min(entries.length - i, this.#limits.maxSlotsPerChunk))
-        this.#chunks.push(last)
-      }
+    let i = 0
+    for (; i < entries.length && last?.takes(clock + i, this.#limits) === true; i++) {
       last.push(entries[i] as Entry, clock + i)
+    }
+    for (const { maxSlotsPerChunk } = this.#limits; i < entries.length; i += maxSlotsPerChunk) {
+      last?.trim()
+      this.#chunks.push(last = new Chunk(clock + i, entries.slice(i, i + maxSlotsPerChunk)))
     }
   }
 

@@ -146,7 +146,9 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
       if (clock + length > MAX_CLOCK) {
         throw new UpdateRefusedError('clock', `clock ${clock + length}`)
       }
-      const entries: Entry[] | null = isLive ? [] : null
+      // Of its size at once, as far as that is small: the length is not yet known to be true.
+      const entries = isLive ? new Array<Entry>(Math.min(length, limits.maxPendingEntries)) : null
+      let kept = 0
       for (let k = 0; entries !== null && k < length; k++) {
         if (wants?.(place++) === false) {
           skipEntry(reader)
@@ -160,8 +162,9 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
             `entry ${clock + k} of incarnation ${incarnation} is not a write`
           )
         }
-        entries.push(entry)
+        entries[kept++] = entry
       }
+      if (entries !== null && kept < entries.length) entries.length = kept
       runs.push({ incarnation, clock, length, entries })
       clock += length
     }

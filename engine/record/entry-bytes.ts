@@ -98,17 +98,18 @@ export function readEntry (
   const version = base + reader.difference()
   const stamp = (marks & HAS_STAMP) === 0 ? version : version + reader.difference()
   if (!isCount(version) || !isCount(stamp)) return null
-  const row = (marks & HAS_ROW) === 0 ? NO_ROW : readRow(reader, shapes, limits)
+  const clears = (marks & CLEARS) !== 0
+  const entry = new Entry(key, version, stamp, NO_ROW, clears, dot.of, dot.clock)
+  const row = (marks & HAS_ROW) === 0 ? entry : readRow(reader, shapes, limits, entry)
   if (row === null) return null
   const extra = (marks & HAS_EXTRA) !== 0
     ? readExtra(reader.bytes(), key, dot, copied ?? dot, limits)
     : row.shape.set < row.shape.names.length
     ? { expires: 0, late: 0, claims: NO_CLAIMS }
     : null
-  const clears = (marks & CLEARS) !== 0
   if (extra === undefined || !isWhole(row, clears, extra)) return null
   if (keyBytes + rest - reader.left > limits.maxEntryBytes) return null
-  const entry = new Entry(key, version, stamp, row, clears, dot.of, dot.clock, extra)
+  if (extra !== null) entry.extra = extra
   if (copied !== null) entry.copied = copied
   return entry
 }

@@ -70,23 +70,24 @@ interface Both {
   readonly next: Entry
 }
 
+/** Its properties are only declared: V8 keeps none as a small integer that was once undefined. */
 export class Entry {
   /**
    * The next entry of the record, or an extra, or both, as the marks say. An entry with neither may
    * keep its decoded fields here. First, as the marks are next, to lie in one line of the
    * processor's cache with the pointer to the object's class: a get needs no more.
    */
-  private rest: Entry | Extra | Both | Fields | null
-  private highs: number
-  shape: Shape
+  declare private rest: Entry | Extra | Both | Fields | null
+  declare private highs: number
+  declare shape: Shape
   /** The values of its registers (row.ts). */
-  bytes: string
+  declare bytes: string
   /** All entries of a record share one string object: admit() gives it to each. */
-  key: string
-  clock: number
-  private dotIncarnation: number
-  private versionLow: number
-  private stampLow: number
+  declare key: string
+  declare clock: number
+  declare private dotIncarnation: number
+  declare private versionLow: number
+  declare private stampLow: number
   /** Only of entries that are FAR. Others read the 0 of the prototype, which takes no room. */
   declare private stampHighIfFar: number
   /** Only of copies. Others read the null of the prototype. */

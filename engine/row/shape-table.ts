@@ -97,14 +97,20 @@ function readShape (reader: ByteReader, length: number, set: number): Shape | nu
   return shape
 }
 
-/** The next row of a piece of bytes with these shapes; null when no writer could have made it. */
+/**
+ * The next row of a piece of bytes with these shapes; null when no writer could have made it.
+ * @param into the object that becomes the row
+ */
 export function readRow (
   reader: ByteReader,
   shapes: readonly Shape[],
-  limits: Limits
+  limits: Limits,
+  into = { shape: NO_NAMES, bytes: '' }
 ): Row | null {
   const shape = shapes[reader.count()]
   const piece = reader.piece()
   if (shape === undefined || !isRow(piece, shape.set, limits)) return null
-  return { shape, bytes: latin1Of(piece) }
+  into.shape = shape
+  into.bytes = latin1Of(piece)
+  return into
 }
