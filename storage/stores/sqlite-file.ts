@@ -37,8 +37,8 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
     if (isLogAlone(path)) {
       throw new StoreError(
         `cannot open the store ${path}: the file is missing, and its log ${path}-wal is there. ` +
-          'Put that same file back, or an empty one to read what the log has. To begin anew, or ' +
-          'from a backup, remove the log'
+          'Put that same file back. With an empty one, the log may give some records or none. ' +
+          'To begin anew, or from a backup, remove the log'
       )
     }
     padIfEmptied(path)
