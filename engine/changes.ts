@@ -137,6 +137,8 @@ export function changesSince (
   if ('outcome' in cursor) return cursor
   const { round } = cursor
   const seen = new Map(cursor.seen)
+  /** Whether each record is one entry: then the walk meets none twice, and looks none up. */
+  const isFlat = shard.liveEntries === shard.index.size
   const met = new Set<string>()
   /** By key, whether the record was given out by an earlier page of the round. */
   const given = new Map<string, boolean>()
@@ -145,7 +147,7 @@ export function changesSince (
   let passed = 0
   const isFull = (): boolean => changes.length >= limit || bytes >= maxBytes || passed >= maxPassed
   const give = (head: Entry): void => {
-    met.add(head.key)
+    if (isOfLatest || !isFlat) met.add(head.key)
     const change = changeOf(shard, head, cursor.seen)
     bytes += sizeOf(change)
     changes.push(change)
@@ -172,8 +174,8 @@ export function changesSince (
           stoppedAt = entry.clock
           return false
         }
-        if (met.has(entry.key)) return true
-        const head = shard.index.get(entry.key) as Entry
+        if (met.size > 0 && met.has(entry.key)) return true
+        const head = isFlat ? entry : shard.index.get(entry.key) as Entry
         if (round !== undefined && bringsNothing(head, entry, cursor.seen, round, given)) {
           passed++
           return true

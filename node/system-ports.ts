@@ -1,6 +1,7 @@
 /** The real clock, timers and randomness. Everything else gets them as ports. */
 import { randomBytes } from 'node:crypto'
 import { uptime } from 'node:os'
+import { performance } from 'node:perf_hooks' // the global one is behind a getter
 import type { Ports, Timer } from '../engine/ports.js'
 import { intervals } from '../engine/timing.js'
 

@@ -99,8 +99,8 @@ function wide (bits: number): number {
 function textIn (row: string, from: number, to: number): string {
   const part = row.slice(from, to)
   if (row.length > SMALL_ROW) return Buffer.from(part, 'latin1').toString()
-  for (let i = 0; i < part.length; i++) {
-    if (part.charCodeAt(i) > 0x7f) return Buffer.from(part, 'latin1').toString()
+  for (let at = from; at < to; at++) {
+    if (row.charCodeAt(at) > 0x7f) return Buffer.from(part, 'latin1').toString()
   }
   return part
 }

@@ -6,6 +6,7 @@
  * The bytes are kept as a string of one character for each (docs/adr/0021): V8 moves and frees it.
  * So the string is made from the buffer at once, where a ByteWriter would first make a copy.
  */
+import { latin1Of } from '../bytes/byte-reader.js'
 import { MIN_SPACE_BYTES, MOST_BYTES_PER_UNIT, SHORT_TEXT } from '../bytes/byte-writer.js'
 import { encodeCbor } from '../bytes/cbor.js'
 import type { Value } from '../base/values.js'
@@ -33,7 +34,7 @@ let end = 0
 export function encodeValues (values: Iterable<Value>): string {
   end = 0
   for (const value of values) write(value)
-  return space.toString('latin1', 0, end)
+  return latin1Of({ bytes: space, from: 0, to: end })
 }
 
 function write (value: Value): void {
@@ -62,14 +63,16 @@ function writeText (text: string): void {
   writeHead(TEXT, length) // as if all characters took one byte, as most do
   const from = end
   if (length <= SHORT_TEXT) {
+    const bytes = space // V8 would fetch the variables of the module for each character
     for (let i = 0; i < length; i++) {
       const unit = text.charCodeAt(i)
       if (unit > 0x7f) {
         writeWideText(text, start)
         return
       }
-      space[end++] = unit
+      bytes[from + i] = unit
     }
+    end += length
   } else {
     end += space.write(text, end)
     if (end - from > length) writeWideText(text, start)

@@ -44,7 +44,8 @@ export class DeltaFeed {
         messenger.on(
           pattern,
           'deltas',
-          (value, subject) => this.#receive(tokenFromEnd(subject, 1), group, value)
+          (value, subject) => this.#receive(tokenFromEnd(subject, 1), group, value),
+          this.#unlessOwn
         )
       )
     } catch (error) {
@@ -59,9 +60,13 @@ export class DeltaFeed {
     this.#subscriptions.delete(group)
   }
 
+  /** The batches of this node come back to it. They are neither checked nor decoded. */
+  readonly #unlessOwn = (open: () => void, subject: string): void => {
+    if (tokenFromEnd(subject, 1) !== this.#context.self.id) open()
+  }
+
   #receive (node: string, group: number, value: unknown): void {
     const { peers, inbox, repairs } = this.#parts
-    if (node === this.#context.self.id) return
     // The settings of a node that is not a member yet are not known: it may put the same key into
     // another shard. Its heartbeat will show which of its batches were missed.
     if (!peers.has(node)) return

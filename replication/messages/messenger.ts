@@ -108,7 +108,7 @@ export class Messenger {
     pattern: string,
     kind: MessageKind,
     handle: (value: unknown, subject: string) => void,
-    inTurn: (work: () => void) => void = work => work()
+    inTurn: (work: () => void, subject: string) => void = work => work()
   ): Subscription {
     const listener = this.#nextListener++
     const take = (message: IncomingMessage): void => {
@@ -120,7 +120,10 @@ export class Messenger {
         this.#reportFailure(message.subject, error)
       }
     }
-    return this.transport.subscribe(pattern, message => inTurn(() => take(message)))
+    return this.transport.subscribe(
+      pattern,
+      message => inTurn(() => take(message), message.subject)
+    )
   }
 
   /**
