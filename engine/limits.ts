@@ -403,6 +403,8 @@ const usual = Object.freeze({
    * A write that its caller gave up counts until its batch has ended.
    */
   maxWritesInFlight: 16_384,
+  /** Of one putMany. They are checked in one turn, and four such calls can be on their way. */
+  maxRecordsPerCall: 4096,
   /**
    * The bytes of these writes together: where each is small the number is the bound, and thousands
    * of large ones must not fill the memory.
@@ -613,7 +615,11 @@ const usual = Object.freeze({
    * Rows that `ingest` has handed over and that are not confirmed yet: half of maxWritesInFlight,
    * so the cache refuses none for their number; where it does for their bytes, `ingest` waits.
    */
-  maxUnconfirmedRows: 8192
+  maxUnconfirmedRows: 8192,
+  /** Events that a sink keeps under overload, by default: about a second of a firehose. */
+  maxWaitingEvents: 131_072,
+  /** Their keys and rows. Events may be a thousand times as large as usual. */
+  maxWaitingEventBytes: 64 * MIB
 })
 
 export type Limits = { readonly [name in keyof typeof usual]: number }

@@ -5,10 +5,10 @@
 import { limits } from '../../engine/limits.js'
 import { HybridClock } from '../../engine/base/hlc.js'
 import { Shard } from '../../engine/shard.js'
-import { checkFields, checkKey, type Fields } from '../../engine/base/values.js'
+import { checkKey, type Fields } from '../../engine/base/values.js'
 import type { BenchWrite } from './records.js'
 import { clock, type Side } from './side.js'
-import { rowOf } from '../../engine/row/row.js'
+import { checkedRow } from '../../engine/row/row.js'
 
 export class MillpondSide implements Side {
   readonly #versions = new HybridClock(clock, limits)
@@ -44,7 +44,7 @@ export class MillpondSide implements Side {
         key: checkKey(key, limits),
         version,
         stamp: version,
-        row: rowOf(checkFields(fields, limits))
+        row: checkedRow(fields, limits)
       })
     }
   }

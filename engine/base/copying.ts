@@ -7,7 +7,7 @@
  *   { ...fields }               smallest size, but once frozen each copy has its own class
  *   Object.assign({}, fields)   one class; the object has room for four fields, and a second
  *                               object holds the others
- *   copyOf(fields)              one class, and room for exactly the fields there are
+ *   roomFor(count), then filled one class, and room for exactly the fields there are
  *
  * V8 learns from the first few objects of a constructor how much room its objects need. It does not
  * reckon with more than eight fields.
@@ -29,17 +29,6 @@ const constructors: readonly Fresh[] = Array.from({ length: MAX_FIELDS + 1 }, (_
   }
   return Fresh
 })
-
-/** A plain object with the same fields in the same order. Nested values are not copied. */
-export function copyOf (fields: Record<string, unknown>): Record<string, unknown> {
-  let count = 0
-  for (const name in fields) {
-    // Object.assign would set the prototype, and the field would be lost without an error.
-    if (name === '__proto__') return { ...fields }
-    count++
-  }
-  return Object.assign(roomFor(count), fields)
-}
 
 /** A plain object without fields, which has room for so many. */
 export function roomFor (count: number): Record<string, unknown> {

@@ -9,7 +9,7 @@
  */
 import { MOST_BYTES_PER_UNIT } from '../bytes/byte-writer.js'
 import { encodeCbor } from '../bytes/cbor.js'
-import { copyOf } from './copying.js'
+import { roomFor } from './copying.js'
 import { describe, isBytes, isPlainObject } from '../checks/plain.js'
 import { LimitError, ValueError } from '../errors.js'
 import type { Limits } from '../limits.js'
@@ -42,25 +42,40 @@ export function checkId (id: unknown, limits: Limits): string {
  *   that cannot be stored
  */
 export function checkFields (fields: unknown, limits: Limits): Fields {
+  return fieldsOf(checkCells(fields, limits))
+}
+
+/** The fields of a record as two lists of one length. */
+export interface Cells {
+  readonly names: readonly string[]
+  readonly values: readonly Value[]
+}
+
+function fieldsOf ({ names, values }: Cells): Fields {
+  const fields = roomFor(names.length)
+  names.forEach((name, i) => fields[name] = values[i])
+  return fields as Fields
+}
+
+/** As checkFields, without an object. Each field is read once: it may have a getter. */
+export function checkCells (fields: unknown, limits: Limits): Cells {
   if (!isPlainObject(fields)) {
     throw new TypeError(`fields must be a plain object, got ${describe(fields)}`)
   }
-  const copied = copyOf(fields)
-  // A getter that ran meanwhile may have shown a hidden `__proto__`: it is the copy's prototype.
-  if (Object.getPrototypeOf(copied) !== Object.prototype) checkName('__proto__', limits)
-  checkNoSymbols(copied)
-  const checked = copied as Record<string, Value>
+  // Hidden ones do not count: libraries keep their own things so.
+  if (Object.getOwnPropertySymbols(fields).some(isListed, fields)) checkNoSymbols(fields)
+  const names = Object.keys(fields)
+  const values: Value[] = names.slice()
   let count = 0
   let maxBytes = 0
-  for (const name in copied) {
-    const value = copied[name]
-    if (value === undefined) return checkFields(withoutUndefined(copied), limits)
-    checkName(name, limits)
-    const copy = checkValue(value, name, 0, limits)
-    if (copy !== value || value === 0) checked[name] = copy
-    count++
+  for (const name of names) {
+    const value = fields[name]
+    if (value === undefined) continue
+    names[count] = checkName(name, limits)
+    const copy = values[count++] = checkValue(value, name, 0, limits)
     maxBytes += name.length * MOST_BYTES_PER_UNIT + 5 + approximateBytes(copy)
   }
+  if (count < names.length) names.length = values.length = count
   if (count === 0) {
     throw new ValueError('a write needs at least one field; to remove a record use delete')
   }
@@ -70,9 +85,13 @@ export function checkFields (fields: unknown, limits: Limits): Fields {
     )
   }
   if (maxBytes > limits.maxEntryBytes - maxOverheadBytes(limits)) {
-    checkBytes(maxBytes, () => encodeCbor(checked).length, limits)
+    checkBytes(maxBytes, () => encodeCbor(fieldsOf({ names, values })).length, limits)
   }
-  return checked
+  return { names, values }
+}
+
+function isListed (this: object, name: symbol): boolean {
+  return Object.prototype.propertyIsEnumerable.call(this, name)
 }
 
 /**
@@ -117,10 +136,6 @@ function checkBytes (approximate: number, exact: () => number, limits: Limits): 
         'one write'
     )
   }
-}
-
-function withoutUndefined (fields: Record<string, unknown>): Record<string, unknown> {
-  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined))
 }
 
 /** A number of bytes no smaller than the value's encoding, found without encoding it. */

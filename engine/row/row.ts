@@ -4,7 +4,8 @@
  * Only a name that a later write takes is cut out of it.
  */
 import { roomFor } from '../base/copying.js'
-import type { Fields, Value } from '../base/values.js'
+import { checkCells, type Fields, type Value } from '../base/values.js'
+import type { Limits } from '../limits.js'
 import { NO_NAMES, shapeOf, type Shape } from './shape.js'
 import { ValueReader } from './value-reader.js'
 import { encodeValues } from './value-writer.js'
@@ -40,6 +41,12 @@ export function rowOf (fields: EntryFields): Row {
   const set = names.length
   if (unset !== undefined) names.push(...unset)
   return names.length === 0 ? NO_ROW : { shape: shapeOf(names, set), bytes: encodeValues(values) }
+}
+
+/** The row of a caller's fields. @throws as checkFields */
+export function checkedRow (fields: unknown, limits: Limits): Row {
+  const { names, values } = checkCells(fields, limits)
+  return { shape: shapeOf(names), bytes: encodeValues(values) }
 }
 
 /** Gives each field that has a value to `take`, in their order. */

@@ -24,7 +24,7 @@ const IMPORT: ReadonlySet<string> = new Set<keyof ImportOptions>([...CALL_OPTION
   'stores', 'onStored', 'ifForgotten', 'onLeftOut'])
 
 export interface CacheOptions
-  extends Omit<WritesOptions, 'name' | 'limits' | 'router' | 'monotonic' | 'turns'>
+  extends Omit<WritesOptions, 'name' | 'limits' | 'router' | 'monotonic' | 'turns' | 'ports'>
 {
   /** Shared by the cache's reads and its consumers; its writes take their surroundings from it. */
   readonly readers: ConsumerContext
@@ -37,7 +37,7 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
   constructor (options: CacheOptions) {
     const { router, limits, ports } = options.readers
     const turns = turnsOf(ports)
-    super({ ...options, name: router.cache, limits, router, monotonic: ports.clock, turns })
+    super({ ...options, name: router.cache, limits, router, monotonic: ports.clock, turns, ports })
     this.#options = options
   }
 
@@ -68,7 +68,7 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
     const { readers, readers: { limits } } = this.#options
     checkGroup(group, limits)
     checkCallOptions(options, 'forgetGroup')
-    const { version } = this.dispatcher.stamp(undefined)
+    const version = this.dispatcher.versionAt()
     return turnsOf(readers.ports).atEnd(forgetGroup(readers, group, version, options))
   }
 
@@ -119,7 +119,7 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
     }
     const importing = new Import(readers, {
       drawIncarnation: () => drawIncarnation(readers.ports),
-      dateOf: atMs => this.dispatcher.stamp(atMs).version
+      dateOf: atMs => this.dispatcher.versionAt(atMs)
     }, options)
     return turnsOf(readers.ports).atEnd(importing.run(items))
   }

@@ -107,8 +107,8 @@ export class FieldKinds {
   }
 
   /** @throws KindError when one of the fields is declared as anything but a register */
-  assertRegisters (fields: Fields): void {
+  assertRegisters (fields: readonly string[]): void {
     if (this.#kinds.size === 0) return
-    for (const field in fields) this.assert(field, 'register')
+    for (const field of fields) this.assert(field, 'register')
   }
 }

@@ -12,64 +12,25 @@ import { kindOfOperation } from '../../engine/fields/lookup.js'
 import type { Element } from '../../engine/fields/set.js'
 import type { Limits } from '../../engine/limits.js'
 import { NONE } from '../../engine/calls/call.js'
-import { assertKnown, readOptions } from '../../engine/checks/known.js'
-import { checkFields, checkId, checkKey } from '../../engine/base/values.js'
-import { NO_ROW, rowOf, type Row } from '../../engine/row/row.js'
+import { checkId, checkKey } from '../../engine/base/values.js'
+import { checkedRow, NO_ROW, type Row } from '../../engine/row/row.js'
+import type { TurnPorts } from '../../engine/turns.js'
 import { checkBody, type Write } from '../../engine/write/write.js'
 import type { FieldKinds, NameOf, RegistersOf, Schema } from './cache-schema.js'
-import { assertIfForgotten, type IfForgotten } from './if-forgotten.js'
+import { assertIfForgotten } from './if-forgotten.js'
+import { checkRecords } from './many-records.js'
 import { cutPatch, type Patch } from './patch.js'
+import { putPartsOf } from './put-parts.js'
 import { RecentAdds } from './recent-adds.js'
-import { ACK, ACK_OPTIONS, type AckOptions } from './ack-options.js'
+import { ACK, type AckOptions } from './ack-options.js'
 import { WriteDispatcher, type WriteDispatcherOptions } from './write-dispatcher.js'
-
-export interface WriteOptions extends AckOptions {
-  /**
-   * When the event happened, a Date or milliseconds since 1970, at most limits.maxFutureMs (60 s)
-   * ahead: it decides against other writes of the field. An event of the past may lose to what is
-   * there, and the write resolves all the same; so may one of `new Date()`, which is the beginning
-   * of this millisecond, to a write without `at` of a moment before. Default: now, and after what
-   * is there, so that the write has its effect however wrong the clock of this process is.
-   */
-  readonly at?: Date | number
-  /**
-   * For an event that may be older than a delete which its shard no longer remembers exactly: after
-   * `timing.deleteMemoryMs`, or after very many deletes. 'refuse' rejects with the code
-   * EVENT_TOO_OLD, and nothing changes. 'take' is for a backfill: the event counts, and may bring
-   * back what was deleted. Default 'refuse'.
-   */
-  readonly ifForgotten?: IfForgotten
-}
-
-export interface PutOptions extends WriteOptions {
-  /**
-   * After how many milliseconds, counted from `at`, the fields of this write read as absent unless
-   * they are written again: above 0, and ending by the year 2255. A later write of a field decides
-   * anew. An event of long ago may have expired when it is written. Consumers hear of the end
-   * within two seconds. Default: never.
-   */
-  readonly ttlMs?: number
-}
-
-export interface RepeatableOptions extends AckOptions {
-  /**
-   * Tells this call from every other one, for programs that repeat a call whose outcome they do not
-   * know: of all calls with one id on one field, or one element of a set, in whichever process, one
-   * counts. A text of 1 to limits.maxIdBytes bytes, such as the number of an order. It is kept for
-   * limits.idMemoryMs (70 minutes), and until the field is reset. An element comes back where its
-   * add is repeated more than 10 minutes after it was removed. Default: every call counts.
-   */
-  readonly id?: string
-}
-
-const REPEATABLE: ReadonlySet<string> = new Set<keyof RepeatableOptions>([...ACK_OPTIONS, 'id'])
-const WRITE_OPTIONS = [...ACK_OPTIONS, 'at', 'ifForgotten'] as const
-const WRITE: ReadonlySet<string> = new Set<keyof WriteOptions>(WRITE_OPTIONS)
-const PUT: ReadonlySet<string> = new Set<keyof PutOptions>([...WRITE_OPTIONS, 'ttlMs'])
+import { assertOptions, PUT, readPutOptions, refuse, REPEATABLE, WRITE, type PutOptions,
+  type RepeatableOptions, type WriteOptions } from './write-options.js'
 
 export interface WritesOptions extends WriteDispatcherOptions {
   readonly limits: Limits
   readonly kinds: FieldKinds
+  readonly ports: TurnPorts
 }
 
 export class CacheWrites<S extends Schema = Schema> {
@@ -85,6 +46,15 @@ export class CacheWrites<S extends Schema = Schema> {
     this.#limits = options.limits
     this.#kinds = options.kinds
     this.#recentAdds = new RecentAdds(options.monotonic, options.limits.maxWritesInFlight)
+    putPartsOf.set(this, {
+      ports: options.ports,
+      check: (key, fields) => {
+        checkKey(key, this.#limits)
+        return this.#registers(fields)
+      },
+      send: (key, row, how) => this.dispatcher.send(this.dispatcher.stamped(key, row, how), how),
+      versionAt: at => options.clock.versionAt(at)
+    })
   }
 
   /**
@@ -99,23 +69,37 @@ export class CacheWrites<S extends Schema = Schema> {
    *   OvertakenError; with `at` with the code EVENT_TOO_OLD (see `ifForgotten`)
    */
   put (key: string, fields: RegistersOf<S>, options: PutOptions = NONE): Promise<void> {
-    checkOptions(options, PUT, 'put')
-    return this.dispatcher.send({
-      key: checkKey(key, this.#limits),
-      row: this.#registers(fields),
-      ...this.dispatcher.stamp(options.at, options.ttlMs, options.ifForgotten)
-    }, options)
+    assertOptions(options, PUT, 'put')
+    return this.dispatcher.send(this.#putOf(key, fields, options), options)
+  }
+
+  /**
+   * As a put for each pair of key and fields, in their order, with one promise for all (SPEC K10).
+   * All are checked first: where the call throws, nothing was sent.
+   *
+   * Not one atomic step. When records fail, the promise rejects once all have ended, and others may
+   * have taken effect. Its error is that of one record: a retryable one, if any. The next flush
+   * names keys that failed.
+   * @param records a list or a Map, for example: at most limits.maxRecordsPerCall (4,096)
+   * @param given the options of put, for each record
+   * @throws as put does; LimitError also for more records or bytes than can be on their way
+   */
+  putMany (
+    records: Iterable<readonly [key: string, fields: RegistersOf<S>]>,
+    given: PutOptions = NONE
+  ): Promise<void> {
+    const options = readPutOptions(given, 'putMany')
+    this.dispatcher.check(options)
+    // Dated when all are read: the program's iterator may write too.
+    const writes = checkRecords(records, fields => this.#registers(fields), this.#limits)
+      .map(({ key, row }) => this.dispatcher.stamped(key, row, options))
+    return this.dispatcher.sendAll(writes, options)
   }
 
   /** Sets the whole record: every other field goes, of whatever kind it is. Fails as put does. */
   replace (key: string, fields: RegistersOf<S>, options: PutOptions = NONE): Promise<void> {
-    checkOptions(options, PUT, 'replace')
-    return this.dispatcher.send({
-      key: checkKey(key, this.#limits),
-      row: this.#registers(fields),
-      clears: true,
-      ...this.dispatcher.stamp(options.at, options.ttlMs, options.ifForgotten)
-    }, options)
+    assertOptions(options, PUT, 'replace')
+    return this.dispatcher.send({ ...this.#putOf(key, fields, options), clears: true }, options)
   }
 
   /**
@@ -132,7 +116,7 @@ export class CacheWrites<S extends Schema = Schema> {
    */
   patch (key: string, fields: Patch<S>, options: WriteOptions = NONE): Promise<void> {
     refuse(options, 'ttlMs', 'patch: put the fields that expire')
-    checkOptions(options, WRITE, 'patch')
+    assertOptions(options, WRITE, 'patch')
     const checked = checkKey(key, this.#limits)
     const parts = cutPatch(fields, this.#kinds, this.#limits)
     const { ifForgotten } = options
@@ -141,7 +125,7 @@ export class CacheWrites<S extends Schema = Schema> {
       key: checked,
       ...body,
       ...body.operations === undefined
-        ? this.dispatcher.stamp(at, undefined, ifForgotten)
+        ? this.dispatcher.stamped(checked, body.row, { at, ifForgotten })
         : this.dispatcher.mark()
     }))
     return this.dispatcher.sendAll(writes, options)
@@ -152,12 +136,9 @@ export class CacheWrites<S extends Schema = Schema> {
    * Fails as put does.
    */
   unset (key: string, names: readonly NameOf<S>[], options: WriteOptions = NONE): Promise<void> {
-    checkOptions(options, WRITE, 'unset')
-    return this.dispatcher.send({
-      key: checkKey(key, this.#limits),
-      ...checkBody({ unset: names }, this.#limits),
-      ...this.dispatcher.stamp(options.at, undefined, options.ifForgotten)
-    }, options)
+    assertOptions(options, WRITE, 'unset')
+    const checked = checkKey(key, this.#limits)
+    return this.#remove(checked, checkBody({ unset: names }, this.#limits).row, options)
   }
 
   /**
@@ -165,15 +146,13 @@ export class CacheWrites<S extends Schema = Schema> {
    * as put does.
    */
   delete (key: string, options: WriteOptions = NONE): Promise<void> {
-    checkOptions(options, WRITE, 'delete')
-    return this.dispatcher.send(
-      {
-        key: checkKey(key, this.#limits),
-        row: NO_ROW,
-        ...this.dispatcher.stamp(options.at, undefined, options.ifForgotten)
-      },
-      options
-    )
+    assertOptions(options, WRITE, 'delete')
+    return this.#remove(checkKey(key, this.#limits), NO_ROW, options)
+  }
+
+  #remove (key: string, row: Row, options: WriteOptions): Promise<void> {
+    const { at, ifForgotten } = options
+    return this.dispatcher.send(this.dispatcher.stamped(key, row, { at, ifForgotten }), options)
   }
 
   /**
@@ -272,7 +251,7 @@ export class CacheWrites<S extends Schema = Schema> {
       'ttlMs',
       'operations on counters, sets, maxima and minima: unset the field when its time is over'
     )
-    checkOptions(
+    assertOptions(
       options,
       known,
       known === REPEATABLE
@@ -297,10 +276,14 @@ export class CacheWrites<S extends Schema = Schema> {
     return done
   }
 
-  #registers (fields: RegistersOf<S>): Row {
-    const checked = checkFields(fields, this.#limits)
-    this.#kinds.assertRegisters(checked)
-    return rowOf(checked)
+  #putOf (key: string, fields: unknown, options: PutOptions): Write {
+    return this.dispatcher.stamped(checkKey(key, this.#limits), this.#registers(fields), options)
+  }
+
+  #registers (fields: unknown): Row {
+    const row = checkedRow(fields, this.#limits)
+    this.#kinds.assertRegisters(row.shape.names)
+    return row
   }
 }
 
@@ -317,27 +300,4 @@ function marked (operation: Operation, hasId: boolean, follows: boolean): Operat
 /** A hole becomes undefined, which is then refused by name. */
 function listOf (elements: Element | readonly Element[]): readonly Element[] {
   return Array.isArray(elements) ? Array.from(elements as Element[]) : [elements as Element]
-}
-
-/** The options of a call that puts later. @throws TypeError naming one that is none of put */
-export function readPutOptions (options: PutOptions, where: string): PutOptions {
-  checkOptions(options, PUT, where)
-  const given = readOptions(options, PUT)
-  return given.at instanceof Date ? { ...given, at: new Date(given.at) } : given
-}
-
-function checkOptions (options: object, known: ReadonlySet<string>, where: string): void {
-  if (options !== NONE) assertKnown(options, known, where)
-}
-
-/** Options that do not belong to a call are a mistake that types do not always show. */
-function refuse (options: object | null, option: 'at' | 'ttlMs', where: string): void {
-  // Its own: a list, which checkOptions refuses, has another `at`.
-  if (options !== null && Object.hasOwn(options, option) && isGiven(options, option)) {
-    throw new TypeError(`${option} is no option of ${where}`)
-  }
-}
-
-function isGiven (options: object, option: string): boolean {
-  return (options as { readonly [name: string]: unknown })[option] !== undefined
 }

@@ -23,7 +23,7 @@ import { decodeRows } from '../../pubsub/requests/record-bytes.js'
 import type { NameOf, RecordOf, RegistersOf, Schema } from './cache-schema.js'
 import { isPromise, whenRejected } from '../guards/checks.js'
 import { CacheAdmin, type CacheOptions } from './cache-admin.js'
-import { readPutOptions, type PutOptions } from './cache-writes.js'
+import { readPutOptions, type PutOptions } from './write-options.js'
 import { checkKeys, getMany } from '../../pubsub/requests/ask/get-many.js'
 import { HERE, placeToRead } from '../../pubsub/requests/ask/place-to-read.js'
 

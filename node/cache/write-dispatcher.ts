@@ -8,33 +8,30 @@
  *   expires   the event time plus the time to live: a log that is read again expires as it did the
  *             first time
  */
-import { ClosedError, MillpondError, OutcomeUnknownError, StoreError } from '../../engine/errors.js'
+import { ClosedError, StoreError } from '../../engine/errors.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
-import { readOptions } from '../../engine/checks/known.js'
 import { asError } from '../../engine/base/thrown.js'
-import { allOf } from '../../engine/calls/all-of.js'
 import { abortedBy, assertSignal, assertTimeout, unlessAborted } from '../../engine/calls/call.js'
 import type { Limits } from '../../engine/limits.js'
+import type { Row } from '../../engine/row/row.js'
 import type { Clock } from '../../engine/ports.js'
-import { countsTwice, enteredAs, hasNoEventTime, type Entered,
-  type Write } from '../../engine/write/write.js'
+import { enteredAs, hasNoEventTime, type Entered, type Write } from '../../engine/write/write.js'
 import { intervals } from '../../engine/timing.js'
-import type { Turns } from '../../engine/turns.js'
 import { checkConcern, demandOf,
   type WriteConcern } from '../../replication/deltas/write-concern.js'
 import { isReadHere } from '../../replication/membership/phase-names.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { Router } from '../../replication/membership/router.js'
 import { datedAbove } from '../../replication/writes/overtaking.js'
-import type { WriteForwarder } from '../../replication/writes/write-forwarder.js'
-import { ACK, type AckOptions } from './ack-options.js'
+import type { WriteForwarder, WriteTerms } from '../../replication/writes/write-forwarder.js'
+import type { AckOptions } from './ack-options.js'
 import { expiryOf } from './expiry.js'
 import { assertIfForgotten, type IfForgotten } from './if-forgotten.js'
 import { UpdatesUnderWay } from './updates-under-way.js'
 import { WriteAccounts, type FailureLimits, type WriteAccount } from './write-account.js'
+import { WriteCall, type WriteCallContext } from './write-call.js'
 
-export interface WriteDispatcherOptions {
-  readonly name: string
+export interface WriteDispatcherOptions extends WriteCallContext {
   readonly limits: FailureLimits & Pick<Limits, 'maxReplicas'>
   readonly clock: HybridClock
   /** The life of this process, by which the operations that enter here are told. */
@@ -43,14 +40,17 @@ export interface WriteDispatcherOptions {
   readonly nextOperation: () => number
   /** Measures how much of a write's time is left. */
   readonly monotonic: Pick<Clock, 'monotonicMs'>
-  /** Calls that end without any work give way too: a loop may repeat them until they succeed. */
-  readonly turns: Pick<Turns, 'giveWay'>
   readonly router: Router
   readonly forwarder: WriteForwarder
   /** The replica on this node, when it runs the cache. */
   readonly local?: Replicator
-  /** Told of writes that failed after the call returned, whether or not somebody awaits them. */
-  readonly onWriteFailed: (cache: string, key: string, error: unknown) => void
+}
+
+/** The options of a call that decide its dates. */
+interface Dating {
+  readonly at?: Date | number | undefined
+  readonly ttlMs?: number | undefined
+  readonly ifForgotten?: IfForgotten | undefined
 }
 
 export class WriteDispatcher {
@@ -72,28 +72,29 @@ export class WriteDispatcher {
    * @throws TypeError, FutureVersionError, LimitError on a time that cannot be; FutureVersionError
    *   also when the write is dated by a clock that is too far ahead of those of the nodes
    */
-  stamp (
-    at: Date | number | undefined,
-    ttlMs?: number,
-    ifForgotten?: IfForgotten
-  ): Pick<Write, 'version' | 'stamp' | 'expires' | 'takesForgotten'> {
+  stamped (key: string, row: Row, { at, ttlMs, ifForgotten }: Dating): Write {
     const { clock } = this.#options
     assertIfForgotten(ifForgotten)
-    const expiring = (from: number) => ttlMs === undefined ? {} : { expires: expiryOf(from, ttlMs) }
     if (at === undefined) {
-      const expires = expiring(clock.now())
+      const expires = ttlMs === undefined ? undefined : expiryOf(clock.now(), ttlMs)
       const version = clock.next()
-      return { version, stamp: version, ...expires }
+      return expiring({ key, row, version, stamp: version }, expires)
     }
     const version = clock.versionAt(at)
-    const expires = expiring(version)
+    const expires = ttlMs === undefined ? undefined : expiryOf(version, ttlMs)
     // Two stamps: an old replacement is taken in two parts, and an expiry writes right after this
     // event, before another one of equal time (engine/write/ending-writes.ts).
     clock.stamp()
     const stamp = clock.stamp()
     // Equal, they would say that it has no event time.
-    const dated = { version, stamp: stamp === version ? clock.stamp() : stamp, ...expires }
-    return ifForgotten === 'take' ? { ...dated, takesForgotten: true } : dated
+    const dated = { key, row, version, stamp: stamp === version ? clock.stamp() : stamp }
+    return expiring(ifForgotten === 'take' ? { ...dated, takesForgotten: true } : dated, expires)
+  }
+
+  /** The version of a write at that time. Default: now. @throws as stamped */
+  versionAt (atMs?: number): number {
+    const { clock } = this.#options
+    return atMs === undefined ? clock.next() : clock.versionAt(atMs)
   }
 
   /**
@@ -117,27 +118,51 @@ export class WriteDispatcher {
    * @throws ClosedError, ConfigError, TypeError, BusyError at once (nothing changed); rejects as
    * Cache.put says
    */
-  send (
-    write: Write,
-    { ack: wanted = 'buffered', timeoutMs = intervals.writeTimeoutMs, signal }: AckOptions
-  ): Promise<void> {
-    const { name, router, turns, onWriteFailed } = this.#options
-    // An update that was called before may still write what it read.
-    if (this.#closed && this.#writingIn === undefined) throw new ClosedError(`cache ${name}`)
-    const ack = this.#checkAck(wanted, timeoutMs, signal)
-    const shard = router.isUnheard ? undefined : router.topology.shardOf(write.key)
-    const sent = this.#sent(shard, write, ack, timeoutMs, signal)
-    const account = this.#writingIn ?? this.#accounts.now
-    account.begun()
-    const done = sent.then(() => account.settled(), async (thrown: unknown) => {
-      const error = plainly(write, thrown)
-      account.failed(write.key, error)
-      onWriteFailed(name, write.key, error)
-      await turns.giveWay(0) // it may have used its time up
+  send (write: Write, options: AckOptions): Promise<void> {
+    const terms = this.#termsOf(options)
+    const call = this.#call()
+    this.#add(write, terms, call, true)
+    return call.done
+  }
+
+  /** Several writes of one call: either all are sent, or none. Settles when all have ended. */
+  sendAll (writes: readonly Write[], options: AckOptions): Promise<void> {
+    const { local, forwarder, turns } = this.#options
+    const terms = this.#termsOf(options)
+    if (writes.length === 0) return turns.giveWay(0)
+    const elsewhere = writes.filter(write => !this.#isForHere(write))
+    if (elsewhere.length > 0) forwarder.assertRoom(elsewhere)
+    const call = this.#call()
+    const dispatchAll = () => writes.forEach((write, i) => this.#add(write, terms, call, i === 0))
+    if (local === undefined) dispatchAll()
+    else local.writes.together(dispatchAll)
+    return call.done
+  }
+
+  /** @throws only while nothing of the call was sent */
+  #add (write: Write, terms: WriteTerms, call: WriteCall, isFirst: boolean): void {
+    call.begun()
+    try {
+      this.#dispatch(write, terms, call)
+    } catch (error) {
+      if (!isFirst) return call.follow(write, Promise.reject(asError(error)))
+      call.settled() // no flush waits for it, or tells of it
       throw error
-    })
-    done.catch(() => {}) // told above, and by the next flush: a caller need not await it
-    return done
+    }
+  }
+
+  #termsOf (
+    { ack = 'buffered', timeoutMs = intervals.writeTimeoutMs, signal }: AckOptions
+  ): WriteTerms {
+    // An update that was called before may still write what it read.
+    if (this.#closed && this.#writingIn === undefined) {
+      throw new ClosedError(`cache ${this.#options.name}`)
+    }
+    return { concern: this.#checkAck(ack, timeoutMs, signal), timeoutMs, signal }
+  }
+
+  #call (): WriteCall {
+    return new WriteCall(this.#options, this.#writingIn ?? this.#accounts.now)
   }
 
   /**
@@ -172,13 +197,9 @@ export class WriteDispatcher {
     }
   }
 
-  /** @throws as send does for its options, and as stamp */
+  /** @throws as send does for its options, and as stamped */
   check (
-    { ack = 'buffered', timeoutMs = 0, signal, at, ifForgotten, ttlMs }: AckOptions & {
-      readonly at?: Date | number,
-      readonly ifForgotten?: IfForgotten,
-      readonly ttlMs?: number
-    }
+    { ack = 'buffered', timeoutMs = 0, signal, at, ifForgotten, ttlMs }: AckOptions & Dating
   ): void {
     this.#checkAck(ack, timeoutMs, signal)
     const { clock } = this.#options
@@ -204,32 +225,29 @@ export class WriteDispatcher {
     return concern
   }
 
-  #sent (
-    shard: number | undefined,
-    write: Write,
-    ack: WriteConcern,
-    timeoutMs: number,
-    signal: AbortSignal | undefined
-  ): Promise<unknown> {
+  #dispatch (write: Write, terms: WriteTerms, call: WriteCall): void {
     const { router, local, forwarder } = this.#options
-    if (signal?.aborted === true) return Promise.reject(abortedBy(signal, 'no'))
-    const elsewhere = (dated: Write): Promise<void> =>
-      forwarder.submit(shard, dated, ack, timeoutMs, signal === undefined ? {} : { signal })
-    if (local === undefined || shard === undefined) return elsewhere(write)
+    const { concern, timeoutMs, signal } = terms
+    if (signal?.aborted === true) return call.follow(write, Promise.reject(abortedBy(signal, 'no')))
+    const shard = router.isUnheard ? undefined : router.topology.shardOf(write.key)
+    if (local === undefined || shard === undefined) {
+      return forwarder.forward(shard, write, terms, call)
+    }
     let dated = write
     try {
       dated = this.#datedFor(local, shard, write)
     } catch (error) {
-      return Promise.reject(asError(error))
+      return call.follow(write, Promise.reject(asError(error)))
     }
-    if (!this.#isTakenHere(local, shard, dated)) return elsewhere(dated)
-    const takeHere = (): Promise<void> =>
-      local.writes.take(shard, dated, ack, timeoutMs, () => forwarder.takenHere(dated))
-    const taken = demandOf(ack, router.shape.replicas).isDurable
-      ? this.#elsewhereIfStoreFails(takeHere, shard, dated, { ack, timeoutMs, signal })
-      : takeHere()
-    return signal === undefined ? taken : unlessAborted(taken, signal, 'maybe')
+    if (!this.#isTakenHere(local, shard, dated)) return forwarder.forward(shard, dated, terms, call)
+    const here = local.writes.take(shard, dated, concern, timeoutMs, this.#onTakenHere)
+    const taken = demandOf(concern, router.shape.replicas).isDurable
+      ? this.#elsewhereIfStoreFails(here, shard, dated, terms)
+      : here
+    call.follow(write, signal === undefined ? taken : unlessAborted(taken, signal, 'maybe'))
   }
+
+  readonly #onTakenHere = (write: Write): void => this.#options.forwarder.takenHere(write)
 
   /**
    * Here something newer may be missing, until the placement group has been fetched. Another holder
@@ -261,29 +279,22 @@ export class WriteDispatcher {
    * by its version a second copy changes nothing (SPEC K4).
    */
   async #elsewhereIfStoreFails (
-    takeHere: () => Promise<void>,
+    here: Promise<void>,
     shard: number,
     write: Write,
-    { ack, timeoutMs, signal }: {
-      readonly ack: WriteConcern,
-      readonly timeoutMs: number,
-      readonly signal: AbortSignal | undefined
-    }
+    { concern, timeoutMs, signal }: WriteTerms
   ): Promise<unknown> {
     const { monotonic, router, forwarder } = this.#options
     const deadlineMs = monotonic.monotonicMs() + timeoutMs
     try {
-      return await takeHere()
+      return await here
     } catch (error) {
       const leftMs = deadlineMs - monotonic.monotonicMs()
       const others = router.holders(router.topology.groupOf(shard)).length - 1
       const helps = error instanceof StoreError && others > 0 && leftMs > 0 &&
         write.operations === undefined && signal?.aborted !== true
       if (!helps) throw error
-      return await forwarder.submit(shard, write, ack, leftMs, {
-        triedHere: error,
-        ...signal === undefined ? {} : { signal }
-      })
+      return await forwarder.submit(shard, write, concern, leftMs, { triedHere: error, signal })
     }
   }
 
@@ -291,20 +302,6 @@ export class WriteDispatcher {
     const { router, local } = this.#options
     return local !== undefined &&
       this.#isTakenHere(local, router.topology.shardOf(write.key), write)
-  }
-
-  /** Several writes of one call: either all are sent, or none. Settles when all have ended. */
-  sendAll (writes: readonly Write[], options: AckOptions): Promise<void> {
-    const [first] = writes
-    if (first !== undefined && writes.length === 1) return this.send(first, options)
-    const elsewhere = writes.filter(write => !this.#isForHere(write))
-    if (elsewhere.length > 0) this.#options.forwarder.assertRoom(elsewhere)
-    // An error that a getter throws must come before any is sent.
-    const readOnce = readOptions(options, ACK)
-    const sent = writes.map(write => this.send(write, readOnce))
-    const done = allOf(sent, 'other fields of the patch were written').then(() => {})
-    done.catch(() => {}) // each part has told its own failure
-    return done
   }
 
   /** Resolves when every write so far has ended. @throws WritesFailedError */
@@ -322,14 +319,6 @@ export class WriteDispatcher {
   }
 }
 
-/**
- * "It may have taken effect, and trying again does no harm" is true of every write but an
- * increment without an id.
- */
-function plainly (write: Write, error: unknown): Error {
-  if (
-    !countsTwice(write) || !(error instanceof MillpondError) || error.changed !== 'maybe' ||
-    error instanceof OutcomeUnknownError
-  ) return asError(error)
-  return new OutcomeUnknownError(write.key, error)
+function expiring (write: Write, expires: number | undefined): Write {
+  return expires === undefined ? write : { ...write, expires }
 }

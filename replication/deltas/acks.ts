@@ -19,6 +19,7 @@ import { demandOf, textOf, type WriteConcern } from './write-concern.js'
 /** A writer who waits. */
 interface Waiter {
   readonly shard: number
+  readonly writes: number
   /** The batch that it waits for, once that is published. */
   batch: Batch | undefined
   readonly needed: number
@@ -56,6 +57,7 @@ export class Acks {
   /**
    * Waits until the batch that has all of the shard is confirmed by enough receivers beside this
    * node.
+   * @param writes how many share this wait
    * @throws WriteConcernError when they do not within timeoutMs; BusyError when too many wait
    *   already
    */
@@ -63,7 +65,8 @@ export class Acks {
     group: number,
     shard: number,
     concern: WriteConcern,
-    timeoutMs: number
+    timeoutMs: number,
+    writes = 1
   ): Promise<void> {
     const { replicas: needed, isDurable } = demandOf(concern, this.#context.shape.replicas)
     if (needed <= 1) return
@@ -72,6 +75,7 @@ export class Acks {
     await new Promise<void>((resolve, reject) => {
       const waiter: Waiter = {
         shard,
+        writes,
         batch: undefined,
         needed,
         isDurable,
@@ -95,7 +99,7 @@ export class Acks {
       }
       waiter.timer = this.#context.ports.timers.after(timeoutMs, waiter.giveUp)
       waiters.unpublished.add(waiter)
-      this.#count++
+      this.#count += writes
     })
   }
 
@@ -112,7 +116,7 @@ export class Acks {
     }
   }
 
-  /** How many writers wait. */
+  /** How many writes wait. */
   get waiting (): number {
     return this.#count
   }
@@ -199,7 +203,7 @@ export class Acks {
     batch?.waiters.delete(waiter)
     if (batch?.waiters.size === 0) waiters.published.delete(batch)
     if (waiters.published.size === 0 && waiters.unpublished.size === 0) this.#groups.delete(group)
-    this.#count--
+    this.#count -= waiter.writes
     how()
   }
 }

@@ -67,6 +67,11 @@ export function checkConcern (concern: WriteConcern, replicas: number): WriteCon
   return demand.isDurable && demand.replicas === 1 ? 'durable' : own
 }
 
+/** Of checked ones. */
+export function isSameConcern (a: WriteConcern, b: WriteConcern): boolean {
+  return a === b || (typeof a === 'object' && typeof b === 'object' && a.durable === b.durable)
+}
+
 /** In words, for errors, reports and names of batches: `2`, `majority`, `durable 2`. */
 export function textOf (concern: WriteConcern): string {
   if (isOfStores(concern)) return `durable ${partText(concern.durable)}`

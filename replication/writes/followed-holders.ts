@@ -11,9 +11,6 @@
  */
 import { intervals } from '../../engine/timing.js'
 
-/** More than one, so that it gets to the end. */
-const TIDIED_AT_ONCE = 4
-
 interface FollowedRecord {
   readonly holder: string
   /** On their way there. */
@@ -25,11 +22,13 @@ interface FollowedRecord {
 }
 
 export class FollowedHolders {
-  /** By key. Those that were answered longest ago come first, among some on their way. */
-  readonly #records = new Map<string, FollowedRecord>()
+  /** By key, in two generations: the old one goes at once, without a delete for each record. */
+  #young = new Map<string, FollowedRecord>()
+  #old = new Map<string, FollowedRecord>()
+  #turnedMs = -Infinity
 
   get isEmpty (): boolean {
-    return this.#records.size === 0
+    return this.#young.size + this.#old.size === 0
   }
 
   /**
@@ -37,7 +36,7 @@ export class FollowedHolders {
    * @param first the holder that would be asked otherwise
    */
   forWrite (key: string, first: string | undefined, nowMs: number): string | undefined {
-    const record = this.#records.get(key)
+    const record = this.#get(key)
     if (record === undefined || record.writes === 0) return undefined
     record.outdatedMs = record.holder === first ? undefined : record.outdatedMs ?? nowMs
     return nowMs - (record.outdatedMs ?? nowMs) > intervals.maxKeptBackMs
@@ -48,45 +47,52 @@ export class FollowedHolders {
   /** The holder that has every write of this process to the record; undefined where all have. */
   forRead (key: string, nowMs: number): string | undefined {
     this.#tidy(nowMs)
-    const record = this.#records.get(key)
+    const record = this.#get(key)
     return record === undefined || isOver(record, nowMs) ? undefined : record.holder
   }
 
-  /** Forgets a few of the oldest records that are over; those on their way go to the end. */
+  #get (key: string): FollowedRecord | undefined {
+    return this.#young.get(key) ?? this.#old.get(key)
+  }
+
+  /** Forgets the old generation, but for its records that are not over. */
   #tidy (nowMs: number): void {
-    let looked = 0
-    for (const [key, record] of this.#records) {
-      const isOnItsWay = record.writes > 0
-      if (++looked > TIDIED_AT_ONCE || !(isOnItsWay || isOver(record, nowMs))) return
-      this.#records.delete(key)
-      if (isOnItsWay) this.#records.set(key, record)
-    }
+    if (nowMs - this.#turnedMs <= intervals.followMs) return
+    const kept = new Map<string, FollowedRecord>()
+    this.#old.forEach((record, key) => {
+      if (!isOver(record, nowMs) && !this.#young.has(key)) kept.set(key, record)
+    })
+    this.#old = this.#young
+    this.#young = kept
+    this.#turnedMs = nowMs
   }
 
   sent (key: string, holder: string, nowMs: number): void {
-    const record = this.#records.get(key)
+    const record = this.#get(key)
     if (record?.holder === holder) record.writes++
     else {
-      this.#records.set(key, { holder, writes: 1, answeredMs: nowMs, outdatedMs: undefined })
+      this.#young.set(key, { holder, writes: 1, answeredMs: nowMs, outdatedMs: undefined })
     }
   }
 
   /** This node took a write itself, at once. */
   takenAt (key: string, here: string, nowMs: number): void {
-    if (this.#records.get(key)?.holder !== here) this.sent(key, here, nowMs)
+    if (this.#get(key)?.holder !== here) this.sent(key, here, nowMs)
     this.answered(key, here, false, nowMs)
   }
 
   /** @param failed the holder did not take the write: the next one need not go there */
   answered (key: string, holder: string, failed: boolean, nowMs: number): void {
     this.#tidy(nowMs)
-    const record = this.#records.get(key)
+    const record = this.#get(key)
     if (record?.holder !== holder) return
-    this.#records.delete(key)
-    if (failed) return
+    if (failed) {
+      this.#young.delete(key)
+      this.#old.delete(key)
+      return
+    }
     record.writes = Math.max(0, record.writes - 1) // one of before a failure may be answered yet
     record.answeredMs = nowMs
-    this.#records.set(key, record)
   }
 }
 

@@ -7,6 +7,7 @@ import { LogError, MillpondError, TimeoutError, UnavailableError,
   UpdateRefusedError } from '../../engine/errors.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
+import { asError } from '../../engine/base/thrown.js'
 import { checkText } from '../../engine/base/values.js'
 import { intervals } from '../../engine/timing.js'
 import { turnsOf, type Turns } from '../../engine/turns.js'
@@ -33,6 +34,27 @@ export interface LocalWritesParts {
   readonly remembered: Pick<Remembered, 'waiting'>
 }
 
+/** The end of every write that has nothing to wait for. */
+const TAKEN: Promise<void> = Promise.resolve()
+
+interface SharedWait {
+  readonly concern: WriteConcern
+  readonly timeoutMs: number
+  readonly reached: Promise<void>
+  writes: number
+}
+
+/** Writes that are taken together. */
+interface WriteGroup {
+  /** How many of them wait for replicas or stores. */
+  waiting: number
+  /** By shard: its writes share one wait. */
+  readonly waits: Map<number, SharedWait>
+  /** These begin the waits, once all writes are buffered. */
+  readonly begins: Array<() => void>
+  brake?: Promise<void>
+}
+
 export class LocalWrites {
   readonly #context: CacheContext
   readonly #parts: LocalWritesParts
@@ -40,8 +62,7 @@ export class LocalWrites {
   readonly #turns: Turns
   /** The last wait for the store until it has ended, and how many starts of cursors it covers. */
   #storing: { readonly starts: number, wait?: Promise<void> } = { starts: 0 }
-  /** While writes are taken together: what the durable ones do once all are buffered. */
-  #batch: Array<() => void> | undefined
+  #batch: WriteGroup | undefined
   #closed = false
 
   constructor (context: CacheContext, parts: LocalWritesParts) {
@@ -62,15 +83,36 @@ export class LocalWrites {
    *   KindError, LimitError, LogError (nothing changed); WriteConcernError (the write stands);
    *   StoreError, TimeoutError, or code LOG_FAILED, when a durable write may not be durable
    */
-  async take (
+  take (
     shard: number,
     write: Write,
     concern: WriteConcern,
     timeoutMs: number,
-    onOwnTaken?: () => void
+    onOwnTaken?: (write: Write) => void
   ): Promise<void> {
-    const { cache, shape, topology, self } = this.#context
-    const { shards, held, acks, persister } = this.#parts
+    const { shards, acks, persister } = this.#parts
+    try {
+      this.#assertTaken(shard, write)
+      const { replicas, isDurable } = demandOf(concern, this.#context.shape.replicas)
+      if (replicas > 1) acks.assertRoom(this.#batch?.waiting)
+      shards.write(shard, write, replicas > 1)
+      onOwnTaken?.(write)
+      if (isDurable || replicas > 1) return this.#reached(shard, concern, timeoutMs)
+    } catch (error) {
+      return Promise.reject(asError(error))
+    }
+    if (persister.backlogged) {
+      if (this.#batch === undefined) return this.#brake(timeoutMs)
+      return this.#batch.brake ??= this.#brake(timeoutMs)
+    }
+    if (!this.#isOver(write)) return TAKEN
+    // The next writes of other processes come in messages, which have their own pace.
+    return onOwnTaken === undefined ? this.#turns.next() : this.#turns.nextForCall(timeoutMs)
+  }
+
+  #assertTaken (shard: number, write: Write): void {
+    const { cache, topology, self } = this.#context
+    const { held } = this.#parts
     const group = topology.groupOf(shard)
     if (this.#closed || !held.has(group) || held.isParting(group)) {
       throw new UnavailableError(`${self.id} does not hold placement group ${group} of ${cache}`)
@@ -78,18 +120,6 @@ export class LocalWrites {
     if (!this.takes(group, write)) {
       const what = write.operations === undefined ? 'event as old as this one' : 'operation'
       throw new UnavailableError(`${held.lack(group)}, and takes no ${what} until then`)
-    }
-    const { replicas, isDurable } = demandOf(concern, shape.replicas)
-    if (replicas > 1) acks.assertRoom(this.#batch?.length)
-    shards.write(shard, write, replicas > 1)
-    onOwnTaken?.()
-    if (isDurable) {
-      await this.#afterBatch(() => this.durable(shard, concern, timeoutMs))
-    } else if (replicas > 1) await acks.confirmed(group, shard, concern, timeoutMs)
-    else if (persister.backlogged) await this.#brake(timeoutMs)
-    else if (this.#isOver(write)) {
-      // The next writes of other processes come in messages, which have their own pace.
-      await (onOwnTaken === undefined ? this.#turns.next() : this.#turns.nextForCall(timeoutMs))
     }
   }
 
@@ -133,25 +163,53 @@ export class LocalWrites {
 
   /**
    * Durable writes that `takeAll` takes are logged when it returns, in one delta per shard (group
-   * commit). Each delta costs every replica a merge.
+   * commit). Each delta costs every replica a merge. Like writes to a shard share their promise.
    */
   together<T> (takeAll: () => T): T {
-    const batch: Array<() => void> = this.#batch = []
+    if (this.#batch !== undefined) return takeAll() // a listener to events may write
+    const batch: WriteGroup = this.#batch = { waiting: 0, waits: new Map(), begins: [] }
     try {
       return takeAll()
     } finally {
       this.#batch = undefined
-      for (const goOn of batch) goOn()
+      for (const begin of batch.begins) begin()
     }
   }
 
-  #afterBatch (work: () => Promise<void>): Promise<void> {
+  #reached (shard: number, concern: WriteConcern, timeoutMs: number): Promise<void> {
     const batch = this.#batch
-    return batch === undefined ? work() : new Promise(resolve => batch.push(() => resolve(work())))
+    if (batch === undefined) return this.#waitFor(shard, { concern, timeoutMs, writes: 1 })
+    batch.waiting++
+    const known = batch.waits.get(shard)
+    if (known?.concern === concern && known.timeoutMs === timeoutMs) {
+      known.writes++
+      return known.reached
+    }
+    const reached = new Promise<void>(resolve =>
+      batch.begins.push(() => resolve(this.#waitFor(shard, wait)))
+    )
+    const wait: SharedWait = { concern, timeoutMs, writes: 1, reached }
+    batch.waits.set(shard, wait)
+    return reached
+  }
+
+  #waitFor (
+    shard: number,
+    { concern, timeoutMs, writes }: Omit<SharedWait, 'reached'>
+  ): Promise<void> {
+    const { shape, topology } = this.#context
+    return demandOf(concern, shape.replicas).isDurable
+      ? this.durable(shard, concern, timeoutMs, writes)
+      : this.#parts.acks.confirmed(topology.groupOf(shard), shard, concern, timeoutMs, writes)
   }
 
   /** Resolves when as many stores as the concern names have all that is buffered in the shard. */
-  async durable (shard: number, concern: WriteConcern, timeoutMs: number): Promise<void> {
+  async durable (
+    shard: number,
+    concern: WriteConcern,
+    timeoutMs: number,
+    writes = 1
+  ): Promise<void> {
     const { held, acks, persister, remembered } = this.#parts
     const group = this.#context.topology.groupOf(shard)
     this.#log(shard)
@@ -165,7 +223,7 @@ export class LocalWrites {
         remembered.waiting,
         'the other nodes, which were to write down that this one is there'
       ),
-      acks.confirmed(group, shard, concern, timeoutMs)
+      acks.confirmed(group, shard, concern, timeoutMs, writes)
     ])
   }
 

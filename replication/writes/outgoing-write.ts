@@ -19,12 +19,21 @@
  */
 import { approximateBytes } from '../../engine/base/values.js'
 import { besides } from '../../engine/calls/all-of.js'
+import { abortedBy } from '../../engine/calls/call.js'
+import { onAbort } from '../../engine/calls/on-abort.js'
 import { EnvelopeError, MillpondError, OutcomeUnknownError, RemoteError, TimeoutError,
   WriteConcernError } from '../../engine/errors.js'
+import type { Timer } from '../../engine/ports.js'
 import { writeRetryMs } from '../../engine/timing.js'
 import { countsTwice, type Write } from '../../engine/write/write.js'
 import type { WriteConcern } from '../deltas/write-concern.js'
 import type { WriteOutcome } from './write-protocol.js'
+
+/** Is told once how a write has ended, never during the call that began it. Must not throw. */
+export interface WriteCaller {
+  settled(): void
+  failed(write: Write, error: Error): void
+}
 
 export interface OutgoingWriteOptions {
   /** Its place among the calls of this process. */
@@ -36,6 +45,8 @@ export interface OutgoingWriteOptions {
   readonly timeoutMs: number
   /** On the monotonic clock. */
   readonly deadlineMs: number
+  /** Is called once. */
+  readonly onEnded: (outgoing: OutgoingWrite) => void
 }
 
 /** Whether there can be other attempts. */
@@ -64,13 +75,16 @@ export class OutgoingWrite {
   isLeftOver = false
   /** Whether it has not left yet, for an earlier write of this process to the record. */
   isKeptBack = false
-  /** Settles when the writer is told. */
-  readonly done: Promise<void>
-  #resolve: () => void = () => {}
-  #reject: (error: Error) => void = () => {}
+  /** Why it has failed, once it has. */
+  error: Error | undefined
+  /** The forwarder keeps these here until the end: a map for them would cost more. */
+  caller: WriteCaller | undefined
+  deadline: Timer | undefined
+  stopListening: (() => void) | undefined
+  readonly #onEnded: (outgoing: OutgoingWrite) => void
   #write: Write
   /** The holders at which an attempt of this round has failed. */
-  readonly failedAt = new Set<string>()
+  #failedAt: Set<string> | undefined
   #restamps = true
   #isSettled = false
   #attempts = 0
@@ -83,7 +97,9 @@ export class OutgoingWrite {
   /** The error of the last attempt. */
   #last: Error | undefined
 
-  constructor ({ call, group, write, concern, timeoutMs, deadlineMs }: OutgoingWriteOptions) {
+  constructor (
+    { call, group, write, concern, timeoutMs, deadlineMs, onEnded }: OutgoingWriteOptions
+  ) {
     this.call = call
     this.group = group
     this.#write = write
@@ -91,10 +107,7 @@ export class OutgoingWrite {
     this.timeoutMs = timeoutMs
     this.deadlineMs = deadlineMs
     this.bytes = sizeOf(write)
-    this.done = new Promise((resolve, reject) => {
-      this.#resolve = resolve
-      this.#reject = reject
-    })
+    this.#onEnded = onEnded
   }
 
   get write (): Write {
@@ -154,9 +167,23 @@ export class OutgoingWrite {
     return this.#isSettled
   }
 
+  failedAt (holder: string): void {
+    this.#failedAt ??= new Set()
+    this.#failedAt.add(holder)
+  }
+
+  /** Those at which no attempt of this round has failed. Where none is left, a new round begins. */
+  untriedOf (holders: readonly string[]): readonly string[] {
+    if (this.#failedAt === undefined) return holders
+    const left = holders.filter(holder => this.#failedAt?.has(holder) === false)
+    if (left.length > 0) return left
+    this.#failedAt = undefined
+    return holders
+  }
+
   /** A failed attempt on this node came before. */
   triedHere (error: Error, node?: string): void {
-    if (node !== undefined) this.failedAt.add(node)
+    if (node !== undefined) this.failedAt(node)
     this.#attempts++
     this.#storesFailed++
     this.#mayStand = true
@@ -172,7 +199,7 @@ export class OutgoingWrite {
     if (this.#isSettled) return null
     if (outcome === null) {
       this.#isSettled = true
-      this.#resolve()
+      this.#onEnded(this)
       return null
     }
     const { code, message, changed, retryable, concern } = outcome
@@ -242,6 +269,12 @@ export class OutgoingWrite {
     )
   }
 
+  /** @throws what a signal of the program's own making throws */
+  abandonOn (signal: AbortSignal): void {
+    const abandon = (): void => this.abandon(abortedBy(signal, this.isAsked ? 'maybe' : 'no'))
+    this.stopListening = onAbort(signal, abandon)
+  }
+
   /** There will be no further attempt. */
   abandon (error: Error): void {
     if (!this.#isSettled) this.#giveUp(error)
@@ -259,7 +292,8 @@ export class OutgoingWrite {
   #fail (error: Error): void {
     this.#isSettled = true
     this.#mayStand ||= mayHaveChanged(error)
-    this.#reject(error)
+    this.error = error
+    this.#onEnded(this)
   }
 }
 
@@ -270,7 +304,9 @@ function mayHaveChanged (error: Error): boolean {
 }
 
 /** About as many bytes as the write takes in a batch. */
-export function sizeOf ({ key, row, operations }: Write): number {
+export function sizeOf (
+  { key, row, operations }: Pick<Write, 'key' | 'row' | 'operations'>
+): number {
   const size = key.length + row.bytes.length + row.shape.nameBytes
   return operations === undefined ? size : size + approximateBytes(JSON.stringify(operations))
 }

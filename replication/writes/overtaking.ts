@@ -53,8 +53,8 @@ interface Ticket {
 interface RecordTickets {
   /** In the order in which they were called. */
   readonly inOrder: Ticket[]
-  /** By the version of each. */
-  readonly byDate: Map<number, Ticket>
+  /** By the version of each, once one of them was overtaken. */
+  byDate: Map<number, Ticket> | undefined
 }
 
 const NONE: readonly Ticket[] = []
@@ -83,12 +83,13 @@ export class Overtaking {
       waits: 0,
       timesAnew: 0
     }
-    let tickets = this.#onTheirWay.get(write.key)
+    const tickets = this.#onTheirWay.get(write.key)
     if (tickets === undefined) {
-      this.#onTheirWay.set(write.key, tickets = { inOrder: [], byDate: new Map() })
+      this.#onTheirWay.set(write.key, { inOrder: [ticket], byDate: undefined })
+      return
     }
     tickets.inOrder.push(ticket)
-    tickets.byDate.set(write.version, ticket)
+    tickets.byDate?.set(write.version, ticket)
   }
 
   ended (outgoing: OutgoingWrite, isTaken: boolean): void {
@@ -101,10 +102,11 @@ export class Overtaking {
     }
     const at = placeOf(outgoing, inOrder)
     if (at === -1) return
-    if (isTaken) passEach(inOrder.slice(0, at), write)
-    inOrder.splice(at, 1)
-    byDate.delete(write.version)
-    if (inOrder.length === 0) this.#onTheirWay.delete(write.key)
+    if (isTaken && at > 0) passEach(inOrder.slice(0, at), write)
+    byDate?.delete(write.version)
+    if (inOrder.length === 1) this.#onTheirWay.delete(write.key)
+    else if (at === 0) inOrder.shift()
+    else inOrder.splice(at, 1)
   }
 
   /**
@@ -131,7 +133,10 @@ export class Overtaking {
 
   /** @param above the version that stands above the write at the holder that was asked */
   judge (outgoing: OutgoingWrite, above: number): Overtaken {
-    const { inOrder = NONE, byDate } = this.#onTheirWay.get(outgoing.write.key) ?? {}
+    const tickets = this.#onTheirWay.get(outgoing.write.key)
+    if (tickets === undefined) return { step: 'send-as-it-is' }
+    const { inOrder } = tickets
+    const byDate = tickets.byDate ??= new Map(inOrder.map(it => [it.outgoing.write.version, it]))
     const at = placeOf(outgoing, inOrder)
     const ticket = inOrder[at]
     if (ticket === undefined) return { step: 'send-as-it-is' }
@@ -140,7 +145,7 @@ export class Overtaking {
     this.#clock.observe(above)
     const { lastEvent } = ticket
     // The holder has taken that one, though its answer may not be here yet.
-    const stands = laterOf(outgoing, byDate?.get(above), above) ??
+    const stands = laterOf(outgoing, byDate.get(above), above) ??
       (lastEvent?.version === above || lastEvent?.stamp === above ? lastEvent : undefined)
     if (stands !== undefined) {
       passEach([ticket], stands)
@@ -171,8 +176,8 @@ export class Overtaking {
     ticket.timesAnew++
     const anew = this.#anew(left, above)
     if (anew.step === 'send') {
-      byDate?.delete(write.version)
-      byDate?.set(anew.write.version, ticket)
+      byDate.delete(write.version)
+      byDate.set(anew.write.version, ticket)
     }
     return anew
   }

@@ -7,22 +7,20 @@
  *                              ^                                                        |
  *                              +--- pause <-- OutgoingWrite: try again? <-- outcome ----+
  */
-import { packed } from '../../engine/base/pieces.js'
 import { asError } from '../../engine/base/thrown.js'
 import { ClosedError, type UnavailableError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
-import { attemptMs, intervals, writeBatchDelayMs } from '../../engine/timing.js'
+import { intervals, writeBatchDelayMs } from '../../engine/timing.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
-import { countsTwice, type Write } from '../../engine/write/write.js'
-import { abortedBy } from '../../engine/calls/call.js'
-import { onAbort } from '../../engine/calls/on-abort.js'
+import type { Write } from '../../engine/write/write.js'
 import type { CacheAccess } from '../contexts.js'
-import { textOf, type WriteConcern } from '../deltas/write-concern.js'
+import type { WriteConcern } from '../deltas/write-concern.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import { noHolder, type Router } from '../membership/router.js'
 import { Deadlines } from '../../engine/calls/deadlines.js'
+import { Attempts } from './attempts.js'
 import { CallOrder } from './call-order.js'
-import { OutgoingWrite } from './outgoing-write.js'
+import { OutgoingWrite, type WriteCaller } from './outgoing-write.js'
 import { Overtaking } from './overtaking.js'
 import { FollowedHolders } from './followed-holders.js'
 import { HolderRequests } from './holder-requests.js'
@@ -34,7 +32,12 @@ export interface SubmitOptions {
   /** The error with which this node failed to take the write, where the write may stand here. */
   readonly triedHere?: Error
   /** Ends the call, and further attempts. */
-  readonly signal?: AbortSignal
+  readonly signal?: AbortSignal | undefined
+}
+
+export interface WriteTerms extends SubmitOptions {
+  readonly concern: WriteConcern
+  readonly timeoutMs: number
 }
 
 export class WriteForwarder {
@@ -48,6 +51,8 @@ export class WriteForwarder {
   readonly #room: SendRoom
   readonly #followed = new FollowedHolders()
   readonly #underWay: WritesUnderWay
+  readonly #attempts: Attempts
+  readonly #ended: OutgoingWrite[] = []
   #calls = 0
   #timer: Timer | undefined
   #closed = false
@@ -60,6 +65,7 @@ export class WriteForwarder {
     this.#context = context
     this.#router = router
     this.#requests = new HolderRequests(context, writer)
+    this.#attempts = new Attempts(context.timing, router, this.#followed)
     this.#room = new SendRoom(context.limits)
     this.#underWay = new WritesUnderWay(context.limits)
     this.#deadlines = new Deadlines(context.ports)
@@ -85,8 +91,23 @@ export class WriteForwarder {
     write: Write,
     concern: WriteConcern,
     timeoutMs: number,
-    { triedHere, signal }: SubmitOptions = {}
+    options: SubmitOptions = {}
   ): Promise<void> {
+    let caller: WriteCaller | undefined
+    const done = new Promise<void>((settled, reject) => {
+      caller = { settled, failed: (_, error) => reject(error) }
+    })
+    this.forward(shard, write, { concern, timeoutMs, ...options }, caller as WriteCaller)
+    return done
+  }
+
+  /** As submit, without a promise. */
+  forward (
+    shard: number | undefined,
+    write: Write,
+    { concern, timeoutMs, triedHere, signal }: WriteTerms,
+    caller: WriteCaller
+  ): void {
     const refused = this.#closed
       ? new ClosedError('connection')
       : this.#underWay.lackOfRoom([write])
@@ -97,27 +118,38 @@ export class WriteForwarder {
       write,
       concern,
       timeoutMs,
-      deadlineMs: this.#context.ports.clock.monotonicMs() + timeoutMs
+      deadlineMs: this.#context.ports.clock.monotonicMs() + timeoutMs,
+      onEnded: this.#onEnded
     })
     if (triedHere !== undefined) outgoing.triedHere(triedHere, this.#router.here)
-    const abandon = (by: AbortSignal): void =>
-      outgoing.abandon(abortedBy(by, outgoing.isAsked ? 'maybe' : 'no'))
     // First: a signal of the program's own making may throw, and then nothing has begun.
-    const stop = signal === undefined ? undefined : onAbort(signal, () => abandon(signal))
+    if (signal !== undefined) outgoing.abandonOn(signal)
+    outgoing.caller = caller
     this.#underWay.begun(outgoing)
-    const forget = this.#deadlines.after(timeoutMs, () => outgoing.expire())
+    outgoing.deadline = this.#deadlines.watch(timeoutMs, outgoing)
     this.#overtaking.begun(outgoing)
     this.#order.begun(outgoing)
-    return outgoing.done.then(() => this.#overtaking.ended(outgoing, true), (error: unknown) => {
-      // It may stand all the same; but what is acknowledged must not be left out for its sake.
-      this.#overtaking.ended(outgoing, false)
-      throw error
-    }).finally(() => {
-      forget()
-      stop?.()
+  }
+
+  /** Not at once: the other outcomes of its batch are judged first. */
+  readonly #onEnded = (outgoing: OutgoingWrite): void => {
+    if (this.#ended.push(outgoing) === 1) void Promise.resolve().then(() => this.#tellEnded())
+  }
+
+  #tellEnded (): void {
+    const ended = this.#ended.splice(0)
+    // One that failed may stand; but what is acknowledged must not be left out for its sake.
+    for (const outgoing of ended) this.#overtaking.ended(outgoing, outgoing.error === undefined)
+    for (const outgoing of ended) {
+      outgoing.deadline?.cancel()
+      outgoing.stopListening?.()
       this.#order.ended(outgoing)
       this.#underWay.ended(outgoing)
-    })
+    }
+    for (const { caller, write, error } of ended) {
+      if (error === undefined) caller?.settled()
+      else caller?.failed(write, error)
+    }
   }
 
   /** @throws BusyError when these writes cannot be taken now */
@@ -162,7 +194,6 @@ export class WriteForwarder {
 
   #sendAll (): void {
     this.#timer = undefined
-    const { maxWritesPerBatch, maxDeltaBytes } = this.#context.limits
     const batches = new OrderedBatches()
     const nowMs = this.#context.ports.clock.monotonicMs()
     const waiting = this.#queue.splice(0).filter(({ isSettled }) => !isSettled)
@@ -173,68 +204,22 @@ export class WriteForwarder {
     }
     const withoutHolder = new Map<number, UnavailableError>()
     for (const outgoing of waiting) {
-      const holder = this.#holderFor(outgoing, nowMs)
+      const holder = this.#attempts.holderFor(outgoing, nowMs)
       if (holder === undefined) {
-        const group = this.#groupOf(outgoing)
+        const group = this.#attempts.groupOf(outgoing)
         const error = withoutHolder.get(group) ?? noHolder(this.#router, [group])
         withoutHolder.set(group, error)
         this.#failed(outgoing, error)
         continue
       }
       if (!this.#room.take(outgoing)) continue
-      const waitMs = this.#waitMs(outgoing, nowMs)
-      const { concern, restamps, write } = outgoing
-      const name = [holder.id, textOf(concern), waitMs, restamps, countsTwice(write)].join(' ')
-      batches.add(outgoing, name, { holder, waitMs })
+      batches.add(outgoing, holder, this.#attempts.waitMs(outgoing, nowMs))
       outgoing.isAsked = true
-      this.#followed.sent(write.key, holder.id, nowMs)
+      this.#followed.sent(outgoing.write.key, holder.id, nowMs)
     }
-    const room = { maxBytes: maxDeltaBytes, maxItems: maxWritesPerBatch }
-    // An operation takes its holder as long as a write does, and a write may have many.
-    const roomOf = ({ bytes, write: { operations = [] } }: OutgoingWrite): number =>
-      Math.max(bytes, operations.length * maxDeltaBytes / maxWritesPerBatch)
-    for (const { holder, waitMs, writes } of batches.all) {
-      for (const { items } of packed(writes, roomOf, room)) {
-        void this.#send(holder, items, waitMs)
-      }
+    for (const { holder, writes, waitMs } of batches.within(this.#context.limits)) {
+      void this.#send(holder, writes, waitMs)
     }
-  }
-
-  #holdersOf (outgoing: OutgoingWrite): readonly string[] {
-    return this.#router.holders(this.#groupOf(outgoing))
-  }
-
-  #groupOf (outgoing: OutgoingWrite): number {
-    return outgoing.group ??= this.#router.topology.groupOfKey(outgoing.write.key)
-  }
-
-  /** How long the holder may take, in steps: writes of nearly the same time share a batch. */
-  #waitMs (outgoing: OutgoingWrite, nowMs: number): number {
-    const { deadlineMs, attempts, concern, failedAt } = outgoing
-    const stepMs = intervals.writeWaitStepMs
-    const leftMs = Math.max(1, Math.ceil((deadlineMs - nowMs) / stepMs) * stepMs)
-    const holders = this.#holdersOf(outgoing)
-    // Another holder may store it sooner. Where each other one has failed, a slow disk has all the
-    // time.
-    const isLastHope = concern === 'durable' &&
-      holders.filter(holder => !failedAt.has(holder)).length <= 1
-    if (outgoing.needsAllTime || isLastHope) return leftMs
-    const silentRounds = Math.floor(outgoing.silences / Math.max(1, holders.length))
-    return attemptMs(this.#context.timing, leftMs, holders.length - attempts, silentRounds)
-  }
-
-  /** Each attempt goes to the next holder, in rounds: meanwhile their order may have changed. */
-  #holderFor (outgoing: OutgoingWrite, nowMs: number): NodeLife | undefined {
-    const { failedAt, write } = outgoing
-    const holders = this.#holdersOf(outgoing)
-    if (holders.every(holder => failedAt.has(holder))) failedAt.clear()
-    const first = holders.find(holder => !failedAt.has(holder))
-    const followed = this.#followed.forWrite(write.key, first, nowMs)
-    const isFollowed = followed !== undefined && !failedAt.has(followed) &&
-      holders.includes(followed)
-    const id = isFollowed ? followed : first
-    const incarnation = id === undefined ? undefined : this.#router.incarnationOf(id)
-    return id === undefined || incarnation === undefined ? undefined : { id, incarnation }
   }
 
   async #send (
@@ -251,12 +236,12 @@ export class WriteForwarder {
         this.#followed.answered(outgoing.write.key, holder.id, false, nowMs)
         const others = {
           isLast: this.#closed,
-          holders: this.#holdersOf(outgoing).length
+          holders: this.#attempts.holdersOf(outgoing).length
         }
         const outcome = outcomes[i] ?? null
         if (typeof outcome?.above === 'number') this.#overtaken(outgoing, outcome.above)
         else {
-          outgoing.failedAt.add(holder.id) // or it has ended
+          if (outcome !== null) outgoing.failedAt(holder.id)
           this.#again(outgoing, outgoing.answered(outcome, nowMs, others))
         }
       })
@@ -264,7 +249,7 @@ export class WriteForwarder {
       const nowMs = this.#context.ports.clock.monotonicMs()
       for (const outgoing of writes) {
         this.#followed.answered(outgoing.write.key, holder.id, true, nowMs)
-        outgoing.failedAt.add(holder.id)
+        outgoing.failedAt(holder.id)
         this.#failed(outgoing, asError(error))
       }
     } finally {

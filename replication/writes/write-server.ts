@@ -14,6 +14,7 @@ import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import * as v from '../../engine/checks/schema.js'
+import { asError } from '../../engine/base/thrown.js'
 import { checkKey } from '../../engine/base/values.js'
 import { decodeWrites, type ArrivedWrite } from '../../engine/write/write-bytes.js'
 import { checkOperations, hasNoEventTime, type Write } from '../../engine/write/write.js'
@@ -70,30 +71,43 @@ export class WriteServer {
     replicator: ServedReplicator
   ): Promise<WriteOutcomes> {
     const arrived = arrivedIn(writes, writer, this.#options.limits)
-    const take = async (each: ArrivedWrite): Promise<WriteOutcomes[number]> => {
-      try {
-        const write = this.#checked(each)
-        const { key } = write
-        const shard = replicator.topology.shardOf(key)
-        const above = restamps && hasNoEventTime(write)
-          ? replicator.shards.standingAbove(shard, write)
-          : 0
-        if (above > 0) return overtaken(key, above)
-        await replicator.writes.take(shard, write, concern, timeoutMs)
-        return null
-      } catch (error) {
-        return outcomeOf(error)
+    const horizon = this.#options.clock.horizon()
+    const outcomes: WriteOutcomes = arrived.map(() => null)
+    /** The places of the writes that wait for each promise: a batch has few promises. */
+    const waits = new Map<Promise<void>, number[]>()
+    const take = (each: ArrivedWrite, place: number): void => {
+      const write = this.#checked(each, horizon)
+      const shard = replicator.topology.shardOf(write.key)
+      const above = restamps && hasNoEventTime(write)
+        ? replicator.shards.standingAbove(shard, write)
+        : 0
+      if (above > 0) outcomes[place] = overtaken(write.key, above)
+      else {
+        const wait = replicator.writes.take(shard, write, concern, timeoutMs)
+        if (waits.get(wait)?.push(place) === undefined) waits.set(wait, [place])
       }
     }
-    return await Promise.all(replicator.writes.together(() => arrived.map(take)))
+    replicator.writes.together(() =>
+      arrived.forEach((each, place) => {
+        try {
+          take(each, place)
+        } catch (error) {
+          waits.set(Promise.reject(asError(error)), [place])
+        }
+      })
+    )
+    await Promise.all(Array.from(waits, ([wait, places]) =>
+      wait.catch((error: unknown) => {
+        for (const place of places) outcomes[place] = outcomeOf(error)
+      })))
+    return outcomes
   }
 
   /** @throws FutureVersionError, LimitError, and as checkKey and checkOperations */
-  #checked (arrived: ArrivedWrite): Write {
+  #checked (arrived: ArrivedWrite, horizon: number): Write {
     const { limits } = this.#options
-    const { operations, ...write } = arrived
-    const { key, row } = write
-    this.#assertNotAhead(key, write.version, write.stamp)
+    const { key, row, operations } = arrived
+    this.#assertNotAhead(arrived, horizon)
     checkKey(key, limits)
     if (row === null) {
       throw new LimitError(
@@ -102,14 +116,13 @@ export class WriteServer {
       )
     }
     return operations === undefined
-      ? { ...write, row }
-      : { ...write, row, operations: checkOperations(operations, limits) }
+      ? arrived as Write
+      : { ...arrived, row, operations: checkOperations(operations, limits) }
   }
 
   /** @throws FutureVersionError that says whose clock is off, and by how much */
-  #assertNotAhead (key: string, version: number, stamp: number): void {
+  #assertNotAhead ({ key, version, stamp }: ArrivedWrite, horizon: number): void {
     const { clock } = this.#options
-    const horizon = clock.horizon()
     if (version <= horizon && stamp <= horizon) return
     const whose = stamp > horizon ? 'the clock of its writer' : 'its event time'
     throw new FutureVersionError(

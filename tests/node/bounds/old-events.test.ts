@@ -3,7 +3,7 @@ import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
 import { MillpondError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
-import type { WriteOptions } from '../../../node/cache/cache-writes.js'
+import type { WriteOptions } from '../../../node/cache/write-options.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
 
 const TIMING = { tombstoneMinAgeMs: 100, collectIntervalMs: 500 }

@@ -39,8 +39,8 @@ test('a later declaration adds to an earlier one, and may not contradict it', t 
 test('names that every object has are fields like any other', t => {
   const kinds = new FieldKinds('offers', limits)
   kinds.declare(Object.fromEntries([['constructor', 'counter']]))
-  t.throws(() => kinds.assertRegisters({ constructor: 1 }), { instanceOf: KindError })
-  t.notThrows(() => kinds.assertRegisters({ toString: 1 }))
+  t.throws(() => kinds.assertRegisters(['constructor']), { instanceOf: KindError })
+  t.notThrows(() => kinds.assertRegisters(['toString']))
 })
 
 test('wrong arguments and misused fields throw at once and send nothing (SPEC B3)', async t => {

@@ -14,6 +14,7 @@ const CALLS: ReadonlyArray<readonly [title: string, call: (cache: Cache) => unkn
   ['consume', cache => cache.consume({ group: 'g' })],
   ['flush', cache => cache.flush()],
   ['put', cache => cache.put('k', { n: 2 })],
+  ['putMany', cache => cache.putMany([])],
   ['replace', cache => cache.replace('k', { n: 2 })],
   ['patch', cache => cache.patch('k', { n: { value: 2 } })],
   ['patch of two writes',

@@ -12,6 +12,7 @@ const CALLS: ReadonlyArray<readonly [title: string, call: (cache: Cache) => unkn
   ['has', cache => cache.has('k', odd)],
   ['hasElement', cache => cache.hasElement('k', 's', 1, odd)],
   ['put', cache => cache.put('k', { n: 1 }, odd)],
+  ['putMany', cache => cache.putMany([['k', { n: 1 }]], odd)],
   ['replace', cache => cache.replace('k', { n: 1 }, odd)],
   ['patch', cache => cache.patch('k', { n: { value: 1 } }, odd)],
   ['unset', cache => cache.unset('k', ['n'], odd)],

@@ -7,7 +7,7 @@ import { HybridClock } from '../../../engine/base/hlc.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { Write } from '../../../engine/write/write.js'
 import type { Phase } from '../../../replication/membership/phase-names.js'
-import type { SubmitOptions } from '../../../replication/writes/write-forwarder.js'
+import type { WriteCall } from '../../../node/cache/write-call.js'
 import { WriteDispatcher,
   type WriteDispatcherOptions } from '../../../node/cache/write-dispatcher.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
@@ -41,6 +41,7 @@ function dispatcherOn (
     local: {
       held: { phase: () => phase, isParting: () => false },
       writes: {
+        together: (takeAll: () => void) => takeAll(),
         takes: (_: number, write: Write) => isTakenIn(phase, write, 0),
         take: (_: number, write: Write) => {
           here.push(write.key)
@@ -50,9 +51,13 @@ function dispatcherOn (
       shards: { standingAbove: () => above }
     },
     forwarder: {
-      submit: (_: number, write: Write, __: unknown, ___: number, { triedHere }: SubmitOptions) => {
+      forward: (_: number, write: Write, __: unknown, caller: WriteCall) => {
         elsewhere.push(write.key)
-        return triedHere === undefined ? outcome(write) : Promise.resolve()
+        caller.follow(write, outcome(write))
+      },
+      submit: (_: number, write: Write) => {
+        elsewhere.push(write.key)
+        return Promise.resolve()
       },
       assertRoom: () => {},
       takenHere: () => {},
@@ -145,16 +150,16 @@ test('writes of one call fail together once all have ended, admitting any change
   t.is(await t.throwsAsync(some.dispatcher.sendAll([fields('bad'), fields('bad')], {})), refused)
   const error = await t.throwsAsync(some.dispatcher.sendAll([fields('bad'), fields('a')], {}), {
     code: 'FIELD_KIND',
-    message: /field n is a counter; other fields of the patch were written/
+    message: /field n is a counter; other parts of the call may have been written/
   })
   t.like(error, { changed: 'maybe', retryable: false })
 })
 
 test('a time to live is counted from the event time, or from now', t => {
   const { dispatcher } = dispatcherOn('ready')
-  t.is(dispatcher.stamp(undefined, 1500).expires, (NOW_MS + 1500) * 1000)
-  t.is(dispatcher.stamp(5000, 0.0005).expires, 5_000_001)
-  t.like(dispatcher.stamp(5000), { version: 5_000_000, expires: undefined })
+  t.is(dispatcher.stamped('k', NO_ROW, { ttlMs: 1500 }).expires, (NOW_MS + 1500) * 1000)
+  t.is(dispatcher.stamped('k', NO_ROW, { at: 5000, ttlMs: 0.0005 }).expires, 5_000_001)
+  t.like(dispatcher.stamped('k', NO_ROW, { at: 5000 }), { version: 5_000_000, expires: undefined })
 })
 
 test('a closed dispatcher takes nothing', t => {
@@ -201,8 +206,11 @@ test('a durable write that was aborted goes to no other holder (SPEC K4, K5)', a
 
 test('the stamp before that of an event is given to no other write (SPEC E10)', t => {
   const { dispatcher } = dispatcherOn('ready')
-  const events = Array.from({ length: 3 }, () => dispatcher.stamp(NOW_MS - 1000).stamp)
-  const others = Array.from({ length: 3 }, () => dispatcher.stamp(undefined).stamp)
+  const events = Array.from(
+    { length: 3 },
+    () => dispatcher.stamped('k', NO_ROW, { at: NOW_MS - 1000 }).stamp
+  )
+  const others = Array.from({ length: 3 }, () => dispatcher.stamped('k', NO_ROW, {}).stamp)
   const all = [...events, ...others]
   for (const stamp of events) t.false(all.includes(stamp - 1))
 })
@@ -223,4 +231,16 @@ test('a write for another holder is dated after what this node still has (SPEC T
   await dispatcher.send(fields('a'), {})
   t.deepEqual(elsewhere, ['a'])
   t.deepEqual(versions, [above + 1])
+})
+
+test('a flush from within a write tells of its failure (SPEC B5)', async t => {
+  const flushes: Array<Promise<void>> = []
+  const { dispatcher } = dispatcherOn('ready', () => {
+    flushes.push(dispatcher.flush())
+    return new Promise((_, reject) => setImmediate(reject, new Error('refused')))
+  })
+  void dispatcher.send(fields('a'), {})
+  void dispatcher.sendAll([fields('b')], {})
+  const told = await Promise.allSettled(flushes)
+  t.deepEqual(told.map(({ status }) => status), ['rejected', 'rejected'])
 })

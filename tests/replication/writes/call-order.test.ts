@@ -35,6 +35,7 @@ function world () {
   const call = (name: string, write: Partial<Write>): () => void => {
     const stamp = clock.next()
     const outgoing = new OutgoingWrite({
+      onEnded: () => {},
       call: names.size + 1,
       group: 0,
       write: { key: 'k', version: stamp, stamp, row: NO_ROW, ...write },

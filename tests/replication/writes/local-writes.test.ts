@@ -74,7 +74,8 @@ async function takenTogether (count: number, concern: WriteConcern) {
       100
     )
   const taken = writes.together(() => Array.from({ length: count }, (_, i) => take(`k${i}`)))
-  return { time, replica, outcomes: await time.wait(Promise.allSettled(taken)) }
+  const next = Promise.allSettled(count > limits.maxAckWaiters ? [take('next')] : [])
+  return { time, replica, next, outcomes: await time.wait(Promise.allSettled(taken)) }
 }
 
 test('durable writes of one batch make one delta per shard, and are stored', async t => {
@@ -89,9 +90,10 @@ test('durable writes of one batch make one delta per shard, and are stored', asy
 
 test('a durable write of a batch that finds no room to wait has changed nothing', async t => {
   const most = limits.maxAckWaiters
-  const { replica, outcomes } = await takenTogether(most + 1, { durable: 2 })
+  const { replica, outcomes, next } = await takenTogether(most + 1, { durable: 2 })
   t.like(outcomes[most - 1], { reason: { code: 'WRITE_CONCERN' } })
   t.like(outcomes[most], { reason: { code: 'TOO_BUSY', changed: 'no' } })
+  t.like(await next, [{ reason: { code: 'TOO_BUSY' } }], 'writes that share a wait count each')
   t.is(replica.get(`k${most}`), undefined)
   replica.close()
 })

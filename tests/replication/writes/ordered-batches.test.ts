@@ -3,14 +3,14 @@ import test from 'ava'
 import { OrderedBatches } from '../../../replication/writes/ordered-batches.js'
 import type { OutgoingWrite } from '../../../replication/writes/outgoing-write.js'
 
-const HOLDER = { holder: { id: 'a', incarnation: 1 }, waitMs: 1000 }
+const HOLDER = { id: 'a', incarnation: 1 }
 
-/** @param calls the key and the name of the batch of each, in the order of the calls */
+/** @param calls the key and the write concern of each, in the order of the calls */
 function batchesOf (calls: readonly string[]): string[] {
   const batches = new OrderedBatches()
   for (const [i, call] of calls.entries()) {
-    const [key = '', name = ''] = call.split(' ')
-    batches.add({ write: { key, i } } as unknown as OutgoingWrite, name, HOLDER)
+    const [key = '', concern = ''] = call.split(' ')
+    batches.add({ write: { key, i }, concern } as unknown as OutgoingWrite, HOLDER, 1000)
   }
   return batches.all.map(({ writes }) =>
     writes.map(({ write }) => `${write.key}${(write as unknown as { readonly i: number }).i}`)

@@ -6,6 +6,7 @@ import type { Write } from '../../../engine/write/write.js'
 import { OutgoingWrite } from '../../../replication/writes/outgoing-write.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 
+const haveEnded = new WeakSet<OutgoingWrite>()
 const outgoing = (
   write: Write = { key: 'k', version: 1, stamp: 1, row: rowOf({ n: 1 }) }
 ): OutgoingWrite =>
@@ -15,8 +16,14 @@ const outgoing = (
     write,
     concern: 'buffered',
     timeoutMs: 1000,
-    deadlineMs: 1000
+    deadlineMs: 1000,
+    onEnded: it => haveEnded.add(it)
   })
+
+/** Rejects with its error, where it has told its end. */
+async function endOf (write: OutgoingWrite): Promise<void> {
+  if (haveEnded.has(write) && write.error !== undefined) throw write.error
+}
 
 /** Its time is up. */
 function expire (write: OutgoingWrite, isAsked: boolean): void {
@@ -27,21 +34,21 @@ function expire (write: OutgoingWrite, isAsked: boolean): void {
 test('a write that was never sent is given up as unchanged', async t => {
   const write = outgoing()
   write.abandon(new ClosedError('connection'))
-  await t.throwsAsync(write.done, { instanceOf: ClosedError })
+  await t.throwsAsync(endOf(write), { instanceOf: ClosedError })
 })
 
 test('a write given up after an attempt without an answer may stand (SPEC R12)', async t => {
   const write = outgoing()
   t.not(write.failed(new TimeoutError('batch', 100), 100, { isLast: false }), null)
   write.abandon(new ClosedError('connection'))
-  t.like(await t.throwsAsync(write.done), { code: 'CLOSED', changed: 'maybe' })
+  t.like(await t.throwsAsync(endOf(write)), { code: 'CLOSED', changed: 'maybe' })
 })
 
 test('a write whose time is up before a holder was asked changed nothing (SPEC K3)', async t => {
   const write = outgoing()
   t.not(write.failed(new UnavailableError('nobody holds it'), 100, { isLast: false }), null)
   expire(write, false)
-  const error = await t.throwsAsync(write.done, {
+  const error = await t.throwsAsync(endOf(write), {
     code: 'TIMEOUT',
     message: /nobody holds it.* within 1000 ms/
   })
@@ -60,7 +67,7 @@ test('an increment that is late is unknown only where a holder was asked (SPEC K
     write.failed(new UnavailableError('nobody holds it'), 100, { isLast: false })
     expire(write, isAsked)
     t.like(
-      await t.throwsAsync(write.done),
+      await t.throwsAsync(endOf(write)),
       isAsked ? { code: 'OUTCOME_UNKNOWN', changed: 'maybe' } : { code: 'TIMEOUT', changed: 'no' }
     )
   }
@@ -71,7 +78,7 @@ test('what comes after the time was up changes nothing for the writer', async t 
   expire(write, true)
   t.is(write.answered(null, 1100, { isLast: false, holders: 1 }), null)
   t.is(write.failed(new UnavailableError('late'), 1100, { isLast: false }), null)
-  t.like(await t.throwsAsync(write.done), { code: 'TIMEOUT', changed: 'maybe' })
+  t.like(await t.throwsAsync(endOf(write)), { code: 'TIMEOUT', changed: 'maybe' })
 })
 
 const STORE_FAILED = {
@@ -87,7 +94,7 @@ test('a failed store is followed by the other holders, each once (SPEC K4)', asy
   t.not(write.answered(STORE_FAILED, 10, others), null)
   t.not(write.answered(STORE_FAILED, 20, others), null)
   t.is(write.answered(STORE_FAILED, 30, others), null)
-  t.like(await t.throwsAsync(write.done), { code: 'STORE', changed: 'maybe' })
+  t.like(await t.throwsAsync(endOf(write)), { code: 'STORE', changed: 'maybe' })
 })
 
 test('a store that has failed for good is followed by the others too (SPEC K4)', async t => {
@@ -96,7 +103,7 @@ test('a store that has failed for good is followed by the others too (SPEC K4)',
   const ended = { ...STORE_FAILED, retryable: false }
   t.not(write.answered(ended, 10, others), null)
   t.is(write.answered(ended, 20, others), null)
-  t.like(await t.throwsAsync(write.done), { code: 'STORE', changed: 'maybe' })
+  t.like(await t.throwsAsync(endOf(write)), { code: 'STORE', changed: 'maybe' })
 })
 
 test('an operation is not tried elsewhere when the store of a holder failed (SPEC K4)', async t => {
@@ -108,7 +115,7 @@ test('an operation is not tried elsewhere when the store of a holder failed (SPE
     operations: [{ kind: 'add', field: 'tags', element: 'x' }]
   })
   t.is(write.answered(STORE_FAILED, 10, { isLast: false, holders: 3 }), null)
-  t.like(await t.throwsAsync(write.done), { code: 'STORE' })
+  t.like(await t.throwsAsync(endOf(write)), { code: 'STORE' })
 })
 
 test('a write that failed may stand exactly where its writer is told so (SPEC R12)', async t => {
@@ -127,7 +134,7 @@ test('a write that failed may stand exactly where its writer is told so (SPEC R1
   for (const [end, mayStand] of ends) {
     const write = outgoing()
     end(write)
-    t.like(await t.throwsAsync(write.done), { changed: mayStand ? 'maybe' : 'no' })
+    t.like(await t.throwsAsync(endOf(write)), { changed: mayStand ? 'maybe' : 'no' })
     t.is(write.mayStand, mayStand, end.toString())
   }
 })

@@ -18,6 +18,7 @@ function world () {
   const begin = (write: Partial<Write>): OutgoingWrite => {
     const version = write.version ?? clock.next()
     const outgoing = new OutgoingWrite({
+      onEnded: () => {},
       call: ++calls,
       group: 0,
       write: { key: 'k', version, stamp: version, row: rowOf({ a: 1 }), ...write },
@@ -25,7 +26,6 @@ function world () {
       timeoutMs: 1000,
       deadlineMs: 1000
     })
-    outgoing.done.catch(() => {})
     overtaking.begun(outgoing)
     return outgoing
   }

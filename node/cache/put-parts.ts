@@ -1,0 +1,16 @@
+/** The parts of a cache that connectors need. They stand here so that no user sees them. */
+import type { TurnPorts } from '../../engine/turns.js'
+import type { Row } from '../../engine/row/row.js'
+import type { PutOptions } from './write-options.js'
+
+export interface PutParts {
+  readonly ports: TurnPorts
+  /** The halves of a put. Each throws as put does. */
+  readonly check: (key: string, fields: unknown) => Row
+  readonly send: (key: string, row: Row, options: PutOptions) => Promise<void>
+  /** @throws as put does for this event time */
+  readonly versionAt: (at: Date | number) => number
+}
+
+/** By cache. */
+export const putPartsOf = new WeakMap<object, PutParts>()

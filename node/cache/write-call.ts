@@ -1,0 +1,95 @@
+/**
+ * One call of the program, with one write or thousands. It has the only promise: each write that
+ * ends counts down.
+ *
+ *   invariants   the promise settles once, when all writes have ended
+ *                its error says that nothing changed, or that the writes stand, only where that is
+ *                true of every write
+ */
+import { asError } from '../../engine/base/thrown.js'
+import { besides } from '../../engine/calls/all-of.js'
+import { MillpondError, OutcomeUnknownError } from '../../engine/errors.js'
+import type { Turns } from '../../engine/turns.js'
+import { countsTwice, type Write } from '../../engine/write/write.js'
+import type { WriteCaller } from '../../replication/writes/outgoing-write.js'
+import type { WriteAccount } from './write-account.js'
+
+export interface WriteCallContext {
+  readonly name: string
+  /** Calls that end without any work give way too: a loop may repeat them until they succeed. */
+  readonly turns: Pick<Turns, 'giveWay'>
+  /** Told of writes that failed after the call returned, whether or not somebody awaits them. */
+  readonly onWriteFailed: (cache: string, key: string, error: unknown) => void
+}
+
+export class WriteCall implements WriteCaller {
+  readonly done: Promise<void>
+  readonly #context: WriteCallContext
+  readonly #account: WriteAccount
+  #resolve: ((outcome?: Promise<void>) => void) | undefined
+  #left = 0
+  #error: Error | undefined
+  #mayHaveChanged = false
+
+  constructor (context: WriteCallContext, account: WriteAccount) {
+    this.#context = context
+    this.#account = account
+    this.done = new Promise(resolve => this.#resolve = resolve)
+  }
+
+  /** Before each write is sent: a listener may flush meanwhile. None ends within the call. */
+  begun (): void {
+    this.#left++
+    this.#account.begun()
+  }
+
+  /** The write ends as the promise does. */
+  follow (write: Write, taken: Promise<unknown>): void {
+    void taken.then(() => this.settled(), (thrown: unknown) => this.failed(write, thrown))
+  }
+
+  settled (): void {
+    this.#mayHaveChanged = true
+    this.#account.settled()
+    this.#ended()
+  }
+
+  failed (write: Write, thrown: unknown): void {
+    const error = plainly(write, thrown)
+    if (this.#error === undefined || urgencyOf(error) > urgencyOf(this.#error)) this.#error = error
+    this.#mayHaveChanged ||= !(error instanceof MillpondError) || error.changed !== 'no'
+    this.#account.failed(write.key, error)
+    this.#ended()
+    this.#context.onWriteFailed(this.#context.name, write.key, error)
+  }
+
+  #ended (): void {
+    if (--this.#left === 0) this.#resolve?.(this.#error && this.#reject(this.#error))
+  }
+
+  async #reject (failure: Error): Promise<never> {
+    this.done.catch(() => {}) // an event and the next flush tell it: a caller need not await it
+    await this.#context.turns.giveWay(0) // it may have used its time up
+    throw this.#mayHaveChanged && failure instanceof MillpondError
+      ? besides(failure, 'other parts of the call may have been written')
+      : failure
+  }
+}
+
+/** A write that may be lacking matters most, and first one that another call can bring. */
+function urgencyOf (error: Error): number {
+  if (!(error instanceof MillpondError)) return 1
+  return error.changed === 'yes' ? 0 : error.retryable ? 2 : 1
+}
+
+/**
+ * "It may have taken effect, and trying again does no harm" is true of every write but an
+ * increment without an id.
+ */
+function plainly (write: Write, error: unknown): Error {
+  if (
+    !countsTwice(write) || !(error instanceof MillpondError) || error.changed !== 'maybe' ||
+    error instanceof OutcomeUnknownError
+  ) return asError(error)
+  return new OutcomeUnknownError(write.key, error)
+}

@@ -1,0 +1,73 @@
+/** The options of each kind of write, and the checks of their names. */
+import { NONE } from '../../engine/calls/call.js'
+import { assertKnown, readOptions } from '../../engine/checks/known.js'
+import { ACK_OPTIONS, type AckOptions } from './ack-options.js'
+import type { IfForgotten } from './if-forgotten.js'
+
+export interface WriteOptions extends AckOptions {
+  /**
+   * When the event happened, a Date or milliseconds since 1970, at most limits.maxFutureMs (60 s)
+   * ahead: it decides against other writes of the field. An event of the past may lose to what is
+   * there, and the write resolves all the same; so may one of `new Date()`, which is the beginning
+   * of this millisecond, to a write without `at` of a moment before. Default: now, and after what
+   * is there, so that the write has its effect however wrong the clock of this process is.
+   */
+  readonly at?: Date | number
+  /**
+   * For an event that may be older than a delete which its shard no longer remembers exactly: after
+   * `timing.deleteMemoryMs`, or after very many deletes. 'refuse' rejects with the code
+   * EVENT_TOO_OLD, and nothing changes. 'take' is for a backfill: the event counts, and may bring
+   * back what was deleted. Default 'refuse'.
+   */
+  readonly ifForgotten?: IfForgotten
+}
+
+export interface PutOptions extends WriteOptions {
+  /**
+   * After how many milliseconds, counted from `at`, the fields of this write read as absent unless
+   * they are written again: above 0, and ending by the year 2255. A later write of a field decides
+   * anew. An event of long ago may have expired when it is written. Consumers hear of the end
+   * within two seconds. Default: never.
+   */
+  readonly ttlMs?: number
+}
+
+export interface RepeatableOptions extends AckOptions {
+  /**
+   * Tells this call from every other one, for programs that repeat a call whose outcome they do not
+   * know: of all calls with one id on one field, or one element of a set, in whichever process, one
+   * counts. A text of 1 to limits.maxIdBytes bytes, such as the number of an order. It is kept for
+   * limits.idMemoryMs (70 minutes), and until the field is reset. An element comes back where its
+   * add is repeated more than 10 minutes after it was removed. Default: every call counts.
+   */
+  readonly id?: string
+}
+
+export const REPEATABLE: ReadonlySet<string> = new Set<keyof RepeatableOptions>([...ACK_OPTIONS,
+  'id'])
+const WRITE_OPTIONS = [...ACK_OPTIONS, 'at', 'ifForgotten'] as const
+export const WRITE: ReadonlySet<string> = new Set<keyof WriteOptions>(WRITE_OPTIONS)
+export const PUT: ReadonlySet<string> = new Set<keyof PutOptions>([...WRITE_OPTIONS, 'ttlMs'])
+
+/** The options of a call that puts later. @throws TypeError naming one that is none of put */
+export function readPutOptions (options: PutOptions, where: string): PutOptions {
+  assertOptions(options, PUT, where)
+  const given = readOptions(options, PUT)
+  return given.at instanceof Date ? { ...given, at: new Date(given.at) } : given
+}
+
+export function assertOptions (options: object, known: ReadonlySet<string>, where: string): void {
+  if (options !== NONE) assertKnown(options, known, where)
+}
+
+/** Options that do not belong to a call are a mistake that types do not always show. */
+export function refuse (options: object | null, option: 'at' | 'ttlMs', where: string): void {
+  // Its own: a list, which assertOptions refuses, has another `at`.
+  if (options !== null && Object.hasOwn(options, option) && isGiven(options, option)) {
+    throw new TypeError(`${option} is no option of ${where}`)
+  }
+}
+
+function isGiven (options: object, option: string): boolean {
+  return (options as { readonly [name: string]: unknown })[option] !== undefined
+}

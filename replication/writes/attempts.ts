@@ -1,0 +1,50 @@
+/** Which holder the next attempt of a write goes to, and how long that holder may take. */
+import { attemptMs, intervals, type Timing } from '../../engine/timing.js'
+import type { NodeLife } from '../membership/heartbeat.js'
+import type { Router } from '../membership/router.js'
+import type { FollowedHolders } from './followed-holders.js'
+import type { OutgoingWrite } from './outgoing-write.js'
+
+export class Attempts {
+  readonly #timing: Timing
+  readonly #router: Router
+  readonly #followed: FollowedHolders
+
+  constructor (timing: Timing, router: Router, followed: FollowedHolders) {
+    this.#timing = timing
+    this.#router = router
+    this.#followed = followed
+  }
+
+  holdersOf (outgoing: OutgoingWrite): readonly string[] {
+    return this.#router.holders(this.groupOf(outgoing))
+  }
+
+  groupOf (outgoing: OutgoingWrite): number {
+    return outgoing.group ??= this.#router.topology.groupOfKey(outgoing.write.key)
+  }
+
+  /** Each attempt goes to the next holder, in rounds: meanwhile their order may have changed. */
+  holderFor (outgoing: OutgoingWrite, nowMs: number): NodeLife | undefined {
+    const holders = outgoing.untriedOf(this.holdersOf(outgoing))
+    const first = holders[0]
+    const followed = this.#followed.forWrite(outgoing.write.key, first, nowMs)
+    const id = followed !== undefined && holders.includes(followed) ? followed : first
+    const incarnation = id === undefined ? undefined : this.#router.incarnationOf(id)
+    return id === undefined || incarnation === undefined ? undefined : { id, incarnation }
+  }
+
+  /** In steps: writes of nearly the same time share a batch. */
+  waitMs (outgoing: OutgoingWrite, nowMs: number): number {
+    const { deadlineMs, attempts, concern } = outgoing
+    const stepMs = intervals.writeWaitStepMs
+    const leftMs = Math.max(1, Math.ceil((deadlineMs - nowMs) / stepMs) * stepMs)
+    const holders = this.holdersOf(outgoing)
+    // Another holder may store it sooner. Where each other one has failed, a slow disk has all the
+    // time.
+    const isLastHope = concern === 'durable' && outgoing.untriedOf(holders).length <= 1
+    if (outgoing.needsAllTime || isLastHope) return leftMs
+    const silentRounds = Math.floor(outgoing.silences / Math.max(1, holders.length))
+    return attemptMs(this.#timing, leftMs, holders.length - attempts, silentRounds)
+  }
+}
