@@ -12,7 +12,7 @@ const ROOMS = {
     'repair', 'writes', 'moves', 'upkeep'],
   pubsub: ['requests', 'consumer-state', 'hints', 'consumer', 'portable'],
   node: ['observe', 'guards', 'cache', 'replica', 'life'],
-  connectors: ['files'],
+  connectors: ['files', 'streams'],
   chaos: ['network', 'machines', 'crew', 'work', 'faults', 'report', 'scenarios'],
   cli: ['demo', 'commands']
 }

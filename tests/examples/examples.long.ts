@@ -32,6 +32,10 @@ test('the fields example prints what its comments say', async t => {
   ])
 })
 
+test('the sink example prints what its comments say', async t => {
+  t.deepEqual(await run('sink'), ['10000', '{ stock: 7 }'])
+})
+
 test('the simulated example holds its promise under faults', async t => {
   t.deepEqual(await run('simulated'), ['every order arrived'])
 })

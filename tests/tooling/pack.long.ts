@@ -92,7 +92,8 @@ test('pack: it contains the product and its documents, and neither sources nor t
   for (
     const path of ['dist/index.js', 'dist/index.d.ts', 'dist/adapters.js', 'dist/adapters.d.ts',
       'dist/testing/index.js', 'dist/testing/index.d.ts', 'dist/sim/index.js',
-      'dist/sim/index.d.ts', 'dist/cli/main.js', ...DOCUMENTS]
+      'dist/sim/index.d.ts', 'dist/connectors/index.js', 'dist/connectors/index.d.ts',
+      'dist/cli/main.js', ...DOCUMENTS]
   ) {
     t.true(files.includes(path), `${path} is missing`)
   }

@@ -1,0 +1,195 @@
+/**
+ * A Writable that puts events into a cache (SPEC K11).
+ *
+ *   event --room--> in flight --> written, or failed
+ *         --no room--> dropped ('sample'), or waiting --room--> in flight
+ *                                                     --a later event of its fields--> coalesced
+ *
+ *   taking --end(), or a refusal that nobody handles--> ending --nothing is left--> finish, error
+ *
+ *   invariants   each event that was written to the stream is in exactly one of its counts
+ *                no event is put before an earlier one of its key
+ */
+import { Writable } from 'node:stream'
+import { asError } from '../../engine/base/thrown.js'
+import type { Fields } from '../../engine/base/values.js'
+import { describe } from '../../engine/checks/plain.js'
+import { BusyError, ClosedError, MillpondError } from '../../engine/errors.js'
+import { limits } from '../../engine/limits.js'
+import type { Timer } from '../../engine/ports.js'
+import { fieldsIn } from '../../engine/row/row.js'
+import { intervals } from '../../engine/timing.js'
+import type { Cache } from '../../node/cache/cache.js'
+import type { Schema } from '../../node/cache/cache-schema.js'
+import { putPartsOf, type PutParts } from '../../node/cache/put-parts.js'
+import { checkEvent, checkSinkOptions, type CheckedEvent, type SinkEvent,
+  type SinkOptions } from './sink-options.js'
+import { WaitingEvents } from './waiting-events.js'
+
+/** Events, by what has become of them. `waiting` includes the buffer of the stream. */
+export type SinkCounts = Readonly<
+  Record<'written' | 'failed' | 'coalesced' | 'dropped' | 'waiting' | 'inFlight', number>
+>
+
+type Callback = (error?: Error | null) => void
+
+/**
+ * Takes `{ key, fields, at? }`. An event must not be changed before the callback of its `write`.
+ * That callback acknowledges nothing; 'finish' does, for all events that were put and did not fail.
+ * End the sink before its node or client is closed. `destroy` drops the events that wait.
+ */
+export class Sink<S extends Schema = Schema> extends Writable {
+  readonly #parts: PutParts
+  readonly #options: ReturnType<typeof checkSinkOptions>
+  #waiting = new WaitingEvents()
+  readonly #counts = { written: 0, failed: 0, coalesced: 0, dropped: 0, inFlight: 0 }
+  /** Calls of onFailed that have not ended. */
+  #telling = 0
+  /** The callback of the event that was taken last, until the stream may go on. */
+  #held: Callback | undefined
+  /** While it is ending: is called when nothing is left. */
+  #end: (() => void) | undefined
+  #error: Error | undefined
+  /** Whether the cache had no room, until the next look. Each refusal costs it an error. */
+  #isCacheFull = false
+  #look: Timer | undefined
+  /** Each sink has a budget of its own: behind other work it would get a few events a turn. */
+  #turnEndsMs: number
+  /** Events in the buffer of the stream that are taken whatever the budget says. */
+  #backlog = 0
+
+  /** @throws TypeError, ConfigError on options that cannot work; ClosedError */
+  constructor (cache: Cache<S>, options: SinkOptions = {}) {
+    super({ objectMode: true })
+    const parts = putPartsOf.get(cache)
+    if (parts === undefined) throw new TypeError(`a Sink needs a cache, got ${describe(cache)}`)
+    this.#parts = parts
+    this.#options = checkSinkOptions(options)
+    this.#turnEndsMs = parts.ports.clock.monotonicMs() + intervals.turnBudgetMs
+    void cache.putMany([], this.#options.ofPut) // throws what each put would
+  }
+
+  get counts (): SinkCounts {
+    return { ...this.#counts, waiting: this.destroyed ? 0 : this.#waiting.size + this.#buffered }
+  }
+
+  get #buffered (): number {
+    return this.writableLength - (this.#held === undefined ? 0 : 1)
+  }
+
+  override _write (event: SinkEvent, _: unknown, goOn: Callback): void {
+    this.#held = goOn
+    try {
+      this.#take(checkEvent(event, this.#parts))
+    } catch (error) {
+      this.#failed(error, event)
+    }
+    // A source that never waits would keep timers and acknowledgements from the event loop.
+    if (--this.#backlog <= 0 && this.#isTurnOver) this.#lookAfter(0)
+    else if (!this.#isFull) this.#release()
+  }
+
+  override _final (finish: Callback): void {
+    this.#end ??= finish
+    this.#lookAfter(0)
+  }
+
+  override _destroy (error: Error | null, destroyed: Callback): void {
+    this.#look?.cancel()
+    this.#counts.dropped += this.#waiting.size + this.#buffered
+    this.#waiting = new WaitingEvents()
+    destroyed(error)
+    this.#release(error ?? new ClosedError('the sink')) // or the callbacks of writes never come
+  }
+
+  get #isTurnOver (): boolean {
+    return this.#parts.ports.clock.monotonicMs() >= this.#turnEndsMs
+  }
+
+  get #isFull (): boolean {
+    const { maxWaiting, maxInFlight } = this.#options
+    return this.#end !== undefined || this.#telling >= maxInFlight ||
+      this.#waiting.size >= maxWaiting || this.#waiting.bytes >= limits.maxWaitingEventBytes
+  }
+
+  #take (event: CheckedEvent): void {
+    if (this.#waiting.size === 0 && this.#put(event)) return
+    if (this.#options.overload === 'sample') this.#counts.dropped++
+    else if (this.#waiting.add(event)) this.#counts.coalesced++
+  }
+
+  /** @returns false where there is no room */
+  #put (event: CheckedEvent): boolean {
+    const { maxInFlight, ofPut } = this.#options
+    if (this.#isCacheFull || this.#counts.inFlight + this.#telling >= maxInFlight) return false
+    const { key, row, atMs } = event
+    let sent: Promise<void>
+    try {
+      sent = this.#parts.send(key, row, atMs === undefined ? ofPut : { ...ofPut, at: atMs })
+    } catch (error) {
+      if (error instanceof BusyError) {
+        this.#isCacheFull = true
+        this.#lookAfter(intervals.minWriteRetryMs) // all its writes may be those of others
+        return false
+      }
+      sent = Promise.reject(asError(error))
+    }
+    this.#counts.inFlight++
+    void sent.then(this.#written, (error: unknown) => {
+      this.#counts.inFlight--
+      this.#failed(error, { key, fields: fieldsIn(row) as Fields, at: atMs })
+    })
+    return true
+  }
+
+  readonly #written = (): void => {
+    this.#counts.inFlight--
+    this.#counts.written++
+    this.#lookAfter(0)
+  }
+
+  #failed (thrown: unknown, event: SinkEvent): void {
+    const { onFailed } = this.#options
+    const error = asError(thrown)
+    this.#counts.failed++
+    if (onFailed === undefined || error instanceof ClosedError) return this.#fail(error)
+    this.#telling++
+    void new Promise(resolve => resolve(onFailed(error, event)))
+      .catch((own: unknown) => this.#fail(asError(own)))
+      .then(() => {
+        this.#telling--
+        this.#lookAfter(0)
+      })
+  }
+
+  /** The events before a bad one are put first. Where the cache is out of reach, none could be. */
+  #fail (error: Error): void {
+    const first = this.#error ??= error
+    this.#end = () => this.destroy(first)
+    if (error instanceof MillpondError && error.retryable) this.destroy(error)
+    else this.#lookAfter(0)
+  }
+
+  #lookAfter (delayMs: number): void {
+    if (!this.destroyed) this.#look ??= this.#parts.ports.timers.after(delayMs, () => this.#goOn())
+  }
+
+  /** Puts what waits, for one turn's time, and lets the stream go on where it can. */
+  #goOn (): void {
+    this.#look = undefined
+    this.#isCacheFull = false
+    this.#turnEndsMs = this.#parts.ports.clock.monotonicMs() + intervals.turnBudgetMs
+    this.#waiting.drain(event => !this.destroyed && !this.#isTurnOver && this.#put(event))
+    if (this.#waiting.size > 0 && this.#isTurnOver) this.#lookAfter(0)
+    // A source that cannot be pushed back piles its events up where no policy applies.
+    if (this.#options.overload !== 'wait') this.#backlog = this.#buffered
+    if (!this.#isFull) this.#release()
+    else if (this.#waiting.size + this.#counts.inFlight + this.#telling === 0) this.#end?.()
+  }
+
+  #release (error?: Error): void {
+    const held = this.#held
+    this.#held = undefined
+    held?.(error)
+  }
+}

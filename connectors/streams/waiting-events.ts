@@ -1,0 +1,54 @@
+/**
+ * Events that wait for room. Of those that would overwrite each other only the winner is kept: they
+ * have one key and the same names in one order, and all or none have an event time.
+ *
+ *   invariants   the events of a key leave in the order in which they came
+ *                keys leave in turns, so a key that never stops changing is still put
+ */
+import { sizeOfRow } from '../../engine/row/row.js'
+import type { CheckedEvent } from './sink-options.js'
+
+export class WaitingEvents {
+  size = 0
+  bytes = 0
+  /** By key, then by what its events must share to overwrite each other. */
+  readonly #byKey = new Map<string, Map<string, CheckedEvent>>()
+
+  /** @returns whether an event became needless: this one, or an earlier one */
+  add (event: CheckedEvent): boolean {
+    let ofKey = this.#byKey.get(event.key)
+    if (ofKey === undefined) this.#byKey.set(event.key, ofKey = new Map<string, CheckedEvent>())
+    const { text } = event.row.shape
+    const slot = event.version === undefined ? text : `dated ${text}`
+    const earlier = ofKey.get(slot)
+    if (earlier !== undefined) {
+      if ((earlier.version ?? 0) > (event.version ?? 0)) return true
+      ofKey.delete(slot)
+      this.#count(earlier, -1)
+    }
+    ofKey.set(slot, event)
+    this.#count(event, 1)
+    return earlier !== undefined
+  }
+
+  /** Hands events to `takes` until that returns false. That event stays. */
+  drain (takes: (event: CheckedEvent) => boolean): void {
+    for (const [key, ofKey] of this.#byKey) {
+      const { size } = ofKey
+      for (const [slot, event] of ofKey) {
+        if (!takes(event)) {
+          if (ofKey.size < size && this.#byKey.delete(key)) this.#byKey.set(key, ofKey)
+          return
+        }
+        ofKey.delete(slot)
+        this.#count(event, -1)
+      }
+      this.#byKey.delete(key)
+    }
+  }
+
+  #count ({ key, row }: CheckedEvent, more: number): void {
+    this.size += more
+    this.bytes += more * (key.length + sizeOfRow(row))
+  }
+}
