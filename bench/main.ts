@@ -6,6 +6,7 @@ import { Argument, Command } from 'commander'
 import { runEngine } from './engine/engine.js'
 import { engineTable } from './engine/engine-table.js'
 import { formTable, runForm } from './form/form.js'
+import { pipelineTable, runPipeline } from './pipeline/pipeline.js'
 import { runStorage, storageTable } from './storage/storage.js'
 import { runTurns, turnsTable } from './turns/turns.js'
 import { runVersions, versionsTable } from './versions/versions.js'
@@ -15,6 +16,7 @@ interface Options {
   readonly quick: boolean
   readonly base: string
   readonly only: string
+  readonly plain: boolean
   readonly records?: string
 }
 interface Measured {
@@ -30,6 +32,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
   form: async ({ quick }) => {
     const report = await runForm(quick)
     return { report, text: formTable(report) }
+  },
+  pipeline: async options => {
+    const report = await runPipeline(options)
+    return { report, text: pipelineTable(report) }
   },
   storage: async ({ quick, only }) => {
     const report = await runStorage(quick, only)
@@ -57,9 +63,10 @@ await new Command('bench')
   .option('--base <commit>', 'the commit that `versions` holds this tree against', 'HEAD')
   .option(
     '--only <text>',
-    'measure only what has this text in its name (`versions`, `storage`)',
+    'measure only what has this text in its name (`versions`, `storage`, `pipeline`)',
     ''
   )
+  .option('--plain', 'leave 2 feeds and 50 shapes out (`pipeline`)', false)
   .option('--records <number>', 'how many records `turns` works on (default: 200000)')
   .action(async (suite: string, options: Options) => {
     const { report, text } = await (SUITES[suite] as (options: Options) => Promise<Measured>)(

@@ -11,7 +11,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { runChecks } from './checks.mjs'
 import { compileTree } from './compiled.mjs'
-import { pathWithNatsServer } from './ensure-nats-server.mjs'
+import { pathWithNatsServer } from './ensure-server.mjs'
 import { ensureInstalled, root } from './install.mjs'
 
 const [mode, ...given] = process.argv.slice(2)

@@ -1,6 +1,6 @@
 /**
- * The tests start real NATS servers of their own. This makes sure that there is a `nats-server` to
- * start: nothing is skipped when there is none.
+ * Tests and benchmarks start real servers of their own. This makes sure that there is one to start:
+ * nothing is skipped when there is none. `node scripts/ensure-server.mjs <name>` prints its path.
  */
 import { spawnSync } from 'node:child_process'
 import { accessSync, constants } from 'node:fs'
@@ -9,7 +9,13 @@ import { fileURLToPath } from 'node:url'
 
 /** Debian puts it into /usr/sbin, which an ordinary user's PATH does not contain. */
 const EXTRA_DIRECTORIES = ['/usr/sbin', '/usr/local/sbin', '/usr/local/bin', '/opt/homebrew/bin']
-const NAME = process.platform === 'win32' ? 'nats-server.exe' : 'nats-server'
+const EXTENSION = process.platform === 'win32' ? '.exe' : ''
+/** By the name of the program, which is that of Debian's package too. */
+const ELSEWHERE = {
+  'nats-server':
+    'macOS: brew install nats-server; others: https://github.com/nats-io/nats-server/releases',
+  'redis-server': 'macOS: brew install redis'
+}
 
 function find (name) {
   for (const directory of [...(process.env.PATH ?? '').split(delimiter), ...EXTRA_DIRECTORIES]) {
@@ -25,14 +31,13 @@ function find (name) {
   return undefined
 }
 
-function install () {
+function install (name) {
   const apt = find('apt-get')
-  if (apt === undefined || process.getuid?.() !== 0) return 'nats-server is not installed'
-  console.log('== nats-server: apt-get install nats-server')
+  if (apt === undefined || process.getuid?.() !== 0) return `${name} is not installed`
+  console.log(`== ${name}: apt-get install ${name}`)
   const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' }
   for (
-    const args of [['update', '-qq'], ['install', '-y', '-qq', '--no-install-recommends',
-      'nats-server']]
+    const args of [['update', '-qq'], ['install', '-y', '-qq', '--no-install-recommends', name]]
   ) {
     const done = spawnSync(apt, args, { env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] })
     if (done.status !== 0) {
@@ -40,24 +45,22 @@ function install () {
       return `apt-get ${args[0]} failed`
     }
   }
-  return 'apt-get installed nats-server, but it is nowhere to be found'
+  return `apt-get installed ${name}, but it is nowhere to be found`
 }
 
 /**
- * @returns {string} the path of nats-server
+ * @returns {string} the path of the program
  * @throws an Error whose message is one line that says how to get it, when there is none to be had
  */
-export function ensureNatsServer () {
-  let path = find(NAME)
+function ensureServer (name) {
+  let path = find(name + EXTENSION)
   if (path === undefined) {
-    const problem = install()
-    path = find(NAME)
+    const problem = install(name)
+    path = find(name + EXTENSION)
     if (path === undefined) {
       throw new Error(
-        `${problem}: the tests start NATS servers of their own. Install it (Debian, Ubuntu: ` +
-          'apt-get install nats-server; ' +
-          'macOS: brew install nats-server; others: ' +
-          'https://github.com/nats-io/nats-server/releases) and put it on the PATH.'
+        `${problem}: tests and benchmarks start servers of their own. Install it (Debian, ` +
+          `Ubuntu: apt-get install ${name}; ${ELSEWHERE[name]}) and put it on the PATH.`
       )
     }
   }
@@ -66,14 +69,14 @@ export function ensureNatsServer () {
 
 /** PATH with the directory of nats-server in it, for processes that start it by its bare name. */
 export function pathWithNatsServer () {
-  const directory = dirname(ensureNatsServer())
+  const directory = dirname(ensureServer('nats-server'))
   const path = process.env.PATH ?? ''
   return path.split(delimiter).includes(directory) ? path : `${path}${delimiter}${directory}`
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   try {
-    console.log(ensureNatsServer())
+    console.log(ensureServer(process.argv[2] ?? 'nats-server'))
   } catch (error) {
     console.error(error.message)
     process.exitCode = 1

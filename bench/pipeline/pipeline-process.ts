@@ -1,0 +1,109 @@
+/**
+ * A server, a writer or a reader in a process of its own. It lives through all rounds of a row, so
+ * its code is warm. Times are milliseconds of the machine's monotonic clock, which processes share.
+ */
+import { monitorEventLoopDelay } from 'node:perf_hooks'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { keyOf } from '../engine/records.js'
+import { now } from '../turns/turn-meter.js'
+import { Arrivals, putsOf, type Load, type Put } from './events.js'
+import { BATCH, type Place, type System, type Writing } from './system.js'
+
+/** Has no factor in common with any number of keys, so reads go through all of them. */
+const KEY_STEP = 997
+
+let system: Required<System>
+let puts: Put[] = []
+let arrived: Promise<{ endMs: number, changes: number, eachMs: Float64Array }>
+let cpu = process.cpuUsage()
+const delays = monitorEventLoopDelay({ resolution: 5 })
+
+async function open (place: Place, isServer: boolean): Promise<System> {
+  if (place.system === 'millpond') {
+    const { millpondClient, millpondNode } = await import('./millpond-system.js')
+    return await (isServer ? millpondNode : millpondClient)(place)
+  }
+  if (place.system === 'nats' || place.system === 'jetstream') {
+    const { bareNats, jetStream } = await import('./nats-systems.js')
+    return await (place.system === 'nats' ? bareNats : jetStream)(place, isServer)
+  }
+  return await (await import('./redis-system.js')).redis(place, isServer)
+}
+
+const tasks = {
+  async open (place: Place, isServer: boolean) {
+    system = await open(place, isServer) as Required<System>
+  },
+  close: () => system.close(),
+  prepare (load: Load) {
+    if (puts.length === 0) puts = putsOf(load)
+  },
+  beginCosts () {
+    cpu = process.cpuUsage()
+    delays.reset()
+    delays.enable()
+  },
+  /** All threads count. A turn includes the time in which other processes had the processors. */
+  costs () {
+    const { user, system: kernel } = process.cpuUsage(cpu)
+    delays.disable()
+    return { cpuUs: user + kernel, turnMs: delays.max / 1e6 }
+  },
+  async write (how: Writing) {
+    const fromMs = now()
+    await system.write(puts, how)
+    return { fromMs, toMs: now() }
+  },
+  /** @returns when each put was called */
+  async writeAt (perSecond: number, count: number) {
+    const eachMs = new Float64Array(count)
+    const written: Array<Promise<void>> = []
+    for (let sent = 0, fromMs = now(); sent < count; await sleep(1)) {
+      const due = Math.min(count, Math.ceil((now() - fromMs) * perSecond / 1000))
+      eachMs.fill(now(), sent, due)
+      written.push(system.write(puts.slice(sent, due), {}))
+      sent = due
+    }
+    await Promise.all(written)
+    return eachMs
+  },
+  /** @returns when it began */
+  async follow (load: Load, timesEach: boolean) {
+    const eachMs = new Float64Array(timesEach ? load.puts : 0)
+    const arrivals = new Arrivals(load, timesEach ? number => eachMs[number] = now() : undefined)
+    arrived = arrivals.whole.then(() => ({ endMs: now(), changes: arrivals.changes, eachMs }))
+    const fromMs = now()
+    await system.follow(fields => arrivals.take(fields))
+    return fromMs
+  },
+  arrived: () => arrived,
+  /** @returns how long each took */
+  async get (keys: number, forMs: number) {
+    const tookMs: number[] = []
+    for (const endMs = now() + forMs; now() < endMs;) {
+      const key = keyOf(tookMs.length * KEY_STEP % keys)
+      const fromMs = now()
+      if (await system.get(key) === undefined) throw new Error(`${key} was not found`)
+      tookMs.push(now() - fromMs)
+    }
+    return tookMs
+  },
+  /** @returns how long all took */
+  async getMany (count: number) {
+    const keys = Array.from({ length: count }, (_, i) => keyOf(i * KEY_STEP % count))
+    const fromMs = now()
+    for (let at = 0; at < count; at += BATCH) {
+      const found = await system.getMany(keys.slice(at, at + BATCH))
+      if (found.includes(undefined)) throw new Error('a record was not found')
+    }
+    return now() - fromMs
+  }
+}
+export type Tasks = typeof tasks
+
+process.on('disconnect', () => process.exit())
+process.on('SIGTERM', () => process.exit()) // so that --cpu-prof writes its file
+process.on('message', ({ type, args }: { type: keyof Tasks, args: unknown[] }) => {
+  const task = tasks[type] as (...given: unknown[]) => unknown
+  void Promise.resolve(task(...args)).then(result => process.send?.({ result }))
+})
