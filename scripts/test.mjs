@@ -31,10 +31,17 @@ const PAIRED = 'tests/{engine,node,replication}/**/*.long.js'
 const VIRTUAL = 'tests/{sim,fuzz}/**/*.long.js'
 /** For all runs of long tests together. They take 27 minutes, or twice that on a slow day. */
 const LONG_TOTAL_MS = 58 * 60_000
+/**
+ * Two files at a time leave V8's helper threads no processor, and most code runs too briefly to pay
+ * its optimizing (ADR 33). Three such files took 0.71 of their CPU with these flags.
+ */
+const THRIFTY =
+  '--node-arguments=--interrupt-budget=600000 --single-threaded-gc --min-semi-space-size=16'
 const longRuns = given.length > 0
   ? [[...ALONE, ...given]] // an option such as --match may leave one of two runs without tests
-  : [[PAIRED, '--timeout=5m'], [VIRTUAL, '--timeout=5m'], [...ALONE, `!${PAIRED}`, `!${VIRTUAL}`]]
-const runs = only ? [given] : real ? longRuns : [['tests/**/*.test.js']]
+  : [[PAIRED, '--timeout=5m', THRIFTY], [VIRTUAL, '--timeout=5m', THRIFTY], [...ALONE, `!${PAIRED}`,
+    `!${VIRTUAL}`]]
+const runs = only ? [given] : real ? longRuns : [['tests/**/*.test.js', THRIFTY]]
 
 ensureInstalled()
 if (!only && !real) {

@@ -15,7 +15,8 @@ test('the V8 of Node 20 takes the flag, and no V8 complains', t => {
     const before = tagOfFlags()
     optimizeLate()
     process.stdout.write(String(tagOfFlags() !== before))`
-  const args = [...process.execArgv, '--input-type=module', '--eval', program]
+  const loaders = process.execArgv.filter(flag => !flag.startsWith('--interrupt-budget'))
+  const args = [...loaders, '--input-type=module', '--eval', program]
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
   t.deepEqual([stdout, stderr], [String(process.version.startsWith('v20.')), ''])
 })
