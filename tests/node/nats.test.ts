@@ -69,7 +69,7 @@ test('a cluster whose killed server restarts heals, and loses no write made mean
 })
 
 for (const [off, byMs] of [['a day ahead', 86_400_000], ['two minutes slow', -120_000]] as const) {
-  test(`a node ${off} costs the others nothing, and says so itself (SPEC T3, T4, T5)`, async t => {
+  test.serial(`a node ${off} costs the others nothing, and says so (SPEC T3, T4, T5)`, async t => {
     const { node, client, events } = setting(t, await open())
     const { clock } = systemPorts
     const ports = { ...systemPorts, clock: { ...clock, wallMs: () => clock.wallMs() + byMs } }
