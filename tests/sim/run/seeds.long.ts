@@ -10,7 +10,8 @@ import { REGRESSIONS } from '../../../sim/run/regressions.js'
 import { runPlan } from '../../../sim/run/run-seed.js'
 import { holds } from '../holds.js'
 
-const SEEDS = 40
+/** Each takes a processor 25 s on a slow day, and CI has an hour. `npm run sim` runs more. */
+const SEEDS = 16
 const PER_TEST = 8
 /** As long as `npm run sim` runs them. */
 const SAFETY_MS = 20_000
