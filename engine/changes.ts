@@ -137,7 +137,7 @@ export function changesSince (
   if ('outcome' in cursor) return cursor
   const { round } = cursor
   const seen = new Map(cursor.seen)
-  /** Whether each record is one entry: then the walk meets none twice, and looks none up. */
+  /** Whether each entry of the log is a whole record. To read `stateVector` has flushed. */
   const isFlat = shard.liveEntries === shard.index.size
   const met = new Set<string>()
   /** By key, whether the record was given out by an earlier page of the round. */

@@ -146,7 +146,7 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
       if (clock + length > MAX_CLOCK) {
         throw new UpdateRefusedError('clock', `clock ${clock + length}`)
       }
-      // Of its size at once, as far as that is small: the length is not yet known to be true.
+      // The length may be a lie, so no more room is made in advance than one flush needs.
       const entries = isLive ? new Array<Entry>(Math.min(length, limits.maxPendingEntries)) : null
       let kept = 0
       for (let k = 0; entries !== null && k < length; k++) {

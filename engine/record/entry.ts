@@ -70,7 +70,7 @@ interface Both {
   readonly next: Entry
 }
 
-/** Its properties are only declared: V8 keeps none as a small integer that was once undefined. */
+/** Its properties are only declared. Else they begin as undefined, and V8 forgets their types. */
 export class Entry {
   /**
    * The next entry of the record, or an extra, or both, as the marks say. An entry with neither may

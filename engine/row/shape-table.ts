@@ -99,7 +99,7 @@ function readShape (reader: ByteReader, length: number, set: number): Shape | nu
 
 /**
  * The next row of a piece of bytes with these shapes; null when no writer could have made it.
- * @param into the object that becomes the row
+ * @param into the object that becomes the row. An entry must be new: its decoded fields would stay
  */
 export function readRow (
   reader: ByteReader,

@@ -5,7 +5,7 @@
  */
 import { bufferWrite } from './write-buffer.js'
 import { takeAgainAfter } from './taking.js'
-import { unsetting } from './write.js'
+import { unsetting, type Write } from './write.js'
 import { isEndedBy } from '../fields/claims.js'
 import { graveDateOf, graveOf, isBuried, type Floor } from '../garbage/floor.js'
 import type { Entry, Extra } from '../record/entry.js'
@@ -25,19 +25,16 @@ function rightAfter (stamp: number): number {
  * @returns how many entries it unset, at most limits.maxExpiredPerSweep
  */
 export function unsetExpired (state: ShardState): number {
-  const expired = state.expiries.due(state.now())
-  for (const { key, version, stamp, shape, extra } of expired) {
-    const { expires, late } = extra as Extra
-    bufferWrite(state, {
-      key,
-      version,
-      stamp: rightAfter(stamp),
-      row: unsetting(shape.names),
-      expires,
-      ...late > 0 ? { late } : {}
-    })
-  }
-  return expired.length
+  // All are made before the first is buffered: that may flush, and a flush changes entries.
+  const unsets = state.expiries.due(state.now()).map(unsetOf)
+  for (const unset of unsets) bufferWrite(state, unset)
+  return unsets.length
+}
+
+function unsetOf ({ key, version, stamp, shape, extra }: Entry): Write {
+  const { expires, late } = extra as Extra
+  const unset = { key, version, stamp: rightAfter(stamp), row: unsetting(shape.names), expires }
+  return late > 0 ? { ...unset, late } : unset
 }
 
 /**

@@ -37,7 +37,7 @@ export function flush (state: ShardState): void {
     if (entry.next !== null && entry.isLaterThan(entry.next)) sort(state.index, entry.key)
   }
   state.moved()
-  for (const delta of deltasOf(run, state.limits.maxDeltaBytes)) onDelta(shard, delta)
+  const deltas = deltasOf(run, state.limits.maxDeltaBytes)
   // A loser is admitted under its dot, as on every other replica: of a write and its retries the
   // one with the greatest dot wins.
   for (const loser of losers) {
@@ -45,6 +45,7 @@ export function flush (state: ShardState): void {
     state.admit(loser)
     state.onRecord?.(loser.key)
   }
+  for (const delta of deltas) onDelta(shard, delta) // log and index agree again by now
   state.settle()
 }
 

@@ -122,9 +122,10 @@ export function checkBody (
   }
 }
 
-/** A row that unsets these fields. */
+/** A row that unsets these fields. @throws TypeError for none: that row would be a delete */
 export function unsetting (names: readonly string[]): Row {
-  return names.length === 0 ? NO_ROW : { shape: shapeOf(names, 0), bytes: '' }
+  if (names.length === 0) throw new TypeError('an unset needs the name of a field')
+  return { shape: shapeOf(names, 0), bytes: '' }
 }
 
 function undefinedFor (names: readonly string[]): Record<string, undefined> {

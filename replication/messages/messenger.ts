@@ -102,7 +102,8 @@ export class Messenger {
 
   /**
    * Calls `handle` with every value of this kind sent to a matching subject.
-   * @param inTurn is given the work on each message. Default: it is done at once
+   * @param inTurn is given the work on each message, and may put it off or drop it.
+   *   Default: it is done at once
    */
   on (
     pattern: string,

@@ -1,5 +1,6 @@
 /** Buffered writes on their way into the log, and out as deltas. */
 import test from 'ava'
+import { Shard } from '../../../engine/shard.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { openShardWithClock, put, replace } from '../shards.js'
 
@@ -20,4 +21,16 @@ test('no delta of a large flush shows a part of a record (SPEC E6)', t => {
   })
   t.deepEqual([...new Set(states)], ['new', 'sent'])
   t.deepEqual(a.encode(), b.encode())
+})
+
+test('a loser does not stay in the log where its delta is not taken (SPEC E2)', t => {
+  const onDelta = (): void => {
+    throw new Error('not taken')
+  }
+  const limits = limitsWith({})
+  const shard = new Shard({ limits, shard: 0, incarnation: 1, onDelta, onEvent: () => {} })
+  shard.write(put('k', 20, { value: 'new' }))
+  shard.write(put('k', 10, { value: 'old' }), true)
+  t.throws(() => shard.flush(), { message: 'not taken' })
+  t.deepEqual(shard.log.live(1, 0).map(({ version }) => version), [20])
 })

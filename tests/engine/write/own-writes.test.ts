@@ -1,6 +1,8 @@
 /** The writes that a shard makes itself where fields have expired. */
 import test from 'ava'
+import { limits } from '../../../engine/limits.js'
 import { rowOf } from '../../../engine/row/row.js'
+import { unsetting } from '../../../engine/write/write.js'
 import { dump, openShardWithClock, put, replace } from '../shards.js'
 
 const EXPIRING = { ...put('k', 10, { a: 1 }), expires: 20 }
@@ -50,4 +52,20 @@ test('what follows from the first and the last stamp can be read (SPEC E6)', t =
   const other = openShardWithClock(2, () => 100)
   t.is(other.merge(shard.encode()).outcome, 'merged')
   t.deepEqual(dump(other), dump(shard))
+})
+
+// The flush emptied an entry that was due, and an unset of no field had the form of a delete.
+test('a sweep that fills the buffer beside a retry ends only what expired (SPEC E23)', t => {
+  let now = 10
+  const shard = openShardWithClock(1, () => now)
+  shard.write(put('k', 5, { lasting: 1 }))
+  for (let i = 1; i < limits.maxPendingEntries; i++) shard.write({ ...EXPIRING, key: `k${i}` })
+  shard.write(EXPIRING)
+  shard.flush()
+  now = 20
+  shard.write(EXPIRING, true)
+  shard.expire()
+  t.deepEqual(shard.get('k'), { lasting: 1 })
+  t.is(shard.expire(), 0)
+  t.throws(() => unsetting([]), { instanceOf: TypeError })
 })
