@@ -48,9 +48,10 @@ export interface Wiring {
    */
   readonly openStore?: (cache: string) => Store
   /**
-   * Hears everything the node or client reports. A mistake in it, an exception or a promise that
-   * rejects, is told once as a warning of the process and changes nothing else. Default: the first
-   * write that fails with a code is told as a warning of the process, and nothing else listens.
+   * Hears everything the node or client reports, in order, each in a microtask of its own. It may
+   * call the node and its caches. A mistake in it, an exception or a promise that rejects, is told
+   * once as a warning of the process and changes nothing else. Default: the first write that fails
+   * with a code is told as a warning of the process, and nothing else listens.
    */
   readonly onEvent?: OnMillpondEvent
   /** Is handed the parts of the node or client before it joins: for simulations and tests. */
@@ -93,7 +94,10 @@ export function tellInside (onInside: Wiring['onInside'], inside: Inside): void 
   whenRejected(onInside?.(inside), error => warn(`onInside failed: ${messageOf(error)}`))
 }
 
-/** A listener that reports is no part of the work: its mistakes must not break what it hears of. */
+/**
+ * A listener is no part of the work, and must not break it. So it runs afterwards: events arise in
+ * the middle of a merge or a move, where a call of the cache would meet half a change.
+ */
 function guardedListener (onEvent: OnMillpondEvent): OnMillpondEvent {
   let hasWarned = false
   const failed = (type: string, thrown: unknown): void => {
@@ -103,11 +107,12 @@ function guardedListener (onEvent: OnMillpondEvent): OnMillpondEvent {
       `onEvent failed at an event ${type}: ${messageOf(thrown)}; later failures of it are not told`
     )
   }
-  return event => {
+  const tell: OnMillpondEvent = event => {
     try {
       whenRejected(onEvent(event), thrown => failed(event.type, thrown))
     } catch (thrown) {
       failed(event.type, thrown)
     }
   }
+  return event => void Promise.resolve(event).then(tell)
 }

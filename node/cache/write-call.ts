@@ -37,7 +37,7 @@ export class WriteCall implements WriteCaller {
     this.done = new Promise(resolve => this.#resolve = resolve)
   }
 
-  /** Before each write is sent: a listener may flush meanwhile. None ends within the call. */
+  /** Before each write is sent. None ends within the call. */
   begun (): void {
     this.#left++
     this.#account.begun()

@@ -166,7 +166,7 @@ export class LocalWrites {
    * commit). Each delta costs every replica a merge. Like writes to a shard share their promise.
    */
   together<T> (takeAll: () => T): T {
-    if (this.#batch !== undefined) return takeAll() // a listener to events may write
+    if (this.#batch !== undefined) return takeAll() // they join the outer group
     const batch: WriteGroup = this.#batch = { waiting: 0, waits: new Map(), begins: [] }
     try {
       return takeAll()

@@ -119,3 +119,26 @@ test.serial('a relative data directory is the one that it was at the call', asyn
   await (await opening).close()
   t.true(existsSync(expected))
 })
+
+// The listener ran in the middle of a merge, which then wrote its own list of entries back.
+test('a listener may write to the record that it hears of (SPEC B4)', async t => {
+  const network = createNetwork()
+  const notes = new Map<string, Promise<void>>()
+  const caches = { offers: { shards: 1, replicas: 2 } }
+  const open = async (name: string) => {
+    const onEvent = ({ type }: MillpondEvent): void => {
+      if (type !== 'field-kind-conflict' || notes.has(name)) return
+      notes.set(name, Promise.resolve())
+      notes.set(name, node.cache('offers').put('k', { [name]: 1 }, { ack: 'all' }))
+    }
+    const node = await openNode({ ...config, name, caches, expectNodes: 2 }, { network, onEvent })
+    t.teardown(() => node.close())
+    await node.whenReady()
+    return node.cache('offers')
+  }
+  const [a, b] = await Promise.all([open('a'), open('b')])
+  const ack = 'all'
+  await Promise.all([a.increment('k', 'f', 1, { ack }), b.put('k', { f: 'x' }, { ack })])
+  await Promise.all(notes.values())
+  for (const cache of [a, b]) t.like(await cache.get('k'), { a: 1, b: 1 })
+})
