@@ -6,10 +6,9 @@
  * surprise. Reading is pulled by the consumer: nothing is read ahead but one chunk, and leaving the
  * loop closes the file.
  */
-import { errorCodeOf, messageOf } from '../../engine/base/thrown.js'
+import { asError, errorCodeOf, messageOf } from '../../engine/base/thrown.js'
 import { createReadStream } from 'node:fs'
-import { pipeline } from 'node:stream'
-import { createGunzip } from 'node:zlib'
+import { createGunzip, type Gunzip } from 'node:zlib'
 import { ConfigError, MillpondError } from '../../engine/errors.js'
 
 const CHUNK_BYTES = 64 * 1024
@@ -99,15 +98,23 @@ async function pull (
   }
 }
 
-async function* gunzipped (chunks: AsyncIterable<Buffer>, file: string): AsyncGenerator<Buffer> {
+async function* gunzipped (chunks: AsyncIterator<Buffer>, file: string): AsyncGenerator<Buffer> {
   const gunzip = createGunzip({ chunkSize: CHUNK_BYTES })
-  // A failure of either end destroys the gunzip with it, and the loop below throws it.
-  pipeline(chunks, gunzip, () => {})
+  const fed = feed(gunzip, chunks)
+  fed.catch((error: unknown) => gunzip.destroy(asError(error))) // the loop below throws it
   let bytes = 0
   try {
     for await (const chunk of gunzip as AsyncIterable<Buffer>) {
       bytes += chunk.length
       yield chunk
+    }
+    const unread = await fed
+    for await (const chunk of rest(unread, chunks, file)) {
+      if (chunk.every(byte => byte === 0)) continue
+      throw new InputError(
+        `the gzip data of ${inputName(file)} ends after ${gunzip.bytesWritten} bytes, and more ` +
+          'follows that was not read; is the file damaged, or made of several?'
+      )
     }
   } catch (error) {
     if (errorCodeOf(error) === 'Z_BUF_ERROR') {
@@ -130,4 +137,21 @@ async function* gunzipped (chunks: AsyncIterable<Buffer>, file: string): AsyncGe
   } finally {
     gunzip.destroy()
   }
+}
+
+/**
+ * Node ends a gunzip at a zero behind a member, and says nothing of what follows.
+ * @returns the bytes that it has left of the last chunk
+ */
+async function feed (gunzip: Gunzip, chunks: AsyncIterator<Buffer>): Promise<Buffer> {
+  let goOn = (): void => {}
+  gunzip.once('close', () => goOn()) // it need not call back once it has ended
+  for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) {
+    const [chunk, before] = [next.value, gunzip.bytesWritten]
+    await new Promise<void>(resolve => gunzip.write(chunk, goOn = () => resolve()))
+    const taken = gunzip.bytesWritten - before
+    if (taken < chunk.length || gunzip.destroyed) return chunk.subarray(taken)
+  }
+  gunzip.end()
+  return Buffer.alloc(0)
 }

@@ -170,3 +170,19 @@ test('the online retail data set is read without a problem', async t => {
   t.is(new Date(atMs.first).toISOString(), '2010-12-01T08:26:00.000Z')
   t.regex(new Date(atMs.last).toISOString(), /^2011-06-30T/)
 })
+
+test('zeros may follow gzip data, and anything behind them is an error', async t => {
+  const packed = gzipSync(CSV)
+  for (const zeros of [1, 100]) {
+    const padded = Buffer.concat([packed, Buffer.alloc(zeros)])
+    for (const chunkBytes of [1, packed.length, padded.length, 1000]) {
+      t.deepEqual((await rowsOf('csv', padded, chunkBytes)).map(summary), READ)
+      await t.throwsAsync(rowsOf('csv', Buffer.concat([padded, packed]), chunkBytes), {
+        instanceOf: InputError,
+        message: new RegExp(`ends after ${packed.length} bytes, and more follows`)
+      })
+    }
+  }
+  const long = Buffer.concat([gzipSync(LONG_CSV), Buffer.alloc(200_000)])
+  t.is((await readFile(t, 'padded.csv.gz', long)).length, 50_000)
+})
