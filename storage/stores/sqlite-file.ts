@@ -9,6 +9,7 @@ import { isBytes } from '../../engine/checks/plain.js'
 import { StoreError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { CommitRow } from './commits/commit-row.js'
+import { assertNoOtherWriter } from './other-writer.js'
 import { pageBytesOf, type SqliteStoreOptions } from './sqlite-options.js'
 import { openingError } from './sqlite-errors.js'
 import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION } from './sqlite-schema.js'
@@ -41,6 +42,7 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
           'To begin anew, or from a backup, remove the log'
       )
     }
+    assertNoOtherWriter(path)
     padIfEmptied(path)
     db = new Database(path, { timeout: intervals.storeLockWaitMs })
     if (isCutShort) db.unsafeMode().pragma('writable_schema = ON')
@@ -83,6 +85,7 @@ export function bytesOfPages (db: SqliteFile['db']): number {
 export function settingIn (path: string, name: string): string | undefined {
   let db: Database.Database | undefined
   try {
+    assertNoOtherWriter(path)
     padIfEmptied(path)
     db = new Database(path, { fileMustExist: true, timeout: intervals.storeLockWaitMs })
     db.pragma('locking_mode = EXCLUSIVE') // as the store that may have it open
