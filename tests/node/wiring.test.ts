@@ -142,3 +142,18 @@ test('a listener may write to the record that it hears of (SPEC B4)', async t =>
   await Promise.all(notes.values())
   for (const cache of [a, b]) t.like(await cache.get('k'), { a: 1, b: 1 })
 })
+
+test('a listener that repeats a refused write lets the event loop go on (SPEC B6)', async t => {
+  let left = 50_000
+  const onEvent = ({ type }: MillpondEvent): void => {
+    if (type === 'write-failed' && --left > 0) void node.cache('offers').put('k', { n: 1 })
+  }
+  const node = await openNode(config, { onEvent })
+  await node.cache('offers').increment('k', 'n', 1)
+  void node.cache('offers').put('k', { n: 1 })
+  await sleep(0)
+  t.true(left > 0)
+  left = 0
+  await t.throwsAsync(node.cache('offers').flush(), { code: 'WRITES_FAILED' })
+  await node.close()
+})
