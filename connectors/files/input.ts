@@ -8,6 +8,7 @@
  */
 import { asError, errorCodeOf, messageOf } from '../../engine/base/thrown.js'
 import { createReadStream } from 'node:fs'
+import { Readable } from 'node:stream'
 import { createGunzip, type Gunzip } from 'node:zlib'
 import { ConfigError, MillpondError } from '../../engine/errors.js'
 
@@ -47,6 +48,8 @@ export async function* readBytes (
       yield* rest(head, chunks, file)
     }
   } finally {
+    // A gunzip reads ahead, and the return would wait behind that read while a pipe is quiet.
+    if (source instanceof Readable) source.destroy()
     await chunks.return?.()
   }
 }
@@ -89,6 +92,7 @@ async function pull (
       ? Buffer.from(chunk)
       : Buffer.from(chunk.buffer, chunk.byteOffset, chunk.byteLength)
   } catch (error) {
+    if (error instanceof InputError) throw error
     const reason = messageOf(error)
     // Only opening has these: the mistake is in the argument, and nothing was read yet.
     if (/^E(NOENT|ACCES|PERM|ISDIR|NOTDIR|LOOP|NAMETOOLONG)$/.test(errorCodeOf(error))) {

@@ -5,10 +5,12 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { PassThrough } from 'node:stream'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import test, { type ExecutionContext } from 'ava'
 import { toEvent } from '../../../connectors/files/row-events.js'
-import { InputError } from '../../../connectors/files/input.js'
+import { InputError, readBytes } from '../../../connectors/files/input.js'
 import { inferFormat, readRows } from '../../../connectors/files/rows.js'
 import { ConfigError } from '../../../engine/errors.js'
 import { collect, inChunks, rowsOf, summary, writeInput } from './input-files.js'
@@ -185,4 +187,13 @@ test('zeros may follow gzip data, and anything behind them is an error', async t
   }
   const long = Buffer.concat([gzipSync(LONG_CSV), Buffer.alloc(200_000)])
   t.is((await readFile(t, 'padded.csv.gz', long)).length, 50_000)
+})
+
+test('a reader can leave gzip data while its pipe is open and quiet', async t => {
+  const pipe = new PassThrough()
+  pipe.write(gzipSync(CSV))
+  const bytes = readBytes('-', pipe)
+  await bytes.next()
+  await nextTurn() // the next chunk is asked for by now
+  t.like(await Promise.race([bytes.return(undefined), nextTurn()]), { done: true })
 })
