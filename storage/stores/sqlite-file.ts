@@ -2,7 +2,7 @@
  * Opens the file of a SQLite store, and prepares its statements. The only file that imports the
  * driver.
  */
-import { existsSync, mkdirSync, statSync, truncateSync } from 'node:fs'
+import { existsSync, lstatSync, mkdirSync, statSync, truncateSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { isBytes } from '../../engine/checks/plain.js'
@@ -35,6 +35,7 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
   let db: Database.Database | undefined
   try {
     mkdirSync(dirname(path), { recursive: true })
+    assertNoLink(path)
     if (isLogAlone(path)) {
       throw new StoreError(
         `cannot open the store ${path}: the file is missing, and its log ${path}-wal is there. ` +
@@ -54,6 +55,15 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
     db?.close()
     throw openingError('open the store', path, cause)
   }
+}
+
+/** SQLite keeps the log beside the target of a link, where no check of the log would look. */
+function assertNoLink (path: string): void {
+  if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return
+  throw new StoreError(
+    `cannot open the store ${path}: it is a symbolic link. Move its target here, with the -wal ` +
+      'file if there is one. The data directory itself may be a link'
+  )
 }
 
 export function bytesOfLog (path: string): number {
@@ -80,9 +90,10 @@ export function bytesOfPages (db: SqliteFile['db']): number {
 /**
  * A setting in the file of a store that nobody has open.
  * @returns undefined where there is none, or the file is damaged or another program's
- * @throws StoreError when another process has it open, a backup perhaps
+ * @throws StoreError when another process has it open, a backup perhaps, or it is a link
  */
 export function settingIn (path: string, name: string): string | undefined {
+  assertNoLink(path)
   let db: Database.Database | undefined
   try {
     assertNoOtherWriter(path)
