@@ -10,13 +10,12 @@ import { intervals } from '../../engine/timing.js'
 
 /**
  * Call it before SQLite opens the file: its close would remove the log.
- * @throws Error with the code that SQLite gives for a lock, and after the same wait
+ * @returns the id of that process, after as long a wait as SQLite gives a lock
  */
-export function assertNoOtherWriter (path: string): void {
-  if (writerOf(`${path}-wal`) === undefined) return
+export function otherWriterOf (path: string): string | undefined {
+  if (writerOf(`${path}-wal`) === undefined) return undefined
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, intervals.storeLockWaitMs)
-  const pid = writerOf(`${path}-wal`)
-  if (pid !== undefined) throw Object.assign(new Error(`process ${pid}`), { code: 'SQLITE_BUSY' })
+  return writerOf(`${path}-wal`)
 }
 
 /** A store that was closed has no log, so most starts look at no process. */

@@ -9,7 +9,7 @@ import { isBytes } from '../../engine/checks/plain.js'
 import { StoreError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { CommitRow } from './commits/commit-row.js'
-import { assertNoOtherWriter } from './other-writer.js'
+import { otherWriterOf } from './other-writer.js'
 import { pageBytesOf, type SqliteStoreOptions } from './sqlite-options.js'
 import { openingError } from './sqlite-errors.js'
 import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION } from './sqlite-schema.js'
@@ -55,6 +55,12 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
     db?.close()
     throw openingError('open the store', path, cause)
   }
+}
+
+/** Fails as SQLite does where the lock still holds. */
+function assertNoOtherWriter (path: string): void {
+  const pid = otherWriterOf(path)
+  if (pid !== undefined) throw new Database.SqliteError(`process ${pid}`, 'SQLITE_BUSY')
 }
 
 /** SQLite keeps the log beside the target of a link, where no check of the log would look. */
