@@ -19,6 +19,7 @@ import { Cache } from './cache/cache.js'
 import { FieldKinds, type Schema } from './cache/cache-schema.js'
 import { drawIncarnation } from './incarnation.js'
 import type { NodeContext } from './node-context.js'
+import { WriteFailures } from './observe/write-failures.js'
 
 export interface StatusOptions extends CallOptions {
   /**
@@ -68,6 +69,7 @@ export class Caches {
   /** The life of this process: operations that enter here are told by it. */
   readonly #writer: number
   #operations = 0
+  readonly #failures: WriteFailures
   #closed = false
 
   /** @param self absent on a client */
@@ -78,6 +80,7 @@ export class Caches {
     self?: CachesNode
   ) {
     this.#context = context
+    this.#failures = new WriteFailures(turnsOf(context.ports), context.onEvent)
     this.#membership = membership
     this.#clock = clock
     this.#self = self
@@ -172,8 +175,7 @@ export class Caches {
         onEvent,
         consumers: this.consumers
       },
-      onWriteFailed: (cacheName, key, error) =>
-        onEvent({ type: 'write-failed', cache: cacheName, key, error }),
+      onWriteFailed: this.#failures.add,
       ...local === undefined ? {} : { local }
     })
     if (this.#closed) void cache.close()
@@ -216,6 +218,7 @@ export class Caches {
   async close (waitMs = Infinity): Promise<void> {
     const { timers } = this.#context.ports
     this.#closed = true
+    this.#failures.close()
     const all = [...this.#caches.values()]
     const ended = Promise.all(all.map(({ cache }) => cache.close()))
       .then(() => Promise.all(all.map(({ forwarder }) => forwarder.idle())))

@@ -45,10 +45,7 @@ export class WriteCall implements WriteCaller {
 
   /** The write ends as the promise does. */
   follow (write: Write, taken: Promise<unknown>): void {
-    void taken.then(() => this.settled(), async (thrown: unknown) => {
-      await this.#context.turns.giveWay(0) // a listener to failures may write again at once
-      this.failed(write, thrown)
-    })
+    void taken.then(() => this.settled(), (thrown: unknown) => this.failed(write, thrown))
   }
 
   settled (): void {

@@ -28,8 +28,8 @@ const EXTENSION = '.sqlite'
  * The caches whose files are in the data directory of a node that runs without them, each with the
  * id of its store; none where the node keeps its data in memory. One without an id was never
  * written to.
- * @returns undefined where it cannot be known, because another process has one of them open, or
- *   there are more than a heartbeat names
+ * @returns undefined where it cannot be known, because another process has one of them open, one
+ *   is a symbolic link, or there are more than a heartbeat names
  */
 export function shelvedCaches (
   { dataDir, caches }: Pick<CheckedNodeConfig, 'dataDir' | 'caches'>,

@@ -104,6 +104,7 @@ test('a listener of ours that throws never throws into the adapter (SPEC B4)', a
     }
   }))
   for (const listener of listeners) t.notThrows(() => listener(true))
+  await Promise.resolve() // events come in microtasks
   t.deepEqual(problems, [cause])
   await time.wait(client.close())
   await time.wait(node.close())
@@ -114,5 +115,6 @@ test('nothing is taken from a subscription that is closed', async t => {
   await time.wait(node.close())
   for (const handler of handlers.values()) handler({ subject: 'a.b', bytes })
   for (const listener of listeners) listener(false)
+  await Promise.resolve()
   t.deepEqual(problems, [])
 })
