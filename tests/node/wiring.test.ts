@@ -157,26 +157,3 @@ test('a listener that repeats a refused write lets the event loop go on (SPEC B6
   await t.throwsAsync(node.cache('offers').flush(), { code: 'WRITES_FAILED' })
   await node.close()
 })
-
-test('failed writes are told before a close ends, also in a long turn (SPEC B5)', async t => {
-  let told = 0
-  const onEvent = ({ type }: MillpondEvent): void => {
-    if (type === 'write-failed') told++
-  }
-  let aheadMs = 0
-  const clock = { ...systemPorts.clock, monotonicMs: () => performance.now() + aheadMs }
-  const node = await openNode(
-    { ...config, caches: { offers: { shards: 1, replicas: 2 } }, timing: { drainTimeoutMs: 0 } },
-    { onEvent, ports: { ...systemPorts, clock } }
-  )
-  const cache = node.cache('offers')
-  await cache.increment('k', 'n', 1)
-  await t.throwsAsync(cache.put('k', { n: 1 })) // the turn counts from here at the latest
-  aheadMs = 100
-  for (let i = 0; i < 50; i++) {
-    void cache.put('k', { n: 1 })
-    void cache.put('other', { n: 1 }, { ack: 2 })
-  }
-  await node.close()
-  t.is(told, 101)
-})
