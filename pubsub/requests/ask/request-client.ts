@@ -12,7 +12,7 @@ import * as v from '../../../engine/checks/schema.js'
 import { abortedBy, unlessAborted, beginCall, type Call,
   type CallOptions } from '../../../engine/calls/call.js'
 import { besides } from '../../../engine/calls/all-of.js'
-import { attemptMs, readRetryMs } from '../../../engine/timing.js'
+import { answerReserveMs, attemptMs, readRetryMs } from '../../../engine/timing.js'
 import { turnsOf, type Turns } from '../../../engine/turns.js'
 import type { Messenger } from '../../../replication/messages/messenger.js'
 import type { RequestKind } from '../../../replication/messages/pending-requests.js'
@@ -117,7 +117,7 @@ export class RequestClient {
         node,
         maxBytes => this.#request(node, { op, ...request, maxBytes }, waitMs, kind)
       )
-      : this.#request(node, { op, ...request }, waitMs, kind)
+      : this.#request(node, { op, ...answeredWithin(request, waitMs) }, waitMs, kind)
     let reply: unknown
     try {
       reply = await unlessAborted(answer, call.signal, changes ? 'maybe' : 'no')
@@ -240,7 +240,7 @@ export class RequestClient {
     const told = (error: MillpondError): MillpondError =>
       mayStand ? besides(error, 'an earlier attempt may have taken effect') : error
     // Why a holder cannot answer says more than that it had no time left for another attempt.
-    let refusal: MillpondError | undefined
+    const refusals = new Map<string, MillpondError>()
     for (let round = 1;; round++) {
       this.assertOpen()
       let last: MillpondError | undefined
@@ -248,6 +248,7 @@ export class RequestClient {
         silent.indexOf(a) - silent.indexOf(b) || Number(b === first) - Number(a === first)
       )
       for (const [i, node] of holders.entries()) {
+        if (!router.holders(group).includes(node)) continue // it has left during this round
         const silences = asked.get(node) ?? 0
         asked.set(node, silences)
         try {
@@ -255,13 +256,16 @@ export class RequestClient {
         } catch (error) {
           if (!mayBeAnswered(error)) throw error instanceof MillpondError ? told(error) : error
           mayStand ||= error.changed !== 'no'
-          if (error instanceof TimeoutError) asked.set(node, silences + 1)
-          else refusal = error
+          if (error.code === 'TIMEOUT') asked.set(node, silences + 1) // or its store was late
+          if (!(error instanceof TimeoutError)) refusals.set(node, error)
           last = error
         }
         if (leftMs() <= 0) break
       }
       if (leftMs() <= 0) {
+        // That of a node which has left says nothing about those that hold the group now.
+        const refusal = (holders.length > 0 ? holders : [...refusals.keys()])
+          .flatMap(node => refusals.get(node) ?? []).at(-1)
         last ??= noHolder(router, [group])
         throw told(refusal ?? overAll(last, `${op} at ${[...asked.keys()].join(', ')}`, call))
       }
@@ -279,6 +283,13 @@ export class RequestClient {
   assertOpen (): void {
     if (this.#closed) throw new ClosedError('connection')
   }
+}
+
+/** A node that waits for others says so in time, or it would be taken for silent itself. */
+function answeredWithin (request: object, waitMs: number): object {
+  if (!('timeoutMs' in request) || typeof request.timeoutMs !== 'number') return request
+  const mostMs = Math.ceil(waitMs - answerReserveMs(waitMs))
+  return { ...request, timeoutMs: Math.min(request.timeoutMs, mostMs) }
 }
 
 /** The last attempt had a part of the call's time: what is told is the whole. */

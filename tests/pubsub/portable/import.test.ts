@@ -6,6 +6,7 @@ import { exportLineOf, readExport } from '../../../connectors/files/export-lines
 import { pause } from '../../../engine/base/pause.js'
 import { limitsWith } from '../../../engine/limits.js'
 import type { Cache, Exported, ExportedEntry, ExportOptions } from '../../../index.js'
+import type { Transport } from '../../../replication/transport/transport.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 import { Cluster, startCluster, type ClusterOptions } from '../../support/cluster.js'
 
@@ -176,12 +177,40 @@ test('an import outlives lost messages and a holder, and is in the stores (SPEC 
   const { from, to } = await twoSides(t, { faults: { loss: 0.03, duplicate: 0.1 } })
   let batches = 0
   const onStored = (): void => void (++batches === 3 && to.cluster.kill('a'))
-  await to.time.wait(to.cache.import(await from.exported(), { onStored }))
+  const timeoutMs = 600_000 // the default has room for four attempts, which may all be lost
+  await to.time.wait(to.cache.import(await from.exported(), { onStored, timeoutMs }))
   to.cluster.kill('b')
   to.cluster.network.setFaults({ loss: 0 })
   await to.cluster.start('a', 'b')
   await to.cluster.untilSettled()
   t.deepEqual(await to.entries(), await from.entries())
+})
+
+/** An import in which `a` dies, and the questions of the importer are lost for a time after it. */
+async function importCutOff (t: ExecutionContext, fromMs: number, toMs: number) {
+  const { from, to: { cluster, cache, time } } = await twoSides(t)
+  const { clock } = time.ports('test')
+  const transport = cluster.transports.get('w') as Transport
+  const publish = transport.publish.bind(transport)
+  let killedMs = Infinity
+  transport.publish = (...message) => {
+    const sinceMs = clock.monotonicMs() - killedMs
+    return (sinceMs > fromMs && sinceMs < toMs) || publish(...message)
+  }
+  const onStored = (): void => {
+    if (killedMs < Infinity) return
+    cluster.kill('a')
+    killedMs = clock.monotonicMs()
+  }
+  return await time.wait(cache.import(await from.exported(), { onStored }))
+}
+
+test('a holder that waits for a dead one does not use up the attempts of an import', async t => {
+  await t.notThrowsAsync(importCutOff(t, 4000, 22_000))
+})
+
+test('an import that gets no answer does not blame a node that has left', async t => {
+  await t.throwsAsync(importCutOff(t, 4000, Infinity), { message: /^(?!.*nobody listens)/ })
 })
 
 test('a reset of one cache ends no later counter of the other (SPEC I6)', async t => {
