@@ -216,6 +216,8 @@ const usual = Object.freeze({
    * work. More are refused at once, and tried elsewhere.
    */
   maxWaitingRequests: 4096,
+  /** Batches of writes that wait likewise: a few seconds of work. Further ones count as lost. */
+  maxWaitingWriteBytes: 64 * MIB,
   /**
    * Published delta batches one node keeps per placement group so that a peer can ask for a lost
    * one again.
@@ -436,6 +438,11 @@ const usual = Object.freeze({
    * milliseconds long.
    */
   maxWritesPerBatch: 1024,
+  /**
+   * Batches of plain puts on their way, per cache. Each other write looks for its key in all of
+   * them. Further puts go the long way, as other writes do.
+   */
+  maxPutBatches: 64,
   /**
    * A peer is asked a second time for missing batches of deltas, while no answer comes, only if
    * they are at most so many: then a lost message is made up for soon, and a peer that is busy does

@@ -54,7 +54,8 @@ const MERGED_WITHIN_MS = 50
 /** The `timing` of a node's or client's configuration. All values are milliseconds. */
 export const TimingConfig = v.strictObject({
   /**
-   * How long writes gather before they are logged and published, 0 to 200. Longer coalesces more
+   * After quiet a flush starts at once. This is the least time until the next one:
+   * how long writes gather before they are logged and published, 0 to 200. Longer coalesces more
    * writes of one record, shorter replicates sooner; 1 to 50 is sensible. Have the same on every
    * node: each takes the others to publish as soon as it does itself. On a client: how long writes
    * gather before they are sent, at most 2. Default 5.
@@ -62,7 +63,9 @@ export const TimingConfig = v.strictObject({
   flushIntervalMs: v.optional(interval(0, MAX_FLUSH_INTERVAL_MS), 5),
   /**
    * How long changes gather before consumers are told, 0 to 3,600,000. Longer saves messages and
-   * polls, shorter delivers sooner; 1 to 1,000 is sensible. Default 10.
+   * polls, shorter delivers sooner; 1 to 1,000 is sensible. The first change after quiet is told
+   * at once. Below 128 changes in an interval it is up to 9.4 ms shorter: set 20 or more for many
+   * consumers. Default 10.
    */
   hintIntervalMs: v.optional(interval(0), 10),
   /**
@@ -284,9 +287,16 @@ export function gapPatienceMs ({ flushIntervalMs }: Pick<Timing, 'flushIntervalM
   return flushIntervalMs * 4
 }
 
-/** How long writes wait for company before they are sent to a holder: less than a flush. */
+/** The longest that writes wait for company before they are sent: less than a flush. */
 export function writeBatchDelayMs ({ flushIntervalMs }: Pick<Timing, 'flushIntervalMs'>): number {
   return Math.min(2, flushIntervalMs)
+}
+
+/** The pause after so many things were sent on together (calls/gathering.ts). */
+export function gatherPauseMs (intervalMs: number, count: number): number {
+  const { fewGathered, manyGathered, maxPauseCutMs } = intervals
+  const share = Math.min(1, Math.max(fewGathered, count) / manyGathered)
+  return intervalMs - Math.min(intervalMs, maxPauseCutMs) * (1 - share)
 }
 
 /** The part of the time for an answer that its way back may take: the rest is the replicas'. */
@@ -475,6 +485,12 @@ export const intervals = Object.freeze({
   stillBeats: 2,
   /** Heartbeats in a row with any difference before it is repaired: at 500 ms, every 10 s. */
   movingBeats: 20,
+  /** So many things in one message earn a pause of the whole interval (gatherPauseMs). */
+  manyGathered: 128,
+  /** Fewer count as so many: an interval has 16 messages at most. */
+  fewGathered: 8,
+  /** The most that few things take off a pause: a longer interval was set to save messages. */
+  maxPauseCutMs: 10,
   /** A flush is put off by this many times what the last one took ... */
   flushRestFactor: 10,
   /** ... but never by more than this (flushRestMs). */
@@ -649,6 +665,8 @@ export const intervals = Object.freeze({
    * for the cursors that its consumer group committed.
    */
   consumerRetryMs: 20,
+  /** A page fetched ahead is not used after so long: a slow program gets current ones. */
+  prefetchedMs: 50,
   /**
    * How long a consumer leaves a shard to another one of its group that reads it anew and commits
    * nothing of it. The program of that one may be deleting millions of rows; or it has ended.

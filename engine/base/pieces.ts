@@ -28,3 +28,10 @@ export function piecesOf<T> (items: readonly T[], length: number): T[][] {
     (_, i) => items.slice(i * length, (i + 1) * length)
   )
 }
+
+/** As Array.from with a length, which V8 runs item by item in its runtime. */
+export function listOf<T> (length: number, itemAt: (index: number) => T): T[] {
+  const items: T[] = []
+  for (let index = 0; index < length; index++) items.push(itemAt(index))
+  return items
+}

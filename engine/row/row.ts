@@ -43,10 +43,17 @@ export function rowOf (fields: EntryFields): Row {
   return names.length === 0 ? NO_ROW : { shape: shapeOf(names, set), bytes: encodeValues(values) }
 }
 
+/** The next record has the same names, as a rule. */
+let lastChecked = NO_NAMES
+
 /** The row of a caller's fields. @throws as checkFields */
 export function checkedRow (fields: unknown, limits: Limits): Row {
   const { names, values } = checkCells(fields, limits)
-  return { shape: shapeOf(names), bytes: encodeValues(values) }
+  const known = lastChecked.names
+  if (known.length !== names.length || names.some((name, i) => name !== known[i])) {
+    lastChecked = shapeOf(names)
+  }
+  return { shape: lastChecked, bytes: encodeValues(values) }
 }
 
 /** Gives each field that has a value to `take`, in their order. */

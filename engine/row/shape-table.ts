@@ -20,7 +20,7 @@ export class ShapeTable {
   readonly #shapes: Shape[] = []
 
   add (shape: Shape): void {
-    if (shape === NO_NAMES || this.#numbers.has(shape)) return
+    if (shape === this.#shapes[0] || shape === NO_NAMES || this.#numbers.has(shape)) return
     let number = this.#byText.get(shape.text)
     if (number === undefined) {
       number = this.#shapes.push(shape) - 1
@@ -31,7 +31,7 @@ export class ShapeTable {
 
   /** @throws TypeError when the shape was not added: its row would pass for one of another shape */
   numberOf (shape: Shape): number {
-    const number = this.#numbers.get(shape)
+    const number = shape === this.#shapes[0] ? 0 : this.#numbers.get(shape)
     if (number === undefined) throw new TypeError(`the shape ${shape.text} was not added`)
     return number
   }

@@ -13,6 +13,7 @@
  */
 import { decodePlain, encodeCbor } from '../bytes/cbor.js'
 import { maxOverheadBytes } from '../base/entry-overhead.js'
+import { listOf } from '../base/pieces.js'
 import { isCount, isIncarnation } from '../checks/decoded-values.js'
 import type { Limits } from '../limits.js'
 import { ByteReader } from '../bytes/byte-reader.js'
@@ -93,7 +94,7 @@ export function decodeWrites (
   const count = reader.count()
   if (count > limits.maxWritesPerBatch) throw new RangeError(`${count} writes in one batch`)
   const base = reader.count()
-  const writes = Array.from({ length: count }, () => take(reader, base, shapes, sender, limits))
+  const writes = listOf(count, () => take(reader, base, shapes, sender, limits))
   if (reader.left > 0) throw new RangeError('bytes follow the last write')
   return writes
 }

@@ -67,6 +67,16 @@ export function isClearing (
   return operations === undefined && (clears === true || row.shape === NO_NAMES)
 }
 
+/** Whether the write does nothing but set fields. */
+export function isPut (write: Write): boolean {
+  const { row: { shape }, operations } = write
+  return operations === undefined && !isClearing(write) && shape.set === shape.names.length
+}
+
+export function isFutureEvent (write: Write): boolean {
+  return !hasNoEventTime(write) && write.version > write.stamp
+}
+
 /** The fields that a write sets, unsets or operates on; not those that it ends by clearing. */
 export function namesIn ({ row, operations }: WriteBody): readonly string[] {
   return operations?.map(({ field }) => field) ?? row.shape.names

@@ -1,0 +1,28 @@
+/** Things leave at once after quiet, and together under load. */
+import test from 'ava'
+import { Gathering } from '../../../engine/calls/gathering.js'
+import { VirtualTime } from '../../support/virtual-time.js'
+
+async function runsIn100Ms (perMs: number, intervalMs = 10): Promise<number> {
+  const time = new VirtualTime(1)
+  let runs = 0
+  const gathering = new Gathering(time.ports('a'), intervalMs, () => runs++)
+  await time.advance(intervalMs)
+  for (let ms = 0; ms < 100; ms++) {
+    for (let i = 0; i < perMs; i++) gathering.add()
+    await time.advance(1)
+  }
+  return runs
+}
+
+test('one thing in a millisecond waits for no other', async t => {
+  t.is(await runsIn100Ms(1), 100)
+})
+
+test('many things leave once in an interval', async t => {
+  t.is(await runsIn100Ms(200), 11)
+})
+
+test('a long interval saves messages also where things are few', async t => {
+  t.is(await runsIn100Ms(1, 50), 3)
+})
