@@ -116,7 +116,7 @@ export class Replicator {
     const acks = this.#acks = new Acks(context)
     const confirmations = this.#confirmations = new Confirmations(context, acks)
     const stored = new StoredConfirmations(context, persister, confirmations)
-    const outbox = this.outbox = new Outbox(context)
+    const outbox = this.outbox = new Outbox(context, (group): boolean => held.isUnshared(group))
     const flushes = this.#flushes = new FlushSchedule(context, isOver => {
       try {
         return logAndPublish({ shards, outbox, acks }, isOver)

@@ -1,6 +1,6 @@
 /**
- * When a cache is flushed: one flush interval after the first thing that waits for it. The longer a
- * flush takes, the longer the next one is put off, so under load batches grow instead of their
+ * When a cache is flushed: at once after quiet, else an interval after the last flush. The longer
+ * a flush takes, the longer the next one is put off, so under load batches grow instead of their
  * number.
  *
  *   soon() --interval, or rest--> flush --the turn of the event loop is over--> the rest of it, in
@@ -27,7 +27,7 @@ export class FlushSchedule {
   #dueMs = Infinity
   /** The time that the flush under way has taken so far, over its turns. */
   #tookMs = 0
-  #restMs = 0
+  #restEndsMs = -Infinity
   #running = false
   #closed = false
 
@@ -44,10 +44,15 @@ export class FlushSchedule {
   /** Something waits to be flushed. */
   soon (): void {
     if (this.#timer !== undefined) return
-    this.#arm(Math.max(this.#context.timing.flushIntervalMs, this.#restMs))
+    const { ports: { clock }, timing } = this.#context
+    const nowMs = clock.monotonicMs()
+    this.#arm(Math.max(0, this.#restEndsMs - nowMs))
+    // A loop of awaited writes need not give way sooner for a flush that comes early.
+    this.#dueMs = Math.max(this.#dueMs, nowMs + timing.flushIntervalMs)
   }
 
   #arm (delayMs: number): void {
+    this.#disarm()
     if (this.#closed) return
     const { clock, timers } = this.#context.ports
     this.#timer = timers.after(delayMs, () => {
@@ -57,7 +62,7 @@ export class FlushSchedule {
     this.#dueMs = clock.monotonicMs() + delayMs
   }
 
-  /** When the next flush is due, on the monotonic clock; Infinity when nothing waits for it. */
+  /** When the next flush is late, on the monotonic clock; Infinity when nothing waits for it. */
   get dueMs (): number {
     return this.#dueMs
   }
@@ -68,7 +73,7 @@ export class FlushSchedule {
   }
 
   #run (isOver: () => boolean): void {
-    const { clock } = this.#context.ports
+    const { ports: { clock }, timing } = this.#context
     const startedMs = clock.monotonicMs()
     this.#disarm()
     turnsOf(this.#context.ports).isOver() // what follows in this turn has the rest of it
@@ -80,12 +85,11 @@ export class FlushSchedule {
       this.#running = false
       this.#tookMs += clock.monotonicMs() - startedMs
       if (isWhole) {
-        this.#restMs = flushRestMs(this.#tookMs)
+        const restMs = Math.max(timing.flushIntervalMs, flushRestMs(this.#tookMs))
+        this.#restEndsMs = clock.monotonicMs() + restMs
         this.#tookMs = 0
-      } else {
-        this.#disarm()
-        this.#arm(0)
-      }
+        if (this.#timer !== undefined) this.#arm(restMs) // the flush itself has asked for the next
+      } else this.#arm(0)
     }
   }
 

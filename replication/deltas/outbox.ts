@@ -23,7 +23,7 @@ export const DeltaBatch = v.object({
 export type DeltaBatch = v.InferOutput<typeof DeltaBatch>
 
 /** A batch of one group that gathers until the next flush. */
-interface Gathering {
+interface WaitingBatch {
   deltas: Array<[shard: number, delta: Uint8Array]>
   cursors: Array<[shard: number, consumerGroup: string, cursor: Uint8Array]>
   ack: boolean
@@ -41,13 +41,16 @@ export interface WantedAck {
 
 export class Outbox {
   readonly #context: CacheContext
-  readonly #waiting = new Map<number, Gathering>()
+  readonly #isUnshared: (group: number) => boolean
+  readonly #waiting = new Map<number, WaitingBatch>()
   readonly #sequences = new Map<number, number>()
   /** Oldest first, over all groups. */
   readonly #kept = new Map<string, { batch: DeltaBatch, bytes: number }>()
   #keptBytes = 0
 
-  constructor (context: CacheContext) {
+  /** @param isUnshared whether no other node listens to a group: its batches are only kept then */
+  constructor (context: CacheContext, isUnshared: (group: number) => boolean = () => false) {
+    this.#isUnshared = isUnshared
     this.#context = context
   }
 
@@ -73,7 +76,7 @@ export class Outbox {
     return { batches: this.#kept.size, bytes: this.#keptBytes }
   }
 
-  #of (group: number): Gathering {
+  #of (group: number): WaitingBatch {
     let waiting = this.#waiting.get(group)
     if (waiting === undefined) {
       this.#waiting.set(group, waiting = { deltas: [], cursors: [], ack: false, store: false })
@@ -126,7 +129,7 @@ export class Outbox {
     const batch: DeltaBatch = { incarnation, sequence, ...what }
     const subject = subjects.deltas(cache, id, group)
     try {
-      messenger.send(subject, 'deltas', batch)
+      if (!this.#isUnshared(group)) messenger.send(subject, 'deltas', batch)
     } catch (error) {
       // A server that came back with small messages must not end this process (SPEC B4).
       onEvent({ type: 'handler-failed', subject, error })

@@ -16,6 +16,7 @@
  */
 import { EnvelopeError } from '../../engine/errors.js'
 import { checksum32, hash32 } from '../../engine/base/hash.js'
+import { listOf } from '../../engine/base/pieces.js'
 import type { Limits } from '../../engine/limits.js'
 
 export const MESSAGE_KINDS = {
@@ -73,7 +74,7 @@ export function encodeParts (
       `${content.length} bytes need ${parts} parts, at most ${limits.maxParts} are allowed`
     )
   }
-  return Array.from({ length: parts }, (_, part) => {
+  return listOf(parts, part => {
     const slice = content.subarray(part * room, (part + 1) * room)
     const bytes = new Uint8Array(HEADER_BYTES + slice.length)
     const header = new DataView(bytes.buffer)

@@ -37,7 +37,8 @@ export interface RequestKind {
   readonly isPatient?: boolean
 }
 
-interface PendingRequest extends RequestKind {
+interface PendingRequest {
+  readonly kind: RequestKind
   readonly resolve: (value: unknown) => void
   readonly reject: (error: Error) => void
   timer: Timer
@@ -105,7 +106,7 @@ export class PendingRequests {
           )
       )
     return new Promise((resolve, reject) => {
-      const pending = { ...kind, resolve, reject, timer: wait(), wait, send }
+      const pending = { kind, resolve, reject, timer: wait(), wait, send }
       this.#pending.set(token, pending)
       if (kind.messageAgain === undefined) this.#withoutReminders++
       else this.#scheduleReminder(token, pending, 1)
@@ -129,7 +130,7 @@ export class PendingRequests {
 
   /** @returns whether the request still waits */
   #sendAgain (token: string, pending: PendingRequest, isMissing: boolean): boolean {
-    const message = pending.messageAgain?.(isMissing)
+    const message = pending.kind.messageAgain?.(isMissing)
     if (message === undefined) {
       this.#lost(token, 'no answer came, and none is asked for any more')
       return false
@@ -143,7 +144,7 @@ export class PendingRequests {
   /** A part of the answer came. */
   progressed (token: string): void {
     const pending = this.#pending.get(token)
-    if (pending?.isPatient !== true) return
+    if (pending?.kind.isPatient !== true) return
     pending.timer.cancel()
     pending.timer = pending.wait()
     if (pending.reminderTimer === undefined) return
@@ -158,7 +159,7 @@ export class PendingRequests {
   /** @param errorOf makes the error from what the request was, and may have changed */
   reject (token: string, errorOf: (request: RequestKind, changed: Changed) => Error): void {
     const pending = this.#take(token)
-    pending?.reject(errorOf(pending, pending.changes ? 'maybe' : 'no'))
+    pending?.reject(errorOf(pending.kind, pending.kind.changes ? 'maybe' : 'no'))
   }
 
   /**
@@ -168,12 +169,12 @@ export class PendingRequests {
   refused (token: string, { code, message, changed, retryable }: Refusal): void {
     const pending = this.#pending.get(token)
     const isAnswered = code === ANSWER_WAITS && changed === 'maybe' // else it was not taken
-    if (pending === undefined || (isAnswered && pending.messageAgain !== undefined)) return
+    if (pending === undefined || (isAnswered && pending.kind.messageAgain !== undefined)) return
     const error = new RemoteError(code, message, {
-      changed: pending.changes ? changed : 'no',
+      changed: pending.kind.changes ? changed : 'no',
       retryable
     })
-    const mayStand = pending.isRepeated === true && pending.changes
+    const mayStand = pending.isRepeated === true && pending.kind.changes
     const outcome = mayStand ? besides(error, 'an earlier message may have taken effect') : error
     this.reject(token, () => outcome)
   }
@@ -181,15 +182,15 @@ export class PendingRequests {
   /** The network found no listener, for the request itself or for the last reminder. */
   nobodyListens (token: string): void {
     const why = 'nobody listens there'
-    const { isRepeated = false, keepsWaiting = false } = this.#pending.get(token) ?? {}
+    const { isRepeated = false, kind } = this.#pending.get(token) ?? {}
     if (!isRepeated) this.reject(token, ({ what }) => new NobodyListensError(`${what}: ${why}`))
-    else if (!keepsWaiting) this.#lost(token, `${why} any more`)
+    else if (kind?.keepsWaiting !== true) this.#lost(token, `${why} any more`)
   }
 
   /** The node left: what it was asked is not answered any more. */
   nodeLeft (node: string): void {
     for (const [token, pending] of [...this.#pending]) {
-      if (pending.node === node) this.#lost(token, `${node} left before it answered`)
+      if (pending.kind.node === node) this.#lost(token, `${node} left before it answered`)
     }
   }
 
@@ -214,7 +215,7 @@ export class PendingRequests {
     this.#pending.delete(token)
     pending?.timer.cancel()
     pending?.reminderTimer?.cancel()
-    if (pending !== undefined && pending.messageAgain === undefined) this.#withoutReminders--
+    if (pending !== undefined && pending.kind.messageAgain === undefined) this.#withoutReminders--
     return pending
   }
 

@@ -3,7 +3,8 @@ import { attemptMs, intervals, type Timing } from '../../engine/timing.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import type { Router } from '../membership/router.js'
 import type { FollowedHolders } from './followed-holders.js'
-import type { OutgoingWrite } from './outgoing-write.js'
+import { namesReplicas, type OutgoingWrite } from './outgoing-write.js'
+import type { PutTerms } from './puts/put-batch.js'
 
 export class Attempts {
   readonly #timing: Timing
@@ -34,11 +35,15 @@ export class Attempts {
     return id === undefined || incarnation === undefined ? undefined : { id, incarnation }
   }
 
-  /** In steps: writes of nearly the same time share a batch. */
+  /** As waitMs, for the first attempt of plain puts. */
+  firstWaitMs ({ concern, holders }: PutTerms, leftMs: number): number {
+    const hasAllTime = namesReplicas(concern) || (concern === 'durable' && holders <= 1)
+    return hasAllTime ? inSteps(leftMs) : attemptMs(this.#timing, inSteps(leftMs), holders)
+  }
+
   waitMs (outgoing: OutgoingWrite, nowMs: number): number {
     const { deadlineMs, attempts, concern } = outgoing
-    const stepMs = intervals.writeWaitStepMs
-    const leftMs = Math.max(1, Math.ceil((deadlineMs - nowMs) / stepMs) * stepMs)
+    const leftMs = inSteps(deadlineMs - nowMs)
     const holders = this.holdersOf(outgoing)
     // Another holder may store it sooner. Where each other one has failed, a slow disk has all the
     // time.
@@ -47,4 +52,10 @@ export class Attempts {
     const silentRounds = Math.floor(outgoing.silences / Math.max(1, holders.length))
     return attemptMs(this.#timing, leftMs, holders.length - attempts, silentRounds)
   }
+}
+
+/** Writes of nearly the same time share a batch. */
+function inSteps (leftMs: number): number {
+  const stepMs = intervals.writeWaitStepMs
+  return Math.max(1, Math.ceil(leftMs / stepMs) * stepMs)
 }

@@ -26,7 +26,8 @@
  */
 import type { Deadlines } from '../../engine/calls/deadlines.js'
 import { intervals } from '../../engine/timing.js'
-import { isClearing, hasNoEventTime, namesIn, type Write } from '../../engine/write/write.js'
+import { isClearing, isFutureEvent, hasNoEventTime, namesIn,
+  type Write } from '../../engine/write/write.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 import type { Overtaking } from './overtaking.js'
 
@@ -43,14 +44,14 @@ interface RecordCalls {
 
 export class CallOrder {
   readonly #deadlines: Deadlines
-  readonly #overtaking: Pick<Overtaking, 'mayWinOver'>
+  readonly #overtaking: Pick<Overtaking, 'mayWinOver' | 'released'>
   readonly #send: (outgoing: OutgoingWrite) => void
   readonly #records = new Map<string, RecordCalls>()
 
   /** @param send is given each write once, when it has to wait no longer */
   constructor (
     deadlines: Deadlines,
-    overtaking: Pick<Overtaking, 'mayWinOver'>,
+    overtaking: Pick<Overtaking, 'mayWinOver' | 'released'>,
     send: (outgoing: OutgoingWrite) => void
   ) {
     this.#deadlines = deadlines
@@ -125,6 +126,7 @@ export class CallOrder {
     for (const next of calls.keptBack.keys()) {
       if (next !== due && this.#waits(next, calls)) break
       takeOut(calls, next)
+      this.#overtaking.released(next)
       this.#send(next)
     }
     const { futureEvents, clears, unsets, keptBack } = calls
@@ -152,10 +154,6 @@ function takeOut (calls: RecordCalls, outgoing: OutgoingWrite): void {
 function isBefore (writes: ReadonlySet<OutgoingWrite> | undefined, call: number): boolean {
   const [oldest] = writes ?? []
   return oldest !== undefined && oldest.call < call
-}
-
-function isFutureEvent (write: Write): boolean {
-  return !hasNoEventTime(write) && write.version > write.stamp
 }
 
 const NONE: readonly string[] = []

@@ -17,18 +17,33 @@ interface FollowedRecord {
   writes: number
   /** When the last one was answered, on the monotonic clock. */
   answeredMs: number
+  /** How many batches of puts had been taken when the last one was sent: later ones are newer. */
+  afterPuts: number
   /** Since when another holder would be asked first. */
   outdatedMs: number | undefined
 }
+
+interface TakenPuts {
+  readonly number: number
+  readonly keys: ReadonlyMap<string, unknown>
+  readonly holder: string
+  readonly answeredMs: number
+}
+
+/** A batch of so many is kept whole: such batches are few, and a read looks into each. */
+const MANY_KEYS = 256
 
 export class FollowedHolders {
   /** By key, in two generations: the old one goes at once, without a delete for each record. */
   #young = new Map<string, FollowedRecord>()
   #old = new Map<string, FollowedRecord>()
   #turnedMs = -Infinity
+  #putsTaken = 0
+  /** Large batches, the oldest first. */
+  readonly #puts: TakenPuts[] = []
 
   get isEmpty (): boolean {
-    return this.#young.size + this.#old.size === 0
+    return this.#young.size + this.#old.size + this.#puts.length === 0
   }
 
   /**
@@ -48,7 +63,22 @@ export class FollowedHolders {
   forRead (key: string, nowMs: number): string | undefined {
     this.#tidy(nowMs)
     const record = this.#get(key)
+    for (let i = this.#puts.length - 1; i >= 0; i--) {
+      const { number, keys, holder } = this.#puts[i] as TakenPuts
+      if (record !== undefined && number <= record.afterPuts) break
+      if (keys.has(key)) return holder
+    }
     return record === undefined || isOver(record, nowMs) ? undefined : record.holder
+  }
+
+  /** A holder has taken puts that `sent` was not told of. */
+  tookPuts (keys: TakenPuts['keys'], holder: string, answeredMs: number): void {
+    this.#tidy(answeredMs)
+    if (keys.size < MANY_KEYS) {
+      for (const key of keys.keys()) {
+        this.takenAt(key, holder, answeredMs)
+      }
+    } else this.#puts.push({ number: ++this.#putsTaken, keys, holder, answeredMs })
   }
 
   #get (key: string): FollowedRecord | undefined {
@@ -57,6 +87,7 @@ export class FollowedHolders {
 
   /** Forgets the old generation, but for its records that are not over. */
   #tidy (nowMs: number): void {
+    while (nowMs - (this.#puts[0]?.answeredMs ?? nowMs) > intervals.followMs) this.#puts.shift()
     if (nowMs - this.#turnedMs <= intervals.followMs) return
     const kept = new Map<string, FollowedRecord>()
     this.#old.forEach((record, key) => {
@@ -69,15 +100,24 @@ export class FollowedHolders {
 
   sent (key: string, holder: string, nowMs: number): void {
     const record = this.#get(key)
-    if (record?.holder === holder) record.writes++
-    else {
-      this.#young.set(key, { holder, writes: 1, answeredMs: nowMs, outdatedMs: undefined })
+    const afterPuts = this.#putsTaken
+    if (record?.holder === holder) {
+      record.writes++
+      record.afterPuts = afterPuts
+    } else {
+      this.#young.set(key, {
+        holder,
+        writes: 1,
+        answeredMs: nowMs,
+        afterPuts,
+        outdatedMs: undefined
+      })
     }
   }
 
-  /** This node took a write itself, at once. */
+  /** A write was taken, such as by this node itself. */
   takenAt (key: string, here: string, nowMs: number): void {
-    if (this.#get(key)?.holder !== here) this.sent(key, here, nowMs)
+    this.sent(key, here, nowMs)
     this.answered(key, here, false, nowMs)
   }
 

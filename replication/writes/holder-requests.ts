@@ -12,7 +12,6 @@
  * Two instances for one cache of a process would use the same numbers, and one would get the
  * outcomes of the other.
  */
-import * as v from '../../engine/checks/schema.js'
 import { EnvelopeError } from '../../engine/errors.js'
 import { answerReserveMs } from '../../engine/timing.js'
 import { encodeWrites } from '../../engine/write/write-bytes.js'
@@ -20,7 +19,7 @@ import { countsTwice } from '../../engine/write/write.js'
 import type { CacheAccess } from '../contexts.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import type { OutgoingWrite } from './outgoing-write.js'
-import { WriteOutcomes, type WriteBatch } from './write-protocol.js'
+import { outcomesIn, type WriteBatch, type WriteOutcomes } from './write-protocol.js'
 
 /** The numbers of the batches on their way to one process life of a holder. */
 interface SentNumbers {
@@ -31,11 +30,32 @@ interface SentNumbers {
   ended: number[]
 }
 
+/** Encoded writes, and what is true of each of them. */
+export interface Parcel extends Pick<OutgoingWrite, 'concern' | 'restamps'> {
+  readonly bytes: Uint8Array
+  readonly count: number
+  readonly countsTwice: boolean
+  /** Whether a caller still waits for one of them. */
+  readonly isWanted: () => boolean
+}
+
+/** @param writes that can share a batch (ordered-batches.ts) */
+export function parcelOf (writes: readonly OutgoingWrite[], writer: number): Parcel {
+  const [{ concern, restamps, write: first }] = writes as readonly [OutgoingWrite]
+  return {
+    bytes: encodeWrites(writes.map(({ write }) => write), writer),
+    count: writes.length,
+    concern,
+    restamps,
+    countsTwice: countsTwice(first),
+    isWanted: () => !writes.every(({ isSettled }) => isSettled)
+  }
+}
+
 /** A batch on its way to one process life of a holder. */
 interface SentBatch {
   readonly holder: NodeLife
-  readonly writes: readonly OutgoingWrite[]
-  readonly bytes: Uint8Array
+  readonly parcel: Parcel
   readonly number: number
   readonly numbers: SentNumbers
   /** On the monotonic clock. */
@@ -57,8 +77,6 @@ export class HolderRequests {
   }
 
   /**
-   * Sends writes of which the same is true: their write concern, whether this process dates them
-   * anew, and whether they count twice when they are taken twice.
    * @param waitMs how long the answer may take; the replicas are given a little less, so that the
    *   answer can say how far it got
    * @returns the outcomes, in the order of the writes
@@ -67,10 +85,9 @@ export class HolderRequests {
    */
   async send (
     holder: NodeLife,
-    writes: readonly OutgoingWrite[],
+    parcel: Parcel,
     waitMs: number
   ): Promise<WriteOutcomes> {
-    const bytes = encodeWrites(writes.map(({ write }) => write), this.#writer)
     const endMs = this.#context.ports.clock.monotonicMs() + waitMs
     const numbers = this.#numbers.get(holder.incarnation) ??
       { last: this.#greatest, waiting: new Set(), ended: [] }
@@ -79,7 +96,7 @@ export class HolderRequests {
     this.#greatest = Math.max(this.#greatest, number)
     numbers.waiting.add(number)
     try {
-      return await this.#ask({ holder, writes, bytes, number, numbers, endMs }, waitMs)
+      return await this.#ask({ holder, parcel, number, numbers, endMs }, waitMs)
     } finally {
       numbers.waiting.delete(number)
       numbers.ended.push(number)
@@ -89,7 +106,7 @@ export class HolderRequests {
 
   async #ask (batch: SentBatch, waitMs: number): Promise<WriteOutcomes> {
     const { messenger, subjects } = this.#context
-    const { holder, writes } = batch
+    const { holder, parcel } = batch
     const answer = await messenger.request(
       subjects.writes(holder.id),
       this.#messageOf(batch, true),
@@ -98,52 +115,52 @@ export class HolderRequests {
         what: `write at ${holder.id}`,
         changes: true,
         node: holder.id,
-        keepsWaiting: writes.some(({ write }) => countsTwice(write)),
+        keepsWaiting: parcel.countsTwice,
         messageAgain: isMissing =>
           this.#isNeeded(batch) ? this.#messageOf(batch, isMissing) : undefined
       }
     )
-    const outcomes = v.safeParse(WriteOutcomes, answer)
-    if (!outcomes.success || outcomes.output.length !== writes.length) {
+    const outcomes = outcomesIn(answer, parcel.count)
+    if (outcomes === undefined) {
       throw new EnvelopeError(
         'shape',
         `${holder.id} answered a batch of writes with something else`
       )
     }
-    return outcomes.output
+    return outcomes
   }
 
   /**
    * Writes that all their callers have given up must not come late. After `endMs` the holder may
    * have forgotten this process, and would take the batch a second time.
    */
-  #isNeeded ({ writes, endMs }: SentBatch): boolean {
-    return this.#context.ports.clock.monotonicMs() < endMs &&
-      !writes.every(({ isSettled }) => isSettled)
+  #isNeeded ({ parcel, endMs }: SentBatch): boolean {
+    return this.#context.ports.clock.monotonicMs() < endMs && parcel.isWanted()
   }
 
   /** @param isWhole whether it has the writes; a reminder has none */
   #messageOf (
-    { holder, writes, bytes, number, numbers, endMs }: SentBatch,
+    { holder, parcel: { bytes, concern, restamps }, number, numbers, endMs }: SentBatch,
     isWhole: boolean
   ): WriteBatch {
-    // All writes of a batch share these: write-forwarder.ts gathers them so.
-    const [{ concern, restamps }] = writes as readonly [OutgoingWrite]
     const leftMs = Math.max(0, endMs - this.#context.ports.clock.monotonicMs())
     const [first = number] = numbers.waiting
-    const message = {
+    const message: WriteBatch = {
       cache: this.#context.cache,
       to: holder.incarnation,
       concern,
       timeoutMs: Math.max(0, Math.ceil(leftMs - answerReserveMs(leftMs))),
       restamps,
+      ranges: true,
       writer: this.#writer,
       number,
-      first
+      first,
+      ended: []
     }
-    if (!isWhole) return { ...message, ended: [] }
-    const ended = numbers.ended.filter(each => each > first)
+    if (!isWhole) return message
+    message.writes = bytes
+    message.ended = numbers.ended.filter(each => each > first)
     numbers.ended = []
-    return { ...message, ended, writes: bytes }
+    return message
   }
 }

@@ -69,6 +69,8 @@ export class OutgoingWrite {
   readonly deadlineMs: number
   /** About as many as it takes in a batch. */
   readonly bytes: number
+  /** How many calls it stands for: puts may have coalesced. */
+  calls = 1
   /** Whether a holder was sent it and has not answered: it may take the write yet. */
   isAsked = false
   /** Whether its caller has given it up, while its batch still waits for an answer. */
@@ -140,7 +142,7 @@ export class OutgoingWrite {
   get needsAllTime (): boolean {
     const { operations } = this.#write
     if (this.concern === 'durable') return operations !== undefined
-    return (this.concern !== 'buffered' && this.concern !== 1) || countsTwice(this.#write)
+    return namesReplicas(this.concern) || countsTwice(this.#write)
   }
 
   /** No holder has taken it: it goes on with a later date, or with less. */
@@ -295,6 +297,11 @@ export class OutgoingWrite {
     this.error = error
     this.#onEnded(this)
   }
+}
+
+/** Whether the holder that is asked may have to wait for others. */
+export function namesReplicas (concern: WriteConcern): boolean {
+  return concern !== 'buffered' && concern !== 'durable' && concern !== 1
 }
 
 /** An answer that cannot be read was sent by a holder that may have taken the write. */

@@ -21,7 +21,7 @@ import type { HybridClock } from '../../engine/base/hlc.js'
 import type { Limits } from '../../engine/limits.js'
 import { writeRetryMs } from '../../engine/timing.js'
 import { keepOf, NO_ROW } from '../../engine/row/row.js'
-import { isClearing, hasNoEventTime, namesIn, type Write } from '../../engine/write/write.js'
+import { isClearing, isPut, hasNoEventTime, namesIn, type Write } from '../../engine/write/write.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 
 export type Overtaken =
@@ -55,6 +55,10 @@ interface RecordTickets {
   readonly inOrder: Ticket[]
   /** By the version of each, once one of them was overtaken. */
   byDate: Map<number, Ticket> | undefined
+  /** The last writes that were dated anew: at most limits.maxComparedWrites. */
+  anew?: Write[]
+  /** The call of the last delete or replacement that came behind another write. */
+  lastClear?: number
 }
 
 const NONE: readonly Ticket[] = []
@@ -70,12 +74,13 @@ export class Overtaking {
     this.#limits = limits
   }
 
-  begun (outgoing: OutgoingWrite): void {
+  /** @param enteredAt as in its ticket, where that was a while ago */
+  begun (outgoing: OutgoingWrite, enteredAt?: number): void {
     const { write } = outgoing
     if (!hasNoEventTime(write)) return
     const ticket = {
       outgoing,
-      enteredAt: outgoing.mayStand ? write.version : this.#clock.now(),
+      enteredAt: enteredAt ?? (outgoing.mayStand ? write.version : this.#clock.now()),
       passedFields: undefined,
       passedWhole: false,
       passedTo: 0,
@@ -89,6 +94,7 @@ export class Overtaking {
       return
     }
     tickets.inOrder.push(ticket)
+    if (isClearing(write)) tickets.lastClear = outgoing.call
     tickets.byDate?.set(write.version, ticket)
   }
 
@@ -174,12 +180,27 @@ export class Overtaking {
       return { step: 'send-as-it-is' }
     }
     ticket.timesAnew++
-    const anew = this.#anew(left, above)
-    if (anew.step === 'send') {
-      byDate.delete(write.version)
-      byDate.set(anew.write.version, ticket)
-    }
-    return anew
+    return this.#anew(left, above, ticket, tickets)
+  }
+
+  /**
+   * A write that was kept back is about to leave. An earlier one may have been dated above it
+   * meanwhile, and may arrive behind it: then no holder would refuse this one.
+   */
+  released (outgoing: OutgoingWrite): void {
+    const { write, call, mayStand } = outgoing
+    const tickets = this.#onTheirWay.get(write.key)
+    if (tickets?.anew === undefined || mayStand || (tickets.lastClear ?? 0) > call) return
+    const ticket = tickets.inOrder[placeOf(outgoing, tickets.inOrder)]
+    if (ticket === undefined) return
+    const left = leftOf(write, ticket)
+    if (left === null || (isClearing(left) && ticket.passedTo > 0)) return
+    const above = tickets.anew.filter(({ version }) => version >= write.version)
+    const isEachKnown = above.length < this.#limits.maxComparedWrites
+    if (isEachKnown && !above.some(other => overlap(left, other))) return
+    const anew = this.#anew(left, write.version, ticket, tickets)
+    if (anew.step === 'send') outgoing.becomes(anew.write)
+    else if (anew.step === 'refuse') outgoing.abandon(anew.error)
   }
 
   #dateOf (above: number): string {
@@ -187,9 +208,13 @@ export class Overtaking {
     return `${Math.abs(ahead)} s ${ahead < 0 ? 'behind' : 'ahead of'} ${this.#clock.timeName}`
   }
 
-  #anew (write: Write, above: number): Overtaken {
+  #anew (left: Write, above: number, ticket: Ticket, tickets: RecordTickets): Overtaken {
     try {
-      return { step: 'send', write: datedAbove(write, above, this.#clock) }
+      const write = datedAbove(left, above, this.#clock)
+      tickets.byDate?.delete(ticket.outgoing.write.version)
+      tickets.byDate?.set(write.version, ticket)
+      if ((tickets.anew ??= []).push(write) > this.#limits.maxComparedWrites) tickets.anew.shift()
+      return { step: 'send', write }
     } catch (error) {
       if (!(error instanceof ShadowedError || error instanceof FutureVersionError)) throw error
       return { step: 'refuse', error }
@@ -283,12 +308,6 @@ function leftOf (write: Write, { passedWhole, passedFields }: Ticket): Write | n
   if (isClearing(write) || passedFields === undefined) return write
   const row = keepOf(write.row, name => !passedFields.has(name))
   return row === NO_ROW ? null : { ...write, row }
-}
-
-/** Whether the write does nothing but set fields. */
-function isPut (write: Write): boolean {
-  const { row: { shape }, operations } = write
-  return operations === undefined && !isClearing(write) && shape.set === shape.names.length
 }
 
 function isRemoval ({ operations }: Write): boolean {

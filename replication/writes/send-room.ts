@@ -18,13 +18,17 @@ export class SendRoom {
 
   /** Takes room for a write. @returns false when it waits instead */
   take (outgoing: OutgoingWrite): boolean {
-    const isFull = this.#bytes > 0 && this.#bytes + outgoing.bytes > this.#limits.maxWriteBytesAhead
+    if (this.takeSpare(outgoing)) return true
+    this.#waiting.push(outgoing)
+    return false
+  }
+
+  /** As take, for bytes that do not wait here. */
+  takeSpare ({ bytes }: Pick<OutgoingWrite, 'bytes'>): boolean {
+    const isFull = this.#bytes > 0 && this.#bytes + bytes > this.#limits.maxWriteBytesAhead
     // Also behind one that waits: the writes to a record keep their order.
-    if (isFull || this.#waiting.length > 0) {
-      this.#waiting.push(outgoing)
-      return false
-    }
-    this.#bytes += outgoing.bytes
+    if (isFull || this.#waiting.length > 0) return false
+    this.#bytes += bytes
     return true
   }
 
@@ -33,7 +37,7 @@ export class SendRoom {
    * @returns the writes that have waited, to be sent anew; none until an eighth of the room is
    *   free, so that they are not looked at for each batch
    */
-  free (writes: readonly OutgoingWrite[]): OutgoingWrite[] {
+  free (writes: ReadonlyArray<Pick<OutgoingWrite, 'bytes'>>): OutgoingWrite[] {
     for (const { bytes } of writes) this.#bytes -= bytes
     const isFull = this.#bytes > this.#limits.maxWriteBytesAhead * 7 / 8
     return isFull ? [] : this.#waiting.splice(0)

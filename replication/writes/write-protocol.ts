@@ -36,6 +36,8 @@ export const WriteBatch = v.object({
   timeoutMs: v.count,
   /** Whether the writer dates a write anew that something newer has overtaken. */
   restamps: v.boolean(),
+  /** Whether the writer reads an answer with ranges. One of an older release does not. */
+  ranges: v.optional(v.boolean()),
   /** The process life in which the writes entered. */
   writer: v.count,
   /**
@@ -58,5 +60,31 @@ export type WriteBatch = v.InferOutput<typeof WriteBatch>
 export type WriteOutcome = v.InferOutput<typeof WriteOutcome>
 
 /** Per write: null when it was taken and its write concern reached, else why not. */
-export const WriteOutcomes = v.array(v.nullable(WriteOutcome))
-export type WriteOutcomes = v.InferOutput<typeof WriteOutcomes>
+export type WriteOutcomes = Array<WriteOutcome | null>
+
+/** Outcomes as they travel. A number stands for so many more of the outcome before it. */
+const OutcomeRanges = v.array(v.union([v.count, v.nullable(WriteOutcome)]))
+export type OutcomeRanges = v.InferOutput<typeof OutcomeRanges>
+
+export function inRanges (outcomes: WriteOutcomes): OutcomeRanges {
+  const ranges: OutcomeRanges = []
+  for (let from = 0, to = 1; from < outcomes.length; from = to++) {
+    while (to < outcomes.length && outcomes[to] === outcomes[from]) to++
+    ranges.push(outcomes[from] ?? null)
+    if (to > from + 1) ranges.push(to - from - 1)
+  }
+  return ranges
+}
+
+/** Undefined unless the answer has the outcomes of exactly so many writes. */
+export function outcomesIn (answer: unknown, count: number): WriteOutcomes | undefined {
+  const ranges = v.safeParse(OutcomeRanges, answer)
+  if (!ranges.success) return undefined
+  const outcomes: WriteOutcomes = []
+  for (const item of ranges.output) {
+    const [outcome, times] = typeof item === 'number' ? [outcomes.at(-1), item] : [item, 1]
+    if (outcome === undefined || outcomes.length + times > count) return undefined
+    for (let i = 0; i < times; i++) outcomes.push(outcome)
+  }
+  return outcomes.length === count ? outcomes : undefined
+}

@@ -22,7 +22,8 @@ import type { ShardSet } from '../../storage/shard-set.js'
 import { NO_ANSWER, refusalOf, type MISSING } from '../messages/request-reply.js'
 import type { LocalWrites } from './local-writes.js'
 import { TakenBatches } from './taken-batches.js'
-import { WriteBatch, type WriteOutcome, type WriteOutcomes } from './write-protocol.js'
+import { inRanges, WriteBatch, type OutcomeRanges, type WriteOutcome,
+  type WriteOutcomes } from './write-protocol.js'
 
 /** The replica that takes the writes of a batch. */
 export interface ServedReplicator {
@@ -53,7 +54,7 @@ export class WriteServer {
    * @throws EnvelopeError when it is not shaped as a batch; UnavailableError when the cache does
    *   not run here. Each write's own problem is in its outcome
    */
-  async take (value: unknown): Promise<WriteOutcomes | typeof MISSING | typeof NO_ANSWER> {
+  async take (value: unknown): Promise<OutcomeRanges | typeof MISSING | typeof NO_ANSWER> {
     const parsed = v.safeParse(WriteBatch, value)
     if (!parsed.success) {
       throw new EnvelopeError('shape', 'the batch of writes is not shaped as it should be')
@@ -62,7 +63,8 @@ export class WriteServer {
     if (batch.to !== this.#options.incarnation) return NO_ANSWER
     const replicator = this.#options.replicatorOf(batch.cache)
     const take = (writes: Uint8Array) => this.#takeAll(batch, writes, replicator)
-    return await this.#taken.once(batch, take) ?? NO_ANSWER
+    const answer = await this.#taken.once(batch, take) ?? NO_ANSWER
+    return batch.ranges === true && Array.isArray(answer) ? inRanges(answer) : answer
   }
 
   async #takeAll (
@@ -72,6 +74,8 @@ export class WriteServer {
   ): Promise<WriteOutcomes> {
     const arrived = arrivedIn(writes, writer, this.#options.limits)
     const horizon = this.#options.clock.horizon()
+    // The latest as a rule: the others then cost no look at the wall clock.
+    this.#options.clock.observe(arrived.at(-1)?.stamp ?? 0)
     const outcomes: WriteOutcomes = arrived.map(() => null)
     /** The places of the writes that wait for each promise: a batch has few promises. */
     const waits = new Map<Promise<void>, number[]>()
@@ -98,7 +102,8 @@ export class WriteServer {
     )
     await Promise.all(Array.from(waits, ([wait, places]) =>
       wait.catch((error: unknown) => {
-        for (const place of places) outcomes[place] = outcomeOf(error)
+        const outcome = outcomeOf(error)
+        for (const place of places) outcomes[place] = outcome
       })))
     return outcomes
   }

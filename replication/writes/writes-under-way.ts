@@ -10,6 +10,7 @@ import { sizeOf, type OutgoingWrite } from './outgoing-write.js'
 
 export class WritesUnderWay {
   readonly #limits: Pick<Limits, 'maxWritesInFlight' | 'maxWriteBytesInFlight'>
+  readonly #byKey = new Map<string, number>()
   #writes = 0
   #bytes = 0
   /** Those that were given up, and take room. */
@@ -37,19 +38,39 @@ export class WritesUnderWay {
       )
   }
 
-  begun ({ bytes }: OutgoingWrite): void {
-    this.#writes++
+  /** Counts more of them, or fewer. */
+  add (writes: number, bytes: number): void {
+    this.#writes += writes
     this.#bytes += bytes
+    if (this.#writes === 0) { for (const wake of this.#idle.splice(0)) wake() }
+  }
+
+  begun (outgoing: OutgoingWrite): void {
+    this.add(outgoing.calls, outgoing.bytes)
+    this.adopted(outgoing)
+  }
+
+  /** As begun, for a write that is counted already. */
+  adopted ({ write: { key } }: OutgoingWrite): void {
+    this.#byKey.set(key, (this.#byKey.get(key) ?? 0) + 1)
+  }
+
+  /** Whether an OutgoingWrite is on its way to the record. */
+  hasWriteTo (key: string): boolean {
+    return this.#byKey.size > 0 && this.#byKey.has(key)
   }
 
   /** Its caller was told. */
   ended (outgoing: OutgoingWrite): void {
-    this.#bytes -= outgoing.bytes
+    const { key } = outgoing.write
+    const others = (this.#byKey.get(key) ?? 1) - 1
+    if (others === 0) this.#byKey.delete(key)
+    else this.#byKey.set(key, others)
     if (outgoing.isAsked) {
       outgoing.isLeftOver = true
       this.#leftOver++
     }
-    if (--this.#writes === 0) { for (const wake of this.#idle.splice(0)) wake() }
+    this.add(-outgoing.calls, -outgoing.bytes)
   }
 
   /** Its batch waits for no answer any more. */

@@ -19,7 +19,8 @@ import type { Transport } from '../../replication/transport/transport.js'
 import type { Store } from '../../storage/store.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
 
-const SHAPE = { shards: 16, groups: 8, replicas: 1 }
+/** A sole replica would publish no deltas. */
+const SHAPE = { shards: 16, groups: 8, replicas: 2 }
 const TIMING = {
   joinWaitMs: 1,
   heartbeatMs: 20,

@@ -106,7 +106,7 @@ test('a delta that is logged outside of a flush is published by a flush of its o
     { key: 'k', version: 1, stamp: 1, row: rowOf({ n: 7 }) },
     false
   )
-  await time.advance(1000)
+  await time.advance(500) // before the upkeep looks at the shard, which logs it
   t.is(flushes(), 0) // nothing asked for one: the shard was written to behind the cache's back
   a.replicator.shards.open(shard).flush()
   await time.advance(100)

@@ -25,26 +25,26 @@ function scheduled (work: (flushes: FlushSchedule) => number = () => 0) {
   return { time, flushes, flushedMs }
 }
 
-test('everything that waits is flushed at once, one interval after the first', async t => {
+test('after quiet, everything that waits is flushed at once', async t => {
   const { time, flushes, flushedMs } = scheduled()
   for (let i = 0; i < 3; i++) flushes.soon()
   await time.advance(100)
-  t.deepEqual(flushedMs, [5])
+  t.deepEqual(flushedMs, [0])
   flushes.soon()
   flushes.now()
   await time.advance(100)
-  t.deepEqual(flushedMs, [5, 100])
+  t.deepEqual(flushedMs, [0, 100])
 })
 
 test('the longer a flush takes, the longer the next one is put off, within bounds', async t => {
   for (const tookMs of [0, 2, 1000]) {
     const { time, flushes, flushedMs } = scheduled(() => tookMs)
     flushes.soon()
-    await time.advance(5)
+    await time.advance(1)
     flushes.soon()
     await time.advance(1000)
     const rest = Math.min(intervals.maxFlushRestMs, tookMs * intervals.flushRestFactor)
-    t.deepEqual(flushedMs, [5, 5 + Math.max(5, rest)])
+    t.deepEqual(flushedMs, [0, Math.max(5, rest)])
   }
 })
 
@@ -88,7 +88,7 @@ test('a long flush gives way when the turn is over, and goes on in the next (SPE
   )
   flushes.soon()
   t.is(flushes.dueMs, 5)
-  ports.timers.after(5, () => order.push('another timer'))
+  ports.timers.after(0, () => order.push('another timer'))
   await time.advance(5)
   t.deepEqual(order, ['flush 25', 'another timer', 'flush 20', 'flush 15', 'flush 10', 'flush 5'])
   t.is(flushes.dueMs, Infinity)

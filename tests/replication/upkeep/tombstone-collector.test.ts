@@ -28,6 +28,7 @@ async function open (t: ExecutionContext) {
   await a.put('stays', 1)
   await a.put('goes', 1)
   await time.until(() => alike([a, b]), 'equal replicas', 5000)
+  await time.advance(5) // deletes are dated by the wall clock alone
   return {
     time,
     network,

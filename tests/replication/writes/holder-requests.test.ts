@@ -2,7 +2,7 @@
 import test from 'ava'
 import { NO_ROW } from '../../../engine/row/row.js'
 import type { CacheAccess } from '../../../replication/contexts.js'
-import { HolderRequests } from '../../../replication/writes/holder-requests.js'
+import { HolderRequests, parcelOf } from '../../../replication/writes/holder-requests.js'
 import type { OutgoingWrite } from '../../../replication/writes/outgoing-write.js'
 import type { WriteBatch } from '../../../replication/writes/write-protocol.js'
 
@@ -31,7 +31,7 @@ function requests () {
   return {
     sent,
     send: async (incarnation: number) => {
-      const done = holder.send({ id: 'a', incarnation }, [write], 1000)
+      const done = holder.send({ id: 'a', incarnation }, parcelOf([write], 1), 1000)
       const answer = answers[answers.length - 1] as () => void
       return { done, answer }
     }

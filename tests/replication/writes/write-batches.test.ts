@@ -131,9 +131,9 @@ test('a write to be taken as it is takes no other one along (SPEC T2)', async t 
   const standing = new Map([['own', later], ['other', foreign + 5000]])
   await time.wait(
     Promise.all(
-      [put('own', first), put('own', later), put('other', foreign)].map(write =>
-        forwarder.submit(0, write, 'buffered', TIMEOUT_MS)
-      )
+      // With a further field, or the two would coalesce.
+      [put('own', first), { ...put('own', later), row: rowOf({ n: 1, m: 1 }) },
+        put('other', foreign)].map(write => forwarder.submit(0, write, 'buffered', TIMEOUT_MS))
     )
   )
   t.deepEqual(batchesOf('own').map(({ restamps }) => restamps), [true, false])
