@@ -33,7 +33,7 @@ export interface ShardSetContext {
 export interface ShardSetListener {
   /** A delta of own writes, to be published. */
   readonly onDelta: (shard: number, delta: Uint8Array) => void
-  /** The shard's log grew, by a write or a merge. */
+  /** The shard has news for a poll: a buffered write, or more in its log. */
   readonly onChange: (shard: number) => void
   /** A write is buffered, or a shard is to be stored anew: flush() within the flush interval. */
   readonly onPending: () => void

@@ -49,6 +49,8 @@ export class ShardSet extends ShardTable {
   readonly #recent: RecentOperations
   readonly #decoded: DecodedRecords
   readonly #clock: ClockFollowing
+  /** Shards whose buffered writes the listener knows of: their next delta is no news. */
+  readonly #toldEarly = new Set<number>()
 
   constructor (context: ShardSetContext, listener: ShardSetListener) {
     super(context.incarnation)
@@ -139,8 +141,12 @@ export class ShardSet extends ShardTable {
    */
   write (shard: number, write: Write, keepLoser: boolean): void {
     this.#context.clock.observe(write.stamp)
-    this.open(shard).write(write, keepLoser)
+    const found = this.open(shard)
+    const isChanged = found.write(write, keepLoser)
     this.#queue.flushSoon(shard)
+    if (!isChanged) return
+    this.#listener.onChange(shard) // a poll does not wait for the flush
+    if (found.pendingEntries > 0) this.#toldEarly.add(shard)
   }
 
   /** The version of what would take something from a write here; 0 for nothing. */
@@ -164,7 +170,8 @@ export class ShardSet extends ShardTable {
 
   #ownDelta (shard: number, delta: Uint8Array): void {
     this.#store(shard, delta)
-    this.#changed(shard)
+    if (this.#toldEarly.delete(shard)) this.#digests.changed(shard)
+    else this.#changed(shard)
     this.#listener.onDelta(shard, delta)
   }
 

@@ -159,7 +159,7 @@ export class LocalNode implements MillpondNode {
       id: name,
       incarnation,
       replicators,
-      answer: request => requests.answer(request)
+      answer: request => requests.answer(request, true)
     })
     const serving = this.#serving = new Serving(context, { self, clock, replicators, requests })
     this.#leaving = new Leaving(context, {

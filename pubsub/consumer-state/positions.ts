@@ -21,6 +21,7 @@ export class Positions {
   readonly #cursors = new Map<number, Uint8Array | null>()
   readonly #digests = new Map<number, string>()
   readonly #dirty = new Set<number>()
+  #marks: Set<number> | undefined
   #unknownGroups: ReadonlySet<number> = new Set()
 
   constructor (topology: Topology, limits: Limits) {
@@ -108,6 +109,19 @@ export class Positions {
     const topology = this.#topology
     if (!topology.includes(shard) || this.#unknownGroups.has(topology.groupOf(shard))) return
     this.#dirty.add(shard)
+    this.#marks?.add(shard)
+  }
+
+  /** Notes the shards that are marked from now on, those that are dirty already included. */
+  noteMarks (): void {
+    this.#marks = new Set()
+  }
+
+  /** Ends that. */
+  takeMarks (): ReadonlySet<number> | undefined {
+    const marks = this.#marks
+    this.#marks = undefined
+    return marks
   }
 
   /** Placement groups whose committed cursors are looked for. None of their shards is dirty. */

@@ -173,7 +173,8 @@ export class Consumer implements LiveConsumer {
   async #read (): Promise<ConsumedBatch | null> {
     const { context: { router, ports: { clock } }, positions, behindShards, report } = this.#scope
     const { changes, resets: named, ends, isStalled } = await this.#reader.read(
-      Math.min(this.#options.batchSize, this.#rate.allowed)
+      Math.min(this.#options.batchSize, this.#rate.allowed),
+      this.#rate.allowed >= this.#options.batchSize * 2
     ).catch((error: unknown) => {
       if (this.#closed) return NOTHING // nobody waits for it
       throw error

@@ -23,6 +23,7 @@ import { decodeChanges } from '../requests/change-bytes.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { PollPage } from '../requests/request-protocol.js'
 import type { Commits, ShardCursor, Standing } from './commits.js'
+import { Polls } from './polls.js'
 import { endsOf, type ShardEnds } from '../consumer-state/caught-up.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 
@@ -39,6 +40,7 @@ export const NOTHING_READ: Reading = { changes: [], resets: [], ends: endsOf([])
 
 export class ShardReader {
   readonly #scope: ConsumerScope
+  readonly #polls: Polls
   /**
    * By placement group: the shards that the holder in use has answered for since one of them was
    * behind there.
@@ -62,19 +64,20 @@ export class ShardReader {
 
   constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>) {
     this.#scope = scope
+    this.#polls = new Polls(scope)
     this.#commits = commits
   }
 
   /**
    * Polls the longest waiting dirty shards that share a holder.
+   * @param isEager whether the next page may be fetched ahead
    * @throws errors that are not mended by trying again
    */
-  async read (limit: number): Promise<Reading> {
-    const { context: { router, requests, limits }, positions, behindShards, report, ending } =
-      this.#scope
+  async read (limit: number, isEager = false): Promise<Reading> {
+    const { context: { router, limits }, positions, behindShards, report, ending } = this.#scope
     this.#startLackingOver()
     this.#followOthers()
-    const [holder, shards] = this.#pick()
+    const [holder, shards] = this.#polls.due()
     if (holder === undefined) {
       const dirty = [...positions.dirty()]
       const groups = new Set(dirty.map(shard => router.topology.groupOf(shard)))
@@ -83,23 +86,12 @@ export class ShardReader {
     }
     this.#startOver(behindShards.takeOutOfPatience(shards))
     if (!await this.#saveResets()) return NOTHING_READ
-    // a hint that comes during the poll marks its shards again
-    for (const shard of shards) positions.markClean(shard)
     let pages: PollPage[]
     let changes: Change[]
     try {
-      pages = await requests.ask(
-        holder,
-        'poll',
-        {
-          cache: router.cache,
-          shape: router.topology.shape,
-          limit,
-          shards: shards.map(shard => [shard, positions.cursor(shard)])
-        },
-        requests.begin({ signal: ending })
-      )
-      changes = pages.flatMap(page => decodeChanges(page.changes, page.shard, limits))
+      pages = await this.#polls.ask(holder, shards, limit)
+      const all = pages.map(page => page.decoded ?? decodeChanges(page.changes, page.shard, limits))
+      changes = ([] as Change[]).concat(...all) // flat() goes item by item
     } catch (error) {
       if (ending.aborted || !mayBeAnswered(error)) throw error
       report.goesOnAfter(error, shards)
@@ -111,6 +103,7 @@ export class ShardReader {
     const resets = pages.filter(({ behind, reset }) => !behind && !reset).map(({ shard }) => shard)
       .filter(shard => this.#unreportedResets.delete(shard))
     await this.#saveResets()
+    if (isEager && changes.length >= limit) this.#polls.prefetch(limit)
     // Two holders that both lack something of one shard would have us go from one to the other, and
     // read its whole group there each time, for as long as patience lasts. So an answer
     // in which some are behind, and nothing has changed, is no progress.
@@ -120,22 +113,6 @@ export class ShardReader {
       ends: endsOf(pages),
       isStalled: changes.length === 0 && (pages.length === 0 || pages.some(page => page.behind))
     }
-  }
-
-  #pick (): [holder: string | undefined, shards: number[]] {
-    const { context: { router: { topology }, limits }, positions, holders } = this.#scope
-    let holder: string | undefined
-    const shards: number[] = []
-    let bytes = 0
-    for (const shard of positions.dirty()) {
-      const candidate = holders.of(topology.groupOf(shard))
-      holder ??= candidate
-      if (candidate === undefined || candidate !== holder) continue
-      shards.push(shard)
-      bytes += positions.cursor(shard)?.length ?? 0 // it names process lives, perhaps thousands
-      if (shards.length >= limits.maxShardsPerPoll || bytes >= limits.maxPollCursorBytes) break
-    }
-    return [holder, shards]
   }
 
   /** Moves positions on as the pages say. Shards asked for that have no page stay dirty. */

@@ -4,7 +4,7 @@
  * so no consumer depends on one to arrive; hints that the transport drops are counted.
  */
 import { everyStep } from '../../engine/base/every-step.js'
-import type { Timer } from '../../engine/ports.js'
+import { Gathering } from '../../engine/calls/gathering.js'
 import { piecesOf } from '../../engine/base/pieces.js'
 import * as v from '../../engine/checks/schema.js'
 import { Tally } from '../../engine/base/tally.js'
@@ -20,10 +20,11 @@ export class HintPublisher {
   readonly #context: CacheContext
   readonly #dirty = new Set<number>()
   readonly #dropped: Tally
-  #timer: Timer | undefined
+  readonly #gathering: Gathering
 
   constructor (context: CacheContext, onEvent: OnPubsubEvent) {
-    const { cache, ports } = context
+    const { cache, ports, timing } = context
+    this.#gathering = new Gathering(ports, timing.hintIntervalMs, () => this.#publish())
     this.#context = context
     this.#dropped = new Tally(
       ports.timers,
@@ -32,18 +33,16 @@ export class HintPublisher {
   }
 
   /**
-   * Tells of this shard after timing.hintIntervalMs: the latency a waiting consumer sees, against
+   * Tells of this shard within timing.hintIntervalMs: the latency a waiting consumer sees, against
    * the number of messages.
    */
   changed (shard: number): void {
-    const { ports, timing } = this.#context
     this.#dirty.add(shard)
-    this.#timer ??= ports.timers.after(timing.hintIntervalMs, () => this.#publish())
+    this.#gathering.add()
   }
 
   #publish (): void {
     const { cache, self, messenger, subjects, limits } = this.#context
-    this.#timer = undefined
     const shards = [...this.#dirty]
     this.#dirty.clear()
     for (const some of piecesOf(shards, limits.maxShardsPerHint)) {
@@ -54,13 +53,13 @@ export class HintPublisher {
 
   /** Publishes what was gathered, and stops. */
   close (): void {
-    this.#timer?.cancel()
+    this.#gathering.cancel()
     everyStep([() => this.#publish(), () => this.#dropped.close()])
   }
 
   /** Stops without publishing anything. */
   abandon (): void {
-    this.#timer?.cancel()
+    this.#gathering.cancel()
     this.#dropped.close()
   }
 }

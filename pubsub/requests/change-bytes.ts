@@ -16,6 +16,7 @@ import { fieldsIn, NO_ROW } from '../../engine/row/row.js'
 import type { Shape } from '../../engine/row/shape.js'
 import { readRow, readShapes, ShapeTable } from '../../engine/row/shape-table.js'
 import type { Fields } from '../../engine/base/values.js'
+import { listOf } from '../../engine/base/pieces.js'
 import { decoding } from './decoding.js'
 
 const HAS_ROW = 1
@@ -50,7 +51,7 @@ export function decodeChanges (bytes: Uint8Array, shard: number, limits: Limits)
     const count = reader.count()
     if (count > limits.maxPollLimit) throw new RangeError(`${count} changes`)
     const first = reader.count()
-    return Array.from({ length: count }, () => read(reader, first, shapes, shard, limits))
+    return listOf(count, () => read(reader, first, shapes, shard, limits))
   })
 }
 
@@ -70,7 +71,17 @@ function read (
     throw new RangeError(`that of ${JSON.stringify(key)}`)
   }
   const changed = (marks & NAMES_CHANGED) === 0 ? row.shape.names : readNames(reader, limits)
-  return { key, shard, deleted: row === NO_ROW, fields: fieldsIn(row) as Fields, changed, version }
+  return decodedChange({ key, row, changed, version }, shard)
+}
+
+/** The change as a program gets it. */
+export function decodedChange (
+  { key, row, changed, version }: Pick<ChangedRecord, 'key' | 'row' | 'changed' | 'version'>,
+  shard: number
+): Change {
+  const fields = fieldsIn(row) as Fields
+  // The names may be those of a shape: sorted, they would swap the values of all its records.
+  return { key, shard, deleted: row === NO_ROW, fields, changed: changed.slice(), version }
 }
 
 function readNames (reader: ByteReader, limits: Limits): readonly string[] {

@@ -13,6 +13,7 @@ import { ByteWriter } from '../../engine/bytes/byte-writer.js'
 import { fieldsIn, NO_ROW, type Row } from '../../engine/row/row.js'
 import { readRow, readShapes, ShapeTable } from '../../engine/row/shape-table.js'
 import type { Fields } from '../../engine/base/values.js'
+import { listOf } from '../../engine/base/pieces.js'
 import { decoding } from './decoding.js'
 
 /** A record as it lies in a shard. */
@@ -99,7 +100,7 @@ function readRows (
   const shapes = readShapes(reader, limits, Infinity)
   const count = reader.count()
   if (count > most) throw new RangeError(`${count} records, asked for ${most}`)
-  return Array.from({ length: count }, () => {
+  return listOf(count, () => {
     const mark = reader.byte()
     if (mark === 0) return undefined
     const row = readRow(reader, shapes, limits)

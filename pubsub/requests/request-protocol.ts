@@ -3,6 +3,7 @@
  * leave something behind on the node: `commit` and `import` only join, `alive` renews a date, and
  * `forget` gives stores up.
  */
+import type { Change } from '../../engine/changes.js'
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Where } from '../../engine/query/query.js'
@@ -165,7 +166,10 @@ const PollPage = v.object({
   cursor: v.nullable(v.bytes),
   more: v.boolean()
 })
-export type PollPage = v.InferOutput<typeof PollPage>
+export type PollPage = v.InferOutput<typeof PollPage> & {
+  /** In the place of `changes`, for a consumer in the process of the node. It never travels. */
+  readonly decoded?: readonly Change[]
+}
 
 /** Each with its dot, as engine/record/entry-bytes.ts has it. */
 const SentEntries = v.array(v.tuple([v.count, v.count, v.bytes]))

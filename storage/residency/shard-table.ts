@@ -122,7 +122,8 @@ export abstract class ShardTable {
   row (shard: number, key: string): Row {
     const found = this.withRecords(shard)
     const head = found?.index.get(key)
-    return head === undefined ? NO_ROW : currentRow(head, found?.now)
+    if (head === undefined) return NO_ROW
+    return head.isPlain ? head.row : currentRow(head, found?.now) // no look at the clock, as a rule
   }
 
   /**

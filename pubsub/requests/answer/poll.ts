@@ -2,14 +2,15 @@
  * Answers consumers with the changes since their cursors. All that a poll needs is in its cursor,
  * so nothing stays here for a consumer that has gone or waits.
  */
-import { changesSince, pageWithoutLog, type ChangePage } from '../../../engine/changes.js'
+import { changesSince, pageWithoutLog, type ChangedRecord,
+  type ChangePage } from '../../../engine/changes.js'
 import { decodeCursor, encodeCursor, isStart, startOf,
   type Cursor } from '../../../engine/cursor.js'
 import type { Limits } from '../../../engine/limits.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { assertHeld, assertReadable, isProvenHere, isTimelyHere } from './held-shards.js'
-import { encodeChanges } from '../change-bytes.js'
+import { decodedChange, encodeChanges } from '../change-bytes.js'
 import { roomOfReply, type Asked, type PollPage } from '../request-protocol.js'
 
 const NOTHING = encodeChanges([])
@@ -23,11 +24,13 @@ const BEHIND = { outcome: 'behind' } as const
  * beginning of a shard that is read anew: what it lacks would pass for gone, and what it has may be
  * older than what the reader saw. A shard of which it may tell nothing holds up no others; where it
  * may tell nothing of any, it says why.
+ * @param isLocal whether the consumer is in this process: then its changes are not encoded
  */
 export function poll (
   replicator: Replicator,
   { shards, limit, ...asked }: Asked<'poll'>,
-  limits: Limits
+  limits: Limits,
+  isLocal = false
 ): PollPage[] {
   if (!shards.some(([shard]) => isTimelyHere(replicator, shard))) {
     for (const [shard] of shards) assertReadable(replicator, shard)
@@ -62,20 +65,25 @@ export function poll (
       continue
     }
     left -= page.changes.length
-    const changes = encodeChanges(page.changes)
+    const changes = isLocal ? NOTHING : encodeChanges(page.changes)
     const next = encodeCursor(page.cursor)
-    bytesLeft -= changes.length + next.length
+    bytesLeft -= next.length + (isLocal ? bytesOf(page.changes) : changes.length)
     pages.push({
       shard,
       behind: false,
       ...unproven ? { unproven } : {},
       reset: false,
       changes,
+      ...isLocal ? { decoded: page.changes.map(change => decodedChange(change, shard)) } : {},
       cursor: next,
       more: page.more
     })
   }
   return pages
+}
+
+function bytesOf (changes: readonly ChangedRecord[]): number {
+  return changes.reduce((sum, { key, row }) => sum + key.length + row.bytes.length, 0)
 }
 
 /** A cold shard is read back only when its log has something for this reader. */

@@ -33,10 +33,14 @@ export class RequestServer {
   }
 
   /**
+   * @param isLocal whether the answer stays in this process
    * @throws EnvelopeError, UnavailableError (not held here), CursorError, QueryError,
    * NotIndexedError, LimitError
    */
-  answer (value: unknown): ReadReply<ReadRequest['op']> | Promise<ReadReply<ReadRequest['op']>> {
+  answer (
+    value: unknown,
+    isLocal = false
+  ): ReadReply<ReadRequest['op']> | Promise<ReadReply<ReadRequest['op']>> {
     const { replicatorOf, status, limits } = this.#options
     const parsed = v.safeParse(this.#request, value)
     if (!parsed.success) {
@@ -50,7 +54,7 @@ export class RequestServer {
       case 'get':
         return getRecords(replicator, request, limits)
       case 'poll':
-        return poll(replicator, request, limits)
+        return poll(replicator, request, limits, isLocal)
       case 'digests':
         return digests(replicator, request)
       case 'cursors':

@@ -1,0 +1,81 @@
+/**
+ * The polls of one consumer. While its program works through a backlog, the next page is fetched.
+ *
+ *   invariants   one page at most is fetched ahead, and it moves no position until it is taken
+ *                it is taken only for the cursors that it was asked with, and only while fresh
+ *                a shard that was hinted meanwhile stays dirty
+ */
+import { intervals } from '../../engine/timing.js'
+import type { ConsumerScope } from '../consumer-state/scope.js'
+import type { Asked, PollPage } from '../requests/request-protocol.js'
+
+interface SentPoll extends Pick<Asked<'poll'>, 'limit' | 'shards'> {
+  readonly holder: string
+  readonly pages: Promise<PollPage[]>
+}
+
+/** Dirty shards that share a holder, the longest waiting first. */
+type DueShards = [holder: string | undefined, shards: number[]]
+
+export class Polls {
+  readonly #scope: ConsumerScope
+  #ahead: SentPoll | undefined
+  /** When the last full page was handed over, on the monotonic clock. */
+  #fullMs = -Infinity
+  /** Whether the program asked for more soon after that. Else a page would wait, and grow old. */
+  #isQuick = false
+
+  constructor (scope: ConsumerScope) {
+    this.#scope = scope
+  }
+
+  due (): DueShards {
+    const { context: { router: { topology }, limits }, positions, holders } = this.#scope
+    let holder: string | undefined
+    const shards: number[] = []
+    let bytes = 0
+    for (const shard of positions.dirty()) {
+      const candidate = holders.of(topology.groupOf(shard))
+      holder ??= candidate
+      if (candidate === undefined || candidate !== holder) continue
+      shards.push(shard)
+      bytes += positions.cursor(shard)?.length ?? 0 // it names process lives, perhaps thousands
+      if (shards.length >= limits.maxShardsPerPoll || bytes >= limits.maxPollCursorBytes) break
+    }
+    return [holder, shards]
+  }
+
+  /** Marks the shards clean: a hint that comes during the poll marks them again. */
+  ask (holder: string, shards: readonly number[], limit: number): Promise<PollPage[]> {
+    const { positions, context: { ports: { clock } } } = this.#scope
+    const ahead = this.#ahead
+    this.#ahead = undefined
+    this.#isQuick = clock.monotonicMs() - this.#fullMs <= intervals.prefetchedMs
+    this.#fullMs = -Infinity
+    const marked = positions.takeMarks()
+    const fits = this.#isQuick && ahead?.holder === holder && ahead.limit === limit &&
+      ahead.shards.every(([shard, at], i) => shard === shards[i] && at === positions.cursor(shard))
+    for (const shard of shards) if (!fits || marked?.has(shard) !== true) positions.markClean(shard)
+    return (fits ? ahead : this.#send(holder, shards, limit)).pages
+  }
+
+  /** A full page goes to the program. */
+  prefetch (limit: number): void {
+    const { positions, ending, context: { router, ports: { clock } } } = this.#scope
+    this.#fullMs = clock.monotonicMs()
+    if (!this.#isQuick || ending.aborted) return
+    const [holder, shards] = this.due()
+    if (holder === undefined || holder === router.here) return
+    positions.noteMarks()
+    this.#ahead = this.#send(holder, shards, limit)
+    this.#ahead.pages.catch(() => {}) // it is told where the page is taken
+  }
+
+  #send (holder: string, asked: readonly number[], limit: number): SentPoll {
+    const { context: { router: { cache, topology }, requests }, positions, ending } = this.#scope
+    const shards: SentPoll['shards'] = asked.map(shard => [shard, positions.cursor(shard)])
+    const request = { cache, shape: topology.shape, limit, shards }
+    const pages = requests.ask(holder, 'poll', request, requests.begin({ signal: ending }))
+    return { holder, limit, shards, pages }
+  }
+}
