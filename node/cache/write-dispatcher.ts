@@ -130,8 +130,10 @@ export class WriteDispatcher {
     const { local, forwarder, turns } = this.#options
     const terms = this.#termsOf(options)
     if (writes.length === 0) return turns.giveWay(0)
-    const elsewhere = writes.filter(write => !this.#isForHere(write))
-    if (elsewhere.length > 0) forwarder.assertRoom(elsewhere)
+    if (!forwarder.hasRoom(writes)) {
+      const elsewhere = writes.filter(write => !this.#isForHere(write))
+      if (elsewhere.length > 0) forwarder.assertRoom(elsewhere)
+    }
     const call = this.#call()
     const dispatchAll = () => writes.forEach((write, i) => this.#add(write, terms, call, i === 0))
     if (local === undefined) dispatchAll()

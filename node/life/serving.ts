@@ -1,4 +1,5 @@
 /** The answers of a node to others: to questions of peers, to writes, to requests of readers. */
+import { isBytes, isPlainObject } from '../../engine/checks/plain.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import { BusyError, UnavailableError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
@@ -6,6 +7,7 @@ import { turnsOf } from '../../engine/turns.js'
 import type { RequestServer } from '../../pubsub/requests/answer/request-server.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { Subscription } from '../../replication/transport/transport.js'
+import { NO_ANSWER } from '../../replication/messages/request-reply.js'
 import { WriteServer } from '../../replication/writes/write-server.js'
 import type { NodeContext } from '../node-context.js'
 import type { NodeSelf } from './node-self.js'
@@ -22,6 +24,7 @@ export class Serving {
   readonly #parts: ServingParts
   #subscriptions: Subscription[] = []
   #waiting = 0
+  #waitingBytes = 0
 
   constructor (context: NodeContext, parts: ServingParts) {
     this.#context = context
@@ -40,7 +43,7 @@ export class Serving {
     })
     this.#subscriptions = [
       this.#servePeers(),
-      messenger.serve(subjects.writes(self.name), batch => writes.take(batch)),
+      messenger.serve(subjects.writes(self.name), batch => this.#takeInTurn(writes, batch)),
       messenger.serve(subjects.requests(self.name), request => this.#inTurn(request))
     ]
   }
@@ -67,6 +70,23 @@ export class Serving {
     } finally {
       this.#waiting--
     }
+  }
+
+  /**
+   * A batch of writes takes milliseconds, and dozens arrive together. One that finds no room is
+   * dropped as if it was lost: a refusal might be untrue of a copy. Its writer sends it again.
+   */
+  async #takeInTurn (writes: WriteServer, batch: unknown): Promise<unknown> {
+    const { limits: { maxWaitingRequests, maxWaitingWriteBytes }, ports } = this.#context
+    if (this.#waitingBytes >= maxWaitingWriteBytes) return NO_ANSWER
+    const sent = isPlainObject(batch) && isBytes(batch['writes']) ? batch['writes'].length : 0
+    const bytes = Math.max(sent, Math.ceil(maxWaitingWriteBytes / maxWaitingRequests))
+    const served = this.#subscriptions
+    this.#waitingBytes += bytes
+    return await turnsOf(ports).run(() => {
+      this.#waitingBytes -= bytes
+      return served === this.#subscriptions ? writes.take(batch) : NO_ANSWER
+    })
   }
 
   /** The id of this node has changed: only peers are answered from now on, under the new one. */

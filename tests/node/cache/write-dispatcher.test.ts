@@ -59,6 +59,7 @@ function dispatcherOn (
         elsewhere.push(write.key)
         return Promise.resolve()
       },
+      hasRoom: () => false,
       assertRoom: () => {},
       takenHere: () => {},
       holderToRead: () => undefined

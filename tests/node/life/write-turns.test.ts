@@ -1,0 +1,23 @@
+/** Batches of writes that arrive together are taken over several turns of the event loop. */
+import test from 'ava'
+import { limitsWith } from '../../../engine/limits.js'
+import { Turns } from '../../../engine/turns.js'
+import { startCluster } from '../../support/cluster.js'
+
+test('batches wait for a turn with room, and those beyond the bound come again (B6)', async t => {
+  const limits = limitsWith({ maxWritesPerBatch: 8, maxWaitingWriteBytes: 1 })
+  const cluster = await startCluster(t, ['a'], { replicas: 1, limits })
+  const cache = await cluster.client('w')
+  let makeRoom = (): void => {}
+  const room = new Promise<void>(resolve => makeRoom = resolve)
+  Turns.prototype.run = piece => room.then(piece)
+  let taken = 0
+  const calls = Array.from({ length: 24 }, () => cache.increment('k', 'n').then(() => taken++))
+  await cluster.time.advance(100)
+  t.is(taken, 0)
+  makeRoom()
+  await cluster.time.advance(100)
+  t.is(taken, 8)
+  await cluster.time.wait(Promise.all(calls))
+  t.deepEqual(await cluster.time.wait(cache.get('k')), { n: 24 })
+})
