@@ -6,12 +6,21 @@ import { join } from 'node:path'
 import { Sink } from '../../connectors/index.js'
 import { piecesOf } from '../../engine/base/pieces.js'
 import { connect, openNode, type Cache } from '../../index.js'
+import { LocalWrites } from '../../replication/writes/local-writes.js'
 import type { Put } from './events.js'
 import { BATCH, BATCHES_IN_FLIGHT, inFlight, type Place, type System } from './system.js'
 
 const CACHE = 'offers'
 
+let entries = 0
+const takeWrite = Reflect.get(LocalWrites.prototype, 'take')
+LocalWrites.prototype.take = function (...write) {
+  entries++
+  return takeWrite.apply(this, write)
+}
+
 export async function millpondNode ({ name, natsUrl, replicas }: Place): Promise<System> {
+  entries = 0
   const dataDir = mkdtempSync(join(tmpdir(), 'millpond-bench-'))
   const node = await openNode({
     cluster: name,
@@ -53,10 +62,12 @@ function systemOf (cache: Cache, close: () => Promise<void>): System {
         return cache.flush()
       })
     },
-    follow: take =>
+    entries: () => entries,
+    follow: (take, ratePerSecond) =>
       new Promise(begun => {
         const { signal } = ending
-        const options = { group: 'bench', batchSize: BATCH, tellsCaughtUp: true, signal }
+        const pace = ratePerSecond === undefined ? {} : { ratePerSecond }
+        const options = { ...pace, group: 'bench', batchSize: BATCH, tellsCaughtUp: true, signal }
         consumed = (async () => {
           for await (const { changes } of cache.consume(options)) {
             begun()

@@ -14,6 +14,7 @@ const KEY_STEP = 997
 
 let system: Required<System>
 let puts: Put[] = []
+let arrivals: Arrivals
 let arrived: Promise<{ endMs: number, changes: number, eachMs: Float64Array }>
 let cpu = process.cpuUsage()
 const delays = monitorEventLoopDelay({ resolution: 5 })
@@ -68,15 +69,17 @@ const tasks = {
     return eachMs
   },
   /** @returns when it began */
-  async follow (load: Load, timesEach: boolean) {
+  async follow (load: Load, timesEach: boolean, ratePerSecond?: number) {
     const eachMs = new Float64Array(timesEach ? load.puts : 0)
-    const arrivals = new Arrivals(load, timesEach ? number => eachMs[number] = now() : undefined)
+    arrivals = new Arrivals(load, timesEach ? number => eachMs[number] = now() : undefined)
     arrived = arrivals.whole.then(() => ({ endMs: now(), changes: arrivals.changes, eachMs }))
     const fromMs = now()
-    await system.follow(fields => arrivals.take(fields))
+    await system.follow(fields => arrivals.take(fields), ratePerSecond)
     return fromMs
   },
   arrived: () => arrived,
+  changes: () => arrivals.changes,
+  entries: () => system.entries(),
   /** @returns how long each took */
   async get (keys: number, forMs: number) {
     const tookMs: number[] = []

@@ -18,8 +18,8 @@ import type { Place } from './system.js'
 import type { Figures } from './trials.js'
 
 const ENSURE_SERVER = fileURLToPath(new URL('../../scripts/ensure-server.mjs', import.meta.url))
-const COLUMNS = ['perSecond', 'changesPerSecond', 'nodeUs', 'writerUs', 'turnMs', 'p50Ms', 'p95Ms',
-  'p99Ms'] as const
+const COLUMNS = ['perSecond', 'changesPerSecond', 'entries', 'waiting', 'nodeUs', 'writerUs',
+  'turnMs', 'p50Ms', 'p95Ms', 'p99Ms'] as const
 const VARIED = [{ name: '2 feeds', feeds: 2 }, { name: '50 shapes', shapes: 50 }]
 /** Of the speed with one feed and one shape. */
 const LEAST_WHEN_VARIED = 0.6

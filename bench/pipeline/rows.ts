@@ -1,6 +1,6 @@
 /** The rows of the benchmark: what is measured, beside which system, and its bounds. */
 import type { SystemName } from './system.js'
-import { delivered, firstLoad, latency, manyGets, serialGets, written, type Figures,
+import { delivered, firstLoad, latency, manyGets, serialGets, slowConsumer, written, type Figures,
   type Trial } from './trials.js'
 
 export interface PipelineRow {
@@ -42,7 +42,10 @@ export const ROWS: readonly PipelineRow[] = [
   },
   { name: 'buffered sink', trial: written({ by: 'sink' }), most: { writerUs: 2.5, turnMs } },
   { name: 'two replicas, buffered', trial: written({}), replicas: 2, most: { turnMs } },
-  { name: 'hot keys', trial: written({}), live: 1000, peer: 'jetstream', times: 1.2 },
+  { name: 'hot keys, coalesced', trial: written({}), live: 1000, peer: 'jetstream', times: 3 },
+  // Coalescing has no switch. These keys are too many for one batch.
+  { name: 'hot keys, each sent', trial: written({}), live: 1100, peer: 'jetstream', times: 1.2 },
+  { name: 'hot keys, slow consumer', trial: slowConsumer, live: 1000, most: { waiting: 1000 } },
   { name: 'durable puts', trial: written({ ack: 'durable' }), ...ACKNOWLEDGED },
   { name: 'durable putMany', trial: written({ ack: 'durable', by: 'putMany' }), ...ACKNOWLEDGED },
   { name: 'two replicas, ack 1', trial: written({ ack: 1 }), replicas: 2, ...ACKNOWLEDGED },

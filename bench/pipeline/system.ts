@@ -26,9 +26,11 @@ export interface System {
   /** Resolves when the server has all. */
   write?(puts: readonly Put[], how: Writing): Promise<void>
   /** Hands over all records, those of before included. Resolves once it has begun. */
-  follow?(take: (fields: Fields) => void): Promise<void>
+  follow?(take: (fields: Fields) => void, ratePerSecond?: number): Promise<void>
   get?(key: string): Promise<unknown>
   getMany?(keys: string[]): Promise<unknown[]>
+  /** How many writes have reached this process as an owner. */
+  entries?(): number
   close(): Promise<void>
 }
 

@@ -10,6 +10,10 @@ export interface Figures {
   /** Puts, records or gets. */
   readonly perSecond?: number
   readonly changesPerSecond?: number
+  /** Writes that reached an owner. */
+  readonly entries?: number
+  /** Changes that a consumer had yet to read when the last put was taken. */
+  readonly waiting?: number
   /** CPU for each put. That of nodes is their sum, and includes the stores' work afterwards. */
   readonly nodeUs?: number
   readonly writerUs?: number
@@ -33,7 +37,9 @@ export const written = (how: Writing): Trial => async ({ servers, writer, place 
   const costs = await Promise.all(servers.map(server => server.ask('costs')))
   if (place.system !== 'millpond') return { perSecond, writerUs }
   const nodeUs = costs.reduce((sum, { cpuUs }) => sum + cpuUs, 0) / puts
-  return { perSecond, writerUs, nodeUs, turnMs: Math.max(...costs.map(({ turnMs }) => turnMs)) }
+  const taken = await Promise.all(servers.map(server => server.ask('entries')))
+  const turnMs = Math.max(...costs.map(cost => cost.turnMs))
+  return { perSecond, writerUs, nodeUs, turnMs, entries: taken.reduce((a, b) => a + b) }
 }
 
 /** From the first put to the last call of the handler. */
@@ -43,6 +49,13 @@ export const delivered: Trial = async ({ writer, reader }, load) => {
   const { endMs, changes } = await reader.ask('arrived')
   const seconds = (endMs - fromMs) / 1000
   return { perSecond: load.puts / seconds, changesPerSecond: changes / seconds }
+}
+
+export const slowConsumer: Trial = async ({ writer, reader }, load) => {
+  await reader.ask('follow', load, false, 1000)
+  const perSecond = load.puts * 1000 / lengthMs(await writer.ask('write', {}))
+  const before = await reader.ask('changes')
+  return { perSecond, waiting: (await reader.ask('arrived')).changes - before }
 }
 
 export const firstLoad: Trial = async (rig, load) => {

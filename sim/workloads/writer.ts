@@ -73,10 +73,13 @@ export class Writer {
       timeoutMs: options.timeoutMs,
       ...atMs === undefined ? {} : { at: atMs }
     }
+    const record = Object.fromEntries((fields ?? []).map(field => [field, op.value]))
     try {
       await (fields === null
         ? cache.delete(key, writeOptions)
-        : cache.put(key, Object.fromEntries(fields.map(field => [field, op.value])), writeOptions))
+        : op.id % 4 === 0 // twice, so that puts coalesce
+        ? cache.putMany([[key, record], [key, record]], writeOptions)
+        : cache.put(key, record, writeOptions))
       op.outcome = 'acked'
       op.ackedMs = world.scheduler.nowMs
       world.acknowledged(op.id)
