@@ -184,6 +184,7 @@ test('a write of a client that is ahead gives way to a later one (SPEC T2)', asy
     ) => [() => cache.put(key, { n: -1 }), () => cache.put(key, { n: n + 100 })])
     t.deepEqual(await failures(cluster, writes), [])
     t.deepEqual(await readAll(cluster, cache), KEYS.map((_, n) => n + 100), name)
+    await cluster.untilSettled() // the puts were only buffered
     for (const node of NODES) {
       t.deepEqual(await readAll(cluster, cluster.cache(node)), KEYS.map((_, n) => n + 100), node)
     }
