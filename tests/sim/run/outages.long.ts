@@ -7,7 +7,9 @@ import { runPlan } from '../../../sim/run/run-seed.js'
 
 /** In these a node that stood still was proven by a holder that had handed over to a newcomer. */
 const FOUND = [111, 325]
-const SEEDS = [...Array.from({ length: 60 }, (_, i) => i + 1), ...FOUND]
+/** These meet the fault that is planted below, as about one seed in 40 does. */
+const TELLING = [82, 86, 187]
+const SEEDS = [...TELLING, ...Array.from({ length: 60 }, (_, i) => i + 1), ...FOUND]
 
 test.serial('a node that outlives the others misses nothing they had (SPEC R19)', async t => {
   for (const seed of SEEDS) {
