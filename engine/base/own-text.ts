@@ -2,7 +2,6 @@
  * Texts that live as long as a record. V8 keeps a text that was cut out of a longer one as a place
  * in that, and so all of it in memory: a key cut out of a line would keep the file.
  */
-import { CODES } from '../bytes/byte-reader.js'
 import { MOST_BYTES_PER_UNIT } from '../bytes/byte-writer.js'
 
 /** V8 copies shorter texts that are cut out of others. */
@@ -14,11 +13,6 @@ const space = Buffer.alloc(2048)
 /** The same text, on its own. */
 export function ownText (text: string): string {
   if (text.length < SHORT_CUT) return text
-  const codes = CODES[text.length]
-  if (codes !== undefined) {
-    for (let i = 0; i < codes.length; i++) codes[i] = text.charCodeAt(i)
-    return String.fromCharCode.apply(null, codes)
-  }
   if (text.length * MOST_BYTES_PER_UNIT > space.length) return Buffer.from(text).toString()
   return space.toString(undefined, 0, space.write(text))
 }

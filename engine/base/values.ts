@@ -167,14 +167,6 @@ export function measuredBytes (value: Value): number {
 }
 
 function checkValue (value: unknown, path: string, depth: number, limits: Limits): Value {
-  // Small, so that V8 inlines it.
-  const isKept = typeof value === 'string'
-    ? value.isWellFormed()
-    : typeof value === 'number' && value !== 0 && Number.isFinite(value)
-  return isKept ? value as Value : checkAnyValue(value, path, depth, limits)
-}
-
-function checkAnyValue (value: unknown, path: string, depth: number, limits: Limits): Value {
   switch (typeof value) {
     case 'string':
       if (!value.isWellFormed()) {

@@ -21,7 +21,7 @@ export function latin1Of ({ bytes, from, to }: ByteRange): string {
 }
 
 /** For each length up to which a call of the runtime takes longer than a loop: keys, as a rule. */
-export const CODES = Array.from({ length: 25 }, (_, length) => Array.from({ length }, () => 0))
+const CODES = Array.from({ length: 25 }, (_, length) => Array.from({ length }, () => 0))
 
 function shortAscii (bytes: Buffer, from: number, to: number): string | undefined {
   const codes = CODES[to - from]
