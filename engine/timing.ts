@@ -54,8 +54,8 @@ const MERGED_WITHIN_MS = 50
 /** The `timing` of a node's or client's configuration. All values are milliseconds. */
 export const TimingConfig = v.strictObject({
   /**
-   * After quiet a flush starts at once. This is the least time until the next one:
-   * how long writes gather before they are logged and published, 0 to 200. Longer coalesces more
+   * How long writes gather after a flush before they are logged and published, 0 to 200. The
+   * first write after quiet is flushed at once. Longer coalesces more
    * writes of one record, shorter replicates sooner; 1 to 50 is sensible. Have the same on every
    * node: each takes the others to publish as soon as it does itself. On a client: how long writes
    * gather before they are sent, at most 2. Default 5.
