@@ -85,6 +85,11 @@ export class HybridClock {
     return this.#after(own > horizon ? now : Math.max(own, now), horizon)
   }
 
+  /** As next, for a further write of the same call: no clock is read. */
+  further (): number {
+    return ++this.#last
+  }
+
   #own (): number {
     return Math.floor(this.#clock.wallMs() * VERSION_UNITS_PER_MS)
   }

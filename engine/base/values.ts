@@ -57,25 +57,35 @@ function fieldsOf ({ names, values }: Cells): Fields {
   return fields as Fields
 }
 
-/** As checkFields, without an object. Each field is read once: it may have a getter. */
+/** The next record has the same names, as a rule: these need no second check. */
+let last: { readonly names: readonly string[], readonly limits?: Limits } = { names: [] }
+
+/**
+ * As checkFields, without an object. Each field is read once: it may have a getter. Records of the
+ * same names in a row share their list.
+ */
 export function checkCells (fields: unknown, limits: Limits): Cells {
   if (!isPlainObject(fields)) {
     throw new TypeError(`fields must be a plain object, got ${describe(fields)}`)
   }
   // Hidden ones do not count: libraries keep their own things so.
   if (Object.getOwnPropertySymbols(fields).some(isListed, fields)) checkNoSymbols(fields)
-  const names = Object.keys(fields)
-  const values: Value[] = names.slice()
+  const known = last.limits === limits ? last.names : []
+  const values: Value[] = known.slice()
+  let others: string[] | undefined
   let count = 0
   let maxBytes = 0
-  for (const name of names) {
-    const value = fields[name]
+  for (const name in fields) {
+    // V8 knows this call, and neither it nor the read looks the name up.
+    const value = Object.prototype.hasOwnProperty.call(fields, name) ? fields[name] : undefined
     if (value === undefined) continue
-    names[count] = checkName(name, limits)
+    if (count >= known.length || name !== known[count]) others ??= known.slice(0, count)
+    others?.push(checkName(name, limits))
     const copy = values[count++] = checkValue(value, name, 0, limits)
     maxBytes += name.length * MOST_BYTES_PER_UNIT + 5 + approximateBytes(copy)
   }
-  if (count < names.length) names.length = values.length = count
+  if (count < values.length) values.length = count
+  const names = others ?? (count < known.length ? known.slice(0, count) : known)
   if (count === 0) {
     throw new ValueError('a write needs at least one field; to remove a record use delete')
   }
@@ -87,6 +97,7 @@ export function checkCells (fields: unknown, limits: Limits): Cells {
   if (maxBytes > limits.maxEntryBytes - maxOverheadBytes(limits)) {
     checkBytes(maxBytes, () => encodeCbor(fieldsOf({ names, values })).length, limits)
   }
+  if (names !== known) last = { names, limits }
   return { names, values }
 }
 
@@ -141,7 +152,10 @@ function checkBytes (approximate: number, exact: () => number, limits: Limits): 
 /** A number of bytes no smaller than the value's encoding, found without encoding it. */
 export function approximateBytes (value: Value): number {
   if (typeof value === 'string') return value.length * MOST_BYTES_PER_UNIT + 5
-  if (typeof value !== 'object' || value === null) return 9
+  return typeof value !== 'object' || value === null ? 9 : approximateNested(value)
+}
+
+function approximateNested (value: Value & object): number {
   if (value instanceof Uint8Array) return value.length + 5
   let bytes = 5
   if (Array.isArray(value)) {
@@ -166,26 +180,29 @@ export function measuredBytes (value: Value): number {
   return bytes
 }
 
+/** Short, so that V8 inlines it. */
 function checkValue (value: unknown, path: string, depth: number, limits: Limits): Value {
+  if (typeof value === 'string' && value.isWellFormed()) return value
+  // -0 becomes 0, as which it would read back.
+  if (typeof value === 'number' && Number.isFinite(value)) return value === 0 ? 0 : value
+  return typeof value === 'boolean' || value === null
+    ? value
+    : checkNested(value, path, depth, limits)
+}
+
+/** @param value anything but a good text, number, boolean or null */
+function checkNested (value: unknown, path: string, depth: number, limits: Limits): Value {
   switch (typeof value) {
     case 'string':
-      if (!value.isWellFormed()) {
-        throw new ValueError(
-          `field ${path} holds a lone surrogate, which has no UTF-8 form; use toWellFormed() or ` +
-            'bytes'
-        )
-      }
-      return value
+      throw new ValueError(
+        `field ${path} holds a lone surrogate, which has no UTF-8 form; use toWellFormed() or ` +
+          'bytes'
+      )
     case 'number':
-      if (!Number.isFinite(value)) {
-        throw new ValueError(
-          `field ${path} is ${value}; only finite numbers can be stored (use null for a missing ` +
-            'one)'
-        )
-      }
-      return value === 0 ? 0 : value // -0 becomes 0, as which it would read back
-    case 'boolean':
-      return value
+      throw new ValueError(
+        `field ${path} is ${value}; only finite numbers can be stored (use null for a missing ` +
+          'one)'
+      )
     case 'object':
       break
     default:
@@ -194,7 +211,6 @@ function checkValue (value: unknown, path: string, depth: number, limits: Limits
           'boolean, null, bytes, array or plain object'
       )
   }
-  if (value === null) return null
   if (depth >= limits.maxValueDepth) {
     throw new LimitError(`field ${path} is nested deeper than ${limits.maxValueDepth} levels`)
   }

@@ -34,11 +34,18 @@ function shortAscii (bytes: Buffer, from: number, to: number): string | undefine
 export class ByteReader {
   readonly #bytes: Buffer
   readonly #piece: { readonly bytes: Buffer, from: number, to: number }
+  #view: DataView | undefined
   #at = 0
 
   constructor (bytes: Uint8Array) {
     this.#bytes = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
     this.#piece = { bytes: this.#bytes, from: 0, to: 0 }
+  }
+
+  /** Of all its bytes, for a look at several at once. */
+  get view (): DataView {
+    const bytes = this.#bytes
+    return this.#view ??= new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   }
 
   /** How many bytes are left. */

@@ -14,8 +14,10 @@ export const SHORT_TEXT = 32
 export const MOST_BYTES_PER_UNIT = 3
 const MOST_COUNT_BYTES = 8
 
-/** Node's write calls this, undocumented, after checks that take as long (as in byte-reader.ts). */
-type WrittenBuffer = Buffer & { latin1Write(text: string, at: number, length: number): number }
+/** Node's write calls these, undocumented, after checks that take as long (byte-reader.ts). */
+export type WrittenBuffer =
+  & Buffer
+  & Record<'latin1Write' | 'utf8Write', (text: string, at: number, length: number) => number>
 
 /** Writers that nobody uses: as many as ever wrote inside each other. */
 const idle: ByteWriter[] = []
@@ -33,8 +35,7 @@ export class ByteWriter {
 
   /** The bytes that were written. Another piece may have the writer from then on. */
   end (): Uint8Array {
-    const bytes = new Uint8Array(this.#end)
-    bytes.set(this.#space.subarray(0, this.#end))
+    const bytes = copyOf(this.#space, this.#end)
     this.#end = -1 // a second call fails, or two pieces would share the buffer
     if (this.#space.length <= MAX_SPACE_BYTES) idle.push(this)
     return bytes
@@ -132,4 +133,12 @@ export class ByteWriter {
     this.#space.copy(larger, 0, 0, this.#end)
     this.#space = larger
   }
+}
+
+function copyOf (space: Buffer, length: number): Uint8Array {
+  // Made of another array, it is not filled with zeros first.
+  if (length > SHORT_TEXT) return new Uint8Array(new Uint8Array(space.buffer, 0, length))
+  const bytes = new Uint8Array(length)
+  for (let at = 0; at < length; at++) bytes[at] = space[at] as number
+  return bytes
 }

@@ -10,9 +10,10 @@ export function endable<T> (open: (returned: AbortSignal) => Iteration<T>): Iter
   const returned = new AbortController()
   const iteration = open(returned.signal)
   const end = iteration.return.bind(iteration)
-  iteration.return = value => {
+  const value: typeof end = result => {
     returned.abort()
-    return end(value)
+    return end(result)
   }
-  return iteration
+  // An assignment would throw where the prototypes are frozen.
+  return Object.defineProperty(iteration, 'return', { value, writable: true, configurable: true })
 }

@@ -87,3 +87,8 @@ function dateInWords (date: Date): string {
   const ms = Date.prototype.getTime.call(date)
   return Number.isNaN(ms) ? 'invalid' : Date.prototype.toISOString.call(date)
 }
+
+/** Not by `instanceof`: a program may have replaced the global Promise. */
+export function isPromised (value: unknown): value is Promise<unknown> {
+  return typeof (value as { then?: unknown } | null | undefined)?.then === 'function'
+}

@@ -78,6 +78,13 @@ class EntryRun extends Y.ContentAny {
   }
 }
 
+/** Each transaction emits several events, and Yjs makes a Map for each that has no listener. */
+class QuietDoc extends Y.Doc {
+  override emit (...[name, args]: Parameters<Y.Doc['emit']>): void {
+    if (this._observers.has(name)) super.emit(name, args)
+  }
+}
+
 export class ShardLog {
   readonly #limits: Limits
   readonly #doc: Y.Doc
@@ -89,7 +96,7 @@ export class ShardLog {
 
   constructor (limits: Limits) {
     this.#limits = limits
-    this.#doc = new Y.Doc({ guid: ROOT }) // Yjs would make up a random one
+    this.#doc = new QuietDoc({ guid: ROOT }) // Yjs would make up a random one
     this.#root = this.#doc.getArray<Entry>(ROOT)
   }
 

@@ -39,7 +39,7 @@ export function encodeUpdate (runs: readonly Run[]): Uint8Array {
   const sections = sectionsOf(runs)
   const shapes = new ShapeTable()
   let base = 0
-  for (const { entries } of sections.flat()) {
+  for (const { entries } of sections.length === 1 ? runs : sections.flat()) {
     for (const entry of entries ?? []) {
       if (base === 0) base = entry.version
       shapes.add(entry.shape)
@@ -70,6 +70,7 @@ function sectionsOf (runs: readonly Run[]): Run[][] {
     if (section !== undefined && section[0]?.incarnation === run.incarnation) section.push(run)
     else sections.push([run])
   }
+  if (sections.length === 1) return sections
   return sections.sort((a, b) => (b[0] as Run).incarnation - (a[0] as Run).incarnation)
 }
 

@@ -9,70 +9,66 @@ import { isNumber } from '../checks/decoded-values.js'
 import type { Limits } from '../limits.js'
 import type { ByteRange } from '../bytes/byte-reader.js'
 
+const BYTES = 2
 const TEXT = 3
-const LISTS = 4
+const SIMPLE = 7
 /** From this length on a call of the runtime is quicker than a loop. */
-const LONG_TEXT = 100
+const LONG_TEXT = 400
 
-/** @param count how many values there have to be */
-export function isRow (piece: ByteRange, count: number, limits: Limits): boolean {
+/** 'ascii': no text among its values has another character, so a reader need not look for one. */
+export type RowKind = 'ascii' | 'wide' | 'none'
+
+/**
+ * @param view of all bytes that the piece lies in
+ * @param count how many values there have to be
+ */
+export function kindOfRow (
+  piece: ByteRange,
+  view: DataView,
+  count: number,
+  limits: Limits
+): RowKind {
   const { bytes, to } = piece
+  let kind: RowKind = 'ascii'
   let at = piece.from
   for (let i = 0; i < count; i++) {
-    if (at >= to) return false
-    // Most values are short texts in ASCII.
-    const length = (bytes[at] as number) - (TEXT << 5)
-    const end = at + 1 + length
-    const isShort = length >= 0 && length < 24 && end <= to && isAscii(bytes, at + 1, end)
-    at = isShort ? end : endOfValue(piece, at, limits)
-    if (at === -1) return false
+    if (at >= to) return 'none'
+    const head = view.getUint8(at)
+    const major = head >> 5
+    const info = head & 31
+    const from = at + 1 + (info < 24 ? 0 : 1 << info - 24)
+    if (from > to) return 'none'
+    // No writer has whole numbers or lengths of more than four bytes.
+    if (major === SIMPLE ? !isSimple(view, at + 1, info) : info > 26) return 'none'
+    if (major === SIMPLE || major < BYTES) at = from
+    else if (major <= TEXT) at = from + sizeAt(view, at + 1, info)
+    else at += lengthOfNested(bytes.subarray(at, to), limits)
+    if (at > to || at < from) return 'none'
+    if (major !== TEXT || (at - from < LONG_TEXT && isAscii(view, from, at))) continue
+    if (!isUtf8(bytes.subarray(from, at))) return 'none'
+    kind = 'wide'
   }
-  return at === to
+  return at === to ? kind : 'none'
 }
 
-function isAscii (bytes: Buffer, from: number, end: number): boolean {
+function isAscii (view: DataView, from: number, end: number): boolean {
   let all = 0
-  for (let at = from; at < end; at++) all |= bytes[at] as number
-  return all < 0x80
+  let at = from
+  for (; at + 4 <= end; at += 4) all |= view.getInt32(at, true)
+  for (; at < end; at++) all |= view.getUint8(at)
+  return (all & 0x80808080) === 0
 }
 
-/** Where the value at `at` ends, or -1 where it is none. */
-function endOfValue ({ bytes, to }: ByteRange, at: number, limits: Limits): number {
-  const head = bytes[at] as number
-  const major = head >> 5
-  const info = head & 31
-  if (info > 27) return -1
-  if (major === 7) return endOfSimple(bytes, at, info, to)
-  const width = info < 24 ? 0 : 1 << info - 24
-  if (width > 4) return -1 // no writer has as many, nor numbers as long
-  const from = at + 1 + width
-  const size = width === 0 ? info : from > to ? -1 : sizeAt(bytes, at + 1, from)
-  if (size < 0) return -1
-  if (major < 2) return from
-  const end = major < LISTS ? from + size : at + lengthOfNested(bytes.subarray(at, to), limits)
-  if (end > to || end < from) return -1
-  return major !== TEXT || isText(bytes, from, end) ? end : -1
-}
-
-/** As readUIntBE, without its checks. */
-function sizeAt (bytes: Buffer, from: number, to: number): number {
-  let size = 0
-  for (let at = from; at < to; at++) size = size * 256 + (bytes[at] as number)
-  return size
+function sizeAt (view: DataView, at: number, info: number): number {
+  if (info < 24) return info
+  return info === 24 ? view.getUint8(at) : info === 25 ? view.getUint16(at) : view.getUint32(at)
 }
 
 /** False, true, null, and floats. */
-function endOfSimple (bytes: Buffer, at: number, info: number, to: number): number {
-  if (info >= 20 && info <= 22) return at + 1
-  if (info < 25) return -1
-  const end = at + 1 + (1 << info - 24)
-  if (end > to) return -1
-  const isValid = info === 27
-    ? isNumber(bytes.readDoubleBE(at + 1))
-    : info === 26
-    ? isNumber(bytes.readFloatBE(at + 1))
-    : isHalf(bytes.readUInt16BE(at + 1))
-  return isValid ? end : -1
+function isSimple (view: DataView, at: number, info: number): boolean {
+  if (info === 27) return isNumber(view.getFloat64(at))
+  if (info === 26) return isNumber(view.getFloat32(at))
+  return info === 25 ? isHalf(view.getUint16(at)) : info >= 20 && info <= 22
 }
 
 /** Whether these bits are a finite number in half precision, and not -0. */
@@ -80,21 +76,14 @@ function isHalf (bits: number): boolean {
   return (bits & 0x7c00) !== 0x7c00 && bits !== 0x8000
 }
 
-function isText (bytes: Buffer, from: number, end: number): boolean {
-  if (end - from > LONG_TEXT) return isUtf8(bytes.subarray(from, end))
-  if (isAscii(bytes, from, end)) return true
-  const part = bytes.subarray(from, end)
-  return Buffer.from(part.toString()).equals(part)
-}
-
-/** How long the array or object is that the bytes begin with, or a negative number. */
+/** How long the array or object is that the bytes begin with, or -1. */
 function lengthOfNested (bytes: Buffer, limits: Limits): number {
   const length = plainLength(bytes, limits.maxValueDepth)
-  if (length === -1) return -Infinity
+  if (length === -1) return -1
   try {
     const value = decodeCbor(bytes.subarray(0, length))
-    return adoptValue(value, limits) === undefined ? -Infinity : length
+    return adoptValue(value, limits) === undefined ? -1 : length
   } catch {
-    return -Infinity
+    return -1
   }
 }

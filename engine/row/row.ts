@@ -6,6 +6,7 @@
 import { roomFor } from '../base/copying.js'
 import { checkCells, type Fields, type Value } from '../base/values.js'
 import type { Limits } from '../limits.js'
+import { constructorOf } from './constructors.js'
 import { NO_NAMES, shapeOf, type Shape } from './shape.js'
 import { ValueReader } from './value-reader.js'
 import { encodeValues } from './value-writer.js'
@@ -17,6 +18,8 @@ export interface Row {
   readonly shape: Shape
   /** A character for each byte. */
   readonly bytes: string
+  /** Whether its texts are known to be in ASCII (check-row.ts). */
+  readonly isAscii?: boolean
 }
 
 /** About the most bytes that the row takes in a message, where rows of one shape share names. */
@@ -44,16 +47,13 @@ export function rowOf (fields: EntryFields): Row {
 }
 
 /** The next record has the same names, as a rule. */
-let lastChecked = NO_NAMES
+let lastChecked = { names: NO_NAMES.names, shape: NO_NAMES }
 
 /** The row of a caller's fields. @throws as checkFields */
 export function checkedRow (fields: unknown, limits: Limits): Row {
   const { names, values } = checkCells(fields, limits)
-  const known = lastChecked.names
-  if (known.length !== names.length || names.some((name, i) => name !== known[i])) {
-    lastChecked = shapeOf(names)
-  }
-  return { shape: lastChecked, bytes: encodeValues(values) }
+  if (names !== lastChecked.names) lastChecked = { names, shape: shapeOf(names) }
+  return { shape: lastChecked.shape, bytes: encodeValues(values) }
 }
 
 /** Gives each field that has a value to `take`, in their order. */
@@ -67,6 +67,8 @@ export function eachValue (
 
 /** The fields as an object that nobody else has; those that are unset are undefined in it. */
 export function fieldsIn (row: Row): EntryFields {
+  const construct = constructorOf(row.shape)
+  if (construct !== undefined) return construct(new ValueReader(row.bytes, row.isAscii))
   const { names, set } = row.shape
   const fields = roomFor(names.length) as Record<string, Value | undefined>
   eachValue(row, (name, value) => {

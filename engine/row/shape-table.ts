@@ -3,7 +3,7 @@ import { isName } from '../checks/decoded-values.js'
 import type { Limits } from '../limits.js'
 import { ByteReader, latin1Of } from '../bytes/byte-reader.js'
 import type { ByteWriter } from '../bytes/byte-writer.js'
-import { isRow } from './check-row.js'
+import { kindOfRow } from './check-row.js'
 import type { Row } from './row.js'
 import { NO_NAMES, shapeOf, type Shape } from './shape.js'
 
@@ -14,13 +14,17 @@ const MOST_SHAPES = 512
 const MOST_BYTES_PER_SHAPE = 512
 
 export class ShapeTable {
-  readonly #numbers = new Map<Shape, number>()
+  /** Both are made for the second shape: most tables have one. */
+  #numbers: Map<Shape, number> | undefined
   /** Equal shapes may be several objects (shape.ts). */
-  readonly #byText = new Map<string, number>()
+  #byText: Map<string, number> | undefined
   readonly #shapes: Shape[] = []
 
   add (shape: Shape): void {
-    if (shape === this.#shapes[0] || shape === NO_NAMES || this.#numbers.has(shape)) return
+    if (shape === NO_NAMES) return
+    const first = this.#shapes[0] ??= shape
+    if (shape === first || (this.#numbers ??= new Map()).has(shape)) return
+    this.#byText ??= new Map([[first.text, 0]])
     let number = this.#byText.get(shape.text)
     if (number === undefined) {
       number = this.#shapes.push(shape) - 1
@@ -31,7 +35,7 @@ export class ShapeTable {
 
   /** @throws TypeError when the shape was not added: its row would pass for one of another shape */
   numberOf (shape: Shape): number {
-    const number = shape === this.#shapes[0] ? 0 : this.#numbers.get(shape)
+    const number = shape === this.#shapes[0] ? 0 : this.#numbers?.get(shape)
     if (number === undefined) throw new TypeError(`the shape ${shape.text} was not added`)
     return number
   }
@@ -109,8 +113,23 @@ export function readRow (
 ): Row | null {
   const shape = shapes[reader.count()]
   const piece = reader.piece()
-  if (shape === undefined || !isRow(piece, shape.set, limits)) return null
+  if (shape === undefined || kindOfRow(piece, reader.view, shape.set, limits) === 'none') {
+    return null
+  }
   into.shape = shape
   into.bytes = latin1Of(piece)
   return into
+}
+
+/** As readRow, for a reader that decodes it at once. Null also where it unsets a field. */
+export function readRecordRow (
+  reader: ByteReader,
+  shapes: readonly Shape[],
+  limits: Limits
+): Row | null {
+  const shape = shapes[reader.count()]
+  const piece = reader.piece()
+  if (shape === undefined || shape.set < shape.names.length) return null
+  const kind = kindOfRow(piece, reader.view, shape.set, limits)
+  return kind === 'none' ? null : { shape, bytes: latin1Of(piece), isAscii: kind === 'ascii' }
 }

@@ -5,6 +5,9 @@
  * is found by walking from name to name. That is only a saving: equal shapes may be two objects,
  * once more than MOST_STEPS names were walked and the walk was begun anew.
  */
+import type { Fields, Value } from '../base/values.js'
+
+export type RecordConstructor = (values: { next(): Value }) => Fields
 
 /**
  * Steps of the walk that are remembered, each of about 200 bytes. Names that are used only once
@@ -21,6 +24,9 @@ let made = 0
 export class Shape {
   /** Also the names that are unset, behind the others. */
   readonly names: readonly string[]
+  /** Both belong to constructors.ts. */
+  reads = 0
+  construct: RecordConstructor | undefined
 
   /** @param set how many of the names have a value in the row */
   constructor (names: readonly string[], readonly set: number) {

@@ -9,15 +9,18 @@ import type { Value } from '../base/values.js'
 /** A text that is cut out keeps the whole row in memory: from longer rows it is copied. */
 const SMALL_ROW = 1024
 
+const WIDE = /[\x80-\xff]/
+
 const float = new DataView(new ArrayBuffer(8))
 
 export class ValueReader {
   readonly #row: string
-  #at: number
+  readonly #isCutOut: boolean
+  #at = 0
 
-  constructor (row: string, at = 0) {
+  constructor (row: string, isAscii = false) {
     this.#row = row
-    this.#at = at
+    this.#isCutOut = isAscii && row.length <= SMALL_ROW
   }
 
   get at (): number {
@@ -41,7 +44,7 @@ export class ValueReader {
     const from = this.#at
     this.#at += count
     if (major === 2) return Uint8Array.from(Buffer.from(row.slice(from, this.#at), 'latin1'))
-    return textIn(row, from, this.#at)
+    return this.#isCutOut ? row.slice(from, this.#at) : textIn(row, from, this.#at)
   }
 
   /** Goes past the next value. */
@@ -98,9 +101,5 @@ function wide (bits: number): number {
 
 function textIn (row: string, from: number, to: number): string {
   const part = row.slice(from, to)
-  if (row.length > SMALL_ROW) return Buffer.from(part, 'latin1').toString()
-  for (let at = from; at < to; at++) {
-    if (row.charCodeAt(at) > 0x7f) return Buffer.from(part, 'latin1').toString()
-  }
-  return part
+  return row.length > SMALL_ROW || WIDE.test(part) ? Buffer.from(part, 'latin1').toString() : part
 }

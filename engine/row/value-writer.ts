@@ -7,7 +7,8 @@
  * So the string is made from the buffer at once, where a ByteWriter would first make a copy.
  */
 import { latin1Of } from '../bytes/byte-reader.js'
-import { MIN_SPACE_BYTES, MOST_BYTES_PER_UNIT, SHORT_TEXT } from '../bytes/byte-writer.js'
+import { MIN_SPACE_BYTES, MOST_BYTES_PER_UNIT, SHORT_TEXT,
+  type WrittenBuffer } from '../bytes/byte-writer.js'
 import { encodeCbor } from '../bytes/cbor.js'
 import type { Value } from '../base/values.js'
 
@@ -27,7 +28,7 @@ const MOST_WHOLE = 2 ** 32 - 1
 const MOST_HEAD_BYTES = 9
 
 let space = Buffer.alloc(MIN_SPACE_BYTES)
-let floats = new DataView(space.buffer, space.byteOffset, space.length)
+let view = new DataView(space.buffer, space.byteOffset, space.length)
 let end = 0
 
 /** @param values checked ones (values.ts) */
@@ -74,7 +75,7 @@ function writeText (text: string): void {
     }
     end += length
   } else {
-    end += space.write(text, end)
+    end += (space as WrittenBuffer).utf8Write(text, end, length * MOST_BYTES_PER_UNIT)
     if (end - from > length) writeWideText(text, start)
   }
 }
@@ -94,18 +95,18 @@ function writeNumber (value: number): void {
   }
   if (Math.fround(value) !== value) {
     space[end] = DOUBLE
-    floats.setFloat64(end + 1, value)
+    view.setFloat64(end + 1, value)
     end += 9
     return
   }
-  floats.setFloat32(end + 1, value)
-  const half = halfOf(floats.getUint32(end + 1))
+  view.setFloat32(end + 1, value)
+  const half = halfOf(view.getUint32(end + 1))
   if (half === -1) {
     space[end] = SINGLE
     end += 5
   } else {
     space[end] = HALF
-    floats.setUint16(end + 1, half)
+    view.setUint16(end + 1, half)
     end += 3
   }
 }
@@ -135,11 +136,11 @@ function writeHead (major: number, count: number): void {
     end += 2
   } else if (count < 0x10000) {
     space[end] = type | 25
-    space.writeUInt16BE(count, end + 1)
+    view.setUint16(end + 1, count)
     end += 3
   } else {
     space[end] = type | 26
-    space.writeUInt32BE(count, end + 1)
+    view.setUint32(end + 1, count)
     end += 5
   }
 }
@@ -149,5 +150,5 @@ function reserve (bytes: number): void {
   const larger = Buffer.alloc(Math.max(space.length * 2, end + bytes))
   space.copy(larger, 0, 0, end)
   space = larger
-  floats = new DataView(space.buffer, space.byteOffset, space.length)
+  view = new DataView(space.buffer, space.byteOffset, space.length)
 }

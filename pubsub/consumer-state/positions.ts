@@ -13,6 +13,8 @@ import { digestOf, join } from '../../engine/base/state-vector.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { rootOf } from '../../storage/group-digests.js'
 
+/** A busy shard moves often between two looks at its digest. A look computes so many at most. */
+const MOST_LACKING_DIGESTS = 256
 const UNREAD = digestOf(new Map())
 
 export class Positions {
@@ -46,7 +48,8 @@ export class Positions {
    */
   moveTo (shard: number, cursor: Uint8Array | null): void {
     this.#cursors.set(shard, cursor === null ? null : new Uint8Array(cursor))
-    this.#digests.set(shard, cursor === null ? UNREAD : this.#digestAt(cursor, shard))
+    this.#digests.delete(shard)
+    if (this.#cursors.size - this.#digests.size > MOST_LACKING_DIGESTS) this.#digestOf(shard)
   }
 
   /** The digest of a shard that has nothing new for a reader there. */
@@ -171,6 +174,10 @@ export class Positions {
   }
 
   #digestOf (shard: number): string {
-    return this.#digests.get(shard) ?? UNREAD
+    const cursor = this.cursor(shard)
+    if (cursor === null) return UNREAD
+    let digest = this.#digests.get(shard)
+    if (digest === undefined) this.#digests.set(shard, digest = this.#digestAt(cursor, shard))
+    return digest
   }
 }

@@ -279,10 +279,9 @@ export class ShardReader {
   }
 
   #cursorsOf (shards: readonly number[]): ShardCursor[] {
-    return shards.flatMap((shard): ShardCursor[] => {
-      const cursor = this.#scope.positions.cursor(shard)
-      return cursor === null ? [] : [[shard, cursor]]
-    })
+    const { positions } = this.#scope
+    return shards.map(shard => [shard, positions.cursor(shard)] as const)
+      .filter((pair): pair is ShardCursor => pair[1] !== null)
   }
 
   /**

@@ -14,7 +14,7 @@ import type { ByteReader } from '../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'
 import { fieldsIn, NO_ROW } from '../../engine/row/row.js'
 import type { Shape } from '../../engine/row/shape.js'
-import { readRow, readShapes, ShapeTable } from '../../engine/row/shape-table.js'
+import { readRecordRow, readShapes, ShapeTable } from '../../engine/row/shape-table.js'
 import type { Fields } from '../../engine/base/values.js'
 import { listOf } from '../../engine/base/pieces.js'
 import { decoding } from './decoding.js'
@@ -65,9 +65,8 @@ function read (
   const marks = reader.byte()
   const key = reader.text()
   const version = first + reader.difference()
-  const row = (marks & HAS_ROW) === 0 ? NO_ROW : readRow(reader, shapes, limits)
-  const isRecord = row !== null && row.shape.set === row.shape.names.length
-  if (marks > ALL_MARKS || !isRecord || !isCount(version)) {
+  const row = (marks & HAS_ROW) === 0 ? NO_ROW : readRecordRow(reader, shapes, limits)
+  if (marks > ALL_MARKS || row === null || !isCount(version)) {
     throw new RangeError(`that of ${JSON.stringify(key)}`)
   }
   const changed = (marks & NAMES_CHANGED) === 0 ? row.shape.names : readNames(reader, limits)

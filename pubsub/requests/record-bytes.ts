@@ -11,7 +11,7 @@ import type { Limits } from '../../engine/limits.js'
 import type { ByteReader } from '../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'
 import { fieldsIn, NO_ROW, type Row } from '../../engine/row/row.js'
-import { readRow, readShapes, ShapeTable } from '../../engine/row/shape-table.js'
+import { readRecordRow, readShapes, ShapeTable } from '../../engine/row/shape-table.js'
 import type { Fields } from '../../engine/base/values.js'
 import { listOf } from '../../engine/base/pieces.js'
 import { decoding } from './decoding.js'
@@ -103,8 +103,8 @@ function readRows (
   return listOf(count, () => {
     const mark = reader.byte()
     if (mark === 0) return undefined
-    const row = readRow(reader, shapes, limits)
-    if (mark > 1 || row === null || row.shape.set < row.shape.names.length) {
+    const row = readRecordRow(reader, shapes, limits)
+    if (mark > 1 || row === null) {
       throw new RangeError('a record that no holder has')
     }
     return fieldsIn(row) as Fields

@@ -8,7 +8,7 @@ import type { Call, CallOptions } from '../../../engine/calls/call.js'
 import { LimitError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
 import { groupedBy } from '../../../engine/base/grouped.js'
-import { piecesOf } from '../../../engine/base/pieces.js'
+import { listOf, piecesOf } from '../../../engine/base/pieces.js'
 import { describe } from '../../../engine/checks/plain.js'
 import { checkKey, type Fields } from '../../../engine/base/values.js'
 import type { ReadContext } from '../../context.js'
@@ -78,7 +78,7 @@ export function checkKeys (keys: unknown, limits: Limits): readonly string[] {
       `${keys.length} keys in one read, at most ${limits.maxKeysPerRead} are allowed`
     )
   }
-  return Array.from(keys, key => checkKey(key, limits)) // also visits holes
+  return listOf(keys.length, i => checkKey(keys[i], limits)) // also visits holes
 }
 
 /** Takes what this node has, and names what others have to be asked for. */

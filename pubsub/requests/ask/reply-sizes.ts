@@ -2,7 +2,7 @@
  * How many bytes of records a reader asks for at a time (SPEC R30). Over a slow link a full reply
  * would outlast its call, and keep the heartbeats back until its node is taken for gone.
  */
-import { isBytes } from '../../../engine/checks/plain.js'
+import { isBytes, isPlainObject } from '../../../engine/checks/plain.js'
 import { TimeoutError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
 import type { Clock } from '../../../engine/ports.js'
@@ -38,10 +38,8 @@ export class ReplySizes extends AnswerSizes {
 
 /** Of the records in a reply that was not checked yet. */
 function bytesOf (reply: unknown): number {
-  const parts = [reply].flat().map(page => {
-    const { records, changes } = (page ?? {}) as Record<string, unknown>
-    return records ?? changes
-  })
-  // Those of an export are lists of entries, each with its dot.
-  return parts.flat(4).filter(isBytes).reduce((sum, { length }) => sum + length, 0)
+  if (isBytes(reply)) return reply.length
+  // Pages, or the records of an export: lists of entries, each with its dot.
+  if (Array.isArray(reply)) return reply.reduce((sum: number, part) => sum + bytesOf(part), 0)
+  return isPlainObject(reply) ? bytesOf(reply['records'] ?? reply['changes']) : 0
 }

@@ -6,7 +6,7 @@ import { settledWithin } from '../../../engine/base/settled-within.js'
 import { pause } from '../../../engine/base/pause.js'
 import { AbortedError, ClosedError, EnvelopeError, MillpondError,
   TimeoutError } from '../../../engine/errors.js'
-import { describe } from '../../../engine/checks/plain.js'
+import { describe, isPromised } from '../../../engine/checks/plain.js'
 import type { Ports } from '../../../engine/ports.js'
 import * as v from '../../../engine/checks/schema.js'
 import { abortedBy, unlessAborted, beginCall, type Call,
@@ -100,7 +100,7 @@ export class RequestClient {
     if (node === self?.id) {
       return await this.inTurn(what, call, () => {
         const answer = self.answer({ op, ...request })
-        return answer instanceof Promise ? this.#inTime(answer, what, call, CHANGES[op]) : answer
+        return isPromised(answer) ? this.#inTime(answer, what, call, CHANGES[op]) : answer
       }) as ReadReply<Op>
     }
     const leftMs = call.deadlineMs - clock.monotonicMs()

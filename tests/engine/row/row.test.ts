@@ -1,5 +1,7 @@
 import test from 'ava'
-import { fieldsIn, keepOf, NO_ROW, rowOf } from '../../../engine/row/row.js'
+import { limits, limitsWith } from '../../../engine/limits.js'
+import { READS_BEFORE_CONSTRUCTOR } from '../../../engine/row/constructors.js'
+import { checkedRow, fieldsIn, keepOf, NO_ROW, rowOf } from '../../../engine/row/row.js'
 
 const FIELDS = { price: 2.5, tags: ['a', { b: null }], gone: undefined, name: 'Lampe für außen' }
 
@@ -15,4 +17,35 @@ test('a row reads back as the fields that it was made of', t => {
 test('there is one row without fields', t => {
   t.is(rowOf({}), NO_ROW)
   t.is(keepOf(rowOf(FIELDS), () => false), NO_ROW)
+})
+
+test('a shape that is read often gives the same records, whatever its names (SPEC E14)', t => {
+  const names = ['": process.exit(), "', '\\', '\u2028', '*/', 'values', 'constructor', '7', 'ü']
+  const fields = Object.fromEntries(names.map((name, i) => [name, i % 2 === 0 ? [i] : name]))
+  for (const each of [fields, FIELDS]) {
+    const row = rowOf(each)
+    for (let i = 0; i < READS_BEFORE_CONSTRUCTOR; i++) fieldsIn(row)
+    t.is(row.shape.construct !== undefined, each === fields)
+    t.deepEqual(fieldsIn(row), each)
+  }
+})
+
+test('a record is checked by itself, whichever came before it or within it (SPEC E14)', t => {
+  const nested = {
+    a: 1,
+    get b () {
+      return checkedRow({ other: 1 }, limits).bytes.length
+    }
+  }
+  const records = [{ a: 1, b: 2 }, { a: 1 }, { b: 1, a: 2 }, { a: 1, b: 2, long: 3 }, nested]
+  for (const before of records) {
+    for (const fields of records) {
+      checkedRow(before, limits)
+      t.deepEqual(fieldsIn(checkedRow(fields, limits)), { ...fields })
+    }
+  }
+  checkedRow({ long: 1 }, limits)
+  t.throws(() => checkedRow({ long: 1 }, limitsWith({ maxFieldNameBytes: 3 })), {
+    code: 'LIMIT_EXCEEDED'
+  })
 })
