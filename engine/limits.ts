@@ -439,6 +439,11 @@ const usual = Object.freeze({
    */
   maxWritesPerBatch: 1024,
   /**
+   * Stamps that the answer to an overtaken delete names: a few megabytes for a batch at worst. A
+   * delete that more writes have passed is refused as OVERTAKEN.
+   */
+  maxStampsAbove: 256,
+  /**
    * Batches of plain puts on their way, per cache. Each other write looks for its key in all of
    * them. Further puts go the long way, as other writes do.
    */
@@ -476,6 +481,8 @@ const usual = Object.freeze({
    * than this. Every shard may have so many bytes of deltas, and among many shards twice as many.
    */
   minStoredDeltaBytes: 8 * KIB,
+  /** The same for a shard that only grows, by large deltas: its fold would drop nothing. */
+  minGrowingTailBytes: 512 * KIB,
   /**
    * Bytes of deltas that are folded and still in a store. Beyond, they are at most twice those
    * that are not: what is needed of the rows that hold them is copied together.

@@ -114,11 +114,15 @@ export class ShardState implements AdmitSinks {
     return this.#liveEntries
   }
 
-  /** Places an entry that was not live before. */
-  admit (entry: Entry): void {
+  /**
+   * Places an entry that was not live before.
+   * @param isFirst whether its record is known to be new, and its key to need no copy
+   */
+  admit (entry: Entry, isFirst = false): void {
     this.#liveEntries++
     if (entry.extra !== null) this.expiries.add(entry)
-    admit(this.index, entry, this)
+    if (isFirst) this.index.set(entry.key, entry)
+    else admit(this.index, entry, this)
     if (this.index.size > this.#largeAt) this.#tellLarge()
   }
 

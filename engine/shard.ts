@@ -22,6 +22,7 @@
  *                   dead entries are bounded by the live ones (slots.ts)
  */
 import { collectTombstones, retireIncarnations } from './garbage/collecting.js'
+import { entriesBelow } from './cursor.js'
 import type { Entry } from './record/entry.js'
 import { flush } from './write/flushing.js'
 import { LogError, type NewerForm } from './errors.js'
@@ -38,7 +39,7 @@ import { ShardState, type ShardOptions } from './shard-state.js'
 import type { StateVector } from './base/state-vector.js'
 import type { Fields } from './base/values.js'
 import { unsetExpired } from './write/ending-writes.js'
-import { standingAbove } from './write/standing.js'
+import { stampsAbove, standingAbove } from './write/standing.js'
 import { take } from './write/taking.js'
 import type { Write } from './write/write.js'
 
@@ -99,6 +100,11 @@ export class Shard {
     return this.#state.log.stateVector.size
   }
 
+  /** The entries below the state vector, dead ones included, without a flush. */
+  get loggedEntries (): number {
+    return entriesBelow(this.#state.log.stateVector)
+  }
+
   /** Records that exist now. O(records). */
   countRecords (): number {
     let count = 0
@@ -123,6 +129,11 @@ export class Shard {
   /** The version of what would take something from a write here; 0 for nothing. */
   standingAbove (write: Write): number {
     return standingAbove(this.#state, write)
+  }
+
+  /** As stampsAbove in write/standing.ts. */
+  stampsAbove (write: Write): number[] {
+    return stampsAbove(this.#state, write)
   }
 
   /**

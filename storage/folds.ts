@@ -23,6 +23,9 @@ const DUE_PER_DELTA_BYTE = 2
 /** Of the bytes that are due, a flush makes this share however late it is: they cannot pile up. */
 const LEAST_SHARE = 0.25
 
+/** A shard has only grown while it has logged at most so many entries for each live one. */
+const LOGGED_PER_LIVE = 1.125
+
 export interface FoldsOptions {
   readonly table: ShardTable
   readonly persister: Persister
@@ -84,8 +87,9 @@ export class Folds {
   /** The shard's stored deltas have grown by so many bytes, perhaps beyond its snapshot. */
   grown (shard: number, bytes: number): void {
     this.#dueBytes = this.isIdle ? 0 : this.#dueBytes + bytes * DUE_PER_DELTA_BYTE
-    const { persister } = this.#options
+    const { persister, table } = this.#options
     if (this.#wanted.has(shard) || !persister.wantsSnapshot(shard)) return
+    if (persister.mayGrow(shard) && hasOnlyGrown(onlyIfResident(table.at(shard)))) return
     for (const each of [shard, ...persister.neighboursToFold(shard)]) this.soon(each)
   }
 
@@ -147,4 +151,8 @@ export class Folds {
   forget (shard: number): void {
     this.#wanted.delete(shard)
   }
+}
+
+function hasOnlyGrown (shard: Shard | undefined): boolean {
+  return shard !== undefined && shard.loggedEntries <= shard.liveEntries * LOGGED_PER_LIVE
 }

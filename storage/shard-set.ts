@@ -154,6 +154,10 @@ export class ShardSet extends ShardTable {
     return this.withRecords(shard)?.standingAbove(write) ?? 0
   }
 
+  stampsAbove (shard: number, write: Write): number[] {
+    return this.withRecords(shard)?.stampsAbove(write) ?? []
+  }
+
   /**
    * Logs buffered writes, all of them or until `isOver`; their deltas are handed to onDelta before
    * this returns.

@@ -2,7 +2,8 @@
  * When things that gather are sent on: at once after quiet, and in batches under load (ADR 47).
  *
  * The pause after a run follows from the number of things in it. So few things hardly wait. Many
- * make the pause longer, in which more gather, until it is the whole interval.
+ * make the pause longer, in which more gather, until it is the whole interval. Timers count whole
+ * milliseconds, so the fraction of a pause is added to the next one.
  */
 import type { Ports, Timer } from '../ports.js'
 import { gatherPauseMs } from '../timing.js'
@@ -28,7 +29,7 @@ export class Gathering {
   add (): void {
     this.#count++
     if (this.#timer !== undefined) return
-    this.#arm(Math.max(0, Math.ceil(this.#pauseEndsMs - this.#ports.clock.monotonicMs())))
+    this.#arm(Math.max(0, Math.floor(this.#pauseEndsMs - this.#ports.clock.monotonicMs())))
   }
 
   /** Ends the pause. */
@@ -53,8 +54,10 @@ export class Gathering {
   }
 
   #pause (): void {
-    const { clock } = this.#ports
-    this.#pauseEndsMs = clock.monotonicMs() + gatherPauseMs(this.#intervalMs, this.#count)
+    const nowMs = this.#ports.clock.monotonicMs()
+    const owedMs = Math.min(1, Math.max(0, this.#pauseEndsMs - nowMs))
+    const pauseMs = owedMs + gatherPauseMs(this.#intervalMs, this.#count)
+    this.#pauseEndsMs = nowMs + Math.min(this.#intervalMs, pauseMs)
     this.#count = 0
   }
 }

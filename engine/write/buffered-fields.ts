@@ -40,14 +40,14 @@ export function bufferFields (
     state.became(old)
     return true
   }
-  if (!clears && !isChecked) assertRegisters(state, write.key, row.shape)
+  if (head !== undefined && !clears && !isChecked) assertRegisters(state, write.key, row.shape)
   const entry = entryOf(write, row, clears)
   if (head !== undefined && clears && isUndecided(head, entry)) {
     state.pending.keepUndecided(entry)
     return true
   }
   state.pending.add(entry)
-  state.admit(entry)
+  state.admit(entry, head === undefined && write.hasOwnKey === true)
   if (keepLoser && (!entry.live || entry.shape !== row.shape)) {
     keepWhatLost(state, write, row, clears)
   }

@@ -104,6 +104,13 @@ export class RecentOperations {
     return newest
   }
 
+  /** The stamps of operations taken here and dated after a version: of each field `most`. */
+  stampsAfter (key: string, version: number, most: number): number[] {
+    return [this.#old, this.#young].flatMap(generation => [...generation.get(key)?.values() ?? []])
+      .flatMap(({ newest, taken }) => newest > version ? taken.slice(-most) : [])
+      .filter(({ write }) => write.version > version).map(({ write }) => write.stamp)
+  }
+
   /**
    * Takes out the operations that a reset has ended although they are dated after it, and forgets
    * those that it has ended for good.

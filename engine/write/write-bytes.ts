@@ -34,7 +34,7 @@ const ALL_MARKS = 127
 
 /** A write as it arrived: its key and its operations are not checked yet. */
 export interface ArrivedWrite
-  extends Pick<Write, 'version' | 'stamp' | 'clears' | 'expires' | 'takesForgotten'>
+  extends Pick<Write, 'version' | 'stamp' | 'clears' | 'expires' | 'takesForgotten' | 'hasOwnKey'>
 {
   readonly key: string
   /** Null where it is larger or nested deeper than it may be here, or is no row. */
@@ -115,7 +115,9 @@ function take (
   const isLarge = read !== null &&
     read.bytes.length + maxOverheadBytes(limits) > limits.maxEntryBytes
   const row = isLarge ? null : read
-  if ((marks & ~(HAS_STAMP | HAS_ROW)) === 0) return { key, version, stamp, row } // nearly all
+  if ((marks & ~(HAS_STAMP | HAS_ROW)) === 0) {
+    return { key, version, stamp, row, hasOwnKey: true } // nearly all
+  }
   const has = (mark: number): boolean => (marks & mark) !== 0
   const write = {
     key,

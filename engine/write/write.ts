@@ -39,6 +39,8 @@ export interface Write extends WriteBody {
   readonly entered?: Entered
   /** Whether it is taken although a forgotten delete may be newer (forgotten-deletes.ts). */
   readonly takesForgotten?: boolean
+  /** Whether the key is known to be no part of a longer text (base/own-text.ts). */
+  readonly hasOwnKey?: boolean
   /** The operations that this write takes again (recent-operations.ts). */
   readonly again?: readonly Taken[]
 }

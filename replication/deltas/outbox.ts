@@ -142,6 +142,7 @@ export class Outbox {
     this.#kept.set(`${group}/${batch.sequence}`, { batch, bytes })
     this.#keptBytes += bytes
     this.#forget(`${group}/${batch.sequence - maxResendBatches}`)
+    if (this.#keptBytes <= maxResendBytes) return // an iterator would pass all that was deleted
     for (const name of this.#kept.keys()) {
       if (this.#keptBytes <= maxResendBytes) break
       this.#forget(name)

@@ -8,6 +8,7 @@
  * with one exception: a batch of writes may hold increments, and the WriteServer takes it once.
  */
 import { decodeCbor, encodeCbor, isPlainCbor } from '../../engine/bytes/cbor.js'
+import { isPromised } from '../../engine/checks/plain.js'
 import * as v from '../../engine/checks/schema.js'
 import { everyStep } from '../../engine/base/every-step.js'
 import { asError } from '../../engine/base/thrown.js'
@@ -173,17 +174,26 @@ export class Messenger {
       const { replyTo } = message
       const value = this.#open(message, 'request', listener)
       if (value === undefined || replyTo === undefined) return
-      void Promise.resolve().then(() => handle(value, message.subject))
-        .then(
-          answer => answer === NO_ANSWER ? undefined : replyOf(answer),
-          (error: unknown) => {
-            if (!(error instanceof MillpondError)) this.#reportFailure(message.subject, error)
-            return { error: refusalOf(error) }
-          }
-        )
-        .then(reply => reply === undefined || this.#reply(replyTo, reply))
-        .catch((error: unknown) => this.#reportFailure(message.subject, error))
+      const { subject } = message
+      this.#answer(subject, replyTo, () => handle(value, subject))
+        .catch((error: unknown) => this.#reportFailure(subject, error))
     })
+  }
+
+  /** An answer that is there leaves before the next question is looked at: its reader can begin. */
+  async #answer (subject: string, replyTo: string, handle: () => unknown): Promise<void> {
+    await Promise.resolve() // not within the transport's call
+    let reply: RequestReply
+    try {
+      const given = handle()
+      const answer: unknown = isPromised(given) ? await given : given
+      if (answer === NO_ANSWER) return
+      reply = replyOf(answer)
+    } catch (error) {
+      if (!(error instanceof MillpondError)) this.#reportFailure(subject, error)
+      reply = { error: refusalOf(error) }
+    }
+    this.#reply(replyTo, reply)
   }
 
   /** An answer that is too large to travel is refused, so that nobody waits for it. */

@@ -35,7 +35,7 @@ export interface LocalWritesParts {
 }
 
 /** The end of every write that has nothing to wait for. */
-const TAKEN: Promise<void> = Promise.resolve()
+export const TAKEN: Promise<void> = Promise.resolve()
 
 interface SharedWait {
   readonly concern: WriteConcern

@@ -20,9 +20,9 @@ import { FutureVersionError, OvertakenError, ShadowedError } from '../../engine/
 import type { HybridClock } from '../../engine/base/hlc.js'
 import type { Limits } from '../../engine/limits.js'
 import { writeRetryMs } from '../../engine/timing.js'
-import { keepOf, NO_ROW } from '../../engine/row/row.js'
-import { isClearing, isPut, hasNoEventTime, namesIn, type Write } from '../../engine/write/write.js'
+import { isClearing, isPut, hasNoEventTime, type Write } from '../../engine/write/write.js'
 import type { OutgoingWrite } from './outgoing-write.js'
+import { leftOf, overlap, OwnStamps, passEach, type Passed } from './passing.js'
 
 export type Overtaken =
   | { readonly step: 'send', readonly write: Write }
@@ -30,23 +30,19 @@ export type Overtaken =
   | { readonly step: 'wait', readonly pauseMs: number }
   | { readonly step: 'refuse', readonly error: OvertakenError | ShadowedError | FutureVersionError }
 
-/** A write on its way, and what this process wrote to the record after it and was told of. */
-interface Ticket {
-  readonly outgoing: OutgoingWrite
+interface Ticket extends Passed {
   /**
    * The time when it entered, as a version. One that was tried on this node first may have been
    * seen from the time of its own version on.
    */
   readonly enteredAt: number
-  passedFields: Set<string> | undefined
-  passedWhole: boolean
-  /** The greatest version of these later writes. */
-  passedTo: number
-  /** The last of them that has an event time: it counts where it is what stands above. */
+  /** The last later write with an event time: it counts where it is what stands above. */
   lastEvent: Write | undefined
   waits: number
   /** How often the write was dated anew. */
   timesAnew: number
+  /** A date that a write of another process stood above before any copy can have been seen. */
+  lostDate?: number
 }
 
 /** Thousands may be on their way to one record: no step may look at each of them. */
@@ -59,6 +55,7 @@ interface RecordTickets {
   anew?: Write[]
   /** The call of the last delete or replacement that came behind another write. */
   lastClear?: number
+  stamps?: OwnStamps
 }
 
 const NONE: readonly Ticket[] = []
@@ -77,6 +74,8 @@ export class Overtaking {
   /** @param enteredAt as in its ticket, where that was a while ago */
   begun (outgoing: OutgoingWrite, enteredAt?: number): void {
     const { write } = outgoing
+    const tickets = this.#onTheirWay.get(write.key)
+    if (tickets !== undefined) noteStamp(tickets, write, outgoing.call)
     if (!hasNoEventTime(write)) return
     const ticket = {
       outgoing,
@@ -88,7 +87,6 @@ export class Overtaking {
       waits: 0,
       timesAnew: 0
     }
-    const tickets = this.#onTheirWay.get(write.key)
     if (tickets === undefined) {
       this.#onTheirWay.set(write.key, { inOrder: [ticket], byDate: undefined })
       return
@@ -132,13 +130,19 @@ export class Overtaking {
 
   /** A write was taken on this node, while others may be on their way. */
   takenHere (write: Write): void {
-    const { inOrder = NONE } = this.#onTheirWay.get(write.key) ?? {}
+    const tickets = this.#onTheirWay.get(write.key)
+    if (tickets === undefined) return
+    const { inOrder } = tickets
+    noteStamp(tickets, write, (inOrder.at(-1) as Ticket).outgoing.call)
     if (hasNoEventTime(write)) passEach(inOrder, write)
     else noteEvent(inOrder, write)
   }
 
-  /** @param above the version that stands above the write at the holder that was asked */
-  judge (outgoing: OutgoingWrite, above: number): Overtaken {
+  /**
+   * @param above the version that stands above the write at the holder that was asked
+   * @param stamps of all entries that stand above a delete or replacement there
+   */
+  judge (outgoing: OutgoingWrite, above: number, stamps: readonly number[] = []): Overtaken {
     const tickets = this.#onTheirWay.get(outgoing.write.key)
     if (tickets === undefined) return { step: 'send-as-it-is' }
     const { inOrder } = tickets
@@ -158,23 +162,30 @@ export class Overtaking {
       ticket.passedTo = Math.max(ticket.passedTo, above)
     }
     const left = leftOf(write, ticket)
-    if (left === null || (isClearing(left) && ticket.passedTo >= above)) {
-      return { step: 'send-as-it-is' }
+    if (left === null) return { step: 'send-as-it-is' }
+    if (isClearing(left) && ticket.passedTo >= above) {
+      // The newest is of this process. One of another may stand below it, and outlast this one.
+      const areOwn = stamps.every(stamp =>
+        stamp === write.stamp || tickets.stamps?.isSince(stamp, outgoing.call) === true
+      )
+      return areOwn || outgoing.wasTaken ? { step: 'send-as-it-is' } : this.#refusal(write, above)
     }
+    if (!mayStand && above > ticket.passedTo && !byDate.has(above)) ticket.lostDate = write.version
     // Where a copy of it may have been taken, a write that came later may have seen the copy.
     if (mayStand && above >= ticket.enteredAt) {
       // A put that is older than the field loses nothing that it was promised. Any other write
       // would have no effect where that one had come before it, from a clock that is ahead.
-      if (above <= this.#clock.now() && (outgoing.wasTaken || isPut(write))) {
+      const mayBeOlder = isPut(write) && ticket.lostDate !== write.version
+      if (above <= this.#clock.now() && (outgoing.wasTaken || mayBeOlder)) {
         return { step: 'send-as-it-is' }
       }
-      return { step: 'refuse', error: new OvertakenError(write.key, this.#dateOf(above)) }
+      return this.#refusal(write, above)
     }
     if (hasLater(inOrder, at, next => next !== stands && overlap(left, next))) {
       return { step: 'wait', pauseMs: writeRetryMs(++ticket.waits) }
     }
     if (isClearing(left) && ticket.passedTo > 0) {
-      return { step: 'refuse', error: new OvertakenError(write.key, this.#dateOf(above)) }
+      return this.#refusal(write, above)
     }
     if (isRemoval(left) && ticket.timesAnew >= this.#limits.maxTimesAnew) {
       return { step: 'send-as-it-is' }
@@ -203,9 +214,10 @@ export class Overtaking {
     else if (anew.step === 'refuse') outgoing.abandon(anew.error)
   }
 
-  #dateOf (above: number): string {
+  #refusal ({ key }: Write, above: number): Overtaken {
     const ahead = this.#clock.secondsAhead(above)
-    return `${Math.abs(ahead)} s ${ahead < 0 ? 'behind' : 'ahead of'} ${this.#clock.timeName}`
+    const date = `${Math.abs(ahead)} s ${ahead < 0 ? 'behind' : 'ahead of'} ${this.#clock.timeName}`
+    return { step: 'refuse', error: new OvertakenError(key, date) }
   }
 
   #anew (left: Write, above: number, ticket: Ticket, tickets: RecordTickets): Overtaken {
@@ -213,6 +225,7 @@ export class Overtaking {
       const write = datedAbove(left, above, this.#clock)
       tickets.byDate?.delete(ticket.outgoing.write.version)
       tickets.byDate?.set(write.version, ticket)
+      noteStamp(tickets, write, ticket.outgoing.call)
       if ((tickets.anew ??= []).push(write) > this.#limits.maxComparedWrites) tickets.anew.shift()
       return { step: 'send', write }
     } catch (error) {
@@ -236,6 +249,14 @@ export function datedAbove (write: Write, above: number, clock: HybridClock): Wr
   }
   const version = clock.next()
   return { ...write, version, stamp: version }
+}
+
+/** Only a delete or replacement asks for stamps. */
+function noteStamp (tickets: RecordTickets, { stamp }: Write, call: number): void {
+  const { outgoing: first } = tickets.inOrder[0] as Ticket
+  if ((tickets.lastClear ?? 0) < first.call && !isClearing(first.write)) return
+  tickets.stamps ??= new OwnStamps()
+  tickets.stamps.add(stamp, call, first.call)
 }
 
 /** Where the write stands among the tickets, or -1. */
@@ -282,44 +303,6 @@ function noteEvent (tickets: readonly Ticket[], write: Write): void {
   for (const ticket of tickets) ticket.lastEvent = write
 }
 
-/** An operation passes only what would end it, dated anew: no other operation does. */
-function passEach (
-  tickets: readonly Ticket[],
-  write: Write
-): void {
-  const { version, operations } = write
-  const names = namesIn(write)
-  for (const ticket of tickets) {
-    if (operations !== undefined && ticket.outgoing.write.operations !== undefined) continue
-    ticket.passedTo = Math.max(ticket.passedTo, version)
-    ticket.passedWhole ||= isClearing(write)
-    ticket.passedFields ??= new Set()
-    for (const name of names) ticket.passedFields.add(name)
-  }
-}
-
-/** The part of a write that no later one of this process has written over; null where none is. */
-function leftOf (write: Write, { passedWhole, passedFields }: Ticket): Write | null {
-  if (passedWhole) return null
-  if (write.operations !== undefined) {
-    const left = write.operations.filter(({ field }) => passedFields?.has(field) !== true)
-    return left.length === 0 ? null : { ...write, operations: left }
-  }
-  if (isClearing(write) || passedFields === undefined) return write
-  const row = keepOf(write.row, name => !passedFields.has(name))
-  return row === NO_ROW ? null : { ...write, row }
-}
-
 function isRemoval ({ operations }: Write): boolean {
   return operations?.every(({ kind }) => kind === 'remove') === true
-}
-
-/** Whether one of them could end the other, or take something from it. No operation does. */
-function overlap (a: Write, b: Write): boolean {
-  if (isClearing(a) || isClearing(b)) return true
-  if (a.operations !== undefined && b.operations !== undefined) return false
-  const { row: { shape }, operations } = b
-  return namesIn(a).some(name =>
-    operations === undefined ? shape.has(name) : operations.some(({ field }) => field === name)
-  )
 }

@@ -16,6 +16,8 @@ const WriteOutcome = v.object({
   ...Refusal.entries,
   /** The version that stands above the write, when it was not taken for that. */
   above: v.optional(v.count),
+  /** With `above`, for a delete or replacement: as stampsAbove (engine/write/standing.ts). */
+  stamps: v.optional(v.array(v.count)),
   /**
    * How far the write concern was reached, when the write failed for that. Of the time only older
    * releases read anything: the writer knows how long it waited.

@@ -154,7 +154,9 @@ export class WriteSender {
   ): void {
     this.#parts.underWay.isBack(outgoing)
     this.#parts.followed.answered(outgoing.write.key, holder.id, false, nowMs)
-    if (typeof outcome?.above === 'number') return this.#overtaken(outgoing, outcome.above)
+    if (typeof outcome?.above === 'number') {
+      return this.#overtaken(outgoing, outcome.above, outcome.stamps)
+    }
     if (outcome !== null) outgoing.failedAt(holder.id)
     const others = { isLast: this.#closed, holders: this.#attempts.holdersOf(outgoing).length }
     this.#again(outgoing, outgoing.answered(outcome, nowMs, others))
@@ -193,9 +195,9 @@ export class WriteSender {
   }
 
   /** The next attempt needs no pause: the holder is there. */
-  #overtaken (outgoing: OutgoingWrite, above: number): void {
+  #overtaken (outgoing: OutgoingWrite, above: number, stamps?: readonly number[]): void {
     if (outgoing.isSettled) return
-    const judged = this.#parts.overtaking.judge(outgoing, above)
+    const judged = this.#parts.overtaking.judge(outgoing, above, stamps)
     switch (judged.step) {
       case 'send':
         outgoing.becomes(judged.write)

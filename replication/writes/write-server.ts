@@ -17,7 +17,8 @@ import * as v from '../../engine/checks/schema.js'
 import { asError } from '../../engine/base/thrown.js'
 import { checkKey } from '../../engine/base/values.js'
 import { decodeWrites, type ArrivedWrite } from '../../engine/write/write-bytes.js'
-import { checkOperations, hasNoEventTime, type Write } from '../../engine/write/write.js'
+import { checkOperations, hasNoEventTime, isClearing,
+  type Write } from '../../engine/write/write.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import { NO_ANSWER, refusalOf, type MISSING } from '../messages/request-reply.js'
 import type { LocalWrites } from './local-writes.js'
@@ -29,7 +30,7 @@ import { inRanges, WriteBatch, type OutcomeRanges, type WriteOutcome,
 export interface ServedReplicator {
   readonly topology: Topology
   readonly writes: Pick<LocalWrites, 'take' | 'together'>
-  readonly shards: Pick<ShardSet, 'standingAbove'>
+  readonly shards: Pick<ShardSet, 'standingAbove' | 'stampsAbove'>
 }
 
 export interface WriteServerOptions {
@@ -85,8 +86,12 @@ export class WriteServer {
       const above = restamps && hasNoEventTime(write)
         ? replicator.shards.standingAbove(shard, write)
         : 0
-      if (above > 0) outcomes[place] = overtaken(write.key, above)
-      else {
+      if (above > 0) {
+        const stamps = isClearing(write)
+          ? { stamps: replicator.shards.stampsAbove(shard, write) }
+          : {}
+        outcomes[place] = { ...overtaken(write.key, above), ...stamps }
+      } else {
         const wait = replicator.writes.take(shard, write, concern, timeoutMs)
         if (waits.get(wait)?.push(place) === undefined) waits.set(wait, [place])
       }

@@ -9,6 +9,7 @@ import { decodeBlock } from '../../engine/blocks/block.js'
 import { foldWhole, type FoldedShard } from '../../engine/blocks/fold.js'
 import { decodeSnapshot, isKeyPage } from '../../engine/blocks/snapshot.js'
 import { sameVector } from '../../engine/base/state-vector.js'
+import { onlyIfResident } from '../../storage/residency/residency.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
 
@@ -36,7 +37,12 @@ export function checkStores (machines: readonly NodeMachine[], cache: string): v
       const beforeLast = deltas.slice(0, -1).reduce((sum, { length }) => sum + length, 0)
       const deltaBytes = beforeLast + (deltas.at(-1)?.length ?? 0)
       const bytes = snapshot === undefined ? 0 : sizeOf({ snapshot, blocks })
-      const allowed = Math.max(limits.minStoredDeltaBytes, bytes < 32 * 1024 ? bytes : bytes * 1.25)
+      const found = onlyIfResident(replicator.shards.at(shard))
+      const isGrowing = found !== undefined && found.loggedEntries <= found.liveEntries * 1.125 &&
+        deltaBytes >= deltas.length * 1024
+      const allowed = isGrowing
+        ? Math.max(limits.minGrowingTailBytes, bytes * 3)
+        : Math.max(limits.minStoredDeltaBytes, bytes < 32 * 1024 ? bytes : bytes * 1.25)
       const most = Math.max(limits.maxStoredDeltas, Math.floor(bytes / 256))
       if (beforeLast > allowed || deltas.length > most) {
         throw new Violation(

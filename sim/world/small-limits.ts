@@ -33,6 +33,7 @@ const SMALL: Limits = limitsWith({
   minHolesToPack: 2,
   maxStoredDeltas: 12,
   minStoredDeltaBytes: 2 * KIB,
+  minGrowingTailBytes: 4 * KIB,
   maxSnapshotsPerFlush: 1,
   maxBlockBytes: 320,
   maxFoldAheadBytes: 512,

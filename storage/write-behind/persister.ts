@@ -65,6 +65,11 @@ export class Persister extends CommitLoop {
     return this.#tails.neighboursToFold(shard)
   }
 
+  /** As TailSizes.mayGrow. */
+  mayGrow (shard: number): boolean {
+    return this.#tails.mayGrow(shard)
+  }
+
   /** Whether the shard's deltas, stored and queued, are worth folding into a new snapshot. */
   wantsSnapshot (shard: number): boolean {
     return this.#tails.wantsSnapshot(shard)

@@ -9,6 +9,9 @@
  *
  * A small shard that is folded alone writes whole pages for its snapshot and for its old block. So
  * among many shards it waits for a neighbour, up to twice limits.minStoredDeltaBytes (ADR 38).
+ *
+ * A shard that only grows has nothing to leave out, and large deltas are read as fast as blocks.
+ * Its tail may be longer (ADR 48). The tail has a bound still: a few dead entries may be large.
  */
 
 import type { Limits } from '../../engine/limits.js'
@@ -24,6 +27,11 @@ const LARGE_TAIL_SHARE = 1.25
 const NEIGHBOURS = 32
 /** The snapshots of fewer shards lie on so few pages that folds share them anyway. */
 const MANY_SHARDS = 8 * NEIGHBOURS
+
+/** The tail of a shard that only grows, beside its snapshot ... */
+const GROWING_TAIL_SHARE = 3
+/** ... where its deltas have so many bytes on average. */
+const LARGE_DELTA_BYTES = 1024
 
 interface Tail {
   snapshotBytes: number
@@ -77,6 +85,14 @@ export class TailSizes {
   wantsSnapshot (shard: number): boolean {
     const times = this.#tails.size < MANY_SHARDS ? 1 : 2
     return this.#isLong(shard, this.#limits.minStoredDeltaBytes * times)
+  }
+
+  /** Whether the fold may wait where nearly all entries of the shard are live. */
+  mayGrow (shard: number): boolean {
+    const { snapshotBytes = 0, deltas = 0, deltaBytes = 0 } = this.#tails.get(shard) ?? {}
+    const { maxStoredDeltas, minGrowingTailBytes } = this.#limits
+    return deltas < maxStoredDeltas && deltaBytes >= deltas * LARGE_DELTA_BYTES &&
+      deltaBytes <= Math.max(minGrowingTailBytes, snapshotBytes * GROWING_TAIL_SHARE)
   }
 
   #isLong (shard: number, leastBytes: number): boolean {

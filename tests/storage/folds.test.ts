@@ -12,7 +12,12 @@ import { batch, readAll } from '../../testing/store-batches.js'
 import { loadAll, openShardSet } from '../support/open-shard-set.js'
 import { temporaryFolder } from './stores/temporary-folder.js'
 
-const SMALL = limitsWith({ maxBlockBytes: 1024, maxCommitBytes: 2048, maxFoldAheadBytes: 2 ** 24 })
+const SMALL = limitsWith({
+  maxBlockBytes: 1024,
+  maxCommitBytes: 2048,
+  maxFoldAheadBytes: 2 ** 24,
+  minGrowingTailBytes: 1
+})
 const ONE = { shards: 1, groups: 1, limits: SMALL }
 const RECORDS = 400
 const ALL_OLD = { stable: new Map(), before: Infinity, forcedBefore: Infinity }
@@ -210,3 +215,24 @@ test('among many shards a small one waits for the fold of a neighbour (SPEC S3)'
   put(2, 1)
   t.deepEqual(await folded(), [1, 2])
 })
+
+for (
+  const [what, puts, keys, perFlush, isFolded] of [
+    ['only grows', 2000, 2000, 50, false],
+    ['grows beyond the bound', 6000, 6000, 50, true],
+    ['grows by small deltas', 200, 200, 1, true],
+    ['is overwritten', 2000, 1500, 50, true]
+  ] as const
+) {
+  test(`a shard that ${what} is ${isFolded ? '' : 'not '}folded (SPEC S3)`, async t => {
+    const node = openShardSet(1, { shards: 1, groups: 1 })
+    for (let i = 1; i <= puts; i++) {
+      node.put(`k${i % keys}`, { text: 'x'.repeat(100) })
+      if (i % perFlush !== 0) continue
+      node.shards.flush()
+      await node.time.wait(node.persister.synced())
+    }
+    t.is(readAll(node.store)[0]?.snapshot !== null, isFolded)
+    t.deepEqual(readBack(node.store).encode(), node.shards.open(0).encode())
+  })
+}

@@ -161,7 +161,7 @@ class NatsTransport implements Transport {
     }
     this.#nc.publish(
       subject,
-      new Uint8Array(bytes),
+      Buffer.from(bytes),
       replyTo === undefined ? undefined : { reply: replyTo }
     )
     this.#flushes.add(bytes.length + subject.length + (replyTo?.length ?? 0) + COMMAND_BYTES)

@@ -26,3 +26,14 @@ test('many things leave once in an interval', async t => {
 test('a long interval saves messages also where things are few', async t => {
   t.is(await runsIn100Ms(1, 50), 3)
 })
+
+test('pauses of less than a millisecond add up', async t => {
+  const time = new VirtualTime(1)
+  let runs = 0
+  const gathering: Gathering = new Gathering(time.ports('a'), 10, () => {
+    if (++runs < 1000) gathering.add()
+  })
+  gathering.add()
+  await time.advance(100)
+  t.is(runs, 161)
+})

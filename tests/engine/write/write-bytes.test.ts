@@ -28,7 +28,8 @@ const WRITES: readonly Write[] = [
 ]
 
 test('writes arrive as they were sent: registers, deletes, operations and who made them', t => {
-  t.deepEqual(decodeWrites(encodeWrites(WRITES, SENDER), SENDER, limits), [...WRITES])
+  const arrived = decodeWrites(encodeWrites(WRITES, SENDER), SENDER, limits)
+  t.deepEqual(arrived.map(({ hasOwnKey: _, ...write }) => write), [...WRITES])
 })
 
 test('times of one batch may lie as far apart as times can be', t => {

@@ -2,6 +2,7 @@
  * The messenger: values over an unkind transport, and requests that always end, with an answer or
  * an error that says enough.
  */
+import { runInNewContext } from 'node:vm'
 import test, { type ExecutionContext } from 'ava'
 import { BusyError, ConfigError, RemoteError, WriteConcernError,
   type MillpondError } from '../../../engine/errors.js'
@@ -436,4 +437,10 @@ test('nothing is kept of an answer that did not come whole (SPEC B1)', async t =
   await t.throwsAsync(time.wait(a.request('ask', 1, 100, kind('ask'))), { code: 'TIMEOUT' })
   await time.advance(200)
   t.is(a.partialMessages, 0, 'of one that came too late neither')
+})
+
+test('an answer may come in a promise of another class than the global one', async t => {
+  const { a, b, time } = pair(t)
+  b.serve('ask', () => runInNewContext('Promise.resolve(7)'))
+  t.is(await time.wait(a.request('ask', null, 1000, kind('ask'))), 7)
 })

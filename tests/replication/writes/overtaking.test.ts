@@ -237,3 +237,13 @@ test('an operation that comes after its own later delete is ended by it (SPEC T2
     t.is(overtaking.judge(operation, event[above]).step, 'send-as-it-is')
   }
 })
+
+test('a put that is known to lose is not acknowledged after a lost message (SPEC T2)', t => {
+  const { overtaking, begin, clock } = world()
+  const first = begin({})
+  begin({})
+  t.is(overtaking.judge(first, NOW + 5000).step, 'wait')
+  first.failed(new TimeoutError('a write', 1), 0, { isLast: false })
+  clock.now = () => NOW + 9000
+  t.is(overtaking.judge(first, NOW + 5000).step, 'refuse')
+})

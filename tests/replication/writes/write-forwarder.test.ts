@@ -52,7 +52,7 @@ function forwarding (
         together: takeAll => takeAll(),
         take: (_, write, __, timeoutMs) => take(write, timeoutMs)
       },
-      shards: { standingAbove: (_, write) => above(write) }
+      shards: { stampsAbove: () => [], standingAbove: (_, write) => above(write) }
     }),
     clock: new HybridClock(ownClock, limits),
     monotonic: ports.clock,
@@ -353,7 +353,7 @@ test('a writer that never pauses does not put the sending of its writes off', as
     1
   )
   for (let i = 0; i < 50; i++) forwarder.submit(0, increment, 'buffered', 1000).catch(() => {})
-  t.deepEqual(armed, [1000, 1, 0])
+  t.deepEqual(armed, [1000, 0, 0])
   forwarder.close()
   await time.advance(10)
 })
@@ -387,10 +387,14 @@ test('a write that was overtaken is dated above what stands there, and sent agai
   const standing = (nowMs + 30_000) * 1000
   await time.wait(forwarder.submit(0, put, 'majority', 5000))
   t.deepEqual(asked, [1, standing + 1])
-  t.deepEqual(taken, [{ ...put, version: standing + 1, stamp: standing + 1 }])
+  t.deepEqual(taken, [{ ...put, version: standing + 1, stamp: standing + 1, hasOwnKey: true }])
   const dated = { ...put, stamp: 2 }
   await time.wait(forwarder.submit(0, dated, 'buffered', 5000))
-  t.deepEqual(taken.slice(1), [dated], 'an event time is taken as it is (SPEC T2)')
+  t.deepEqual(
+    taken.slice(1),
+    [{ ...dated, hasOwnKey: true }],
+    'an event time is taken as it is (SPEC T2)'
+  )
   await time.wait(forwarder.submit(
     0,
     { ...increment, entered: { writer: 1, sequence: 5 } },

@@ -1,0 +1,73 @@
+/** How later writes of this process to a record pass one that is on its way (overtaking.ts). */
+import { keepOf, NO_ROW } from '../../engine/row/row.js'
+import { isClearing, namesIn, type Write } from '../../engine/write/write.js'
+import type { OutgoingWrite } from './outgoing-write.js'
+
+/** A write on its way, and what this process wrote to the record after it and was told of. */
+export interface Passed {
+  readonly outgoing: OutgoingWrite
+  passedFields: Set<string> | undefined
+  passedWhole: boolean
+  /** The greatest version of these later writes. */
+  passedTo: number
+}
+
+/** An operation passes only what would end it, dated anew: no other operation does. */
+export function passEach (
+  tickets: readonly Passed[],
+  write: Write
+): void {
+  const { version, operations } = write
+  const names = namesIn(write)
+  for (const ticket of tickets) {
+    if (operations !== undefined && ticket.outgoing.write.operations !== undefined) continue
+    ticket.passedTo = Math.max(ticket.passedTo, version)
+    ticket.passedWhole ||= isClearing(write)
+    ticket.passedFields ??= new Set()
+    for (const name of names) ticket.passedFields.add(name)
+  }
+}
+
+/** The part of a write that no later one of this process has written over; null where none is. */
+export function leftOf (write: Write, { passedWhole, passedFields }: Passed): Write | null {
+  if (passedWhole) return null
+  if (write.operations !== undefined) {
+    const left = write.operations.filter(({ field }) => passedFields?.has(field) !== true)
+    return left.length === 0 ? null : { ...write, operations: left }
+  }
+  if (isClearing(write) || passedFields === undefined) return write
+  const row = keepOf(write.row, name => !passedFields.has(name))
+  return row === NO_ROW ? null : { ...write, row }
+}
+
+/** Whether one of them could end the other, or take something from it. No operation does. */
+export function overlap (a: Write, b: Write): boolean {
+  if (isClearing(a) || isClearing(b)) return true
+  if (a.operations !== undefined && b.operations !== undefined) return false
+  const { row: { shape }, operations } = b
+  return namesIn(a).some(name =>
+    operations === undefined ? shape.has(name) : operations.some(({ field }) => field === name)
+  )
+}
+
+/**
+ * The stamps that this process gave to writes of one record, whatever became of these. They are
+ * kept while an earlier call is on its way, and so for one timeout at most.
+ */
+export class OwnStamps {
+  /** By stamp. */
+  readonly #calls = new Map<number, number>()
+  #tidyAbove = 0
+
+  /** @param oldest the first call that is still on its way */
+  add (stamp: number, call: number, oldest: number): void {
+    if (this.#calls.set(stamp, call).size <= this.#tidyAbove) return
+    for (const [each, its] of this.#calls) if (its < oldest) this.#calls.delete(each)
+    this.#tidyAbove = this.#calls.size * 2
+  }
+
+  /** Whether the stamp is of this call, or of a later one. */
+  isSince (stamp: number, call: number): boolean {
+    return (this.#calls.get(stamp) ?? -1) >= call
+  }
+}
