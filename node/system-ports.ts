@@ -41,13 +41,18 @@ const upBeforeMs = upMs() - performance.now()
 /** The wall clock less the monotonic one, when it was last found out why they drifted apart. */
 let apartMs = performance.timeOrigin
 let suspendedForMs = 0
+/** The wall clock at the last look. Each put looks. */
+let lookedMs = 0
 
 /**
  * Where the wall clock has moved against the monotonic one, it was set, or the machine was
  * suspended: then the machine is up for longer than the monotonic clock tells.
  */
 function suspendedMs (): number {
-  const nowApartMs = Date.now() - performance.now()
+  const shownMs = Date.now()
+  if (shownMs === lookedMs) return suspendedForMs
+  lookedMs = shownMs
+  const nowApartMs = shownMs - performance.now()
   if (Math.abs(nowApartMs - apartMs) > intervals.clockStepMs) {
     apartMs = nowApartMs
     const forMs = upMs() - performance.now() - upBeforeMs

@@ -123,22 +123,22 @@ export class Sink<S extends Schema = Schema> extends Writable {
     const { maxInFlight, ofPut } = this.#options
     if (this.#isCacheFull || this.#counts.inFlight + this.#telling >= maxInFlight) return false
     const { key, row, atMs } = event
-    let sent: Promise<void>
+    const failed = (error: unknown): void => {
+      this.#counts.inFlight--
+      this.#failed(error, { key, fields: fieldsIn(row) as Fields, at: atMs })
+    }
     try {
-      sent = this.#parts.send(key, row, atMs === undefined ? ofPut : { ...ofPut, at: atMs })
+      this.#parts.send(key, row, atMs === undefined ? ofPut : { ...ofPut, at: atMs })
+        .listen(this.#written, failed)
     } catch (error) {
       if (error instanceof BusyError) {
         this.#isCacheFull = true
         this.#lookAfter(intervals.minWriteRetryMs) // all its writes may be those of others
         return false
       }
-      sent = Promise.reject(asError(error))
+      void Promise.resolve().then(() => failed(error))
     }
     this.#counts.inFlight++
-    void sent.then(this.#written, (error: unknown) => {
-      this.#counts.inFlight--
-      this.#failed(error, { key, fields: fieldsIn(row) as Fields, at: atMs })
-    })
     return true
   }
 

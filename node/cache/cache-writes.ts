@@ -52,7 +52,7 @@ export class CacheWrites<S extends Schema = Schema> {
         checkKey(key, this.#limits)
         return this.#registers(fields)
       },
-      send: (key, row, how) => this.dispatcher.send(this.dispatcher.stamped(key, row, how), how),
+      send: (key, row, how) => this.dispatcher.start(this.dispatcher.stamped(key, row, how), how),
       versionAt: at => options.clock.versionAt(at)
     })
   }
@@ -91,9 +91,8 @@ export class CacheWrites<S extends Schema = Schema> {
     const options = readPutOptions(given, 'putMany')
     this.dispatcher.check(options)
     // Dated when all are read: the program's iterator may write too.
-    const writes = checkRecords(records, fields => this.#registers(fields), this.#limits)
-      .map(({ key, row }) => this.dispatcher.stamped(key, row, options))
-    return this.dispatcher.sendAll(writes, options)
+    const checked = checkRecords(records, fields => this.#registers(fields), this.#limits)
+    return this.dispatcher.sendAll(this.dispatcher.allStamped(checked, options), options)
   }
 
   /** Sets the whole record: every other field goes, of whatever kind it is. Fails as put does. */

@@ -1,6 +1,6 @@
 /**
- * One call of the program, with one write or thousands. It has the only promise: each write that
- * ends counts down.
+ * One call of the program, with one write or thousands. Each write that ends counts down. The
+ * call's one promise is made only where it is asked for, or a write fails.
  *
  *   invariants   the promise settles once, when all writes have ended
  *                its error says that nothing changed, or that the writes stand, only where that is
@@ -11,6 +11,7 @@ import { besides } from '../../engine/calls/all-of.js'
 import { MillpondError, OutcomeUnknownError } from '../../engine/errors.js'
 import type { Turns } from '../../engine/turns.js'
 import { countsTwice, type Write } from '../../engine/write/write.js'
+import { TAKEN } from '../../replication/writes/local-writes.js'
 import type { WriteCaller } from '../../replication/writes/outgoing-write.js'
 import type { WriteAccount } from './write-account.js'
 
@@ -23,10 +24,12 @@ export interface WriteCallContext {
 }
 
 export class WriteCall implements WriteCaller {
-  readonly done: Promise<void>
   readonly #context: WriteCallContext
   readonly #account: WriteAccount
+  #promise: Promise<void> | undefined
   #resolve: ((outcome?: Promise<void>) => void) | undefined
+  #onDone: (() => void) | undefined
+  #onFailed: ((error: unknown) => void) | undefined
   #left = 0
   #error: Error | undefined
   #mayHaveChanged = false
@@ -34,10 +37,23 @@ export class WriteCall implements WriteCaller {
   constructor (context: WriteCallContext, account: WriteAccount) {
     this.#context = context
     this.#account = account
-    this.done = new Promise(resolve => this.#resolve = resolve)
   }
 
-  /** Before each write is sent. None ends within the call. */
+  /** For the program, once all writes are sent. */
+  get done (): Promise<void> {
+    return this.#promise ??= this.#left === 0
+      ? Promise.resolve()
+      : new Promise(resolve => this.#resolve = resolve)
+  }
+
+  /** As `done.then`, without any promise for a call that succeeds elsewhere. */
+  listen (onDone: () => void, onFailed: (error: unknown) => void): void {
+    if (this.#left === 0) void this.done.then(onDone)
+    this.#onDone = onDone
+    this.#onFailed = onFailed
+  }
+
+  /** Before each write is sent. None fails within the call. */
   begun (): void {
     this.#left++
     this.#account.begun()
@@ -45,6 +61,7 @@ export class WriteCall implements WriteCaller {
 
   /** The write ends as the promise does. */
   follow (write: Write, taken: Promise<unknown>): void {
+    if (taken === TAKEN) return this.settled()
     void taken.then(() => this.settled(), (thrown: unknown) => this.failed(write, thrown))
   }
 
@@ -56,6 +73,8 @@ export class WriteCall implements WriteCaller {
 
   failed (write: Write, thrown: unknown): void {
     const error = plainly(write, thrown)
+    // An event and the next flush tell it: a caller need not await it.
+    if (this.#error === undefined) this.done.catch((told: unknown) => this.#onFailed?.(told))
     if (this.#error === undefined || urgencyOf(error) > urgencyOf(this.#error)) this.#error = error
     this.#mayHaveChanged ||= !(error instanceof MillpondError) || error.changed !== 'no'
     this.#account.failed(write.key, error)
@@ -64,11 +83,12 @@ export class WriteCall implements WriteCaller {
   }
 
   #ended (): void {
-    if (--this.#left === 0) this.#resolve?.(this.#error && this.#reject(this.#error))
+    if (--this.#left > 0) return
+    if (this.#error === undefined) this.#onDone?.()
+    this.#resolve?.(this.#error && this.#reject(this.#error))
   }
 
   async #reject (failure: Error): Promise<never> {
-    this.done.catch(() => {}) // an event and the next flush tell it: a caller need not await it
     await this.#context.turns.giveWay(0) // it may have used its time up
     throw this.#mayHaveChanged && failure instanceof MillpondError
       ? besides(failure, 'other parts of the call may have been written')

@@ -91,6 +91,16 @@ export class WriteDispatcher {
     return expiring(ifForgotten === 'take' ? { ...dated, takesForgotten: true } : dated, expires)
   }
 
+  /** As stamped, for the records of one call. */
+  allStamped (records: ReadonlyArray<Pick<Write, 'key' | 'row'>>, dating: Dating): Write[] {
+    const isPlain = dating.at === undefined && dating.ttlMs === undefined
+    return records.map(({ key, row }, i) => {
+      if (i === 0 || !isPlain) return this.stamped(key, row, dating)
+      const version = this.#options.clock.further()
+      return { key, row, version, stamp: version }
+    })
+  }
+
   /** The version of a write at that time. Default: now. @throws as stamped */
   versionAt (atMs?: number): number {
     const { clock } = this.#options
@@ -119,10 +129,15 @@ export class WriteDispatcher {
    * Cache.put says
    */
   send (write: Write, options: AckOptions): Promise<void> {
+    return this.start(write, options).done
+  }
+
+  /** As send, without a promise. */
+  start (write: Write, options: AckOptions): WriteCall {
     const terms = this.#termsOf(options)
     const call = this.#call()
     this.#add(write, terms, call, true)
-    return call.done
+    return call
   }
 
   /** Several writes of one call: either all are sent, or none. Settles when all have ended. */
