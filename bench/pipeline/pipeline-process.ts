@@ -2,22 +2,24 @@
  * A server, a writer or a reader in a process of its own. It lives through all rounds of a row, so
  * its code is warm. Times are milliseconds of the machine's monotonic clock, which processes share.
  */
-import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { keyOf } from '../engine/records.js'
-import { now } from '../turns/turn-meter.js'
+import { lengthMs, now, TurnMeter } from '../turns/turn-meter.js'
 import { Arrivals, putsOf, type Load, type Put } from './events.js'
 import { BATCH, type Place, type System, type Writing } from './system.js'
 
 /** Has no factor in common with any number of keys, so reads go through all of them. */
 const KEY_STEP = 997
+/** A turn may begin right after a look, so this is added to each. */
+const LOOK_EVERY_MS = 5
 
 let system: Required<System>
 let puts: Put[] = []
 let arrivals: Arrivals
 let arrived: Promise<{ endMs: number, changes: number, eachMs: Float64Array }>
 let cpu = process.cpuUsage()
-const delays = monitorEventLoopDelay({ resolution: 5 })
+let meter: TurnMeter | undefined
+let costsFromMs = 0
 
 async function open (place: Place, isServer: boolean): Promise<System> {
   if (place.system === 'millpond') {
@@ -41,14 +43,18 @@ const tasks = {
   },
   beginCosts () {
     cpu = process.cpuUsage()
-    delays.reset()
-    delays.enable()
+    meter ??= new TurnMeter(LOOK_EVERY_MS)
+    costsFromMs = now()
   },
-  /** All threads count. A turn includes the time in which other processes had the processors. */
+  /** All threads count. */
   costs () {
     const { user, system: kernel } = process.cpuUsage(cpu)
-    delays.disable()
-    return { cpuUs: user + kernel, turnMs: delays.max / 1e6 }
+    const turns = meter?.turnsIn({ fromMs: costsFromMs, toMs: now() }) ?? []
+    return {
+      cpuUs: user + kernel,
+      turnMs: LOOK_EVERY_MS + Math.max(0, ...turns.map(lengthMs)),
+      ownTurnMs: LOOK_EVERY_MS + Math.max(0, ...turns.map(turn => lengthMs(turn) - turn.queuedMs))
+    }
   },
   async write (how: Writing) {
     const fromMs = now()

@@ -19,7 +19,7 @@ import type { Figures } from './trials.js'
 
 const ENSURE_SERVER = fileURLToPath(new URL('../../scripts/ensure-server.mjs', import.meta.url))
 const COLUMNS = ['perSecond', 'changesPerSecond', 'entries', 'waiting', 'nodeUs', 'writerUs',
-  'turnMs', 'p50Ms', 'p95Ms', 'p99Ms'] as const
+  'turnMs', 'ownTurnMs', 'p50Ms', 'p95Ms', 'p99Ms'] as const
 const VARIED = [{ name: '2 feeds', feeds: 2 }, { name: '50 shapes', shapes: 50 }]
 /** Of the speed with one feed and one shape. */
 const LEAST_WHEN_VARIED = 0.6
@@ -97,7 +97,8 @@ async function measure (row: PipelineRow, servers: Servers, options: PipelineOpt
     fill: () => side.rig.writer.ask('prepare', side.load),
     stop: () => side.rig.stop()
   }))
-  const turns = options.quick ? { warmUpRounds: 0, rounds: 1 } : { warmUpRounds: 2, rounds: 5 }
+  const { warmUpRounds = 2 } = row
+  const turns = options.quick ? { warmUpRounds: 0, rounds: 1 } : { warmUpRounds, rounds: 5 }
   const played = await takeTurns(
     sides,
     turns,
@@ -132,7 +133,7 @@ function summaryOf (rounds: readonly Figures[]): Figures {
   return Object.fromEntries(COLUMNS.flatMap(column => {
     const values = rounds.flatMap(round => round[column] ?? [])
     if (values.length === 0) return []
-    return [[column, column === 'turnMs' ? Math.max(...values) : median(values)]]
+    return [[column, /turnMs$/i.test(column) ? Math.max(...values) : median(values)]]
   }))
 }
 

@@ -18,11 +18,16 @@ export interface PipelineRow {
   readonly peerTrial?: Trial
   /** At least so many times as fast as the other side: by rate, or else by median time. */
   readonly times?: number
+  /** Default: 2. */
+  readonly warmUpRounds?: number
   readonly most?: Figures
 }
 
-const turnMs = 50
-const ACKNOWLEDGED = { peer: 'jetstream', times: 5, most: { turnMs } } as const
+/** As in the benchmark of turns. The whole turn is printed beside it. */
+const ownTurnMs = 50
+/** For code that runs once for each message: V8 is at it for the first ten seconds. */
+const warmUpRounds = 5
+const ACKNOWLEDGED = { peer: 'jetstream', times: 5, most: { ownTurnMs } } as const
 
 export const ROWS: readonly PipelineRow[] = [
   {
@@ -30,7 +35,7 @@ export const ROWS: readonly PipelineRow[] = [
     trial: written({}),
     peer: 'jetstream',
     times: 1.2,
-    most: { nodeUs: 5, writerUs: 4, turnMs }
+    most: { nodeUs: 5, writerUs: 4, ownTurnMs }
   },
   {
     name: 'buffered putMany',
@@ -38,10 +43,10 @@ export const ROWS: readonly PipelineRow[] = [
     peer: 'millpond',
     peerTrial: written({}),
     times: 1,
-    most: { nodeUs: 5, writerUs: 2.5, turnMs }
+    most: { nodeUs: 5, writerUs: 2.5, ownTurnMs }
   },
-  { name: 'buffered sink', trial: written({ by: 'sink' }), most: { writerUs: 2.5, turnMs } },
-  { name: 'two replicas, buffered', trial: written({}), replicas: 2, most: { turnMs } },
+  { name: 'buffered sink', trial: written({ by: 'sink' }), most: { writerUs: 2.5, ownTurnMs } },
+  { name: 'two replicas, buffered', trial: written({}), replicas: 2, most: { ownTurnMs } },
   { name: 'hot keys, coalesced', trial: written({}), live: 1000, peer: 'jetstream', times: 3 },
   // Coalescing has no switch. These keys are too many for one batch.
   { name: 'hot keys, each sent', trial: written({}), live: 1100, peer: 'jetstream', times: 1.2 },
@@ -66,6 +71,7 @@ export const ROWS: readonly PipelineRow[] = [
     name: 'latency at 1k/s',
     trial: latency(1000),
     puts: 2000,
+    warmUpRounds,
     peer: 'redis-stream',
     most: { p50Ms: 2, p99Ms: 10 }
   },
@@ -73,6 +79,7 @@ export const ROWS: readonly PipelineRow[] = [
     name: 'latency at 5k/s',
     trial: latency(5000),
     puts: 10_000,
+    warmUpRounds,
     peer: 'redis-stream',
     most: { p99Ms: 15 }
   }

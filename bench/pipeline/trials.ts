@@ -19,6 +19,8 @@ export interface Figures {
   readonly writerUs?: number
   /** The longest of any node. */
   readonly turnMs?: number
+  /** The same, less the time in which other threads had the processors. */
+  readonly ownTurnMs?: number
   readonly p50Ms?: number
   readonly p95Ms?: number
   readonly p99Ms?: number
@@ -39,7 +41,8 @@ export const written = (how: Writing): Trial => async ({ servers, writer, place 
   const nodeUs = costs.reduce((sum, { cpuUs }) => sum + cpuUs, 0) / puts
   const taken = await Promise.all(servers.map(server => server.ask('entries')))
   const turnMs = Math.max(...costs.map(cost => cost.turnMs))
-  return { perSecond, writerUs, nodeUs, turnMs, entries: taken.reduce((a, b) => a + b) }
+  const ownTurnMs = Math.max(...costs.map(cost => cost.ownTurnMs))
+  return { perSecond, writerUs, nodeUs, turnMs, ownTurnMs, entries: taken.reduce((a, b) => a + b) }
 }
 
 /** From the first put to the last call of the handler. */
