@@ -132,8 +132,8 @@ export class Shard {
   }
 
   /** As stampsAbove in write/standing.ts. */
-  stampsAbove (write: Write): number[] {
-    return stampsAbove(this.#state, write)
+  stampsAbove (write: Write, writer: number): number[] {
+    return stampsAbove(this.#state, write, writer)
   }
 
   /**

@@ -154,8 +154,8 @@ export class ShardSet extends ShardTable {
     return this.withRecords(shard)?.standingAbove(write) ?? 0
   }
 
-  stampsAbove (shard: number, write: Write): number[] {
-    return this.withRecords(shard)?.stampsAbove(write) ?? []
+  stampsAbove (shard: number, write: Write, writer: number): number[] {
+    return this.withRecords(shard)?.stampsAbove(write, writer) ?? []
   }
 
   /**

@@ -104,11 +104,15 @@ export class RecentOperations {
     return newest
   }
 
-  /** The stamps of operations taken here and dated after a version: of each field `most`. */
-  stampsAfter (key: string, version: number, most: number): number[] {
+  /**
+   * The stamps of operations that were taken here and are dated after a version, but for those
+   * that name this writer. Of each field the last `most` are looked at.
+   */
+  stampsAfter (key: string, version: number, writer: number, most: number): number[] {
     return [this.#old, this.#young].flatMap(generation => [...generation.get(key)?.values() ?? []])
       .flatMap(({ newest, taken }) => newest > version ? taken.slice(-most) : [])
-      .filter(({ write }) => write.version > version).map(({ write }) => write.stamp)
+      .filter(({ write }) => write.version > version && write.entered?.writer !== writer)
+      .map(({ write }) => write.stamp)
   }
 
   /**

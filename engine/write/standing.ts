@@ -62,8 +62,13 @@ const TOO_MANY = 0
 /**
  * For a delete or replacement that is overtaken: the stamps of the entries that would outlast it,
  * or take something from it. Its writer tells by them whether all are its own later writes.
+ * @param writer the process life in which it entered
  */
-export function stampsAbove ({ index, recent, limits }: ShardState, write: Write): number[] {
+export function stampsAbove (
+  { index, recent, limits }: ShardState,
+  write: Write,
+  writer: number
+): number[] {
   const { key, version, row: { shape } } = write
   const stamps = entriesTouchedBy(index.get(key), shape, true).filter(entry => {
     if (entry.hasClaims) {
@@ -72,7 +77,9 @@ export function stampsAbove ({ index, recent, limits }: ShardState, write: Write
     }
     const matters = entry.shape.set > 0 || (entry.clears ? shape.set > 0 : shape.meets(entry.shape))
     return matters && takesFrom(entry, write, () => true)
-  }).map(({ stamp }) => stamp).concat(recent.stampsAfter(key, version, limits.maxStampsAbove + 1))
+  }).map(({ stamp }) => stamp).concat(
+    recent.stampsAfter(key, version, writer, limits.maxStampsAbove + 1)
+  )
   return stamps.length > limits.maxStampsAbove ? [TOO_MANY] : stamps
 }
 

@@ -168,7 +168,8 @@ export class Overtaking {
       const areOwn = stamps.every(stamp =>
         stamp === write.stamp || tickets.stamps?.isSince(stamp, outgoing.call) === true
       )
-      return areOwn || outgoing.wasTaken ? { step: 'send-as-it-is' } : this.#refusal(write, above)
+      if (areOwn || outgoing.wasTaken) return { step: 'send-as-it-is' }
+      return hasLater(inOrder, at, isClearing) ? waiting(ticket) : this.#refusal(write, above)
     }
     if (!mayStand && above > ticket.passedTo && !byDate.has(above)) ticket.lostDate = write.version
     // Where a copy of it may have been taken, a write that came later may have seen the copy.
@@ -182,7 +183,7 @@ export class Overtaking {
       return this.#refusal(write, above)
     }
     if (hasLater(inOrder, at, next => next !== stands && overlap(left, next))) {
-      return { step: 'wait', pauseMs: writeRetryMs(++ticket.waits) }
+      return waiting(ticket)
     }
     if (isClearing(left) && ticket.passedTo > 0) {
       return this.#refusal(write, above)
@@ -249,6 +250,10 @@ export function datedAbove (write: Write, above: number, clock: HybridClock): Wr
   }
   const version = clock.next()
   return { ...write, version, stamp: version }
+}
+
+function waiting (ticket: Ticket): Overtaken {
+  return { step: 'wait', pauseMs: writeRetryMs(++ticket.waits) }
 }
 
 /** Only a delete or replacement asks for stamps. */

@@ -88,7 +88,7 @@ export class WriteServer {
         : 0
       if (above > 0) {
         const stamps = isClearing(write)
-          ? { stamps: replicator.shards.stampsAbove(shard, write) }
+          ? { stamps: replicator.shards.stampsAbove(shard, write, writer) }
           : {}
         outcomes[place] = { ...overtaken(write.key, above), ...stamps }
       } else {

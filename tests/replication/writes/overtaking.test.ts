@@ -247,3 +247,13 @@ test('a put that is known to lose is not acknowledged after a lost message (SPEC
   clock.now = () => NOW + 9000
   t.is(overtaking.judge(first, NOW + 5000).step, 'refuse')
 })
+
+test('a delete that was passed waits for a later one, which does its work (SPEC T2)', t => {
+  const { overtaking, begin } = world()
+  const [first, put, second] = [begin({ row: NO_ROW }), begin({}), begin({ row: NO_ROW })]
+  const judged = (): string => overtaking.judge(first, put.write.version, [7]).step
+  overtaking.ended(put, true)
+  t.is(judged(), 'wait')
+  overtaking.ended(second, true)
+  t.is(judged(), 'send-as-it-is')
+})

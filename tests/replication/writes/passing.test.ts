@@ -51,6 +51,12 @@ test('an increment of its own hides no increment that is dated ahead (SPEC T2)',
   t.deepEqual(await passed(t, 2000, both, both), ['OVERTAKEN', { a: 2, n: 2 }])
 })
 
+test('it is taken behind hundreds of its own increments (SPEC T2)', async t => {
+  const many: Step = cache =>
+    Promise.all(Array.from({ length: 400 }, () => cache.increment('k', 'n')))
+  t.deepEqual(await passed(t, 0, many, many), ['taken', { n: 400 }])
+})
+
 test('the stamps of a record that is written without end are forgotten', t => {
   const stamps = new OwnStamps()
   for (let call = 10; call < 1000; call++) stamps.add(call, call, call - 10)
