@@ -93,6 +93,8 @@ test('what a node stored just after it joined is not forgotten (SPEC R22)', asyn
   const { time } = cluster
   await fill(cluster, 'a', 1)
   await cluster.startNode('c')
+  await time.advance(1)
+  t.deepEqual(phases(cluster, 'c'), ['ready'], 'or the others would take its puts')
   const put = async (key: string): Promise<void> => {
     await cluster.cache('c').put(key, { n: 2 }, { ack: 'durable' })
   }
