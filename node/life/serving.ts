@@ -33,7 +33,7 @@ export class Serving {
 
   start (): void {
     const { messenger, subjects, limits, ports } = this.#context
-    const { self, clock, replicators, requests } = this.#parts
+    const { self, clock, replicators } = this.#parts
     const writes = new WriteServer({
       incarnation: self.incarnation,
       replicatorOf: cache => replicatorOf(replicators, self.name, cache),
@@ -44,10 +44,7 @@ export class Serving {
     this.#subscriptions = [
       this.#servePeers(),
       messenger.serve(subjects.writes(self.name), batch => this.#takeInTurn(writes, batch)),
-      messenger.serve(
-        subjects.requests(self.name),
-        request => turnsOf(ports).isOver() ? this.#inTurn(request) : requests.answer(request)
-      )
+      messenger.serve(subjects.requests(self.name), request => this.#inTurn(request))
     ]
   }
 

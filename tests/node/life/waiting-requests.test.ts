@@ -1,0 +1,24 @@
+/** Requests whose answers wait for a store, as commits and imports do. */
+import test from 'ava'
+import { Serving, type ServingParts } from '../../../node/life/serving.js'
+import type { NodeContext } from '../../../node/node-context.js'
+import { subjectsOf } from '../../../replication/messages/subjects.js'
+import { VirtualTime } from '../../support/virtual-time.js'
+
+test('requests count against their bound until they are answered (SPEC B1)', async t => {
+  const handlers = new Map<string, () => Promise<unknown>>()
+  const subjects = subjectsOf('test')
+  const context = {
+    subjects,
+    limits: { maxWaitingRequests: 2 },
+    ports: new VirtualTime(1).ports('a'),
+    messenger: { serve: handlers.set.bind(handlers) }
+  }
+  const parts = { self: { name: 'a', id: 'a' }, requests: { answer: () => Promise.resolve() } }
+  new Serving(context as unknown as NodeContext, parts as unknown as ServingParts).start()
+  const ask = handlers.get(subjects.requests('a')) as () => Promise<unknown>
+  const taken = [ask(), ask()]
+  await t.throwsAsync(ask(), { code: 'TOO_BUSY' })
+  await Promise.all(taken)
+  await t.notThrowsAsync(ask())
+})
