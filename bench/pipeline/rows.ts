@@ -23,11 +23,11 @@ export interface PipelineRow {
   readonly most?: Figures
 }
 
-/** As in the benchmark of turns. The whole turn is printed beside it. */
-const ownTurnMs = 50
+/** Of the whole turn, with its wait for a processor. */
+const turnMs = 50
 /** For code that runs once for each message: V8 is at it for the first ten seconds. */
 const warmUpRounds = 5
-const ACKNOWLEDGED = { peer: 'jetstream', times: 5, most: { ownTurnMs } } as const
+const ACKNOWLEDGED = { peer: 'jetstream', times: 5, most: { turnMs } } as const
 
 export const ROWS: readonly PipelineRow[] = [
   {
@@ -35,7 +35,7 @@ export const ROWS: readonly PipelineRow[] = [
     trial: written({}),
     peer: 'jetstream',
     times: 1.2,
-    most: { nodeUs: 5, writerUs: 4, ownTurnMs }
+    most: { nodeUs: 5, writerUs: 4, turnMs }
   },
   {
     name: 'buffered putMany',
@@ -43,10 +43,10 @@ export const ROWS: readonly PipelineRow[] = [
     peer: 'millpond',
     peerTrial: written({}),
     times: 1,
-    most: { nodeUs: 5, writerUs: 2.5, ownTurnMs }
+    most: { nodeUs: 5, writerUs: 2.5, turnMs }
   },
-  { name: 'buffered sink', trial: written({ by: 'sink' }), most: { writerUs: 2.5, ownTurnMs } },
-  { name: 'two replicas, buffered', trial: written({}), replicas: 2, most: { ownTurnMs } },
+  { name: 'buffered sink', trial: written({ by: 'sink' }), most: { writerUs: 2.5, turnMs } },
+  { name: 'two replicas, buffered', trial: written({}), replicas: 2, most: { turnMs } },
   { name: 'hot keys, coalesced', trial: written({}), live: 1000, peer: 'jetstream', times: 3 },
   // Coalescing has no switch. These keys are too many for one batch.
   { name: 'hot keys, each sent', trial: written({}), live: 1100, peer: 'jetstream', times: 1.2 },
