@@ -15,7 +15,7 @@ const SIMPLE = 7
 /** From this length on a call of the runtime is quicker than a loop. */
 const LONG_TEXT = 400
 
-/** 'ascii': no text among its values has another character, so a reader need not look for one. */
+/** 'ascii': all texts are. 'wide': a text has other characters, or is long. 'none': no row. */
 export type RowKind = 'ascii' | 'wide' | 'none'
 
 /**

@@ -10,7 +10,7 @@
  * A small shard that is folded alone writes whole pages for its snapshot and for its old block. So
  * among many shards it waits for a neighbour, up to twice limits.minStoredDeltaBytes (ADR 38).
  *
- * A shard that only grows has nothing to leave out, and large deltas are read as fast as blocks.
+ * The fold of a shard that only grows has nothing to leave out.
  * Its tail may be longer (ADR 48). The tail has a bound still: a few dead entries may be large.
  */
 
