@@ -448,6 +448,8 @@ const usual = Object.freeze({
    * them. Further puts go the long way, as other writes do.
    */
   maxPutBatches: 64,
+  /** Feeds that take turns on a record, and still coalesce: each put looks back so far. */
+  maxCoalescedFeeds: 8,
   /**
    * A peer is asked a second time for missing batches of deltas, while no answer comes, only if
    * they are at most so many: then a lost message is made up for soon, and a peer that is busy does

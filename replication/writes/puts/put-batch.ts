@@ -81,7 +81,8 @@ export class PutBatch {
   add (write: Write, caller: WriteCaller, deadlineMs: number): boolean {
     const { maxWritesPerBatch, maxDeltaBytes } = this.#limits
     const writes = this.#writes as Write[]
-    const place = this.places.get(write.key) ?? -1
+    const lastPlace = this.places.get(write.key) ?? -1
+    const place = this.#lastMetBy(write, lastPlace)
     const last = place === -1 ? undefined : writes[place]
     if (this.bytes > 0 && this.bytes + sizeOf(write) > maxDeltaBytes) return false
     if (last !== undefined && supersedes(write, last)) {
@@ -95,11 +96,22 @@ export class PutBatch {
       this.places.set(write.key, writes.push(write) - 1)
       this.#callers.push(caller)
       this.#deadlinesMs.push(deadlineMs)
-      this.#earlier.push(place)
+      this.#earlier.push(lastPlace)
     }
     this.calls++
     this.bytes += sizeOf(write)
     return true
+  }
+
+  /** The place of the last put to the record that has one of these fields; -1 for none nearby. */
+  #lastMetBy ({ row: { shape } }: Write, lastPlace: number): number {
+    let place = lastPlace
+    for (let left = this.#limits.maxCoalescedFeeds; place !== -1 && left > 0; left--) {
+      const other = (this.#all[place] as Write).row.shape
+      if (other === shape || other.meets(shape)) return place
+      place = this.#earlier[place] as number
+    }
+    return -1
   }
 
   /** At once when it is full: the objects of its writes die young. */
@@ -141,7 +153,7 @@ export class PutBatch {
     return (this.#all[place] as Write).key
   }
 
-  /** The puts of a record leave, in the order of their calls. */
+  /** The puts of a record leave. Those with a field in common keep the order of their calls. */
   takeOut (key: string, adopt: (put: LeavingPut, from: PutBatch) => OutgoingWrite): void {
     const last = this.places.get(key)
     if (last === undefined) return

@@ -11,7 +11,7 @@
  * order, another holder, no room to send, the deadline, the close.
  *
  *   invariants   the writes to a record that are on their way are all in the lane, or none is
- *                the puts of a record leave together, in the order of their calls
+ *                the puts of a record leave together; those of a field in the order of their calls
  *                all puts of a placement group in the lane go to one holder
  */
 import type { Deadlines } from '../../../engine/calls/deadlines.js'

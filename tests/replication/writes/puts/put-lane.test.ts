@@ -69,6 +69,22 @@ test('puts of the same fields coalesce, and share their outcome (SPEC K12)', asy
   t.is(forwarder.onTheirWay, 0)
 })
 
+test('feeds that take turns on a record coalesce, each by itself (SPEC K12)', async t => {
+  const { put, next } = writer()
+  const calls = [1, 2].flatMap(n => [put('k', { price: n }), put('k', { stock: n })])
+  const batch = await next()
+  t.deepEqual(batch.shown, [['k', { price: 2 }], ['k', { stock: 2 }]])
+  batch.answer([REFUSED, null])
+  t.deepEqual(await Promise.all(calls), ['FIELD_KIND no', 'taken', 'FIELD_KIND no', 'taken'])
+})
+
+test('a put does not pass one that has a field in common with it (SPEC K12)', async t => {
+  const { put, next } = writer()
+  const all = [{ a: 1, b: 1 }, { b: 2, c: 2 }, { d: 3 }, { a: 4, b: 4 }]
+  for (const fields of all) void put('k', fields)
+  t.deepEqual((await next()).shown, all.map(fields => ['k', fields]))
+})
+
 test('other fields, and an older event, take nothing from a put (SPEC K12)', async t => {
   const { put, next } = writer()
   void [put('k', { n: 1 }), put('k', { m: 2 }), put('e', { n: 3 }, 9), put('e', { n: 4 }, 8)]
