@@ -134,7 +134,8 @@ export class ShardState implements AdmitSinks {
     const { shape, clears } = entry
     const head = entry.hasClaims ? undefined : this.index.get(entry.key)
     const old = head && replacedBy(head, entry, shape, clears)
-    if (head === undefined || old === undefined) return this.admit(entry)
+    if (head === undefined) return this.admit(entry, !entry.hasClaims)
+    if (old === undefined) return this.admit(entry)
     // A reset looks at copies again, by their objects (merge/late-copies.ts).
     if (entry.copied !== null || old.copied !== null) return this.admit(entry)
     this.leaving(old)

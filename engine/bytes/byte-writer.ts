@@ -51,7 +51,7 @@ export class ByteWriter {
     this.#reserve(MOST_COUNT_BYTES)
     let left = count
     while (left > 0x7fffffff) {
-      this.#space[this.#end++] = left % 128 | 128
+      this.#space[this.#end++] = left & 127 | 128
       left = Math.floor(left / 128)
     }
     while (left > 127) {
@@ -68,7 +68,7 @@ export class ByteWriter {
   difference (difference: number): void {
     const sign = difference < 0 ? 1 : 0
     const size = sign === 0 ? difference : -difference - 1
-    const first = (size % 64) * 2 + sign
+    const first = (size & 63) * 2 + sign // exact beyond 32 bits too, where `%` calls the runtime
     if (size < 64) {
       this.byte(first)
       return

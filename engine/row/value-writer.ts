@@ -27,88 +27,71 @@ const MOST_WHOLE = 2 ** 32 - 1
 /** Bytes that a value takes beside its content. */
 const MOST_HEAD_BYTES = 9
 
-let space = Buffer.alloc(MIN_SPACE_BYTES)
-let view = new DataView(space.buffer, space.byteOffset, space.length)
-let end = 0
+/** Each function is given the buffer and where to write, and returns where it has ended. */
+let kept = Buffer.alloc(MIN_SPACE_BYTES)
+const float = new DataView(new ArrayBuffer(4))
 
 /** @param values checked ones (values.ts) */
-export function encodeValues (values: Iterable<Value>): string {
-  end = 0
-  for (const value of values) write(value)
-  return latin1Of({ bytes: space, from: 0, to: end })
-}
-
-function write (value: Value): void {
-  if (typeof value === 'string') writeText(value)
-  else if (typeof value === 'number') writeNumber(value)
-  else {
-    reserve(MOST_HEAD_BYTES)
-    if (value === null) space[end++] = NULL
-    else if (typeof value === 'boolean') space[end++] = value ? TRUE : FALSE
-    else writeNested(value)
+export function encodeValues (values: readonly Value[]): string {
+  let end = 0
+  for (let i = 0; i < values.length; i++) {
+    const value = values[i] as Value
+    if (typeof value === 'string') {
+      end = writeText(spaceFor(end + value.length * MOST_BYTES_PER_UNIT), end, value)
+    } else if (typeof value === 'number') end = writeNumber(spaceFor(end), end, value)
+    else if (typeof value === 'boolean') spaceFor(end)[end++] = value ? TRUE : FALSE
+    else if (value === null) spaceFor(end)[end++] = NULL
+    else end = writeNested(end, value)
   }
+  return latin1Of({ bytes: kept, from: 0, to: end })
 }
 
-function writeNested (value: Value & object): void {
+/** The buffer, with room for so many bytes and a head. */
+function spaceFor (bytes: number): Buffer {
+  if (bytes + MOST_HEAD_BYTES > kept.length) kept = Buffer.concat([kept], bytes * 2)
+  return kept
+}
+
+function writeNested (at: number, value: Value & object): number {
   const bytes = value instanceof Uint8Array ? value : encodeCbor(value)
-  reserve(bytes.length + MOST_HEAD_BYTES)
-  if (value instanceof Uint8Array) writeHead(BYTES, bytes.length)
-  space.set(bytes, end)
-  end += bytes.length
+  const space = spaceFor(at + bytes.length)
+  const from = value instanceof Uint8Array ? writeHead(space, at, BYTES, bytes.length) : at
+  space.set(bytes, from)
+  return from + bytes.length
 }
 
-function writeText (text: string): void {
+function writeText (space: Buffer, at: number, text: string): number {
   const { length } = text
-  reserve(length * MOST_BYTES_PER_UNIT + MOST_HEAD_BYTES)
-  const start = end
-  writeHead(TEXT, length) // as if all characters took one byte, as most do
-  const from = end
+  const from = writeHead(space, at, TEXT, length) // as if all characters took one byte, as most do
+  let isAscii: boolean
   if (length <= SHORT_TEXT) {
-    const bytes = space // V8 would fetch the variables of the module for each character
-    for (let i = 0; i < length; i++) {
-      const unit = text.charCodeAt(i)
-      if (unit > 0x7f) {
-        writeWideText(text, start)
-        return
-      }
-      bytes[from + i] = unit
-    }
-    end += length
+    let all = 0
+    for (let i = 0; i < length; i++) all |= space[from + i] = text.charCodeAt(i)
+    isAscii = all < 0x80
   } else {
-    end += (space as WrittenBuffer).utf8Write(text, end, length * MOST_BYTES_PER_UNIT)
-    if (end - from > length) writeWideText(text, start)
+    const written = (space as WrittenBuffer).utf8Write(text, from, length * MOST_BYTES_PER_UNIT)
+    isAscii = written === length
   }
+  return isAscii ? from + length : writeWideText(space, at, text)
 }
 
-function writeWideText (text: string, start: number): void {
-  end = start
-  writeHead(TEXT, Buffer.byteLength(text))
-  end += space.write(text, end)
+function writeWideText (space: Buffer, at: number, text: string): number {
+  const from = writeHead(space, at, TEXT, Buffer.byteLength(text))
+  return from + space.write(text, from)
 }
 
-function writeNumber (value: number): void {
-  reserve(MOST_HEAD_BYTES)
+function writeNumber (space: Buffer, at: number, value: number): number {
   if (Number.isInteger(value) && Math.abs(value) <= MOST_WHOLE) {
-    if (value < 0) writeHead(1, -1 - value)
-    else writeHead(0, value)
-    return
+    return value < 0 ? writeHead(space, at, 1, -1 - value) : writeHead(space, at, 0, value)
   }
   if (Math.fround(value) !== value) {
-    space[end] = DOUBLE
-    view.setFloat64(end + 1, value)
-    end += 9
-    return
+    space[at] = DOUBLE
+    return space.writeDoubleBE(value, at + 1)
   }
-  view.setFloat32(end + 1, value)
-  const half = halfOf(view.getUint32(end + 1))
-  if (half === -1) {
-    space[end] = SINGLE
-    end += 5
-  } else {
-    space[end] = HALF
-    view.setUint16(end + 1, half)
-    end += 3
-  }
+  float.setFloat32(0, value)
+  const half = halfOf(float.getUint32(0))
+  space[at] = half === -1 ? SINGLE : HALF
+  return half === -1 ? space.writeFloatBE(value, at + 1) : space.writeUInt16BE(half, at + 1)
 }
 
 /** The bits of a single-precision number in half precision, or -1 where that is not exact. */
@@ -127,28 +110,9 @@ function halfOf (bits: number): number {
 }
 
 /** @param count at most 32 bits long */
-function writeHead (major: number, count: number): void {
-  const type = major << 5
-  if (count < 24) space[end++] = type | count
-  else if (count < 0x100) {
-    space[end] = type | 24
-    space[end + 1] = count
-    end += 2
-  } else if (count < 0x10000) {
-    space[end] = type | 25
-    view.setUint16(end + 1, count)
-    end += 3
-  } else {
-    space[end] = type | 26
-    view.setUint32(end + 1, count)
-    end += 5
-  }
-}
-
-function reserve (bytes: number): void {
-  if (end + bytes <= space.length) return
-  const larger = Buffer.alloc(Math.max(space.length * 2, end + bytes))
-  space.copy(larger, 0, 0, end)
-  space = larger
-  view = new DataView(space.buffer, space.byteOffset, space.length)
+function writeHead (space: Buffer, at: number, major: number, count: number): number {
+  const width = count < 24 ? 0 : count < 0x100 ? 1 : count < 0x10000 ? 2 : 4
+  space[at] = major << 5 | (width === 0 ? count : 24 + (width >> 1))
+  for (let i = 0; i < width; i++) space[at + width - i] = count >>> i * 8
+  return at + 1 + width
 }
