@@ -76,18 +76,18 @@ export function encodeParts (
   }
   return listOf(parts, part => {
     const slice = content.subarray(part * room, (part + 1) * room)
-    const bytes = new Uint8Array(HEADER_BYTES + slice.length)
-    const header = new DataView(bytes.buffer)
+    // Every byte is written below. Not of Node's pool: an adapter that clones would send it all.
+    const bytes = Buffer.allocUnsafeSlow(HEADER_BYTES + slice.length)
     bytes[0] = 0x4d
     bytes[1] = 0x50
     bytes[2] = VERSION
     bytes[3] = MESSAGE_KINDS[kind]
-    header.setUint32(8, id)
-    header.setUint16(12, part)
-    header.setUint16(14, parts)
+    bytes.writeUInt32BE(id, 8)
+    bytes.writeUInt16BE(part, 12)
+    bytes.writeUInt16BE(parts, 14)
     bytes.set(slice, HEADER_BYTES)
-    header.setUint32(4, checksumOf(bytes, ofSubject))
-    return bytes
+    bytes.writeUInt32BE(checksumOf(bytes, ofSubject), 4)
+    return new Uint8Array(bytes.buffer, 0, bytes.length)
   })
 }
 
@@ -99,21 +99,20 @@ export function decodePart (bytes: Uint8Array, subject: string, limits: Limits):
   if (bytes.length < HEADER_BYTES || bytes[0] !== 0x4d || bytes[1] !== 0x50) {
     throw new EnvelopeError('foreign', 'it is not a Millpond message')
   }
-  const header = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
-  if (header.getUint32(4) !== checksumOf(bytes, hash32(subject))) {
+  if (numberAt(bytes, 4, 4) !== checksumOf(bytes, hash32(subject))) {
     throw new EnvelopeError('checksum', 'its checksum does not match')
   }
   if (bytes[2] !== VERSION) {
     throw new EnvelopeError('version', `it has format ${bytes[2]}, and this release ${VERSION}`)
   }
   const kind = KIND_NAMES.get(bytes[3] ?? 0)
-  const part = header.getUint16(12)
-  const parts = header.getUint16(14)
+  const part = numberAt(bytes, 12, 2)
+  const parts = numberAt(bytes, 14, 2)
   if (kind === undefined) throw new EnvelopeError('kind', `kind ${bytes[3]} is not known here`)
   if (parts === 0 || part >= parts || parts > limits.maxParts) {
     throw new EnvelopeError('parts', `part ${part} of ${parts}`)
   }
-  return { kind, id: header.getUint32(8), part, parts, content: bytes.subarray(HEADER_BYTES) }
+  return { kind, id: numberAt(bytes, 8, 4), part, parts, content: bytes.subarray(HEADER_BYTES) }
 }
 
 /** A copy of a part, as a release of another format would have sealed it: for tests of faults. */
@@ -132,4 +131,11 @@ function checksumOf (bytes: Uint8Array, ofSubject: number): number {
   const version = bytes[2] ?? 0
   const head = (version < FIRST_CHECKED_VERSION ? 0 : version << 8) | (bytes[3] ?? 0)
   return (checksum32(bytes.subarray(8)) ^ Math.imul(head, 0x9e3779b1) ^ ofSubject) >>> 0
+}
+
+/** High bytes first. To make a DataView takes longer than to read a header. */
+function numberAt (bytes: Uint8Array, from: number, length: number): number {
+  let number = 0
+  for (let i = 0; i < length; i++) number = number << 8 | bytes[from + i] as number
+  return number >>> 0
 }

@@ -7,7 +7,7 @@
  *     is handed to it.
  *   The client buffers without a bound: unflushed bytes are counted.
  *   The client keeps the sender's buffer until it writes, and hands out views of what it received:
- *     both are copied.
+ *     both are copied, unless the view is about half or more of its buffer.
  *   An exception in a handler would end the client's read loop for good: none gets through.
  *   Flushes that are pending when the client closes never settle: they are settled here.
  *   A client closed while it looks up a server still connects, and stays connected: that attempt is
@@ -32,6 +32,8 @@ import type { IncomingMessage, Subscription, Transport } from '../transport.js'
 
 /** The command and the separators around subject, reply subject and size. */
 const COMMAND_BYTES = 32
+/** The subjects before a message that came alone. */
+const SPARE_BYTES = 256
 
 /** Once `leaving`, no attempt of the client to connect succeeds any more. */
 interface Gate {
@@ -92,7 +94,11 @@ function incoming ({ subject, reply, data, headers }: Msg): IncomingMessage {
   if (data.length === 0 && headers?.code === 503) {
     return { subject, bytes: new Uint8Array(0), noResponders: true }
   }
-  const bytes = new Uint8Array(data)
+  // The client uses no buffer twice. But a view that is kept would keep all that came with it.
+  const { buffer, byteOffset, length } = data
+  const bytes = buffer.byteLength <= length * 2 + SPARE_BYTES
+    ? new Uint8Array(buffer, byteOffset, length)
+    : new Uint8Array(data)
   return reply === undefined || reply === ''
     ? { subject, bytes }
     : { subject, bytes, replyTo: reply }
