@@ -34,9 +34,14 @@ export function roomOfReply (
 export function requestWithin (limits: Limits) {
   const few = <T extends v.GenericSchema>(item: T) =>
     v.pipe(v.array(item), v.maxLength(limits.maxItemsPerRequest))
+  // As few(v.string()), without an object for each key.
+  const keys = v.custom<string[]>(all =>
+    Array.isArray(all) && all.length <= limits.maxItemsPerRequest &&
+    all.every(key => typeof key === 'string')
+  )
   const upTo = (most: number) => v.pipe(v.count, v.minValue(1), v.maxValue(most))
   return v.variant('op', [
-    v.object({ op: v.literal('get'), cache, maxBytes, keys: few(v.string()) }),
+    v.object({ op: v.literal('get'), cache, maxBytes, keys }),
     /**
      * Changes since cursors, over several shards; null starts from the beginning. At most `limit`
      * records in all, and about `maxBytes`; one at least.

@@ -13,6 +13,7 @@ import { digestOf, type StateVector } from '../../engine/base/state-vector.js'
 import type { Fields } from '../../engine/base/values.js'
 import type { NewerForm } from '../../engine/errors.js'
 import { hasSeen, NO_FLOOR, type Floor } from '../../engine/garbage/floor.js'
+import type { Entry } from '../../engine/record/entry.js'
 import { currentRow } from '../../engine/record/reading.js'
 import { NO_ROW, type Row } from '../../engine/row/row.js'
 import type { Shard } from '../../engine/shard.js'
@@ -118,12 +119,16 @@ export abstract class ShardTable {
     return this.withRecords(shard)?.get(key)
   }
 
-  /** The same as it lies in the shard; NO_ROW when there is none. @throws ColdShardError */
-  row (shard: number, key: string): Row {
-    const found = this.withRecords(shard)
-    const head = found?.index.get(key)
+  /** The first entry of a record. @throws ColdShardError */
+  headOf (shard: number, key: string): Entry | undefined {
+    return this.withRecords(shard)?.index.get(key)
+  }
+
+  /** The record of that entry as it lies in the shard; NO_ROW when there is none. */
+  rowAt (shard: number, head: Entry | undefined): Row {
     if (head === undefined) return NO_ROW
-    return head.isPlain ? head.row : currentRow(head, found?.now) // no look at the clock, as a rule
+    // No look at the clock, as a rule.
+    return head.isPlain ? head.row : currentRow(head, this.withRecords(shard)?.now)
   }
 
   /**

@@ -101,7 +101,7 @@ for (const what of ['reset', 'dropped'] as const) {
     const node = folding()
     await node.sync()
     const peer = readBack(node.store, 3)
-    peer.write({ key: 'k0', version: 2 ** 52, stamp: 1, row: node.shards.row(0, 'none') })
+    peer.write({ key: 'k0', version: 2 ** 52, stamp: 1, row: node.shards.rowAt(0, undefined) })
     peer.collect(ALL_OLD)
     if (what === 'reset') node.shards.reset(0, peer.encode(), peer.floor)
     else {

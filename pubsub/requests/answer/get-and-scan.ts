@@ -20,14 +20,17 @@ export function getRecords (
   asked: Asked<'get'>,
   limits: Limits
 ): ReadReply<'get'> {
+  const { keys } = asked
+  const shards = keys.map(key => replicator.topology.shardOf(key))
+  for (const shard of new Set(shards)) assertReadable(replicator, shard)
+  // A lookup waits for memory. In a short loop the processor waits for several at once.
+  const heads = keys.map((key, i) => replicator.shards.headOf(shards[i] as number, key))
   const rows: Row[] = []
-  let bytes = 0
-  for (const key of asked.keys) {
-    const shard = replicator.topology.shardOf(key)
-    assertReadable(replicator, shard)
-    const row = replicator.shards.row(shard, key)
-    bytes += sizeOfRow(row)
-    if (rows.length > 0 && bytes > roomOfReply(asked, limits)) break
+  let room = roomOfReply(asked, limits)
+  for (const head of heads) {
+    const row = replicator.shards.rowAt(shards[rows.length] as number, head)
+    room -= sizeOfRow(row)
+    if (rows.length > 0 && room < 0) break
     rows.push(row)
   }
   return encodeRows(rows)

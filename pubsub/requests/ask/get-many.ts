@@ -20,6 +20,8 @@ import type { Replicator } from '../../../replication/replicator.js'
 
 interface WantedKey {
   readonly key: string
+  /** Where its record belongs among those that are found. */
+  readonly index: number
   readonly group: number
   readonly holder: string | undefined
 }
@@ -28,8 +30,8 @@ interface Piece {
   readonly holder: string | undefined
   readonly asked: readonly WantedKey[]
 }
-/** Undefined where there is no record. */
-type Found = Map<string, Fields | undefined>
+/** A place for each distinct key. Undefined where there is no record. */
+type Found = Array<Fields | undefined>
 
 /**
  * @param local the replica on this node, when it runs the cache
@@ -44,13 +46,14 @@ export async function getMany (
   keys: readonly string[],
   options: CallOptions = {}
 ): Promise<Array<Fields | undefined>> {
-  const found: Found = new Map()
+  const found: Found = []
+  const distinct = [...new Set(keys)]
   const call = readers.requests.begin(options)
   if (readers.router.isUnheard) await readers.requests.heard(readers.router, call)
   const { limits, requests } = readers
   const elsewhere: WantedKey[] = []
   // A loop that asks for no keys gives way as well.
-  const asked = keys.length === 0 ? [[]] : piecesOf([...new Set(keys)], limits.maxKeysPerGet)
+  const asked = keys.length === 0 ? [[]] : piecesOf(distinct, limits.maxKeysPerGet)
   for (const some of asked) {
     const readHere = (): WantedKey[] => missing(readers, local, some, found)
     elsewhere.push(...await requests.inTurn('getMany at this node', call, readHere))
@@ -67,7 +70,9 @@ export async function getMany (
     lanes--
   }
   await Promise.all(Array.from({ length: lanes }, lane))
-  return keys.map(key => found.get(key))
+  if (distinct.length === keys.length) return found
+  const byKey = new Map(distinct.map((key, i) => [key, found[i]]))
+  return keys.map(key => byKey.get(key))
 }
 
 /** @throws TypeError, ValueError, LimitError */
@@ -96,12 +101,12 @@ function missing (
     const group = topology.groupOf(shard)
     const place = placeToRead(readers, local, key, group)
     if (place === HERE) {
-      found.set(key, local?.shards.record(shard, key))
+      found.push(local?.shards.record(shard, key))
       continue
     }
     const holders = router.holders(group)
     const holder = place !== undefined && holders.includes(place) ? place : holders[0]
-    elsewhere.push({ key, group, holder })
+    elsewhere.push({ key, index: found.push(undefined) - 1, group, holder })
   }
   return elsewhere
 }
@@ -161,9 +166,9 @@ async function takeAll (
   ask: (keys: string[]) => Promise<ReadReply<'get'>>,
   limits: Limits
 ): Promise<void> {
-  for (let left = asked.map(({ key }) => key); left.length > 0;) {
-    const records = decodeRows(await ask(left), left.length, limits)
-    records.forEach((fields, i) => found.set(left[i] as string, fields))
+  for (let left = asked; left.length > 0;) {
+    const records = decodeRows(await ask(left.map(({ key }) => key)), left.length, limits)
+    records.forEach((fields, i) => found[(left[i] as WantedKey).index] = fields)
     left = left.slice(records.length)
   }
 }
