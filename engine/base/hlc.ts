@@ -40,6 +40,8 @@ export class HybridClock {
   readonly #maxFutureMs: number
   readonly #maxBorrowed: number
   #last = 0
+  /** The greatest leads of two spans of limits.maxFutureMs, and the number of the later span. */
+  readonly #leads = { span: 0, latest: 0, before: 0 }
 
   /** @param time default: the wall clock alone */
   constructor (
@@ -70,6 +72,7 @@ export class HybridClock {
           `write; correct whichever clock is wrong, or give the event time`
       )
     }
+    this.#noteLead(own, now)
     return this.#after(Math.max(own, now), horizon)
   }
 
@@ -111,9 +114,31 @@ export class HybridClock {
    */
   observe (version: number): boolean {
     if (version <= this.#last) return true
-    if (version > this.horizon()) return false
+    const now = this.now()
+    if (version > now + this.#maxFutureMs * VERSION_UNITS_PER_MS) return false
+    this.#noteLead(version, now)
     this.#last = version
     return true
+  }
+
+  /**
+   * The most by which a version was ahead of the time when this clock gave or followed it, over the
+   * last limits.maxFutureMs at least. An entry may be so much older than its version says.
+   */
+  lead (): number {
+    this.#noteLead(0, this.now())
+    return Math.max(this.#leads.latest, this.#leads.before)
+  }
+
+  #noteLead (version: number, now: number): void {
+    const leads = this.#leads
+    const span = Math.floor(now / (this.#maxFutureMs * VERSION_UNITS_PER_MS))
+    if (span !== leads.span) {
+      leads.before = span > leads.span + 1 ? 0 : leads.latest
+      leads.latest = 0
+      leads.span = span
+    }
+    leads.latest = Math.max(leads.latest, version - now)
   }
 
   /** The version-time now, as the machines agree on it. Expiries are compared with it. */

@@ -141,8 +141,14 @@ export class Overtaking {
   /**
    * @param above the version that stands above the write at the holder that was asked
    * @param stamps of all entries that stand above a delete or replacement there
+   * @param lead by how much an entry there may be older than its version says
    */
-  judge (outgoing: OutgoingWrite, above: number, stamps: readonly number[] = []): Overtaken {
+  judge (
+    outgoing: OutgoingWrite,
+    above: number,
+    stamps: readonly number[] = [],
+    lead = 0
+  ): Overtaken {
     const tickets = this.#onTheirWay.get(outgoing.write.key)
     if (tickets === undefined) return { step: 'send-as-it-is' }
     const { inOrder } = tickets
@@ -172,19 +178,20 @@ export class Overtaking {
       return hasLater(inOrder, at, isClearing) ? waiting(ticket) : this.#refusal(write, above)
     }
     if (!mayStand && above > ticket.passedTo && !byDate.has(above)) ticket.lostDate = write.version
+    const mayBePassed = () => hasLater(inOrder, at, next => next !== stands && overlap(left, next))
     // Where a copy of it may have been taken, a write that came later may have seen the copy.
     if (mayStand && above >= ticket.enteredAt) {
       // A put that is older than the field loses nothing that it was promised. Any other write
       // would have no effect where that one had come before it, from a clock that is ahead.
       const mayBeOlder = isPut(write) && ticket.lostDate !== write.version
-      if (above <= this.#clock.now() && (outgoing.wasTaken || mayBeOlder)) {
+      // Twice, since a part of the lead has passed on the way to the holder.
+      const cameLater = above - lead * 2 >= ticket.enteredAt || above <= ticket.passedTo
+      if (above <= this.#clock.now() && (outgoing.wasTaken || (mayBeOlder && cameLater))) {
         return { step: 'send-as-it-is' }
       }
-      return this.#refusal(write, above)
+      return mayBeOlder && mayBePassed() ? waiting(ticket) : this.#refusal(write, above)
     }
-    if (hasLater(inOrder, at, next => next !== stands && overlap(left, next))) {
-      return waiting(ticket)
-    }
+    if (mayBePassed()) return waiting(ticket)
     if (isClearing(left) && ticket.passedTo > 0) {
       return this.#refusal(write, above)
     }

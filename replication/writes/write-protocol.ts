@@ -16,6 +16,8 @@ const WriteOutcome = v.object({
   ...Refusal.entries,
   /** The version that stands above the write, when it was not taken for that. */
   above: v.optional(v.count),
+  /** With `above`: as HybridClock.lead at the holder. Default: 0. */
+  lead: v.optional(v.count),
   /** With `above`, for a delete or replacement: as stampsAbove (engine/write/standing.ts). */
   stamps: v.optional(v.array(v.count)),
   /**

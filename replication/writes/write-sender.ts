@@ -155,7 +155,7 @@ export class WriteSender {
     this.#parts.underWay.isBack(outgoing)
     this.#parts.followed.answered(outgoing.write.key, holder.id, false, nowMs)
     if (typeof outcome?.above === 'number') {
-      return this.#overtaken(outgoing, outcome.above, outcome.stamps)
+      return this.#overtaken(outgoing, outcome.above, outcome)
     }
     if (outcome !== null) outgoing.failedAt(holder.id)
     const others = { isLast: this.#closed, holders: this.#attempts.holdersOf(outgoing).length }
@@ -195,9 +195,9 @@ export class WriteSender {
   }
 
   /** The next attempt needs no pause: the holder is there. */
-  #overtaken (outgoing: OutgoingWrite, above: number, stamps?: readonly number[]): void {
+  #overtaken (outgoing: OutgoingWrite, above: number, { stamps, lead }: WriteOutcome): void {
     if (outgoing.isSettled) return
-    const judged = this.#parts.overtaking.judge(outgoing, above, stamps)
+    const judged = this.#parts.overtaking.judge(outgoing, above, stamps, lead)
     switch (judged.step) {
       case 'send':
         outgoing.becomes(judged.write)

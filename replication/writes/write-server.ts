@@ -90,7 +90,7 @@ export class WriteServer {
         const stamps = isClearing(write)
           ? { stamps: replicator.shards.stampsAbove(shard, write, writer) }
           : {}
-        outcomes[place] = { ...overtaken(write.key, above), ...stamps }
+        outcomes[place] = { ...overtaken(write.key, above, this.#options.clock.lead()), ...stamps }
       } else {
         const wait = replicator.writes.take(shard, write, concern, timeoutMs)
         if (waits.get(wait)?.push(place) === undefined) waits.set(wait, [place])
@@ -153,9 +153,10 @@ function arrivedIn (writes: Uint8Array, writer: number, limits: Limits): Arrived
   }
 }
 
-function overtaken (key: string, above: number): WriteOutcome {
+function overtaken (key: string, above: number, lead: number): WriteOutcome {
   const message = `${JSON.stringify(key)} has a newer version`
-  return { code: 'OVERTAKEN', message, changed: 'no', retryable: true, above }
+  const outcome = { code: 'OVERTAKEN', message, changed: 'no', retryable: true, above } as const
+  return lead === 0 ? outcome : { ...outcome, lead }
 }
 
 function outcomeOf (error: unknown): WriteOutcome {

@@ -76,3 +76,13 @@ test('an event time too far ahead is refused, and refusing it moves nothing (SPE
   t.is(versions.versionAt(NOW_MS + limits.maxFutureMs), versions.horizon())
   t.is(versions.next(), NOW_MS * VERSION_UNITS_PER_MS)
 })
+
+test('the lead of another clock is remembered for a while (SPEC T2)', t => {
+  const clock = new StoppedClock()
+  clock.versions.observe(clock.versions.now() + 700)
+  clock.nowMs += limits.maxFutureMs
+  clock.versions.observe(clock.versions.now() + 5)
+  t.is(clock.versions.lead(), 700)
+  clock.nowMs += limits.maxFutureMs * 2
+  t.is(clock.versions.lead(), 0)
+})

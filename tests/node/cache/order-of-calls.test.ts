@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import { connect, createNetwork, openNode, type Cache, type Fields } from '../../../index.js'
 import { intervals } from '../../../engine/timing.js'
 import { SimRandom } from '../../../sim/random.js'
+import { startCluster } from '../../support/cluster.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
 import { RecentAdds } from '../../../node/cache/recent-adds.js'
 
@@ -153,4 +154,20 @@ test('an add is remembered for a moment, and of many the latest ones', t => {
   adds.note('a')
   nowMs += 1
   t.is(known(), 'a')
+})
+
+test('a lost put is not acknowledged below an earlier one of a fast clock (SPEC T2)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  const { time, network } = cluster
+  time.setWrong('fast', 500)
+  const [fast, own] = [await cluster.client('fast'), await cluster.client('own')]
+  await time.wait(fast.put('k', { by: 'fast' }))
+  network.setFaults({ loss: 1 })
+  const refused = t.throwsAsync(own.put('k', { by: 'own' }), { code: 'OVERTAKEN' })
+  await time.advance(1700)
+  network.setFaults({ loss: 0 })
+  await time.wait(refused)
+  await t.throwsAsync(time.wait(own.flush()))
+  await time.wait(own.put('k', { by: 'own' }))
+  t.deepEqual(await time.wait(fast.get('k')), { by: 'own' })
 })

@@ -257,3 +257,13 @@ test('a delete that was passed waits for a later one, which does its work (SPEC 
   overtaking.ended(second, true)
   t.is(judged(), 'send-as-it-is')
 })
+
+test('a put without an answer waits for later ones that may stand above it (SPEC T2)', t => {
+  const { overtaking, begin } = world()
+  const first = begin({ row: rowOf({ a: 1, b: 1 }) })
+  const [a, b] = [begin({}), begin({ row: rowOf({ b: 2 }) })]
+  first.triedHere(new Error('no answer'))
+  t.is(overtaking.judge(first, b.write.version).step, 'wait')
+  overtaking.ended(a, true)
+  t.is(overtaking.judge(first, b.write.version).step, 'send-as-it-is')
+})
