@@ -635,7 +635,9 @@ const usual = Object.freeze({
   /** Events that a sink keeps under overload, by default: about a second of a firehose. */
   maxWaitingEvents: 131_072,
   /** Their keys and rows. Events may be a thousand times as large as usual. */
-  maxWaitingEventBytes: 64 * MIB
+  maxWaitingEventBytes: 64 * MIB,
+  /** Of a sink, by default. They pass a link of 1 MB/s within the time of one attempt. */
+  maxEventBytesInFlight: 2 * MIB
 })
 
 export type Limits = { readonly [name in keyof typeof usual]: number }

@@ -34,7 +34,7 @@ export interface SinkOptions extends Omit<PutOptions, 'at' | 'signal'> {
    * A stream that is pushed back buffers without a bound where its source writes all the same.
    */
   readonly overload?: Overload
-  /** Events that are put and not acknowledged, from 1 up. Default 8,192. */
+  /** Events that are put and not acknowledged, from 1 up. Default 8,192, and at most 2 MiB. */
   readonly maxInFlight?: number
   /** Events that 'coalesce' keeps, from 1 up. Default 131,072. */
   readonly maxWaiting?: number
@@ -54,13 +54,14 @@ const OF_EVENT: ReadonlySet<string> = new Set<keyof SinkEvent>(['key', 'fields',
 /** Those of put are left to the cache. @throws TypeError, ConfigError */
 export function checkSinkOptions (options: SinkOptions) {
   assertKnown(options, KNOWN, 'Sink')
+  const given = readOptions(options, KNOWN)
   const {
     overload = 'wait',
     maxInFlight = limits.maxUnconfirmedRows,
     maxWaiting = overload === 'coalesce' ? limits.maxWaitingEvents : 1,
     onFailed,
     ...ofPut
-  } = readOptions(options, KNOWN)
+  } = given
   if (!OVERLOADS.includes(overload)) {
     throw new ConfigError(`overload must be ${OVERLOADS.join(', or ')}, got ${describe(overload)}`)
   }
@@ -74,7 +75,8 @@ export function checkSinkOptions (options: SinkOptions) {
   if (onFailed !== undefined && typeof onFailed !== 'function') {
     throw new TypeError(`onFailed must be a function, got ${describe(onFailed)}`)
   }
-  return { overload, maxInFlight, maxWaiting, onFailed, ofPut }
+  const maxBytesInFlight = given.maxInFlight === undefined ? limits.maxEventBytesInFlight : Infinity
+  return { overload, maxInFlight, maxBytesInFlight, maxWaiting, onFailed, ofPut }
 }
 
 /** It shares nothing with the object of its source. */

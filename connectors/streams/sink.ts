@@ -43,6 +43,8 @@ export class Sink<S extends Schema = Schema> extends Writable {
   readonly #options: ReturnType<typeof checkSinkOptions>
   #waiting = new WaitingEvents()
   readonly #counts = { written: 0, failed: 0, coalesced: 0, dropped: 0, inFlight: 0 }
+  /** Of the keys and values in flight. */
+  #bytes = 0
   /** Calls of onFailed that have not ended. */
   #telling = 0
   /** The callback of the event that was taken last, until the stream may go on. */
@@ -120,16 +122,19 @@ export class Sink<S extends Schema = Schema> extends Writable {
 
   /** @returns false where there is no room */
   #put (event: CheckedEvent): boolean {
-    const { maxInFlight, ofPut } = this.#options
+    const { maxInFlight, maxBytesInFlight, ofPut } = this.#options
+    if (this.#bytes >= maxBytesInFlight) return false
     if (this.#isCacheFull || this.#counts.inFlight + this.#telling >= maxInFlight) return false
     const { key, row, atMs } = event
+    const bytes = key.length + row.bytes.length
     const failed = (error: unknown): void => {
       this.#counts.inFlight--
+      this.#bytes -= bytes
       this.#failed(error, { key, fields: fieldsIn(row) as Fields, at: atMs })
     }
     try {
       this.#parts.send(key, row, atMs === undefined ? ofPut : { ...ofPut, at: atMs })
-        .listen(this.#written, failed)
+        .listen(() => this.#written(bytes), failed)
     } catch (error) {
       if (error instanceof BusyError) {
         this.#isCacheFull = true
@@ -139,10 +144,12 @@ export class Sink<S extends Schema = Schema> extends Writable {
       void Promise.resolve().then(() => failed(error))
     }
     this.#counts.inFlight++
+    this.#bytes += bytes
     return true
   }
 
-  readonly #written = (): void => {
+  #written (bytes: number): void {
+    this.#bytes -= bytes
     this.#counts.inFlight--
     this.#counts.written++
     this.#lookAfter(0)

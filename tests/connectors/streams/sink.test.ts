@@ -122,3 +122,14 @@ test('onFailed is given the event as it was, and is awaited (SPEC K11)', async t
   event.key = 'used again'
   await t.throwsAsync(end(), { message: 'no place for counted' })
 })
+
+test('large events are pushed back sooner, unless a number was asked for (SPEC K11)', async t => {
+  const text = 'x'.repeat(limits.maxEventBytesInFlight / 32)
+  for (const [options, inFlight] of [[{}, 32], [{ maxInFlight: 40 }, 40]] as const) {
+    const { sink, write, end } = await open(t, options)
+    write(eventsOf(70, 70).map(({ key }) => ({ key, fields: { text } })))
+    t.like(sink.counts, { inFlight })
+    await end()
+    t.deepEqual(sink.counts, { ...NONE, written: 70 })
+  }
+})
