@@ -1,5 +1,5 @@
 /** The answers of a node to others: to questions of peers, to writes, to requests of readers. */
-import { isBytes, isPlainObject } from '../../engine/checks/plain.js'
+import { isBytes, isPlainObject, isPromised } from '../../engine/checks/plain.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import { BusyError, UnavailableError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
@@ -51,22 +51,35 @@ export class Serving {
   /**
    * Many requests may come in one turn of the event loop, and each may read thousands of records.
    * Those that wait are bounded in number and time: nobody would wait for their answers any more.
+   * An answer that is there is given without a promise: it leaves before the next one is made.
    * @throws BusyError, and as RequestServer.answer
    */
-  async #inTurn (request: unknown): Promise<unknown> {
+  #inTurn (request: unknown): unknown {
     const { limits: { maxWaitingRequests }, ports } = this.#context
     if (this.#waiting >= maxWaitingRequests) {
-      throw new BusyError(`${this.#waiting} requests wait for their turn already`)
+      return Promise.reject(new BusyError(`${this.#waiting} requests wait for their turn already`))
     }
+    const answer = turnsOf(ports).isOver()
+      ? this.#answerLater(request)
+      : this.#parts.requests.answer(request)
+    return isPromised(answer) ? this.#counted(answer) : answer
+  }
+
+  #answerLater (request: unknown): Promise<unknown> {
+    const { ports } = this.#context
     const sinceMs = ports.clock.monotonicMs()
+    return turnsOf(ports).run(() => {
+      if (ports.clock.monotonicMs() - sinceMs > intervals.replyWaitMs) {
+        throw new BusyError('this node has more to do than it can')
+      }
+      return this.#parts.requests.answer(request)
+    })
+  }
+
+  async #counted (answer: Promise<unknown>): Promise<unknown> {
     this.#waiting++
     try {
-      return await turnsOf(ports).run(() => {
-        if (ports.clock.monotonicMs() - sinceMs > intervals.replyWaitMs) {
-          throw new BusyError('this node has more to do than it can')
-        }
-        return this.#parts.requests.answer(request)
-      })
+      return await answer
     } finally {
       this.#waiting--
     }

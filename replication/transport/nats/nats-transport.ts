@@ -34,6 +34,8 @@ import type { IncomingMessage, Subscription, Transport } from '../transport.js'
 const COMMAND_BYTES = 32
 /** The subjects before a message that came alone. */
 const SPARE_BYTES = 256
+/** Worth a system call: the receiver can begin while the next message is made. */
+const LARGE_BYTES = 16_384
 
 /** Once `leaving`, no attempt of the client to connect succeeds any more. */
 interface Gate {
@@ -106,6 +108,7 @@ function incoming ({ subject, reply, data, headers }: Msg): IncomingMessage {
 
 /** The part of the NATS client that it does not export. */
 interface ClientProtocol {
+  readonly flushPending?: () => void
   readonly transport?: { readonly close?: (error: Error) => Promise<void> | undefined }
 }
 
@@ -170,6 +173,7 @@ class NatsTransport implements Transport {
       Buffer.from(bytes),
       replyTo === undefined ? undefined : { reply: replyTo }
     )
+    if (bytes.length >= LARGE_BYTES) this.#protocol?.flushPending?.()
     this.#flushes.add(bytes.length + subject.length + (replyTo?.length ?? 0) + COMMAND_BYTES)
     return true
   }
@@ -251,8 +255,11 @@ class NatsTransport implements Transport {
    * which never happens where the send buffer is full: it is told that the connection is broken.
    */
   #breakOff (): void {
-    const { protocol } = this.#nc as unknown as { readonly protocol?: ClientProtocol }
-    void protocol?.transport?.close?.(new Error('stale connection'))?.catch(() => {})
+    void this.#protocol?.transport?.close?.(new Error('stale connection'))?.catch(() => {})
+  }
+
+  get #protocol (): ClientProtocol | undefined {
+    return (this.#nc as unknown as { readonly protocol?: ClientProtocol }).protocol
   }
 
   /** A server refuses each message by itself: a few a second say enough. */
