@@ -178,7 +178,10 @@ function createProgram (end: (status: number) => void): Command {
   withCache(
     program.command('consume').description('print changes as NDJSON, from where the group was')
   )
-    .requiredOption('--group <group>', 'the consumer group whose position is kept')
+    .requiredOption(
+      '--group <group>',
+      'the consumer group whose position is kept; lines that a pipe has taken count as read'
+    )
     .option(
       '--rate <n>',
       'changes per second at most (default: no limit)',

@@ -49,7 +49,8 @@ export const keyOption = (): Option => new Option('--key <field>', 'the column t
 export const atOption = (): Option =>
   new Option(
     '--at <field>',
-    'the column that holds the event time; of two writes the later event wins'
+    'the column that holds the event time (ISO 8601, or since 1970 in s, ms, µs or ns, by its ' +
+      'size); of two writes the later event wins'
   )
 export const ifForgottenOption = (): Option =>
   new Option('--if-forgotten <what>', 'for rows that may be older than a forgotten delete')

@@ -185,12 +185,12 @@ export class Caches {
   }
 
   #route (name: string, local: Replicator | undefined): Router {
-    const membership = this.#membership
+    const { transport } = this.#context.messenger
+    const common = { membership: this.#membership, cache: name, transport }
     const self = this.#self
-    if (local === undefined || self === undefined) return new Router({ membership, cache: name })
+    if (local === undefined || self === undefined) return new Router(common)
     return new Router({
-      membership,
-      cache: name,
+      ...common,
       shape: local.shape,
       self: {
         id: self.id,

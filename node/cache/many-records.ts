@@ -30,7 +30,8 @@ export function checkRecords (
   for (const pair of records as Iterable<unknown>) {
     try {
       if (!Array.isArray(pair) || pair.length !== 2) {
-        throw new TypeError(`it must be [key, fields], got ${describe(pair)}`)
+        const items = Array.isArray(pair) ? ` of length ${pair.length}` : ''
+        throw new TypeError(`it must be [key, fields], got ${describe(pair)}${items}`)
       }
       const record = { key: checkKey(pair[0], limits), row: checkedRow(pair[1]) }
       checked.push(record)

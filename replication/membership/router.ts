@@ -34,7 +34,11 @@ export interface RouterOptions {
   readonly cache: string
   readonly shape?: CacheShape
   readonly self?: Self
+  /** For the words of errors. Default: one that is connected. */
+  readonly transport?: { readonly connected: boolean }
 }
+
+const CUT_OFF = '; this process has lost its connection to the message server'
 
 /** The cache has these settings by now, and the reader goes by others. */
 export function begunAnew (cache: string, { shards, groups }: TopologyShape): UnavailableError {
@@ -46,13 +50,14 @@ export function begunAnew (cache: string, { shards, groups }: TopologyShape): Un
 
 /** No node in view holds these placement groups, of which there is at least one. */
 export function noHolder (
-  { cache, newShape }: Pick<Router, 'cache' | 'newShape'>,
+  { cache, newShape, isCutOff }: Pick<Router, 'cache' | 'newShape' | 'isCutOff'>,
   [first, ...others]: readonly number[]
 ): UnavailableError {
   if (newShape !== undefined) return begunAnew(cache, newShape)
   const more = others.length === 0 ? '' : ` and ${others.length} others`
   return new UnavailableError(
-    `no node that holds placement group ${first}${more} of ${cache} is reachable`
+    `no node that holds placement group ${first}${more} of ${cache} is reachable` +
+      (isCutOff ? CUT_OFF : '')
   )
 }
 
@@ -80,13 +85,19 @@ export class Router {
     return this.#shape === undefined
   }
 
+  /** Whether this process could hear no node, however well they are. */
+  get isCutOff (): boolean {
+    return this.#options.transport?.connected === false
+  }
+
   /** The error of a call that waited in vain for a node that runs the cache. */
   unheard (): UnavailableError {
     const { members } = this.#options.membership
     const run = cachesRunBy(members.values())
     return new UnavailableError(
       `no node that runs cache ${JSON.stringify(this.cache)} was heard of; ` +
-        (run.length === 0 ? 'no node is in view' : `those in view run ${run.join(', ')}`)
+        (run.length === 0 ? 'no node is in view' : `those in view run ${run.join(', ')}`) +
+        (this.isCutOff ? CUT_OFF : '')
     )
   }
 

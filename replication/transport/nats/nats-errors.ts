@@ -15,10 +15,18 @@ export function loginRefused (servers: readonly string[], cause: Error): Connect
 export function cannotConnect (servers: readonly string[], cause: unknown): ConnectionError {
   const reason = messageOf(cause)
   return new ConnectionError(
-    `cannot connect to NATS at ${listed(servers)} (${reason}): start nats-server there, or ` +
-      'correct the servers option',
+    `cannot connect to NATS at ${listed(servers)} (${reason}): ${adviceOn(reason)}`,
     cause
   )
+}
+
+/** The client has no codes for these. A server that misses a certificate just hangs up. */
+function adviceOn (reason: string): string {
+  if (/^tls$|SSL|certificate|doesn't exist/.test(reason)) {
+    return 'check that both sides use TLS, and that each can read and trusts the certificates'
+  }
+  const ofSilence = reason === 'TIMEOUT' ? 'give a client certificate if it demands one, ' : ''
+  return `start nats-server there, ${ofSilence}or correct the servers option`
 }
 
 export function messagesTooSmall (

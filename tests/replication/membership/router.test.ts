@@ -3,7 +3,7 @@ import test from 'ava'
 import type { Member } from '../../../replication/membership/heartbeat.js'
 import type { Membership } from '../../../replication/membership/membership.js'
 import { PHASES, type Phase } from '../../../replication/membership/phase-names.js'
-import { Router, type Self } from '../../../replication/membership/router.js'
+import { noHolder, Router, type Self } from '../../../replication/membership/router.js'
 
 const shape = { shards: 1, groups: 1, replicas: 1 }
 
@@ -73,4 +73,14 @@ test('a changed view costs a reader what is held, not members times groups (SPEC
   t.deepEqual(router.groupsWithoutHolder(), [])
   for (let group = 0; group < groups; group++) t.deepEqual(router.holders(group), [`n${group}`])
   t.true(looked <= groups, `${looked} looks`)
+})
+
+test('a process without a connection does not blame the nodes alone', t => {
+  const membership = { members: new Map() } as unknown as Membership
+  for (const connected of [true, false]) {
+    const router = new Router({ cache: 'prices', membership, transport: { connected } })
+    for (const { message } of [router.unheard(), noHolder(router, [0])]) {
+      t.is(message.includes('lost its connection'), !connected)
+    }
+  }
 })
