@@ -34,7 +34,7 @@ export interface SinkOptions extends Omit<PutOptions, 'at' | 'signal'> {
    * A stream that is pushed back buffers without a bound where its source writes all the same.
    */
   readonly overload?: Overload
-  /** Events that are put and not acknowledged, from 1 up. Default 8,192, and at most 2 MiB. */
+  /** Events put and not acknowledged, from 1 up. Default 8,192, or 2 MiB of keys and values. */
   readonly maxInFlight?: number
   /** Events that 'coalesce' keeps, from 1 up. Default 131,072. */
   readonly maxWaiting?: number

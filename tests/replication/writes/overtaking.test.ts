@@ -267,3 +267,13 @@ test('a put without an answer waits for later ones that may stand above it (SPEC
   overtaking.ended(a, true)
   t.is(overtaking.judge(first, b.write.version).step, 'send-as-it-is')
 })
+
+test('puts that will all be refused do not wait for each other until they time out', t => {
+  const { overtaking, begin } = world()
+  const first = begin({})
+  begin({})
+  const { version } = begin({ row: rowOf({ b: 2 }) }).write
+  first.triedHere(new Error('no answer'))
+  t.is(overtaking.judge(first, NOW + 9000).step, 'refuse')
+  t.deepEqual([1, 2].map(() => overtaking.judge(first, version).step), ['wait', 'refuse'])
+})
