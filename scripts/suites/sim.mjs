@@ -3,9 +3,9 @@
  * and a thousand take more than an hour.
  */
 import { join } from 'node:path'
-import { runNode } from './child.mjs'
-import { compileTree } from './compiled.mjs'
-import { ensureInstalled, root } from './install.mjs'
+import { runNode } from '../child.mjs'
+import { compileTree } from '../compiled.mjs'
+import { ensureInstalled, root } from '../install.mjs'
 
 const args = process.argv.slice(2)
 ensureInstalled()

@@ -3,9 +3,9 @@
  * nodes would take twice as long to start, and that counts as time to recover.
  */
 import { join } from 'node:path'
-import { runNode } from './child.mjs'
-import { compileTree } from './compiled.mjs'
-import { ensureInstalled } from './install.mjs'
+import { runNode } from '../child.mjs'
+import { compileTree } from '../compiled.mjs'
+import { ensureInstalled } from '../install.mjs'
 
 ensureInstalled()
 runNode([join(compileTree('chaos'), 'cli', 'main.js'), 'chaos', ...process.argv.slice(2)])
