@@ -433,6 +433,8 @@ const usual = Object.freeze({
    * enough where clocks differ, and others may add it all the time.
    */
   maxTimesAnew: 3,
+  /** How often a put that would be refused waits for later ones to overwrite it: 310 ms in all. */
+  maxWaitsBeforeRefusal: 5,
   /**
    * Writes of one forwarded batch, and operations: its holder takes them in one turn, a few
    * milliseconds long.

@@ -189,8 +189,9 @@ export class Overtaking {
       if (above <= this.#clock.now() && (outgoing.wasTaken || (mayBeOlder && cameLater))) {
         return { step: 'send-as-it-is' }
       }
-      // Once, for the other outcomes of its batch: later puts may be waiting here themselves.
-      const mayWait = mayBeOlder && ticket.waits === 0 && above <= ticket.passedTo
+      // Not for long: later puts may be waiting here themselves.
+      const mayWait = mayBeOlder && above <= ticket.passedTo &&
+        ticket.waits < this.#limits.maxWaitsBeforeRefusal
       return mayWait && mayBePassed() ? waiting(ticket) : this.#refusal(write, above)
     }
     if (mayBePassed()) return waiting(ticket)

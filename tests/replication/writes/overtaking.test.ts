@@ -275,5 +275,8 @@ test('puts that will all be refused do not wait for each other until they time o
   const { version } = begin({ row: rowOf({ b: 2 }) }).write
   first.triedHere(new Error('no answer'))
   t.is(overtaking.judge(first, NOW + 9000).step, 'refuse')
-  t.deepEqual([1, 2].map(() => overtaking.judge(first, version).step), ['wait', 'refuse'])
+  for (let i = 0; i < limits.maxWaitsBeforeRefusal; i++) {
+    t.is(overtaking.judge(first, version).step, 'wait')
+  }
+  t.is(overtaking.judge(first, version).step, 'refuse')
 })
