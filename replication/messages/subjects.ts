@@ -47,7 +47,6 @@ export type Subjects = ReturnType<typeof subjectsOf>
 
 /** The n-th token from the end, 0 being the last. */
 export function tokenFromEnd (subject: string, n: number): string {
-  let end = subject.length // split takes a microsecond, for each message
-  for (let i = 0; i < n && end > 0; i++) end = subject.lastIndexOf('.', end - 1)
-  return end <= 0 ? '' : subject.slice(subject.lastIndexOf('.', end - 1) + 1, end)
+  const tokens = subject.split('.')
+  return tokens[tokens.length - 1 - n] ?? ''
 }
