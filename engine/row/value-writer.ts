@@ -27,7 +27,7 @@ const MOST_WHOLE = 2 ** 32 - 1
 /** Bytes that a value takes beside its content. */
 const MOST_HEAD_BYTES = 9
 
-/** Each function is given the buffer and where to write, and returns where it has ended. */
+/** Used for each record anew. The functions that write into it return where they have ended. */
 let kept = Buffer.alloc(MIN_SPACE_BYTES)
 const float = new DataView(new ArrayBuffer(4))
 
