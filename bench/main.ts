@@ -6,6 +6,7 @@ import { Argument, Command } from 'commander'
 import { runEngine } from './engine/engine.js'
 import { engineTable } from './engine/engine-table.js'
 import { formTable, runForm } from './form/form.js'
+import { targetsTable } from './measure.js'
 import { pipelineTable, runPipeline } from './pipeline/pipeline.js'
 import { runStorage, storageTable } from './storage/storage.js'
 import { runTurns, turnsTable } from './turns/turns.js'
@@ -34,7 +35,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
     return { report, text: formTable(report) }
   },
   pipeline: async options => {
-    const report = await runPipeline(options)
+    const report = await runPipeline({
+      ...options,
+      onRow: targets => console.error(targetsTable(targets))
+    })
     return { report, text: pipelineTable(report) }
   },
   storage: async ({ quick, only }) => {

@@ -13,6 +13,7 @@ const KEY_STEP = 997
 /** A turn may begin right after a look, so this is added to each. */
 const LOOK_EVERY_MS = 5
 
+const prepared: Record<string, Put[]> = {}
 let system: Required<System>
 let puts: Put[] = []
 let arrivals: Arrivals
@@ -39,7 +40,7 @@ const tasks = {
   },
   close: () => system.close(),
   prepare (load: Load) {
-    if (puts.length === 0) puts = putsOf(load)
+    puts = prepared[JSON.stringify(load)] ??= putsOf(load)
   },
   beginCosts () {
     cpu = process.cpuUsage()

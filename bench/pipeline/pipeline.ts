@@ -8,30 +8,24 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { startNatsServer } from '../../chaos/network/nats-server.js'
-import { takeTurns } from '../engine/engine-rounds.js'
 import { atLeast, atMost, median, medianRatio, short, table, targetsTable,
   type Target } from '../measure.js'
 import { startRedis } from './redis-system.js'
-import { Rig } from './rig.js'
 import { ROWS, type PipelineRow } from './rows.js'
-import type { Place } from './system.js'
+import { playSides, VARIED, type Servers, type SidesOptions } from './sides.js'
 import type { Figures } from './trials.js'
 
 const ENSURE_SERVER = fileURLToPath(new URL('../../scripts/ensure-server.mjs', import.meta.url))
 const COLUMNS = ['perSecond', 'changesPerSecond', 'entries', 'waiting', 'nodeUs', 'writerUs',
   'turnMs', 'ownTurnMs', 'p50Ms', 'p95Ms', 'p99Ms'] as const
-const VARIED = [{ name: '2 feeds', feeds: 2 }, { name: '50 shapes', shapes: 50 }]
 /** Of the speed with one feed and one shape. */
 const LEAST_WHEN_VARIED = 0.6
-const QUICK_SHARE = 1 / 50
 
-export interface PipelineOptions {
-  /** One small round, held against nothing. */
-  readonly quick: boolean
+export interface PipelineOptions extends SidesOptions {
   /** A part of the names of the rows. */
   readonly only: string
-  /** Whether 2 feeds and 50 shapes are left out. */
-  readonly plain: boolean
+  /** Is told the targets of each row when that ends: a full run takes twenty minutes. */
+  readonly onRow?: (targets: readonly Target[]) => void
 }
 
 export interface PipelineReport {
@@ -40,8 +34,6 @@ export interface PipelineReport {
   readonly targets: readonly Target[]
   readonly pass: boolean
 }
-
-type Servers = Pick<Place, 'natsUrl' | 'redisPort'>
 
 export async function runPipeline (options: PipelineOptions): Promise<PipelineReport> {
   const rows = ROWS.filter(({ name }) => name.includes(options.only))
@@ -75,41 +67,14 @@ function ensureServer (name: string): string {
   return lastLine(done.stdout)
 }
 
-function sidesOf (row: PipelineRow, servers: Servers, { quick, plain }: PipelineOptions) {
-  const { trial, puts = 100_000, live = puts, replicas = 1, isLocal = false, peer } = row
-  const share = quick ? QUICK_SHARE : 1
-  const load = { puts: puts * share, live: live * share, feeds: 1, shapes: 1 }
-  const own = [{ name: 'plain' }, ...plain ? [] : VARIED].map(({ name, ...varied }) => ({
-    name,
-    trial,
-    load: { ...load, ...varied },
-    rig: new Rig({ ...servers, system: 'millpond', replicas }, isLocal)
-  }))
-  if (peer === undefined) return own
-  const rig = new Rig({ ...servers, system: peer, replicas: 1 }, false)
-  const name = peer === 'millpond' ? 'puts of a client' : peer
-  return [...own, { name, trial: row.peerTrial ?? trial, load, rig }]
-}
-
 async function measure (row: PipelineRow, servers: Servers, options: PipelineOptions) {
-  const sides = sidesOf(row, servers, options).map(side => ({
-    ...side,
-    fill: () => side.rig.writer.ask('prepare', side.load),
-    stop: () => side.rig.stop()
-  }))
-  const { warmUpRounds = 2 } = row
-  const turns = options.quick ? { warmUpRounds: 0, rounds: 1 } : { warmUpRounds, rounds: 5 }
-  const played = await takeTurns(
-    sides,
-    turns,
-    ({ rig, trial, load }) => rig.round(() => trial(rig, load))
-  )
-  const figures = [...played].map(([{ name }, rounds]) => ({
+  const played = await playSides(row, servers, options)
+  const figures = [...played].map(([name, rounds]) => ({
     name: `${row.name}: ${name}`,
     ...summaryOf(rounds)
   }))
   const [plain = []] = played.values()
-  const targets = [...played].slice(1).flatMap(([{ name }, rounds]) => {
+  const targets = [...played].slice(1).flatMap(([name, rounds]) => {
     const ratio = medianRatio(rounds.map(speedOf), plain.map(speedOf))
     if (VARIED.some(varied => varied.name === name)) {
       return [atLeast(`${row.name}: ${name} / plain`, ratio, LEAST_WHEN_VARIED)]
@@ -121,6 +86,7 @@ async function measure (row: PipelineRow, servers: Servers, options: PipelineOpt
     if (bound === undefined) continue
     targets.push(atMost(`${row.name}: ${column}`, figures[0]?.[column] ?? NaN, bound))
   }
+  if (!options.quick) options.onRow?.(targets)
   return { figures, targets }
 }
 

@@ -16,18 +16,16 @@ export interface PipelineRow {
   /** The other side, and its trial where that is another. */
   readonly peer?: SystemName
   readonly peerTrial?: Trial
+  /** For a side that is many times slower. Default: as many as puts. */
+  readonly peerPuts?: number
   /** At least so many times as fast as the other side: by rate, or else by median time. */
   readonly times?: number
-  /** Default: 2. */
-  readonly warmUpRounds?: number
   readonly most?: Figures
 }
 
 /** Of the whole turn, with its wait for a processor. */
 const turnMs = 50
-/** For code that runs once for each message: V8 is at it for the first ten seconds. */
-const warmUpRounds = 5
-const ACKNOWLEDGED = { peer: 'jetstream', times: 5, most: { turnMs } } as const
+const ACKNOWLEDGED = { peer: 'jetstream', peerPuts: 25_000, times: 5, most: { turnMs } } as const
 
 export const ROWS: readonly PipelineRow[] = [
   {
@@ -71,7 +69,6 @@ export const ROWS: readonly PipelineRow[] = [
     name: 'latency at 1k/s',
     trial: latency(1000),
     puts: 2000,
-    warmUpRounds,
     peer: 'redis-stream',
     most: { p50Ms: 2, p99Ms: 10 }
   },
@@ -79,7 +76,6 @@ export const ROWS: readonly PipelineRow[] = [
     name: 'latency at 5k/s',
     trial: latency(5000),
     puts: 10_000,
-    warmUpRounds,
     peer: 'redis-stream',
     most: { p99Ms: 15 }
   }
