@@ -23,7 +23,7 @@ import { currentRow, joinedRow } from './record/reading.js'
 import { claimsOf } from './record/record.js'
 import type { Shard } from './shard.js'
 import { hash32 } from './base/hash.js'
-import { covers, type StateVector } from './base/state-vector.js'
+import { covers, EMPTY_VECTOR, type StateVector } from './base/state-vector.js'
 import type { Fields } from './base/values.js'
 import { NO_ROW, sizeOfRow, type Row } from './row/row.js'
 
@@ -108,15 +108,16 @@ function pageOrCursor (
 /** At the end, what was seen is exactly what is there, so that its digest is the shard's. */
 function atEnd (vectors: ShardVectors, cursor: Cursor): Cursor {
   const { stateVector, known, floor } = vectors
-  return {
-    shard: cursor.shard,
-    generation: cursor.generation,
-    ...originOf(vectors, cursor),
-    seen: new Map(stateVector),
-    witness: new Map(known), // it covers the witness of the cursor, or would not answer it
-    floor: new Map(),
-    retired: new Map([...floor.below].filter(([incarnation]) => !stateVector.has(incarnation)))
-  }
+  const { shard, generation } = cursor
+  const seen = new Map(stateVector)
+  // It covers the witness of the cursor, or would not answer it.
+  const witness = known === stateVector ? seen : new Map(known)
+  const retired = floor.below.size === 0
+    ? EMPTY_VECTOR
+    : new Map([...floor.below].filter(([incarnation]) => !stateVector.has(incarnation)))
+  const end = { shard, generation, seen, witness, floor: EMPTY_VECTOR, retired }
+  const { origin } = originOf(vectors, cursor)
+  return origin === undefined ? end : { ...end, origin }
 }
 
 /**
@@ -153,7 +154,9 @@ export function changesSince (
     changes.push(change)
   }
   // It stands for chance: no state is needed, and no rhythm of the writers meets it.
-  const chance = hash32(`${entriesBelow(cursor.seen)} ${entriesBelow(stateVector)}`)
+  const chance = round === undefined && stateVector.size === 1
+    ? 0
+    : hash32(`${entriesBelow(cursor.seen)} ${entriesBelow(stateVector)}`)
   const isOfLatest = round !== undefined && chance % PAGES_PER_LATEST === 0
   if (isOfLatest) {
     for (const head of latestIn(shard, cursor.seen, round.looked, limit)) {

@@ -13,6 +13,7 @@ import { canPatch, type Floor, type SeenAbove } from './garbage/floor.js'
  */
 export function onFloor ({ known, floor }: SeenAbove, cursor: Cursor): Cursor | null {
   if (mayLackDeletes(cursor)) return null
+  if (floor.below.size === 0) return cursor
   const passed = join(cursor.seen, cursor.retired)
   const needless = join(passed, floorOfReader(known, cursor))
   if (canPatch(floor, needless)) return cursor
@@ -57,6 +58,7 @@ function originAfter (
 }
 
 function beyond (vector: StateVector, other: StateVector): StateVector {
+  if (vector.size === 0) return vector
   return new Map([...vector].filter(([id, end]) => end > (other.get(id) ?? 0)))
 }
 

@@ -23,8 +23,8 @@ import { messageOf } from './base/thrown.js'
 import type { Limits } from './limits.js'
 import { checksum32 } from './base/hash.js'
 import { CursorError } from './errors.js'
-import { compareHeights, heightsOf, covers, decodeStateVector, encodeStateVector, join, meet,
-  sameVector, type StateVector } from './base/state-vector.js'
+import { compareHeights, heightsOf, covers, decodeStateVector, EMPTY_VECTOR as NONE,
+  encodeStateVector, join, meet, sameVector, type StateVector } from './base/state-vector.js'
 import { ByteReader } from './bytes/byte-reader.js'
 import { ByteWriter } from './bytes/byte-writer.js'
 
@@ -96,7 +96,6 @@ const WITH_BOTH = 6
 const FORMATS: readonly number[] = [WITHOUT_ROUND, WITH_ROUND, FORGOTTEN, WITH_ORIGIN, WITH_BOTH]
 /** Is added to any format but FORGOTTEN. */
 const DATED = 8
-const NONE: StateVector = new Map()
 const NOTHING = new Uint8Array(0)
 
 /** A cursor that has read nothing. */
@@ -273,15 +272,14 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
     const generation = reader.count()
     cursor = format === FORGOTTEN
       ? forgottenAt(ofShard, generation)
-      : {
-        shard: ofShard,
-        generation,
-        ...readVectors(reader, format === WITH_ROUND || format === WITH_BOTH, limits),
-        ...format === WITH_ORIGIN || format === WITH_BOTH
-          ? { origin: readOrigin(reader, limits) }
-          : {},
-        ...isDated ? { usedAt: reader.count() } : {}
-      }
+      : readVectors(reader, ofShard, generation, limits)
+    if (format === WITH_ROUND || format === WITH_BOTH) {
+      cursor = { ...cursor, round: readRound(reader, cursor.witness, limits) }
+    }
+    if (format === WITH_ORIGIN || format === WITH_BOTH) {
+      cursor = { ...cursor, origin: readOrigin(reader, limits) }
+    }
+    if (isDated) cursor = { ...cursor, usedAt: reader.count() }
     const body = bytes.subarray(0, bytes.length - reader.left)
     if (reader.count() !== checksum32(body) || reader.left > 0) {
       throw new CursorError('cursor is damaged: its checksum does not match')
@@ -300,32 +298,26 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
 
 function readVectors (
   reader: ByteReader,
-  hasRound: boolean,
+  shard: number,
+  generation: number,
   limits: Limits
-): Omit<Cursor, 'shard' | 'generation'> {
+): Cursor {
   const seen = decodeStateVector(reader.bytes(), limits)
-  const witnessBytes = reader.bytes()
-  const witness = witnessBytes.length === 0 ? seen : decodeStateVector(witnessBytes, limits)
-  const [floor, retired] = [reader.bytes(), reader.bytes()].map(vector =>
-    vector.length === 0 ? NONE : decodeStateVector(vector, limits)
-  ) as [StateVector, StateVector]
-  return {
-    seen,
-    witness,
-    floor,
-    retired,
-    ...hasRound ? { round: readRound(reader, witness, limits) } : {}
-  }
+  const witness = readVectorOr(seen, reader, limits)
+  const floor = readVectorOr(NONE, reader, limits)
+  return { shard, generation, seen, witness, floor, retired: readVectorOr(NONE, reader, limits) }
+}
+
+/** @param usual the vector for which no bytes stand */
+function readVectorOr (usual: StateVector, reader: ByteReader, limits: Limits): StateVector {
+  const { bytes, from, to } = reader.piece()
+  return from === to ? usual : decodeStateVector(bytes.subarray(from, to), limits)
 }
 
 function readRound (reader: ByteReader, witness: StateVector, limits: Limits): Round {
   const since = decodeStateVector(reader.bytes(), limits)
-  const until = reader.bytes()
-  return {
-    since,
-    until: until.length === 0 ? witness : decodeStateVector(until, limits),
-    looked: decodeStateVector(reader.bytes(), limits)
-  }
+  const until = readVectorOr(witness, reader, limits)
+  return { since, until, looked: decodeStateVector(reader.bytes(), limits) }
 }
 
 function readOrigin (reader: ByteReader, limits: Limits): Origin {

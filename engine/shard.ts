@@ -36,7 +36,7 @@ import type { Index } from './record/record.js'
 import { resetTo } from './merge/resetting.js'
 import { NO_NAMES } from './row/shape.js'
 import { ShardState, type ShardOptions } from './shard-state.js'
-import type { StateVector } from './base/state-vector.js'
+import { EMPTY_VECTOR, type StateVector } from './base/state-vector.js'
 import type { Fields } from './base/values.js'
 import { unsetExpired } from './write/ending-writes.js'
 import { stampsAbove, standingAbove } from './write/standing.js'
@@ -44,8 +44,6 @@ import { take } from './write/taking.js'
 import type { Write } from './write/write.js'
 
 export type { MergeResult, UpdateOrRuns } from './merge/merging.js'
-
-const NOTHING: StateVector = new Map()
 
 export class Shard {
   readonly shard: number
@@ -169,7 +167,7 @@ export class Shard {
    * bytes. The update must be applied whole: an entry may be encoded as superseded because of one
    * further on.
    */
-  encode (since: StateVector = NOTHING): Uint8Array {
+  encode (since: StateVector = EMPTY_VECTOR): Uint8Array {
     this.flush()
     return this.#state.log.current.encode(since)
   }

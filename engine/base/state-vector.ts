@@ -11,6 +11,8 @@ import type { Limits } from '../limits.js'
 
 export type StateVector = ReadonlyMap<number, number>
 
+export const EMPTY_VECTOR: StateVector = new Map()
+
 /** Ids from here on are those of eras, each of many retired incarnations (garbage/eras.ts). */
 export const FIRST_ERA = 2 ** 32
 
@@ -38,7 +40,7 @@ export function covers (sv: StateVector, other: StateVector): boolean {
 }
 
 export function sameVector (a: StateVector, b: StateVector): boolean {
-  return a.size === b.size && covers(a, b) && covers(b, a)
+  return a === b || (a.size === b.size && covers(a, b) && covers(b, a))
 }
 
 /** The least vector that covers both. */

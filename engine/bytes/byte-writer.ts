@@ -14,10 +14,10 @@ export const SHORT_TEXT = 32
 export const MOST_BYTES_PER_UNIT = 3
 const MOST_COUNT_BYTES = 8
 
-/** Node's write calls these, undocumented, after checks that take as long (byte-reader.ts). */
+/** Node's write calls this, undocumented, after checks that take as long (byte-reader.ts). */
 export type WrittenBuffer =
   & Buffer
-  & Record<'latin1Write' | 'utf8Write', (text: string, at: number, length: number) => number>
+  & Record<'latin1Write', (text: string, at: number, length: number) => number>
 
 /** Writers that nobody uses: as many as ever wrote inside each other. */
 const idle: ByteWriter[] = []

@@ -5,7 +5,8 @@
  *   delta   form, premise, update      copies of entries (blocks/takeover.ts)
  *           form, premise              an era, of which the premise names the members
  */
-import { decodeStateVector, encodeStateVector, type StateVector } from '../base/state-vector.js'
+import { decodeStateVector, encodeStateVector, EMPTY_VECTOR,
+  type StateVector } from '../base/state-vector.js'
 import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
 import { UpdateRefusedError } from '../errors.js'
@@ -16,7 +17,6 @@ import type { Limits } from '../limits.js'
 const FORM = 0xd1
 /** Of a blob that rests among the deltas of a shard, and is none (storage/journals.ts). */
 export const JOURNAL_FORM = 0xd2
-const NOTHING: StateVector = new Map()
 
 export interface DeltaParts {
   readonly premise: StateVector
@@ -34,7 +34,7 @@ export function withPremise ({ premise, update }: DeltaParts): Uint8Array {
 
 /** A plain update has an empty premise. @throws UpdateRefusedError */
 export function partsOfDelta (delta: Uint8Array, limits: Limits): DeltaParts {
-  if (delta[0] !== FORM) return { premise: NOTHING, update: delta }
+  if (delta[0] !== FORM) return { premise: EMPTY_VECTOR, update: delta }
   const reader = new ByteReader(delta.subarray(1))
   try {
     const premise = decodeStateVector(reader.bytes(), limits)

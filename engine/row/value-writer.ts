@@ -6,6 +6,7 @@
  * The bytes are kept as a string of one character for each (docs/adr/0021): V8 moves and frees it.
  * So the string is made from the buffer at once, where a ByteWriter would first make a copy.
  */
+import { Buffer } from 'node:buffer' // the global one is behind a getter
 import { latin1Of } from '../bytes/byte-reader.js'
 import { MIN_SPACE_BYTES, MOST_BYTES_PER_UNIT, SHORT_TEXT,
   type WrittenBuffer } from '../bytes/byte-writer.js'
@@ -63,16 +64,13 @@ function writeNested (at: number, value: Value & object): number {
 function writeText (space: Buffer, at: number, text: string): number {
   const { length } = text
   const from = writeHead(space, at, TEXT, length) // as if all characters took one byte, as most do
-  let isAscii: boolean
-  if (length <= SHORT_TEXT) {
-    let all = 0
-    for (let i = 0; i < length; i++) all |= space[from + i] = text.charCodeAt(i)
-    isAscii = all < 0x80
-  } else {
-    const written = (space as WrittenBuffer).utf8Write(text, from, length * MOST_BYTES_PER_UNIT)
-    isAscii = written === length
+  if (length > SHORT_TEXT) {
+    if (Buffer.byteLength(text) > length) return writeWideText(space, at, text)
+    return from + (space as WrittenBuffer).latin1Write(text, from, length)
   }
-  return isAscii ? from + length : writeWideText(space, at, text)
+  let all = 0
+  for (let i = 0; i < length; i++) all |= space[from + i] = text.charCodeAt(i)
+  return all < 0x80 ? from + length : writeWideText(space, at, text)
 }
 
 function writeWideText (space: Buffer, at: number, text: string): number {

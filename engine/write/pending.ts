@@ -104,8 +104,9 @@ export class PendingEntries {
   clear (): void {
     this.#entries = []
     this.#losers = []
-    this.#withClaims.clear()
-    this.#loggedAgain.clear()
+    // V8 makes a new table for an empty one too.
+    if (this.#withClaims.size > 0) this.#withClaims.clear()
+    if (this.#loggedAgain.size > 0) this.#loggedAgain.clear()
     this.#dead = 0
     this.#isUndecided = false
   }

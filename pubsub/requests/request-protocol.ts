@@ -173,7 +173,7 @@ const PollPage = v.object({
 })
 export type PollPage = v.InferOutput<typeof PollPage> & {
   /** In the place of `changes`, for a consumer in the process of the node. It never travels. */
-  readonly decoded?: readonly Change[]
+  decoded?: readonly Change[]
 }
 
 /** Each with its dot, as engine/record/entry-bytes.ts has it. */

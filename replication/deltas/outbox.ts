@@ -99,34 +99,31 @@ export class Outbox {
       waiting.store ||= isDurable
     }
     const { maxPartBytes, maxBatchOverheadBytes, maxCursorsPerCommit } = this.#context.limits
-    for (const [group, { deltas, cursors, ack, store }] of this.#waiting) {
+    const room = { maxBytes: maxPartBytes - maxBatchOverheadBytes, maxItems: Infinity }
+    const few = { maxBytes: room.maxBytes, maxItems: maxCursorsPerCommit }
+    for (const [group, waiting] of this.#waiting) {
       this.#waiting.delete(group)
-      const wants = { ack, ...store ? { store } : {} }
-      if (deltas.length + cursors.length === 0) {
-        this.#send(group, { ...wants, deltas, cursors }, 0)
-        continue
-      }
-      const room = { maxBytes: maxPartBytes - maxBatchOverheadBytes }
+      const { deltas, cursors, ack, store } = waiting
+      if (deltas.length + cursors.length === 0) this.#send(group, waiting, 0)
       for (const { items, bytes } of packed(deltas, ([, delta]) => delta.length, room)) {
-        this.#send(group, { ...wants, ...shareHeads(items), cursors: [] }, bytes)
+        this.#send(group, { deltas: items, cursors: [], ack, store }, bytes)
       }
-      const few = { ...room, maxItems: maxCursorsPerCommit }
       for (const { items, bytes } of packed(cursors, ([, , cursor]) => cursor.length, few)) {
-        this.#send(group, { ...wants, deltas: [], cursors: items }, bytes)
+        this.#send(group, { deltas: [], cursors: items, ack, store }, bytes)
       }
     }
     return new Map(wanted.map(({ group }) => [group, this.sequence(group)]))
   }
 
-  #send (
-    group: number,
-    what: Omit<DeltaBatch, 'incarnation' | 'sequence'>,
-    bytes: number
-  ): void {
+  #send (group: number, { deltas: whole, cursors, ack, store }: WaitingBatch, bytes: number): void {
     const { cache, self: { id, incarnation }, messenger, subjects, onEvent } = this.#context
     const sequence = this.sequence(group) + 1
     this.#sequences.set(group, sequence)
-    const batch: DeltaBatch = { incarnation, sequence, ...what }
+    const { deltas, heads } = shareHeads(whole)
+    const batch: DeltaBatch = { incarnation, sequence, ack, deltas, cursors }
+    // Not spread: V8 makes such an object in its runtime, name by name.
+    if (store) batch.store = true
+    if (heads !== undefined) batch.heads = heads
     const subject = subjects.deltas(cache, id, group)
     try {
       if (!this.#isUnshared(group)) messenger.send(subject, 'deltas', batch)

@@ -2,7 +2,8 @@
  * Which entries of a shard are stable: all holders and all committed cursors have seen them. The
  * other holders tell by their heartbeats where these agree with this node, and else are asked.
  */
-import { covers, join, meet, type StateVector } from '../../engine/base/state-vector.js'
+import { covers, join, meet, EMPTY_VECTOR,
+  type StateVector } from '../../engine/base/state-vector.js'
 import { decodeCursor } from '../../engine/cursor.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
@@ -16,8 +17,6 @@ export interface StabilityParts {
   readonly peers: CachePeers
   readonly coverage: Coverage
 }
-
-const NOTHING: StateVector = new Map()
 
 export class Stability {
   readonly #context: CacheContext
@@ -50,7 +49,7 @@ export class Stability {
       if (peers.groupAt(holder, group)?.root === root) continue
       const theirs = await coverage.vectors(holder.id, page)
       for (const [shard, mine] of seen) {
-        seen.set(shard, this.#seenByBoth(shard, mine, theirs.get(shard) ?? NOTHING))
+        seen.set(shard, this.#seenByBoth(shard, mine, theirs.get(shard) ?? EMPTY_VECTOR))
       }
     }
     return seen
@@ -63,7 +62,7 @@ export class Stability {
   #seenByBoth (shard: number, mine: StateVector, theirs: StateVector): StateVector {
     return covers(this.#parts.shards.known(shard), theirs)
       ? meet(mine, theirs)
-      : NOTHING
+      : EMPTY_VECTOR
   }
 
   seenByConsumers (shard: number, stable: StateVector): StateVector {

@@ -17,14 +17,13 @@ import type { CollectOptions } from '../../engine/garbage/garbage.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { piecesOf } from '../../engine/base/pieces.js'
 import type { Timer } from '../../engine/ports.js'
-import type { StateVector } from '../../engine/base/state-vector.js'
+import { EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
 import { turnsOf } from '../../engine/turns.js'
 import { onlyIfResident } from '../../storage/residency/residency.js'
 import type { CacheContext } from '../contexts.js'
 import { isOutOfReach } from '../peers/peer-client.js'
 import { Stability, type StabilityParts } from './stability.js'
 
-const NOTHING: StateVector = new Map()
 /**
  * A reader that passes records at a quarter of the speed at which they are deleted comes to its end
  * before so many tombstones wait for it. A slower one never would.
@@ -101,7 +100,7 @@ export class TombstoneCollector {
       for (const shard of page) {
         await turns.run(() => {
           if (this.#closed || held.phase(group) !== 'ready') return
-          this.#drop(shard, seen.get(shard) ?? NOTHING, { before, forcedBefore, memory })
+          this.#drop(shard, seen.get(shard) ?? EMPTY_VECTOR, { before, forcedBefore, memory })
         })
       }
     }

@@ -9,7 +9,7 @@
  * Questions that the facts of a cold shard answer (known, floor, digest, counts) are answered
  * without reading it back; questions about records read it back.
  */
-import { digestOf, type StateVector } from '../../engine/base/state-vector.js'
+import { digestOf, EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
 import type { Fields } from '../../engine/base/values.js'
 import type { NewerForm } from '../../engine/errors.js'
 import { hasSeen, NO_FLOOR, type Floor } from '../../engine/garbage/floor.js'
@@ -23,12 +23,11 @@ import { ColdShardError, type ColdShard, type Present, type Residency,
 type ShardSummary = Pick<ColdShard, 'known' | 'stateVector' | 'floor' | 'digest'>
 
 const ABSENT: Residency = { state: 'absent' }
-const NOTHING: StateVector = new Map()
 const EMPTY: ShardSummary = {
-  known: NOTHING,
-  stateVector: NOTHING,
+  known: EMPTY_VECTOR,
+  stateVector: EMPTY_VECTOR,
   floor: NO_FLOOR,
-  digest: digestOf(NOTHING)
+  digest: digestOf(EMPTY_VECTOR)
 }
 
 export abstract class ShardTable {

@@ -68,16 +68,11 @@ export function poll (
     const changes = isLocal ? NOTHING : encodeChanges(page.changes)
     const next = encodeCursor(page.cursor)
     bytesLeft -= next.length + (isLocal ? bytesOf(page.changes) : changes.length)
-    pages.push({
-      shard,
-      behind: false,
-      ...unproven ? { unproven } : {},
-      reset: false,
-      changes,
-      ...isLocal ? { decoded: page.changes.map(change => decodedChange(change, shard)) } : {},
-      cursor: next,
-      more: page.more
-    })
+    const { more } = page
+    const told: PollPage = { shard, behind: false, reset: false, changes, cursor: next, more }
+    if (unproven) told.unproven = true
+    if (isLocal) told.decoded = page.changes.map(change => decodedChange(change, shard))
+    pages.push(told)
   }
   return pages
 }
