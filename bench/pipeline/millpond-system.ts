@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { Sink } from '../../connectors/index.js'
 import { piecesOf } from '../../engine/base/pieces.js'
 import { connect, openNode, type Cache } from '../../index.js'
@@ -37,9 +38,10 @@ export async function millpondNode ({ name, natsUrl, replicas }: Place): Promise
   })
 }
 
-export async function millpondClient ({ name, natsUrl }: Place): Promise<System> {
+export async function millpondClient ({ name, natsUrl, replicas }: Place): Promise<System> {
   const client = await connect({ cluster: name, nats: { servers: natsUrl } })
   const cache = client.cache(CACHE)
+  while (client.nodes.length < replicas) await sleep(1) // or the first puts change their holder
   await cache.get('whether a node answers')
   return systemOf(cache, () => client.close())
 }

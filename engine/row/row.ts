@@ -46,6 +46,14 @@ export function rowOf (fields: EntryFields): Row {
   return names.length === 0 ? NO_ROW : { shape: shapeOf(names, set), bytes: encodeValues(values) }
 }
 
+/**
+ * A class, as BareWrite is. Where the objects of a literal once lived long, as writes do in a
+ * failover, V8 makes all later ones among the old objects (ADR 50).
+ */
+class CheckedRow implements Row {
+  constructor (readonly shape: Shape, readonly bytes: string) {}
+}
+
 /** The next record has the same names, as a rule. */
 let lastChecked = { names: NO_NAMES.names, shape: NO_NAMES }
 
@@ -53,7 +61,7 @@ let lastChecked = { names: NO_NAMES.names, shape: NO_NAMES }
 export function checkedRow (fields: unknown, limits: Limits): Row {
   const { names, values } = checkCells(fields, limits)
   if (names !== lastChecked.names) lastChecked = { names, shape: shapeOf(names) }
-  return { shape: lastChecked.shape, bytes: encodeValues(values) }
+  return new CheckedRow(lastChecked.shape, encodeValues(values))
 }
 
 /** Gives each field that has a value to `take`, in their order. */

@@ -175,3 +175,13 @@ function checkOperation (operation: unknown, limits: Limits): Operation {
   if (kind === undefined) throw new TypeError(`${describe(raw['kind'])} is not an operation`)
   return kind.check(raw['kind'] as Operation['kind'], field, raw, limits)
 }
+
+/** A write with no options. CheckedRow (row/row.ts) says why it is no literal. */
+export class BareWrite implements Write {
+  constructor (
+    readonly key: string,
+    readonly row: Row,
+    readonly version: number,
+    readonly stamp = version
+  ) {}
+}

@@ -15,7 +15,8 @@ import { abortedBy, assertSignal, assertTimeout, unlessAborted } from '../../eng
 import type { Limits } from '../../engine/limits.js'
 import type { Row } from '../../engine/row/row.js'
 import type { Clock } from '../../engine/ports.js'
-import { enteredAs, hasNoEventTime, type Entered, type Write } from '../../engine/write/write.js'
+import { BareWrite, enteredAs, hasNoEventTime, type Entered,
+  type Write } from '../../engine/write/write.js'
 import { intervals } from '../../engine/timing.js'
 import { checkConcern, demandOf,
   type WriteConcern } from '../../replication/deltas/write-concern.js'
@@ -77,8 +78,7 @@ export class WriteDispatcher {
     assertIfForgotten(ifForgotten)
     if (at === undefined) {
       const expires = ttlMs === undefined ? undefined : expiryOf(clock.now(), ttlMs)
-      const version = clock.next()
-      return expiring({ key, row, version, stamp: version }, expires)
+      return expiring(new BareWrite(key, row, clock.next()), expires)
     }
     const version = clock.versionAt(at)
     const expires = ttlMs === undefined ? undefined : expiryOf(version, ttlMs)
@@ -87,7 +87,7 @@ export class WriteDispatcher {
     clock.stamp()
     const stamp = clock.stamp()
     // Equal, they would say that it has no event time.
-    const dated = { key, row, version, stamp: stamp === version ? clock.stamp() : stamp }
+    const dated: Write = new BareWrite(key, row, version, stamp === version ? clock.stamp() : stamp)
     return expiring(ifForgotten === 'take' ? { ...dated, takesForgotten: true } : dated, expires)
   }
 
@@ -96,8 +96,7 @@ export class WriteDispatcher {
     const isPlain = dating.at === undefined && dating.ttlMs === undefined
     return records.map(({ key, row }, i) => {
       if (i === 0 || !isPlain) return this.stamped(key, row, dating)
-      const version = this.#options.clock.further()
-      return { key, row, version, stamp: version }
+      return new BareWrite(key, row, this.#options.clock.further())
     })
   }
 

@@ -3,6 +3,7 @@
  * known that no answer can come, because its node left or the connection was lost (SPEC K2).
  */
 import { besides } from '../../engine/calls/all-of.js'
+import { PassingMap } from '../../engine/calls/passing-map.js'
 import { BusyError, ClosedError, MillpondError, NobodyListensError, RemoteError, TimeoutError,
   type Changed } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
@@ -54,7 +55,7 @@ interface PendingRequest {
 export class PendingRequests {
   readonly #timers: Timers
   readonly #limits: Limits
-  readonly #pending = new Map<string, PendingRequest>()
+  readonly #pending = new PassingMap<string, PendingRequest>()
   #withoutReminders = 0
   #closed = false
 
@@ -65,7 +66,7 @@ export class PendingRequests {
 
   /** Whether somebody waits for the answer to this request. */
   waitsFor (token: string): boolean {
-    return this.#pending.has(token)
+    return this.#pending.get(token) !== undefined
   }
 
   get size (): number {
@@ -189,8 +190,9 @@ export class PendingRequests {
 
   /** The node left: what it was asked is not answered any more. */
   nodeLeft (node: string): void {
-    for (const [token, pending] of [...this.#pending]) {
-      if (pending.kind.node === node) this.#lost(token, `${node} left before it answered`)
+    for (const token of [...this.#pending.keys()]) {
+      if (this.#pending.get(token)?.kind.node !== node) continue
+      this.#lost(token, `${node} left before it answered`)
     }
   }
 

@@ -15,6 +15,7 @@
  *                all puts of a placement group in the lane go to one holder
  */
 import type { Deadlines } from '../../../engine/calls/deadlines.js'
+import { PassingMap } from '../../../engine/calls/passing-map.js'
 import { intervals } from '../../../engine/timing.js'
 import { isFutureEvent, isPut, type Write } from '../../../engine/write/write.js'
 import type { CacheAccess } from '../../contexts.js'
@@ -41,7 +42,7 @@ export class PutLane {
   /** In the order in which they were opened. */
   #batches: PutBatch[] = []
   /** By holder. */
-  readonly #open = new Map<string, PutBatch>()
+  readonly #open = new PassingMap<string, PutBatch>()
   /** By placement group, the holder that its last put went to. */
   readonly #routes: Array<string | undefined> = []
 
