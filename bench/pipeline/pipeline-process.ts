@@ -2,7 +2,9 @@
  * A server, a writer or a reader in a process of its own. It lives through all rounds of a row, so
  * its code is warm. Times are milliseconds of the machine's monotonic clock, which processes share.
  */
+import { deepEqual } from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { Fields } from '../../index.js'
 import { keyOf } from '../engine/records.js'
 import { lengthMs, now, TurnMeter } from '../turns/turn-meter.js'
 import { Arrivals, putsOf, type Load, type Put } from './events.js'
@@ -10,6 +12,9 @@ import { BATCH, type Place, type System, type Writing } from './system.js'
 
 /** Has no factor in common with any number of keys, so reads go through all of them. */
 const KEY_STEP = 997
+const SAMPLE_STEP = 199
+/** The writer's timer counts whole milliseconds. A longer delay counts as latency. */
+const ON_TIME_MS = 2
 /** A turn may begin right after a look, so this is added to each. */
 const LOOK_EVERY_MS = 5
 
@@ -62,13 +67,22 @@ const tasks = {
     await system.write(puts, how)
     return { fromMs, toMs: now() }
   },
-  /** @returns when each put was called */
+  /** @throws Error where one of a sample of the last puts does not stand */
+  async readBack ({ live }: Load) {
+    const sample = puts.slice(-live).filter((_, i) => i % SAMPLE_STEP === 0)
+    const found = await system.getMany(sample.map(([key]) => key)) as Fields[]
+    sample.forEach(([, fields], i) => deepEqual({ ...found[i] }, { ...found[i], ...fields }))
+  },
+  /** @returns when each put was due, or called where the writer was on time */
   async writeAt (perSecond: number, count: number) {
     const eachMs = new Float64Array(count)
     const written: Array<Promise<void>> = []
     for (let sent = 0, fromMs = now(); sent < count; await sleep(1)) {
       const due = Math.min(count, Math.ceil((now() - fromMs) * perSecond / 1000))
-      eachMs.fill(now(), sent, due)
+      const calledMs = now()
+      for (let i = sent; i < due; i++) {
+        eachMs[i] = Math.min(calledMs, fromMs + i * 1000 / perSecond + ON_TIME_MS)
+      }
       written.push(system.write(puts.slice(sent, due), {}))
       sent = due
     }
@@ -104,7 +118,8 @@ const tasks = {
     const fromMs = now()
     for (let at = 0; at < count; at += BATCH) {
       const found = await system.getMany(keys.slice(at, at + BATCH))
-      if (found.includes(undefined)) throw new Error('a record was not found')
+      const isWhole = found.length === Math.min(BATCH, count - at) && !found.includes(undefined)
+      if (!isWhole) throw new Error('a record was not found')
     }
     return now() - fromMs
   }

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { startNatsServer } from '../../chaos/network/nats-server.js'
-import { atLeast, atMost, median, medianRatio, short, table, targetsTable,
+import { atLeast, atMost, median, medianRatio, quantile, short, table, targetsTable,
   type Target } from '../measure.js'
 import { startRedis } from './redis-system.js'
 import { ROWS, type PipelineRow } from './rows.js'
@@ -84,7 +84,9 @@ async function measure (row: PipelineRow, servers: Servers, options: PipelineOpt
   for (const column of COLUMNS) {
     const bound = row.most?.[column]
     if (bound === undefined) continue
-    targets.push(atMost(`${row.name}: ${column}`, figures[0]?.[column] ?? NaN, bound))
+    const values = figures.flatMap(side => side[column] ?? [])
+    const value = column === 'turnMs' ? quantile(values, 1) : figures[0]?.[column] ?? NaN
+    targets.push(atMost(`${row.name}: ${column}`, value, bound))
   }
   if (!options.quick) options.onRow?.(targets)
   return { figures, targets }

@@ -29,13 +29,13 @@ export async function redis (
   const client = new Redis(redisPort, '127.0.0.1')
   await client.ping()
   let isClosed = false
+  const pageAfter = (id: string) => client.xread('COUNT', BATCH, 'BLOCK', 0, 'STREAMS', name, id)
+  /** The next page is asked for first, as Millpond's consumer does. */
   async function read (take: (fields: Fields) => void): Promise<void> {
-    for (let last = '0';;) {
-      const streams = await client.xread('COUNT', BATCH, 'BLOCK', 0, 'STREAMS', name, last)
-      for (const [id, [, json = '']] of streams?.[0]?.[1] ?? []) {
-        take(JSON.parse(json) as Fields)
-        last = id
-      }
+    for (let next = pageAfter('0');;) {
+      const page = (await next)?.[0]?.[1] ?? []
+      next = pageAfter(page.at(-1)?.[0] ?? '0')
+      for (const [, [, json = '']] of page) take(JSON.parse(json) as Fields)
     }
   }
   return {

@@ -31,13 +31,15 @@ export type Trial = (rig: Rig, load: Load) => Promise<Figures>
 /** For the last flush and its commit. */
 const AFTERWARDS_MS = 200
 
-export const written = (how: Writing): Trial => async ({ servers, writer, place }, { puts }) => {
+export const written = (how: Writing): Trial => async ({ servers, writer, place }, load) => {
+  const { puts } = load
   await Promise.all([...servers, writer].map(party => party.ask('beginCosts')))
   const perSecond = puts * 1000 / lengthMs(await writer.ask('write', how))
   const writerUs = (await writer.ask('costs')).cpuUs / puts
   await sleep(AFTERWARDS_MS)
   const costs = await Promise.all(servers.map(server => server.ask('costs')))
   if (place.system !== 'millpond') return { perSecond, writerUs }
+  await writer.ask('readBack', load)
   const nodeUs = costs.reduce((sum, { cpuUs }) => sum + cpuUs, 0) / puts
   const taken = await Promise.all(servers.map(server => server.ask('entries')))
   const turnMs = Math.max(...costs.map(cost => cost.turnMs))
