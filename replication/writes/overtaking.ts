@@ -22,7 +22,7 @@ import type { Limits } from '../../engine/limits.js'
 import { writeRetryMs } from '../../engine/timing.js'
 import { isClearing, isPut, hasNoEventTime, type Write } from '../../engine/write/write.js'
 import type { OutgoingWrite } from './outgoing-write.js'
-import { leftOf, overlap, OwnStamps, passEach, type Passed } from './passing.js'
+import { FailedCalls, leftOf, overlap, OwnStamps, passEach, type Passed } from './passing.js'
 
 export type Overtaken =
   | { readonly step: 'send', readonly write: Write }
@@ -56,6 +56,7 @@ interface RecordTickets {
   /** The call of the last delete or replacement that came behind another write. */
   lastClear?: number
   stamps?: OwnStamps
+  failed?: FailedCalls
 }
 
 const NONE: readonly Ticket[] = []
@@ -104,6 +105,7 @@ export class Overtaking {
     if (isTaken && !hasNoEventTime(write)) {
       noteEvent(inOrder.filter(ticket => ticket.outgoing.call < outgoing.call), write)
     }
+    if (!isTaken && outgoing.mayStand) (tickets.failed ??= new FailedCalls()).add(outgoing)
     const at = placeOf(outgoing, inOrder)
     if (at === -1) return
     if (isTaken && at > 0) passEach(inOrder.slice(0, at), write)
@@ -212,7 +214,7 @@ export class Overtaking {
   released (outgoing: OutgoingWrite): void {
     const { write, call, mayStand } = outgoing
     const tickets = this.#onTheirWay.get(write.key)
-    if (tickets?.anew === undefined || mayStand || (tickets.lastClear ?? 0) > call) return
+    if (tickets?.anew === undefined || mayStand) return
     const ticket = tickets.inOrder[placeOf(outgoing, tickets.inOrder)]
     if (ticket === undefined) return
     const left = leftOf(write, ticket)
@@ -220,7 +222,14 @@ export class Overtaking {
     const above = tickets.anew.filter(({ version }) => version >= write.version)
     const isEachKnown = above.length < this.#limits.maxComparedWrites
     if (isEachKnown && !above.some(other => overlap(left, other))) return
-    const anew = this.#anew(left, write.version, ticket, tickets)
+    // Dated anew, it would outlast a later delete. As it is, it would be lost where that one fails.
+    const isBeforeClear = (tickets.lastClear ?? 0) > call
+    const mayArrive = (other: Write): boolean =>
+      (tickets.byDate?.get(other.version)?.outgoing.call ?? call) < call && overlap(left, other)
+    if (isBeforeClear && !above.some(mayArrive)) return
+    const anew = isBeforeClear
+      ? this.#refusal(write, write.version)
+      : this.#anew(left, write.version, ticket, tickets)
     if (anew.step === 'send') outgoing.becomes(anew.write)
     else if (anew.step === 'refuse') outgoing.abandon(anew.error)
   }
@@ -232,6 +241,9 @@ export class Overtaking {
   }
 
   #anew (left: Write, above: number, ticket: Ticket, tickets: RecordTickets): Overtaken {
+    if (tickets.failed?.isAfter(left, ticket.outgoing.call) === true) {
+      return this.#refusal(left, above)
+    }
     try {
       const write = datedAbove(left, above, this.#clock)
       tickets.byDate?.delete(ticket.outgoing.write.version)

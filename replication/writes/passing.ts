@@ -1,6 +1,7 @@
 /** How later writes of this process to a record pass one that is on its way (overtaking.ts). */
 import { keepOf, NO_ROW } from '../../engine/row/row.js'
-import { isClearing, namesIn, type Write } from '../../engine/write/write.js'
+import { hasNoEventTime, isClearing, isFutureEvent, namesIn,
+  type Write } from '../../engine/write/write.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 
 /** A write on its way, and what this process wrote to the record after it and was told of. */
@@ -12,15 +13,15 @@ export interface Passed {
   passedTo: number
 }
 
-/** An operation passes only what would end it, dated anew: no other operation does. */
+/** A write passes only those that it overlaps: it says nothing of what stands above the others. */
 export function passEach (
   tickets: readonly Passed[],
   write: Write
 ): void {
-  const { version, operations } = write
+  const { version } = write
   const names = namesIn(write)
   for (const ticket of tickets) {
-    if (operations !== undefined && ticket.outgoing.write.operations !== undefined) continue
+    if (!overlap(ticket.outgoing.write, write)) continue
     ticket.passedTo = Math.max(ticket.passedTo, version)
     ticket.passedWhole ||= isClearing(write)
     ticket.passedFields ??= new Set()
@@ -69,5 +70,32 @@ export class OwnStamps {
   /** Whether the stamp is of this call, or of a later one. */
   isSince (stamp: number, call: number): boolean {
     return (this.#calls.get(stamp) ?? -1) >= call
+  }
+}
+
+/**
+ * The writes to one record that have failed, and may stand all the same. An earlier write must not
+ * be dated above them, nor be left out for their sake. Of each kind the last call is kept.
+ */
+export class FailedCalls {
+  #last = 0
+  #lastClear = 0
+  /** Both by field. */
+  readonly #written = new Map<string, number>()
+  readonly #operated = new Map<string, number>()
+
+  add ({ write, call }: OutgoingWrite): void {
+    if (!hasNoEventTime(write) && !isFutureEvent(write)) return // its time says what it comes after
+    this.#last = Math.max(this.#last, call)
+    if (isClearing(write)) this.#lastClear = Math.max(this.#lastClear, call)
+    const calls = write.operations === undefined ? this.#written : this.#operated
+    for (const name of namesIn(write)) calls.set(name, Math.max(calls.get(name) ?? 0, call))
+  }
+
+  /** Whether one of them was called after this write, and overlaps it. */
+  isAfter (write: Write, call: number): boolean {
+    if ((isClearing(write) ? this.#last : this.#lastClear) > call) return true
+    const kinds = write.operations === undefined ? [this.#written, this.#operated] : [this.#written]
+    return namesIn(write).some(name => kinds.some(calls => (calls.get(name) ?? 0) > call))
   }
 }

@@ -1,6 +1,8 @@
 /** Writes of one process to one record, not awaited: they count in the order of the calls. */
+import { isDeepStrictEqual } from 'node:util'
 import test, { type ExecutionContext } from 'ava'
-import { connect, createNetwork, openNode, type Cache, type Fields } from '../../../index.js'
+import { connect, createNetwork, openNode, type Cache, type Fields, type MillpondError,
+  type WriteOptions } from '../../../index.js'
 import { intervals } from '../../../engine/timing.js'
 import { SimRandom } from '../../../sim/random.js'
 import { startCluster } from '../../support/cluster.js'
@@ -170,4 +172,46 @@ test('a lost put is not acknowledged below an earlier one of a fast clock (SPEC 
   await t.throwsAsync(time.wait(own.flush()))
   await time.wait(own.put('k', { by: 'own' }))
   t.deepEqual(await time.wait(fast.get('k')), { by: 'own' })
+})
+
+/** A call, and what it makes of a record. */
+const MODELLED: ReadonlyArray<
+  readonly [
+    (cache: Cache, key: string, i: number, how: WriteOptions) => Promise<void>,
+    (fields: Fields, i: number) => Fields
+  ]
+> = [
+  [(cache, key, i, how) => cache.put(key, { a: i }, how), (old, a) => ({ ...old, a })],
+  [(cache, key, i, how) => cache.put(key, { b: i }, how), (old, b) => ({ ...old, b })],
+  [(cache, key, i, how) => cache.replace(key, { a: i }, how), (_, a) => ({ a })],
+  [(cache, key, _, how) => cache.unset(key, ['a'], how), ({ a: _, ...rest }) => rest],
+  [(cache, key, _, how) => cache.delete(key, how), () => ({})]
+]
+
+test('writes that miss their write concern keep the order of their calls (SPEC T2)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
+  const cache = await cluster.client('own')
+  const seed = pickSeed()
+  t.log(describeSeed(seed))
+  const random = new SimRandom(seed)
+  await cluster.close('b')
+  await cluster.time.advance(1000)
+  async function judge (key: string): Promise<void> {
+    const ends = [1, 2, 3, 4].map(async i => {
+      const kind = random.int(0, MODELLED.length - 1)
+      const [call, model] = MODELLED[kind] as typeof MODELLED[number]
+      const changed = await call(cache, key, i, { ack: 'all', timeoutMs: random.int(2, 4) * 1000 })
+        .then(() => 'yes', (error: unknown) => (error as MillpondError).changed)
+      return { kind, changed, apply: (fields: Fields) => model(fields, i) }
+    })
+    const calls = await Promise.all(ends)
+    let allowed: Fields[] = [{}]
+    for (const { changed, apply } of calls) {
+      if (changed !== 'no') allowed = [...changed === 'yes' ? [] : allowed, ...allowed.map(apply)]
+    }
+    const found = { ...await cache.get(key) }
+    t.true(allowed.some(each => isDeepStrictEqual(each, found)), JSON.stringify([calls, found]))
+  }
+  await cluster.time.wait(Promise.all(Array.from({ length: 400 }, (_, i) => judge(`k${i}`))))
+  await t.throwsAsync(cluster.time.wait(cache.flush()))
 })

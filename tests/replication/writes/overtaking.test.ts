@@ -280,3 +280,32 @@ test('puts that will all be refused do not wait for each other until they time o
   }
   t.is(overtaking.judge(first, version).step, 'refuse')
 })
+
+test('a later put of other fields does not pass for the write above a put (SPEC T2)', t => {
+  const { overtaking, begin } = world()
+  const first = begin({ version: NOW - 900 })
+  overtaking.ended(first, false)
+  overtaking.begun(first, NOW - 900)
+  first.failed(new TimeoutError('a write', 1), 0, { isLast: false })
+  overtaking.ended(begin({ row: rowOf({ b: 2 }) }), true)
+  t.is(overtaking.judge(first, NOW - 500, [], 500).step, 'refuse')
+})
+
+test('a put does not leave below an earlier delete for a later one that may fail (SPEC T2)', t => {
+  const { overtaking, begin } = world()
+  const [first, put] = [begin({ row: NO_ROW }), begin({})]
+  put.isKeptBack = true
+  t.is(overtaking.judge(first, NOW + 5000).step, 'send')
+  begin({ row: NO_ROW })
+  overtaking.released(put)
+  t.like(put.error, { code: 'OVERTAKEN', changed: 'no' })
+})
+
+test('a failed write that may stand refuses only earlier ones of its fields (SPEC T2)', t => {
+  const { overtaking, begin } = world()
+  const [same, other, failed] = [begin({}), begin({ row: rowOf({ b: 1 }) }), begin({})]
+  failed.abandon(new TimeoutError('a write', 1))
+  overtaking.ended(failed, false)
+  const stepOf = (each: OutgoingWrite) => overtaking.judge(each, NOW + 5000).step
+  t.deepEqual([stepOf(same), stepOf(other), stepOf(begin({}))], ['refuse', 'send', 'send'])
+})
