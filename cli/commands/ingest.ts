@@ -200,7 +200,8 @@ class Ingest {
         ? 'ingest the file again, it does no harm'
         : 'to ingest the file again writes all its rows anew, over later ones: --at names the ' +
           'column with their event time, which prevents that'
-      this.#endsAt(line, `line ${line}: ${messageOf(error)}; ${again}`)
+      const unsure = 'rows that do not count as written may stand all the same'
+      this.#endsAt(line, `line ${line}: ${messageOf(error)}; ${unsure}; ${again}`)
     }
   }
 

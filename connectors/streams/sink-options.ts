@@ -44,7 +44,7 @@ export interface SinkOptions extends Omit<PutOptions, 'at' | 'signal'> {
    * given, or the cache is closed, the sink ends with the error. It puts the events that it has
    * taken first, unless the error is `retryable`.
    */
-  readonly onFailed?: (error: Error, event: SinkEvent) => unknown
+  readonly onFailed?: (error: Error & { readonly code?: string }, event: SinkEvent) => unknown
 }
 
 const KNOWN: ReadonlySet<string> = new Set<keyof SinkOptions>(['ack', 'timeoutMs', 'ttlMs',

@@ -143,8 +143,8 @@ function checkBytes (approximate: number, exact: () => number, limits: Limits): 
   const bytes = (isFar ? approximate : exact()) + maxOverheadBytes(limits)
   if (bytes > limits.maxEntryBytes) {
     throw new LimitError(
-      `a record of about ${bytes} bytes is larger than the ${limits.maxEntryBytes} allowed in ` +
-        'one write'
+      `a record of ${isFar ? 'up to' : 'about'} ${bytes} bytes is larger than the ` +
+        `${limits.maxEntryBytes} allowed in one write`
     )
   }
 }

@@ -68,7 +68,7 @@ export const COUNTERS = {
   millpond_store_bytes_total: ['bytes committed to the store', ['cache']],
   millpond_store_failures_total: ['commits that failed and will be tried again', ['cache']],
   millpond_store_slow_writes_total: ['writes to the store that took over a second', ['cache']],
-  millpond_writes_failed_total: ['writes that failed after they were accepted', ['cache']],
+  millpond_writes_failed_total: ['writes of this process that failed after their call', ['cache']],
   millpond_events_too_old_total: ['of those, events that a forgotten delete may hide', ['cache']],
   millpond_hints_dropped_total: [
     'hints to consumers that the transport took no more; digests make up for them',

@@ -22,7 +22,9 @@ const ADVICE: { readonly [code: string]: string } = {
   SQLITE_BUSY:
     'another process has it open. A store belongs to one node: stop the other one, or give the ' +
     'node another data directory',
-  SQLITE_FULL: 'there is no space left for it. Free or add space; what was stored before is intact',
+  SQLITE_FULL:
+    'there is no space left for it. Free or add space; what was stored before is intact, ' +
+    'and later writes are only in memory here',
   SQLITE_CORRUPT: `the file is damaged. ${START_OVER}`,
   SQLITE_NOTADB:
     `this is not a SQLite file, or its beginning is damaged. Check the path first. ${START_OVER}`,
