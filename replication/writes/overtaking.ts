@@ -22,7 +22,7 @@ import type { Limits } from '../../engine/limits.js'
 import { writeRetryMs } from '../../engine/timing.js'
 import { isClearing, isPut, hasNoEventTime, type Write } from '../../engine/write/write.js'
 import type { OutgoingWrite } from './outgoing-write.js'
-import { FailedCalls, leftOf, overlap, OwnStamps, passEach, type Passed } from './passing.js'
+import { WritesInDoubt, leftOf, overlap, OwnStamps, passEach, type Passed } from './passing.js'
 
 export type Overtaken =
   | { readonly step: 'send', readonly write: Write }
@@ -56,7 +56,7 @@ interface RecordTickets {
   /** The call of the last delete or replacement that came behind another write. */
   lastClear?: number
   stamps?: OwnStamps
-  failed?: FailedCalls
+  failed?: WritesInDoubt
 }
 
 const NONE: readonly Ticket[] = []
@@ -105,7 +105,7 @@ export class Overtaking {
     if (isTaken && !hasNoEventTime(write)) {
       noteEvent(inOrder.filter(ticket => ticket.outgoing.call < outgoing.call), write)
     }
-    if (!isTaken && outgoing.mayStand) (tickets.failed ??= new FailedCalls()).add(outgoing)
+    if (!isTaken && outgoing.mayStand) (tickets.failed ??= new WritesInDoubt()).add(outgoing)
     const at = placeOf(outgoing, inOrder)
     if (at === -1) return
     if (isTaken && at > 0) passEach(inOrder.slice(0, at), write)

@@ -77,7 +77,7 @@ export class OwnStamps {
  * The writes to one record that have failed, and may stand all the same. An earlier write must not
  * be dated above them, nor be left out for their sake. Of each kind the last call is kept.
  */
-export class FailedCalls {
+export class WritesInDoubt {
   #last = 0
   #lastClear = 0
   /** Both by field. */
