@@ -13,10 +13,15 @@ import { onlyIfResident } from '../../storage/residency/residency.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
 
-/** A fold sends no message, so a cluster that is quiet may still be at it. */
+/**
+ * A fold sends no message, so a cluster that is quiet may still be at it. The journal of a broken
+ * transfer puts it off for intervals.brokenTransferMs (SPEC R31).
+ */
 export function isStoring ({ inside }: NodeMachine): boolean {
-  return [...inside?.replicas.values() ?? []].some(({ replicator, unstoredBytes }) =>
-    replicator.shards.isFolding || unstoredBytes > 0
+  return [...inside?.replicas.values() ?? []].some(({ replicator: { shards }, unstoredBytes }) =>
+    shards.isFolding || unstoredBytes > 0 ||
+    [...shards.topology.allGroups()].flatMap(group => shards.topology.shardsOf(group))
+      .some(shard => shards.journals.isOpen(shard))
   )
 }
 

@@ -3,6 +3,7 @@
  * and within a bounded time all replicas must agree, every write that was promised must be there,
  * and no queue may hold anything.
  */
+import { intervals } from '../../engine/timing.js'
 import { watchAsking } from '../checkers/asking.js'
 import { keptBy, type Kept } from '../checkers/bounds.js'
 import { notConverged } from '../checkers/convergence.js'
@@ -199,7 +200,7 @@ async function rest (world: World, plan: Plan): Promise<void> {
   }
   const left = unsettled(world, plan)
   if (left !== null) throw left
-  const untilMs = world.scheduler.nowMs + plan.settleMs
+  const untilMs = world.scheduler.nowMs + plan.settleMs + intervals.brokenTransferMs
   for (const { name, caches } of plan.clusters) {
     while (world.scheduler.nowMs < untilMs && world.nodesOf(name).some(isStoring)) {
       await runUntil(world, world.scheduler.nowMs + CHECK_EVERY_MS)
