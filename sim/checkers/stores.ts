@@ -13,13 +13,16 @@ import { onlyIfResident } from '../../storage/residency/residency.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
 
-/**
- * A fold sends no message, so a cluster that is quiet may still be at it. The journal of a broken
- * transfer puts it off for intervals.brokenTransferMs (SPEC R31).
- */
+/** A fold sends no message, so a cluster that is quiet may still be at it. */
 export function isStoring ({ inside }: NodeMachine): boolean {
-  return [...inside?.replicas.values() ?? []].some(({ replicator: { shards }, unstoredBytes }) =>
-    shards.isFolding || unstoredBytes > 0 ||
+  return [...inside?.replicas.values() ?? []].some(({ replicator, unstoredBytes }) =>
+    replicator.shards.isFolding || unstoredBytes > 0
+  )
+}
+
+/** That of a broken transfer puts a fold off for intervals.brokenTransferMs (SPEC R31). */
+export function hasOpenJournal ({ inside }: NodeMachine): boolean {
+  return [...inside?.replicas.values() ?? []].some(({ replicator: { shards } }) =>
     [...shards.topology.allGroups()].flatMap(group => shards.topology.shardsOf(group))
       .some(shard => shards.journals.isOpen(shard))
   )

@@ -11,7 +11,7 @@ import { notYetUnset } from '../checkers/expiry.js'
 import { loseHints } from '../checkers/lost-hints.js'
 import { checkReads } from '../checkers/reads.js'
 import { checkYjs } from '../checkers/plain-yjs.js'
-import { checkStores, isStoring } from '../checkers/stores.js'
+import { checkStores, hasOpenJournal, isStoring } from '../checkers/stores.js'
 import { finalRecords } from '../checkers/truth.js'
 import type { Coverage } from './coverage.js'
 import { slowestPace, type Plan } from '../plan/plan.js'
@@ -200,7 +200,12 @@ async function rest (world: World, plan: Plan): Promise<void> {
   }
   const left = unsettled(world, plan)
   if (left !== null) throw left
-  const untilMs = world.scheduler.nowMs + plan.settleMs + intervals.brokenTransferMs
+  const nodes = plan.clusters.flatMap(({ name }) => world.nodesOf(name))
+  const journalsEndMs = world.scheduler.nowMs + intervals.brokenTransferMs
+  while (world.scheduler.nowMs < journalsEndMs && nodes.some(hasOpenJournal)) {
+    await runUntil(world, world.scheduler.nowMs + CHECK_EVERY_MS)
+  }
+  const untilMs = world.scheduler.nowMs + plan.settleMs
   for (const { name, caches } of plan.clusters) {
     while (world.scheduler.nowMs < untilMs && world.nodesOf(name).some(isStoring)) {
       await runUntil(world, world.scheduler.nowMs + CHECK_EVERY_MS)
