@@ -6,6 +6,7 @@
  *   overtaken --> dated anew            the usual case
  *             --> as it is              what stands above it was written later by this process too,
  *                                       or while an earlier copy of it may have stood
+ *             --> with fewer fields     a put in doubt, without those that later ones wrote over
  *             --> again, a little later a later write of this process to the same fields is still
  *                                       on its way: dated anew, this one would come after it
  *             --> refused               nothing of the above is certain, or its date would lie in
@@ -20,9 +21,10 @@ import { FutureVersionError, OvertakenError, ShadowedError } from '../../engine/
 import type { HybridClock } from '../../engine/base/hlc.js'
 import type { Limits } from '../../engine/limits.js'
 import { writeRetryMs } from '../../engine/timing.js'
-import { isClearing, isPut, hasNoEventTime, type Write } from '../../engine/write/write.js'
+import { isClearing, isPut, hasNoEventTime, namesIn, type Write } from '../../engine/write/write.js'
 import type { OutgoingWrite } from './outgoing-write.js'
-import { WritesInDoubt, leftOf, overlap, OwnStamps, passEach, type Passed } from './passing.js'
+import { WritesInDoubt, hasLater, laterOf, leftOf, overlap, OwnStamps, passEach,
+  type Passed } from './passing.js'
 
 export type Overtaken =
   | { readonly step: 'send', readonly write: Write }
@@ -45,6 +47,11 @@ interface Ticket extends Passed {
   lostDate?: number
 }
 
+interface DatedAnew {
+  readonly write: Write
+  readonly of: OutgoingWrite
+}
+
 /** Thousands may be on their way to one record: no step may look at each of them. */
 interface RecordTickets {
   /** In the order in which they were called. */
@@ -52,7 +59,7 @@ interface RecordTickets {
   /** By the version of each, once one of them was overtaken. */
   byDate: Map<number, Ticket> | undefined
   /** The last writes that were dated anew: at most limits.maxComparedWrites. */
-  anew?: Write[]
+  anew?: DatedAnew[]
   /** The call of the last delete or replacement that came behind another write. */
   lastClear?: number
   stamps?: OwnStamps
@@ -105,7 +112,10 @@ export class Overtaking {
     if (isTaken && !hasNoEventTime(write)) {
       noteEvent(inOrder.filter(ticket => ticket.outgoing.call < outgoing.call), write)
     }
-    if (!isTaken && outgoing.mayStand) (tickets.failed ??= new WritesInDoubt()).add(outgoing)
+    if (!isTaken && outgoing.mayStand) {
+      tickets.failed ??= new WritesInDoubt()
+      tickets.failed.add(outgoing, (inOrder[0] as Ticket).outgoing.call)
+    }
     const at = placeOf(outgoing, inOrder)
     if (at === -1) return
     if (isTaken && at > 0) passEach(inOrder.slice(0, at), write)
@@ -186,6 +196,13 @@ export class Overtaking {
       // A put that is older than the field loses nothing that it was promised. Any other write
       // would have no effect where that one had come before it, from a clock that is ahead.
       const mayBeOlder = isPut(write) && ticket.lostDate !== write.version
+      const isPassedInPart = above <= ticket.passedTo &&
+        namesIn(left).length < namesIn(write).length
+      if (mayBeOlder && isPassedInPart && !outgoing.wasTaken) {
+        // The holder names only the newest write above it, which says nothing of the other fields.
+        ticket.passedTo = 0
+        return { step: 'send', write: left }
+      }
       // Twice, since a part of the lead has passed on the way to the holder.
       const cameLater = above - lead * 2 >= ticket.enteredAt || above <= ticket.passedTo
       if (above <= this.#clock.now() && (outgoing.wasTaken || (mayBeOlder && cameLater))) {
@@ -219,17 +236,19 @@ export class Overtaking {
     if (ticket === undefined) return
     const left = leftOf(write, ticket)
     if (left === null || (isClearing(left) && ticket.passedTo > 0)) return
-    const above = tickets.anew.filter(({ version }) => version >= write.version)
+    const above = tickets.anew.filter(other => other.write.version >= write.version)
     const isEachKnown = above.length < this.#limits.maxComparedWrites
-    if (isEachKnown && !above.some(other => overlap(left, other))) return
+    if (isEachKnown && !above.some(other => overlap(left, other.write))) return
     // Dated anew, it would outlast a later delete. As it is, it would be lost where that one fails.
     const isBeforeClear = (tickets.lastClear ?? 0) > call
-    const mayArrive = (other: Write): boolean =>
-      (tickets.byDate?.get(other.version)?.outgoing.call ?? call) < call && overlap(left, other)
-    if (isBeforeClear && !above.some(mayArrive)) return
-    const anew = isBeforeClear
-      ? this.#refusal(write, write.version)
-      : this.#anew(left, write.version, ticket, tickets)
+    const mayArrive = ({ write: other, of }: DatedAnew): boolean =>
+      of.call < call && overlap(left, other) &&
+      (of.error === undefined ? tickets.byDate?.has(other.version) === true : of.mayStand)
+    const arriving = isBeforeClear ? above.find(mayArrive) : undefined
+    if (isBeforeClear && arriving === undefined) return
+    const anew = arriving === undefined
+      ? this.#anew(left, write.version, ticket, tickets)
+      : this.#refusal(write, arriving.write.version)
     if (anew.step === 'send') outgoing.becomes(anew.write)
     else if (anew.step === 'refuse') outgoing.abandon(anew.error)
   }
@@ -249,7 +268,8 @@ export class Overtaking {
       tickets.byDate?.delete(ticket.outgoing.write.version)
       tickets.byDate?.set(write.version, ticket)
       noteStamp(tickets, write, ticket.outgoing.call)
-      if ((tickets.anew ??= []).push(write) > this.#limits.maxComparedWrites) tickets.anew.shift()
+      const anew = tickets.anew ??= []
+      if (anew.push({ write, of: ticket.outgoing }) > this.#limits.maxComparedWrites) anew.shift()
       return { step: 'send', write }
     } catch (error) {
       if (!(error instanceof ShadowedError || error instanceof FutureVersionError)) throw error
@@ -296,33 +316,6 @@ function placeOf ({ call }: OutgoingWrite, tickets: readonly Ticket[]): number {
     else high = middle
   }
   return tickets[low]?.outgoing.call === call ? low : -1
-}
-
-/**
- * The write of this ticket where it was called later, was sent, and has this date. One that is kept
- * back was not sent yet, and is dated anew in its turn.
- */
-function laterOf (
-  { call }: OutgoingWrite,
-  ticket: Ticket | undefined,
-  date: number
-): Write | undefined {
-  if (ticket === undefined) return undefined
-  const { isKeptBack, write, call: its } = ticket.outgoing
-  return its > call && !isKeptBack && write.version === date ? write : undefined
-}
-
-/** Whether a later write that was sent is so. */
-function hasLater (
-  tickets: readonly Ticket[],
-  at: number,
-  isSo: (write: Write) => boolean
-): boolean {
-  for (let i = at + 1; i < tickets.length; i++) {
-    const { outgoing: { isKeptBack, write } } = tickets[i] as Ticket
-    if (!isKeptBack && isSo(write)) return true
-  }
-  return false
 }
 
 /** Notes a write with event time in those that were called before it. */

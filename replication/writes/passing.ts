@@ -52,6 +52,33 @@ export function overlap (a: Write, b: Write): boolean {
 }
 
 /**
+ * The write of this ticket where it was called later, was sent, and has this date. One that is kept
+ * back was not sent yet, and is dated anew in its turn.
+ */
+export function laterOf (
+  { call }: OutgoingWrite,
+  ticket: Passed | undefined,
+  date: number
+): Write | undefined {
+  if (ticket === undefined) return undefined
+  const { isKeptBack, write, call: its } = ticket.outgoing
+  return its > call && !isKeptBack && write.version === date ? write : undefined
+}
+
+/** Whether a later write that was sent is so. */
+export function hasLater (
+  tickets: readonly Passed[],
+  at: number,
+  isSo: (write: Write) => boolean
+): boolean {
+  for (let i = at + 1; i < tickets.length; i++) {
+    const { outgoing: { isKeptBack, write } } = tickets[i] as Passed
+    if (!isKeptBack && isSo(write)) return true
+  }
+  return false
+}
+
+/**
  * The stamps that this process gave to writes of one record, whatever became of these. They are
  * kept while an earlier call is on its way, and so for one timeout at most.
  */
@@ -63,8 +90,7 @@ export class OwnStamps {
   /** @param oldest the first call that is still on its way */
   add (stamp: number, call: number, oldest: number): void {
     if (this.#calls.set(stamp, call).size <= this.#tidyAbove) return
-    for (const [each, its] of this.#calls) if (its < oldest) this.#calls.delete(each)
-    this.#tidyAbove = this.#calls.size * 2
+    this.#tidyAbove = keepSince(this.#calls, oldest) * 2
   }
 
   /** Whether the stamp is of this call, or of a later one. */
@@ -75,7 +101,8 @@ export class OwnStamps {
 
 /**
  * The writes to one record that have failed, and may stand all the same. An earlier write must not
- * be dated above them, nor be left out for their sake. Of each kind the last call is kept.
+ * be dated above them, nor be left out for their sake. Of each kind the last call is kept, while
+ * an earlier call is on its way.
  */
 export class WritesInDoubt {
   #last = 0
@@ -83,13 +110,17 @@ export class WritesInDoubt {
   /** Both by field. */
   readonly #written = new Map<string, number>()
   readonly #operated = new Map<string, number>()
+  #tidyAbove = 0
 
-  add ({ write, call }: OutgoingWrite): void {
+  /** @param oldest the first call that is still on its way */
+  add ({ write, call }: OutgoingWrite, oldest: number): void {
     if (!hasNoEventTime(write) && !isFutureEvent(write)) return // its time says what it comes after
     this.#last = Math.max(this.#last, call)
     if (isClearing(write)) this.#lastClear = Math.max(this.#lastClear, call)
     const calls = write.operations === undefined ? this.#written : this.#operated
     for (const name of namesIn(write)) calls.set(name, Math.max(calls.get(name) ?? 0, call))
+    if (this.#written.size + this.#operated.size <= this.#tidyAbove) return
+    this.#tidyAbove = (keepSince(this.#written, oldest) + keepSince(this.#operated, oldest)) * 2
   }
 
   /** Whether one of them was called after this write, and overlaps it. */
@@ -98,4 +129,10 @@ export class WritesInDoubt {
     const kinds = write.operations === undefined ? [this.#written, this.#operated] : [this.#written]
     return namesIn(write).some(name => kinds.some(calls => (calls.get(name) ?? 0) > call))
   }
+}
+
+/** @returns how many are left */
+function keepSince (calls: Map<unknown, number>, oldest: number): number {
+  for (const [each, call] of calls) if (call < oldest) calls.delete(each)
+  return calls.size
 }

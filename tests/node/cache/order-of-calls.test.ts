@@ -174,6 +174,25 @@ test('a lost put is not acknowledged below an earlier one of a fast clock (SPEC 
   t.deepEqual(await time.wait(fast.get('k')), { by: 'own' })
 })
 
+for (const field of ['a', 'b']) {
+  test(`a later put of b hides no fast clock's ${field} from a lost put (SPEC T2)`, async t => {
+    const cluster = await startCluster(t, ['a'], { replicas: 1 })
+    const { time, network } = cluster
+    time.setWrong('fast', 500)
+    const [fast, own] = [await cluster.client('fast'), await cluster.client('own')]
+    await time.wait(fast.put('k', { [field]: 'fast', b: 'fast' }))
+    network.setFaults({ loss: 1 })
+    const end = own.put('k', { a: 'lost', b: 'lost' })
+      .then(() => 'done', (error: unknown) => (error as MillpondError).code)
+    await time.advance(1700)
+    network.setFaults({ loss: 0 })
+    await time.wait(own.put('k', { b: 'later' }))
+    t.is(await time.wait(end), field === 'a' ? 'OVERTAKEN' : 'done')
+    if (field === 'a') await t.throwsAsync(time.wait(own.flush()))
+    t.deepEqual(await time.wait(fast.get('k')), { a: field === 'a' ? 'fast' : 'lost', b: 'later' })
+  })
+}
+
 /** A call, and what it makes of a record. */
 const MODELLED: ReadonlyArray<
   readonly [

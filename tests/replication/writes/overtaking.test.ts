@@ -6,6 +6,7 @@ import { limits } from '../../../engine/limits.js'
 import type { Write } from '../../../engine/write/write.js'
 import { OutgoingWrite } from '../../../replication/writes/outgoing-write.js'
 import { Overtaking } from '../../../replication/writes/overtaking.js'
+import { WritesInDoubt } from '../../../replication/writes/passing.js'
 import { NO_ROW, rowOf, fieldsIn } from '../../../engine/row/row.js'
 
 const NOW_MS = 1_700_000_000_000
@@ -308,4 +309,27 @@ test('a failed write that may stand refuses only earlier ones of its fields (SPE
   overtaking.ended(failed, false)
   const stepOf = (each: OutgoingWrite) => overtaking.judge(each, NOW + 5000).step
   t.deepEqual([stepOf(same), stepOf(other), stepOf(begin({}))], ['refuse', 'send', 'send'])
+})
+
+test('a put does not leave below an earlier delete that failed and may arrive (SPEC T2)', t => {
+  const { overtaking, begin } = world()
+  const [first, put] = [begin({ row: NO_ROW }), begin({})]
+  put.isKeptBack = true
+  overtaking.judge(first, NOW + 5_000_000)
+  begin({ row: NO_ROW })
+  first.abandon(new TimeoutError('a write', 1))
+  overtaking.ended(first, false)
+  overtaking.released(put)
+  t.like(put.error, { code: 'OVERTAKEN', changed: 'no' })
+  t.regex(String(put.error), /dated 5 s ahead/)
+})
+
+test('failed writes are forgotten once no earlier call is on its way', t => {
+  const { begin } = world()
+  const failed = new WritesInDoubt()
+  const writes = Array.from({ length: 1000 }, (_, i) => begin({ row: rowOf({ [`f${i}`]: 1 }) }))
+  for (const each of writes) failed.add(each, each.call - 10)
+  const known = writes.filter(({ write }) => failed.isAfter(write, 0))
+  t.deepEqual(known.slice(-10), writes.slice(-10))
+  t.true(known.length <= 22)
 })
