@@ -6,6 +6,7 @@ import { Argument, Command } from 'commander'
 import { runEngine } from './engine/engine.js'
 import { engineTable } from './engine/engine-table.js'
 import { formTable, runForm } from './form/form.js'
+import { growthTable, runGrowth } from './growth/growth.js'
 import { targetsTable } from './measure.js'
 import { pipelineTable, runPipeline } from './pipeline/pipeline.js'
 import { runStorage, storageTable } from './storage/storage.js'
@@ -33,6 +34,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
   form: async ({ quick }) => {
     const report = await runForm(quick)
     return { report, text: formTable(report) }
+  },
+  growth: ({ quick, only }) => {
+    const report = runGrowth(quick, only)
+    return Promise.resolve({ report, text: growthTable(report) })
   },
   pipeline: async options => {
     const report = await runPipeline({
@@ -67,7 +72,7 @@ await new Command('bench')
   .option('--base <commit>', 'the commit that `versions` holds this tree against', 'HEAD')
   .option(
     '--only <text>',
-    'measure only what has this text in its name (`versions`, `storage`, `pipeline`)',
+    'measure only what has this text in its name (`versions`, `storage`, `pipeline`, `growth`)',
     ''
   )
   .option('--plain', 'leave 2 feeds and 50 shapes out (`pipeline`)', false)

@@ -36,6 +36,14 @@ export function pause (work: () => void): number {
   return Math.min(spent.cpuSeconds, spent.wallSeconds) * 1000
 }
 
+/** The heap and the buffers that are in use. The process needs `--expose-gc`. */
+export function heapBytes (): number {
+  globalThis.gc?.()
+  globalThis.gc?.() // waits for buffers that the first call found to be garbage
+  const { heapUsed, external } = process.memoryUsage()
+  return heapUsed + external
+}
+
 /** The value below which a share of the sorted values lies; NaN when there are none. */
 export function quantile (values: readonly number[], share: number): number {
   const sorted = [...values].sort((a, b) => a - b)

@@ -7,6 +7,7 @@
  * heap is measured at many moments of the last overwrites, and the largest figure counts.
  */
 import { Encoder } from 'cbor-x'
+import { heapBytes } from '../measure.js'
 import { createSide, type AnySideName } from './engine-sides.js'
 import { BenchWrites, keyOf } from './records.js'
 import type { Side } from './side.js'
@@ -78,13 +79,6 @@ function overwrite (
   count: number
 ): void {
   for (let i = 0; i < count; i += batchSize) side.write(writes.over(records, batchSize))
-}
-
-function heapBytes (): number {
-  globalThis.gc?.()
-  globalThis.gc?.() // waits for buffers that the first call found to be garbage
-  const { heapUsed, external } = process.memoryUsage()
-  return heapUsed + external
 }
 
 function liveBytes (side: Side, records: number): number {

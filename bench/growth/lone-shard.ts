@@ -1,0 +1,50 @@
+/** A shard without a node, which takes writes as their holder does. */
+import assert from 'node:assert/strict'
+import { HybridClock } from '../../engine/base/hlc.js'
+import type { Operation } from '../../engine/fields/kinds.js'
+import { limits } from '../../engine/limits.js'
+import { DecodedRecords } from '../../engine/record/decoded-records.js'
+import { NO_ROW, type Row } from '../../engine/row/row.js'
+import { Shard } from '../../engine/shard.js'
+import { RecentOperations } from '../../engine/write/recent-operations.js'
+import { systemPorts } from '../../node/system-ports.js'
+
+const versions = new HybridClock(systemPorts.clock, limits)
+/** The shards of a cache share these. */
+const shared = { limits, recent: new RecentOperations(limits), decoded: new DecodedRecords(limits) }
+
+export class LoneShard {
+  readonly shard: Shard
+  lastDeltaBytes = 0
+  #sequence = 0
+
+  constructor (incarnation = 1) {
+    this.shard = new Shard({
+      ...shared,
+      shard: 0,
+      incarnation,
+      now: () => versions.now(),
+      onDelta: (_, delta) => this.lastDeltaBytes = delta.length,
+      onEvent: () => {}
+    })
+  }
+
+  /** NO_ROW deletes. */
+  put (key: string, row: Row): void {
+    const version = versions.next()
+    const write = { key, version, stamp: version, row }
+    assert(this.shard.standingAbove(write) === 0 && this.shard.write(write))
+  }
+
+  operate (key: string, operations: readonly Operation[]): void {
+    const version = versions.next()
+    const entered = { writer: this.shard.incarnation, sequence: ++this.#sequence }
+    const write = { key, version, stamp: version, row: NO_ROW, operations, entered }
+    assert(this.shard.standingAbove(write) === 0 && this.shard.write(write))
+  }
+
+  /** Drops all tombstones. @returns how many */
+  collect (): number {
+    return this.shard.collect({ stable: this.shard.known, before: Infinity, forcedBefore: 0 })
+  }
+}

@@ -1,0 +1,110 @@
+/** The costs of one record as it grows: by elements, fields, writers' lives and feeds. */
+import assert from 'node:assert/strict'
+import { piecesOf } from '../../engine/base/pieces.js'
+import { limits } from '../../engine/limits.js'
+import { rowOf } from '../../engine/row/row.js'
+import { keyOf, seededRandom } from '../engine/records.js'
+import { heapBytes, median, pause } from '../measure.js'
+import type { Costs, Curve } from './curve.js'
+import { LoneShard } from './lone-shard.js'
+
+const WRITES = 20_000
+/** Fewer, since each takes milliseconds. */
+const INCREMENTS = 2000
+/** As at a node that takes 2,000 writes a second. */
+const WRITES_PER_FLUSH = 10
+const ONE_WRITE = { writeUs: 20, pauseMs: 10 }
+
+export const RECORD_CURVES: readonly Curve[] = [{
+  name: 'elements of a set',
+  sizes: [1000, 10_000, 100_000],
+  measure: largeSet,
+  most: { ...ONE_WRITE, newElementUs: 20 },
+  mostRatio: { deltaBytes: 1.1 } // larger numbers take a byte more
+}, {
+  name: 'fields of a record',
+  sizes: [1000, 3000, 10_000],
+  measure: wideRecord,
+  most: ONE_WRITE
+}, {
+  name: 'lives of a counter',
+  sizes: [100, 1000, 4000],
+  measure: oldCounter,
+  most: ONE_WRITE
+}, {
+  name: 'feeds of a record',
+  sizes: [1, 2],
+  measure: manyFeeds,
+  mostRatio: { firstGetNs: 1.5, getNs: 1.5, recordBytes: 1.5 }
+}]
+
+/** The mean cost of a write with its share of a flush, and the longest of these rounds. */
+function writeCosts (lone: LoneShard, writes: number, write: (i: number) => void) {
+  const roundsMs = Array.from({ length: writes / WRITES_PER_FLUSH }, (_, round) =>
+    pause(() => {
+      for (let i = 0; i < WRITES_PER_FLUSH; i++) write(round * WRITES_PER_FLUSH + i)
+      lone.shard.flush()
+    }))
+  return {
+    writeUs: roundsMs.reduce((a, b) => a + b) * 1000 / writes,
+    pauseMs: Math.max(...roundsMs),
+    deltaBytes: lone.lastDeltaBytes
+  }
+}
+
+/** The set grows to its size. Then its elements are added again. */
+function largeSet (size: number, scale: number): Costs {
+  const [lone, random] = [new LoneShard(), seededRandom(1)]
+  const add = (i: number, key = 'k'): void =>
+    lone.operate(key, [{ kind: 'add', field: 's', element: keyOf(i) }])
+  writeCosts(lone, WRITES / scale, i => add(i % 5000, 'for the compiler'))
+  const grown = writeCosts(lone, size, add)
+  const costs = writeCosts(lone, WRITES / scale, () => add(Math.floor(random() * size)))
+  assert.equal((lone.shard.get('k')?.['s'] as unknown[] | undefined)?.length, size)
+  return { ...costs, newElementUs: grown.writeUs, pauseMs: Math.max(grown.pauseMs, costs.pauseMs) }
+}
+
+/** The record is written in the largest puts that there are, and then field by field. */
+function wideRecord (size: number, scale: number): Costs {
+  const [lone, random] = [new LoneShard(), seededRandom(1)]
+  const fields = Array.from({ length: size }, (_, i) => [`field${i}`, i] as const)
+  for (const some of piecesOf(fields, limits.maxFieldsPerWrite)) {
+    lone.put('k', rowOf(Object.fromEntries(some)))
+  }
+  const costs = writeCosts(lone, WRITES / scale, i => {
+    lone.put('k', rowOf({ [`field${Math.floor(random() * size)}`]: i }))
+  })
+  assert.equal(Object.keys(lone.shard.get('k') ?? {}).length, size)
+  return costs
+}
+
+function oldCounter (lives: number, scale: number): Costs {
+  const lone = new LoneShard()
+  const increment = [{ kind: 'increment', field: 'n', by: 1 }] as const
+  for (let life = 0; life < lives; life++) {
+    const earlier = new LoneShard(life + 2)
+    earlier.operate('k', increment)
+    lone.shard.merge(earlier.shard.encode())
+  }
+  const costs = writeCosts(lone, INCREMENTS / scale, () => lone.operate('k', increment))
+  assert.equal(lone.shard.get('k')?.['n'], lives + INCREMENTS / scale)
+  return costs
+}
+
+/** A record has twelve fields, however many feeds share them. Only its first get decodes it. */
+function manyFeeds (feeds: number, scale: number): Costs {
+  const keys = Array.from({ length: 100_000 / scale }, (_, i) => keyOf(i))
+  const before = heapBytes()
+  const lone = new LoneShard()
+  keys.forEach((key, i) => {
+    const fields = Array.from({ length: 12 }, (_, f) => [`field${f}`, `value ${i} ${f}`] as const)
+    for (const some of piecesOf(fields, 12 / feeds)) lone.put(key, rowOf(Object.fromEntries(some)))
+  })
+  lone.shard.flush()
+  const recordBytes = (heapBytes() - before) / keys.length
+  const passesNs = Array.from({ length: 15 }, () =>
+    pause(() => {
+      for (const key of keys) assert(lone.shard.get(key))
+    }) * 1e6 / keys.length)
+  return { firstGetNs: passesNs[0] as number, getNs: median(passesNs), recordBytes }
+}
