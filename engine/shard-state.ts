@@ -19,6 +19,7 @@ import { endBelow, NO_FLOOR, type Floor } from './garbage/floor.js'
 import { LastingLog } from './log/lasting-log.js'
 import type { Limits } from './limits.js'
 import { NewerForms } from './merge/newer-forms.js'
+import { lastOf } from './record/crowds.js'
 import { DecodedRecords } from './record/decoded-records.js'
 import { admit, claimsOf, moveLast, replacedBy, takeOut, type AdmitSinks,
   type Index } from './record/record.js'
@@ -190,7 +191,10 @@ export class ShardState implements AdmitSinks {
     const isWhole = kept === row && claims.length === claimsOf(entry).length
     entry.row = kept
     if (extra !== null && claims.length < extra.claims.length) extra.claims = claims
-    if (!isWhole) this.onRecord?.(entry.key)
+    if (!isWhole) {
+      lastOf(this.index.get(entry.key) ?? entry).decoded = null
+      this.onRecord?.(entry.key)
+    }
     return entry.clears || kept.shape.names.length > 0 || claims.length > 0
   }
 

@@ -34,7 +34,6 @@ import { mergeAny, readUpdate, type MergeResult, type UpdateOrRuns } from './mer
 import { fieldsOf, isDeleted, versionOf } from './record/reading.js'
 import type { Index } from './record/record.js'
 import { resetTo } from './merge/resetting.js'
-import { NO_NAMES } from './row/shape.js'
 import { ShardState, type ShardOptions } from './shard-state.js'
 import { EMPTY_VECTOR, type StateVector } from './base/state-vector.js'
 import type { Fields } from './base/values.js'
@@ -64,11 +63,7 @@ export class Shard {
   get (key: string): Fields | undefined {
     const head = this.index.get(key)
     if (head === undefined) return undefined
-    const { decoded } = head
-    if (decoded !== null) return decoded
-    return head.isPlain && head.shape !== NO_NAMES
-      ? this.#state.decoded.decode(head)
-      : Object.freeze(fieldsOf(head, this.now))
+    return head.decoded ?? this.#state.decoded.read(head) ?? Object.freeze(fieldsOf(head, this.now))
   }
 
   /** The greatest version in a record, as ChangedRecord.version (changes.ts) describes it. */

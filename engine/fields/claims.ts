@@ -25,7 +25,7 @@ export const NO_CLAIMS: readonly Claim[] = Object.freeze([])
 
 /** Whether two claims are about one field, and use it as one kind. */
 export function areComparable (a: Claim, b: Claim): boolean {
-  return a.field === b.field && kindOf(a) === kindOf(b)
+  return a.field === b.field && (a.kind === b.kind || kindOf(a) === kindOf(b))
 }
 
 /**

@@ -1,32 +1,22 @@
 /**
  * The entries of one record, and which of them have to do with each other. Nearly every record is
  * one entry or a few. But a set of thousands of elements is as many claims, and each write to it
- * would look at all of them. So a record of many claims, a crowd, is remembered with an index:
+ * would look at all of them. So would each put to a record of thousands of fields. A record of many
+ * claims or entries, a crowd, is therefore remembered with an index (crowd-index.ts).
  *
- *   field --> kind of claim --> part of the field, such as an element --> entries
- *
- *   invariants   the index has every entry with such a claim. It may have others that have lost
- *                theirs, and is made anew before they are the greater part
+ *   invariants   the index is made anew where most of its slots are found to be of no use
  */
 import { NO_CLAIMS } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
 import { kindOf, type Kind } from '../fields/lookup.js'
+import { CrowdIndex } from './crowd-index.js'
 import { bytesOfClaims, bytesOfEntry } from './entry-size.js'
 import type { Entry } from './entry.js'
 
-/** To look at fewer costs no more than an index. */
-const LEAST_CLAIMS = 64
+/** Claims, or entries. To look at fewer costs no more than an index. */
+export const LEAST_OF_CROWD = 64
 /** To take out more at a time costs less together than one by one. */
 const FEW = 8
-
-/** Nearly every element of a set is in one entry: an array for each would double the index. */
-type Some = Entry | Entry[]
-
-interface ClaimIndex {
-  /** The entries without claims. */
-  readonly plain: Set<Entry>
-  readonly fields: Map<string, Map<Kind, Map<unknown, Some>>>
-}
 
 /** By the first entry of each. */
 const crowds = new WeakMap<Entry, Crowd>()
@@ -52,11 +42,12 @@ export class Crowd {
   readonly entries: Entry[]
   #head: Entry
   #isKept = false
-  #index: ClaimIndex | undefined
+  #index: CrowdIndex | undefined
   /** Entries that came, and their claims, those that have ended since included. */
   #came = 0
   #claims = 0
-  #mostClaims = Infinity
+  /** Beyond so many slots in the index, those that are of use are counted. */
+  #mostSlots = 0
   #mostBytes: number | undefined
   #isCounted = false
 
@@ -83,29 +74,37 @@ export class Crowd {
     return this.#mostBytes = this.entries.reduce((sum, entry) => sum + bytesOfEntry(entry), 0)
   }
 
-  /** The entries without claims, at least. */
-  get plain (): Iterable<Entry> {
-    return this.#indexed()?.plain ?? this.entries
-  }
-
-  /** The entries that may have claims of such kinds about a field, or about a part of it. */
-  claiming (field: string, isMeant: (kind: Kind) => boolean, part?: unknown): readonly Entry[] {
+  /** The entries that clear, or that set or unset one of these fields, at least. */
+  plain (names: readonly string[]): Iterable<Entry> {
     const index = this.#indexed()
     if (index === undefined) return this.entries
     const found = new Set<Entry>()
-    for (const [kind, parts] of index.fields.get(field) ?? []) {
-      if (!isMeant(kind)) continue
-      const some = part === undefined ? [...parts.values()] : [parts.get(part) ?? []]
-      for (const entry of some.flat()) if (entry.live) found.add(entry)
-    }
-    return [...found]
+    for (const name of names) index.findPlain(found, name)
+    return found
+  }
+
+  /** The entries whose version was raised, at least. */
+  get raised (): Iterable<Entry> {
+    return this.#indexed()?.raised ?? this.entries
+  }
+
+  /** The entries that may have claims of such kinds about a field, or about a part of it. */
+  claiming (field: string, isMeant: (kind: Kind) => boolean, part?: unknown): Iterable<Entry> {
+    const index = this.#indexed()
+    if (index === undefined) return this.entries
+    const found = new Set<Entry>()
+    index.findClaiming(found, field, isMeant, part)
+    return found
   }
 
   /** The entries that a register or a tombstone of these fields may have to do with. */
   touchedBy (names: readonly string[], clears: boolean): readonly Entry[] {
-    const index = this.#indexed()
-    if (clears || index === undefined) return this.entries
-    return [...new Set([...index.plain, ...names.flatMap(name => this.claiming(name, () => true))])]
+    const index = clears ? undefined : this.#indexed()
+    if (index === undefined) return this.entries
+    const found = new Set<Entry>()
+    for (const name of names) index.findPlain(found, name)
+    for (const name of names) index.findClaiming(found, name, () => true)
+    return [...found]
   }
 
   /** The entries that may lose something to this one, or take something from it. */
@@ -113,30 +112,27 @@ export class Crowd {
     if (!entry.hasClaims) return this.touchedBy(entry.shape.names, entry.clears)
     const index = this.#indexed()
     if (index === undefined) return this.entries
-    const met = new Set(index.plain)
+    const met = new Set<Entry>()
+    for (const { field } of claimsOf(entry)) index.findPlain(met, field)
     for (const claim of claimsOf(entry)) {
       const own = kindOf(claim)
-      for (const other of this.claiming(claim.field, kind => kind === own, own.partOf(claim))) {
-        met.add(other)
-      }
-      for (const other of this.claiming(claim.field, kind => kind !== own)) met.add(other)
+      index.findClaiming(met, claim.field, kind => kind === own, own.partOf(claim))
+      index.findClaiming(met, claim.field, kind => kind !== own)
     }
     return [...met]
   }
 
-  /** Whether claims of this kind are all that there is about the field, as far as is known. */
+  /** As CrowdIndex.isOnly. */
   isOnly (field: string, kind: Kind): boolean {
-    const index = this.#indexed()
-    const kinds = index?.fields.get(field)
-    return kinds?.size === 1 && kinds.has(kind) &&
-      ![...index?.plain ?? []].some(({ shape }) => shape.sets(field))
+    return this.#indexed()?.isOnly(field, kind) === true
   }
 
   /** @param claims those that the record did not have */
   add (entry: Entry, claims = claimsOf(entry)): void {
     const { entries } = this
     const at = this.#placeOf(entry)
-    entries.splice(at, 0, entry)
+    if (at === entries.length) entries.push(entry)
+    else entries.splice(at, 0, entry)
     entry.next = entries[at + 1] ?? null
     if (at > 0) (entries[at - 1] as Entry).next = entry
     this.#came++
@@ -145,14 +141,14 @@ export class Crowd {
     if (this.#mostBytes !== undefined) {
       this.#mostBytes += entry.hasClaims ? bytesOfClaims(claims) : bytesOfEntry(entry)
     }
-    if (this.#index !== undefined) note(this.#index, entry, claims)
+    this.#index?.note(entry, claims)
   }
 
   delete (gone: readonly Entry[]): void {
     this.#isCounted = false
     if (gone.length > FEW) this.#deleteMany(new Set(gone))
     else for (const entry of gone) this.#deleteOne(entry)
-    for (const entry of gone) this.#index?.plain.delete(entry)
+    for (const entry of gone) this.#index?.raised.delete(entry)
   }
 
   /** One by one, each of thousands would move all those behind it. */
@@ -187,22 +183,37 @@ export class Crowd {
   /** Its entries have changed. @returns the first one now; undefined when none is left */
   settle (): Entry | undefined {
     const [first] = this.entries
+    const isDue = this.#came > this.entries.length * 2 + LEAST_OF_CROWD
+    if (isDue || (this.#index?.slots ?? 0) > this.#mostSlots) this.#review()
+    const isKept = this.#isLarge && this.entries.length > 1
+    if (isKept === this.#isKept && first === this.#head) return first
     if (this.#isKept) crowds.delete(this.#head)
+    this.#isKept = isKept
     if (first === undefined) return undefined
     this.#head = first
-    if (this.#came > this.entries.length * 2 + LEAST_CLAIMS) {
-      this.#index = undefined // it would keep those that are gone in memory
-      this.#count()
-    }
-    this.#isKept = this.#claims >= LEAST_CLAIMS && this.entries.length > 1
-    if (this.#isKept) crowds.set(first, this)
+    if (isKept) crowds.set(first, this)
     return first
+  }
+
+  get #isLarge (): boolean {
+    // A record at the threshold would get a new index with every second write.
+    const least = this.#index === undefined ? LEAST_OF_CROWD : LEAST_OF_CROWD / 2
+    return this.#claims >= least || this.entries.length >= least
+  }
+
+  /** Gives up an index that would keep many entries in memory which are gone. */
+  #review (): void {
+    this.#count()
+    const used = this.entries.reduce((sum, { shape }) => sum + shape.names.length, this.#claims)
+    if ((this.#index?.slots ?? 0) > used * 2 + LEAST_OF_CROWD) this.#index = undefined
+    this.#mostSlots = used * 3 + LEAST_OF_CROWD
   }
 
   /** How many entries are not later than this one. */
   #placeOf (entry: Entry): number {
     let low = 0
     let high = this.entries.length
+    if (this.entries.at(-1)?.isLaterThan(entry) === false) return high
     while (low < high) {
       const middle = (low + high) >>> 1
       if ((this.entries[middle] as Entry).isLaterThan(entry)) high = middle
@@ -211,33 +222,10 @@ export class Crowd {
     return low
   }
 
-  #indexed (): ClaimIndex | undefined {
-    if (this.#claims > this.#mostClaims) this.#index = undefined
-    if (this.#index !== undefined || this.#claims < LEAST_CLAIMS) return this.#index
-    this.#index = { plain: new Set(), fields: new Map() }
-    this.#count()
-    for (const entry of this.entries) note(this.#index, entry, claimsOf(entry))
-    this.#mostClaims = this.#claims * 2 + LEAST_CLAIMS
+  #indexed (): CrowdIndex | undefined {
+    if (this.#index !== undefined || !this.#isLarge) return this.#index
+    this.#index = new CrowdIndex()
+    for (const entry of this.entries) this.#index.note(entry, claimsOf(entry))
     return this.#index
   }
-}
-
-function note ({ plain, fields }: ClaimIndex, entry: Entry, claims: readonly Claim[]): void {
-  if (!entry.hasClaims) plain.add(entry)
-  for (const claim of claims) {
-    const kind = kindOf(claim)
-    const parts = childOf(childOf(fields, claim.field), kind)
-    const part = kind.partOf(claim)
-    const known = parts.get(part)
-    if (known === undefined) parts.set(part, entry)
-    else if (!Array.isArray(known)) {
-      if (known !== entry) parts.set(part, [known, entry])
-    } else if (known.at(-1) !== entry) known.push(entry)
-  }
-}
-
-function childOf<K, L, V> (parent: Map<K, Map<L, V>>, key: K): Map<L, V> {
-  let child = parent.get(key)
-  if (child === undefined) parent.set(key, child = new Map<L, V>())
-  return child
 }

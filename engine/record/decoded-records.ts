@@ -5,17 +5,20 @@
  *   read --> kept on its entry --the record changes--> outdated --read--> kept
  *                 +--as many other records were read for the first time since--> given up
  *
- * The fields hang on the entry itself, so that a read that finds them looks nothing else up. Who
- * came first is given up first, however often it is read: to decode a record again costs little,
- * and to note each read would cost as much as the read.
+ * The fields hang on the last entry of the record, so a read that finds them looks nothing else
+ * up. Who came first is given up first, however often it is read: to decode a record again costs
+ * little, and to note each read would cost as much as the read.
  *
  *   invariants   at most limits.maxDecodedRecords entries have a place, and each has one: a record
- *                that is overwritten here all the time takes none from others
+ *                that is overwritten here all the time takes no more than it has entries
+ *                a change of any entry of a record outdates the fields on its last one
  */
 import type { Fields } from '../base/values.js'
 import type { Limits } from '../limits.js'
 import { fieldsIn } from '../row/row.js'
+import { NO_NAMES } from '../row/shape.js'
 import type { Entry } from './entry.js'
+import { joinedRow, MOST_JOINED } from './reading.js'
 
 export class DecodedRecords {
   readonly #most: number
@@ -31,12 +34,18 @@ export class DecodedRecords {
     this.#mostBytes = maxDecodedBytes
   }
 
-  /** Decodes a record that is this entry and nothing else. @returns its fields, frozen */
-  decode (entry: Entry): Fields {
-    const fields = Object.freeze(fieldsIn(entry) as Fields)
-    if (entry.bytes.length > this.#mostBytes || !isFlat(fields)) return fields
-    if (!entry.hasPlace) this.#makePlace(entry)
-    entry.decoded = fields
+  /** The fields of a record, frozen; undefined unless it is a few entries of values alone. */
+  read (head: Entry): Fields | undefined {
+    let last = head
+    for (let count = 1; count < MOST_JOINED && last.next !== null; count++) last = last.next
+    const { decoded } = last
+    if (decoded !== null) return decoded
+    const row = head.isPlain ? head : joinedRow(head)
+    if (row === undefined || row.shape === NO_NAMES) return undefined
+    const fields = Object.freeze(fieldsIn(row) as Fields)
+    if (row.bytes.length > this.#mostBytes || !isFlat(fields)) return fields
+    if (!last.hasPlace) this.#makePlace(last)
+    last.decoded = fields
     return fields
   }
 

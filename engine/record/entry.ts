@@ -134,7 +134,7 @@ export class Entry {
     this.decoded = null
   }
 
-  /** Its fields, frozen, where they are kept (decoded-records.ts). Only a plain entry keeps any. */
+  /** The fields of its record, where they are kept on this last entry (decoded-records.ts). */
   get decoded (): Fields | null {
     return this.isPlain ? this.rest as Fields | null : null
   }

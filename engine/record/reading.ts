@@ -15,7 +15,7 @@ import { claimsAbout, claimsOf, plainEntriesOf } from './record.js'
 import type { Fields, Value } from '../base/values.js'
 
 /** Each order of a record's entries is a shape, and more entries have too many orders. */
-const MOST_JOINED = 4
+export const MOST_JOINED = 4
 
 /**
  * The current fields of a record as a fresh object, for a reader that comes once; undefined when
@@ -79,7 +79,7 @@ export function joinedRow (head: Entry): Row | undefined {
 export function kindIn (head: Entry, field: string, now: number): FieldKind | undefined {
   const claimed = kindThere(claimsAbout(head, field))
   if (claimed !== undefined) return claimed
-  for (const entry of plainEntriesOf(head)) {
+  for (const entry of plainEntriesOf(head, [field])) {
     if (entry.shape.sets(field) && !hasExpired(entry, now)) return 'register'
   }
   return undefined

@@ -13,23 +13,21 @@
  *                entry of a record clears; the outcome depends only on the set of entries admitted
  */
 import { ownText } from '../base/own-text.js'
-import { contest, isEndedBy } from '../fields/claims.js'
 import type { Claim, Operation } from '../fields/kinds.js'
 import { kindOf, kindOfOperation, type Kind } from '../fields/lookup.js'
-import { keepOf, NO_ROW } from '../row/row.js'
+import { NO_ROW } from '../row/row.js'
 import { NO_NAMES, type Shape } from '../row/shape.js'
-import { claimsOf, Crowd, crowdOf, lastOf } from './crowds.js'
+import { claimsOf, Crowd, crowdOf, lastOf, LEAST_OF_CROWD } from './crowds.js'
 import type { Entry, Extra } from './entry.js'
+import { meetEntries, type ConflictSink } from './meeting.js'
 
 export { claimsOf } from './crowds.js'
 
 export type Index = Map<string, Entry>
 
-export interface AdmitSinks {
+export interface AdmitSinks extends ConflictSink {
   /** Takes each entry that is dead from now on, the new one included. */
   onDead(dead: Entry): void
-  /** A field was used as more than one kind. Every replica gives up the same use. */
-  onKindConflict(key: string, field: string): void
 }
 
 /** For an index that is not that of a shard. */
@@ -57,10 +55,12 @@ export function admit (index: Index, entry: Entry, sinks: AdmitSinks): void {
 
 /** Whether it is the latest write of a record of registers alone, as that of a second feed is. */
 function comesLast (head: Entry, entry: Entry): boolean {
+  if (entry.hasClaims || crowdOf(head) !== undefined) return false
   let last = head
-  while (!last.hasClaims && last.next !== null) last = last.next
-  return !last.hasClaims && !entry.hasClaims && holdsSomething(entry) && entry.isLaterThan(last) &&
-    crowdOf(head) === undefined
+  for (let count = 1; !last.hasClaims && last.next !== null; last = last.next) {
+    if (++count >= LEAST_OF_CROWD) return false
+  }
+  return !last.hasClaims && holdsSomething(entry) && entry.isLaterThan(last)
 }
 
 /** As admitSlowly, without its lists: the entry loses nothing. */
@@ -69,7 +69,7 @@ function admitLast (index: Index, head: Entry, entry: Entry, sinks: AdmitSinks):
   let last: Entry | null = null
   for (let other: Entry | null = head, next: Entry | null; other !== null; other = next) {
     next = other.next
-    meet(entry, other, sinks)
+    meetEntries(entry, other, sinks)
     if (holdsSomething(other)) {
       if (last === null) first = other
       else last.next = other
@@ -142,7 +142,7 @@ function admitSlowly (index: Index, head: Entry, entry: Entry, sinks: AdmitSinks
     bury(entry, sinks)
     return
   }
-  for (const other of others) meet(entry, other, sinks)
+  for (const other of others) meetEntries(entry, other, sinks)
   buryEmpty(crowd, others, sinks)
   if (holdsSomething(entry)) crowd.add(entry)
   else bury(entry, sinks)
@@ -164,7 +164,7 @@ export function addClaims (
 ): void {
   const crowd = membersOf(index.get(entry.key) as Entry)
   const others = crowd.meeting(added).filter(other => other !== entry)
-  for (const other of others) meet(added, other, sinks)
+  for (const other of others) meetEntries(added, other, sinks)
   buryEmpty(crowd, others, sinks)
   crowd.delete([entry])
   const { expires, late } = entry.extra as Extra
@@ -185,54 +185,6 @@ function buryEmpty (crowd: Crowd, entries: readonly Entry[], sinks: AdmitSinks):
   for (const entry of empty) bury(entry, sinks)
 }
 
-/** Takes from each of two entries what the other wins. */
-function meet (entry: Entry, other: Entry, sinks: AdmitSinks): void {
-  if (entry.hasClaims) {
-    if (other.hasClaims) meetClaims(entry, other, sinks)
-    else endClaims(entry, other, sinks)
-  } else if (other.hasClaims) endClaims(other, entry, sinks)
-  else if (!entry.isLaterThan(other)) takeFrom(entry, other.shape)
-  else if (entry.clears) {
-    other.row = NO_ROW
-    other.clears = false
-  } else takeFrom(other, entry.shape)
-}
-
-function meetClaims (a: Entry, b: Entry, sinks: AdmitSinks): void {
-  const aIsLater = a.isLaterThan(b)
-  const lostByA = new Set<Claim>()
-  const lostByB = new Set<Claim>()
-  for (const mine of claimsOf(a)) {
-    for (const theirs of claimsOf(b)) {
-      const outcome = contest(mine, theirs, aIsLater)
-      if (outcome > 0) lostByB.add(theirs)
-      else if (outcome < 0) lostByA.add(mine)
-      else if (mine.field === theirs.field && kindOf(mine) !== kindOf(theirs)) {
-        sinks.onKindConflict(a.key, mine.field)
-      }
-    }
-  }
-  keepClaims(a, claim => !lostByA.has(claim))
-  keepClaims(b, claim => !lostByB.has(claim))
-}
-
-/** Takes the claims that a clear, or a register of the same field, ends. */
-function endClaims (withClaims: Entry, register: Entry, sinks: AdmitSinks): void {
-  const { version, clears, shape } = register
-  keepClaims(withClaims, claim => {
-    const meets = shape.has(claim.field)
-    if (shape.sets(claim.field)) sinks.onKindConflict(withClaims.key, claim.field)
-    return !((clears || meets) && isEndedBy(claim, version))
-  })
-}
-
-function keepClaims (entry: Entry, keep: (claim: Claim) => boolean): void {
-  const { extra } = entry
-  if (extra === null) return
-  const kept = extra.claims.filter(keep)
-  if (kept.length < extra.claims.length) extra.claims = kept
-}
-
 function holdsSomething (entry: Entry): boolean {
   return entry.clears || entry.shape !== NO_NAMES || entry.hasClaims
 }
@@ -243,9 +195,12 @@ export function entriesOf (head: Entry | undefined): Entry[] {
   return entries
 }
 
-/** The entries without claims, at least. */
-export function plainEntriesOf (head: Entry | undefined): Iterable<Entry> {
-  return crowdOf(head)?.plain ?? entriesOf(head)
+/** The entries that clear, or that set or unset one of these fields, at least. */
+export function plainEntriesOf (
+  head: Entry | undefined,
+  names: readonly string[]
+): Iterable<Entry> {
+  return crowdOf(head)?.plain(names) ?? entriesOf(head)
 }
 
 /** The entries that a register or a tombstone of these fields may have to do with, at least. */
@@ -306,6 +261,7 @@ function place (index: Index, crowd: Crowd): void {
   const first = crowd.settle()
   if (first === undefined) throw new Error('a record lost all its entries at once')
   index.set(first.key, first)
+  lastOf(first).decoded = null
 }
 
 /** Puts the entries of a record in order again, after one of them was given its dot. */
@@ -329,10 +285,4 @@ function bury (entry: Entry, sinks: AdmitSinks): void {
   entry.row = NO_ROW // frees the values, even if the entry is still referred to
   entry.next = null
   sinks.onDead(entry)
-}
-
-/** Takes the names that another entry has won. */
-function takeFrom (loser: Entry, won: Shape): void {
-  if (loser.shape === won) loser.row = NO_ROW
-  else if (won.meets(loser.shape)) loser.row = keepOf(loser.row, name => !won.has(name))
 }

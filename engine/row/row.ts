@@ -111,13 +111,17 @@ export function keepOf (row: Row, keeps: (name: string) => boolean): Row {
   const reader = new ValueReader(bytes)
   let left = ''
   let count = 0
+  let keptFrom = 0
   for (let i = 0; i < set; i++) {
     const from = reader.at
     reader.skip()
-    if (!keeps(names[i] as string)) continue
-    left += bytes.slice(from, reader.at)
-    count++
+    if (names[i] === kept[count]) count++
+    else {
+      left += bytes.slice(keptFrom, from)
+      keptFrom = reader.at
+    }
   }
+  left += bytes.slice(keptFrom)
   // A text that is put together of pieces keeps them all, and with them what was cut out.
   return { shape: shapeOf(kept, count), bytes: Buffer.from(left, 'latin1').toString('latin1') }
 }

@@ -10,12 +10,14 @@ import type { Fields, Value } from '../base/values.js'
 export type RecordConstructor = (values: { next(): Value }) => Fields
 
 /**
- * Steps of the walk that are remembered, each of about 200 bytes. Names that are used only once
+ * Steps of the walk that are remembered, most of about 60 bytes. Names that are used only once
  * would fill the memory otherwise.
  */
 const MOST_STEPS = 65_536
 /** So many are compared one by one: it is quicker than to look them up. */
 const FEW_NAMES = 12
+/** More names are searched so often before they get a map: a row that is cut has a shape once. */
+const FEW_SEARCHES = 16
 /** Other shapes of which one remembers whether it meets them. Later ones are compared anew. */
 const MOST_PAIRS = 16
 
@@ -35,6 +37,7 @@ export class Shape {
 
   /** Only of shapes with many names. */
   #places: Map<string, number> | undefined
+  #searches = 0
   #pairs: WeakMap<Shape, { joined?: Shape } | null> | undefined
   #pairCount = 0
   readonly #id = ++made
@@ -65,6 +68,9 @@ export class Shape {
 
   #placeOf (name: string): number {
     if (this.names.length <= FEW_NAMES) return this.names.indexOf(name)
+    if (this.#places === undefined && this.#searches++ < FEW_SEARCHES) {
+      return this.names.indexOf(name)
+    }
     this.#places ??= new Map(this.names.map((each, place) => [each, place]))
     return this.#places.get(name) ?? -1
   }
@@ -104,36 +110,41 @@ export class Shape {
 export const NO_NAMES = new Shape([], 0)
 
 /** Everything that has been walked up to here. */
-interface Step {
-  readonly next: Map<string, Step>
+class Step {
   /** The names so far; by how many of them have values. */
-  readonly shapes: Shape[]
+  shapes: Map<number, Shape> | undefined
+  /** Nearly every step has one way on, which needs no map. */
+  #usual: Step | undefined
+  #others: Map<string, Step> | undefined
+
+  constructor (readonly name = '') {}
+
+  to (name: string): Step {
+    const known = this.#usual?.name === name ? this.#usual : this.#others?.get(name)
+    if (known !== undefined) return known
+    const next = new Step(name)
+    if (this.#usual === undefined) this.#usual = next
+    else (this.#others ??= new Map()).set(name, next)
+    steps++
+    return next
+  }
 }
 
-const begin = (): Step => ({ next: new Map(), shapes: [] })
-
-let first = begin()
+let first = new Step()
 let steps = 0
 
 /** @param set how many of the names have a value in the row: they are the first ones */
 export function shapeOf (names: readonly string[], set = names.length): Shape {
   if (names.length === 0) return NO_NAMES
   let step = first
-  for (const name of names) {
-    let next = step.next.get(name)
-    if (next === undefined) {
-      next = begin()
-      step.next.set(name, next)
-      steps++
-    }
-    step = next
-  }
-  const known = step.shapes[set]
+  for (const name of names) step = step.to(name)
+  const shapes = step.shapes ??= new Map<number, Shape>()
+  const known = shapes.get(set)
   if (known !== undefined) return known
   const shape = new Shape([...names], set)
-  step.shapes[set] = shape
+  shapes.set(set, shape)
   if (steps > MOST_STEPS) {
-    first = begin()
+    first = new Step()
     steps = 0
   }
   return shape

@@ -122,7 +122,7 @@ function bufferClaims (
 ): boolean {
   const { pending } = state
   const shared = pending.withClaims(write.key)
-  const copies = claims.map(claim => ({ ...claim }))
+  const copies = keepLoser ? claims.map(claim => ({ ...claim })) : []
   const entry = shared ?? entryOf(write, claims)
   if (shared === undefined) {
     pending.add(entry)

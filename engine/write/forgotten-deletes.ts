@@ -69,7 +69,7 @@ function sparedClaims (
 /** The event time of the latest reset of the field that the record still has; -1 for none. */
 function knownReset (head: Entry | undefined, field: string): number {
   let latest = -1
-  for (const entry of plainEntriesOf(head)) {
+  for (const entry of plainEntriesOf(head, [field])) {
     if (entry.clears || entry.shape.has(field)) latest = Math.max(latest, eventTimeOf(entry))
   }
   return latest

@@ -15,6 +15,7 @@ import type { Entry } from '../record/entry.js'
 import { keepOf, NO_ROW } from '../row/row.js'
 import { NO_NAMES } from '../row/shape.js'
 import { forgottenOf, graveOf, isBuried, type Floor } from '../garbage/floor.js'
+import { crowdOf } from '../record/crowds.js'
 import { entriesOf, plainEntriesOf } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
 import { unsetting, type Write } from './write.js'
@@ -36,7 +37,9 @@ export function comesLate ({ floor, index }: ShardState, write: Write): boolean 
   if (write.version <= floor.newest) return true
   const head = index.get(write.key)
   if (head === undefined || head.isPlain) return false
-  for (const entry of plainEntriesOf(head)) if (isOverRaised(entry, write)) return true
+  for (const entry of crowdOf(head)?.raised ?? entriesOf(head)) {
+    if (isOverRaised(entry, write)) return true
+  }
   return false
 }
 
@@ -116,7 +119,7 @@ export function mayRevive (
   floor: Floor
 ): string | undefined {
   const { key, version, row: { shape } } = write
-  const entries = [...plainEntriesOf(head)]
+  const entries = [...plainEntriesOf(head, shape.names)]
   if (isCleared(entries, write)) return undefined
   return shape.names.slice(0, shape.set).find(name => {
     const winner = entries.find(entry => entry.shape.has(name))

@@ -50,7 +50,7 @@ export function claimsFor (
     }
     made.set(part, ofPart)
   }
-  return [...made.values()].flat()
+  return ([] as Claim[]).concat(...made.values()) // flat() goes item by item
 }
 
 /** A field as it is before the call: several operations of one call may be about it. */
@@ -135,24 +135,35 @@ function latestReset (
   leastVersion = 0
 ): number {
   let latest = 0
-  for (const entry of plainEntriesOf(head)) {
+  for (const entry of plainEntriesOf(head, [field])) {
     if (entry.version < leastVersion) continue
     if (entry.clears || entry.shape.has(field)) latest = Math.max(latest, entry[date])
   }
   return latest
 }
 
-/** Whether one entry can hold both. */
+/** Whether the entry that holds the claims `a` can hold `b` too. */
 export function fitTogether (a: readonly Claim[], b: readonly Claim[], limits: Limits): boolean {
   if (a.length + b.length > limits.maxClaimsPerEntry) return false
   let bytes = 0
-  for (const claim of a) bytes += kindOf(claim).sizeOf(claim)
   for (const claim of b) bytes += kindOf(claim).sizeOf(claim)
+  if (bytes === 0) return true
+  for (const claim of a) bytes += kindOf(claim).sizeOf(claim)
   return bytes <= limits.maxSequencedBytes
 }
 
 /** The claims of a pending entry once `made` is added to it. */
 export function mergeClaims (pending: readonly Claim[], made: readonly Claim[]): Claim[] {
-  const kept = pending.filter(old => !made.some(claim => contest(claim, old, true) > 0))
-  return [...kept, ...made.filter(claim => !pending.some(old => contest(old, claim, false) > 0))]
+  const lost: Claim[] = []
+  for (const claim of made) {
+    const kind = kindOf(claim)
+    const part = kind.partOf(claim)
+    for (const old of pending) {
+      if (kind.partOf(old) !== part) continue
+      if (contest(claim, old, true) > 0) lost.push(old)
+      if (contest(old, claim, false) > 0) lost.push(claim)
+    }
+  }
+  const all = pending.concat(made)
+  return lost.length === 0 ? all : all.filter(claim => !lost.includes(claim))
 }

@@ -65,7 +65,7 @@ export class StandingRecord {
   /** A register that has a value is later than every delete of it, and wins or loses by itself. */
   #mayRevive (head: Entry | undefined, { version, shape }: Entry): string | undefined {
     if (version > this.#dropped.forgotten) return undefined
-    const others = [...plainEntriesOf(head)]
+    const others = [...plainEntriesOf(head, shape.names)]
     const absent = shape.names.slice(0, shape.set)
       .find(name => !others.some(other => other.shape.sets(name)))
     return absent && inDoubt(absent)
@@ -81,7 +81,7 @@ export class StandingRecord {
   #withEpoch (head: Entry | undefined, claim: Claim, version: number): Claim {
     if (kindOf(claim).isDated) return claim
     const { buried, stamp } = this.#dropped
-    const resets = [...plainEntriesOf(head)].filter(({ clears, shape }) =>
+    const resets = [...plainEntriesOf(head, [claim.field])].filter(({ clears, shape }) =>
       clears || shape.has(claim.field)
     )
     let epoch = claim.epoch

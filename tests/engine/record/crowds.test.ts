@@ -75,3 +75,52 @@ test('an element of a large set has to do with no other element', t => {
   t.deepEqual(crowd.meeting(entry(501, 7)).map(({ clock }) => clock), [500])
   t.deepEqual(crowd.meeting(entry(501, 501)), [])
 })
+
+test('each field of a wide record has its latest write, in any order (SPEC E1)', t => {
+  const seed = pickSeed()
+  t.log(describeSeed(seed), 'npm run test:only -- tests/engine/record/crowds.test.ts')
+  const random = seededRandom(seed)
+  const below = (end: number): number => random.uint32() % end
+  const index: Index = new Map()
+  const latest = new Map<string, { version: number, value: number | undefined }>()
+  let [cleared, crowded] = [0, 0]
+  for (let clock = 1; clock <= 3000; clock++) {
+    const version = (clock + below(400)) * 4096 + clock
+    const clears = clock % 700 === 0
+    const value = clears || below(5) > 0 ? clock : undefined
+    const names = Array.from({ length: 1 + below(4) }, () => `f${below(200)}`)
+    const row = rowOf(Object.fromEntries(names.map(name => [name, value])))
+    const extra = value === undefined ? { expires: 0, late: 0, claims: [] } : null
+    admit(index, new Entry('k', version, version, row, clears, 1, clock, extra), sinks)
+    if (clears) cleared = version
+    for (const name of names) {
+      if (version > (latest.get(name)?.version ?? 0)) latest.set(name, { version, value })
+    }
+    if (clock % 25 > 0) continue
+    const head = index.get('k') as Entry
+    const shown = [...latest].filter(([, it]) => it.version >= cleared && it.value !== undefined)
+    t.deepEqual(fieldsOf(head), Object.fromEntries(shown.map(([name, it]) => [name, it.value])))
+    t.deepEqual(recordProblems('k', head), [])
+    if (crowdOf(head) !== undefined) crowded++
+  }
+  t.true(crowded > 30)
+})
+
+test('a field of a wide record has to do with no other field (SPEC B9)', t => {
+  const index: Index = new Map()
+  const entry = (clock: number, field: number): Entry =>
+    new Entry('k', clock, clock, rowOf({ [`f${field}`]: 1 }), false, 1, clock)
+  for (let i = 1; i < 500; i++) admit(index, entry(i, i), sinks)
+  t.deepEqual(crowdOf(index.get('k'))?.meeting(entry(500, 7)).map(({ clock }) => clock), [7])
+})
+
+test('a crowd knows its raised entries, and stays one a little below its threshold', t => {
+  const index: Index = new Map()
+  const entries = Array.from({ length: 70 }, (_, i) => {
+    const extra = i % 34 === 0 ? { expires: 0, late: 1, claims: [] } : null
+    return new Entry('k', 10 + i, i, rowOf({ [`f${i}`]: 1 }), false, 1, i, extra)
+  })
+  for (const entry of entries) admit(index, entry, sinks)
+  for (const entry of entries.slice(0, 10)) takeOut(index, entry, sinks)
+  t.deepEqual([...crowdOf(index.get('k'))?.raised ?? []].map(({ clock }) => clock), [34, 68])
+})

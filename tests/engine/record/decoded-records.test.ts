@@ -1,6 +1,6 @@
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
-import { NO_ROW } from '../../../engine/row/row.js'
+import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 import { openShard, openShardWithClock, put, type TestShard } from '../shards.js'
 
 const increment = (key: string, version: number) => ({
@@ -94,4 +94,30 @@ test('a field that expires is not kept with its record', t => {
   t.deepEqual(shard.get('a'), { x: 1 })
   now = 10
   t.is(shard.get('a'), undefined)
+})
+
+test('a record of several feeds is kept decoded until any of its entries changes', t => {
+  const shard = openShard(1)
+  const expected = {}
+  const writes = [[10, { a: 1 }], [20, { b: 1 }], [5, { c: 1 }], [15, { a: 2 }], [30, { c: 2 }], [
+    40,
+    { c: 3 }
+  ], [50, { a: 3, d: 1 }]] as const
+  for (const [version, fields] of writes) {
+    shard.write(put('k', version, fields))
+    t.deepEqual(shard.get('k'), Object.assign(expected, fields))
+    t.true(isKept(shard, 'k', shard.get('k')))
+  }
+})
+
+test('a reset that takes a field from an earlier entry outdates the decoded record', t => {
+  const [peer, shard] = [openShard(1), openShard(2)]
+  peer.write(put('k', 1, { a: 1, b: 1 }))
+  peer.write(put('k', 2, { c: 1 }))
+  shard.merge(peer.encode())
+  t.deepEqual(shard.get('k'), { a: 1, b: 1, c: 1 })
+  peer.write({ key: 'k', version: 3, stamp: 3, row: rowOf({ a: undefined }) })
+  t.is(peer.collect({ stable: peer.known, before: Infinity, forcedBefore: 0 }), 1)
+  shard.reset(peer.encode(), peer.floor)
+  t.deepEqual(shard.get('k'), { b: 1, c: 1 })
 })

@@ -1,0 +1,100 @@
+/**
+ * Finds the entries of a large record (crowds.ts) that a write has to do with:
+ *
+ *   field --> the entry that has its register
+ *   field --> kind of claim --> part of the field, such as an element --> entries
+ *
+ * An entry loses names and claims without telling the index. Its slot is given up when the next
+ * entry is noted there. So a record that is only overwritten never needs a new index.
+ *
+ *   invariants   the index has every live entry with such a name or claim, and may have others
+ *                an entry is noted once it has met the others, so no other has a name of its row
+ */
+import type { Claim } from '../fields/kinds.js'
+import { kindOf, type Kind } from '../fields/lookup.js'
+import type { Entry } from './entry.js'
+
+/** Nearly every element of a set is in one entry: an array for each would double the index. */
+type Some = Entry | Entry[]
+type Parts = Map<unknown, Some>
+
+export class CrowdIndex {
+  /** The live entries whose version was raised (write/late-writes.ts). */
+  readonly raised = new Set<Entry>()
+  readonly #registers = new Map<string, Entry>()
+  readonly #claims = new Map<string, Map<Kind, Parts>>()
+  #clear: Entry | undefined
+  #claimSlots = 0
+
+  /** How often it refers to an entry, those that have lost their reason included. */
+  get slots (): number {
+    return this.#registers.size + this.#claimSlots
+  }
+
+  /** @param claims those of the entry that are not noted yet */
+  note (entry: Entry, claims: readonly Claim[]): void {
+    if (entry.clears) this.#clear = entry
+    if ((entry.extra?.late ?? 0) > 0) this.raised.add(entry)
+    for (const name of entry.shape.names) this.#registers.set(name, entry)
+    for (const claim of claims) {
+      const kind = kindOf(claim)
+      const parts = childOf(childOf(this.#claims, claim.field), kind)
+      const part = kind.partOf(claim)
+      const known = listOf(parts.get(part))
+      if (known.at(-1) === entry) continue
+      // A counter may have thousands of entries: they are looked at only at powers of two.
+      const isDue = (known.length & (known.length - 1)) === 0
+      this.#claimSlots -= known.length
+      const kept = isDue ? known.filter(other => hasPart(other, kind, part)) : known
+      this.#claimSlots += kept.push(entry)
+      parts.set(part, kept.length === 1 ? entry : kept)
+    }
+  }
+
+  /** Adds the entry that clears, and the one that sets or unsets the field. */
+  findPlain (found: Set<Entry>, field: string): void {
+    if (this.#clear?.live === true) found.add(this.#clear)
+    const entry = this.#registers.get(field)
+    if (entry?.live === true) found.add(entry)
+  }
+
+  /** Adds the entries that may have claims of such kinds about a field, or about a part of it. */
+  findClaiming (
+    found: Set<Entry>,
+    field: string,
+    isMeant: (kind: Kind) => boolean,
+    part?: unknown
+  ): void {
+    this.#claims.get(field)?.forEach((parts, kind) => {
+      if (!isMeant(kind)) return
+      if (part !== undefined) addLive(found, parts.get(part))
+      else for (const some of parts.values()) addLive(found, some)
+    })
+  }
+
+  /** Whether claims of this kind are all that there is about the field, as far as is known. */
+  isOnly (field: string, kind: Kind): boolean {
+    const kinds = this.#claims.get(field)
+    return kinds?.size === 1 && kinds.has(kind) &&
+      this.#registers.get(field)?.shape.sets(field) !== true
+  }
+}
+
+function listOf (some: Some | undefined): Entry[] {
+  return some === undefined ? [] : Array.isArray(some) ? some : [some]
+}
+
+function addLive (found: Set<Entry>, some: Some | undefined): void {
+  for (const entry of listOf(some)) if (entry.live) found.add(entry)
+}
+
+/** It may say so for a claim about another field. */
+function hasPart ({ live, extra }: Entry, kind: Kind, part: unknown): boolean {
+  return live && extra?.claims.some(claim => kind.partOf(claim) === part) === true
+}
+
+function childOf<K, L, V> (parent: Map<K, Map<L, V>>, key: K): Map<L, V> {
+  let child = parent.get(key)
+  if (child === undefined) parent.set(key, child = new Map<L, V>())
+  return child
+}
