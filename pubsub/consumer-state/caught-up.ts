@@ -6,6 +6,7 @@
  *      +------------- named in `resets` ---------------+
  */
 import type { PollPage } from '../requests/request-protocol.js'
+import { ShardBits } from './shard-bits.js'
 
 /** The shards whose pages of one poll were their last. */
 export interface ShardEnds {
@@ -23,7 +24,7 @@ export function endsOf (pages: readonly PollPage[]): ShardEnds {
 }
 
 export class CaughtUp {
-  readonly #done = new Set<number>()
+  readonly #done = new ShardBits()
   readonly #untold = new Set<number>()
   readonly #unsure = new Set<number>()
 

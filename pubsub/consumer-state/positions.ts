@@ -6,6 +6,9 @@
  *
  * Dirty shards are read in the order they became dirty, so no shard waits behind a busy one for
  * ever.
+ *
+ * A consumer may have 65,536 cursors. Each rests as a text, with its digest in one buffer for all:
+ * a byte array of its own would take 200 bytes.
  */
 import type { Limits } from '../../engine/limits.js'
 import { decodeCursor, encodeCursor, isStart, followStart, startOf } from '../../engine/cursor.js'
@@ -16,12 +19,33 @@ import { rootOf } from '../../storage/group-digests.js'
 /** A busy shard moves often between two looks at its digest. A look computes so many at most. */
 const MOST_LACKING_DIGESTS = 256
 const UNREAD = digestOf(new Map())
+const DIGEST_BYTES = UNREAD.length / 2
+
+/** A cursor with a character for each byte. Equal cursors are equal texts. */
+export type CursorText = string
+
+export type ShardPosition = readonly [shard: number, at: CursorText]
+
+export function cursorsAt (all: readonly ShardPosition[]): Array<[number, Uint8Array]> {
+  return all.map(([shard, text]) => [shard, bytesOfCursor(text)])
+}
+
+function bytesOfCursor (text: CursorText): Uint8Array {
+  const bytes = new Uint8Array(text.length) // a Buffer would keep Node's pool, where it is stored
+  for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i)
+  return bytes
+}
 
 export class Positions {
   readonly #topology: Topology
   readonly #limits: Limits
-  readonly #cursors = new Map<number, Uint8Array | null>()
-  readonly #digests = new Map<number, string>()
+  /** Both by shard. */
+  readonly #cursors: Array<CursorText | null>
+  readonly #digests: Buffer
+  /** Shards that have moved since their digest was computed. */
+  readonly #lackingDigests = new Set<number>()
+  /** By placement group, until one of its shards moves. */
+  readonly #roots: Array<string | undefined>
   readonly #dirty = new Set<number>()
   #marks: Set<number> | undefined
   #unknownGroups: ReadonlySet<number> = new Set()
@@ -29,16 +53,25 @@ export class Positions {
   constructor (topology: Topology, limits: Limits) {
     this.#topology = topology
     this.#limits = limits
+    const { shards, groups } = topology.shape
+    this.#cursors = new Array<CursorText | null>(shards).fill(null)
+    this.#digests = Buffer.alloc(shards * DIGEST_BYTES)
+    this.#roots = new Array<string | undefined>(groups)
   }
 
   cursor (shard: number): Uint8Array | null {
-    return this.#cursors.get(shard) ?? null
+    const text = this.text(shard)
+    return text === null ? null : bytesOfCursor(text)
+  }
+
+  text (shard: number): CursorText | null {
+    return this.#cursors[shard] ?? null
   }
 
   /** How many shards have a cursor. */
   get cursorCount (): number {
     let count = 0
-    for (const cursor of this.#cursors.values()) if (cursor !== null) count++
+    for (const cursor of this.#cursors) if (cursor !== null) count++
     return count
   }
 
@@ -47,9 +80,12 @@ export class Positions {
    * @param cursor null for not at all. It is copied: it may be a part of an answer of megabytes
    */
   moveTo (shard: number, cursor: Uint8Array | null): void {
-    this.#cursors.set(shard, cursor === null ? null : new Uint8Array(cursor))
-    this.#digests.delete(shard)
-    if (this.#cursors.size - this.#digests.size > MOST_LACKING_DIGESTS) this.#digestOf(shard)
+    if (!this.#topology.includes(shard)) return
+    const text = cursor && Buffer.from(cursor).toString('latin1')
+    if (text === this.#cursors[shard]) return
+    this.#cursors[shard] = text
+    this.#roots[this.#topology.groupOf(shard)] = undefined
+    if (this.#lackingDigests.add(shard).size > MOST_LACKING_DIGESTS) this.#digestOf(shard)
   }
 
   /** The digest of a shard that has nothing new for a reader there. */
@@ -165,7 +201,7 @@ export class Positions {
 
   /** The digest a replica of the placement group would have, had this consumer read all of it. */
   root (group: number): string {
-    return rootOf(this.shardsOf(group).map(shard => this.#digestOf(shard)))
+    return this.#roots[group] ??= rootOf(this.shardsOf(group).map(shard => this.#digestOf(shard)))
   }
 
   /** The shards of a placement group where a replica's digests differ from what was read. */
@@ -174,10 +210,11 @@ export class Positions {
   }
 
   #digestOf (shard: number): string {
-    const cursor = this.cursor(shard)
-    if (cursor === null) return UNREAD
-    let digest = this.#digests.get(shard)
-    if (digest === undefined) this.#digests.set(shard, digest = this.#digestAt(cursor, shard))
-    return digest
+    const [text, at] = [this.text(shard), shard * DIGEST_BYTES]
+    if (text !== null && this.#lackingDigests.has(shard)) {
+      this.#digests.write(this.#digestAt(bytesOfCursor(text), shard), at, 'hex')
+    }
+    this.#lackingDigests.delete(shard)
+    return text === null ? UNREAD : this.#digests.toString('hex', at, at + DIGEST_BYTES)
   }
 }

@@ -18,13 +18,14 @@ import type { ConsumerContext } from '../context.js'
 import type { EndReason } from '../events.js'
 import { ChangeWatch } from '../hints/change-watch.js'
 import type { ConsumerStatus } from '../requests/status-protocol.js'
-import { Commits, type ShardCursor, type Standing } from './commits.js'
+import { Commits, type Standing } from './commits.js'
 import { CursorSearch } from './cursor-search.js'
 import { keepAlive } from './keep-alive.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
 import type { LiveConsumer } from './live-consumers.js'
 import { RateLimit } from './rate-limit.js'
 import { CaughtUp } from '../consumer-state/caught-up.js'
+import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
 import { scopeOf, type ConsumerScope } from '../consumer-state/scope.js'
 import { NOTHING_READ, ShardReader, type Reading } from './shard-reader.js'
 import { ToldResets, type Starts } from './told-resets.js'
@@ -201,13 +202,14 @@ export class Consumer implements LiveConsumer {
   }
 
   async #commit (
-    cursors: readonly ShardCursor[],
+    reached: readonly ShardPosition[],
     told: Starts,
     delivered: number,
     options: CallOptions = {}
   ): Promise<void> {
     checkCallOptions(options, 'commit')
     const { context: { requests, limits }, report } = this.#scope
+    const cursors = cursorsAt(reached)
     let others: readonly Standing[]
     try {
       const call = requests.begin(options, cursors.length / limits.maxCursorsInFlight)
@@ -218,7 +220,7 @@ export class Consumer implements LiveConsumer {
       throw error
     }
     report.committed(delivered)
-    this.#reader.committed(cursors, others)
+    this.#reader.committed(reached, others)
     if (others.length > 0) this.#wake.now()
   }
 

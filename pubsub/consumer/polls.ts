@@ -6,10 +6,12 @@
  *                a shard that was hinted meanwhile stays dirty
  */
 import { intervals } from '../../engine/timing.js'
+import type { CursorText } from '../consumer-state/positions.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { Asked, PollPage } from '../requests/request-protocol.js'
 
-interface SentPoll extends Pick<Asked<'poll'>, 'limit' | 'shards'> {
+interface SentPoll extends Pick<Asked<'poll'>, 'limit'> {
+  readonly shards: ReadonlyArray<readonly [shard: number, at: CursorText | null]>
   readonly holder: string
   readonly pages: Promise<PollPage[]>
 }
@@ -39,7 +41,7 @@ export class Polls {
       holder ??= candidate
       if (candidate === undefined || candidate !== holder) continue
       shards.push(shard)
-      bytes += positions.cursor(shard)?.length ?? 0 // it names process lives, perhaps thousands
+      bytes += positions.text(shard)?.length ?? 0 // it names process lives, perhaps thousands
       if (shards.length >= limits.maxShardsPerPoll || bytes >= limits.maxPollCursorBytes) break
     }
     return [holder, shards]
@@ -54,7 +56,7 @@ export class Polls {
     this.#fullMs = -Infinity
     const marked = positions.takeMarks()
     const fits = this.#isQuick && ahead?.holder === holder && ahead.limit === limit &&
-      ahead.shards.every(([shard, at], i) => shard === shards[i] && at === positions.cursor(shard))
+      ahead.shards.every(([shard, at], i) => shard === shards[i] && at === positions.text(shard))
     for (const shard of shards) if (!fits || marked?.has(shard) !== true) positions.markClean(shard)
     return (fits ? ahead : this.#send(holder, shards, limit)).pages
   }
@@ -73,9 +75,9 @@ export class Polls {
 
   #send (holder: string, asked: readonly number[], limit: number): SentPoll {
     const { context: { router: { cache, topology }, requests }, positions, ending } = this.#scope
-    const shards: SentPoll['shards'] = asked.map(shard => [shard, positions.cursor(shard)])
+    const shards: Asked<'poll'>['shards'] = asked.map(shard => [shard, positions.cursor(shard)])
     const request = { cache, shape: topology.shape, limit, shards }
     const pages = requests.ask(holder, 'poll', request, requests.begin({ signal: ending }))
-    return { holder, limit, shards, pages }
+    return { holder, limit, shards: asked.map(shard => [shard, positions.text(shard)]), pages }
   }
 }

@@ -22,9 +22,10 @@ import { intervals } from '../../engine/timing.js'
 import { decodeChanges } from '../requests/change-bytes.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { PollPage } from '../requests/request-protocol.js'
-import type { Commits, ShardCursor, Standing } from './commits.js'
+import type { Commits, Standing } from './commits.js'
 import { Polls } from './polls.js'
 import { endsOf, type ShardEnds } from '../consumer-state/caught-up.js'
+import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 
 export interface Reading {
@@ -139,11 +140,9 @@ export class ShardReader {
         positions.markDirty(page.shard)
         continue
       }
-      const before = positions.cursor(page.shard)
+      const before = positions.text(page.shard)
       positions.moveTo(page.shard, page.cursor)
-      if (before === null || page.cursor === null || Buffer.compare(before, page.cursor) !== 0) {
-        this.#uncommitted.add(page.shard)
-      }
+      if (positions.text(page.shard) !== before) this.#uncommitted.add(page.shard)
       if (page.more) positions.markDirty(page.shard)
       // Its program may have a copy from before, and lack deletes. Of an empty shard it has none.
       if (this.#forgotten.has(page.shard) && !positions.isAnew(page.shard)) {
@@ -196,7 +195,7 @@ export class ShardReader {
     let others: readonly Standing[]
     try {
       const call = requests.begin({ signal: ending })
-      others = await this.#commits.write(this.#cursorsOf(shards), call)
+      others = await this.#commits.write(cursorsAt(this.#cursorsOf(shards)), call)
     } catch (error) {
       if (ending.aborted || !mayBeAnswered(error)) throw error
       report.goesOnAfter(error, shards)
@@ -274,21 +273,21 @@ export class ShardReader {
   }
 
   /** The cursors that moved since they were last committed. */
-  uncommitted (): ShardCursor[] {
+  uncommitted (): ShardPosition[] {
     return this.#cursorsOf([...this.#uncommitted])
   }
 
-  #cursorsOf (shards: readonly number[]): ShardCursor[] {
+  #cursorsOf (shards: readonly number[]): ShardPosition[] {
     const { positions } = this.#scope
-    return shards.map(shard => [shard, positions.cursor(shard)] as const)
-      .filter((pair): pair is ShardCursor => pair[1] !== null)
+    return shards.map(shard => [shard, positions.text(shard)] as const)
+      .filter((pair): pair is ShardPosition => pair[1] !== null)
   }
 
   /**
    * Notes that these cursors were committed. Some shards may have moved on meanwhile.
    * @param others shards where the commit did not count
    */
-  committed (cursors: readonly ShardCursor[], others: readonly Standing[]): void {
+  committed (cursors: readonly ShardPosition[], others: readonly Standing[]): void {
     const { positions, report } = this.#scope
     for (const [shard, generation, , mayLack = false] of others) {
       if (!mayLack) continue
@@ -299,7 +298,7 @@ export class ShardReader {
     const waiting = new Set(others.filter(other => !begun.includes(other)).map(([shard]) => shard))
     for (const [shard, cursor] of cursors) {
       if (!waiting.has(shard)) this.#awaitedSinceMs.delete(shard)
-      if (positions.cursor(shard) !== cursor || waiting.has(shard)) continue
+      if (positions.text(shard) !== cursor || waiting.has(shard)) continue
       this.#uncommitted.delete(shard)
     }
     const news = begun.filter(([shard, generation]) =>

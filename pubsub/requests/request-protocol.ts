@@ -89,7 +89,9 @@ export function requestWithin (limits: Limits) {
       shard,
       after: v.nullable(v.string()),
       maxBytes,
-      limit: upTo(limits.maxScanPage)
+      limit: upTo(limits.maxScanPage),
+      /** Shards to go on with, while the reply has room. */
+      following: v.optional(few(shard))
     }),
     /**
      * Records of several shards that meet conditions on indexed fields, shard by shard and by key,
@@ -228,8 +230,11 @@ export const ReadReplies = {
     v.minLength(1)
   ),
   import: v.null(),
-  /** Records, as record-bytes.ts has them. */
-  scan: v.object({ records: v.bytes, more: v.boolean() }),
+  /**
+   * Records, as record-bytes.ts has them. `followed` of the following shards were begun, and `more`
+   * is about the last shard that was.
+   */
+  scan: v.object({ records: v.bytes, more: v.boolean(), followed: v.optional(v.count) }),
   /**
    * `next` is where to go on: a shard and a key of it; null when all of the shards were gone
    * through. `looked` is the number of candidates it cost.

@@ -36,42 +36,49 @@ export function getRecords (
   return encodeRows(rows)
 }
 
-export function scanShard (
-  replicator: Replicator,
-  { shard, ...asked }: Asked<'scan'>,
-  limits: Limits
-): ReadReply<'scan'> {
-  assertReadable(replicator, shard)
-  const residency = replicator.shards.at(shard)
-  switch (residency.state) {
-    case 'resident':
-      return recordsAbove(residency.shard, asked, limits)
-    case 'cold':
-      return recordsAbove(replicator.shards.hydrate(residency.facts), asked, limits)
-    case 'absent':
-      return { records: encodeRecords([]), more: false }
-  }
+/** A reply to a scan, while it is filled. */
+interface ScanPage {
+  readonly records: LyingRecord[]
+  readonly most: number
+  roomBytes: number
 }
 
-function recordsAbove (
-  found: Shard,
-  { after, limit, ...asked }: Omit<Asked<'scan'>, 'shard'>,
+/** A shard is begun only while there is room, so one that has more ends the reply with a record. */
+export function scanShard (
+  replicator: Replicator,
+  asked: Asked<'scan'>,
   limits: Limits
 ): ReadReply<'scan'> {
+  const most = Math.min(asked.limit, limits.maxQueryCandidates)
+  const page: ScanPage = { records: [], most, roomBytes: roomOfReply(asked, limits) }
+  let [followed, looked, more] = [-1, 0, false]
+  for (const shard of [asked.shard, ...asked.following ?? []]) {
+    assertReadable(replicator, shard)
+    const found = replicator.shards.withRecords(shard)
+    followed++
+    if (found === undefined) continue
+    more = addAbove(page, found, followed === 0 ? asked.after : null)
+    looked += found.index.size
+    const isFull = page.records.length >= most || page.roomBytes <= 0
+    if (isFull || looked >= limits.maxQueryRecordsPerTurn) break
+  }
+  return { records: encodeRecords(page.records), more, followed }
+}
+
+/** @returns whether the shard has more records than the page had room for */
+function addAbove (page: ScanPage, found: Shard, after: string | null): boolean {
   const { index, now } = found
-  const most = Math.min(limit, limits.maxQueryCandidates)
-  const keys = firstKeys([...index.keys()], after, most + 1, key => {
+  const { records, most } = page
+  const keys = firstKeys([...index.keys()], after, most - records.length + 1, key => {
     const head = index.get(key)
     return head !== undefined && !isDeleted(head, now)
   })
-  const records: LyingRecord[] = []
-  let bytes = 0
-  for (const key of keys.slice(0, most)) {
-    if (bytes >= roomOfReply(asked, limits)) break
+  for (const key of keys) {
+    if (records.length >= most || page.roomBytes <= 0) return true
     const head = index.get(key) as Entry
     const row = currentRow(head, now)
-    bytes += key.length + sizeOfRow(row)
+    page.roomBytes -= key.length + sizeOfRow(row)
     records.push({ key, row, version: found.versionOf(head) })
   }
-  return { records: encodeRecords(records), more: records.length < keys.length }
+  return false
 }

@@ -1,6 +1,7 @@
 /**
  * All records of a cache, from a node or from a client that holds nothing: shard by shard and by
- * key, each page answered by one holder of the shard. No node keeps anything in between.
+ * key, one placement group after the other. A page is answered by one holder, and may span small
+ * shards. No node keeps anything in between.
  */
 import type { Call, CallOptions } from '../../../engine/calls/call.js'
 import { turnsOf } from '../../../engine/turns.js'
@@ -35,14 +36,17 @@ async function* scanPages (
   const { cache, topology } = router
   const { shape } = topology
   const held = node === undefined ? undefined : await new NamedReplica(context, node).groups(first)
+  const mostShards = Math.min(limits.maxShardsPerPoll, limits.maxItemsPerRequest)
   // The first page is small: it may meet code that has not run yet.
   let limit = Math.min(limits.maxRecordsPerPiece, limits.maxScanPage)
-  for (const shard of topology.allShards()) {
-    const group = topology.groupOf(shard)
+  for (const group of topology.allGroups()) {
     if (held?.has(group) === false) continue
     let after: string | null = null
-    for (let isMore = true; isMore;) {
-      const request: Asked<'scan'> = { cache, shape, shard, after, limit }
+    const shards = topology.shardsOf(group)
+    for (let at = 0; at < shards.length;) {
+      const shard = shards[at] as number
+      const following = shards.slice(at + 1, at + mostShards)
+      const request: Asked<'scan'> = { cache, shape, shard, after, limit, following }
       const call = first ?? requests.begin(bounds)
       first = undefined
       const reply: ReadReply<'scan'> = await (node === undefined
@@ -53,8 +57,8 @@ async function* scanPages (
       const records = decodeRecords(reply.records, limit, limits)
       if (records.length > 0) limit = limits.maxScanPage
       yield records
-      after = records[records.length - 1]?.key ?? after
-      isMore = reply.more
+      at += (reply.followed ?? 0) + (reply.more ? 0 : 1)
+      after = reply.more ? records.at(-1)?.key ?? after : null
     }
   }
 }

@@ -72,3 +72,12 @@ test('a cursor keeps nothing of the answer that it came in (SPEC B1)', t => {
   t.deepEqual(positions.cursor(1), cursor)
   t.is(positions.cursor(1)?.buffer.byteLength, cursor.length)
 })
+
+test('the root of a placement group follows each move of its shards', t => {
+  const positions = new Positions(TOPOLOGY, limits)
+  const roots = [null, cursorAt(5, 1), cursorAt(5, 200), cursorAt(5, 1), null].map(cursor => {
+    positions.moveTo(5, cursor)
+    return positions.root(1)
+  })
+  t.deepEqual(roots.map(root => roots.indexOf(root)), [0, 1, 2, 1, 0])
+})

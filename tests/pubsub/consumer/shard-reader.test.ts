@@ -12,6 +12,7 @@ import { encodeChanges } from '../../../pubsub/requests/change-bytes.js'
 import type { PollPage } from '../../../pubsub/requests/request-protocol.js'
 import { scopeOf } from '../../../pubsub/consumer-state/scope.js'
 import type { Standing } from '../../../pubsub/consumer/commits.js'
+import { cursorsAt } from '../../../pubsub/consumer-state/positions.js'
 import { ShardReader } from '../../../pubsub/consumer/shard-reader.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
 import type { PubsubEvent } from '../../../pubsub/events.js'
@@ -330,7 +331,7 @@ test('a commit that does not count is told, and the next one does (SPEC C3, C11)
   }])
   t.deepEqual([...positions.dirty()], [1])
   t.deepEqual((await reader.read(10)).resets, [], 'its program lacks nothing')
-  const [[shard, next] = []] = reader.uncommitted()
+  const [[shard, next] = []] = cursorsAt(reader.uncommitted())
   t.is(shard, 1)
   t.is(decodeCursor(next as Uint8Array, 1, limits).generation, 3)
 })

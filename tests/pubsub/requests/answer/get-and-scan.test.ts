@@ -1,25 +1,27 @@
 /** Pages of a scan, as a node answers them. */
 import test from 'ava'
 import { limitsWith } from '../../../../engine/limits.js'
+import { Topology } from '../../../../engine/topology/topology.js'
 import { scanShard } from '../../../../pubsub/requests/answer/get-and-scan.js'
 import { decodeRecords } from '../../../../pubsub/requests/record-bytes.js'
 import type { Replicator } from '../../../../replication/replicator.js'
+import { startCluster } from '../../../support/cluster.js'
 import { openShardSet } from '../../../support/open-shard-set.js'
 
 const cache = 'prices'
 const limits = limitsWith({ maxQueryCandidates: 10 })
+
+function holderOf (shards: Replicator['shards']): Replicator {
+  const held = { has: () => true, phase: () => 'ready' }
+  return { cache, shards, topology: shards.topology, held } as unknown as Replicator
+}
 
 test('a large shard is scanned in short pages, past any number of deletes (SPEC B6)', t => {
   const { shards, put } = openShardSet(1, { shards: 1, groups: 1 })
   const keys = Array.from({ length: 100 }, (_, i) => `k${100 + i}`)
   for (const key of [...keys].reverse()) put(key, { key })
   for (const key of keys.slice(20, 55)) put(key, null)
-  const replicator = {
-    cache,
-    shards,
-    topology: shards.topology,
-    held: { has: () => true, phase: () => 'ready' }
-  } as unknown as Replicator
+  const replicator = holderOf(shards)
   const found: string[] = []
   for (let isMore = true; isMore;) {
     const after = found.at(-1) ?? null
@@ -31,3 +33,30 @@ test('a large shard is scanned in short pages, past any number of deletes (SPEC 
   }
   t.deepEqual(found, [...keys.slice(0, 20), ...keys.slice(55)])
 })
+
+test('one page has the records of many small shards (SPEC B9)', t => {
+  const { shards, put } = openShardSet(1, { shards: 100, groups: 1 })
+  for (const key of 'abcde') put(key, { key })
+  const following = shards.topology.shardsOf(0).slice(1)
+  const asked = { cache, shard: 0, after: null, limit: 100, following }
+  const { records, ...rest } = scanShard(holderOf(shards), asked, limits)
+  t.is(decodeRecords(records, 10, limits).length, 5)
+  t.deepEqual(rest, { more: false, followed: 99 })
+})
+
+for (const shards of [9, 1500]) {
+  test(`a scan of ${shards} shards has each record once, in order (SPEC B9)`, async t => {
+    const shape = { shards, groups: 2 }
+    const cluster = await startCluster(t, ['a'], { ...shape, replicas: 1 })
+    const client = await cluster.client('reader')
+    const keys = Array.from({ length: 1500 }, (_, i) => `k${1000 + i}`)
+    await cluster.time.wait(Promise.all(keys.map(key => client.put(key, { key }))))
+    const found: string[] = []
+    await cluster.time.wait((async () => {
+      for await (const { key } of client.scan()) found.push(key)
+    })())
+    const topology = new Topology(shape)
+    const placeOf = (key: string) => topology.groupOfKey(key) * shards + topology.shardOf(key)
+    t.deepEqual(found, keys.sort((a, b) => placeOf(a) - placeOf(b)))
+  })
+}

@@ -1,0 +1,26 @@
+/** A set of shards that may hold all of them, a bit for each. A Set takes 20 bytes for each. */
+export class ShardBits {
+  readonly #words: number[] = []
+  #size = 0
+
+  get size (): number {
+    return this.#size
+  }
+
+  has (shard: number): boolean {
+    return ((this.#words[shard >>> 5] ?? 0) & 1 << shard % 32) !== 0
+  }
+
+  add (shard: number): void {
+    if (!this.has(shard)) this.#flip(shard, 1)
+  }
+
+  delete (shard: number): void {
+    if (this.has(shard)) this.#flip(shard, -1)
+  }
+
+  #flip (shard: number, change: number): void {
+    this.#words[shard >>> 5] = (this.#words[shard >>> 5] ?? 0) ^ 1 << shard % 32
+    this.#size += change
+  }
+}
