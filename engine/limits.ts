@@ -543,7 +543,7 @@ const usual = Object.freeze({
 
   /** Records one poll returns at most: the consumer has them all in memory at once. */
   maxPollLimit: 10_000,
-  /** Shards one poll request names: enough to fill a batch from many nearly quiet shards. */
+  /** Shards one poll or scan names: enough to fill a batch from many nearly quiet shards. */
   maxShardsPerPoll: 256,
   /** Bytes of cursors in one poll request: to read them takes its holder 20 ms at most. */
   maxPollCursorBytes: 128 * KIB,

@@ -208,8 +208,8 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
   }
 
   /**
-   * Every live record, shard by shard and by key within a shard, in pages of bounded size. Records
-   * written meanwhile may or may not be among them.
+   * Every live record, shard by shard and by key within a shard, in pages of bounded size. Shards
+   * come by placement group. Records written meanwhile may or may not be among them.
    * @throws TypeError at once; while reading UnavailableError, TimeoutError
    */
   scan (options: ReadOptions = {}): AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined> {

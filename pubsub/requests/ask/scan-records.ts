@@ -4,6 +4,7 @@
  * shards. No node keeps anything in between.
  */
 import type { Call, CallOptions } from '../../../engine/calls/call.js'
+import { EnvelopeError } from '../../../engine/errors.js'
 import { turnsOf } from '../../../engine/turns.js'
 import type { ReadContext } from '../../context.js'
 import { decodeRecords, type FoundRecord } from '../record-bytes.js'
@@ -55,10 +56,14 @@ async function* scanPages (
       if (turns.isOver()) await turns.next() // its own node has answered in this turn
       turns.isOver() // a new turn counts from here, and not from the next request
       const records = decodeRecords(reply.records, limit, limits)
+      const { followed = 0, more } = reply
+      if (followed > following.length || (more && records.length === 0)) {
+        throw new EnvelopeError('shape', 'a scan was answered with no position to go on from')
+      }
       if (records.length > 0) limit = limits.maxScanPage
       yield records
-      at += (reply.followed ?? 0) + (reply.more ? 0 : 1)
-      after = reply.more ? records.at(-1)?.key ?? after : null
+      at += followed + (more ? 0 : 1)
+      after = more ? (records.at(-1) as FoundRecord).key : null
     }
   }
 }
