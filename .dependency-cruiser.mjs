@@ -6,7 +6,7 @@ const LAYERS = ['engine', 'storage', 'replication', 'pubsub', 'node', 'connector
 /** The folders of each layer: each may import itself and those before it. */
 const ROOMS = {
   engine: ['bytes', 'checks', 'base', 'calls', 'topology', 'row', 'fields', 'record', 'garbage',
-    'log', 'write', 'merge', 'query', 'blocks'],
+    'log', 'write', 'collection', 'merge', 'query', 'blocks'],
   storage: ['stores', 'residency', 'write-behind'],
   replication: ['transport', 'messages', 'membership', 'roster', 'groups', 'deltas', 'peers',
     'repair', 'writes', 'moves', 'upkeep'],

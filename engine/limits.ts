@@ -257,6 +257,10 @@ const usual = Object.freeze({
   maxMergedAtOnceBytes: 128 * KIB,
   /** ... and so many of them, since each may open a shard. */
   maxMergedAtOnce: 32,
+  /** Entries, claims or keys in one step of long work (steps.ts): a millisecond or two. */
+  maxItemsPerStep: 512,
+  /** Steps in one turn of the event loop, also where the clock stands still. */
+  maxStepsPerTurn: 256,
   /**
    * Items of one request between nodes or to one: shards, placement groups, committed cursors, keys
    * of a get.

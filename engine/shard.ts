@@ -21,16 +21,17 @@
  *                4. pending entries <= limits.maxPendingEntries (write-buffer.ts);
  *                   dead entries are bounded by the live ones (slots.ts)
  */
-import { collectTombstones, retireIncarnations } from './garbage/collecting.js'
+import { collectTombstones, retireIncarnations, type Collected } from './collection/collecting.js'
 import { entriesBelow } from './cursor.js'
 import type { Entry } from './record/entry.js'
 import { flush } from './write/flushing.js'
 import { LogError, type NewerForm } from './errors.js'
 import { forgetting, joinFloors, shownVersion, type Floor,
   type GraveMemory } from './garbage/floor.js'
-import { hasMute, type CollectOptions } from './garbage/garbage.js'
+import type { CollectOptions } from './garbage/garbage.js'
 import type { ShardLog } from './log/log.js'
-import { mergeAny, readUpdate, type MergeResult, type UpdateOrRuns } from './merge/merging.js'
+import { mergeAny, readUpdate, mergeUpdate, type MergeResult,
+  type UpdateOrRuns } from './merge/merging.js'
 import { fieldsOf, isDeleted, versionOf } from './record/reading.js'
 import type { Index } from './record/record.js'
 import { resetTo } from './merge/resetting.js'
@@ -41,6 +42,9 @@ import { unsetExpired } from './write/ending-writes.js'
 import { stampsAbove, standingAbove } from './write/standing.js'
 import { take } from './write/taking.js'
 import type { Write } from './write/write.js'
+import { repeatBurial } from './collection/burials.js'
+import { hasIdle } from './collection/survey.js'
+import { finish, type Steps } from './steps.js'
 
 export type { MergeResult, UpdateOrRuns } from './merge/merging.js'
 
@@ -197,13 +201,33 @@ export class Shard {
    */
   reset (snapshot: UpdateOrRuns, floor: Floor): MergeResult {
     const runs = readUpdate(this.#state, snapshot)
-    return Array.isArray(runs) ? resetTo(this.#state, runs, floor) : runs
+    return Array.isArray(runs) ? finish(resetTo(this.#state, runs, floor)) : runs
+  }
+
+  /**
+   * As merge for a diff, or with a floor as reset. Nothing else may use the shard between two
+   * steps, and none may be left out.
+   */
+  *merging (diff: UpdateOrRuns, floor: Floor | null): Steps<MergeResult> {
+    const state = this.#state
+    const runs = readUpdate(state, diff)
+    if (!Array.isArray(runs)) return runs
+    return yield* floor === null ? mergeUpdate(state, runs, false) : resetTo(state, runs, floor)
   }
 
   /** Drops tombstones that no replica and no consumer needs any more. @returns how many */
   collect (options: CollectOptions): number {
-    this.flush()
-    return collectTombstones(this.#state, options)
+    return finish(this.collecting(options)).dropped
+  }
+
+  /** As collectTombstones in collection/collecting.ts. */
+  collecting (options: CollectOptions, onBurial?: (bytes: Uint8Array) => void): Steps<Collected> {
+    return collectTombstones(this.#state, options, onBurial)
+  }
+
+  /** As repeatBurial in collection/burials.ts. */
+  repeatBurial (bytes: Uint8Array): Floor {
+    return repeatBurial(this.#state, bytes)
   }
 
   /** Forgets graves that are too old or too many. The store keeps them until the next fold. */
@@ -214,9 +238,9 @@ export class Shard {
   }
 
   /** Whether tombstones written before this version-time are waiting to be collected. */
-  hasTombstones (before: number): boolean {
+  hasTombstones (before: number): Steps<boolean> {
     this.flush()
-    return hasMute(this.index, before, this.now)
+    return hasIdle(this.#state, before)
   }
 
   /**

@@ -10,13 +10,14 @@
  *
  * A shard becomes cold only with nothing to fold, so shards that are not in memory are passed over.
  */
-import { ShardFold, foldWhole } from '../engine/blocks/fold.js'
+import { ShardFold, folding } from '../engine/blocks/fold.js'
 import type { Limits } from '../engine/limits.js'
 import type { Shard } from '../engine/shard.js'
 import { unlessLogFails } from '../engine/write/flushing.js'
 import { onlyIfResident } from './residency/residency.js'
 import type { ShardTable } from './residency/shard-table.js'
 import type { Persister } from './write-behind/persister.js'
+import { finish, type Steps } from '../engine/steps.js'
 
 /** With 2, the late blocks of a snapshot are at most about as large as its others. */
 const DUE_PER_DELTA_BYTE = 2
@@ -40,6 +41,8 @@ export class Folds {
   readonly #wanted = new Map<number, ShardFold | undefined>()
   /** Each with whether it has something to fold. */
   readonly #held = new Map<number, boolean>()
+  /** Each with the number of works that it waits for. */
+  readonly #paused = new Map<number, number>()
   #dueBytes = 0
 
   constructor (options: FoldsOptions) {
@@ -79,6 +82,16 @@ export class Folds {
     if (isWanted) this.soon(shard)
   }
 
+  /** No flush folds the shard meanwhile. @returns ends the pause, and is to be called once */
+  pause (shard: number): () => void {
+    this.#paused.set(shard, (this.#paused.get(shard) ?? 0) + 1)
+    return () => {
+      const left = (this.#paused.get(shard) ?? 0) - 1
+      if (left > 0) this.#paused.set(shard, left)
+      else this.#paused.delete(shard)
+    }
+  }
+
   /** The floor of a shard has risen: a fold that is under way has to begin anew. */
   restart (shard: number): void {
     if (this.isUnderWay(shard)) this.#wanted.set(shard, undefined)
@@ -95,10 +108,15 @@ export class Folds {
 
   /** Folds a whole shard at once: its next delta would not continue what is stored. */
   now (found: Shard): void {
+    finish(this.whole(found))
+  }
+
+  /** The same in steps, for a shard that is paused. The store gets nothing before the last. */
+  *whole (found: Shard): Steps {
     const { persister, limits } = this.#options
     const { shard } = found
     this.#wanted.set(shard, undefined) // should the log fail, it stays wanted
-    const { snapshot, blocks } = foldWhole(found, limits)
+    const { snapshot, blocks } = yield* folding(found, limits)
     blocks.forEach((block, index) => persister.block(shard, index, block))
     persister.snapshot(shard, snapshot)
     if (this.#held.has(shard)) this.#held.set(shard, false)
@@ -115,6 +133,7 @@ export class Folds {
     let shards = 0
     let madeBytes = 0
     for (const shard of this.#wanted.keys()) {
+      if (this.#paused.has(shard)) continue
       if (shards++ >= limits.maxSnapshotsPerFlush) break
       let isLogging = true
       while (isLogging && this.#wanted.has(shard)) {

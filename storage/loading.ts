@@ -8,13 +8,13 @@
  * place on disk.
  */
 import { NewerReleaseError, StoreError } from '../engine/errors.js'
-import type { Floor } from '../engine/garbage/floor.js'
+import { NO_FLOOR, joinFloors, type Floor } from '../engine/garbage/floor.js'
 import { checksum32 } from '../engine/base/hash.js'
 import { decodeBlock } from '../engine/blocks/block.js'
 import type { FoldedShard } from '../engine/blocks/fold.js'
 import { decodeSnapshot, isKeyPage } from '../engine/blocks/snapshot.js'
-import { JOURNAL_FORM } from '../engine/log/premise.js'
-import type { MergeResult } from '../engine/shard.js'
+import { JOURNAL_FORM, BURIAL_FORM } from '../engine/log/premise.js'
+import type { MergeResult, Shard } from '../engine/shard.js'
 import type { ShardSetContext } from './shard-set-context.js'
 import type { Store, StoredShard } from './store.js'
 
@@ -28,11 +28,10 @@ const LEAST_DELTA_BYTES = 1024
 
 /** Where the stored shards go. */
 export interface LoadTarget {
-  /** Makes the shard, still empty. */
-  readonly open: (shard: number) => void
+  /** The shard, which is made where there is none. */
+  readonly open: (shard: number) => Pick<Shard, 'restoreFloor' | 'repeatBurial'>
   /** Merges an update that this node has stored before. */
   readonly merge: (shard: number, update: Uint8Array) => MergeResult
-  readonly restoreFloor: (shard: number, floor: Floor) => void
   readonly restoreJournal: (shard: number, delta: Uint8Array) => void
   readonly restoreCursor: (shard: number, consumerGroup: string, cursor: Uint8Array) => void
 }
@@ -90,15 +89,18 @@ function* loadShard (
 ): Generator<null, void, undefined> {
   if (snapshot !== null) yield* loadSnapshot(shard, { snapshot, blocks }, context, target)
   let bytes = blocks.at(-1)?.length ?? 0
+  let dug = NO_FLOOR
   for (const delta of deltas) {
     if (bytes >= BYTES_PER_STEP) {
       yield null
       bytes = 0
     }
     if (delta[0] === JOURNAL_FORM) target.restoreJournal(shard, delta)
-    else merge(shard, delta, target)
+    else if (delta[0] !== BURIAL_FORM) merge(shard, delta, target)
+    else dug = joinFloors(dug, buried(shard, delta, target), context.limits)
     bytes += Math.max(delta.length, LEAST_DELTA_BYTES)
   }
+  if (dug !== NO_FLOOR) target.open(shard).restoreFloor(dug)
   for (const { consumerGroup, cursor } of cursors) {
     target.restoreCursor(shard, consumerGroup, cursor)
   }
@@ -120,7 +122,16 @@ function* loadSnapshot (
       merge(shard, decodeBlock(block).update, target) !== 'gap'
     if (!isMerged) throw new Unreadable(`the store did not give block ${index} of its snapshot`)
   }
-  target.restoreFloor(shard, snapshot.floor)
+  target.open(shard).restoreFloor(snapshot.floor)
+}
+
+/** @throws Unreadable */
+function buried (shard: number, burial: Uint8Array, target: LoadTarget): Floor {
+  try {
+    return target.open(shard).repeatBurial(burial)
+  } catch (error) {
+    throw error instanceof RangeError ? new Unreadable(error.message) : error
+  }
 }
 
 /** @throws Unreadable when the update is refused */

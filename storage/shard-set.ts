@@ -28,19 +28,23 @@ import { CommittedCursors } from './committed-cursors.js'
 import { GroupDigests } from './group-digests.js'
 import { Journals } from './journals.js'
 import { loadShards } from './loading.js'
-import { onlyIfResident, type Residency } from './residency/residency.js'
+import { onlyIfResident, type ColdShard } from './residency/residency.js'
 import { ShardTable } from './residency/shard-table.js'
 import { ShardIndexes } from './shard-indexes.js'
 import type { ShardSetContext, ShardSetListener } from './shard-set-context.js'
 import type { Store } from './store.js'
 import { FlushQueue } from './flush-queue.js'
 import { Folds } from './folds.js'
+import { finish, type Steps } from '../engine/steps.js'
+import { collection } from './collections.js'
+import { LongMerges } from './residency/long-merges.js'
 
 export class ShardSet extends ShardTable {
   readonly topology: Topology
   readonly cursors: CommittedCursors
   readonly indexes: ShardIndexes
   readonly journals: Journals
+  readonly longMerges: LongMerges
   readonly #context: ShardSetContext
   readonly #listener: ShardSetListener
   readonly #digests: GroupDigests
@@ -62,7 +66,7 @@ export class ShardSet extends ShardTable {
     this.indexes = new ShardIndexes(context.indexes ?? {}, this, limits)
     this.#digests = new GroupDigests({
       topology,
-      ofShard: shard => this.#loggedDigest(shard),
+      ofShard: shard => this.loggedDigest(shard),
       ofCursors: shards => this.cursors.digest(shards)
     })
     this.cursors = new CommittedCursors({
@@ -81,6 +85,18 @@ export class ShardSet extends ShardTable {
     this.#folds = new Folds({ table: this, persister, limits, onPending })
     this.journals = new Journals(this, persister, this.#folds)
     this.#queue = new FlushQueue({ table: this, folds: this.#folds, onPending })
+    this.longMerges = new LongMerges({
+      table: this,
+      folds: this.#folds,
+      store: (shard, update) => this.#store(shard, update),
+      onMerged: (shard, maxStamp) => this.#merged(shard, maxStamp),
+      onDelta: (shard, delta) => this.#ownDelta(shard, delta)
+    })
+  }
+
+  override hydrate (facts: ColdShard): Shard {
+    finish(this.longMerges.settle(facts.shard))
+    return onlyIfResident(this.at(facts.shard)) ?? super.hydrate(facts)
   }
 
   /**
@@ -94,7 +110,6 @@ export class ShardSet extends ShardTable {
     const shards = loadShards(store, this.#context, {
       open: shard => this.open(shard),
       merge: (shard, update) => this.#merge(shard, update, true),
-      restoreFloor: (shard, floor) => this.open(shard).restoreFloor(floor),
       restoreJournal: (shard, delta) => this.journals.restore(shard, delta),
       restoreCursor: (shard, consumerGroup, cursor) => {
         this.cursors.restore(shard, consumerGroup, cursor)
@@ -104,7 +119,7 @@ export class ShardSet extends ShardTable {
     for (const shard of shards) {
       if (shard !== null) {
         loaded.push(shard)
-        this.#loggedDigest(shard) // it is kept; the first heartbeat would compute all in one turn
+        this.loggedDigest(shard) // it is kept; the first heartbeat would compute all in one turn
       }
       yield shard
     }
@@ -112,10 +127,6 @@ export class ShardSet extends ShardTable {
       this.#folds.grown(shard, 0) // the last life may have ended before its fold
       if (this.at(shard).state !== 'absent') this.#listener.onChange(shard)
     }
-  }
-
-  #loggedDigest (shard: number): string {
-    return onlyIfResident(this.at(shard))?.loggedDigest ?? this.digest(shard)
   }
 
   protected override begin (shard: number, incarnation: number): Shard {
@@ -149,15 +160,6 @@ export class ShardSet extends ShardTable {
     if (found.pendingEntries > 0) this.#toldEarly.add(shard)
   }
 
-  /** The version of what would take something from a write here; 0 for nothing. */
-  standingAbove (shard: number, write: Write): number {
-    return this.withRecords(shard)?.standingAbove(write) ?? 0
-  }
-
-  stampsAbove (shard: number, write: Write, writer: number): number[] {
-    return this.withRecords(shard)?.stampsAbove(write, writer) ?? []
-  }
-
   /**
    * Logs buffered writes, all of them or until `isOver`; their deltas are handed to onDelta before
    * this returns.
@@ -173,14 +175,16 @@ export class ShardSet extends ShardTable {
   }
 
   #ownDelta (shard: number, delta: Uint8Array): void {
+    if (this.longMerges.keeps(shard, delta)) return
     this.#store(shard, delta)
     if (this.#toldEarly.delete(shard)) this.#digests.changed(shard)
     else this.#changed(shard)
     this.#listener.onDelta(shard, delta)
   }
 
-  /** Merges a peer's update and stores it. */
+  /** Merges a peer's update and stores it. During a long merge each is behind a gap. */
   merge (shard: number, update: UpdateOrRuns): MergeResult {
+    if (this.longMerges.has(shard)) return { outcome: 'gap' }
     // Blocks are stored as one delta, or as a snapshot: of several deltas a crash could leave some.
     // Only a snapshot frees a journal, and the disk may have no room for the shard a third time.
     const delta = !Array.isArray(update)
@@ -220,11 +224,15 @@ export class ShardSet extends ShardTable {
     const found = this.open(shard)
     const result = found.reset(snapshot, floor)
     if (result.outcome !== 'merged') return result
-    this.#clock.merged(shard, result.maxStamp)
+    this.#merged(shard, result.maxStamp)
     this.#folds.now(found)
+    return result
+  }
+
+  #merged (shard: number, maxStamp: number): void {
+    this.#clock.merged(shard, maxStamp)
     this.#changed(shard)
     this.#queue.flushSoon(shard)
-    return result
   }
 
   /**
@@ -256,30 +264,20 @@ export class ShardSet extends ShardTable {
    * @returns how many entries expired
    */
   expire (shard: number): number {
-    const expired = this.#expire(this.at(shard))
+    const expired = this.withExpired(shard, this.#context.clock)?.expire() ?? 0
     if (expired > 0) this.#queue.flushSoon(shard)
     return expired
   }
 
-  #expire (residency: Residency): number {
-    switch (residency.state) {
-      case 'resident':
-        return residency.shard.expire()
-      case 'cold':
-        return residency.facts.nextExpiry > this.#context.clock.now()
-          ? 0
-          : this.hydrate(residency.facts).expire()
-      case 'absent':
-        return 0
-    }
-  }
-
   /** Drops tombstones that no replica and no consumer needs any more. @returns how many */
   collect (shard: number, options: CollectOptions): number {
-    if (this.#folds.isUnderWay(shard)) return 0 // the next round comes back to it
-    const dropped = this.withRecords(shard)?.collect(options) ?? 0
-    if (dropped > 0) this.#folds.soon(shard)
-    return dropped
+    return finish(this.collecting(shard, options))
+  }
+
+  /** The same in steps (collections.ts). */
+  collecting (shard: number, options: CollectOptions): Steps<number> {
+    const { persister } = this.#context
+    return collection({ table: this, folds: this.#folds, persister }, shard, options)
   }
 
   /**
@@ -327,6 +325,7 @@ export class ShardSet extends ShardTable {
   drop (group: number): void {
     const incarnation = this.#context.drawIncarnation()
     for (const shard of this.topology.shardsOf(group)) {
+      this.longMerges.forget(shard)
       this.#queue.forget(shard)
       this.cursors.drop(shard)
       this.indexes.drop(shard)

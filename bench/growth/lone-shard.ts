@@ -8,10 +8,15 @@ import { NO_ROW, type Row } from '../../engine/row/row.js'
 import { Shard } from '../../engine/shard.js'
 import { RecentOperations } from '../../engine/write/recent-operations.js'
 import { systemPorts } from '../../node/system-ports.js'
+import { takeOver } from '../../engine/blocks/takeover.js'
+import type { Collected } from '../../engine/collection/collecting.js'
+import { nextEra } from '../../engine/merge/closing-eras.js'
+import { finish, type Steps } from '../../engine/steps.js'
 
 const versions = new HybridClock(systemPorts.clock, limits)
 /** The shards of a cache share these. */
 const shared = { limits, recent: new RecentOperations(limits), decoded: new DecodedRecords(limits) }
+let lastHeir = 1e9
 
 export class LoneShard {
   readonly shard: Shard
@@ -45,6 +50,23 @@ export class LoneShard {
 
   /** Drops all tombstones. @returns how many */
   collect (): number {
-    return this.shard.collect({ stable: this.shard.known, before: Infinity, forcedBefore: 0 })
+    return finish(this.collecting()).dropped
+  }
+
+  collecting (onBurial?: (bytes: Uint8Array) => void): Steps<Collected> {
+    const options = { stable: this.shard.known, before: Infinity, forcedBefore: 0 }
+    return this.shard.collecting(options, onBurial)
+  }
+
+  /** As a node does with lives that have ended (replication/upkeep/ended-lives.ts). */
+  takeOver (): void {
+    const { shard } = this
+    const ended = new Map(shard.stateVector)
+    const options = { drawIncarnation: () => ++lastHeir, limits }
+    for (const { delta } of takeOver(shard, ended, options)) shard.merge(delta)
+    shard.retire(ended, new Set())
+    for (let era; (era = nextEra(shard.floor, shard.stateVector, limits)) !== null;) {
+      assert.equal(shard.merge(era).outcome, 'merged')
+    }
   }
 }

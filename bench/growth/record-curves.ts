@@ -9,8 +9,6 @@ import type { Costs, Curve } from './curve.js'
 import { LoneShard } from './lone-shard.js'
 
 const WRITES = 20_000
-/** Fewer, since each takes milliseconds. */
-const INCREMENTS = 2000
 /** As at a node that takes 2,000 writes a second. */
 const WRITES_PER_FLUSH = 10
 const ONE_WRITE = { writeUs: 20, pauseMs: 10 }
@@ -85,9 +83,10 @@ function oldCounter (lives: number, scale: number): Costs {
     const earlier = new LoneShard(life + 2)
     earlier.operate('k', increment)
     lone.shard.merge(earlier.shard.encode())
+    lone.takeOver()
   }
-  const costs = writeCosts(lone, INCREMENTS / scale, () => lone.operate('k', increment))
-  assert.equal(lone.shard.get('k')?.['n'], lives + INCREMENTS / scale)
+  const costs = writeCosts(lone, WRITES / scale, () => lone.operate('k', increment))
+  assert.equal(lone.shard.get('k')?.['n'], lives + WRITES / scale)
   return costs
 }
 

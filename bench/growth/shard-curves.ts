@@ -5,6 +5,13 @@ import { keyOf } from '../engine/records.js'
 import { heapBytes, pause } from '../measure.js'
 import type { Costs, Curve } from './curve.js'
 import { LoneShard } from './lone-shard.js'
+import { encodeStateVector } from '../../engine/base/state-vector.js'
+import { changesSince } from '../../engine/changes.js'
+import { encodeCursor, startOf } from '../../engine/cursor.js'
+import { encodeFloor } from '../../engine/garbage/floor.js'
+import { limits } from '../../engine/limits.js'
+import { decodeUpdate } from '../../engine/log/update.js'
+import type { Steps } from '../../engine/steps.js'
 
 const RECORDS = [10_000, 100_000, 300_000]
 
@@ -16,6 +23,12 @@ export const SHARD_CURVES: readonly Curve[] = [
     most: { pauseMs: 10 }
   },
   { name: 'records of a reset', sizes: RECORDS, measure: reset, most: { pauseMs: 10 } },
+  {
+    name: 'lives of a shard',
+    sizes: [500, 5000],
+    measure: old,
+    mostRatio: { cursorBytes: 1.5, vectorBytes: 1.5, floorBytes: 1.5 }
+  },
   { name: 'graves of an empty shard', sizes: [1024], measure: emptied, most: { shardBytes: 4000 } },
   { name: 'records of an idle shard', sizes: [1], measure: idle, most: { shardBytes: 3000 } }
 ]
@@ -29,7 +42,36 @@ function filled (records: number, deleted = 0): LoneShard {
 
 function collection (tombstones: number): Costs {
   const lone = filled(tombstones, tombstones)
-  return { pauseMs: pause(() => assert.equal(lone.collect(), tombstones)) }
+  const costs = stepCosts(lone.collecting(() => {}))
+  assert.equal(lone.shard.liveEntries, 0)
+  return costs
+}
+
+/** The longest step, and all of them. A turn of a node has 5 ms of steps and one more. */
+function stepCosts (steps: Steps<unknown>): Costs {
+  const stepsMs: number[] = []
+  for (const work = { isDone: false }; !work.isDone;) {
+    stepsMs.push(pause(() => work.isDone = steps.next().done === true))
+  }
+  return { pauseMs: Math.max(...stepsMs), allMs: stepsMs.reduce((a, b) => a + b) }
+}
+
+/** Each life overwrites one record. The sizes go up and down with eras: these are the greatest. */
+function old (lives: number): Costs {
+  const lone = new LoneShard()
+  let [cursor, cursorBytes, vectorBytes] = [startOf(0), 0, 0]
+  for (let life = 0; life < lives; life++) {
+    const earlier = new LoneShard(2 ** 31 + life)
+    earlier.put('k', rowOf({ life }))
+    lone.shard.merge(earlier.shard.encode())
+    const page = changesSince(lone.shard, cursor, 10)
+    assert(page.outcome === 'changes')
+    cursor = page.cursor
+    cursorBytes = Math.max(cursorBytes, encodeCursor(cursor).length)
+    vectorBytes = Math.max(vectorBytes, encodeStateVector(lone.shard.known).length)
+    lone.takeOver()
+  }
+  return { cursorBytes, vectorBytes, floorBytes: encodeFloor(lone.shard.floor).length }
 }
 
 /** The replica has missed one delete, whose tombstone is gone. */
@@ -38,10 +80,10 @@ function reset (records: number): Costs {
   shard.merge(peer.shard.encode())
   peer.put(keyOf(0), NO_ROW)
   peer.collect()
-  const snapshot = peer.shard.encode()
-  const pauseMs = pause(() => shard.reset(snapshot, peer.shard.floor))
+  const runs = decodeUpdate(peer.shard.encode(), limits) // a transfer does that block by block
+  const costs = stepCosts(shard.merging(runs, peer.shard.floor))
   assert.equal(shard.countRecords(), records - 1)
-  return { pauseMs }
+  return costs
 }
 
 function emptied (graves: number, scale: number): Costs {

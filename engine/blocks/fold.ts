@@ -25,6 +25,7 @@ import { cutBlock, encodeBlock, LIFE_BYTES, type Block } from './block.js'
 import { noFacts, noteEntry, noteTombstone } from './facts.js'
 import { KeyPages } from './key-pages.js'
 import { encodeSnapshot, type BlockStart } from './snapshot.js'
+import { finish, type Steps } from '../steps.js'
 
 export interface FoldStep {
   /** Of the block, from 0. */
@@ -142,11 +143,17 @@ export interface FoldedShard {
 
 /** All steps at once. @throws LogError */
 export function foldWhole (shard: Shard, limits: Limits): FoldedShard {
+  return finish(folding(shard, limits))
+}
+
+/** Keeps the blocks until the last step. @throws LogError */
+export function* folding (shard: Shard, limits: Limits): Steps<FoldedShard> {
   const fold = new ShardFold(shard, limits)
   const blocks: Uint8Array[] = []
   for (;;) {
     const { block, snapshot } = fold.step()
     blocks.push(block)
     if (snapshot !== null) return { snapshot, blocks }
+    yield
   }
 }

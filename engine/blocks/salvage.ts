@@ -15,7 +15,7 @@ import { join, type StateVector } from '../base/state-vector.js'
 import { UpdateRefusedError } from '../errors.js'
 import { isEndedBy } from '../fields/claims.js'
 import type { Limits } from '../limits.js'
-import { JOURNAL_FORM, partsOfDelta } from '../log/premise.js'
+import { partsOfDelta, isDelta } from '../log/premise.js'
 import { runFrom, runsOf, type Run } from '../log/run.js'
 import { decodeUpdate } from '../log/update.js'
 import { ANY_SIZE } from '../merge/merging.js'
@@ -59,7 +59,7 @@ export class ShardRemains {
 
   /** @throws UpdateRefusedError, NewerReleaseError */
   delta (delta: Uint8Array): void {
-    if (delta[0] === JOURNAL_FORM) return
+    if (!isDelta(delta)) return
     const { premise, update } = partsOfDelta(delta, this.#limits)
     if (update === null) this.#retired = join(this.#retired, premise)
     for (const whole of update === null ? [] : decodeUpdate(update, this.#limits)) {

@@ -13,7 +13,7 @@ import type { Fields } from '../base/values.js'
 import { changeOf, type ChangedRecord } from '../changes.js'
 import { shownVersion } from '../garbage/floor.js'
 import { endBelow } from '../garbage/floor.js'
-import { JOURNAL_FORM, partsOfDelta } from '../log/premise.js'
+import { partsOfDelta, isDelta } from '../log/premise.js'
 import { entriesIn, runFrom } from '../log/run.js'
 import { decodeEntries, decodeUpdate } from '../log/update.js'
 import { twinOf, type Entry } from '../record/entry.js'
@@ -64,7 +64,7 @@ export class SnapshotReader {
    * in a shard. @throws UpdateRefusedError
    */
   append (delta: Uint8Array): void {
-    if (delta[0] === JOURNAL_FORM) return
+    if (!isDelta(delta)) return
     const { snapshot: { floor }, limits } = this.#source
     const endOf = (life: number): number => this.#ends.get(life) ?? endBelow(floor, life)
     const { premise, update } = partsOfDelta(delta, limits)

@@ -172,6 +172,10 @@ export const counter: FieldKindCells<CounterKind> = {
   staysUntil: () => 0,
   isThere: () => true,
   partOf: () => undefined,
+  byLife: {
+    lifeOf: ({ of }) => of,
+    needsOthers: ({ once }, own) => once === true || own.some(isOnce)
+  },
   nameOf: claim => claim.kind === 'once' ? identityOf(claim) : '',
   sizeOf: () => 0
 }

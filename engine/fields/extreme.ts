@@ -56,6 +56,7 @@ function extremes<K extends 'max' | 'min'> (
     isMute: () => false,
     staysUntil: () => 0,
     isThere: () => true,
+    byLife: null,
     partOf: () => undefined,
     nameOf: () => '',
     sizeOf: () => 0

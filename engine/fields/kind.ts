@@ -162,6 +162,12 @@ export interface FieldKindCells<T extends KindTypes> {
    * place of each other, and an operation is given those about its part.
    */
   partOf(of: T['claim'] | T['operation']): string | number | boolean | undefined
+  /** Null unless each claim is of one incarnation, and takes the place only of its claims. */
+  readonly byLife: {
+    lifeOf(claim: T['claim']): number,
+    /** Whether `make` has to be given more than these claims of its own incarnation. */
+    needsOthers(operation: T['operation'], own: readonly T['claim'][]): boolean
+  } | null
   /** Tells claims of one kind, about one field and in one entry, apart. */
   nameOf(claim: T['claim']): string
   /**

@@ -86,6 +86,11 @@ export function kindOf (claim: ClaimBase): Kind {
   return (CLAIMS[claim.kind] as CodedClaim).kind
 }
 
+/** Claims of one kind meet only where they have the same: a part of their field, or a life. */
+export function placeOfClaim (kind: Kind, claim: Claim): unknown {
+  return kind.byLife === null ? kind.partOf(claim) : kind.byLife.lifeOf(claim)
+}
+
 export function codeOf (claim: ClaimBase): number {
   return (CLAIMS[claim.kind] as CodedClaim).code
 }

@@ -68,6 +68,7 @@ export const sequenced: FieldKindCells<SequencedKind> = {
   isMute: () => false,
   staysUntil: () => 0,
   isThere: claims => read(claims) !== undefined,
+  byLife: null,
   partOf: () => undefined,
   nameOf: () => '',
   sizeOf: ({ value }) => measuredBytes(value ?? null)

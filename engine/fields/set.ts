@@ -141,6 +141,7 @@ export const set: FieldKindCells<SetKind> = {
     kind === 'remove' && sequence >= LEAST_OF_ID ? epoch + MEMORY + MARGIN : 0,
   // A removal may hide a copy of its add that is dated later, and lives.
   isThere: claims => claims.every(({ kind }) => kind === 'add') || elementsOf(claims).size > 0,
+  byLife: null,
   partOf: ({ element }) => element,
   nameOf,
   sizeOf: () => 0

@@ -113,7 +113,7 @@ export function joinFloors (a: Floor, b: Floor, limits: Limits, memory = ALL): F
 /** Puts the graves that are too old or too many into the sketch. The same object for none. */
 export function forgetting (floor: Floor, limits: Limits, memory: GraveMemory): Floor {
   const [least, most] = [limits.minGravesPerShard, mostGraves(limits, memory)]
-  if (floor.graves.size <= Math.min(least, most)) return floor
+  if (floor.graves.size <= (memory.since > 0 ? Math.min(least, most) : most)) return floor
   const { kept, gone } = thinned(floor.graves, { least, most, sinceS: memory.since / SECOND })
   if (gone.length === 0) return floor
   const sketch = joinSketches(floor.sketch, sketchOf(gone), cellsFor(most))

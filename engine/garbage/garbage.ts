@@ -13,7 +13,7 @@
 import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
-import { claimsOf, entriesOf, type Index } from '../record/record.js'
+import { claimsOf, claimsBeside, type Index } from '../record/record.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import type { StateVector } from '../base/state-vector.js'
 import { intervals } from '../timing.js'
@@ -33,6 +33,8 @@ export interface CollectOptions {
   readonly forcedBefore: number
   /** How many more may wait for those who lack them: the oldest go. Default: all wait. */
   readonly mayWait?: number
+  /** As many may wait for each record of the shard, where that is more. Default: 0. */
+  readonly mayWaitPerRecord?: number
   /** Which graves stay. Default: limits.maxGravesPerShard of them, of whatever age. */
   readonly memory?: GraveMemory
 }
@@ -43,23 +45,21 @@ export function isMute (entry: Entry): boolean {
 }
 
 /**
- * The logged mute entries that were written before this version-time and hide nothing in their
+ * Whether a logged entry is mute, was written before this version-time and hides nothing in its
  * record. A removal from a set may hide a copy of its add that is dated later, and both live
  * (fields/set.ts).
  */
-function* idle (index: Index, before: number, now: number): Generator<Entry, void, undefined> {
-  for (const head of index.values()) {
-    let shown: Set<string> | undefined
-    for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
-      if (entry.incarnation === 0 || writtenAt(entry, now) >= before || !isMute(entry)) continue
-      if (claimsOf(entry).some(claim => kindOf(claim).staysUntil(claim) > now)) continue
-      if (entry.hasClaims && head.next !== null) {
-        shown ??= shownIn(head)
-        if (claimsOf(entry).some(claim => shown?.has(nameOf(claim)))) continue
-      }
-      yield entry
-    }
-  }
+export function isIdle (index: Index, entry: Entry, before: number, now: number): boolean {
+  return isMute(entry) && writtenAt(entry, now) < before &&
+    !claimsOf(entry).some(claim =>
+      kindOf(claim).staysUntil(claim) > now || hides(index.get(entry.key), claim)
+    )
+}
+
+function hides (head: Entry | undefined, claim: Claim): boolean {
+  const kind = kindOf(claim)
+  return claimsBeside(head, claim.field, kind, kind.partOf(claim))
+    .some(other => !kind.isMute(other) && kind.nameOf(other) === kind.nameOf(claim))
 }
 
 /**
@@ -71,41 +71,6 @@ export function writtenAt ({ stamp, extra }: Entry, now: number): number {
   return expires > stamp && expires <= now + CLOCK_UNITS ? expires : stamp
 }
 
-/** The names of the claims that show something. */
-function shownIn (head: Entry): Set<string> {
-  return new Set(
-    entriesOf(head).flatMap(claimsOf).filter(claim => !kindOf(claim).isMute(claim)).map(nameOf)
-  )
-}
-
-function nameOf (claim: Claim): string {
-  const kind = kindOf(claim)
-  return `${kind.name} ${claim.field} ${kind.nameOf(claim)}`
-}
-
-/**
- * The mute entries that may be dropped. Pending entries are not among them.
- * @param now the version-time
- */
-export function collectable (
-  index: Index,
-  { stable, before, forcedBefore, mayWait = Infinity }: CollectOptions,
-  now: number
-): Entry[] {
-  const found: Entry[] = []
-  const waiting: Entry[] = []
-  for (const entry of idle(index, before, now)) {
-    const isFree = entry.clock < (stable.get(entry.incarnation) ?? 0) ||
-      writtenAt(entry, now) < forcedBefore
-    if (isFree) found.push(entry)
-    else waiting.push(entry)
-  }
-  if (waiting.length <= mayWait) return found
-  waiting.sort((a, b) => writtenAt(a, now) - writtenAt(b, now))
-  return found.concat(waiting.slice(0, waiting.length - mayWait))
-}
-
-/** Whether a record has a logged mute entry that was written before this version-time. */
-export function hasMute (index: Index, before: number, now: number): boolean {
-  return idle(index, before, now).next().done !== true
+export function isStable ({ incarnation, clock }: Entry, { stable }: CollectOptions): boolean {
+  return clock < (stable.get(incarnation) ?? 0)
 }

@@ -42,15 +42,27 @@ function cellOf (hash: bigint, bits: number): number {
 /** @param mostCells from 1 up */
 export function joinSketches (a: GraveSketch, b: GraveSketch, mostCells: number): GraveSketch {
   const bits = Math.min(a.bits, b.bits)
-  const both = b === NO_SKETCH ? a : packed(bits, [...cellsAt(a, bits), ...cellsAt(b, bits)])
+  const both = b === NO_SKETCH ? a : merged(a, b, bits)
+  if (both.cells.length <= mostCells) return both
   let fewer = bits
   while (cellsLeft(both, fewer) > mostCells) fewer--
-  return fewer === bits ? both : packed(fewer, cellsAt(both, fewer))
+  return merged(both, NO_SKETCH, fewer)
 }
 
-function cellsAt ({ bits, cells, versions }: GraveSketch, fewerBits: number): Cell[] {
-  const width = 2 ** (bits - fewerBits)
-  return Array.from(cells, (cell, i) => [Math.floor(cell / width), versions[i] as number])
+/** @param bits no more than either has */
+function merged (a: GraveSketch, b: GraveSketch, bits: number): GraveSketch {
+  const most = a.cells.length + b.cells.length
+  const [cells, versions] = [new Uint32Array(most), new Float64Array(most)]
+  const [widthOfA, widthOfB] = [2 ** (a.bits - bits), 2 ** (b.bits - bits)]
+  let count = 0
+  for (let i = 0, j = 0; i + j < most;) {
+    const ofA = i < a.cells.length ? Math.floor((a.cells[i] as number) / widthOfA) : Infinity
+    const ofB = j < b.cells.length ? Math.floor((b.cells[j] as number) / widthOfB) : Infinity
+    const version = (ofA <= ofB ? a.versions[i++] : b.versions[j++]) as number
+    if (count === 0 || cells[count - 1] !== Math.min(ofA, ofB)) cells[count++] = Math.min(ofA, ofB)
+    versions[count - 1] = Math.max(versions[count - 1] as number, version)
+  }
+  return { bits, cells: cells.slice(0, count), versions: versions.slice(0, count) }
 }
 
 /** How many cells the sketch would have with fewer bits. */

@@ -8,6 +8,7 @@
  *   invariants   hashes ascend; the rows of a table never change
  */
 import type { Entry } from '../record/entry.js'
+import { amongLeast } from './least.js'
 
 export type Dated = Pick<Entry, 'version' | 'stamp'>
 
@@ -117,24 +118,27 @@ export function thinned (
   }
   const count = Math.max(0, Math.min(aged, size - least), size - most)
   if (count === 0) return { kept: graves, gone: [] }
-  const sorted = ranks.toSorted()
-  const last = sorted[count - 1] as number
-  let ties = count - sorted.indexOf(last)
+  const goes = amongLeast(ranks, count)
   const [stretches, gone]: [Uint8Array[], Grave[]] = [[], []]
   let from = 0
-  ranks.forEach((rank, i) => {
-    if (rank > last || (rank === last && ties-- <= 0)) return
+  for (let i = 0; i < size; i++) {
+    if (!goes(ranks[i] as number)) continue
     gone.push(graveAt(graves, i))
     stretches.push(bytesOfGraves(graves, from, i))
     from = i + 1
-  })
+  }
   return { kept: tableOf([...stretches, bytesOfGraves(graves, from)]), gone }
 }
 
 /** With a buffer of its own: the bytes may be a part of a message of megabytes. */
 function tableOf (stretches: readonly Uint8Array[]): Graves {
-  const { buffer } = new Uint8Array(Buffer.concat(stretches))
-  return { size: buffer.byteLength / GRAVE_BYTES, rows: new DataView(buffer) }
+  const bytes = new Uint8Array(stretches.reduce((sum, { length }) => sum + length, 0))
+  let at = 0
+  for (const stretch of stretches) {
+    bytes.set(stretch, at)
+    at += stretch.length
+  }
+  return { size: bytes.length / GRAVE_BYTES, rows: new DataView(bytes.buffer) }
 }
 
 export function bytesOfGraves ({ size, rows }: Graves, from = 0, to = size): Uint8Array {

@@ -78,8 +78,24 @@ class EntryRun extends Y.ContentAny {
   }
 }
 
-/** Each transaction emits several events, and Yjs makes a Map for each that has no listener. */
+/** The parts of a document that serve providers and subdocuments. A log has neither. */
+const UNUSED = {
+  whenLoaded: Promise.resolve(),
+  whenSynced: Promise.resolve(),
+  subdocs: new Set()
+}
+/** Without an id, Yjs would make up a random one. */
+const DOC_OPTIONS = { guid: ROOT, gcFilter: () => true }
+
+/** A document without providers: their listeners and promises are half of its memory. */
 class QuietDoc extends Y.Doc {
+  constructor () {
+    super(DOC_OPTIONS)
+    Object.assign(this, UNUSED)
+    this._observers.clear()
+  }
+
+  /** Each transaction emits several events, and Yjs makes a Map for each that has no listener. */
   override emit (...[name, args]: Parameters<Y.Doc['emit']>): void {
     if (this._observers.has(name)) super.emit(name, args)
   }
@@ -96,7 +112,7 @@ export class ShardLog {
 
   constructor (limits: Limits) {
     this.#limits = limits
-    this.#doc = new QuietDoc({ guid: ROOT }) // Yjs would make up a random one
+    this.#doc = new QuietDoc()
     this.#root = this.#doc.getArray<Entry>(ROOT)
   }
 

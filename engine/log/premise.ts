@@ -17,6 +17,12 @@ import type { Limits } from '../limits.js'
 const FORM = 0xd1
 /** Of a blob that rests among the deltas of a shard, and is none (storage/journals.ts). */
 export const JOURNAL_FORM = 0xd2
+/** Of another such blob (collection/burials.ts). */
+export const BURIAL_FORM = 0xd3
+
+export function isDelta ([form]: Uint8Array): boolean {
+  return form !== JOURNAL_FORM && form !== BURIAL_FORM
+}
 
 export interface DeltaParts {
   readonly premise: StateVector

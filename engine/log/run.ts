@@ -55,3 +55,15 @@ export function entriesIn (runs: readonly Run[]): Entry[] {
   for (const { entries } of runs) for (const entry of entries ?? []) all.push(entry)
   return all
 }
+
+/** The live entry at a clock. @param runs of one incarnation, ascending */
+export function entryAt (runs: readonly Run[], wanted: number): Entry | undefined {
+  for (let from = 0, to = runs.length; from < to;) {
+    const middle = (from + to) >>> 1
+    const { clock, length, entries } = runs[middle] as Run
+    if (wanted < clock) to = middle
+    else if (wanted >= clock + length) from = middle + 1
+    else return entries?.[wanted - clock]
+  }
+  return undefined
+}

@@ -4,13 +4,12 @@
  * replica that misses the delta lies below the floor of the others, and is reset.
  */
 import type { StateVector } from '../base/state-vector.js'
-import { dropTombstones } from '../garbage/collecting.js'
+import { dropTombstones } from '../collection/collecting.js'
 import { eraOf, withoutMembers } from '../garbage/eras.js'
 import { joinFloors, NO_FLOOR, type Floor } from '../garbage/floor.js'
-import { collectable } from '../garbage/garbage.js'
+import { isIdle } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import { withPremise } from '../log/premise.js'
-import type { Entry } from '../record/entry.js'
 import type { ShardState } from '../shard-state.js'
 
 /** The delta of the next era; null while too few incarnations are retired. */
@@ -38,10 +37,11 @@ export function closeEra (state: ShardState, members: StateVector): 'merged' | '
   const left = [...members].flatMap(([incarnation, end]) =>
     log.current.live(incarnation, 0).filter(({ clock }) => clock < end)
   )
-  const records = new Map(left.map(({ key }) => [key, index.get(key) as Entry]))
-  const options = { stable: members, before: Infinity, forcedBefore: 0 }
-  if (collectable(records, options, state.now()).length < left.length) return 'gap'
-  dropTombstones(state, left, options)
+  if (!left.every(entry => isIdle(index, entry, Infinity, state.now()))) return 'gap'
+  if (left.length > 0) {
+    dropTombstones(state, left, { stable: members, before: Infinity, forcedBefore: 0 })
+    state.report({ type: 'tombstones-collected', shard, dropped: left.length, forced: 0 })
+  }
   const below = new Map([[era.id, era.height]])
   state.floor = joinFloors(state.floor, { ...NO_FLOOR, below, eras: [era] }, limits)
   state.forget([...members].filter(([id, end]) => log.end(id) <= end).map(([id]) => id))

@@ -4,12 +4,10 @@
  * admitted whole.
  *
  * The append comes before the admission: if the log does not take the update, no record has
- * changed.
+ * changed. A merge has steps (steps.ts), and nothing else may use the shard between them.
  */
-import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
-import { graveOf, hasSeen } from '../garbage/floor.js'
-import { claimsAbout, claimsOf, fieldsClaimed } from '../record/record.js'
+import { hasSeen } from '../garbage/floor.js'
 import { LogError, NewerReleaseError, UpdateRefusedError, type NewerForm } from '../errors.js'
 import { isMute } from '../garbage/garbage.js'
 import { runFrom, type Run } from '../log/run.js'
@@ -23,6 +21,8 @@ import { partsOfDelta } from '../log/premise.js'
 import { trimArriving } from './late-copies.js'
 import { OldRemovals } from './old-removals.js'
 import { decodeUpdate } from '../log/update.js'
+import { eachInSteps, finish, type Steps } from '../steps.js'
+import { Admission } from './admission.js'
 
 export type MergeResult =
   /** `entries` were new; `maxStamp` is the greatest stamp among them. */
@@ -92,7 +92,7 @@ export function mergeAny (
     return refusedFor(state, error)
   }
   const runs = readUpdate(state, update, isFromStore)
-  return Array.isArray(runs) ? mergeUpdate(state, runs, isFromStore) : runs
+  return Array.isArray(runs) ? finish(mergeUpdate(state, runs, isFromStore)) : runs
 }
 
 /**
@@ -101,21 +101,22 @@ export function mergeAny (
  * repeats old removals (old-removals.ts).
  * @param isFromStore whether such entries were unset when the update first came
  */
-function mergeUpdate (
+export function* mergeUpdate (
   state: ShardState,
   runs: readonly Run[],
   isFromStore: boolean
-): MergeResult {
+): Steps<MergeResult> {
   const ended: TakenOnField[] = []
   const late = new Map<Entry, ReadonlySet<string>>()
   const removals = isFromStore ? undefined : new OldRemovals(state)
-  const result = mergeRuns(state, runs, ended, removals, late)
+  const result = yield* mergeRuns(state, runs, ended, removals, late)
   try {
     removals?.writeAgain()
-    for (const [entry, spared] of isFromStore ? [] : late) {
+    if (isFromStore || late.size === 0) return result
+    yield* eachInSteps(late, state.limits, ([entry, spared]) => {
       // An earlier unset may have taken the object of this entry: then it is live, and mute.
       if (entry.live && !isMute(entry)) buryAgain(state, entry, state.floor, spared)
-    }
+    })
   } finally {
     for (const taken of ended) takeAgain(state, taken)
   }
@@ -130,16 +131,19 @@ function mergeUpdate (
  * @param late is given new entries that tombstones dropped here may have hidden, each with the
  *   fields of which it is known that none has
  */
-export function mergeRuns (
+export function* mergeRuns (
   state: ShardState,
   runs: readonly Run[],
   ended: TakenOnField[],
   removals: OldRemovals | undefined,
   late = new Map<Entry, ReadonlySet<string>>()
-): MergeResult {
+): Steps<MergeResult> {
+  const { maxItemsPerStep } = state.limits
   const fresh: Run[] = []
   const ends = new Map<number, number>()
+  let looked = 0
   for (const run of runs) {
+    if (++looked % maxItemsPerStep === 0) yield
     const end = ends.get(run.incarnation) ?? state.end(run.incarnation)
     if (run.clock > end) return { outcome: 'gap' }
     const part = runFrom(run, end)
@@ -173,88 +177,13 @@ export function mergeRuns (
   } catch (error) {
     return refusedFor(state, error)
   }
-  const result = admitRuns(state, trimmed, ended, removals, late)
-  return trimmed === fresh ? result : { ...result, isTrimmed: true }
-}
-
-function admitRuns (
-  state: ShardState,
-  runs: readonly Run[],
-  ended: TakenOnField[],
-  removals: OldRemovals | undefined,
-  late: Map<Entry, ReadonlySet<string>>
-): MergeResult & { readonly outcome: 'merged' } {
-  const { onRecord, floor: { newest } } = state
-  const now = state.now()
-  const spared = new Map<string, boolean>()
-  let entries = 0
-  let maxStamp = 0
-  for (const run of runs) {
-    if (run.entries === null) continue
-    entries += run.length
-    maxStamp = Math.max(maxStamp, greatestStamp(run.entries))
-    for (const entry of run.entries) {
-      const { hasClaims } = entry
-      if (hasClaims) hear(state, entry, now)
-      else if (state.recent.has(entry.key)) ended.push(...state.recent.endedBy(entry, now))
-      if (newest > 0 && (entry.version <= newest || hasClaims)) {
-        late.set(entry, hasClaims ? sparedIn(state, entry, spared) : NONE)
-      }
-      if (hasClaims) removals?.arrives(entry)
-      if (late.size > 0) state.admit(entry) // those are looked at again, by their objects
-      else state.admitLogged(entry)
-      onRecord?.(entry.key)
-    }
-  }
+  const admission = new Admission(state, trimmed, { ended, removals, late })
+  while (!admission.step()) yield
   state.moved()
   state.settle()
-  return { outcome: 'merged', entries, maxStamp }
-}
-
-/** A loop of its own, which V8 compiles without a boxed number for each entry. */
-function greatestStamp (entries: readonly Entry[]): number {
-  let greatest = 0
-  for (const { stamp } of entries) if (stamp > greatest) greatest = stamp
-  return greatest
-}
-
-const NONE: ReadonlySet<string> = new Set()
-
-/**
- * The fields of an entry's claims whose grave is that of another name. Had a tombstone of the field
- * been dropped here, older claims about it would have died before.
- * @param known of each field that earlier entries of the update had claims about, whether it is so:
- *   their claims prove nothing
- */
-function sparedIn (
-  { index, floor }: ShardState,
-  entry: Entry,
-  known: Map<string, boolean>
-): ReadonlySet<string> {
-  const { key } = entry
-  const spared = new Set<string>()
-  for (const field of fieldsClaimed(entry)) {
-    const name = JSON.stringify([key, field])
-    let isSpared = known.get(name)
-    if (isSpared === undefined) {
-      const grave = graveOf(floor, key, field)
-      // A claim that shows nothing is never buried, and may stand after such a tombstone.
-      isSpared = grave !== -1 &&
-        claimsAbout(index.get(key), field).some(claim =>
-          !kindOf(claim).isMute(claim) && claim.epoch < grave
-        )
-      known.set(name, isSpared)
-    }
-    if (isSpared) spared.add(field)
-  }
-  return spared
-}
-
-function hear ({ recent }: ShardState, entry: Entry, now: number): void {
-  for (const claim of claimsOf(entry)) {
-    // A set's claims live until their own reset: none of them can leave no trace.
-    if (!kindOf(claim).isDated) recent.heard(entry.key, claim.field, entry.version, now)
-  }
+  const { entries, maxStamp } = admission
+  const result = { outcome: 'merged', entries, maxStamp } as const
+  return trimmed === fresh ? result : { ...result, isTrimmed: true }
 }
 
 /** @throws the error, when neither the update nor the log is at fault */

@@ -12,6 +12,7 @@ import type { NewerForm, NewerReleaseError } from '../errors.js'
 import type { EngineEvent } from '../events.js'
 import type { Limits } from '../limits.js'
 import { intervals, newerFormMemoryMs } from '../timing.js'
+import { LazyMap } from '../lazy-collections.js'
 
 interface Told {
   at: number
@@ -20,7 +21,7 @@ interface Told {
 
 export class NewerForms {
   readonly #maxCodes: number
-  readonly #told = new Map<number, Told>()
+  readonly #told = new LazyMap<number, Told>()
   #last: NewerForm | null = null
   /** When it was met, as a version-time. */
   #metAt = -Infinity

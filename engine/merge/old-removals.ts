@@ -22,6 +22,7 @@ import { NO_ROW } from '../row/row.js'
 import type { ShardState } from '../shard-state.js'
 import { bufferInPieces } from '../write/buffered-operations.js'
 import { flush, unlessLogFails } from '../write/flushing.js'
+import { LazyMap } from '../lazy-collections.js'
 
 /** Those of one update. */
 export class OldRemovals {
@@ -29,7 +30,7 @@ export class OldRemovals {
   /** A version-time. */
   readonly #before: number
   /** Each removal once, however many copies of its add it meets. */
-  readonly #byKey = new Map<string, Map<string, Claim>>()
+  readonly #byKey = new LazyMap<string, Map<string, Claim>>()
 
   constructor (state: ShardState) {
     this.#state = state

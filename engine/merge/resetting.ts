@@ -11,65 +11,68 @@ import { spelledOut, withoutMembers } from '../garbage/eras.js'
 import { graveDateOf, joinFloors, type Floor } from '../garbage/floor.js'
 import { isMute } from '../garbage/garbage.js'
 import { mergeRuns, type MergeResult } from './merging.js'
-import { contentOf, nameOfClaim, type EntryContent } from '../record/entry-content.js'
+import { contentOf, nameOfClaim } from '../record/entry-content.js'
 import { trimCopies, unseenCopies } from './late-copies.js'
 import { OldRemovals } from './old-removals.js'
 import { buryAgain } from '../write/ending-writes.js'
 import type { TakenOnField } from '../write/recent-operations.js'
 import { takeAgain, takeAgainAfter } from '../write/taking.js'
-import { claimsAbout, entriesOf } from '../record/record.js'
-import type { Run } from '../log/run.js'
+import { claimsAbout } from '../record/record.js'
+import { entryAt, type Run } from '../log/run.js'
 import type { ShardState } from '../shard-state.js'
 import { covers } from '../base/state-vector.js'
+import { eachLogged, weightOfEntry } from '../log/walking.js'
+import { eachInSteps, type Steps } from '../steps.js'
 
-/** @param runs the peer's whole state; `floor` is the peer's too */
-export function resetTo (state: ShardState, runs: readonly Run[], floor: Floor): MergeResult {
+/**
+ * Nothing else may use the shard between two steps.
+ * @param runs the peer's whole state; `floor` is the peer's too
+ */
+export function* resetTo (
+  state: ShardState,
+  runs: readonly Run[],
+  floor: Floor
+): Steps<MergeResult> {
+  const { limits, log } = state
   const before = spelledOut(state.floor.eras, state.known)
   // An entry that is new here is as the peer has it. For a new replica that is each of them.
   const isNew = ({ incarnation, clock }: Entry): boolean => clock >= (before.get(incarnation) ?? 0)
-  const live = new Map<string, EntryContent>()
+  const byLife = new Map<number, Run[]>()
   const seen = spelledOut(floor.eras, floor.below)
-  for (const { incarnation, clock, length, entries } of runs) {
-    seen.set(incarnation, clock + length)
-    for (const entry of entries ?? []) if (!isNew(entry)) live.set(dotOf(entry), contentOf([entry]))
-  }
+  yield* eachInSteps(runs, limits, run => {
+    seen.set(run.incarnation, run.clock + run.length)
+    if (byLife.get(run.incarnation)?.push(run) === undefined) byLife.set(run.incarnation, [run])
+  })
   const ended: TakenOnField[] = []
   const removals = new OldRemovals(state)
   const copies = unseenCopies(state, runs, seen)
-  const result = mergeRuns(state, runs, ended, removals)
+  const result = yield* mergeRuns(state, runs, ended, removals)
   if (result.outcome === 'gap' || result.outcome === 'refused') return result
   trimCopies(state, copies)
+  const entries: Entry[] = []
   // A new replica has no entry to compare, and no floor that could hide one.
-  const entries = before.size === 0 ? [] : [...state.index.values()].flatMap(entriesOf)
+  if (before.size > 0) yield* eachLogged(log, limits, entry => entries.push(entry) > 0)
   let dropped = 0
-  for (const entry of entries) {
-    if (!entry.live || isNew(entry) || entry.clock >= (seen.get(entry.incarnation) ?? 0)) continue
-    const theirs = live.get(dotOf(entry))
-    if (
-      theirs === undefined ||
-      !state.keepOnly(
-        entry,
-        name => theirs.fields.has(name),
-        claim => theirs.claims.has(nameOfClaim(claim))
-      )
-    ) {
-      state.drop(entry)
-      dropped++
-    }
-  }
+  yield* eachInSteps(entries, limits, entry => {
+    if (!entry.live || isNew(entry) || entry.clock >= (seen.get(entry.incarnation) ?? 0)) return
+    const theirs = entryAt(byLife.get(entry.incarnation) ?? [], entry.clock)
+    if (theirs !== undefined && keepAs(state, entry, theirs)) return
+    state.drop(entry)
+    dropped++
+  }, weightOfEntry)
   // Fields that only one side has seen, and whose tombstones the other side has dropped, are unset
   // with writes: a third replica may have seen those fields. Where each side lies below the floor
   // of the other, this goes for the entries that came with the snapshot too.
   const theirsToo = !covers(seen, state.floor.below)
-  for (const entry of entries) {
-    if (!entry.live || isMute(entry)) continue
+  yield* eachInSteps(entries, limits, entry => {
+    if (!entry.live || isMute(entry)) return
     const isMine = entry.clock >= (seen.get(entry.incarnation) ?? 0)
     if (isMine) {
       removals.meets(entry, floor.removals)
       buryAgain(state, entry, floor)
     }
     if (theirsToo && isNew(entry)) buryAgain(state, entry, state.floor)
-  }
+  }, weightOfEntry)
   state.floor = joinFloors(state.floor, floor, state.limits)
   forgetRetired(state, floor)
   removals.writeAgain()
@@ -114,6 +117,9 @@ function forgetRetired (state: ShardState, { eras }: Floor): void {
   state.forget(retired.map(([incarnation]) => incarnation))
 }
 
-function dotOf ({ incarnation, clock }: Entry): string {
-  return `${incarnation}:${clock}`
+/** Leaves an entry no more than the peer has of it. @returns whether anything is left */
+function keepAs (state: ShardState, entry: Entry, theirs: Entry): boolean {
+  if (entry.shape === theirs.shape && !entry.hasClaims) return true
+  const { fields, claims } = contentOf([theirs])
+  return state.keepOnly(entry, name => fields.has(name), claim => claims.has(nameOfClaim(claim)))
 }

@@ -2,7 +2,7 @@
  * Finds the entries of a large record (crowds.ts) that a write has to do with:
  *
  *   field --> the entry that has its register
- *   field --> kind of claim --> part of the field, such as an element --> entries
+ *   field --> kind of claim --> part of the field, such as an element; or life --> entries
  *
  * An entry loses names and claims without telling the index. Its slot is given up when the next
  * entry is noted there. So a record that is only overwritten never needs a new index.
@@ -11,8 +11,9 @@
  *                an entry is noted once it has met the others, so no other has a name of its row
  */
 import type { Claim } from '../fields/kinds.js'
-import { kindOf, type Kind } from '../fields/lookup.js'
+import { kindOf, placeOfClaim, type Kind } from '../fields/lookup.js'
 import type { Entry } from './entry.js'
+import { LazyMap } from '../lazy-collections.js'
 
 /** Nearly every element of a set is in one entry: an array for each would double the index. */
 type Some = Entry | Entry[]
@@ -23,6 +24,8 @@ export class CrowdIndex {
   readonly raised = new Set<Entry>()
   readonly #registers = new Map<string, Entry>()
   readonly #claims = new Map<string, Map<Kind, Parts>>()
+  /** By field, a claim whose epoch no undated one exceeds. It may be gone. */
+  readonly #latest = new LazyMap<string, { readonly entry: Entry, readonly claim: Claim }>()
   #clear: Entry | undefined
   #claimSlots = 0
 
@@ -39,10 +42,15 @@ export class CrowdIndex {
     for (const claim of claims) {
       const kind = kindOf(claim)
       const parts = childOf(childOf(this.#claims, claim.field), kind)
-      const part = kind.partOf(claim)
+      const part = placeOfClaim(kind, claim)
+      if (
+        !kind.isDated && claim.epoch >= (this.#latest.get(claim.field)?.claim.epoch ?? Infinity)
+      ) {
+        this.#latest.set(claim.field, { entry, claim })
+      }
       const known = listOf(parts.get(part))
       if (known.at(-1) === entry) continue
-      // A counter may have thousands of entries: they are looked at only at powers of two.
+      // There may be a thousand, as of ids: they are looked at only at powers of two.
       const isDue = (known.length & (known.length - 1)) === 0
       this.#claimSlots -= known.length
       const kept = isDue ? known.filter(other => hasPart(other, kind, part)) : known
@@ -72,6 +80,25 @@ export class CrowdIndex {
     })
   }
 
+  /** The greatest epoch of a claim about the field that is not dated; 0 for none. */
+  latestEpoch (field: string): number {
+    let latest = this.#latest.get(field)
+    if (latest?.entry.live === true && latest.entry.extra?.claims.includes(latest.claim) === true) {
+      return latest.claim.epoch
+    }
+    latest = undefined
+    const found = new Set<Entry>()
+    this.findClaiming(found, field, kind => !kind.isDated)
+    for (const entry of found) {
+      for (const claim of entry.extra?.claims ?? []) {
+        if (claim.field !== field || kindOf(claim).isDated) continue
+        if (claim.epoch >= (latest?.claim.epoch ?? 0)) latest = { entry, claim }
+      }
+    }
+    if (latest !== undefined && found.size > 1) this.#latest.set(field, latest)
+    return latest?.claim.epoch ?? 0
+  }
+
   /** Whether claims of this kind are all that there is about the field, as far as is known. */
   isOnly (field: string, kind: Kind): boolean {
     const kinds = this.#claims.get(field)
@@ -90,7 +117,7 @@ function addLive (found: Set<Entry>, some: Some | undefined): void {
 
 /** It may say so for a claim about another field. */
 function hasPart ({ live, extra }: Entry, kind: Kind, part: unknown): boolean {
-  return live && extra?.claims.some(claim => kind.partOf(claim) === part) === true
+  return live && extra?.claims.some(claim => placeOfClaim(kind, claim) === part) === true
 }
 
 function childOf<K, L, V> (parent: Map<K, Map<L, V>>, key: K): Map<L, V> {

@@ -8,7 +8,7 @@
  */
 import { NO_CLAIMS } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
-import { kindOf, type Kind } from '../fields/lookup.js'
+import { kindOf, placeOfClaim, type Kind } from '../fields/lookup.js'
 import { CrowdIndex } from './crowd-index.js'
 import { bytesOfClaims, bytesOfEntry } from './entry-size.js'
 import type { Entry } from './entry.js'
@@ -116,10 +116,15 @@ export class Crowd {
     for (const { field } of claimsOf(entry)) index.findPlain(met, field)
     for (const claim of claimsOf(entry)) {
       const own = kindOf(claim)
-      index.findClaiming(met, claim.field, kind => kind === own, own.partOf(claim))
+      index.findClaiming(met, claim.field, kind => kind === own, placeOfClaim(own, claim))
       index.findClaiming(met, claim.field, kind => kind !== own)
     }
     return [...met]
+  }
+
+  /** As CrowdIndex.latestEpoch; undefined where it has no index. */
+  latestEpoch (field: string): number | undefined {
+    return this.#indexed()?.latestEpoch(field)
   }
 
   /** As CrowdIndex.isOnly. */

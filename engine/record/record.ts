@@ -14,7 +14,7 @@
  */
 import { ownText } from '../base/own-text.js'
 import type { Claim, Operation } from '../fields/kinds.js'
-import { kindOf, kindOfOperation, type Kind } from '../fields/lookup.js'
+import { kindOf, kindOfOperation, placeOfClaim, type Kind } from '../fields/lookup.js'
 import { NO_ROW } from '../row/row.js'
 import { NO_NAMES, type Shape } from '../row/shape.js'
 import { claimsOf, Crowd, crowdOf, lastOf, LEAST_OF_CROWD } from './crowds.js'
@@ -238,19 +238,37 @@ export function claimsAbout (
   return found
 }
 
-/** The live claims of the kind of an operation, about the same part of its field. */
-export function claimsMetBy (head: Entry | undefined, operation: Operation): Claim[] {
+/**
+ * The live claims of the kind of an operation, about the same part of its field.
+ * @param incarnation that takes it. Those of others may be left out where it needs none of them
+ */
+export function claimsMetBy (
+  head: Entry | undefined,
+  operation: Operation,
+  incarnation?: number
+): Claim[] {
   const { field } = operation
-  const own = kindOfOperation(operation.kind)
-  const part = own.partOf(operation)
+  const kind = kindOfOperation(operation.kind)
+  if (kind.byLife !== null && incarnation !== undefined) {
+    const own = claimsBeside(head, field, kind, incarnation)
+    if (!kind.byLife.needsOthers(operation, own)) return own
+  }
+  return claimsBeside(head, field, kind, kind.partOf(operation))
+}
+
+/** The live claims of a kind about a field. @param where as placeOfClaim; undefined for all */
+export function claimsBeside (
+  head: Entry | undefined,
+  field: string,
+  kind: Kind,
+  where: unknown
+): Claim[] {
   const found: Claim[] = []
-  for (
-    const entry of crowdOf(head)?.claiming(field, kind => kind === own, part) ?? entriesOf(head)
-  ) {
+  const entries = crowdOf(head)?.claiming(field, each => each === kind, where) ?? entriesOf(head)
+  for (const entry of entries) {
     for (const claim of claimsOf(entry)) {
-      if (own.partOf(claim) === part && claim.field === field && kindOf(claim) === own) {
-        found.push(claim)
-      }
+      if (where !== undefined && placeOfClaim(kind, claim) !== where) continue
+      if (claim.field === field && kindOf(claim) === kind) found.push(claim)
     }
   }
   return found
@@ -273,10 +291,13 @@ export function sort (index: Index, key: string): void {
 
 /** Takes an entry out of its record for good. */
 export function takeOut (index: Index, entry: Entry, sinks: AdmitSinks): void {
-  const crowd = membersOf(index.get(entry.key) as Entry)
-  crowd.delete([entry])
-  if (crowd.entries.length > 0) place(index, crowd)
-  else index.delete(entry.key)
+  const head = index.get(entry.key) as Entry
+  if (head === entry && head.next === null) index.delete(entry.key)
+  else {
+    const crowd = membersOf(head)
+    crowd.delete([entry])
+    place(index, crowd)
+  }
   bury(entry, sinks)
 }
 

@@ -41,7 +41,7 @@ export function claimsFor (
     const part = kind.partOf(operation)
     let ofPart = made.get(part) ?? []
     const before = [
-      ...claimsMetBy(head, operation),
+      ...claimsMetBy(head, operation, origin.incarnation),
       ...ofPart.filter(claim => claim.field === field && kindOf(claim) === kind)
     ]
     for (const next of kind.make(operation, before, epoch, origin)) {
@@ -97,10 +97,10 @@ export function endsOperation (reset: number, version: number): boolean {
  * @param dropped a version that no dropped tombstone of the field exceeds
  */
 export function epochOf (head: Entry | undefined, field: string, dropped: number): number {
-  return claimsAbout(head, field, kind => !kind.isDated).reduce(
-    (latest, claim) => Math.max(latest, claim.epoch),
-    Math.max(dropped, latestReset(head, field, 'version'))
-  )
+  const claimed = crowdOf(head)?.latestEpoch(field) ??
+    claimsAbout(head, field, kind => !kind.isDated)
+      .reduce((latest, { epoch }) => Math.max(latest, epoch), 0)
+  return Math.max(claimed, dropped, latestReset(head, field, 'version'))
 }
 
 /**

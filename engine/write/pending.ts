@@ -10,6 +10,7 @@
  */
 import type { Entry } from '../record/entry.js'
 import type { Limits } from '../limits.js'
+import { LazyMap, LazySet } from '../lazy-collections.js'
 
 /** The order in which entries are logged: losers first. */
 export interface Waiting {
@@ -23,9 +24,9 @@ export class PendingEntries {
   #entries: Entry[] = []
   #losers: Entry[] = []
   /** By record. */
-  readonly #withClaims = new Map<string, Entry>()
+  readonly #withClaims = new LazyMap<string, Entry>()
   /** Tombstones of the log that have a retry among the losers. */
-  readonly #loggedAgain = new Set<Entry>()
+  readonly #loggedAgain = new LazySet<Entry>()
   #dead = 0
   #isUndecided = false
 
@@ -104,9 +105,8 @@ export class PendingEntries {
   clear (): void {
     this.#entries = []
     this.#losers = []
-    // V8 makes a new table for an empty one too.
-    if (this.#withClaims.size > 0) this.#withClaims.clear()
-    if (this.#loggedAgain.size > 0) this.#loggedAgain.clear()
+    this.#withClaims.clear()
+    this.#loggedAgain.clear()
     this.#dead = 0
     this.#isUndecided = false
   }

@@ -123,11 +123,13 @@ export class Inbox {
     const deltas = wholeDeltas(batch, this.#context.limits)
     if (deltas === null) return this.#refuse(node, 'heads')
     const position = this.#position(node, incarnation, group)
-    const members = new Set(shards.topology.shardsOf(group))
+    const { topology } = shards
+    const isMember = (shard: number): boolean =>
+      topology.includes(shard) && topology.groupOf(shard) === group
     const unmerged: DeltaBatch['deltas'] = []
     let isRefused = false
     for (const [shard, delta] of deltas) {
-      if (!members.has(shard)) {
+      if (!isMember(shard)) {
         this.#refuse(node, `shard ${shard} is not in group ${group}`)
         isRefused = true
         continue
@@ -140,7 +142,7 @@ export class Inbox {
       }
     }
     for (const [shard, consumerGroup, cursor] of cursors) {
-      if (members.has(shard)) shards.cursors.merge(shard, consumerGroup, cursor)
+      if (isMember(shard)) shards.cursors.merge(shard, consumerGroup, cursor)
     }
     position.heard = Math.max(position.heard, sequence)
     if (ack) position.wanted = Math.max(position.wanted, sequence)

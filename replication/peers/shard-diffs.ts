@@ -17,13 +17,16 @@ export function diffOf (
   vectors: ShardVectors & { readonly shard: number },
   since: StateVector,
   inMemory: () => Shard,
-  { maxDiffReplyBytes }: Limits
+  limits: Limits
 ): ShardDiff | number | null {
+  const { maxDiffReplyBytes } = limits
   const { shard, stateVector, known } = vectors
   const end = endOfDiff(vectors, since)
   const isWhole = end.floor !== null
   if (!isWhole && covers(since, stateVector) && end.retired.length === 0) return null
   const found = inMemory()
+  // To read it back may have ended a long merge.
+  if (found !== vectors) return diffOf(found, since, () => found, limits)
   const leastBytes = leastDiffBytes(found, isWhole ? new Map() : since, maxDiffReplyBytes)
   if (leastBytes > maxDiffReplyBytes) return leastBytes
   const update = isWhole ? found.encode() : found.encode(since)

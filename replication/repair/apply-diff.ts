@@ -5,18 +5,25 @@ import type { Limits } from '../../engine/limits.js'
 import type { MergeResult, UpdateOrRuns } from '../../engine/shard.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { ShardDiff } from '../peers/peer-protocol.js'
+import { weightOfEntry } from '../../engine/log/walking.js'
+import type { Steps } from '../../engine/steps.js'
+import { onlyIfResident } from '../../storage/residency/residency.js'
+import { isProven, type Phase } from '../membership/phase-names.js'
 
 export interface FetchedDiff extends Omit<ShardDiff, 'update'> {
   readonly update: UpdateOrRuns
 }
 
-/** @returns `below` where the sender lies below the floor here: nothing was merged */
-export function applyDiff (
+/**
+ * No long merge of the shard may be under way.
+ * @returns `below` where the sender lies below the floor here: nothing was merged
+ */
+export function* applyDiff (
   shards: ShardSet,
   diff: FetchedDiff,
-  isStray: boolean,
+  phase: Phase | undefined,
   limits: Limits
-): MergeResult['outcome'] | 'below' {
+): Steps<MergeResult['outcome'] | 'below'> {
   const { shard, update, known } = diff
   const floor = diff.floor === null ? null : decodeFloor(diff.floor, limits)
   // A peer below our floor may still have records that were deleted. When that peer asks in turn,
@@ -24,17 +31,34 @@ export function applyDiff (
   const isBelow = !canPatch(shards.floor(shard), decodeStateVector(known, limits))
   if (floor === null && isBelow) return 'below'
   // A stray asks all owners at once. After the first answer the others would send no floor.
-  const isDiff = floor === null || (isStray && !isBelow && canPatch(floor, shards.known(shard)))
-  const { outcome } = isDiff ? shards.merge(shard, update) : shards.reset(shard, update, floor)
-  return outcome
+  const isDiff = floor === null ||
+    (phase === 'stray' && !isBelow && canPatch(floor, shards.known(shard)))
+  // A proven holder serves the shard: its next read or write would end a long merge anyway.
+  if (!isProven(phase) && isLong(shards, diff, limits)) {
+    return (yield* shards.longMerges.run(shard, update, isDiff ? null : floor)).outcome
+  }
+  return (isDiff ? shards.merge(shard, update) : shards.reset(shard, update, floor)).outcome
+}
+
+/** The merge of so few steps is short enough for one turn. */
+const FEW_STEPS = 8
+
+function isLong (shards: ShardSet, { shard, update, floor }: FetchedDiff, limits: Limits): boolean {
+  const few = limits.maxItemsPerStep * FEW_STEPS
+  if (floor !== null && (onlyIfResident(shards.at(shard))?.liveEntries ?? 0) > few) return true
+  if (!Array.isArray(update)) return update.length > limits.maxMergedAtOnceBytes
+  let weight = 0
+  return update.some(({ entries }) =>
+    entries?.some(entry => (weight += weightOfEntry(entry)) > few)
+  )
 }
 
 /** After a diff was applied: retires the lives that its sender has retired. */
-export function retireAsSender (shards: ShardSet, diff: FetchedDiff): void {
+export function* retireAsSender (shards: ShardSet, diff: FetchedDiff): Steps {
   if (!retiresMore(shards, diff)) return
   const stable = new Map(diff.retired)
   // The peer keeps no tombstone of these lives, so no replica or consumer needs one that is here.
-  shards.collect(diff.shard, { stable, before: Number.MAX_SAFE_INTEGER, forcedBefore: 0 })
+  yield* shards.collecting(diff.shard, { stable, before: Number.MAX_SAFE_INTEGER, forcedBefore: 0 })
   shards.retire(diff.shard, stable, new Set())
 }
 

@@ -13,7 +13,6 @@ import { packed, piecesOf } from '../../engine/base/pieces.js'
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { asError } from '../../engine/base/thrown.js'
 import { TimeoutError } from '../../engine/errors.js'
-import { turnsOf } from '../../engine/turns.js'
 import { asManyAsFit, questionsOf } from '../messages/shard-lists.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
@@ -34,6 +33,7 @@ import { MovingGroups } from './moving-groups.js'
 import type { RepairRest } from './repair-rest.js'
 import { StorePace } from '../../storage/write-behind/store-pace.js'
 import { Transfers } from './transfers.js'
+import { inTurns, oneAfterAnother, type Steps } from '../../engine/steps.js'
 
 export interface ExchangeParts {
   readonly client: PeerClient
@@ -86,7 +86,11 @@ export class Exchange {
     this.#asked = new AskedShards(context)
     this.#cursors = new CursorFetch(context, parts)
     const isAwaited = (shard: number): boolean => this.moving.has(context.topology.groupOf(shard))
-    this.transfers = new Transfers(context, { ...parts, isAwaited })
+    this.transfers = new Transfers(context, {
+      ...parts,
+      isAwaited,
+      longMerges: parts.shards.longMerges
+    })
     this.progress = new FetchProgress(parts.client, this.transfers)
   }
 
@@ -197,12 +201,12 @@ export class Exchange {
       return !givenBack.has(group)
     }
     let [merged, bytes] = [0, 0]
-    const merge = (diff: FetchedDiff): void => {
+    const merge = function* (diff: FetchedDiff): Steps {
+      yield* shards.longMerges.settle(diff.shard)
       if (!isWanted(diff.shard)) return
       const group = topology.groupOf(diff.shard)
-      const isStray = held.phase(group) === 'stray'
-      const outcome = this.#closed ? 'closed' : applyDiff(shards, diff, isStray, limits)
-      if (outcome !== 'below' && !this.#closed) retireAsSender(shards, diff)
+      const outcome = yield* applyDiff(shards, diff, held.phase(group), limits)
+      if (outcome !== 'below') yield* retireAsSender(shards, diff)
       if (outcome === 'merged') merged++
       else if (outcome === 'below') below.push(diff.shard)
       else if (outcome === 'refused') {
@@ -224,6 +228,7 @@ export class Exchange {
       for (const group of now.unproven) unproven.add(group)
       for (const { update } of diffs) bytes += update.length
       await this.#inPieces(diffs, merge)
+      if (this.#closed) { for (const { shard } of diffs) failed.add(topology.groupOf(shard)) }
       return unsent
     }
     const transfer = async (shard: number): Promise<void> => {
@@ -291,8 +296,8 @@ export class Exchange {
   }
 
   /** Diffs may be megabytes in all. Small ones share a piece: a busy node has few turns. */
-  async #inPieces (diffs: readonly ShardDiff[], merge: (diff: ShardDiff) => void): Promise<void> {
-    const { limits, ports } = this.#context
+  async #inPieces (diffs: readonly ShardDiff[], merge: (diff: ShardDiff) => Steps): Promise<void> {
+    const { limits } = this.#context
     const room = { maxBytes: limits.maxMergedAtOnceBytes, maxItems: limits.maxMergedAtOnce }
     // The work on a floor grows with the shard, however small the diff is.
     const roomOf = (diff: ShardDiff): number =>
@@ -300,7 +305,8 @@ export class Exchange {
         ? diff.update.length
         : room.maxBytes
     for (const { items } of packed(diffs, roomOf, room)) {
-      await turnsOf(ports).runAhead(() => items.forEach(diff => merge(diff)))
+      const steps = oneAfterAnother(items.map(merge))
+      await inTurns(steps, this.#context, { goesAhead: true, isWanted: () => !this.#closed })
     }
   }
 

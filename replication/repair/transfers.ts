@@ -9,7 +9,7 @@
  *   invariants   a shard has one transfer from each peer under way at most
  */
 import { settledWithin } from '../../engine/base/settled-within.js'
-import { covers, decodeStateVector } from '../../engine/base/state-vector.js'
+import { covers, decodeStateVector, type StateVector } from '../../engine/base/state-vector.js'
 import { asError } from '../../engine/base/thrown.js'
 import { IncomingDiff, type TransferSetback } from '../../engine/blocks/transfer.js'
 import { LimitError, NewerReleaseError, TimeoutError } from '../../engine/errors.js'
@@ -22,10 +22,14 @@ import { encodePosition } from '../peers/shard-diffs.js'
 import type { FetchedDiff } from './apply-diff.js'
 import { BrokenTransfers } from './broken-transfers.js'
 import { KeptTransfer, type TransfersContext } from './kept-transfer.js'
+import { inTurns, type Steps } from '../../engine/steps.js'
+import type { LongMerges } from '../../storage/residency/long-merges.js'
 
 export interface TransfersParts {
   readonly client: Pick<PeerClient, 'ask' | 'roomAt'>
   readonly shards: Pick<ShardSet, 'known' | 'floor' | 'journals'>
+  /** Default: there are none. */
+  readonly longMerges?: Pick<LongMerges, 'settle'>
   /** Whether a fetch of the shard waits for its turn. Default: none does. */
   readonly isAwaited?: (shard: number) => boolean
 }
@@ -37,7 +41,7 @@ export interface TransferOrder {
   readonly isWanted: () => boolean
   /** The transfer waits for it. */
   readonly onAnswer: (answer: ShardBlocks) => Promise<void> | void
-  readonly merge: (diff: FetchedDiff) => void
+  readonly merge: (diff: FetchedDiff) => Steps
 }
 
 /**
@@ -166,24 +170,42 @@ export class Transfers {
           await turns.runAhead(() => incoming.keep(block))
         } catch (error) {
           if (!(error instanceof NewerReleaseError)) throw error
-          merge({ ...diff, update: block }) // the shard refuses it too, and says what blocks it
-          return 'fetched'
+          // The shard refuses it too, and says what blocks it.
+          await this.#inTurns(merge({ ...diff, update: block }))
+          return this.#isOpen() ? 'fetched' : 'given up'
         }
       }
       if (end === null) {
         if (isNew && !this.#closed && isWanted()) kept.note(answer)
         continue
       }
-      return await turns.runAhead(() => {
-        // The shard may have been dropped here meanwhile.
-        if (!covers(this.#parts.shards.known(shard), incoming.since)) return 'given up'
-        if (incoming.mayRevive(known, this.#parts.shards.floor(shard))) {
-          return 'has heard of tombstones that are dropped here'
-        }
-        merge({ ...diff, ...end, update: incoming.runs(known) })
-        return 'fetched'
-      })
+      const whole = { ...diff, ...end, update: incoming.runs(known) }
+      return await this.#inTurns(this.#merging(order, incoming, known, whole)) ?? 'given up'
     }
+  }
+
+  /** @param known of the sender */
+  *#merging (
+    { shard, merge }: TransferOrder,
+    incoming: IncomingDiff,
+    known: StateVector,
+    diff: FetchedDiff
+  ): Steps<TransferOutcome | TransferSetback> {
+    const { shards, longMerges } = this.#parts
+    if (longMerges !== undefined) yield* longMerges.settle(shard)
+    // The shard may have been dropped here meanwhile.
+    if (!covers(shards.known(shard), incoming.since)) return 'given up'
+    if (incoming.mayRevive(known, shards.floor(shard))) {
+      return 'has heard of tombstones that are dropped here'
+    }
+    yield* merge(diff)
+    return 'fetched'
+  }
+
+  readonly #isOpen = (): boolean => !this.#closed
+
+  #inTurns<T> (steps: Steps<T>): Promise<T | undefined> {
+    return inTurns(steps, this.#context, { goesAhead: true, isWanted: this.#isOpen })
   }
 
   #ask ({ peer, shard }: TransferOrder, incoming: IncomingDiff): Promise<ShardBlocks | null> {

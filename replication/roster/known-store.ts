@@ -152,3 +152,14 @@ export function byGroup (stores: Iterable<KnownStore>): Map<number, string[]> {
   }
   return having
 }
+
+/** The other way round: by the id of each store, its placement groups. */
+export function groupsByStore (
+  stores: ReadonlyMap<number, readonly NodeStore[]>
+): Map<string, Set<number>> {
+  const groups = new Map<string, Set<number>>()
+  for (const [group, its] of stores) {
+    for (const { id } of its) groups.set(id, (groups.get(id) ?? new Set()).add(group))
+  }
+  return groups
+}

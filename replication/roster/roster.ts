@@ -32,7 +32,7 @@ import type { Clock } from '../../engine/ports.js'
 import type { Timing } from '../../engine/timing.js'
 import { Absences } from './absences.js'
 import { byGroup, haveSame, heardAfter, joined, lastLives, lastWordOn, most, order, sureOf, UNNAMED,
-  unknownStore, type BeatId, type Having, type KnownStore } from './known-store.js'
+  unknownStore, groupsByStore, type BeatId, type Having, type KnownStore } from './known-store.js'
 import type { NodeStore } from './node-stores.js'
 import { HAVING, type NodesWithout, type RosterNode } from './roster-node.js'
 import { rosterFrom, rosterText } from './roster-text.js'
@@ -237,6 +237,12 @@ export class Roster {
     return this.#away().filter(({ isLost }) => !isLost)
   }
 
+  /** Whether each node that was ever heard of is in view, with its store or a new one. */
+  get areAllInView (): boolean {
+    const names = new Set(this.#inView.values())
+    return this.#away().every(({ node, isLost }) => isLost && names.has(node))
+  }
+
   /** The stores of a group that will not come back. */
   lost (group: number): NodeStore[] {
     return this.#of(group).filter(store => !this.#inView.has(store.id) && store.isLost)
@@ -264,11 +270,7 @@ export class Roster {
 
   /** Groups have begun without these stores, which are lost: nothing waits for them any more. */
   beganWithout (lost: ReadonlyMap<number, readonly NodeStore[]>): void {
-    const groups = new Map<string, Set<number>>()
-    for (const [group, stores] of lost) {
-      for (const { id } of stores) groups.set(id, (groups.get(id) ?? new Set()).add(group))
-    }
-    for (const [id, its] of groups) {
+    for (const [id, its] of groupsByStore(lost)) {
       const store = this.#stores.get(id)
       if (store !== undefined) this.#leaveOut(store, its)
     }

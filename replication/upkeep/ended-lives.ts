@@ -22,10 +22,10 @@ import { onlyIfResident } from '../../storage/residency/residency.js'
 import type { CacheContext } from '../contexts.js'
 import { isOutOfReach } from '../peers/peer-client.js'
 import type { LocalWrites } from '../writes/local-writes.js'
-import { isFirstOwner, type FirstOwnerParts } from './first-owner.js'
+import { isFirstOwner } from './first-owner.js'
 import { Stability, type StabilityParts } from './stability.js'
 
-export interface EndedLivesParts extends FirstOwnerParts, StabilityParts {
+export interface EndedLivesParts extends StabilityParts {
   readonly writes: Pick<LocalWrites, 'takeUpdate'>
 }
 

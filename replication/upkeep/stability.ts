@@ -10,12 +10,14 @@ import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Coverage } from '../peers/coverage.js'
+import type { Roster } from '../roster/roster.js'
 
 export interface StabilityParts {
   readonly shards: ShardSet
   readonly held: HeldGroups
   readonly peers: CachePeers
   readonly coverage: Coverage
+  readonly roster: Pick<Roster, 'absent' | 'areAllInView'>
 }
 
 export class Stability {
@@ -29,11 +31,12 @@ export class Stability {
 
   /**
    * The state vector that every replica has seen, per shard; empty unless as many replicas are
-   * there as there should be, and all of them ready.
+   * there as there should be, and all of them ready. Fewer will do where no other node is known.
    */
   async seenByReplicas (group: number, page: readonly number[]): Promise<Map<number, StateVector>> {
-    const { shape: { replicas }, self } = this.#context
-    const { held, shards, peers, coverage } = this.#parts
+    const { shape, self } = this.#context
+    const { held, shards, peers, coverage, roster } = this.#parts
+    const replicas = roster.areAllInView ? held.owners(group).length : shape.replicas
     const holders = peers.all().filter(peer => peers.groupAt(peer, group) !== undefined)
     const isSettled = holders.every(peer => peers.groupAt(peer, group)?.phase === 'ready')
     if (

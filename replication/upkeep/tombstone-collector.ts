@@ -19,10 +19,11 @@ import { piecesOf } from '../../engine/base/pieces.js'
 import type { Timer } from '../../engine/ports.js'
 import { EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
 import { turnsOf } from '../../engine/turns.js'
-import { onlyIfResident } from '../../storage/residency/residency.js'
 import type { CacheContext } from '../contexts.js'
 import { isOutOfReach } from '../peers/peer-client.js'
 import { Stability, type StabilityParts } from './stability.js'
+import type { GraveMemory } from '../../engine/garbage/floor.js'
+import { inTurns, type Steps } from '../../engine/steps.js'
 
 /**
  * A reader that passes records at a quarter of the speed at which they are deleted comes to its end
@@ -72,6 +73,7 @@ export class TombstoneCollector {
     const { held } = this.#parts
     const turns = turnsOf(ports)
     if (held.phase(group) !== 'ready') return
+    const isWanted = (): boolean => !this.#closed && held.phase(group) === 'ready'
     const nowMs = membership.time.nowMs()
     const before = (nowMs - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS
     const forcedBefore = (nowMs - timing.tombstoneMaxAgeMs) * VERSION_UNITS_PER_MS
@@ -85,12 +87,8 @@ export class TombstoneCollector {
       const page: number[] = []
       // To look for tombstones costs a walk over the records of a shard, and so does dropping them.
       for (const shard of some) {
-        const isWorthIt = await turns.run(() => {
-          // In every round: so all replicas forget the same graves at about one time.
-          onlyIfResident(this.#parts.shards.at(shard))?.forgetGraves(memory)
-          return this.#isWorthIt(shard, before)
-        })
-        if (isWorthIt) page.push(shard)
+        const look = this.#isWorthIt(shard, before, memory)
+        if (await inTurns(look, this.#context, { isWanted }) === true) page.push(shard)
       }
       if (this.#closed || page.length === 0) continue
       const seen = await this.#stability.seenByReplicas(group, page).catch((error: unknown) => {
@@ -98,42 +96,40 @@ export class TombstoneCollector {
         return new Map<number, StateVector>()
       })
       for (const shard of page) {
-        await turns.run(() => {
-          if (this.#closed || held.phase(group) !== 'ready') return
-          this.#drop(shard, seen.get(shard) ?? EMPTY_VECTOR, { before, forcedBefore, memory })
-        })
+        const ages = { before, forcedBefore, memory }
+        const steps = this.#drop(shard, seen.get(shard) ?? EMPTY_VECTOR, ages)
+        await inTurns(steps, this.#context, { isWanted })
       }
     }
   }
 
-  #drop (
+  *#drop (
     shard: number,
     byReplicas: StateVector,
     ages: Pick<CollectOptions, 'before' | 'forcedBefore' | 'memory'>
-  ): void {
+  ): Steps {
     const { shards } = this.#parts
     const stable = this.#stability.seenByConsumers(shard, byReplicas)
-    shards.collect(shard, { stable, ...ages, mayWait: this.#mayWait(shard) })
+    yield* shards.collecting(shard, {
+      stable,
+      ...ages,
+      mayWait: this.#context.limits.maxWaitingTombstones,
+      mayWaitPerRecord: TOMBSTONES_PER_RECORD
+    })
     shards.retire(shard, this.#stability.retirable(shard, byReplicas), this.#stability.inUse(shard))
   }
 
-  /** How many tombstones may wait for those who have not seen them. */
-  #mayWait (shard: number): number {
-    const { maxWaitingTombstones } = this.#context.limits
-    const residency = this.#parts.shards.at(shard)
-    // To count the records is worth it only where there may be more tombstones than that.
-    return residency.state === 'resident' && residency.shard.liveEntries > maxWaitingTombstones
-      ? Math.max(maxWaitingTombstones, residency.shard.countRecords() * TOMBSTONES_PER_RECORD)
-      : maxWaitingTombstones
-  }
-
-  #isWorthIt (shard: number, before: number): boolean {
+  *#isWorthIt (shard: number, before: number, memory: GraveMemory): Steps<boolean> {
     const { maxIdleIncarnations } = this.#context.limits
     const residency = this.#parts.shards.at(shard)
     switch (residency.state) {
       case 'resident': {
         const { shard: found } = residency
-        return found.stateVector.size > maxIdleIncarnations || found.hasTombstones(before)
+        // In every round: so all replicas forget the same graves at about one time.
+        found.forgetGraves(memory)
+        if (found.stateVector.size > maxIdleIncarnations) return true
+        return (yield* this.#parts.shards.whileResident(found, found.hasTombstones(before))) ===
+          true
       }
       case 'cold': {
         const { stateVector, oldestTombstone } = residency.facts

@@ -36,6 +36,8 @@ const SMALL: Limits = limitsWith({
   minGrowingTailBytes: 4 * KIB,
   maxSnapshotsPerFlush: 1,
   maxBlockBytes: 320,
+  maxItemsPerStep: 1,
+  maxStepsPerTurn: 16,
   maxFoldAheadBytes: 512,
   maxCommitBytes: KIB,
   maxShardsPerPoll: 3,

@@ -9,7 +9,8 @@
  * would drop its last copy (SPEC S5). So ShardSet answers with one of the three, and its callers
  * switch over them; the lint rule for switches and the return types refuse a case that is left out.
  *
- * Nothing is cold yet: every store is read back whole at the start.
+ * Every store is read back whole at the start. So far a shard is cold only between the steps of a
+ * long merge (long-merges.ts).
  */
 import { MillpondError } from '../../engine/errors.js'
 import type { Floor } from '../../engine/garbage/floor.js'

@@ -3,7 +3,7 @@
  * other:
  *
  *   absent --open--> resident
- *   cold --open, hydrate--> resident      (fails by name: nothing is cold yet)
+ *   cold --open, hydrate--> resident      (only from a long merge, so far: long-merges.ts)
  *   resident, cold --forget--> absent
  *
  * Questions that the facts of a cold shard answer (known, floor, digest, counts) are answered
@@ -17,8 +17,10 @@ import type { Entry } from '../../engine/record/entry.js'
 import { currentRow } from '../../engine/record/reading.js'
 import { NO_ROW, type Row } from '../../engine/row/row.js'
 import type { Shard } from '../../engine/shard.js'
-import { ColdShardError, type ColdShard, type Present, type Residency,
+import { ColdShardError, onlyIfResident, type ColdShard, type Present, type Residency,
   type ShardCounts } from './residency.js'
+import type { Steps } from '../../engine/steps.js'
+import type { Write } from '../../engine/write/write.js'
 
 type ShardSummary = Pick<ColdShard, 'known' | 'stateVector' | 'floor' | 'digest'>
 
@@ -65,7 +67,7 @@ export abstract class ShardTable {
         return this.hydrate(residency.facts)
       case 'absent': {
         const begun = this.begin(shard, this.incarnationOf(shard))
-        this.#present.set(shard, { state: 'resident', shard: begun })
+        this.warm(begun)
         return begun
       }
     }
@@ -78,9 +80,28 @@ export abstract class ShardTable {
     throw new ColdShardError(shard)
   }
 
-  /** Takes note of a shard that is in the store only. No store says so yet. */
+  /** Takes note of a shard for which its facts answer. No store says so yet. */
   cool (facts: ColdShard): void {
     this.#present.set(facts.shard, { state: 'cold', facts })
+  }
+
+  /** The shard answers for itself again. */
+  warm (shard: Shard): void {
+    this.#present.set(shard.shard, { state: 'resident', shard })
+  }
+
+  /** Ends the steps early, with undefined, once the shard is cold or forgotten. */
+  *whileResident<T> (found: Shard, steps: Steps<T | undefined>): Steps<T | undefined> {
+    try {
+      while (onlyIfResident(this.at(found.shard)) === found) {
+        const step = steps.next()
+        if (step.done === true) return step.value
+        yield
+      }
+      return undefined
+    } finally {
+      steps.return(undefined)
+    }
   }
 
   /** @param later the id to write under should the shard be taken up again */
@@ -138,6 +159,27 @@ export abstract class ShardTable {
     const found = this.withRecords(shard)
     const head = found?.index.get(key)
     return head === undefined ? undefined : found?.versionOf(head)
+  }
+
+  /** The version of what would take something from a write here; 0 for nothing. */
+  standingAbove (shard: number, write: Write): number {
+    return this.withRecords(shard)?.standingAbove(write) ?? 0
+  }
+
+  stampsAbove (shard: number, write: Write, writer: number): number[] {
+    return this.withRecords(shard)?.stampsAbove(write, writer) ?? []
+  }
+
+  /** The shard, unless it is known to have no field that has expired. @throws ColdShardError */
+  protected withExpired (shard: number, clock: { now(): number }): Shard | undefined {
+    const residency = this.at(shard)
+    const isEarly = residency.state === 'cold' && residency.facts.nextExpiry > clock.now()
+    return isEarly ? undefined : this.withRecords(shard)
+  }
+
+  /** As digest, without a flush. */
+  protected loggedDigest (shard: number): string {
+    return onlyIfResident(this.at(shard))?.loggedDigest ?? this.digest(shard)
   }
 
   #summary (shard: number): ShardSummary {

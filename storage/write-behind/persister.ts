@@ -65,6 +65,11 @@ export class Persister extends CommitLoop {
     return this.#tails.neighboursToFold(shard)
   }
 
+  /** As TailSizes.bytesOf. */
+  bytesOf (shard: number): number {
+    return this.#tails.bytesOf(shard)
+  }
+
   /** As TailSizes.mayGrow. */
   mayGrow (shard: number): boolean {
     return this.#tails.mayGrow(shard)

@@ -73,6 +73,12 @@ export class TailSizes {
     this.#tails.delete(shard)
   }
 
+  /** Of the snapshot with its blocks, and of the deltas behind it. */
+  bytesOf (shard: number): number {
+    const { snapshotBytes = 0, deltaBytes = 0 } = this.#tails.get(shard) ?? {}
+    return snapshotBytes + deltaBytes
+  }
+
   /** The shards around this one, itself included, that may be folded with it. */
   neighboursToFold (shard: number): number[] {
     if (this.#tails.size < MANY_SHARDS) return []

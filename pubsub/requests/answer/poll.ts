@@ -45,7 +45,8 @@ export function poll (
     const cursor = bytes === null ? startOf(shard) : decodeCursor(bytes, shard, limits)
     const isAnew = cursor.generation > 0 && isStart(cursor)
     const unproven = !isProvenHere(replicator, shard)
-    const page = (isAnew && unproven) || !isTimelyHere(replicator, shard)
+    const isMerging = replicator.shards.longMerges.has(shard)
+    const page = (unproven && (isAnew || isMerging)) || !isTimelyHere(replicator, shard)
       ? BEHIND
       : changesOf(replicator.shards, cursor, left, bytesLeft, mayPass)
     if (page.outcome === 'behind' || (page.outcome === 'reset' && unproven)) {

@@ -31,6 +31,7 @@ export function cells (): void {
     | 'staysUntil'
     | 'isThere'
     | 'partOf'
+    | 'byLife'
     | 'nameOf'
     | 'sizeOf'
   >(true)

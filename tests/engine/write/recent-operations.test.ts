@@ -6,6 +6,7 @@ import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import type { Write } from '../../../engine/write/write.js'
 import { del, openShard, openShardWithClock, type TestShard } from '../shards.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
+import { finish } from '../../../engine/steps.js'
 
 const increment = (by: number): Operation => ({ kind: 'increment', field: 'n', by })
 const add = (element: string): Operation => ({ kind: 'add', field: 'tags', element })
@@ -263,7 +264,7 @@ test('an add that is called again with its id brings back nothing that was remov
   for (const shard of [a, b]) {
     shard.collect({ stable: a.stateVector, before: 1000, forcedBefore: 0 })
     t.is(shard.get('k'), undefined)
-    t.false(shard.hasTombstones(1000), 'nothing is left to be dropped')
+    t.false(finish(shard.hasTombstones(1000)), 'nothing is left to be dropped')
   }
 })
 

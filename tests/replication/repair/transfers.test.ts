@@ -35,7 +35,9 @@ function pair (onAsked: (question: number) => unknown = () => {}) {
       shard: 0,
       isWanted: () => true,
       onAnswer: () => {},
-      merge: ({ update }) => ends.to.merge(update)
+      *merge ({ update }) {
+        yield* ends.to.merging(update, null)
+      }
     })
   return { time, ends, fetch }
 }

@@ -1,0 +1,68 @@
+/** Finds the tombstones that a shard may drop, in steps. The shard may change between them. */
+import { eachLogged } from '../log/walking.js'
+import { claimsOf } from '../record/crowds.js'
+import { bytesOfClaims } from '../record/entry-size.js'
+import type { Entry } from '../record/entry.js'
+import { isDeleted } from '../record/reading.js'
+import type { ShardState } from '../shard-state.js'
+import { eachInSteps, type Steps } from '../steps.js'
+import { isIdle, isMute, isStable, writtenAt, type CollectOptions } from '../garbage/garbage.js'
+import { amongLeast } from '../garbage/least.js'
+
+/** About what the numbers of an entry, or a claim, take in a block. */
+const ITEM_BYTES = 12
+
+export interface Survey {
+  /** Each object may have become another entry since. */
+  readonly found: readonly Entry[]
+  /** A version-time. Those among them that are not stable were written before it. */
+  readonly forcedBefore: number
+  /** About what the other entries would take in a snapshot. */
+  readonly liveBytes: number
+}
+
+/** @throws LogError */
+export function* survey (state: ShardState, options: CollectOptions): Steps<Survey> {
+  const { log, index, limits } = state
+  const { before, mayWait = Infinity, mayWaitPerRecord = 0 } = options
+  const now = state.now()
+  const [found, waiting, times]: [Entry[], Entry[], number[]] = [[], [], []]
+  let [records, liveBytes, { forcedBefore }] = [index.size, 0, options]
+  yield* eachLogged(log, limits, entry => {
+    if (isMute(entry) && index.get(entry.key) === entry && isDeleted(entry, now)) records--
+    if (!isIdle(index, entry, before, now)) liveBytes += storedBytesOf(entry)
+    else if (isStable(entry, options) || writtenAt(entry, now) < forcedBefore) found.push(entry)
+    else {
+      waiting.push(entry)
+      times.push(writtenAt(entry, now))
+    }
+    return true
+  })
+  const tooMany = waiting.length - Math.max(mayWait, records * mayWaitPerRecord)
+  const goes = tooMany > 0 ? amongLeast(times, tooMany) : () => false
+  yield* eachInSteps(waiting.entries(), limits, ([place, entry]) => {
+    const time = times[place] as number
+    if (goes(time)) {
+      found.push(entry)
+      forcedBefore = Math.max(forcedBefore, time + 1)
+    } else liveBytes += storedBytesOf(entry)
+  })
+  return { found, forcedBefore, liveBytes }
+}
+
+function storedBytesOf (entry: Entry): number {
+  const claims = claimsOf(entry)
+  return entry.key.length + entry.bytes.length + bytesOfClaims(claims) +
+    (1 + claims.length) * ITEM_BYTES
+}
+
+/** Whether a logged tombstone is idle, and from before this version-time. @throws LogError */
+export function* hasIdle (state: ShardState, before: number): Steps<boolean> {
+  const now = state.now()
+  let isFound = false
+  yield* eachLogged(state.log, state.limits, entry => {
+    isFound = isIdle(state.index, entry, before, now)
+    return !isFound
+  })
+  return isFound
+}
