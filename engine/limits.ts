@@ -300,7 +300,7 @@ const usual = Object.freeze({
   maxEndedIncarnations: 24,
   /** The speed of the takeovers of a cache: a third of a slow link. */
   maxTakeoverBytesPerMs: 333,
-  /** Entries that the copies of one delta are held against: a counter has one for each life. */
+  /** Entries that the copies of one delta are held against: an element may have one per life. */
   maxTakeoverMeetings: 4096,
   /** So many retired incarnations become one element of state vectors, the last era among them. */
   membersPerEra: 17,

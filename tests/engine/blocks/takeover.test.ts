@@ -102,10 +102,18 @@ for (const way of ['a delta', 'a reset', 'a reset of the other side'] as const) 
   })
 }
 
-test('the copies of a counter of many lives come a few at a time (SPEC E29, B6)', t => {
+test('the copies of an element that many lives added come a few at a time (SPEC E29, B6)', t => {
+  const a = openWithFewLives(1)
+  const operations = [{ kind: 'add', field: 'tags', element: 'new' }] as const
+  for (let id = 10; id < 266; id++) lifeOf(id, [{ ...plus('k', id, 1), operations }], a)
+  t.is(inherit(a, () => 5).length, 16)
+  t.deepEqual(a.get('k'), { tags: ['new'] })
+})
+
+test('the copies of a counter of many lives do not meet each other (SPEC E29, B6)', t => {
   const a = openWithFewLives(1)
   for (let id = 10; id < 266; id++) lifeOf(id, [plus('k', id, 1)], a)
-  t.is(inherit(a, () => 5).length, 16)
+  t.is(inherit(a, () => 5).length, 1)
   t.deepEqual(a.get('k'), { n: 256 })
 })
 

@@ -62,6 +62,8 @@ function fetcher (phase: string | undefined, floorOfPeers?: Floor) {
       known: (shard: number) => merged.has(shard) ? ALL : new Map(),
       stateVector: (shard: number) => new Map(shard === 1 ? [[7, 1]] : []),
       floor: () => NO_FLOOR,
+      at: () => ({ state: 'absent' }),
+      longMerges: { settle: () => [] },
       merge: apply('merge'),
       reset: apply('reset')
     },

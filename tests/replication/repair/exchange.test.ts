@@ -98,7 +98,11 @@ async function merging (bytes: number, retired: Array<[life: number, end: number
       known: () => new Map(),
       floor: () => NO_FLOOR,
       stateVector: () => new Map([[1, 5]]),
-      collect: () => walks++,
+      longMerges: { settle: () => [] },
+      collecting: () => {
+        walks++
+        return []
+      },
       retire: () => {},
       merge: (shard: number) => {
         merged.push(shard)
