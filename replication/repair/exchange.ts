@@ -201,12 +201,15 @@ export class Exchange {
       return !givenBack.has(group)
     }
     let [merged, bytes] = [0, 0]
+    const isClosed = (): boolean => this.#closed
+    const unmerged = new Set<number>()
     const merge = function* (diff: FetchedDiff): Steps {
       yield* shards.longMerges.settle(diff.shard)
-      if (!isWanted(diff.shard)) return
+      if (isClosed() || !isWanted(diff.shard)) return
       const group = topology.groupOf(diff.shard)
       const outcome = yield* applyDiff(shards, diff, held.phase(group), limits)
-      if (outcome !== 'below') yield* retireAsSender(shards, diff)
+      unmerged.delete(diff.shard)
+      if (outcome !== 'below' && !isClosed()) yield* retireAsSender(shards, diff)
       if (outcome === 'merged') merged++
       else if (outcome === 'below') below.push(diff.shard)
       else if (outcome === 'refused') {
@@ -227,8 +230,9 @@ export class Exchange {
       }
       for (const group of now.unproven) unproven.add(group)
       for (const { update } of diffs) bytes += update.length
+      for (const { shard } of diffs) unmerged.add(shard)
       await this.#inPieces(diffs, merge)
-      if (this.#closed) { for (const { shard } of diffs) failed.add(topology.groupOf(shard)) }
+      for (const shard of isClosed() ? unmerged : []) failed.add(topology.groupOf(shard))
       return unsent
     }
     const transfer = async (shard: number): Promise<void> => {

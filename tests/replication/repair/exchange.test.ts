@@ -324,6 +324,7 @@ test('a peer that may have what was deleted has to fetch first (SPEC E21)', asyn
     shards: {
       root: () => 'root',
       known: () => new Map(),
+      longMerges: { settle: () => [] },
       floor: () => ({ ...NO_FLOOR, below: new Map([[9, 1]]) })
     },
     held: { phase: () => 'syncing', has: () => true },
