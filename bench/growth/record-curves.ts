@@ -22,12 +22,12 @@ export const RECORD_CURVES: readonly Curve[] = [{
 }, {
   name: 'fields of a record',
   sizes: [1000, 3000, 10_000],
-  measure: wideRecord,
+  measure: warmed(wideRecord),
   most: ONE_WRITE
 }, {
   name: 'lives of a counter',
   sizes: [100, 1000, 4000],
-  measure: oldCounter,
+  measure: warmed(oldCounter),
   most: ONE_WRITE
 }, {
   name: 'feeds of a record',
@@ -35,6 +35,11 @@ export const RECORD_CURVES: readonly Curve[] = [{
   measure: manyFeeds,
   mostRatio: { firstGetNs: 1.5, getNs: 1.5, recordBytes: 1.5 }
 }]
+
+/** The first run is for the compiler. */
+function warmed (measure: (size: number, scale: number) => Costs): Curve['measure'] {
+  return (size, scale) => ({ ...measure(Math.min(size, 1000), scale), ...measure(size, scale) })
+}
 
 /** The mean cost of a write with its share of a flush, and the longest of these rounds. */
 function writeCosts (lone: LoneShard, writes: number, write: (i: number) => void) {

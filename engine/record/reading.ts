@@ -8,7 +8,7 @@
 import { kindThere, valuesOf } from '../fields/claims.js'
 import type { Claim, FieldKind } from '../fields/kinds.js'
 import { eachValue, fieldsIn, NO_ROW, rowOf, type Row } from '../row/row.js'
-import { NO_NAMES } from '../row/shape.js'
+import { NO_NAMES, shapeOf } from '../row/shape.js'
 import { lastOf } from './crowds.js'
 import type { Entry } from './entry.js'
 import { claimsAbout, claimsOf, plainEntriesOf } from './record.js'
@@ -49,7 +49,20 @@ export function fieldsOf (head: Entry, now = 0): Fields | undefined {
 
 /** The same as a row, which is that of the entry where there is only one; NO_ROW for none. */
 export function currentRow (head: Entry, now = 0): Row {
-  return head.isPlain ? head.row : joinedRow(head) ?? rowOf(fieldsOf(head, now) ?? {})
+  return head.isPlain ? head.row : joinedRow(head) ?? rowOfMany(head, now)
+}
+
+/** Registers are not decoded for it: they may be megabytes. */
+function rowOfMany (head: Entry, now: number): Row {
+  const names: string[] = []
+  let bytes = ''
+  for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
+    if (entry.hasClaims) return rowOf(fieldsOf(head, now) ?? {})
+    if (hasExpired(entry, now)) continue
+    names.push(...entry.shape.names.slice(0, entry.shape.set))
+    bytes += entry.bytes
+  }
+  return names.length === 0 ? NO_ROW : { shape: shapeOf(names), bytes }
 }
 
 /** False where the record cannot have any of these fields. Its values are not decoded for that. */

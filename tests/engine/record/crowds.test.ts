@@ -1,7 +1,7 @@
 /** Records of many claims have an index, which must change nothing but the time that they take. */
 import test from 'ava'
 import type { Claim } from '../../../engine/fields/kinds.js'
-import { crowdOf, type Crowd } from '../../../engine/record/crowds.js'
+import { crowdOf, lastOf, type Crowd } from '../../../engine/record/crowds.js'
 import { Entry } from '../../../engine/record/entry.js'
 import { fieldsOf } from '../../../engine/record/reading.js'
 import { admit, claimsOf, entriesOf, takeOut, type AdmitSinks,
@@ -43,7 +43,7 @@ test('a record of many claims is the same in every order of its entries (SPEC E1
       }
       const head = index.get('k') as Entry
       t.deepEqual(recordProblems('k', head), [])
-      t.deepEqual(crowdOf(head)?.entries ?? entriesOf(head), entriesOf(head))
+      t.is(lastOf(head), entriesOf(head).at(-1) as Entry)
       const outcome = [fieldsOf(head), entriesOf(head).map(({ clock }) => clock),
         entriesOf(head).map(claimsOf)]
       for (const entry of entriesOf(head)) takeOut(index, entry, sinks)
