@@ -89,7 +89,8 @@ function* loadShard (
 ): Generator<null, void, undefined> {
   if (snapshot !== null) yield* loadSnapshot(shard, { snapshot, blocks }, context, target)
   let bytes = blocks.at(-1)?.length ?? 0
-  let dug = NO_FLOOR
+  // A join copies all graves, so those of small burials are gathered first.
+  let [dug, gathered] = [NO_FLOOR, NO_FLOOR]
   for (const delta of deltas) {
     if (bytes >= BYTES_PER_STEP) {
       yield null
@@ -97,9 +98,14 @@ function* loadShard (
     }
     if (delta[0] === JOURNAL_FORM) target.restoreJournal(shard, delta)
     else if (delta[0] !== BURIAL_FORM) merge(shard, delta, target)
-    else dug = joinFloors(dug, buried(shard, delta, target), context.limits)
+    else gathered = joinFloors(gathered, buried(shard, delta, target), context.limits)
     bytes += Math.max(delta.length, LEAST_DELTA_BYTES)
+    if (gathered.graves.size < context.limits.maxItemsPerStep) continue
+    dug = joinFloors(dug, gathered, context.limits)
+    gathered = NO_FLOOR
+    bytes = BYTES_PER_STEP
   }
+  if (gathered !== NO_FLOOR) dug = joinFloors(dug, gathered, context.limits)
   if (dug !== NO_FLOOR) target.open(shard).restoreFloor(dug)
   for (const { consumerGroup, cursor } of cursors) {
     target.restoreCursor(shard, consumerGroup, cursor)

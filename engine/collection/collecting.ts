@@ -3,7 +3,7 @@
  * that own nothing live. Its floor is raised above all that it drops. See garbage.ts.
  */
 import { joinFloors, NO_FLOOR } from '../garbage/floor.js'
-import { writtenAt, isIdle, isStable, type CollectOptions } from '../garbage/garbage.js'
+import { writtenAt, idleCheck, isStable, type CollectOptions } from '../garbage/garbage.js'
 import type { Entry } from '../record/entry.js'
 import type { ShardState } from '../shard-state.js'
 import type { StateVector } from '../base/state-vector.js'
@@ -35,10 +35,11 @@ export function* collectTombstones (
       if (at > 0) yield
       flush(state)
       const [some, now]: [Entry[], number] = [[], state.now()]
+      const isIdle = idleCheck(state.index, options.before, now)
       for (let left = state.limits.maxItemsPerStep; left > 0 && at < found.length; at++) {
         const entry = found[at] as Entry
         left -= weightOfEntry(entry)
-        if (!entry.live || !isIdle(state.index, entry, options.before, now)) continue
+        if (!entry.live || !isIdle(entry)) continue
         if (isStable(entry, options) || writtenAt(entry, now) < forcedBefore) some.push(entry)
       }
       if (some.length === 0) continue

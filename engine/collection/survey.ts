@@ -6,7 +6,7 @@ import type { Entry } from '../record/entry.js'
 import { isDeleted } from '../record/reading.js'
 import type { ShardState } from '../shard-state.js'
 import { eachInSteps, type Steps } from '../steps.js'
-import { isIdle, isMute, isStable, writtenAt, type CollectOptions } from '../garbage/garbage.js'
+import { idleCheck, isMute, isStable, writtenAt, type CollectOptions } from '../garbage/garbage.js'
 import { amongLeast } from '../garbage/least.js'
 
 /** About what the numbers of an entry, or a claim, take in a block. */
@@ -26,11 +26,12 @@ export function* survey (state: ShardState, options: CollectOptions): Steps<Surv
   const { log, index, limits } = state
   const { before, mayWait = Infinity, mayWaitPerRecord = 0 } = options
   const now = state.now()
+  const isIdle = idleCheck(index, before, now)
   const [found, waiting, times]: [Entry[], Entry[], number[]] = [[], [], []]
   let [records, liveBytes, { forcedBefore }] = [index.size, 0, options]
   yield* eachLogged(log, limits, entry => {
     if (isMute(entry) && index.get(entry.key) === entry && isDeleted(entry, now)) records--
-    if (!isIdle(index, entry, before, now)) liveBytes += storedBytesOf(entry)
+    if (!isIdle(entry)) liveBytes += storedBytesOf(entry)
     else if (isStable(entry, options) || writtenAt(entry, now) < forcedBefore) found.push(entry)
     else {
       waiting.push(entry)
@@ -58,10 +59,10 @@ function storedBytesOf (entry: Entry): number {
 
 /** Whether a logged tombstone is idle, and from before this version-time. @throws LogError */
 export function* hasIdle (state: ShardState, before: number): Steps<boolean> {
-  const now = state.now()
+  const isIdle = idleCheck(state.index, before, state.now())
   let isFound = false
   yield* eachLogged(state.log, state.limits, entry => {
-    isFound = isIdle(state.index, entry, before, now)
+    isFound = isIdle(entry)
     return !isFound
   })
   return isFound

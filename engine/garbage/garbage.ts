@@ -48,18 +48,25 @@ export function isMute (entry: Entry): boolean {
  * Whether a logged entry is mute, was written before this version-time and hides nothing in its
  * record. A removal from a set may hide a copy of its add that is dated later, and both live
  * (fields/set.ts).
+ * @returns the check. It remembers what it saw, so it is exact only until the index changes
  */
-export function isIdle (index: Index, entry: Entry, before: number, now: number): boolean {
-  return isMute(entry) && writtenAt(entry, now) < before &&
-    !claimsOf(entry).some(claim =>
-      kindOf(claim).staysUntil(claim) > now || hides(index.get(entry.key), claim)
-    )
-}
-
-function hides (head: Entry | undefined, claim: Claim): boolean {
-  const kind = kindOf(claim)
-  return claimsBeside(head, claim.field, kind, kind.partOf(claim))
-    .some(other => !kind.isMute(other) && kind.nameOf(other) === kind.nameOf(claim))
+export function idleCheck (index: Index, before: number, now: number): (entry: Entry) => boolean {
+  /** One element may have thousands of removals, one for each id. */
+  const shownAt = new Map<string, ReadonlySet<string>>()
+  const hides = (key: string, claim: Claim): boolean => {
+    const kind = kindOf(claim)
+    const place = JSON.stringify([key, claim.field, kind.name, kind.partOf(claim)])
+    let shown = shownAt.get(place)
+    if (shown === undefined) {
+      const all = claimsBeside(index.get(key), claim.field, kind, kind.partOf(claim))
+      shown = new Set(all.filter(other => !kind.isMute(other)).map(other => kind.nameOf(other)))
+      if (all.length > 1) shownAt.set(place, shown)
+    }
+    return shown.has(kind.nameOf(claim))
+  }
+  return entry =>
+    isMute(entry) && writtenAt(entry, now) < before &&
+    !claimsOf(entry).some(claim => kindOf(claim).staysUntil(claim) > now || hides(entry.key, claim))
 }
 
 /**

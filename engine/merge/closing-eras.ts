@@ -7,7 +7,7 @@ import type { StateVector } from '../base/state-vector.js'
 import { dropTombstones } from '../collection/collecting.js'
 import { eraOf, withoutMembers } from '../garbage/eras.js'
 import { joinFloors, NO_FLOOR, type Floor } from '../garbage/floor.js'
-import { isIdle } from '../garbage/garbage.js'
+import { idleCheck } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import { withPremise } from '../log/premise.js'
 import type { ShardState } from '../shard-state.js'
@@ -37,7 +37,7 @@ export function closeEra (state: ShardState, members: StateVector): 'merged' | '
   const left = [...members].flatMap(([incarnation, end]) =>
     log.current.live(incarnation, 0).filter(({ clock }) => clock < end)
   )
-  if (!left.every(entry => isIdle(index, entry, Infinity, state.now()))) return 'gap'
+  if (!left.every(idleCheck(index, Infinity, state.now()))) return 'gap'
   if (left.length > 0) {
     dropTombstones(state, left, { stable: members, before: Infinity, forcedBefore: 0 })
     state.report({ type: 'tombstones-collected', shard, dropped: left.length, forced: 0 })
