@@ -216,6 +216,13 @@ const usual = Object.freeze({
    * work. More are refused at once, and tried elsewhere.
    */
   maxWaitingRequests: 4096,
+  /**
+   * Consumers of one process and cache that ask at the same time. Thousands that one hint wakes
+   * would fill the queue of a node; these keep one busy that is near.
+   */
+  maxAskingConsumers: 32,
+  /** The same where the round trip is long: an eighth of that queue. */
+  maxFarAskingConsumers: 512,
   /** Batches of writes that wait likewise: a few seconds of work. Further ones count as lost. */
   maxWaitingWriteBytes: 64 * MIB,
   /**
@@ -608,6 +615,13 @@ const usual = Object.freeze({
    * many is its last one in that turn, and may add maxQueryCandidates and maxUnindexedKeys.
    */
   maxQueryRecordsPerTurn: 500,
+  /**
+   * Keys of one shard that a page goes through, in a millisecond or two. Beyond so many they are
+   * put in order for all pages (query/key-order.ts).
+   */
+  maxKeysPerPage: 8192,
+  /** Takes the place of maxQueryCandidates where keys are in order: more pages cost little. */
+  maxOrderedCandidates: 1000,
   /**
    * Records of a page that a scan or query hands to its caller between two looks at the clock.
    * Nothing else runs while the caller's loop works on them.

@@ -16,7 +16,7 @@ import type { NewerForm, NewerReleaseError } from './errors.js'
 import type { EngineEvent } from './events.js'
 import { Expiries } from './garbage/expiries.js'
 import { endBelow, NO_FLOOR, type Floor } from './garbage/floor.js'
-import { LastingLog } from './log/lasting-log.js'
+import { LastingLog, type LogOwner } from './log/lasting-log.js'
 import type { Limits } from './limits.js'
 import { NewerForms } from './merge/newer-forms.js'
 import { lastOf } from './record/crowds.js'
@@ -27,6 +27,7 @@ import type { Run } from './log/run.js'
 import { digestOf, join, type StateVector } from './base/state-vector.js'
 import { PendingEntries } from './write/pending.js'
 import { RecentOperations } from './write/recent-operations.js'
+import { KeyOrder } from './query/key-order.js'
 
 export interface ShardOptions {
   readonly limits: Limits
@@ -53,7 +54,7 @@ export interface ShardOptions {
 
 const NEVER = (): number => 0
 
-export class ShardState implements AdmitSinks {
+export class ShardState implements AdmitSinks, LogOwner {
   readonly limits: Limits
   readonly shard: number
   readonly incarnation: number
@@ -68,8 +69,9 @@ export class ShardState implements AdmitSinks {
   readonly decoded: DecodedRecords
   readonly log: LastingLog
   readonly expiries: Expiries
+  #order: KeyOrder | undefined
   #floor: Floor = NO_FLOOR
-  readonly #newer: NewerForms
+  #newer: NewerForms | undefined
   #liveEntries = 0
   /** The number of records above which the shard is reported as large. */
   #largeAt: number
@@ -91,19 +93,20 @@ export class ShardState implements AdmitSinks {
     this.recent = recent ?? new RecentOperations(limits)
     this.decoded = decoded ?? new DecodedRecords(limits)
     this.expiries = new Expiries(limits)
-    this.#newer = new NewerForms(limits)
     this.#largeAt = limits.warnRecordsPerShard
-    this.log = new LastingLog({
-      limits,
-      live: () => this.#logged(),
-      onCompacted: dropped =>
-        onEvent({ type: 'compacted', shard, live: this.#liveEntries, dropped }),
-      onRebuilt: error => onEvent({ type: 'log-rebuilt', shard, error })
-    })
+    this.log = new LastingLog(this)
+  }
+
+  onCompacted (dropped: number): void {
+    this.report({ type: 'compacted', shard: this.shard, live: this.#liveEntries, dropped })
+  }
+
+  onRebuilt (error: unknown): void {
+    this.report({ type: 'log-rebuilt', shard: this.shard, error })
   }
 
   /** The entries of the index that are in the log. */
-  *#logged (): Generator<Entry, void, undefined> {
+  *logged (): Generator<Entry, void, undefined> {
     for (const head of this.index.values()) {
       for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
         if (entry.incarnation !== 0) yield entry
@@ -122,8 +125,10 @@ export class ShardState implements AdmitSinks {
   admit (entry: Entry, isFirst = false): void {
     this.#liveEntries++
     if (entry.extra !== null) this.expiries.add(entry)
+    const { size } = this.index
     if (isFirst) this.index.set(entry.key, entry)
     else admit(this.index, entry, this)
+    if (this.index.size > size) this.#keyChanged(entry.key)
     if (this.index.size > this.#largeAt) this.#tellLarge()
   }
 
@@ -144,6 +149,16 @@ export class ShardState implements AdmitSinks {
     this.became(old)
     moveLast(this.index, head, old)
     this.log.current.replace(old)
+  }
+
+  /** Begins one where there is none. Undefined for a shard that is too small to need it. */
+  keyOrder (): KeyOrder | undefined {
+    if (this.index.size <= this.limits.maxKeysPerPage) return this.#order = undefined
+    return this.#order ??= new KeyOrder(this.index, this.limits)
+  }
+
+  #keyChanged (key: string): void {
+    if (this.#order?.changed(key, this.index.has(key)) === false) this.#order = undefined
   }
 
   #tellLarge (): void {
@@ -176,6 +191,7 @@ export class ShardState implements AdmitSinks {
   /** Takes an entry out of its record for good. */
   drop (entry: Entry): void {
     takeOut(this.index, entry, this)
+    this.#keyChanged(entry.key)
     this.onRecord?.(entry.key)
   }
 
@@ -200,13 +216,14 @@ export class ShardState implements AdmitSinks {
 
   /** An update was refused, because a newer release wrote an entry of it. */
   tooNew (error: NewerReleaseError): void {
+    this.#newer ??= new NewerForms(this.limits)
     const event = this.#newer.note(this.shard, error, this.now())
     if (event !== null) this.report(event)
   }
 
   /** The entry of a newer release that this shard cannot get past; null when there is none. */
   get blockedBy (): NewerForm | null {
-    return this.#newer.standing(incarnation => this.end(incarnation), this.now())
+    return this.#newer?.standing(incarnation => this.end(incarnation), this.now()) ?? null
   }
 
   /** A flush, a merge or a collection is done. */

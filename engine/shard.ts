@@ -45,6 +45,7 @@ import type { Write } from './write/write.js'
 import { repeatBurial } from './collection/burials.js'
 import { hasIdle } from './collection/survey.js'
 import { finish, type Steps } from './steps.js'
+import type { KeyOrder } from './query/key-order.js'
 
 export type { MergeResult, UpdateOrRuns } from './merge/merging.js'
 
@@ -108,6 +109,11 @@ export class Shard {
     const { now } = this
     for (const head of this.index.values()) if (!isDeleted(head, now)) count++
     return count
+  }
+
+  /** As ShardState.keyOrder. Ask again in each turn: an earlier one may be kept up no longer. */
+  keyOrder (): KeyOrder | undefined {
+    return this.#state.keyOrder()
   }
 
   /**

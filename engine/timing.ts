@@ -501,6 +501,8 @@ export const intervals = Object.freeze({
    * 50 ms on a slow machine too. It is large beside the few microseconds that a turn costs.
    */
   turnBudgetMs: 5,
+  /** Writers may keep a flush of the program from its end. Then it does the rest at once. */
+  maxSpreadFlushMs: 2000,
   /** A turn that took longer was made long by what has no budget: messages, or the program. */
   longTurnMs: 50,
   /** After such a turn commits and repairs get this much at most: a fifth of a usual heartbeat. */
@@ -665,6 +667,14 @@ export const intervals = Object.freeze({
    * for the cursors that its consumer group committed.
    */
   consumerRetryMs: 20,
+  /** The same among thousands of consumers of one process, which would retry all the time. */
+  maxConsumerRetryMs: 2000,
+  /** A consumer keeps others waiting for so long at most: its holder may be silent. */
+  askingSlotMs: 100,
+  /** A node answers limits.maxAskingConsumers small polls in about this time. */
+  nearTripMs: 4,
+  /** A page that may wait for less does not wait for an order of keys: one turn may be as long. */
+  minOrderWaitMs: 100,
   /** A page fetched ahead is not used after so long: a slow program gets current ones. */
   prefetchedMs: 50,
   /**

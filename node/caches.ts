@@ -20,6 +20,11 @@ import { FieldKinds, type Schema } from './cache/cache-schema.js'
 import { drawIncarnation } from './incarnation.js'
 import type { NodeContext } from './node-context.js'
 import { WriteFailures } from './observe/write-failures.js'
+import type { Pace } from '../engine/timing.js'
+import { AskingSlots } from '../pubsub/consumer-state/asking-slots.js'
+import { KeepAlive } from '../pubsub/consumer/keep-alive.js'
+import type { ConsumerContext } from '../pubsub/context.js'
+import { CacheWatch } from '../pubsub/hints/cache-watch.js'
 
 export interface StatusOptions extends CallOptions {
   /**
@@ -147,7 +152,7 @@ export class Caches {
   }
 
   #make (name: string): { readonly cache: Cache, readonly kinds: FieldKinds } {
-    const { messenger, subjects, ports, limits, onEvent } = this.#context
+    const { limits } = this.#context
     const local = this.#self?.replicators.get(name)
     const router = this.#route(name, local)
     const forwarder = new WriteForwarder(
@@ -163,18 +168,7 @@ export class Caches {
       forwarder,
       writer: this.#writer,
       nextOperation: () => ++this.#operations,
-      readers: {
-        router,
-        requests: this.requests,
-        ports,
-        limits,
-        messenger,
-        subjects,
-        holderToRead: key => forwarder.holderToRead(key),
-        pace: () => this.#membership.pace,
-        onEvent,
-        consumers: this.consumers
-      },
+      readers: { ...this.#readers(router), holderToRead: key => forwarder.holderToRead(key) },
       onWriteFailed: this.#failures.add,
       ...local === undefined ? {} : { local }
     })
@@ -182,6 +176,16 @@ export class Caches {
     const made = { cache, forwarder, kinds }
     this.#caches.set(name, made)
     return made
+  }
+
+  #readers (router: Router): ConsumerContext {
+    const { messenger, subjects, ports, limits, onEvent } = this.#context
+    const { requests, consumers } = this
+    const pace = (): Pace => this.#membership.pace
+    const slots = new AskingSlots({ ports, limits, consumers, requests })
+    const shared = { router, requests, ports, limits, pace, onEvent, consumers, slots }
+    const watch = new CacheWatch({ ...shared, messenger, subjects })
+    return { ...shared, watch, keepAlive: new KeepAlive(shared) }
   }
 
   #route (name: string, local: Replicator | undefined): Router {

@@ -6,11 +6,12 @@ import type { Limits } from '../engine/limits.js'
 import type { Ports } from '../engine/ports.js'
 import type { Pace } from '../engine/timing.js'
 import type { Router } from '../replication/membership/router.js'
-import type { Messenger } from '../replication/messages/messenger.js'
-import type { Subjects } from '../replication/messages/subjects.js'
 import type { LiveConsumers } from './consumer/live-consumers.js'
 import type { OnPubsubEvent } from './events.js'
 import type { RequestClient } from './requests/ask/request-client.js'
+import type { AskingSlots } from './consumer-state/asking-slots.js'
+import type { KeepAlive } from './consumer/keep-alive.js'
+import type { CacheWatch } from './hints/cache-watch.js'
 
 export interface ReadContext {
   readonly router: Router
@@ -26,8 +27,9 @@ export interface ReadContext {
 
 /** The surroundings of the cache's consumers. */
 export interface ConsumerContext extends ReadContext {
-  readonly messenger: Messenger
-  readonly subjects: Subjects
+  readonly watch: CacheWatch
+  readonly slots: AskingSlots
+  readonly keepAlive: KeepAlive
   /** How often nodes are heard, which says how long to wait for them. It may change. */
   readonly pace: () => Pace
   readonly onEvent: OnPubsubEvent

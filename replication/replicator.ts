@@ -89,7 +89,7 @@ export class Replicator {
   readonly #acks: Acks
   readonly #confirmations: Confirmations
   readonly #time: CacheContext['membership']['time']
-  readonly #flushes: FlushSchedule
+  readonly flushes: FlushSchedule
   readonly #members: MemberWatch
   readonly #moves: GroupMoves
   readonly #drain: Drain
@@ -117,7 +117,7 @@ export class Replicator {
     const confirmations = this.#confirmations = new Confirmations(context, acks)
     const stored = new StoredConfirmations(context, persister, confirmations)
     const outbox = this.outbox = new Outbox(context, (group): boolean => held.isUnshared(group))
-    const flushes = this.#flushes = new FlushSchedule(context, isOver => {
+    const flushes = this.flushes = new FlushSchedule(context, isOver => {
       try {
         return logAndPublish({ shards, outbox, acks }, isOver)
       } finally {
@@ -331,7 +331,7 @@ export class Replicator {
 
   /** Logs and publishes everything buffered, without waiting for the flush interval. */
   flush (): void {
-    this.#flushes.now()
+    this.flushes.now()
   }
 
   /** Publishes everything buffered, writes the roster down and stops. The shards stay readable. */

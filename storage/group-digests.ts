@@ -1,21 +1,33 @@
 /**
  * Digests per placement group, of the shards and of the committed cursors: equal digests mean equal
  * state. They ride on every heartbeat, so they are kept until something in the group changes.
+ *
+ * A root is a hash over the digests of a group's shards. These rest in one buffer, so a new root
+ * looks only at the shards that have changed.
+ *
+ *   invariants   at most limits.maxItemsPerStep shards wait for their place in a buffer
  */
 import { digest64 } from '../engine/base/hash.js'
 import { digestOf } from '../engine/base/state-vector.js'
 import type { Topology } from '../engine/topology/topology.js'
+import type { Limits } from '../engine/limits.js'
 
 export interface GroupDigestsOptions {
   readonly topology: Topology
+  readonly limits: Limits
   readonly ofShard: (shard: number) => string
   /** Of the committed cursors of these shards. */
   readonly ofCursors: (shards: readonly number[]) => string
 }
 
+const DIGEST_LENGTH = digestOf(new Map()).length
+
 export class GroupDigests {
   readonly #options: GroupDigestsOptions
   readonly #roots = new Map<number, string>()
+  /** By placement group, from its first root on. */
+  readonly #buffers = new Map<number, Buffer>()
+  readonly #outdated = new Set<number>()
   readonly #cursorRoots = new Map<number, string>()
 
   constructor (options: GroupDigestsOptions) {
@@ -25,15 +37,22 @@ export class GroupDigests {
   /** One digest over all shards of a group. */
   root (group: number): string {
     let root = this.#roots.get(group)
-    if (root === undefined) {
-      this.#roots.set(
-        group,
-        root = rootOf(
-          this.#options.topology.shardsOf(group).map(shard => this.#options.ofShard(shard))
-        )
-      )
-    }
+    if (root !== undefined) return root
+    const { topology, ofShard } = this.#options
+    this.#update()
+    const digests = this.#buffers.get(group) ?? bufferOf(topology.shardsOf(group).map(ofShard))
+    this.#buffers.set(group, digests)
+    this.#roots.set(group, root = digest64(digests))
     return root
+  }
+
+  #update (): void {
+    const { topology, ofShard } = this.#options
+    for (const shard of this.#outdated) {
+      const digests = this.#buffers.get(topology.groupOf(shard))
+      digests?.write(ofShard(shard), topology.placeInGroup(shard) * DIGEST_LENGTH, 'latin1')
+    }
+    this.#outdated.clear()
   }
 
   /** One digest over all committed cursors of a group. */
@@ -50,7 +69,11 @@ export class GroupDigests {
 
   /** A shard has seen more. */
   changed (shard: number): void {
-    this.#roots.delete(this.#options.topology.groupOf(shard))
+    const { topology, limits } = this.#options
+    this.#roots.delete(topology.groupOf(shard))
+    if (this.#outdated.has(shard)) return
+    if (this.#outdated.size >= limits.maxItemsPerStep) this.#update()
+    this.#outdated.add(shard)
   }
 
   cursorMoved (shard: number): void {
@@ -59,8 +82,14 @@ export class GroupDigests {
 
   forget (group: number): void {
     this.#roots.delete(group)
+    this.#buffers.delete(group)
     this.#cursorRoots.delete(group)
   }
+}
+
+/** Buffer.from would keep Node's pool. */
+function bufferOf (digests: readonly string[]): Buffer {
+  return Buffer.alloc(digests.length * DIGEST_LENGTH, digests.join(''), 'latin1')
 }
 
 /** The digest of a placement group of which no shard has anything. */

@@ -43,7 +43,8 @@ export class ShardIndexes {
       declaration: this.#declared,
       limits: this.#limits,
       read: key => read(key, true),
-      readExpired: key => read(key, false)
+      readExpired: key => read(key, false),
+      keyOrder: () => onlyIfResident(this.#table.at(shard))?.keyOrder()
     })
     this.#indexes.set(shard, indexes)
     return { onRecord: key => indexes.touch(key) }

@@ -65,6 +65,7 @@ export class ShardSet extends ShardTable {
     this.#clock = new ClockFollowing(context)
     this.indexes = new ShardIndexes(context.indexes ?? {}, this, limits)
     this.#digests = new GroupDigests({
+      limits,
       topology,
       ofShard: shard => this.loggedDigest(shard),
       ofCursors: shards => this.cursors.digest(shards)
@@ -119,6 +120,7 @@ export class ShardSet extends ShardTable {
     for (const shard of shards) {
       if (shard !== null) {
         loaded.push(shard)
+        this.#digests.changed(shard)
         this.loggedDigest(shard) // it is kept; the first heartbeat would compute all in one turn
       }
       yield shard

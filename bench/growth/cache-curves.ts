@@ -6,6 +6,8 @@ import { keyOf } from '../engine/records.js'
 import { heapBytes } from '../measure.js'
 import { lengthMs, now, TurnMeter } from '../turns/turn-meter.js'
 import type { Costs, Curve } from './curve.js'
+import type { MillpondEvent } from '../../node/events.js'
+import { MemoryDisk } from '../../storage/stores/memory-store.js'
 
 /** V8 collects what the starts have left, once the process has been quiet for 8 s. */
 const SETTLE_MS = 15_000
@@ -22,10 +24,31 @@ export const CACHE_CURVES: readonly Curve[] = [{
   measure: largeQuery,
   most: { pauseMs: 10 }
 }, {
+  name: 'megabytes of a record',
+  sizes: [4, 39],
+  measure: largeRecord,
+  most: { othersInItsBatch: 0, pauseMs: 10 }
+}, {
+  name: 'records around 1,500 deletes',
+  sizes: [20_000, 200_000],
+  measure: fewDeletes,
+  most: { storedOverDeletes: 4, collections: 2 }
+}, {
   name: 'idle consumers',
   sizes: [1000, 10_000],
   measure: idleConsumers,
   most: { allBytes: 100e6, cpuPercent: 5 }
+}, {
+  name: 'busy consumers',
+  sizes: [100, 1000],
+  measure: busyConsumers,
+  most: { pauseMs: 50, putP99Ms: 50 }
+}, {
+  name: 'consumers that wake at once',
+  sizes: [1000, 10_000],
+  measure: wokenConsumers,
+  most: { pauseMs: 50 },
+  mostRatio: { consumerUs: 1.5 }
 }]
 
 async function cacheOf (shards: number, indexes: Record<string, 'range'> = {}): Promise<Cache> {
@@ -62,7 +85,7 @@ async function readAll (all: AsyncIterable<unknown>, records: number): Promise<v
 }
 
 /** Resolves once a new consumer has these records, which its group lacked. It goes on waiting. */
-async function catchUp (cache: Cache, records: number): Promise<void> {
+async function catchUp (cache: Cache, records: number): Promise<{ next: Promise<unknown> }> {
   const batches = cache.consume({ group: 'g', tellsCaughtUp: true })[Symbol.asyncIterator]()
   let count = 0
   for (let isCaughtUp = false; !isCaughtUp;) {
@@ -73,7 +96,7 @@ async function catchUp (cache: Cache, records: number): Promise<void> {
     await value.commit()
   }
   assert.equal(count, records)
-  void batches.next() // a failure ends the process
+  return { next: batches.next() } // a failure ends the process
 }
 
 async function manyShards (shards: number, scale: number): Promise<Costs> {
@@ -105,4 +128,85 @@ async function idleConsumers (consumers: number, scale: number): Promise<Costs> 
   const fromMs = now()
   const cpuPercent = await cpuMsOf(() => sleep(5000 / scale)) * 100 / (now() - fromMs)
   return { allBytes: heapBytes() - before, cpuPercent }
+}
+
+/** Each shard changes, as during a lost connection. */
+async function wokenConsumers (consumers: number): Promise<Costs> {
+  const [cache, records] = [await cacheOf(64), 256]
+  const woken: Array<Promise<void>> = []
+  for (let i = 0; i < consumers; i++) woken.push((await catchUp(cache, 0)).next.then(() => {}))
+  const wake = () => Promise.all([fill(cache, records), ...woken])
+  return await withPause(async () => ({ consumerUs: await cpuMsOf(wake) * 1000 / consumers }))
+}
+
+/** A put is due every 2 ms, and its time counts from then. */
+async function busyConsumers (consumers: number, scale: number): Promise<Costs> {
+  const cache = await cacheOf(64)
+  const served = new Set<number>()
+  const consume = async (i: number): Promise<void> => {
+    for await (const _ of cache.consume({ group: 'g' })) served.add(i)
+  }
+  for (let i = 0; i < consumers; i++) void consume(i) // a failure ends the process
+  await sleep(2000 / scale)
+  return await withPause(async () => {
+    const putsMs: number[] = []
+    for (
+      let [i, dueMs] = [0, now()];
+      i < 2500 / scale || served.size < consumers;
+      i++, dueMs += 2
+    ) {
+      if (dueMs > now()) await sleep(dueMs - now())
+      await cache.put(keyOf(i % 256), { price: i })
+      putsMs.push(now() - dueMs)
+    }
+    return { putP99Ms: putsMs.sort((a, b) => b - a)[Math.floor(putsMs.length / 100)] ?? NaN }
+  })
+}
+
+/** A consumer reads a shard in which one large record lies among small ones. */
+async function largeRecord (megabytes: number): Promise<Costs> {
+  const cache = await cacheOf(1)
+  await fill(cache, 100)
+  for (let i = 0; i < megabytes * 20; i++) await cache.put('large', { [i]: 'x'.repeat(50_000) })
+  await fill(cache, 50)
+  await sleep(1000)
+  return await withPause(async () => {
+    let [itsBatches, othersInItsBatch] = [0, 0]
+    for await (const { changes } of cache.consume({ group: 'g', stopWhenIdleMs: 0 })) {
+      if (!changes.some(({ key }) => key === 'large')) continue
+      itsBatches++
+      othersInItsBatch += changes.length - 1
+    }
+    return { itsBatches, othersInItsBatch }
+  })
+}
+
+/** A node that is alone at the default number of replicas: the bytes that its store is given. */
+async function fewDeletes (records: number, scale: number): Promise<Costs> {
+  const [store, deletes] = [new MemoryDisk().open(), 1500 / scale]
+  const seen = { bytes: 0, dropped: 0 }
+  const commit = store.commit.bind(store)
+  store.commit = batch => {
+    for (const { delta } of batch.deltas) seen.bytes += delta.length
+    for (const { block } of batch.blocks) seen.bytes += block.length
+    for (const { snapshot } of batch.snapshots) seen.bytes += snapshot.length
+    return commit(batch)
+  }
+  const onEvent = (event: MillpondEvent): void => {
+    if (event.type === 'tombstones-collected') seen.dropped += event.dropped
+  }
+  const timing = { tombstoneMinAgeMs: 1000, collectIntervalMs: 1000 }
+  const config = { cluster: 'growth', name: 'a', caches: { c: { shards: 64 } }, timing }
+  const cache = (await openNode(config, { openStore: () => store, onEvent })).cache('c')
+  await fill(cache, records)
+  await sleep(3000 / scale)
+  seen.bytes = 0
+  for (let i = 0; i < deletes; i++) await cache.delete(keyOf(i))
+  const agedMs = now() + timing.tombstoneMinAgeMs
+  await sleep(500)
+  const deletesBytes = seen.bytes
+  while (seen.dropped < deletes) await sleep(10)
+  const collections = (now() - agedMs) / timing.collectIntervalMs
+  await sleep(3000 / scale)
+  return { storedOverDeletes: seen.bytes / deletesBytes - 1, collections }
 }

@@ -11,7 +11,8 @@ import { encodeCursor, startOf } from '../../engine/cursor.js'
 import { encodeFloor } from '../../engine/garbage/floor.js'
 import { limits } from '../../engine/limits.js'
 import { decodeUpdate } from '../../engine/log/update.js'
-import type { Steps } from '../../engine/steps.js'
+import { eachInSteps, type Steps } from '../../engine/steps.js'
+import { ShardLog } from '../../engine/log/log.js'
 
 const RECORDS = [10_000, 100_000, 300_000]
 
@@ -30,7 +31,9 @@ export const SHARD_CURVES: readonly Curve[] = [
     mostRatio: { cursorBytes: 1.5, vectorBytes: 1.5, floorBytes: 1.5 }
   },
   { name: 'graves of an empty shard', sizes: [1024], measure: emptied, most: { shardBytes: 4000 } },
-  { name: 'records of an idle shard', sizes: [1], measure: idle, most: { shardBytes: 3000 } }
+  { name: 'records of an idle shard', sizes: [1], measure: idle, most: { shardBytes: 3000 } },
+  { name: 'for comparison, keys of a plain Map', sizes: RECORDS, measure: plainMap },
+  { name: 'for comparison, bare logs', sizes: [30_000], measure: bareLogs }
 ]
 
 function filled (records: number, deleted = 0): LoneShard {
@@ -102,4 +105,24 @@ function sizeOfEach (count: number, make: () => LoneShard): Costs {
   const before = heapBytes()
   const all = Array.from({ length: count }, make)
   return { shardBytes: (heapBytes() - before) / all.length }
+}
+
+/** The pauses that V8 makes by itself, while objects come into a Map and leave it. */
+function plainMap (keys: number): Costs {
+  const map = new Map<string, object>()
+  const toggle = (i: number): unknown => map.delete(keyOf(i)) || map.set(keyOf(i), { price: i })
+  return stepCosts(
+    eachInSteps(Array.from({ length: keys * 2 }, (_, i) => i % keys), limits, toggle)
+  )
+}
+
+/** The share of Yjs in two puts to each of so many new shards: a document and two transactions. */
+function bareLogs (shards: number): Costs {
+  const allMs = pause(() => {
+    const logs = Array.from({ length: shards }, () => new ShardLog(limits))
+    for (const clock of [0, 1]) {
+      for (const log of logs) log.append([{ incarnation: 1, clock, length: 1, entries: null }])
+    }
+  })
+  return { putUs: allMs * 1000 / (shards * 2) }
 }

@@ -50,6 +50,11 @@ export class OrderedMap<V> {
     return this.#tree.entries()
   }
 
+  /** In ascending order. The map must not change meanwhile. */
+  keysFrom (least: Ordered): Iterable<Ordered> {
+    return this.#tree.keys(least)
+  }
+
   /** The values in a range, in ascending order. The map must not change meanwhile. */
   *range ({ type, from, to }: Range): Generator<V, void, undefined> {
     // Filled anew with each step, so that a walk allocates nothing.

@@ -15,26 +15,26 @@ import { ShardLog } from './log.js'
 import { runsOf, type Run } from './run.js'
 import type { StateVector } from '../base/state-vector.js'
 
-export interface LastingLogOptions {
+export interface LogOwner {
   readonly limits: Limits
   /** The entries of the log that are live, in any order. */
-  readonly live: () => Iterable<Entry>
+  logged(): Iterable<Entry>
   /** Takes the number of superseded entries that were taken out since the last call. */
-  readonly onCompacted: (dropped: number) => void
+  onCompacted(dropped: number): void
   /** Takes the error that Yjs threw, once the log was made anew. */
-  readonly onRebuilt: (error: unknown) => void
+  onRebuilt(error: unknown): void
 }
 
 export class LastingLog {
-  readonly #options: LastingLogOptions
+  readonly #owner: LogOwner
   #log: ShardLog
   #dropped = 0
   /** The error that Yjs threw. Until the log is made anew, only its state vector can be used. */
   #thrown: { readonly error: unknown } | null = null
 
-  constructor (options: LastingLogOptions) {
-    this.#options = options
-    this.#log = new ShardLog(options.limits)
+  constructor (owner: LogOwner) {
+    this.#owner = owner
+    this.#log = new ShardLog(owner.limits)
   }
 
   /** The log, to be read. @throws LogError when it is broken and cannot be made anew */
@@ -88,7 +88,7 @@ export class LastingLog {
     if (this.#dropped === 0) return
     const dropped = this.#dropped
     this.#dropped = 0
-    this.#options.onCompacted(dropped)
+    this.#owner.onCompacted(dropped)
   }
 
   /** Takes all holes out in one go. */
@@ -104,8 +104,8 @@ export class LastingLog {
 
   /** Of the old log only the state vector is used; forgotten incarnations are not in it. */
   #rebuild (thrown: unknown): void {
-    const live = groupedBy(this.#options.live(), ({ incarnation }) => incarnation)
-    const fresh = new ShardLog(this.#options.limits)
+    const live = groupedBy(this.#owner.logged(), ({ incarnation }) => incarnation)
+    const fresh = new ShardLog(this.#owner.limits)
     try {
       for (const [incarnation, end] of this.stateVector) {
         const entries = live.get(incarnation) ?? []
@@ -117,6 +117,6 @@ export class LastingLog {
     this.#log.destroy()
     this.#log = fresh
     this.#thrown = null
-    this.#options.onRebuilt(thrown)
+    this.#owner.onRebuilt(thrown)
   }
 }

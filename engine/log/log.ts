@@ -23,6 +23,8 @@ import type { Limits } from '../limits.js'
 /** The name of the array. */
 export const ROOT = 'log'
 
+const NONE: never[] = []
+
 /** The content of an item: for a number of clocks, the entries that are live. */
 class EntryRun extends Y.ContentAny {
   readonly #slots: Slots
@@ -31,7 +33,7 @@ class EntryRun extends Y.ContentAny {
   #length: number
 
   constructor (runs: readonly Run[], limits: Limits) {
-    super([])
+    super(NONE)
     this.#slots = new Slots(limits)
     this.#runs = runs
     this.#length = runs.reduce((sum, { length }) => sum + length, 0)
@@ -46,7 +48,7 @@ class EntryRun extends Y.ContentAny {
     for (const { entries, clock } of from.#runs) {
       if (entries !== null) this.#slots.append(entries, clock)
     }
-    from.#runs = []
+    from.#runs = NONE
   }
 
   override getLength (): number {
@@ -82,8 +84,11 @@ class EntryRun extends Y.ContentAny {
 const UNUSED = {
   whenLoaded: Promise.resolve(),
   whenSynced: Promise.resolve(),
-  subdocs: new Set()
+  subdocs: new Set(),
+  _observers: new Map()
 }
+/** The same for its array, which has no keys and no observers. */
+const UNUSED_OF_ROOT = { _map: new Map(), _eH: { l: NONE }, _dEH: { l: NONE } }
 /** Without an id, Yjs would make up a random one. */
 const DOC_OPTIONS = { guid: ROOT, gcFilter: () => true }
 
@@ -92,13 +97,10 @@ class QuietDoc extends Y.Doc {
   constructor () {
     super(DOC_OPTIONS)
     Object.assign(this, UNUSED)
-    this._observers.clear()
   }
 
   /** Each transaction emits several events, and Yjs makes a Map for each that has no listener. */
-  override emit (...[name, args]: Parameters<Y.Doc['emit']>): void {
-    if (this._observers.has(name)) super.emit(name, args)
-  }
+  override emit (): void {}
 }
 
 export class ShardLog {
@@ -113,7 +115,7 @@ export class ShardLog {
   constructor (limits: Limits) {
     this.#limits = limits
     this.#doc = new QuietDoc()
-    this.#root = this.#doc.getArray<Entry>(ROOT)
+    this.#root = Object.assign(this.#doc.getArray<Entry>(ROOT), UNUSED_OF_ROOT)
   }
 
   get stateVector (): ReadonlyMap<number, number> {

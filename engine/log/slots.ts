@@ -14,7 +14,7 @@ import type { Limits } from '../limits.js'
 
 export class Slots {
   readonly #limits: Limits
-  readonly #chunks: Chunk[] = []
+  #chunks: Chunk[] = []
 
   constructor (limits: Limits) {
     this.#limits = limits
@@ -43,7 +43,9 @@ export class Slots {
     }
     for (const { maxSlotsPerChunk } = this.#limits; i < entries.length; i += maxSlotsPerChunk) {
       last?.trim()
-      this.#chunks.push(last = new Chunk(clock + i, entries.slice(i, i + maxSlotsPerChunk)))
+      last = new Chunk(clock + i, entries.slice(i, i + maxSlotsPerChunk))
+      if (this.isEmpty) this.#chunks = [last] // a push would make room for 17
+      else this.#chunks.push(last)
     }
   }
 

@@ -8,7 +8,7 @@
  */
 import { ownText } from '../base/own-text.js'
 import { OrderedMap, type Ordered } from '../base/ordered-map.js'
-import { isIndexable, type Condition, type IndexKind, type Scalar } from './query.js'
+import { isIndexable, isMetBy, type Condition, type IndexKind, type Scalar } from './query.js'
 import type { Value } from '../base/values.js'
 
 /** The keys that have a certain value; never an empty set. */
@@ -72,6 +72,10 @@ export class FieldIndex {
       if (count >= enough) break
     }
     return count
+  }
+
+  meets (key: string, condition: Condition): boolean {
+    return isMetBy(condition, this.#values.get(key))
   }
 
   /** The keys that meet a condition, each once, unordered. */

@@ -184,11 +184,13 @@ function isTighter (known: RangeBound | undefined, bound: RangeBound, further: b
 }
 
 export function matches (fields: Fields, conditions: readonly Condition[]): boolean {
-  return conditions.every(({ field, values, range }) => {
-    if (!Object.hasOwn(fields, field)) return false
-    const value = fields[field]
-    return values === undefined ? isWithin(value, range) : values.has(value as Scalar)
-  })
+  return conditions.every(condition =>
+    Object.hasOwn(fields, condition.field) && isMetBy(condition, fields[condition.field])
+  )
+}
+
+export function isMetBy ({ values, range }: Condition, value: unknown): boolean {
+  return values === undefined ? isWithin(value, range) : values.has(value as Scalar)
 }
 
 /**

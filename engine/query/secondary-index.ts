@@ -11,18 +11,19 @@
  *
  * Results come in the order of keys, because no other order is the same at another replica, where a
  * reader may go on. The index does not have that order. So each page goes through the keys of all
- * candidates, and reads the first limits.maxQueryCandidates above `after` (first-keys.ts).
+ * candidates, and reads the first limits.maxQueryCandidates above `after` (first-keys.ts). Where
+ * the candidates are too many for that, a page walks the keys of the shard (key-order.ts).
  *
  *   invariants   1. while no key waits, a key is in the index of a field exactly by the value that
  *                   its record has
  *                2. the state depends on the records alone, not on their history
  */
 import { FieldIndex } from './field-index.js'
-import { firstKeys } from './first-keys.js'
 import type { Limits } from '../limits.js'
 import { indexed, matches, type Condition, type IndexDeclaration, type Scalar } from './query.js'
 import type { Fields } from '../base/values.js'
 import { sizeOfRow, someFieldsIn, type Row } from '../row/row.js'
+import { pageOfUnordered, type KeyOrder } from './key-order.js'
 
 /** Reading must change nothing. */
 export interface SecondaryIndexesOptions {
@@ -36,6 +37,8 @@ export interface SecondaryIndexesOptions {
    * a clock which goes back shows again. Default: `read`.
    */
   readonly readExpired?: (key: string) => Row
+  /** As Shard.keyOrder. Default: there is none. */
+  readonly keyOrder?: () => KeyOrder | undefined
 }
 
 export interface QueryPageOptions {
@@ -66,6 +69,7 @@ export class SecondaryIndexes {
   readonly #limits: Limits
   readonly #read: (key: string) => Row
   readonly #readExpired: (key: string) => Row
+  readonly #keyOrder: SecondaryIndexesOptions['keyOrder']
   readonly #fields: ReadonlyMap<string, FieldIndex>
   readonly #indexed: ReadonlySet<string>
   readonly #touched = new Set<string>()
@@ -75,6 +79,7 @@ export class SecondaryIndexes {
     this.#limits = limits
     this.declaration = declaration
     this.#read = read
+    this.#keyOrder = options.keyOrder
     this.#readExpired = readExpired
     this.#indexed = new Set(Object.keys(declaration))
     this.#fields = new Map(
@@ -105,6 +110,14 @@ export class SecondaryIndexes {
     }
   }
 
+  /** The order that a query would walk, if it has so many candidates. @throws NotIndexedError */
+  orderFor (conditions: readonly Condition[]): KeyOrder | undefined {
+    const most = this.#limits.maxKeysPerPage
+    const by = this.#mostSelective(indexed(conditions, this.declaration))
+    const index = this.#indexOf(by)
+    return index.size > most && index.count(by, most + 1) > most ? this.#keyOrder?.() : undefined
+  }
+
   /** @throws NotIndexedError when no index answers any of the conditions */
   query (
     conditions: readonly Condition[],
@@ -115,12 +128,14 @@ export class SecondaryIndexes {
     const asked = new Set(conditions.map(({ field }) => field))
     const meets = (row: Row): boolean => matches(someFieldsIn(row, asked), conditions)
     const most = this.#limits.maxQueryCandidates
-    const keys = firstKeys(this.#indexOf(by).keys(by), after, most + 1)
+    const [index, order] = [this.#indexOf(by), this.orderFor([by])]
+    const { keys, next, looked } = order?.isWhole === true
+      ? order.page(after, most, key => index.meets(key, by))
+      : pageOfUnordered(index.keys(by), after, most)
     const records: Array<{ key: string, row: Row }> = []
     let bytes = 0
     let at = 0
-    const end = Math.min(keys.length, most)
-    for (; at < end && records.length < limit && (bytes < maxBytes || at === 0); at++) {
+    for (; at < keys.length && records.length < limit && (bytes < maxBytes || at === 0); at++) {
       const key = keys[at] as string
       const row = this.#read(key)
       if (!meets(row)) continue
@@ -129,15 +144,15 @@ export class SecondaryIndexes {
     }
     return {
       records,
-      next: at < keys.length ? keys[at - 1] as string : null,
-      looked: refreshed + keys.length,
+      next: at < keys.length ? keys[at - 1] as string : next,
+      looked: refreshed + looked,
       bytes
     }
   }
 
   /**
    * The condition that the fewest keys meet. The bound on counting grows step by step, so that
-   * counting costs no more than the answer.
+   * counting costs no more than the answer. Of several that are met by very many, it is the first.
    */
   #mostSelective (conditions: readonly Condition[]): Condition {
     let best = conditions[0] as Condition
@@ -150,7 +165,7 @@ export class SecondaryIndexes {
         best = condition
         least = count
       }
-      if (least < enough) return best
+      if (least < enough || enough > this.#limits.maxKeysPerPage) return best
     }
   }
 

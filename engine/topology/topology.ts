@@ -69,6 +69,11 @@ export class Topology {
     return members
   }
 
+  /** The index of a shard among those of its placement group. */
+  placeInGroup (shard: number): number {
+    return Math.floor(shard / this.#groups)
+  }
+
   /** Whether there is a shard of this number. */
   includes (shard: number): boolean {
     return Number.isInteger(shard) && shard >= 0 && shard < this.#shards

@@ -277,7 +277,8 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
   }
 
   async #flush (): Promise<void> {
-    this.#options.local?.flush()
+    const rest = this.#options.local?.flushes.inTurns()
+    if (rest !== undefined) await rest
     await this.dispatcher.flush()
   }
 

@@ -153,6 +153,7 @@ export class LocalNode implements MillpondNode {
     const requests = new RequestServer({
       replicatorOf: cache => replicatorOf(replicators, name, cache),
       status: maxCountAgeMs => this.#status(maxCountAgeMs),
+      ports: context.ports,
       limits
     })
     const caches = this.#caches = new Caches(context, membership, clock, {

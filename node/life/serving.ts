@@ -3,7 +3,6 @@ import { isBytes, isPlainObject, isPromised } from '../../engine/checks/plain.js
 import type { HybridClock } from '../../engine/base/hlc.js'
 import { BusyError, UnavailableError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
-import { turnsOf } from '../../engine/turns.js'
 import type { RequestServer } from '../../pubsub/requests/answer/request-server.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { Subscription } from '../../replication/transport/transport.js'
@@ -11,6 +10,7 @@ import { NO_ANSWER } from '../../replication/messages/request-reply.js'
 import { WriteServer } from '../../replication/writes/write-server.js'
 import type { NodeContext } from '../node-context.js'
 import type { NodeSelf } from './node-self.js'
+import { FairQueue } from './fair-queue.js'
 
 export interface ServingParts {
   readonly self: NodeSelf
@@ -22,6 +22,7 @@ export interface ServingParts {
 export class Serving {
   readonly #context: NodeContext
   readonly #parts: ServingParts
+  readonly #queue: FairQueue
   #subscriptions: Subscription[] = []
   #waiting = 0
   #waitingBytes = 0
@@ -29,6 +30,7 @@ export class Serving {
   constructor (context: NodeContext, parts: ServingParts) {
     this.#context = context
     this.#parts = parts
+    this.#queue = new FairQueue(context.ports)
   }
 
   start (): void {
@@ -44,7 +46,10 @@ export class Serving {
     this.#subscriptions = [
       this.#servePeers(),
       messenger.serve(subjects.writes(self.name), batch => this.#takeInTurn(writes, batch)),
-      messenger.serve(subjects.requests(self.name), request => this.#inTurn(request))
+      messenger.serve(
+        subjects.requests(self.name),
+        (request, _, sender) => this.#inTurn(request, sender)
+      )
     ]
   }
 
@@ -54,21 +59,21 @@ export class Serving {
    * An answer that is there is given without a promise: it leaves before the next one is made.
    * @throws BusyError, and as RequestServer.answer
    */
-  #inTurn (request: unknown): unknown {
-    const { limits: { maxWaitingRequests }, ports } = this.#context
-    if (this.#waiting >= maxWaitingRequests) {
+  #inTurn (request: unknown, sender: string): unknown {
+    const { maxWaitingRequests } = this.#context.limits
+    if (this.#waiting >= maxWaitingRequests && !this.#queue.makeRoomFor(sender)) {
       return Promise.reject(new BusyError(`${this.#waiting} requests wait for their turn already`))
     }
-    const answer = turnsOf(ports).isOver()
-      ? this.#answerLater(request)
-      : this.#parts.requests.answer(request)
+    const answer = this.#queue.isFree
+      ? this.#parts.requests.answer(request)
+      : this.#answerLater(request, sender)
     return isPromised(answer) ? this.#counted(answer) : answer
   }
 
-  #answerLater (request: unknown): Promise<unknown> {
+  #answerLater (request: unknown, sender: string): Promise<unknown> {
     const { ports } = this.#context
     const sinceMs = ports.clock.monotonicMs()
-    return turnsOf(ports).run(() => {
+    return this.#queue.request(sender, () => {
       if (ports.clock.monotonicMs() - sinceMs > intervals.replyWaitMs) {
         throw new BusyError('this node has more to do than it can')
       }
@@ -90,13 +95,13 @@ export class Serving {
    * dropped as if it was lost: a refusal might be untrue of a copy. Its writer sends it again.
    */
   async #takeInTurn (writes: WriteServer, batch: unknown): Promise<unknown> {
-    const { limits: { maxWaitingRequests, maxWaitingWriteBytes }, ports } = this.#context
+    const { limits: { maxWaitingRequests, maxWaitingWriteBytes } } = this.#context
     if (this.#waitingBytes >= maxWaitingWriteBytes) return NO_ANSWER
     const sent = isPlainObject(batch) && isBytes(batch['writes']) ? batch['writes'].length : 0
     const bytes = Math.max(sent, Math.ceil(maxWaitingWriteBytes / maxWaitingRequests))
     const served = this.#subscriptions
     this.#waitingBytes += bytes
-    return await turnsOf(ports).run(() => {
+    return await this.#queue.write(() => {
       this.#waitingBytes -= bytes
       return served === this.#subscriptions ? writes.take(batch) : NO_ANSWER
     })

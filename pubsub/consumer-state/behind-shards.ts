@@ -10,6 +10,7 @@
 import { behindPatienceMs } from '../../engine/timing.js'
 import type { ConsumerContext } from '../context.js'
 import type { ConsumerReport } from './consumer-report.js'
+import { LazyMap } from '../../engine/lazy-collections.js'
 
 interface Behind {
   readonly sinceMs: number
@@ -25,7 +26,7 @@ interface Behind {
 export class BehindShards {
   readonly #context: ConsumerContext
   readonly #report: ConsumerReport
-  readonly #shards = new Map<number, Behind>()
+  readonly #shards = new LazyMap<number, Behind>()
 
   constructor (context: ConsumerContext, report: ConsumerReport) {
     this.#context = context

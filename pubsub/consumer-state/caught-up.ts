@@ -7,6 +7,7 @@
  */
 import type { PollPage } from '../requests/request-protocol.js'
 import { ShardBits } from './shard-bits.js'
+import { LazySet } from '../../engine/lazy-collections.js'
 
 /** The shards whose pages of one poll were their last. */
 export interface ShardEnds {
@@ -25,8 +26,8 @@ export function endsOf (pages: readonly PollPage[]): ShardEnds {
 
 export class CaughtUp {
   readonly #done = new ShardBits()
-  readonly #untold = new Set<number>()
-  readonly #unsure = new Set<number>()
+  readonly #untold = new LazySet<number>()
+  readonly #unsure = new LazySet<number>()
 
   /** How many shards are caught up. */
   get size (): number {
@@ -35,6 +36,10 @@ export class CaughtUp {
 
   get hasNews (): boolean {
     return this.#untold.size > 0
+  }
+
+  get isUnsure (): boolean {
+    return this.#unsure.size > 0
   }
 
   /** @param resets of the same reading: its pages came after them */
@@ -60,7 +65,7 @@ export class CaughtUp {
   }
 }
 
-function taken (shards: Set<number>): number[] {
+function taken (shards: LazySet<number>): number[] {
   const all = [...shards]
   shards.clear()
   return all

@@ -12,6 +12,7 @@ import type { Clock } from '../../engine/ports.js'
 import type { ConsumerContext } from '../context.js'
 import type { ConsumerEvent, EndReason, ResetReason, ShardList } from '../events.js'
 import type { ConsumerStatus } from '../requests/status-protocol.js'
+import { LazyMap } from '../../engine/lazy-collections.js'
 
 /** Figures that are counted here; the others are counted where they change. */
 export type ReportedStatus = Pick<
@@ -42,7 +43,7 @@ export class ConsumerReport {
   #committed = 0
   #committedMs: number | undefined
   /** Errors by code: when one was last told, and how many came since. */
-  readonly #retries = new Map<string, { toldMs: number, untold: number }>()
+  readonly #retries = new LazyMap<string, { toldMs: number, untold: number }>()
   #error: { readonly code: string, readonly message: string, readonly atMs: number } | undefined
 
   constructor ({ router, ports, limits, onEvent }: ConsumerContext, consumerGroup: string) {

@@ -8,25 +8,31 @@ import type { Router } from '../../replication/membership/router.js'
 
 export class HolderChoice {
   readonly #router: Router
-  readonly #chosen = new Map<number, string>()
+  /** By placement group. */
+  readonly #chosen: Array<string | undefined> = []
+  #moves = 0
 
   constructor (router: Router) {
     this.#router = router
   }
 
+  /** How often a choice has changed. */
+  get moves (): number {
+    return this.#moves
+  }
+
   /** The holder in use, or undefined while the placement group has no holder. */
   of (group: number): string | undefined {
     const holders = this.#router.holders(group)
-    const current = this.#chosen.get(group)
+    const current = this.#chosen[group]
     if (current !== undefined && holders.includes(current)) return current
     const [first] = holders
-    if (first === undefined) this.#chosen.delete(group)
-    else this.#chosen.set(group, first)
-    return first
+    if (first !== current) this.#moves++
+    return this.#chosen[group] = first
   }
 
   isInUse (group: number, node: string): boolean {
-    return this.#chosen.get(group) === node
+    return this.#chosen[group] === node
   }
 
   /**
@@ -36,8 +42,9 @@ export class HolderChoice {
   moveOn (group: number, from: string): boolean {
     const holders = this.#router.holders(group)
     const next = holders[(holders.indexOf(from) + 1) % Math.max(1, holders.length)]
-    if (next === undefined || next === from || this.#chosen.get(group) !== from) return false
-    this.#chosen.set(group, next)
+    if (next === undefined || next === from || this.#chosen[group] !== from) return false
+    this.#chosen[group] = next
+    this.#moves++
     return true
   }
 

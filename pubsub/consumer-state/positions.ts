@@ -15,9 +15,11 @@ import { decodeCursor, encodeCursor, isStart, followStart, startOf } from '../..
 import { digestOf, join } from '../../engine/base/state-vector.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { rootOf } from '../../storage/group-digests.js'
+import { LazySet } from '../../engine/lazy-collections.js'
 
 /** A busy shard moves often between two looks at its digest. A look computes so many at most. */
 const MOST_LACKING_DIGESTS = 256
+const NO_GROUPS: ReadonlySet<number> = new Set()
 const UNREAD = digestOf(new Map())
 const DIGEST_BYTES = UNREAD.length / 2
 
@@ -36,6 +38,9 @@ function bytesOfCursor (text: CursorText): Uint8Array {
   return bytes
 }
 
+/** By shard, the cursor that a consumer came to last. Idle consumers stand at the same ones. */
+const lastTexts = new WeakMap<Topology, Map<number, CursorText | null>>()
+
 export class Positions {
   readonly #topology: Topology
   readonly #limits: Limits
@@ -43,14 +48,17 @@ export class Positions {
   readonly #cursors: Array<CursorText | null>
   readonly #digests: Buffer
   /** Shards that have moved since their digest was computed. */
-  readonly #lackingDigests = new Set<number>()
+  readonly #lackingDigests = new LazySet<number>()
   /** By placement group, until one of its shards moves. */
   readonly #roots: Array<string | undefined>
-  readonly #dirty = new Set<number>()
+  readonly #dirty = new LazySet<number>()
   #marks: Set<number> | undefined
-  #unknownGroups: ReadonlySet<number> = new Set()
+  #unknownGroups = NO_GROUPS
+  #moves = 0
 
-  constructor (topology: Topology, limits: Limits) {
+  /** @param isOneOfMany whether it shares equal cursors with the other consumers of its process */
+  constructor (topology: Topology, limits: Limits, isOneOfMany = false) {
+    if (isOneOfMany && !lastTexts.has(topology)) lastTexts.set(topology, new Map())
     this.#topology = topology
     this.#limits = limits
     const { shards, groups } = topology.shape
@@ -68,6 +76,11 @@ export class Positions {
     return this.#cursors[shard] ?? null
   }
 
+  /** How often a cursor has changed. */
+  get moves (): number {
+    return this.#moves
+  }
+
   /** How many shards have a cursor. */
   get cursorCount (): number {
     let count = 0
@@ -83,7 +96,10 @@ export class Positions {
     if (!this.#topology.includes(shard)) return
     const text = cursor && Buffer.from(cursor).toString('latin1')
     if (text === this.#cursors[shard]) return
-    this.#cursors[shard] = text
+    const shared = lastTexts.get(this.#topology)
+    if (shared?.get(shard) !== text) shared?.set(shard, text)
+    this.#cursors[shard] = shared?.get(shard) ?? text
+    this.#moves++
     this.#roots[this.#topology.groupOf(shard)] = undefined
     if (this.#lackingDigests.add(shard).size > MOST_LACKING_DIGESTS) this.#digestOf(shard)
   }
@@ -176,7 +192,7 @@ export class Positions {
   /** Only these placement groups stay unknown. The shards of the others that were become dirty. */
   knowAllBut (groups: readonly number[]): void {
     const before = this.#unknownGroups
-    this.#unknownGroups = new Set(groups)
+    this.#unknownGroups = groups.length === 0 ? NO_GROUPS : new Set(groups)
     for (const shard of this.#topology.allShards()) {
       if (before.has(this.#topology.groupOf(shard))) this.markDirty(shard)
     }
@@ -192,7 +208,7 @@ export class Positions {
 
   /** Dirty shards, the longest waiting first. */
   dirty (): IterableIterator<number> {
-    return this.#dirty.values()
+    return this.#dirty[Symbol.iterator]()
   }
 
   shardsOf (group: number): readonly number[] {
@@ -202,6 +218,12 @@ export class Positions {
   /** The digest a replica of the placement group would have, had this consumer read all of it. */
   root (group: number): string {
     return this.#roots[group] ??= rootOf(this.shardsOf(group).map(shard => this.#digestOf(shard)))
+  }
+
+  hasRoot (group: number, root: string): boolean {
+    if (root !== this.root(group)) return false
+    this.#roots[group] = root // all consumers share that text
+    return true
   }
 
   /** The shards of a placement group where a replica's digests differ from what was read. */

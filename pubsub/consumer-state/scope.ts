@@ -6,36 +6,30 @@ import { HolderChoice } from './holder-choice.js'
 import { Positions } from './positions.js'
 import { UnheldGroups } from './unheld-groups.js'
 
-export interface ConsumerScope {
+export class ConsumerScope {
   readonly context: ConsumerContext
   readonly consumerGroup: string
-  /** @throws UnavailableError before a node was heard of that runs the cache */
-  readonly positions: Positions
   readonly holders: HolderChoice
   readonly unheld: UnheldGroups
   readonly behindShards: BehindShards
   readonly report: ConsumerReport
   /** Aborted when the consumer ends: it waits for no answer any more. */
   readonly ending: AbortSignal
-}
+  #positions: Positions | undefined
 
-export function scopeOf (
-  context: ConsumerContext,
-  consumerGroup: string,
-  ending: AbortSignal
-): ConsumerScope {
-  const report = new ConsumerReport(context, consumerGroup)
-  let positions: Positions | undefined
-  return {
-    context,
-    consumerGroup,
-    get positions () {
-      return positions ??= new Positions(context.router.topology, context.limits)
-    },
-    holders: new HolderChoice(context.router),
-    unheld: new UnheldGroups(context.router, report),
-    behindShards: new BehindShards(context, report),
-    report,
-    ending
+  constructor (context: ConsumerContext, consumerGroup: string, ending: AbortSignal) {
+    this.context = context
+    this.consumerGroup = consumerGroup
+    this.ending = ending
+    this.report = new ConsumerReport(context, consumerGroup)
+    this.holders = new HolderChoice(context.router)
+    this.unheld = new UnheldGroups(context.router, this.report)
+    this.behindShards = new BehindShards(context, this.report)
+  }
+
+  /** @throws UnavailableError before a node was heard of that runs the cache */
+  get positions (): Positions {
+    const { router, limits } = this.context
+    return this.#positions ??= new Positions(router.topology, limits, this.context.slots.areMany)
   }
 }

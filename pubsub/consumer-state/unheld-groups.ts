@@ -4,12 +4,13 @@
  */
 import type { Router } from '../../replication/membership/router.js'
 import type { ConsumerReport } from './consumer-report.js'
+import { LazySet } from '../../engine/lazy-collections.js'
 
 export class UnheldGroups {
   readonly #router: Router
   readonly #report: ConsumerReport
   /** The placement groups that were told to have no holder, and have had none since. */
-  #told: ReadonlySet<number> = new Set()
+  readonly #told = new LazySet<number>()
 
   constructor (router: Router, report: ConsumerReport) {
     this.#router = router
@@ -26,7 +27,8 @@ export class UnheldGroups {
     const unheld = this.#router.groupsWithoutHolder()
     const fresh = unheld.filter(group => !this.#told.has(group))
     const wasUnheld = this.#told.size > 0
-    this.#told = new Set(unheld)
+    this.#told.clear()
+    for (const group of unheld) this.#told.add(group)
     if (fresh.length > 0) this.#report.unheld(fresh)
     else if (wasUnheld && unheld.length === 0) this.#report.held()
   }

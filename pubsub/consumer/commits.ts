@@ -40,12 +40,16 @@ export class Commits {
     const cursors: ShardCursor[] = []
     const shardsOf = (some: readonly number[]) =>
       some.flatMap(group => router.topology.shardsOf(group))
+    // Each page of an answer has its holder go through all shards of the question.
+    const { shape } = router.topology
+    const mostShards = Math.min(limits.maxCursorsPerCommit, limits.maxItemsPerRequest)
+    const mostGroups = Math.ceil(mostShards * shape.groups / shape.shards)
     const left = groups.filter(group => holders.of(group) === undefined)
     if (left.length > 0) report.goesOnAfter(noHolder(router, left), shardsOf(left))
     for (const [holder, ofHolder] of holders.byHolder(groups, group => group)) {
       // A holder refuses a whole question for one placement group in which it is not proven.
       const alike = groupedBy(ofHolder, group => router.isProvenAt(holder, group)).values()
-      for (const asked of [...alike].flatMap(some => piecesOf(some, limits.maxItemsPerRequest))) {
+      for (const asked of [...alike].flatMap(some => piecesOf(some, mostGroups))) {
         try {
           const found = await this.#allPages(
             asked,

@@ -37,12 +37,13 @@ async function* batchesOf (
   try {
     await consumer.start(returned)
     for (;;) {
-      const next = await consumer.next()
+      let next: ConsumedBatch | EndReason | null = await consumer.next()
       if (typeof next === 'string') {
         why = next
         return
       }
       yield next
+      next = null // an idle consumer would keep its last batch
     }
   } catch (error) {
     why = 'error'

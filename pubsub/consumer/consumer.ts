@@ -11,7 +11,7 @@
  * shard-reader.ts.
  */
 import { everyStep } from '../../engine/base/every-step.js'
-import { hintCheckIntervalMs, intervals, stalledPatienceMs } from '../../engine/timing.js'
+import { hintCheckIntervalMs, stalledPatienceMs } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import { begunAnew } from '../../replication/membership/router.js'
 import type { ConsumerContext } from '../context.js'
@@ -20,19 +20,21 @@ import { ChangeWatch } from '../hints/change-watch.js'
 import type { ConsumerStatus } from '../requests/status-protocol.js'
 import { Commits, type Standing } from './commits.js'
 import { CursorSearch } from './cursor-search.js'
-import { keepAlive } from './keep-alive.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
 import type { LiveConsumer } from './live-consumers.js'
 import { RateLimit } from './rate-limit.js'
 import { CaughtUp } from '../consumer-state/caught-up.js'
 import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
-import { scopeOf, type ConsumerScope } from '../consumer-state/scope.js'
+import { ConsumerScope } from '../consumer-state/scope.js'
 import { NOTHING_READ, ShardReader, type Reading } from './shard-reader.js'
 import { ToldResets, type Starts } from './told-resets.js'
 import { Wake } from './wake.js'
 import { checkCallOptions, type CallOptions } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
+import { LazySet } from '../../engine/lazy-collections.js'
 
+/** An abort without a reason makes one, with a stack: thousands of consumers may end at once. */
+const ENDED = 'the consumer has ended'
 const NOTHING: Reading = { ...NOTHING_READ, isStalled: false }
 /** The figures of a consumer before a node was heard of that runs its cache. */
 const NOTHING_KNOWN = {
@@ -55,10 +57,12 @@ export class Consumer implements LiveConsumer {
   readonly #search: CursorSearch
   readonly #resets: ToldResets
   /** Shards that the next batch names in `resets`. */
-  readonly #untold = new Set<number>()
+  readonly #untold = new LazySet<number>()
   readonly #caughtUp = new CaughtUp()
   readonly #watch: ChangeWatch
-  readonly #closers: Array<() => void> = []
+  /** A push would make room for 17. */
+  #closers: ReadonlyArray<() => void> = []
+  #endKeepAlive: (() => void) | undefined
   #idleSinceMs: number
   /** Since when all polls came to nothing because no replica could answer. */
   #stalledSinceMs: number | undefined
@@ -66,7 +70,7 @@ export class Consumer implements LiveConsumer {
 
   constructor (context: ConsumerContext, options: CheckedOptions, closing: AbortSignal) {
     const { clock, timers } = context.ports
-    this.#scope = scopeOf(context, options.group, this.#ending.signal)
+    this.#scope = new ConsumerScope(context, options.group, this.#ending.signal)
     this.#options = options
     this.#closing = closing
     this.#commits = new Commits(this.#scope)
@@ -95,32 +99,34 @@ export class Consumer implements LiveConsumer {
 
   /** @param returned aborted when the program ends the iteration */
   async start (returned: AbortSignal): Promise<void> {
-    this.#endWith(returned)
-    this.#endWith(this.#closing)
-    if (this.#options.signal !== undefined) this.#endWith(this.#options.signal)
+    const end = (): void => this.#end()
+    const shared = [this.#closing, this.#options.signal].filter(signal => signal !== undefined)
+    returned.addEventListener('abort', end)
+    for (const signal of shared) this.#closers = this.#closers.concat(onAbort(signal, end))
+    if (returned.aborted || shared.some(({ aborted }) => aborted)) end()
     await this.#heard()
     if (this.#closed) return
-    void keepAlive(this.#scope)
+    const { context: { keepAlive, watch }, consumerGroup } = this.#scope
+    this.#endKeepAlive = keepAlive.begin(consumerGroup)
     this.#search.begin()
-    this.#watch.listen()
-    this.#watch.lookSoon()
+    watch.add(this.#watch)
   }
 
-  #endWith (signal: AbortSignal): void {
-    const abort = () => {
-      this.#ending.abort()
-      this.#wake.end()
-    }
-    this.#closers.push(onAbort(signal, abort))
-    if (signal.aborted) abort()
+  /** Its program may never ask for another batch. */
+  #end (): void {
+    if (this.#closed) return
+    this.#ending.abort(ENDED)
+    this.#wake.end()
+    this.#endKeepAlive?.()
+    this.#scope.context.watch.remove(this.#watch)
   }
 
   /** Waits for a node that runs the cache: it may be about to be added. */
   async #heard (): Promise<void> {
-    const { context: { router }, report } = this.#scope
+    const { context: { router, slots }, report } = this.#scope
     while (!this.#closed && router.isUnheard) {
       report.goesOnAfter(router.unheard(), [])
-      await this.#wake.sleep(intervals.consumerRetryMs)
+      await this.#wake.sleep(slots.retryMs)
     }
   }
 
@@ -133,12 +139,14 @@ export class Consumer implements LiveConsumer {
   /** The next batch with something in it, or at the end why there is none. */
   async next (): Promise<ConsumedBatch | EndReason> {
     while (!this.#closed) {
-      const { context: { pace }, positions, behindShards } = this.#scope
+      const { context: { pace, slots }, positions, behindShards } = this.#scope
       this.#assertSameShards()
       this.#search.assertGoing()
       if (positions.isClean) {
-        if (this.#idleLeftMs <= 0) return 'idle'
-        await this.#wake.wait(Math.min(this.#idleLeftMs, hintCheckIntervalMs(pace())))
+        const leftMs = this.#watch.isHeldUp ? slots.retryMs : this.#idleLeftMs
+        if (leftMs <= 0) return 'idle'
+        const isTimed = this.#caughtUp.isUnsure || this.#options.stopWhenIdleMs < Infinity
+        await this.#wake.wait(isTimed ? Math.min(leftMs, hintCheckIntervalMs(pace())) : Infinity)
         for (const shard of this.#caughtUp.takeUnsure()) positions.markDirty(shard)
         continue
       }
@@ -172,18 +180,23 @@ export class Consumer implements LiveConsumer {
   }
 
   async #read (): Promise<ConsumedBatch | null> {
-    const { context: { router, ports: { clock } }, positions, behindShards, report } = this.#scope
-    const { changes, resets: named, ends, isStalled } = await this.#reader.read(
-      Math.min(this.#options.batchSize, this.#rate.allowed),
-      this.#rate.allowed >= this.#options.batchSize * 2
-    ).catch((error: unknown) => {
+    const { context, positions, behindShards, report, ending } = this.#scope
+    const { router, slots, ports: { clock } } = context
+    const { batchSize } = this.#options
+    const read = (): Promise<Reading> =>
+      this.#reader.read(
+        Math.min(batchSize, this.#rate.allowed),
+        this.#rate.allowed >= batchSize * 2
+      )
+    const reading = await slots.run(ending, read).catch((error: unknown) => {
       if (this.#closed) return NOTHING // nobody waits for it
       throw error
     })
+    const { changes, resets: named, ends, isStalled } = reading
     this.#stalledSinceMs = isStalled ? this.#stalledSinceMs ?? clock.monotonicMs() : undefined
     this.#rate.take(changes.length)
     if (changes.length > 0) this.#idleSinceMs = clock.monotonicMs()
-    if (isStalled) await this.#wake.sleep(intervals.consumerRetryMs)
+    if (isStalled) await this.#wake.sleep(slots.retryMs)
     for (const shard of named) this.#untold.add(shard)
     this.#caughtUp.note(named, ends)
     // An empty shard is named to each new consumer: those of one batch would get nothing else.
@@ -240,9 +253,9 @@ export class Consumer implements LiveConsumer {
   }
 
   close (why: EndReason, error?: unknown): void {
-    this.#ending.abort()
+    this.#end()
     everyStep([
-      () => this.#watch.close(),
+      () => this.#scope.context.watch.release(),
       ...this.#closers,
       () => this.#scope.report.ended(why, error)
     ])

@@ -7,12 +7,12 @@
  * group back. The wait for a proven one can last minutes, where a store is away. So the search goes
  * on beside the reading of the other placement groups.
  */
-import { intervals } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { Commits } from './commits.js'
 import type { ShardReader } from './shard-reader.js'
 import { Wake } from './wake.js'
+import { onAbort } from '../../engine/calls/on-abort.js'
 
 export interface CursorSearchParts {
   readonly commits: Pick<Commits, 'read'>
@@ -24,21 +24,20 @@ export interface CursorSearchParts {
 export class CursorSearch {
   readonly #scope: ConsumerScope
   readonly #parts: CursorSearchParts
-  readonly #pauses: Wake
   #committedShards = 0
   #failure: { readonly error: unknown } | undefined
 
   constructor (scope: ConsumerScope, parts: CursorSearchParts) {
     this.#scope = scope
     this.#parts = parts
-    this.#pauses = new Wake(scope.context.ports.timers)
-    scope.ending.addEventListener('abort', () => this.#pauses.end(), { once: true })
   }
 
   /** Searches until all cursors are known, or the consumer ends. */
   begin (): void {
     this.#scope.positions.awaitCursors()
-    this.#search().catch((error: unknown) => {
+    const pauses = new Wake(this.#scope.context.ports.timers)
+    const stop = onAbort(this.#scope.ending, () => pauses.end())
+    this.#search(pauses).finally(stop).catch((error: unknown) => {
       this.#failure = { error }
       this.#parts.onNews()
     })
@@ -49,23 +48,23 @@ export class CursorSearch {
     if (this.#failure !== undefined) throw this.#failure.error
   }
 
-  async #search (): Promise<void> {
-    const { context: { router }, positions, report, unheld, ending } = this.#scope
+  async #search (pauses: Wake): Promise<void> {
+    const { context: { router, slots }, positions, report, ending } = this.#scope
     while (!ending.aborted) {
-      unheld.look()
-      await this.#askOnce()
+      await slots.run(ending, () => this.#askOnce())
       if (positions.unknownGroups.size === 0) {
         report.started(router.topology.shape.shards, this.#committedShards)
         return
       }
-      await this.#pauses.sleep(intervals.consumerRetryMs)
+      await pauses.sleep(slots.retryMs)
     }
   }
 
   async #askOnce (): Promise<void> {
-    const { context: { ports }, positions, ending } = this.#scope
+    const { context: { ports }, positions, unheld, ending } = this.#scope
     const { commits, reader, onNews } = this.#parts
     const turns = turnsOf(ports)
+    unheld.look()
     const asked = [...positions.unknownGroups]
     const { cursors, left } = await commits.read(asked, undefined, { isStart: true })
     for (const [shard, cursor] of cursors) {

@@ -4,7 +4,7 @@
  */
 import type { CallOptions } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, forgottenAt } from '../../engine/cursor.js'
-import { scopeOf } from '../consumer-state/scope.js'
+import { ConsumerScope } from '../consumer-state/scope.js'
 import type { ConsumerContext } from '../context.js'
 import { Commits, type ShardCursor } from './commits.js'
 
@@ -59,7 +59,7 @@ export function commitsOf (
   // It is no consumer, whose troubles would be told as they come: the call says what failed.
   const silent = { ...context, onEvent: () => {} }
   const signal = options.signal ?? new AbortController().signal
-  return new Commits(scopeOf(silent, consumerGroup, signal))
+  return new Commits(new ConsumerScope(silent, consumerGroup, signal))
 }
 
 function markOf (shard: number, version: number): ShardCursor {

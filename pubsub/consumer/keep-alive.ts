@@ -4,12 +4,47 @@
  * All holders are told, as often as their heartbeats ask for it: twice an hour, as a rule.
  */
 import { intervals } from '../../engine/timing.js'
-import type { ConsumerScope } from '../consumer-state/scope.js'
 import { Wake } from './wake.js'
+import type { Ports } from '../../engine/ports.js'
+import type { Router } from '../../replication/membership/router.js'
+import type { AskingSlots } from '../consumer-state/asking-slots.js'
+import type { RequestClient } from '../requests/ask/request-client.js'
 
-/** Goes on until the consumer ends. It never rejects: the polls tell of nodes that are away. */
-export async function keepAlive ({ context, consumerGroup, ending }: ConsumerScope): Promise<void> {
-  const { router, requests, ports } = context
+export interface KeepAliveOptions {
+  readonly router: Router
+  readonly requests: RequestClient
+  readonly ports: Ports
+  readonly slots: AskingSlots
+}
+
+/** One loop for all consumers of a group in this process. */
+export class KeepAlive {
+  readonly #options: KeepAliveOptions
+  readonly #groups = new Map<string, { consumers: number, readonly ending: AbortController }>()
+
+  constructor (options: KeepAliveOptions) {
+    this.#options = options
+  }
+
+  /** @returns to be called once, when the consumer ends */
+  begin (consumerGroup: string): () => void {
+    const group = this.#groups.get(consumerGroup) ?? { consumers: 0, ending: new AbortController() }
+    this.#groups.set(consumerGroup, group)
+    if (group.consumers++ === 0) void keepAlive(this.#options, consumerGroup, group.ending.signal)
+    return () => {
+      if (--group.consumers > 0) return
+      this.#groups.delete(consumerGroup)
+      group.ending.abort()
+    }
+  }
+}
+
+/** It never rejects: the polls tell of nodes that are away. */
+async function keepAlive (
+  { router, requests, ports, slots }: KeepAliveOptions,
+  consumerGroup: string,
+  ending: AbortSignal
+): Promise<void> {
   const pauses = new Wake(ports.timers)
   ending.addEventListener('abort', () => pauses.end(), { once: true })
   const request = { cache: router.cache, consumerGroup }
@@ -24,7 +59,10 @@ export async function keepAlive ({ context, consumerGroup, ending }: ConsumerSco
     const holders = [...router.topology.allGroups()].map(group => router.holders(group))
     const outcomes = await Promise.allSettled(
       [...new Set(holders.flat())].map(async node =>
-        await requests.ask(node, 'alive', request, requests.begin({ signal: ending }))
+        await slots.run(
+          ending,
+          () => requests.ask(node, 'alive', request, requests.begin({ signal: ending }))
+        )
       )
     )
     const isHeard = outcomes.every(({ status }) => status === 'fulfilled')

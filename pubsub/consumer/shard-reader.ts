@@ -27,6 +27,7 @@ import { Polls } from './polls.js'
 import { endsOf, type ShardEnds } from '../consumer-state/caught-up.js'
 import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
+import { LazyMap, LazySet } from '../../engine/lazy-collections.js'
 
 export interface Reading {
   readonly changes: readonly Change[]
@@ -46,22 +47,22 @@ export class ShardReader {
    * By placement group: the shards that the holder in use has answered for since one of them was
    * behind there.
    */
-  readonly #answered = new Map<number, Set<number>>()
+  readonly #answered = new LazyMap<number, Set<number>>()
   /** Shards whose cursor moved since it was last committed. */
-  readonly #uncommitted = new Set<number>()
+  readonly #uncommitted = new LazySet<number>()
   readonly #commits: Pick<Commits, 'write'>
   /** Shards that were started over, and whose start is not committed yet. */
-  readonly #unsavedResets = new Set<number>()
+  readonly #unsavedResets = new LazySet<number>()
   /** Shards that were started over and that no reading has named yet: their first page does. */
-  readonly #unreportedResets = new Set<number>()
+  readonly #unreportedResets = new LazySet<number>()
   /** Shards of which the group's cursor was forgotten, and of which nothing was read since. */
-  readonly #forgotten = new Set<number>()
+  readonly #forgotten = new LazySet<number>()
   /** Shards that another consumer has started over and not committed yet, and since when. */
-  readonly #awaitedSinceMs = new Map<number, number>()
+  readonly #awaitedSinceMs = new LazyMap<number, number>()
   /** Shards that another consumer of the group has started over, with the generation it began. */
-  readonly #startedByOthers = new Map<number, number>()
+  readonly #startedByOthers = new LazyMap<number, number>()
   /** Shards of which the group may lack deletes, with the generation that does (SPEC C15). */
-  readonly #lacking = new Map<number, number>()
+  readonly #lacking = new LazyMap<number, number>()
 
   constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>) {
     this.#scope = scope

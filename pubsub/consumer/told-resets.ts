@@ -13,6 +13,7 @@ import type { Call } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, followStart, startOf } from '../../engine/cursor.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { Commits, ShardCursor } from './commits.js'
+import { LazyMap } from '../../engine/lazy-collections.js'
 
 /** By shard, the generation of a start. */
 export type Starts = ReadonlyMap<number, number>
@@ -21,9 +22,9 @@ export class ToldResets {
   readonly #scope: ConsumerScope
   readonly #commits: Pick<Commits, 'write'>
   readonly #onStarted: (starts: Starts) => void
-  readonly #told = new Map<number, number>()
+  readonly #told = new LazyMap<number, number>()
   /** Later starts that were sent: a repeated commit must not take them for those of another. */
-  readonly #sent = new Map<number, number>()
+  readonly #sent = new LazyMap<number, number>()
 
   /** @param onStarted hears of later starts, from which this consumer has to read too */
   constructor (

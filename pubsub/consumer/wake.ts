@@ -26,17 +26,17 @@ export class Wake {
     this.now()
   }
 
-  /** Resolves when woken, or after `atMostMs`. */
-  async wait (atMostMs: number): Promise<void> {
+  /** Resolves when woken, or after `atMostMs`, which may be Infinity. */
+  wait (atMostMs: number): Promise<void> {
     if (this.#pending || this.#ended) {
       this.#pending = false
-      return
+      return Promise.resolve()
     }
-    await new Promise<void>(resolve => {
-      const timer = this.#timers.after(atMostMs, () => this.#resolve?.())
+    return new Promise(resolve => {
+      const timer = atMostMs === Infinity ? null : this.#timers.after(atMostMs, () => this.now())
       this.#resolve = () => {
         this.#resolve = undefined
-        timer.cancel()
+        timer?.cancel()
         resolve()
       }
     })

@@ -2,70 +2,56 @@
  * Notices that shards changed, for one consumer, and marks them dirty. Hints tell of most changes
  * at once. Changes whose hint was lost are found by a regular look at the digests in heartbeats.
  */
-import { everyStep } from '../../engine/base/every-step.js'
-import type { Timer } from '../../engine/ports.js'
-import { hintCheckIntervalMs } from '../../engine/timing.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
-import { onHints } from './hints.js'
 import { LostHints } from './lost-hints.js'
+import type { Watcher } from './cache-watch.js'
 
-export class ChangeWatch {
+export class ChangeWatch implements Watcher {
   readonly #scope: ConsumerScope
-  readonly #onDirty: () => void
+  readonly #onNews: () => void
   readonly #lostHints: LostHints
-  readonly #closers: Array<() => void> = []
-  #timer: Timer | undefined
-  #closed = false
+  /** At the last look. Another one finds nothing while both stay, unless that had a suspicion. */
+  #view = -1
+  #moves = -1
 
-  /** @param onDirty is called when shards are dirty, again for each reason to think so */
-  constructor (scope: ConsumerScope, onDirty: () => void) {
+  /** @param onNews is called when shards are dirty, or the cache has begun anew */
+  constructor (scope: ConsumerScope, onNews: () => void) {
     this.#scope = scope
-    this.#onDirty = onDirty
+    this.#onNews = onNews
     this.#lostHints = new LostHints(scope)
   }
 
-  /** Listens to hints from now on. Called before the first read: no change in between is missed. */
-  listen (): void {
-    const { messenger, subjects, router } = this.#scope.context
-    const hints = onHints(
-      messenger,
-      subjects,
-      router.cache,
-      (node, shards) => this.#hinted(node, shards)
-    )
-    this.#closers.push(() => hints.close())
+  /** Whether it suspects a change, and may have to wait for other consumers to find out. */
+  get isHeldUp (): boolean {
+    return this.#lostHints.isAsking && this.#scope.context.slots.areMany
   }
 
-  /** A node says that these shards changed there. Other nodes than the one in use do not count. */
-  #hinted (node: string, shards: readonly number[]): void {
+  /** Other nodes than the one in use do not count. */
+  hinted (node: string, shards: Iterable<number>): void {
     const { context: { router: { topology } }, positions, holders } = this.#scope
     for (const shard of shards) {
       if (holders.isInUse(topology.groupOf(shard), node)) positions.markDirty(shard)
     }
-    this.#wake()
+    if (!positions.isClean) this.#onNews()
   }
 
-  /** Looks for lost hints from now on, and again and again. */
-  lookSoon (): void {
-    const { context: { ports, pace }, unheld, report, ending } = this.#scope
-    this.#timer = ports.timers.after(hintCheckIntervalMs(pace()), () => {
+  look (view: number): void {
+    const { positions, holders } = this.#scope
+    const moves = positions.moves + holders.moves
+    if (view === this.#view && moves === this.#moves && this.#lostHints.isSettled) return
+    this.#view = view
+    this.#moves = moves
+    void this.#look() // a holder that is silent holds up no look at the others
+  }
+
+  async #look (): Promise<void> {
+    const { context: { router }, positions, unheld, report, ending } = this.#scope
+    try {
       unheld.look()
-      this.lookSoon() // a holder that is silent holds up no look at the others
-      void this.#lostHints.look().catch((error: unknown) => {
-        if (!ending.aborted) report.goesOnAfter(error, [])
-      }).finally(() => {
-        if (!this.#closed) this.#wake()
-      })
-    })
-  }
-
-  #wake (): void {
-    if (!this.#scope.positions.isClean) this.#onDirty()
-  }
-
-  close (): void {
-    this.#closed = true
-    this.#timer?.cancel()
-    everyStep(this.#closers)
+      await this.#lostHints.look()
+    } catch (error) {
+      if (!ending.aborted) report.goesOnAfter(error, [])
+    }
+    if (!positions.isClean || router.newShape !== undefined) this.#onNews()
   }
 }

@@ -10,16 +10,28 @@
  */
 import { piecesOf } from '../../engine/base/pieces.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
+import { LazySet } from '../../engine/lazy-collections.js'
 
 export class LostHints {
   readonly #scope: ConsumerScope
   /** The placement groups that differed at the last look, and were not compared since. */
-  readonly #suspects = new Set<number>()
+  readonly #suspects = new LazySet<number>()
   /** Holders that have yet to answer an earlier look. */
-  readonly #asked = new Set<string>()
+  readonly #asked = new LazySet<string>()
+  #isSettled = false
 
   constructor (scope: ConsumerScope) {
     this.#scope = scope
+  }
+
+  /** Whether the last look went through all placement groups, and found none that differs. */
+  get isSettled (): boolean {
+    return this.#isSettled
+  }
+
+  /** Whether a comparison waits for its slot or its answer. */
+  get isAsking (): boolean {
+    return this.#asked.size > 0
   }
 
   /**
@@ -28,19 +40,24 @@ export class LostHints {
    * @throws what the first of these holders failed with
    */
   async look (): Promise<void> {
-    const { context: { router, limits }, holders, positions } = this.#scope
+    const { context: { router, limits, slots }, holders, positions, ending } = this.#scope
     const suspects = [...router.topology.allGroups()].filter(group => {
       if (positions.unknownGroups.has(group)) return false
       const holder = holders.of(group)
       return holder !== undefined && !this.#asked.has(holder) &&
         this.#isSuspectAgain(group, router.rootAt(holder, group))
     })
-    const lost = holders.byHolder(suspects, group => group)
+    this.#isSettled = this.#suspects.size + this.#asked.size + positions.unknownGroups.size === 0
+    if (suspects.length === 0) return
+    // Among many, a consumer that only waits for its slot would take a second one.
+    const isOpen = (group: number): boolean =>
+      !slots.areMany || positions.shardsOf(group).some(shard => !positions.isDirty(shard))
+    const lost = holders.byHolder(suspects.filter(isOpen), group => group)
     const questions = [...lost].map(async ([holder, all]) => {
       this.#asked.add(holder)
       try {
         for (const groups of piecesOf(all, limits.maxItemsPerRequest)) {
-          await this.#compare(holder, groups)
+          await slots.run(ending, () => this.#compare(holder, groups))
         }
       } finally {
         this.#asked.delete(holder)
@@ -70,7 +87,7 @@ export class LostHints {
 
   #isSuspectAgain (group: number, root: string | undefined): boolean {
     const isSuspect = this.#suspects.has(group)
-    if (root === undefined || root === this.#scope.positions.root(group)) {
+    if (root === undefined || this.#scope.positions.hasRoot(group, root)) {
       this.#suspects.delete(group)
     } else this.#suspects.add(group)
     return isSuspect && this.#suspects.has(group)

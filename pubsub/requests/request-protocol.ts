@@ -21,6 +21,8 @@ const shape = v.optional(v.object({ shards: v.count, groups: v.count }))
 /** Checked in full where it is answered. */
 const where = v.custom<Where>(value => typeof value === 'object' && value !== null)
 const maxBytes = v.optional(v.count)
+/** How long a node may take to put the keys of a large shard in order. Default: 0. */
+const waitMs = v.optional(v.count)
 
 /** About how many bytes of records the reply to a request may have; one record at least. */
 export function roomOfReply (
@@ -89,6 +91,7 @@ export function requestWithin (limits: Limits) {
       shard,
       after: v.nullable(v.string()),
       maxBytes,
+      waitMs,
       limit: upTo(limits.maxScanPage),
       /** Shards to go on with, while the reply has room. */
       following: v.optional(few(shard))
@@ -105,6 +108,7 @@ export function requestWithin (limits: Limits) {
       shards: few(shard),
       after: v.nullable(v.string()),
       maxBytes,
+      waitMs,
       limit: upTo(limits.maxQueryPage)
     }),
     /** As `scan`, with deleted records, and with all that is kept of each. */
@@ -115,6 +119,7 @@ export function requestWithin (limits: Limits) {
       shard,
       after: v.nullable(v.string()),
       maxBytes,
+      waitMs,
       consumerGroups: few(v.string())
     }),
     /** The entries of these records, for an import. */
@@ -234,7 +239,13 @@ export const ReadReplies = {
    * Records, as record-bytes.ts has them. `followed` of the following shards were begun, and `more`
    * is about the last shard that was.
    */
-  scan: v.object({ records: v.bytes, more: v.boolean(), followed: v.optional(v.count) }),
+  scan: v.object({
+    records: v.bytes,
+    more: v.boolean(),
+    followed: v.optional(v.count),
+    /** The key to go on above, perhaps of a deleted record. Default: that of the last record. */
+    next: v.optional(v.nullable(v.string()))
+  }),
   /**
    * `next` is where to go on: a shard and a key of it; null when all of the shards were gone
    * through. `looked` is the number of candidates it cost.

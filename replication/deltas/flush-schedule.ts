@@ -55,10 +55,7 @@ export class FlushSchedule {
     this.#disarm()
     if (this.#closed) return
     const { clock, timers } = this.#context.ports
-    this.#timer = timers.after(delayMs, () => {
-      const endMs = clock.monotonicMs() + intervals.turnBudgetMs
-      this.#run(() => clock.monotonicMs() >= endMs)
-    })
+    this.#timer = timers.after(delayMs, () => this.#runPart())
     this.#dueMs = clock.monotonicMs() + delayMs
   }
 
@@ -72,7 +69,31 @@ export class FlushSchedule {
     this.#run(() => false)
   }
 
-  #run (isOver: () => boolean): void {
+  /**
+   * As now, but a long flush lets others have their turns, for intervals.maxSpreadFlushMs.
+   * @returns undefined where one turn was enough
+   */
+  inTurns (): Promise<void> | undefined {
+    return this.#runPart() ? undefined : this.#runRest()
+  }
+
+  async #runRest (): Promise<void> {
+    const { ports, ports: { clock } } = this.#context
+    const untilMs = clock.monotonicMs() + intervals.maxSpreadFlushMs
+    while (clock.monotonicMs() < untilMs) {
+      await turnsOf(ports).next()
+      if (this.#closed || this.#runPart()) return
+    }
+    this.now()
+  }
+
+  #runPart (): boolean {
+    const { clock } = this.#context.ports
+    const endMs = clock.monotonicMs() + intervals.turnBudgetMs
+    return this.#run(() => clock.monotonicMs() >= endMs)
+  }
+
+  #run (isOver: () => boolean): boolean {
     const { ports: { clock }, timing } = this.#context
     const startedMs = clock.monotonicMs()
     this.#disarm()
@@ -91,6 +112,7 @@ export class FlushSchedule {
         if (this.#timer !== undefined) this.#arm(restMs) // the flush itself has asked for the next
       } else this.#arm(0)
     }
+    return isWhole
   }
 
   #disarm (): void {

@@ -168,14 +168,18 @@ export class Messenger {
    * Answers questions sent to a matching subject. An error that `handle` throws is answered as an
    * error, NO_ANSWER not at all, and MISSING has the request sent again.
    */
-  serve (pattern: string, handle: (value: unknown, subject: string) => unknown): Subscription {
+  serve (
+    pattern: string,
+    handle: (value: unknown, subject: string, inbox: string) => unknown
+  ): Subscription {
     const listener = this.#nextListener++
     return this.transport.subscribe(pattern, message => {
       const { replyTo } = message
       const value = this.#open(message, 'request', listener)
       if (value === undefined || replyTo === undefined) return
       const { subject } = message
-      this.#answer(subject, replyTo, () => handle(value, subject))
+      const inbox = replyTo.slice(0, replyTo.lastIndexOf('.'))
+      this.#answer(subject, replyTo, () => handle(value, subject, inbox))
         .catch((error: unknown) => this.#reportFailure(subject, error))
     })
   }

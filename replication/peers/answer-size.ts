@@ -69,6 +69,12 @@ export class AnswerSizes {
     link.shortestTripMs = Math.min(link.shortestTripMs, tripMs)
   }
 
+  /** The shortest round trip to the farthest peer; 0 before any. */
+  get farthestTripMs (): number {
+    const tripsMs = Array.from(this.#links.values(), link => link.shortestTripMs)
+    return Math.max(0, ...tripsMs.filter(Number.isFinite))
+  }
+
   begin (peer: string): SizedQuestion {
     const maxBytes = this.next(peer)
     const link = this.#linkTo(peer)

@@ -37,6 +37,8 @@ const SMALL: Limits = limitsWith({
   maxSnapshotsPerFlush: 1,
   maxBlockBytes: 320,
   maxItemsPerStep: 1,
+  maxKeysPerPage: 3,
+  maxAskingConsumers: 1,
   maxStepsPerTurn: 16,
   maxFoldAheadBytes: 512,
   maxCommitBytes: KIB,

@@ -44,6 +44,7 @@ test('a removal takes back repeated adds of one id for equally long in every rel
 test('equal shards, groups and cursors have the same digests in every release (SPEC R4)', t => {
   const cursors = new CommittedCursors({ limits, onMoved: () => {}, onEvent: () => {} })
   const digests = new GroupDigests({
+    limits,
     topology: new Topology({ shards: 4, groups: 2 }),
     ofShard: () => digestOf(new Map()),
     ofCursors: shards => cursors.digest(shards)

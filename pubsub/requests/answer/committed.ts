@@ -26,16 +26,16 @@ export function committedCursors (
     if (mayBeOld && held.waitsEverywhere(group)) assertHeld(replicator, shard)
     else assertReadable(replicator, shard)
   }
-  const found = groups.flatMap(group => topology.shardsOf(group)).flatMap(
-    (shard): ReadReply<'cursors'> => {
-      if (starts === true) shards.cursors.assertRoom(shard, consumerGroup)
-      const [cursor, bytes] = [shards.cursors.standing(shard, consumerGroup),
-        shards.cursors.get(shard, consumerGroup)]
-      if (cursor === undefined || bytes === undefined) return []
-      return [[shard, cursor.usedAt === undefined ? bytes : encodeCursor(undated(cursor))]]
-    }
+  const found = groups.flatMap(group => topology.shardsOf(group)).filter(shard => {
+    if (starts === true) shards.cursors.assertRoom(shard, consumerGroup)
+    return shards.cursors.standing(shard, consumerGroup) !== undefined
+  })
+  const told = found.slice(from, from + limits.maxItemsPerRequest).map((
+    shard
+  ): [number, Uint8Array] => [shard,
+    encodeCursor(undated(shards.cursors.standing(shard, consumerGroup) as Cursor))]
   )
-  const page = asManyAsFit(found.slice(from), limits)
+  const page = asManyAsFit(told, limits)
   return afterStarts(replicator, consumerGroup, page, page)
 }
 

@@ -5,7 +5,6 @@ import { EnvelopeError } from '../../../engine/errors.js'
 import { graveDateOf, lastBuried, lastForgotten, NO_FLOOR } from '../../../engine/garbage/floor.js'
 import type { Limits } from '../../../engine/limits.js'
 import { UPDATE_FORM } from '../../../engine/log/update.js'
-import { firstKeys } from '../../../engine/query/first-keys.js'
 import { encodeEntry } from '../../../engine/record/entry-bytes.js'
 import type { Entry } from '../../../engine/record/entry.js'
 import { entriesOf } from '../../../engine/record/record.js'
@@ -13,6 +12,7 @@ import type { Shard } from '../../../engine/shard.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
 import { assertReadable } from './held-shards.js'
+import { keysAbove } from './ordered-keys.js'
 
 /** @throws UnavailableError when another holder has to be asked; LogError */
 export function exportPage (
@@ -26,16 +26,17 @@ export function exportPage (
   const cursors = consumerGroups.map(name => replicator.shards.cursors.standing(shard, name))
   const resets = placesOf(cursors, cursor => owesReset(found, cursor))
   const records: ReadReply<'export'>['records'] = []
-  const keys = firstKeys([...found?.index.keys() ?? []], after, limits.maxWritesPerBatch + 1)
+  const { keys, next } = keysAbove(found, after, limits.maxWritesPerBatch)
   let bytes = 0
-  for (const key of keys.slice(0, limits.maxWritesPerBatch)) {
+  for (const key of keys) {
     if (bytes >= Math.min(limits.maxDeltaBytes, roomOfReply(asked, limits))) break
     const entries = entriesOf(found?.index.get(key))
     const sent = entries.map(withDot)
     for (const [, , { length }] of sent) bytes += length
     records.push([placesOf(cursors, cursor => wasGiven(cursor, entries)), sent])
   }
-  return { records, resets, dropped: found?.floor.newest ?? 0, more: records.length < keys.length }
+  const more = next !== null || records.length < keys.length
+  return { records, resets, dropped: found?.floor.newest ?? 0, more }
 }
 
 function placesOf (

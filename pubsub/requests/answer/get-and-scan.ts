@@ -2,7 +2,6 @@
  * Answers with records of this node: some by their keys, or all of a shard in order of the keys.
  */
 import type { Limits } from '../../../engine/limits.js'
-import { firstKeys } from '../../../engine/query/first-keys.js'
 import type { Entry } from '../../../engine/record/entry.js'
 import { currentRow, isDeleted } from '../../../engine/record/reading.js'
 import { sizeOfRow, type Row } from '../../../engine/row/row.js'
@@ -11,6 +10,7 @@ import type { Replicator } from '../../../replication/replicator.js'
 import { assertReadable } from './held-shards.js'
 import { encodeRecords, encodeRows, type LyingRecord } from '../record-bytes.js'
 import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
+import { keysAbove } from './ordered-keys.js'
 
 /**
  * Takes the keys in turn until the reply is full. The reply leaves out the keys behind that point.
@@ -43,7 +43,7 @@ interface ScanPage {
   roomBytes: number
 }
 
-/** A shard is begun only while there is room, so one that has more ends the reply with a record. */
+/** A shard is begun only while there is room, and a large one only at the start of a reply. */
 export function scanShard (
   replicator: Replicator,
   asked: Asked<'scan'>,
@@ -51,34 +51,40 @@ export function scanShard (
 ): ReadReply<'scan'> {
   const most = Math.min(asked.limit, limits.maxQueryCandidates)
   const page: ScanPage = { records: [], most, roomBytes: roomOfReply(asked, limits) }
-  let [followed, looked, more] = [-1, 0, false]
+  let [followed, looked] = [-1, 0]
+  let next: string | null = null
   for (const shard of [asked.shard, ...asked.following ?? []]) {
     assertReadable(replicator, shard)
     const found = replicator.shards.withRecords(shard)
+    if (followed >= 0 && (found?.index.size ?? 0) > limits.maxKeysPerPage) break
     followed++
     if (found === undefined) continue
-    more = addAbove(page, found, followed === 0 ? asked.after : null)
+    next = addAbove(page, found, followed === 0 ? asked.after : null)
+    // A reader from before `waitMs` goes on from the last record, and needs one.
+    while (asked.waitMs === undefined && next !== null && page.records.length === 0) {
+      next = addAbove(page, found, next)
+    }
     looked += found.index.size
-    const isFull = page.records.length >= most || page.roomBytes <= 0
+    const isFull = next !== null || page.records.length >= most || page.roomBytes <= 0
     if (isFull || looked >= limits.maxQueryRecordsPerTurn) break
   }
-  return { records: encodeRecords(page.records), more, followed }
+  return { records: encodeRecords(page.records), more: next !== null, followed, next }
 }
 
-/** @returns whether the shard has more records than the page had room for */
-function addAbove (page: ScanPage, found: Shard, after: string | null): boolean {
+/** @returns the key above which the shard goes on; null at its end */
+function addAbove (page: ScanPage, found: Shard, after: string | null): string | null {
   const { index, now } = found
   const { records, most } = page
-  const keys = firstKeys([...index.keys()], after, most - records.length + 1, key => {
+  const { keys, next } = keysAbove(found, after, most - records.length, key => {
     const head = index.get(key)
     return head !== undefined && !isDeleted(head, now)
   })
   for (const key of keys) {
-    if (records.length >= most || page.roomBytes <= 0) return true
+    if (page.roomBytes <= 0) return (records.at(-1) as LyingRecord).key
     const head = index.get(key) as Entry
     const row = currentRow(head, now)
     page.roomBytes -= key.length + sizeOfRow(row)
     records.push({ key, row, version: found.versionOf(head) })
   }
-  return false
+  return next
 }

@@ -33,6 +33,10 @@ export function queryPage (
       looked >= limits.maxQueryRecordsPerTurn
     ) return reply({ shard, after: above })
     assertReadable(replicator, shard)
+    const order = shard === shards[0]
+      ? null
+      : replicator.shards.indexes.of(shard)?.orderFor(conditions)
+    if (order?.isWhole === false) return reply({ shard, after: null }) // the next page waits for it
     const page = replicator.shards.indexes.query(shard, conditions, {
       limit: limit - records.length,
       after: above,
@@ -54,7 +58,7 @@ export function queryPage (
  * A caller's mistake is refused where it was made. So a `where` that cannot be parsed here stood in
  * a broken message.
  */
-function conditionsOf (where: Where, limits: Limits): Condition[] {
+export function conditionsOf (where: Where, limits: Limits): Condition[] {
   try {
     return parseWhere(where, limits)
   } catch (error) {

@@ -7,20 +7,21 @@ import { EnvelopeError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
 import * as v from '../../../engine/checks/schema.js'
 import type { Replicator } from '../../../replication/replicator.js'
-import { queryPage } from './query-page.js'
+import { queryPage, conditionsOf } from './query-page.js'
 import { getRecords, scanShard } from './get-and-scan.js'
 import { commitCursors, committedCursors, consumerGroupsIn } from './committed.js'
 import { exportPage, importUpdates, standingRecords } from './export-and-import.js'
 import { digests } from './digests.js'
-import { assertShape, replicaGroups } from './held-shards.js'
+import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
 import { poll } from './poll.js'
-import { requestWithin, type ReadReply, type ReadRequest } from '../request-protocol.js'
+import { requestWithin, type ReadReply, type ReadRequest, type Asked } from '../request-protocol.js'
 import type { NodeStatus } from '../status-protocol.js'
+import type { KeyOrder } from '../../../engine/query/key-order.js'
+import { onceOrdered, type PageContext } from './ordered-keys.js'
 
-export interface RequestServerOptions {
+export interface RequestServerOptions extends PageContext {
   readonly replicatorOf: (cache: string) => Replicator
   readonly status: (maxCountAgeMs?: number) => NodeStatus
-  readonly limits: Limits
 }
 
 export class RequestServer {
@@ -69,19 +70,48 @@ export class RequestServer {
       case 'groups':
         return consumerGroupsIn(replicator, request)
       case 'export':
-        return exportPage(replicator, request, limits)
+        return this.#page(replicator, request, exportPage)
       case 'standing':
         return standingRecords(replicator, request, limits)
       case 'import':
         return importUpdates(replicator, request, limits)
       case 'scan':
-        return scanShard(replicator, request, limits)
+        return this.#page(replicator, request, scanShard)
       case 'find':
-        return queryPage(replicator, request, limits)
+        return this.#page(replicator, request, queryPage)
       case 'held':
         return replicaGroups(replicator)
       case 'forget':
         return replicator.giveUpStore(request.store)
     }
   }
+
+  #page<Request extends Asked<'scan'> | Asked<'export'> | Asked<'find'>, Reply> (
+    replicator: Replicator,
+    request: Request,
+    answer: (replicator: Replicator, request: Request, limits: Limits) => Reply
+  ): Reply | Promise<Reply> {
+    const { replicatorOf, limits } = this.#options
+    const order = orderOfFirst(replicator, request, limits)
+    return onceOrdered(
+      this.#options,
+      order,
+      request,
+      () => answer(replicatorOf(request.cache), request, limits)
+    )
+  }
+}
+
+/** The order of keys that the first shard of a page needs. @throws as the page would */
+function orderOfFirst (
+  replicator: Replicator,
+  request: Asked<'scan'> | Asked<'export'> | Asked<'find'>,
+  limits: Limits
+): KeyOrder | undefined {
+  const conditions = 'where' in request ? conditionsOf(request.where, limits) : null
+  const shard = 'where' in request ? request.shards[0] : request.shard
+  if (shard === undefined) return undefined
+  assertReadable(replicator, shard)
+  const found = replicator.shards.withRecords(shard)
+  return conditions ? replicator.shards.indexes.of(shard)?.orderFor(conditions) : found?.keyOrder()
 }

@@ -56,6 +56,8 @@ export interface Share {
 /** For a node whose failure leads to a question to others. */
 export const BEFORE_OTHERS: Share = { nodes: 2 }
 
+const IN_KEY_ORDER: ReadonlySet<string> = new Set(['scan', 'find', 'export'])
+
 export class RequestClient {
   readonly #options: RequestClientOptions
   readonly #turns: Turns
@@ -99,7 +101,11 @@ export class RequestClient {
     const what = `${op} at ${node}`
     if (node === self?.id) {
       return await this.inTurn(what, call, () => {
-        const answer = self.answer({ op, ...request })
+        const answer = self.answer({
+          op,
+          ...request,
+          ...patienceOf(op, call.deadlineMs - clock.monotonicMs())
+        })
         return isPromised(answer) ? this.#inTime(answer, what, call, CHANGES[op]) : answer
       }) as ReadReply<Op>
     }
@@ -111,11 +117,12 @@ export class RequestClient {
     const changes = CHANGES[op]
     const kind = { what, changes, node, isPatient: op === 'poll' } // a consumer has no time to keep
     // A get has one time for all its replies, so smaller ones would only cost it trips.
-    const isSized = op === 'poll' || op === 'scan' || op === 'find' || op === 'export'
+    const isSized = op === 'poll' || IN_KEY_ORDER.has(op)
     const answer = isSized
       ? this.#sizes.ask(
         node,
-        maxBytes => this.#request(node, { op, ...request, maxBytes }, waitMs, kind)
+        maxBytes =>
+          this.#request(node, { op, ...request, maxBytes, ...patienceOf(op, waitMs) }, waitMs, kind)
       )
       : this.#request(node, { op, ...answeredWithin(request, waitMs) }, waitMs, kind)
     let reply: unknown
@@ -274,6 +281,11 @@ export class RequestClient {
     }
   }
 
+  /** As AnswerSizes.farthestTripMs. */
+  get farthestTripMs (): number {
+    return this.#sizes.farthestTripMs
+  }
+
   /** Asks nothing more: the node itself would go on answering, and others be asked in vain. */
   close (): void {
     this.#closed = true
@@ -283,6 +295,11 @@ export class RequestClient {
   assertOpen (): void {
     if (this.#closed) throw new ClosedError('connection')
   }
+}
+
+/** The other half of the time is for the page itself, which is slow without that order. */
+function patienceOf (op: string, leftMs: number): { readonly waitMs: number } | undefined {
+  return IN_KEY_ORDER.has(op) ? { waitMs: Math.max(0, Math.floor(leftMs / 2)) } : undefined
 }
 
 /** A node that waits for others says so in time, or it would be taken for silent itself. */

@@ -57,13 +57,15 @@ async function* scanPages (
       turns.isOver() // a new turn counts from here, and not from the next request
       const records = decodeRecords(reply.records, limit, limits)
       const { followed = 0, more } = reply
-      if (followed > following.length || (more && records.length === 0)) {
+      const next = reply.next ?? records.at(-1)?.key ?? null
+      const isAhead = next !== null && (followed > 0 || after === null || next > after)
+      if (followed > following.length || (more && !isAhead)) {
         throw new EnvelopeError('shape', 'a scan was answered with no position to go on from')
       }
       if (records.length > 0) limit = limits.maxScanPage
       yield records
       at += followed + (more ? 0 : 1)
-      after = more ? (records.at(-1) as FoundRecord).key : null
+      after = more ? next : null
     }
   }
 }

@@ -6,7 +6,7 @@ import { UnavailableError } from '../../../engine/errors.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import { Commits, type ShardCursor } from '../../../pubsub/consumer/commits.js'
-import { scopeOf } from '../../../pubsub/consumer-state/scope.js'
+import { ConsumerScope } from '../../../pubsub/consumer-state/scope.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
 import type { Asked } from '../../../pubsub/requests/request-protocol.js'
 
@@ -48,7 +48,7 @@ function committing (
     limits: limitsWith({ maxCursorsPerCommit: 3, maxCursorsInFlight: 8 })
   } as unknown as ConsumerContext
   return {
-    commits: new Commits(scopeOf(context, 'test', new AbortController().signal)),
+    commits: new Commits(new ConsumerScope(context, 'test', new AbortController().signal)),
     asked,
     anywhere
   }

@@ -10,7 +10,7 @@ import { Topology } from '../../../engine/topology/topology.js'
 import type { RequestClient } from '../../../pubsub/requests/ask/request-client.js'
 import { encodeChanges } from '../../../pubsub/requests/change-bytes.js'
 import type { PollPage } from '../../../pubsub/requests/request-protocol.js'
-import { scopeOf } from '../../../pubsub/consumer-state/scope.js'
+import { ConsumerScope } from '../../../pubsub/consumer-state/scope.js'
 import type { Standing } from '../../../pubsub/consumer/commits.js'
 import { cursorsAt } from '../../../pubsub/consumer-state/positions.js'
 import { ShardReader } from '../../../pubsub/consumer/shard-reader.js'
@@ -45,12 +45,13 @@ function reading (
   } as unknown as RequestClient
   const events: PubsubEvent[] = []
   const ending = new AbortController()
-  const scope = scopeOf(
+  const scope = new ConsumerScope(
     {
       router,
       requests,
       ports: { clock: { wallMs: () => nowMs, monotonicMs: () => nowMs } },
       limits: { ...limits, maxShardsPerPoll },
+      slots: { areMany: false },
       pace: () => ({ heartbeatMs: 100, failureTimeoutMs: 400 }),
       onEvent: event => {
         events.push(event)

@@ -17,6 +17,7 @@ function looking (answer: (holder: string, groups: readonly number[]) => Promise
   const lost = new LostHints({
     context: {
       limits,
+      slots: { run: (_: unknown, ask: () => unknown) => ask() },
       router: { cache: 'prices', topology, rootAt: () => 'another' },
       requests: {
         begin: () => ({}),

@@ -131,3 +131,22 @@ test('a flush goes on beside reads that use every turn up (SPEC B6)', async t =>
   await time.wait(reading)
   t.is(left, 0)
 })
+
+test('a flush of the program gives way, and ends although writes go on (SPEC B13)', async t => {
+  const time = new VirtualTime(1)
+  const ports = time.ports('node')
+  let [workedMs, parts] = [0, 0]
+  const clock = { ...ports.clock, monotonicMs: () => time.nowMs + workedMs }
+  const flushes = new FlushSchedule(
+    { ports: { ...ports, clock }, timing: timingWith({}) },
+    isOver => {
+      workedMs += intervals.maxSpreadFlushMs / 10
+      parts++
+      return !isOver()
+    }
+  )
+  const rest = flushes.inTurns()
+  t.is(parts, 1)
+  await time.wait(Promise.resolve(rest))
+  t.is(flushes.dueMs, Infinity)
+})

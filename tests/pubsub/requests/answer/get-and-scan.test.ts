@@ -7,6 +7,8 @@ import { decodeRecords } from '../../../../pubsub/requests/record-bytes.js'
 import type { Replicator } from '../../../../replication/replicator.js'
 import { startCluster } from '../../../support/cluster.js'
 import { openShardSet } from '../../../support/open-shard-set.js'
+import type { KeyOrder } from '../../../../engine/query/key-order.js'
+import { finish } from '../../../../engine/steps.js'
 
 const cache = 'prices'
 const limits = limitsWith({ maxQueryCandidates: 10 })
@@ -34,6 +36,16 @@ test('a large shard is scanned in short pages, past any number of deletes (SPEC 
   t.deepEqual(found, [...keys.slice(0, 20), ...keys.slice(55)])
 })
 
+test('a reader of an earlier release gets a record behind many deletes (SPEC B12)', t => {
+  const few = limitsWith({ maxKeysPerPage: 2 })
+  const { shards, put } = openShardSet(1, { shards: 1, groups: 1, limits: few })
+  for (const key of 'abcdef') put(key, key === 'f' ? { key } : null)
+  finish((shards.open(0).keyOrder() as KeyOrder).filling())
+  const asked = { cache, shard: 0, after: null, limit: 100 }
+  t.like(scanShard(holderOf(shards), { ...asked, waitMs: 0 }, few), { more: true, next: 'b' })
+  t.like(decodeRecords(scanShard(holderOf(shards), asked, few).records, 9, few), [{ key: 'f' }])
+})
+
 test('one page has the records of many small shards (SPEC B9)', t => {
   const { shards, put } = openShardSet(1, { shards: 100, groups: 1 })
   for (const key of 'abcde') put(key, { key })
@@ -41,7 +53,7 @@ test('one page has the records of many small shards (SPEC B9)', t => {
   const asked = { cache, shard: 0, after: null, limit: 100, following }
   const { records, ...rest } = scanShard(holderOf(shards), asked, limits)
   t.is(decodeRecords(records, 10, limits).length, 5)
-  t.deepEqual(rest, { more: false, followed: 99 })
+  t.deepEqual(rest, { more: false, followed: 99, next: null })
 })
 
 for (const shards of [9, 1500]) {

@@ -44,6 +44,7 @@ async function open (
   const replicas = ['a', 'b', 'c'].map(name => {
     const replica = openReplica(network, time, name, SHAPE, indexes)
     const server = new RequestServer({
+      ports: time.ports('server'),
       replicatorOf: () => replica.replicator,
       status: () => {
         throw new Error('nobody asks')
@@ -315,6 +316,7 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
   const { replicas: [a], holdersOf } = await open(t)
   const { replicator } = a as Replica
   const server = new RequestServer({
+    ports: new VirtualTime(1).ports('server'),
     replicatorOf: () => replicator,
     status: () => {
       throw new Error('nobody asks')
@@ -369,6 +371,7 @@ test('a reply ends after the shard that cost enough, and the query goes on from 
     row: rowOf({ price: 1, n: -1 })
   }, false)
   const server = new RequestServer({
+    ports: time.ports('server'),
     replicatorOf: () => a.replicator,
     status: () => {
       throw new Error('nobody asks')

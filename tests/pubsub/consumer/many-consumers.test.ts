@@ -1,0 +1,96 @@
+/** The consumers of one process share their watch, and take turns to ask. */
+import test, { type ExecutionContext } from 'ava'
+import { limits, limitsWith } from '../../../engine/limits.js'
+import { startCluster } from '../../support/cluster.js'
+import { intervals } from '../../../engine/timing.js'
+import { AskingSlots } from '../../../pubsub/consumer-state/asking-slots.js'
+import type { Transport } from '../../../replication/transport/transport.js'
+import { VirtualTime } from '../../support/virtual-time.js'
+
+const MANY = 100
+
+async function idleConsumers (t: ExecutionContext, delayMs = 1) {
+  const cluster = await startCluster(t, ['a'], {
+    shards: 2,
+    groups: 2,
+    replicas: 1,
+    faults: { delayMs: [delayMs, delayMs] }
+  })
+  const cache = await cluster.client('r')
+  const transport = cluster.transports.get('r') as Transport
+  const [subscribe, publish] = [transport.subscribe.bind(transport),
+    transport.publish.bind(transport)]
+  const seen = { subscriptions: 0, sentMs: [] as number[], losesHints: false }
+  transport.subscribe = (pattern, take) => {
+    seen.subscriptions++
+    return subscribe(pattern, message => seen.losesHints ? undefined : take(message))
+  }
+  const all = Array.from({ length: MANY }, () => cache.consume({ group: 'g' }))
+  const next = all.map(async batches => (await batches.next()).value?.changes[0]?.key)
+  await cluster.time.advance(10_000)
+  transport.publish = (...message) => {
+    seen.sentMs.push(cluster.time.nowMs)
+    return publish(...message)
+  }
+  const put = () => cluster.time.wait(cluster.cache('a').put('k', { n: 1 }))
+  return { time: cluster.time, seen, all, next, put }
+}
+
+test('one subscription wakes all consumers, and few ask at once (SPEC C20)', async t => {
+  const { time, seen, next, put } = await idleConsumers(t)
+  await put()
+  t.deepEqual(await time.wait(Promise.all(next)), Array(MANY).fill('k'))
+  t.is(seen.subscriptions, 1)
+  t.is(seen.sentMs.filter(atMs => atMs === seen.sentMs[0]).length, limits.maxAskingConsumers)
+})
+
+test('consumers that had settled find a change whose hint was lost (SPEC C6, C20)', async t => {
+  const { time, seen, all, next, put } = await idleConsumers(t)
+  await time.wait(Promise.resolve(all[0]?.return()))
+  seen.losesHints = true
+  await put()
+  t.deepEqual(await time.wait(Promise.all(next.slice(1))), Array(MANY - 1).fill('k'))
+})
+
+test('neither a silent holder nor a consumer that ends keeps a slot (SPEC C20)', async t => {
+  const time = new VirtualTime(1)
+  const one = limitsWith({ maxAskingConsumers: 1 })
+  const slots = new AskingSlots({
+    ports: time.ports('r'),
+    limits: one,
+    requests: { farthestTripMs: 0 },
+    consumers: { size: 3 }
+  })
+  const [staying, ending] = [new AbortController(), new AbortController()]
+  void slots.run(staying.signal, () => new Promise(() => {}))
+  const ended = slots.run(ending.signal, () => Promise.resolve())
+  const last = slots.run(staying.signal, () => Promise.resolve(time.nowMs))
+  ending.abort()
+  await t.throwsAsync(ended, { code: 'ABORTED' })
+  t.is(await time.wait(last), intervals.askingSlotMs)
+})
+
+test('over a long link more consumers ask at once (SPEC C20)', async t => {
+  const { time, seen, next, put } = await idleConsumers(t, 40)
+  await put()
+  await time.wait(Promise.all(next))
+  t.is(seen.sentMs.filter(atMs => atMs === seen.sentMs[0]).length, MANY)
+})
+
+test('a consumer that waits to compare its digests is not idle (SPEC C20)', async t => {
+  const one = limitsWith({ maxAskingConsumers: 1, maxFarAskingConsumers: 1 })
+  const cluster = await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1, limits: one })
+  const { time, transports, network } = cluster
+  const cache = await cluster.client('r')
+  const transport = transports.get('r') as Transport
+  transport.subscribe = () => ({ close () {} }) // all hints are lost
+  const all = Array.from(
+    { length: MANY },
+    () => cache.consume({ group: 'g', stopWhenIdleMs: 4000 })
+  )
+  const ended = Promise.all(all.map(async batches => (await batches.next()).done))
+  await time.advance(100)
+  network.setFaults({ delayMs: [40, 40] })
+  await time.wait(cluster.cache('a').put('k', { n: 1 }))
+  t.deepEqual(await time.wait(ended), Array(MANY).fill(false))
+})
