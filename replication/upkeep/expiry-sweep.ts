@@ -28,6 +28,8 @@ export class ExpirySweep {
   #timer: Timer | undefined
   /** The place of the placement group to look at next. */
   #next = 0
+  /** How many it has yet to look at in this round, which may take many turns. */
+  #left = 0
 
   constructor (context: CacheContext, parts: ExpirySweepParts) {
     this.#context = context
@@ -52,7 +54,8 @@ export class ExpirySweep {
     const turns = turnsOf(ports)
     const groups = [...held.all]
     let expired = 0
-    for (let left = groups.length; left > 0; left--) {
+    this.#left = Math.min(this.#left || Infinity, groups.length)
+    while (this.#left > 0) {
       const group = groups[this.#next % groups.length] as number
       if (isFirstOwner(this.#context, this.#parts, group)) {
         for (const shard of topology.shardsOf(group)) {
@@ -61,7 +64,7 @@ export class ExpirySweep {
         }
       }
       this.#next++
-      if (left > 1 && turns.isOver()) return false
+      if (--this.#left > 0 && turns.isOver()) return false
     }
     return true
   }
