@@ -74,6 +74,11 @@ export class Topology {
     return Math.floor(shard / this.#groups)
   }
 
+  /** How many placement groups have about so many shards; 1 at least. */
+  groupsFor (shards: number): number {
+    return Math.ceil(shards * this.#groups / this.#shards)
+  }
+
   /** Whether there is a shard of this number. */
   includes (shard: number): boolean {
     return Number.isInteger(shard) && shard >= 0 && shard < this.#shards

@@ -41,9 +41,7 @@ export class Commits {
     const shardsOf = (some: readonly number[]) =>
       some.flatMap(group => router.topology.shardsOf(group))
     // Each page of an answer has its holder go through all shards of the question.
-    const { shape } = router.topology
-    const mostShards = Math.min(limits.maxCursorsPerCommit, limits.maxItemsPerRequest)
-    const mostGroups = Math.ceil(mostShards * shape.groups / shape.shards)
+    const mostGroups = router.topology.groupsFor(limits.maxCursorsPerCommit)
     const left = groups.filter(group => holders.of(group) === undefined)
     if (left.length > 0) report.goesOnAfter(noHolder(router, left), shardsOf(left))
     for (const [holder, ofHolder] of holders.byHolder(groups, group => group)) {

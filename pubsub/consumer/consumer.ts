@@ -205,11 +205,11 @@ export class Consumer implements LiveConsumer {
     if (changes.length === 0 && !isMarked && (this.#untold.size === 0 || isMoreToRead)) return null
     const resets = [...this.#untold]
     this.#untold.clear()
-    const cursors = this.#reader.uncommitted()
+    const cursors = this.#reader.uncommittedNow()
     const told = this.#resets.tell(resets)
     const delivered = report.handOut(changes.length)
     const commit = (options?: CallOptions): Promise<void> =>
-      turnsOf(this.#scope.context.ports).atEnd(this.#commit(cursors, told, delivered, options))
+      turnsOf(this.#scope.context.ports).atEnd(this.#commit(cursors(), told, delivered, options))
     const isCaughtUp = this.#caughtUp.size === router.shape.shards
     return { changes, resets, caughtUp: this.#caughtUp.tell(), isCaughtUp, commit }
   }

@@ -50,6 +50,8 @@ export class ShardReader {
   readonly #answered = new LazyMap<number, Set<number>>()
   /** Shards whose cursor moved since it was last committed. */
   readonly #uncommitted = new LazySet<number>()
+  /** Their cursors, and all that followed. It is only added to, and lacks nothing up to `moves`. */
+  #trail: { readonly cursors: ShardPosition[], moves: number } | undefined
   readonly #commits: Pick<Commits, 'write'>
   /** Shards that were started over, and whose start is not committed yet. */
   readonly #unsavedResets = new LazySet<number>()
@@ -143,7 +145,7 @@ export class ShardReader {
       }
       const before = positions.text(page.shard)
       positions.moveTo(page.shard, page.cursor)
-      if (positions.text(page.shard) !== before) this.#uncommitted.add(page.shard)
+      if (positions.text(page.shard) !== before) this.#moved(page.shard)
       if (page.more) positions.markDirty(page.shard)
       // Its program may have a copy from before, and lack deletes. Of an empty shard it has none.
       if (this.#forgotten.has(page.shard) && !positions.isAnew(page.shard)) {
@@ -278,6 +280,22 @@ export class ShardReader {
     return this.#cursorsOf([...this.#uncommitted])
   }
 
+  /** As they are now, for later: a copy for each batch is quadratic where commits are rare. */
+  uncommittedNow (): () => ShardPosition[] {
+    const { moves } = this.#scope.positions
+    if (this.#trail?.moves !== moves) this.#trail = { cursors: this.uncommitted(), moves }
+    const { cursors, cursors: { length } } = this.#trail
+    return () => [...new Map(cursors.slice(0, length))]
+  }
+
+  #moved (shard: number): void {
+    const { size } = this.#uncommitted.add(shard)
+    const trail = this.#trail
+    if (trail === undefined || trail.cursors.length > size * 2) return
+    trail.cursors.push(...this.#cursorsOf([shard]))
+    trail.moves++
+  }
+
   #cursorsOf (shards: readonly number[]): ShardPosition[] {
     const { positions } = this.#scope
     return shards.map(shard => [shard, positions.text(shard)] as const)
@@ -290,6 +308,7 @@ export class ShardReader {
    */
   committed (cursors: readonly ShardPosition[], others: readonly Standing[]): void {
     const { positions, report } = this.#scope
+    this.#trail = undefined
     for (const [shard, generation, , mayLack = false] of others) {
       if (!mayLack) continue
       this.#lacking.set(shard, generation)

@@ -10,7 +10,6 @@
  *                one round runs at a time; without watchers no timer runs
  */
 import { onHints } from './hints.js'
-import { piecesOf } from '../../engine/base/pieces.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
 import { hintCheckIntervalMs, type Pace } from '../../engine/timing.js'
@@ -98,21 +97,14 @@ export class CacheWatch {
       const [hinted, view] = [this.#hinted, this.#isLookDue ? this.#viewNow() : undefined]
       this.#hinted = new Map()
       this.#isLookDue = false
-      for (const [i, some] of piecesOf([...this.#watchers], limits.maxAskingConsumers).entries()) {
-        const tell = (): void => this.#tell(some, hinted, view)
-        if (i === 0) tell()
-        else await turns.run(tell)
+      for (const [i, watcher] of [...this.#watchers].entries()) {
+        if (i >= limits.maxAskingConsumers && turns.isOver()) await turns.runAhead(() => {})
+        if (!this.#watchers.has(watcher)) continue
+        for (const [node, shards] of hinted) watcher.hinted(node, shards)
+        if (view !== undefined) watcher.look(view)
       }
     }
     this.#isInRound = false
-  }
-
-  #tell (some: readonly Watcher[], hinted: ReadonlyMap<string, Set<number>>, view?: number): void {
-    for (const watcher of some) {
-      if (!this.#watchers.has(watcher)) continue
-      for (const [node, shards] of hinted) watcher.hinted(node, shards)
-      if (view !== undefined) watcher.look(view)
-    }
   }
 
   #viewNow (): number {

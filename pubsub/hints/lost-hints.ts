@@ -56,7 +56,7 @@ export class LostHints {
     const questions = [...lost].map(async ([holder, all]) => {
       this.#asked.add(holder)
       try {
-        for (const groups of piecesOf(all, limits.maxItemsPerRequest)) {
+        for (const groups of piecesOf(all, router.topology.groupsFor(limits.maxItemsPerRequest))) {
           await slots.run(ending, () => this.#compare(holder, groups))
         }
       } finally {

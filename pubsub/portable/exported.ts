@@ -105,6 +105,7 @@ function isOfCounter (claim: Claim): claim is CounterClaim {
 }
 
 function withoutUndefined (object: object): object {
+  if (!Object.values(object).includes(undefined)) return { ...object }
   return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined))
 }
 

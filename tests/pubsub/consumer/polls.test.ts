@@ -42,3 +42,21 @@ test('a program that sorts the names of a change swaps no values', async t => {
     t.deepEqual(await time.wait(cache.get('k')), record)
   }
 })
+
+test('a late commit covers its batch and those before, and no later one (SPEC C3)', async t => {
+  const cluster = await startCluster(t, ['a'], { shards: 4, groups: 1, replicas: 1 })
+  const [{ time }, cache] = [cluster, cluster.cache('a')]
+  await time.wait(cache.putMany(Array.from({ length: 30 }, (_, n) => [`k${n}`, { n }])))
+  const readAll = async (): Promise<ConsumedBatch[]> => {
+    const all: ConsumedBatch[] = []
+    for await (const batch of cache.consume({ group: 'g', batchSize: 1, stopWhenIdleMs: 0 })) {
+      all.push(batch)
+    }
+    return all
+  }
+  const first = await time.wait(readAll())
+  for (const count of [3, 20]) {
+    await time.wait((first[count - 1] as ConsumedBatch).commit())
+    t.is((await time.wait(readAll())).length, 30 - count)
+  }
+})
