@@ -32,7 +32,7 @@ import type { CollectOptions } from './garbage/garbage.js'
 import type { ShardLog } from './log/log.js'
 import { mergeAny, readUpdate, mergeUpdate, type MergeResult,
   type UpdateOrRuns } from './merge/merging.js'
-import { fieldsOf, isDeleted, versionOf } from './record/reading.js'
+import { fieldsOf, isDeleted, versionOf, type LargeRead } from './record/reading.js'
 import type { Index } from './record/record.js'
 import { resetTo } from './merge/resetting.js'
 import { ShardState, type ShardOptions } from './shard-state.js'
@@ -46,6 +46,7 @@ import { repeatBurial } from './collection/burials.js'
 import { hasIdle } from './collection/survey.js'
 import { finish, type Steps } from './steps.js'
 import type { KeyOrder } from './query/key-order.js'
+import { crowdOf } from './record/crowds.js'
 
 export type { MergeResult, UpdateOrRuns } from './merge/merging.js'
 
@@ -64,11 +65,13 @@ export class Shard {
 
   /**
    * The record's current fields, frozen, buffered writes included; undefined when there is none.
+   * @param ofLarge is asked first where the record has many entries
    */
-  get (key: string): Fields | undefined {
+  get (key: string, ofLarge?: LargeRead): Fields | undefined {
     const head = this.index.get(key)
     if (head === undefined) return undefined
-    return head.decoded ?? this.#state.decoded.read(head) ?? Object.freeze(fieldsOf(head, this.now))
+    return head.decoded ?? this.#state.decoded.read(head) ?? (crowdOf(head) && ofLarge?.(head)) ??
+      Object.freeze(fieldsOf(head, this.now))
   }
 
   /** The greatest version in a record, as ChangedRecord.version (changes.ts) describes it. */

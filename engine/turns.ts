@@ -89,6 +89,12 @@ export class Turns {
     return this.#isFull = this.isOver(dueMs)
   }
 
+  /** A piece that passed for small is about to take long: the next one looks at the clock. */
+  beforeLargePiece (): void {
+    this.isOver()
+    this.#pieces = SMALL_PIECES_PER_LOOK
+  }
+
   #begin (nowMs: number): number {
     this.#ports.timers.after(0, () => {
       this.#giveCredit(Math.max(nowMs, this.#wentAheadMs))

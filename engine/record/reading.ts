@@ -9,10 +9,12 @@ import { kindThere, valuesOf } from '../fields/claims.js'
 import type { Claim, FieldKind } from '../fields/kinds.js'
 import { eachValue, fieldsIn, NO_ROW, rowOf, type Row } from '../row/row.js'
 import { NO_NAMES, shapeOf } from '../row/shape.js'
-import { lastOf } from './crowds.js'
+import { lastOf, crowdOf } from './crowds.js'
 import type { Entry } from './entry.js'
-import { claimsAbout, claimsOf, plainEntriesOf } from './record.js'
+import { claimsAbout, claimsOf, plainEntriesOf, claimsBeside } from './record.js'
 import type { Fields, Value } from '../base/values.js'
+import { kindOfOperation } from '../fields/lookup.js'
+import type { Element } from '../fields/set.js'
 
 /** Each order of a record's entries is a shape, and more entries have too many orders. */
 export const MOST_JOINED = 4
@@ -63,6 +65,17 @@ function rowOfMany (head: Entry, now: number): Row {
     bytes += entry.bytes
   }
   return names.length === 0 ? NO_ROW : { shape: shapeOf(names), bytes }
+}
+
+/** The part of a large record that its reader needs; undefined for all of it. */
+export type LargeRead = (head: Entry) => Fields | undefined
+
+/** A set with this element or without, and no other. Undefined where the field may be no set. */
+export function onlyElement (head: Entry, field: string, element: Element): Fields | undefined {
+  const kind = kindOfOperation('add')
+  const isSet = crowdOf(head)?.isOnly(field, kind) === true &&
+    ![...plainEntriesOf(head, [field])].some(({ shape }) => shape.sets(field))
+  return isSet ? { [field]: kind.read(claimsBeside(head, field, kind, element)) ?? [] } : undefined
 }
 
 /** False where the record cannot have any of these fields. Its values are not decoded for that. */

@@ -26,6 +26,7 @@ import { CacheAdmin, type CacheOptions } from './cache-admin.js'
 import { readPutOptions, type PutOptions } from './write-options.js'
 import { checkKeys, getMany } from '../../pubsub/requests/ask/get-many.js'
 import { HERE, placeToRead } from '../../pubsub/requests/ask/place-to-read.js'
+import { onlyElement, type LargeRead } from '../../engine/record/reading.js'
 
 export interface CacheRecord<F = Fields> {
   readonly key: string
@@ -76,22 +77,39 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
    *   AbortedError
    */
   get (key: string, options: CallOptions = NONE): Promise<RecordOf<S> | undefined> {
+    return this.#read(key, options, this.#whole)
+  }
+
+  readonly #whole = (): undefined => {
+    this.#turns.beforeLargePiece()
+  }
+
+  #read (key: string, options: CallOptions, ofLarge: LargeRead): Promise<RecordOf<S> | undefined> {
     this.assertOpen()
     checkCallOptions(options, 'get')
     const checked = checkKey(key, this.#options.readers.limits)
     return this.#turns.isOverAtLast()
-      ? this.#getLater(checked, options)
-      : this.#get(checked, options)
+      ? this.#getLater(checked, options, ofLarge)
+      : this.#get(checked, options, ofLarge)
   }
 
-  async #getLater (key: string, options: CallOptions): Promise<RecordOf<S> | undefined> {
+  async #getLater (
+    key: string,
+    options: CallOptions,
+    ofLarge: LargeRead
+  ): Promise<RecordOf<S> | undefined> {
     if (options.signal?.aborted === true) await this.#turns.giveWay(0)
     const call = this.#options.readers.requests.begin(options)
     await unlessAborted(this.#turns.nextForCall(call.timeoutMs), call.signal, 'no')
-    return await this.#get(key, options, call)
+    return await this.#get(key, options, ofLarge, call)
   }
 
-  async #get (key: string, options: CallOptions, call?: Call): Promise<RecordOf<S> | undefined> {
+  async #get (
+    key: string,
+    options: CallOptions,
+    ofLarge: LargeRead,
+    call?: Call
+  ): Promise<RecordOf<S> | undefined> {
     const { readers, local } = this.#options
     const { router, requests, limits } = readers
     if (options.signal?.aborted === true) throw abortedBy(options.signal, 'no')
@@ -100,7 +118,7 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
     const shard = router.topology.shardOf(key)
     const group = router.topology.groupOf(shard)
     const place = placeToRead(readers, local, key, group)
-    if (place === HERE) return local?.shards.record(shard, key) as RecordOf<S> | undefined
+    if (place === HERE) return local?.shards.record(shard, key, ofLarge) as RecordOf<S> | undefined
     const request = { cache: this.name, keys: [key] }
     const rows = await requests.askHolder(
       router,
@@ -150,7 +168,10 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
     checkCallOptions(options, 'hasElement')
     checkBody({ operations: [{ kind: 'add', field, element }] }, this.#options.readers.limits)
     this.#options.kinds.assert(field, 'set')
-    return this.get(key, options).then(fields => isIn(fields as Fields | undefined, field, element))
+    const ofLarge: LargeRead = head => onlyElement(head, field, element) ?? this.#whole()
+    return this.#read(key, options, ofLarge).then(fields =>
+      isIn(fields as Fields | undefined, field, element)
+    )
   }
 
   /**

@@ -14,7 +14,7 @@ import type { Fields } from '../../engine/base/values.js'
 import type { NewerForm } from '../../engine/errors.js'
 import { hasSeen, NO_FLOOR, type Floor } from '../../engine/garbage/floor.js'
 import type { Entry } from '../../engine/record/entry.js'
-import { currentRow } from '../../engine/record/reading.js'
+import { currentRow, type LargeRead } from '../../engine/record/reading.js'
 import { NO_ROW, type Row } from '../../engine/row/row.js'
 import type { Shard } from '../../engine/shard.js'
 import { ColdShardError, onlyIfResident, type ColdShard, type Present, type Residency,
@@ -135,8 +135,8 @@ export abstract class ShardTable {
   }
 
   /** A record's current fields, frozen; undefined when there is none. @throws ColdShardError */
-  record (shard: number, key: string): Fields | undefined {
-    return this.withRecords(shard)?.get(key)
+  record (shard: number, key: string, ofLarge?: LargeRead): Fields | undefined {
+    return this.withRecords(shard)?.get(key, ofLarge)
   }
 
   /** The first entry of a record. @throws ColdShardError */
