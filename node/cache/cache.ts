@@ -287,6 +287,7 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
   /**
    * Logs and publishes what is buffered here, and ends when every write so far has ended. It tells
    * of those that failed since the last call, awaited or not; a part of a patch counts as a write.
+   * Where the logging takes several turns, the writes of these count too.
    * One call tells of each failure: tasks that share a cache await their own writes instead.
    * @throws TypeError, ClosedError at once; rejects with WritesFailedError, and LogError when what
    *   is buffered cannot be logged

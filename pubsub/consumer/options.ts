@@ -35,7 +35,8 @@ export interface ConsumeOptions {
    * writers. It does not end while no node can say where the group was, nor while a shard waits to
    * be read again because every node has less of it than the group saw. While no holder answers for
    * a shard that has changes, it ends after two failure timeouts (6 s) at the earliest: another one
-   * may take over. The event of that end says `stalled`. Default: never.
+   * may take over. The event of that end says `stalled`. One that is cut off before it hears of
+   * a change ends as `idle`. Default: never.
    */
   readonly stopWhenIdleMs?: number
   /**

@@ -30,6 +30,8 @@ export class ExpirySweep {
   #next = 0
   /** How many it has yet to look at in this round, which may take many turns. */
   #left = 0
+  /** The place of the next shard in that group: in a busy one, something is due at each look. */
+  #place = 0
 
   constructor (context: CacheContext, parts: ExpirySweepParts) {
     this.#context = context
@@ -51,20 +53,25 @@ export class ExpirySweep {
     const { topology, limits, ports } = this.#context
     const { held } = this.#parts
     if (hasOwnTimeOnly(this.#context, this.#parts)) return true
-    const turns = turnsOf(ports)
+    turnsOf(ports).isOver() // what follows in this turn has the rest of it
+    // Readers that use their turns up would leave it no time.
+    const endMs = ports.clock.monotonicMs() + intervals.turnBudgetMs
+    const isOver = (): boolean => ports.clock.monotonicMs() >= endMs
     const groups = [...held.all]
     let expired = 0
-    this.#left = Math.min(this.#left || Infinity, groups.length)
-    while (this.#left > 0) {
+    this.#left ||= groups.length
+    while (this.#left > 0 && groups.length > 0) {
       const group = groups[this.#next % groups.length] as number
-      if (isFirstOwner(this.#context, this.#parts, group)) {
-        for (const shard of topology.shardsOf(group)) {
-          expired += this.#expire(shard)
-          if (expired >= limits.maxExpiredPerSweep || (expired > 0 && turns.isOver())) return false
-        }
+      const shards = isFirstOwner(this.#context, this.#parts, group) ? topology.shardsOf(group) : []
+      while (this.#place < shards.length) {
+        expired += this.#expire(shards[this.#place++] as number)
+        const hasMore = expired >= limits.maxExpiredPerSweep
+        if (hasMore) this.#left = groups.length + 1 // until it is back at this shard
+        if (hasMore || (expired > 0 && isOver())) return false
       }
       this.#next++
-      if (--this.#left > 0 && turns.isOver()) return false
+      this.#place = 0
+      if (--this.#left > 0 && isOver()) return false
     }
     return true
   }
