@@ -108,8 +108,8 @@ export class Consumer implements LiveConsumer {
     if (this.#closed) return
     const { context: { keepAlive, watch }, consumerGroup } = this.#scope
     this.#endKeepAlive = keepAlive.begin(consumerGroup)
+    watch.add(this.#watch) // first: a listener may end the consumer at an event of the search
     this.#search.begin()
-    watch.add(this.#watch)
   }
 
   /** Its program may never ask for another batch. */

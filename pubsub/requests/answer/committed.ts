@@ -30,12 +30,12 @@ export function committedCursors (
     if (starts === true) shards.cursors.assertRoom(shard, consumerGroup)
     return shards.cursors.standing(shard, consumerGroup) !== undefined
   })
-  const told = found.slice(from, from + limits.maxItemsPerRequest).map((
-    shard
-  ): [number, Uint8Array] => [shard,
-    encodeCursor(undated(shards.cursors.standing(shard, consumerGroup) as Cursor))]
-  )
-  const page = asManyAsFit(told, limits)
+  function* told (): Generator<[number, Uint8Array], void> {
+    for (const shard of found.slice(from)) {
+      yield [shard, encodeCursor(undated(shards.cursors.standing(shard, consumerGroup) as Cursor))]
+    }
+  }
+  const page = asManyAsFit(told(), limits)
   return afterStarts(replicator, consumerGroup, page, page)
 }
 
