@@ -1,6 +1,6 @@
 /**
  * Hears the hints and looks at the heartbeats of a cache, once for all consumers of a process (SPEC
- * C20). An idle consumer has no subscription and no timer of its own.
+ * C20). A consumer that is caught up needs a timer of its own only for `stopWhenIdleMs`.
  *
  *   hints, gathered by node --+
  *                             +--> a round through all watchers, over as many turns as it takes
@@ -55,7 +55,7 @@ export class CacheWatch {
     const { messenger, subjects, router } = this.#options
     this.#subscription ??= onHints(messenger, subjects, router.cache, (node, shards) => {
       const gathered = this.#hinted.get(node) ?? new Set()
-      for (const shard of shards) gathered.add(shard)
+      for (const shard of shards) if (router.topology.includes(shard)) gathered.add(shard)
       this.#hinted.set(node, gathered)
       void this.#goRound()
     })
