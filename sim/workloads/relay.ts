@@ -2,7 +2,7 @@
  * Records that hosts hand on like a baton: each writes once all replicas confirmed the write of
  * the host before. So the last write stands, whatever their clocks show (SPEC T2). A record begins
  * with an event of the future. It ends with the first write that fails, or that a holder lacks:
- * while its placement group moves there is one holder more than have to confirm.
+ * while its placement group moves there are more holders than have to confirm.
  */
 import { isEverywhere, type HeldRecord } from '../checkers/replicas.js'
 import type { Op } from '../model.js'
