@@ -4,10 +4,13 @@
  */
 import type { Fields } from '../../engine/base/values.js'
 import { graveOf } from '../../engine/garbage/floor.js'
+import { Entry } from '../../engine/record/entry.js'
 import { fieldsOf } from '../../engine/record/reading.js'
 import { entriesOf } from '../../engine/record/record.js'
+import type { Shard } from '../../engine/shard.js'
 import { demandOf } from '../../replication/deltas/write-concern.js'
 import { describe, type Model, type Op } from '../model.js'
+import { patch, type Undo } from '../patch.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
 import { heldShard, heldShards } from './shard-contents.js'
@@ -80,11 +83,12 @@ export function checkAcknowledged (
   const { isDurable } = demandOf(op.concern, op.needed)
   if (op.needed < 2 && !isDurable) return
   const holding = new Set(
-    machines.filter(machine => holds(model, op, machine)).map(({ name }) => name)
+    machines.filter(machine => holds(model, op, machine, shows)).map(({ name }) => name)
   )
   for (const machine of goneSince(op.submittedMs)) holding.add(machine)
-  if (holding.size < op.needed && !isDurable) {
-    for (const name of beatenAt(op, machines)) holding.add(name)
+  // Only now: asking for a state vector flushes the shard, and the run would end here otherwise.
+  for (const machine of machines) {
+    if (holding.size < op.needed && holds(model, op, machine, hasBeaten)) holding.add(machine.name)
   }
   if (holding.size < op.needed) {
     throw new Violation(
@@ -96,43 +100,52 @@ export function checkAcknowledged (
   }
 }
 
-/**
- * The machines that have merged a write which lost there. Its holder may have lacked an earlier
- * write that is dated later, and then the write lives only at that holder (SPEC T2).
- */
-function beatenAt (op: Op, machines: readonly NodeMachine[]): string[] {
-  const cache = op.place.split('/')[1] ?? ''
-  const held = machines.flatMap(({ name, inside }) => {
-    const replicator = inside?.replicas.get(cache)?.replicator
-    const shard = replicator && heldShard(replicator.shards, replicator.topology.shardOf(op.key))
-    return shard === undefined ? [] : [{ name, shard }]
-  })
-  const written = held.flatMap(({ shard }) => entriesOf(shard.index.get(op.key)))
-    .find(({ fields, incarnation }) =>
-      incarnation !== 0 && Object.values(fields).includes(op.value)
-    )
-  if (written === undefined) return []
-  // Asking for the state vector flushes the shard; the run would end here otherwise.
-  return held.filter(({ shard }) => (shard.known.get(written.incarnation) ?? 0) > written.clock)
-    .map(({ name }) => name)
+/** A field of a write as its holder logged it. */
+interface Logged extends Pick<Entry, 'incarnation' | 'clock' | 'version' | 'stamp'> {
+  readonly field: string
 }
 
-function holds (model: Model, op: Op, machine: NodeMachine): boolean {
+const LOGGED = new WeakMap<Op, Logged[]>()
+
+/**
+ * Notes the dots of the fields that stand at their holder when they are logged, until it is undone.
+ * An entry that has lost everywhere leaves no other trace than its dot in the state vectors.
+ */
+export function watchLogging (model: Model): Undo {
+  return patch(
+    Entry.prototype,
+    'setDot',
+    original =>
+      function (this: Entry, incarnation: number, clock: number): void {
+        original.call(this, incarnation, clock)
+        if (!this.live) return
+        const { key, version, stamp, fields } = this
+        for (const [field, value] of Object.entries(fields)) {
+          const op = model.opOf(value)
+          if (op?.key !== key) continue
+          LOGGED.set(op, [...LOGGED.get(op) ?? [], { field, incarnation, clock, version, stamp }])
+        }
+      }
+  )
+}
+
+function holds (model: Model, op: Op, machine: NodeMachine, has: typeof shows): boolean {
   const cache = op.place.split('/')[1] ?? ''
   const replicator = machine.inside?.replicas.get(cache)?.replicator
   if (replicator === undefined) return false
   const at = replicator.topology.shardOf(op.key)
   const shard = heldShard(replicator.shards, at)
-  const names = op.fields ?? [undefined]
+  if (shard === undefined) return false
   // A tombstone was dropped, so all replicas had it.
-  if (shard !== undefined && names.every(name => graveOf(shard.floor, op.key, name) >= 0)) {
-    return true
-  }
+  if ((op.fields ?? [undefined]).every(name => graveOf(shard.floor, op.key, name) >= 0)) return true
   // In memory a node has nothing more durable.
   const asksDisk = demandOf(op.concern, op.needed).isDurable && !machine.isInMemory
-  if (asksDisk && !machine.disk(cache).names(at, op.key)) return false
-  const head = shard?.index.get(op.key)
-  for (let entry = head ?? null; entry !== null; entry = entry.next) {
+  return (!asksDisk || machine.disk(cache).names(at, op.key)) && has(model, op, shard)
+}
+
+/** Whether the shard shows the write, or a later one. */
+function shows (model: Model, op: Op, shard: Shard): boolean {
+  for (const entry of entriesOf(shard.index.get(op.key))) {
     // A delete does not tell which write it was; the final check finds out.
     if (entry.clears) return true
     for (const [field, value] of Object.entries(entry.fields)) {
@@ -141,4 +154,26 @@ function holds (model: Model, op: Op, machine: NodeMachine): boolean {
     }
   }
   return false
+}
+
+/**
+ * Whether the shard has merged the write, or a later one that may have travelled for it (SPEC K12),
+ * and that lost there to an entry which is dated no earlier. The holder of the write had lacked
+ * that entry (SPEC T2, R27). The final check finds out whether the write was allowed to lose.
+ */
+function hasBeaten (model: Model, op: Op, shard: Shard): boolean {
+  const entries = entriesOf(shard.index.get(op.key))
+  return model.of(op.place, op.key)
+    .flatMap(other => other.order >= op.order ? LOGGED.get(other) ?? [] : [])
+    .some(logged =>
+      op.fields?.includes(logged.field) === true &&
+      entries.some(entry => beats(entry, logged)) &&
+      (shard.known.get(logged.incarnation) ?? 0) > logged.clock
+    )
+}
+
+/** The dates are compared here: the comparisons of an entry may have a planted bug. */
+function beats (entry: Entry, { field, incarnation, clock, version, stamp }: Logged): boolean {
+  if (entry.incarnation === incarnation && entry.clock === clock) return false
+  return entry.shape.has(field) && (entry.version - version || entry.stamp - stamp) >= 0
 }

@@ -12,7 +12,7 @@ import { loseHints } from '../checkers/lost-hints.js'
 import { checkReads } from '../checkers/reads.js'
 import { checkYjs } from '../checkers/plain-yjs.js'
 import { checkStores, hasOpenJournal, isStoring } from '../checkers/stores.js'
-import { finalRecords } from '../checkers/truth.js'
+import { finalRecords, watchLogging } from '../checkers/truth.js'
 import type { Coverage } from './coverage.js'
 import { slowestPace, type Plan } from '../plan/plan.js'
 import { Trace } from './trace.js'
@@ -61,6 +61,7 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
     () => world.scheduler.nowMs,
     detail => world.fail('a consumer that is given nothing new pauses before it asks again', detail)
   )
+  const stopNoting = watchLogging(world.model)
   try {
     await runUntil(world, plan.safetyMs)
     world.heal()
@@ -82,6 +83,7 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
       : new Violation('nothing throws', stackOf(error))
   } finally {
     stopWatching()
+    stopNoting()
     process.off('unhandledRejection', rejected)
   }
   const { model, scheduler } = world

@@ -1,0 +1,94 @@
+/** Which replicas count for an acknowledged put that loses to an earlier event of the future. */
+import test, { type ExecutionContext } from 'ava'
+import type { WriteConcern } from '../../../replication/deltas/write-concern.js'
+import { checkAcknowledged, watchLogging } from '../../../sim/checkers/truth.js'
+import { Model } from '../../../sim/model.js'
+import type { NodeMachine } from '../../../sim/world/node-machine.js'
+import { openShard, put, type TestShard } from '../../engine/shards.js'
+
+/** Two replicas, of which `other` has the event. */
+function story (t: ExecutionContext, concern: WriteConcern) {
+  const model = new Model()
+  t.teardown(watchLogging(model))
+  const submit = (order: number) =>
+    model.submit({
+      place: 'alpha/offers',
+      key: 'k',
+      fields: ['a'],
+      order,
+      concern,
+      needed: 2,
+      submittedMs: 0
+    })
+  const [holder, other] = [openShard(1), openShard(2)]
+  other.write(put('k', 300, { a: submit(0).value }, 1))
+  const op = submit(1)
+  return {
+    holder,
+    other,
+    take: (value = op.value) => holder.write(put('k', 2, { a: value }), true),
+    submit,
+    check: (isStored = true) =>
+      checkAcknowledged(
+        model,
+        op,
+        [machineOf('holder', holder, true), machineOf('other', other, isStored)],
+        () => new Set()
+      )
+  }
+}
+
+function machineOf (name: string, shard: TestShard, isStored: boolean): NodeMachine {
+  const replicator = {
+    topology: { shardOf: () => 0 },
+    shards: { at: () => ({ state: 'resident', shard }) }
+  }
+  return {
+    name,
+    inside: { replicas: new Map([['offers', { replicator }]]) },
+    disk: () => ({ names: () => isStored })
+  } as unknown as NodeMachine
+}
+
+function send (from: TestShard, to: TestShard): void {
+  from.flush()
+  for (const delta of from.deltas) to.merge(delta)
+}
+
+const ONLY_HOLDER = { message: /is held by holder, 2 were promised/ }
+
+test.serial('a put that lost everywhere is held where it was merged (SPEC R8, T2)', t => {
+  const { holder, other, take, check } = story(t, 'all')
+  take()
+  t.throws(check, ONLY_HOLDER)
+  send(other, holder)
+  t.throws(check, ONLY_HOLDER, 'both show the event, and one has never seen the put')
+  send(holder, other)
+  t.notThrows(check)
+})
+
+test.serial('a put that lost is held where a later one was merged for it (SPEC K12)', t => {
+  const { holder, other, take, submit, check } = story(t, 'all')
+  take(submit(2).value)
+  send(other, holder)
+  t.throws(check, ONLY_HOLDER)
+  send(holder, other)
+  t.notThrows(check)
+})
+
+test.serial('a durable put that lost still needs its stores (SPEC K6)', t => {
+  const { holder, other, take, check } = story(t, { durable: 2 })
+  take()
+  send(other, holder)
+  send(holder, other)
+  t.throws(() => check(false), ONLY_HOLDER)
+  t.notThrows(check)
+})
+
+test.serial('a put that its holder took below the event is held nowhere (SPEC T2)', t => {
+  const { holder, other, take, check } = story(t, 'all')
+  send(other, holder)
+  take()
+  send(holder, other)
+  t.throws(check, { message: /is held by no node/ })
+})
