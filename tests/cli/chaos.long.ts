@@ -1,0 +1,30 @@
+/** `millpond chaos` as a user runs it: a minute of faults, its verdict and its report. */
+import { mkdtemp, readFile, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import test from 'ava'
+import type { Summary } from '../../chaos/report/summary.js'
+import { millpond, parseLines } from '../support/millpond-process.js'
+
+test('a cluster under faults keeps its promises, and the report says so', async t => {
+  t.timeout(240_000)
+  const folder = await mkdtemp(join(tmpdir(), 'millpond-report-'))
+  t.teardown(() => rm(folder, { recursive: true, force: true }))
+  const args = ['--scenario', 'schedule', '--seed', '3', '--report', folder, '--json']
+  // A broken promise ends the command with 1, and is told on standard output.
+  const { status, stdout, stderr } = await millpond(t, ['chaos', ...args])
+  const [summary] = parseLines<Summary>(stdout)
+  t.deepEqual(summary?.problems, [], `${stderr}${stdout}`)
+  t.is(status, 0)
+  t.regex(stderr, /^\d+:\d\d, [\d,]+ writes: disk-lost$/m, 'each fault is told when it begins')
+  t.like(summary, { outcome: 'held', scenario: 'schedule', seed: 3 })
+  t.true((summary?.comparedCursors ?? 0) > 0)
+  t.deepEqual(summary?.faultKinds.map(({ kind, times }) => [kind, times]), [['node-killed', 1], [
+    'server-killed',
+    1
+  ], ['node-still-briefly', 1], ['disk-lost', 1], ['link-reset', 1], ['node-stopped', 1]])
+  t.true((summary?.crew[0]?.calls ?? 0) > 1000)
+  const page = await readFile(join(folder, 'report.html'), 'utf8')
+  t.true(page.includes('<svg') && page.includes('node-killed'))
+  t.notRegex(page, /(?:src|href)=|url\(|@import/, 'it asks for nothing else')
+})
