@@ -49,7 +49,9 @@ export interface ShardOptions {
   /** The records that were read last, of all shards of a cache. Default: of this shard alone. */
   readonly decoded?: DecodedRecords
   /** A record may have changed, by a write that is perhaps still pending, a merge or an expiry. */
-  readonly onRecord?: (key: string) => void
+  readonly onRecord?: ((key: string) => void) | undefined
+  /** The shard has its first entry that expires. */
+  readonly onExpiring?: (shard: number) => void
 }
 
 const NEVER = (): number => 0
@@ -68,7 +70,8 @@ export class ShardState implements AdmitSinks, LogOwner {
   readonly recent: RecentOperations
   readonly decoded: DecodedRecords
   readonly log: LastingLog
-  readonly expiries: Expiries
+  readonly #onExpiring: ShardOptions['onExpiring']
+  #expiries: Expiries | undefined
   #order: KeyOrder | undefined
   #floor: Floor = NO_FLOOR
   #newer: NewerForms | undefined
@@ -92,7 +95,7 @@ export class ShardState implements AdmitSinks, LogOwner {
     this.pending = new PendingEntries(limits)
     this.recent = recent ?? new RecentOperations(limits)
     this.decoded = decoded ?? new DecodedRecords(limits)
-    this.expiries = new Expiries(limits)
+    this.#onExpiring = options.onExpiring
     this.#largeAt = limits.warnRecordsPerShard
     this.log = new LastingLog(this)
   }
@@ -124,7 +127,7 @@ export class ShardState implements AdmitSinks, LogOwner {
    */
   admit (entry: Entry, isFirst = false): void {
     this.#liveEntries++
-    if (entry.extra !== null) this.expiries.add(entry)
+    this.became(entry)
     const { size } = this.index
     if (isFirst) this.index.set(entry.key, entry)
     else admit(this.index, entry, this)
@@ -168,18 +171,26 @@ export class ShardState implements AdmitSinks, LogOwner {
 
   /** An entry's object is about to become another entry of the same record. */
   leaving (entry: Entry): void {
-    if (entry.extra !== null) this.expiries.delete(entry)
+    if (entry.extra !== null) this.#expiries?.delete(entry)
     if (entry.incarnation !== 0) this.log.bury(entry)
   }
 
   became (entry: Entry): void {
-    if (entry.extra !== null) this.expiries.add(entry)
+    if (entry.extra === null || entry.extra.expires === 0) return
+    if (this.#expiries === undefined) this.#onExpiring?.(this.shard)
+    this.#expiries ??= new Expiries(this.limits)
+    this.#expiries.add(entry)
+  }
+
+  /** As Expiries.due. */
+  dueEntries (): Entry[] {
+    return this.#expiries?.due(this.now()) ?? []
   }
 
   /** An entry is not live any more. */
   onDead (entry: Entry): void {
     this.#liveEntries--
-    if (entry.extra !== null) this.expiries.delete(entry)
+    if (entry.extra !== null) this.#expiries?.delete(entry)
     if (entry.incarnation === 0) this.pending.died()
     else this.log.bury(entry)
   }

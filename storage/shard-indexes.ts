@@ -28,16 +28,16 @@ export class ShardIndexes {
     this.#limits = limits
   }
 
-  /** Makes the indexes of a new shard. @returns the option by which the shard reports to them */
-  begin (shard: number): { onRecord?: (key: string) => void } {
+  /** Makes the indexes of a new shard. @returns takes each record that may have changed */
+  begin (shard: number): ((key: string) => void) | undefined {
     const fields = this.#fields
-    if (fields.length === 0) return {}
+    if (fields.length === 0) return undefined
     const read = (key: string, isNow: boolean): Row => {
       const resident = onlyIfResident(this.#table.at(shard))
       const head = resident?.index.get(key)
       // A counter or a set would be added up and encoded, only to show that it is not indexed.
       if (head === undefined || (!isNow && !mentionsAny(head, fields))) return NO_ROW
-      return currentRow(head, isNow ? resident?.now : 0)
+      return currentRow(head, isNow && !head.isPlain ? resident?.now : 0)
     }
     const indexes = new SecondaryIndexes({
       declaration: this.#declared,
@@ -47,7 +47,7 @@ export class ShardIndexes {
       keyOrder: () => onlyIfResident(this.#table.at(shard))?.keyOrder()
     })
     this.#indexes.set(shard, indexes)
-    return { onRecord: key => indexes.touch(key) }
+    return key => indexes.touch(key)
   }
 
   /**

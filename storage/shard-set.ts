@@ -19,6 +19,7 @@ import { asOneUpdate } from '../engine/blocks/transfer.js'
 import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
 import type { CollectOptions } from '../engine/garbage/garbage.js'
 import { Shard, type MergeResult, type UpdateOrRuns } from '../engine/shard.js'
+import type { ShardOptions } from '../engine/shard-state.js'
 import type { Topology } from '../engine/topology/topology.js'
 import { DecodedRecords } from '../engine/record/decoded-records.js'
 import { RecentOperations } from '../engine/write/recent-operations.js'
@@ -50,8 +51,8 @@ export class ShardSet extends ShardTable {
   readonly #digests: GroupDigests
   readonly #queue: FlushQueue
   readonly #folds: Folds
-  readonly #recent: RecentOperations
   readonly #decoded: DecodedRecords
+  readonly #shared: Omit<ShardOptions, 'shard' | 'incarnation'>
   readonly #clock: ClockFollowing
   /** Shards whose buffered writes the listener knows of: their next delta is no news. */
   readonly #toldEarly = new Set<number>()
@@ -80,8 +81,17 @@ export class ShardSet extends ShardTable {
         persister.cursor(shard, consumerGroup, cursor)
       }
     })
-    this.#recent = new RecentOperations(limits)
     this.#decoded = new DecodedRecords(limits)
+    this.#shared = {
+      limits,
+      onEvent,
+      now: () => context.clock.now(),
+      tombstoneMinAgeMs: context.tombstoneMinAgeMs ?? Infinity,
+      onDelta: (shard, delta) => this.#ownDelta(shard, delta),
+      onExpiring: shard => this.expiring.add(shard),
+      recent: new RecentOperations(limits),
+      decoded: this.#decoded
+    }
     const { onPending } = listener
     this.#folds = new Folds({ table: this, persister, limits, onPending })
     this.journals = new Journals(this, persister, this.#folds)
@@ -132,19 +142,7 @@ export class ShardSet extends ShardTable {
   }
 
   protected override begin (shard: number, incarnation: number): Shard {
-    const { limits, clock, onEvent, tombstoneMinAgeMs = Infinity } = this.#context
-    return new Shard({
-      limits,
-      shard,
-      incarnation,
-      onEvent,
-      now: () => clock.now(),
-      tombstoneMinAgeMs,
-      onDelta: (_, delta) => this.#ownDelta(shard, delta),
-      recent: this.#recent,
-      decoded: this.#decoded,
-      ...this.indexes.begin(shard)
-    })
+    return new Shard({ ...this.#shared, shard, incarnation, onRecord: this.indexes.begin(shard) })
   }
 
   /**

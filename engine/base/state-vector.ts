@@ -67,13 +67,16 @@ export function meet (a: StateVector, b: StateVector): Map<number, number> {
  * pairs of id and clock by descending id.
  */
 export function encodeStateVector (sv: StateVector): Uint8Array {
-  const pairs = [...sv].filter(([, clock]) => clock > 0)
-  if (pairs.length > 1) pairs.sort((a, b) => b[0] - a[0])
+  const ids: number[] = []
+  sv.forEach((clock, incarnation) => {
+    if (clock > 0) ids.push(incarnation)
+  })
+  if (ids.length > 1) ids.sort((a, b) => b - a)
   const writer = ByteWriter.begin()
-  writer.count(pairs.length)
-  for (const [incarnation, clock] of pairs) {
+  writer.count(ids.length)
+  for (const incarnation of ids) {
     writer.count(incarnation)
-    writer.count(clock)
+    writer.count(sv.get(incarnation) as number)
   }
   return writer.end()
 }

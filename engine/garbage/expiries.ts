@@ -12,8 +12,7 @@ import type { Limits } from '../limits.js'
 const SLOT_UNITS = 1000 * VERSION_UNITS_PER_MS
 
 export class Expiries {
-  /** Most shards never need it. */
-  #slots: OrderedMap<Set<Entry>> | undefined
+  readonly #slots = new OrderedMap<Set<Entry>>()
   readonly #maxDue: number
 
   constructor ({ maxExpiredPerSweep }: Limits) {
@@ -23,7 +22,6 @@ export class Expiries {
   add (entry: Entry): void {
     const slot = slotOf(entry)
     if (slot === undefined) return
-    this.#slots ??= new OrderedMap()
     const entries = this.#slots.get(slot)
     if (entries === undefined) this.#slots.set(slot, new Set([entry]))
     else entries.add(entry)
@@ -31,9 +29,9 @@ export class Expiries {
 
   delete (entry: Entry): void {
     const slot = slotOf(entry)
-    const entries = slot === undefined ? undefined : this.#slots?.get(slot)
+    const entries = slot === undefined ? undefined : this.#slots.get(slot)
     if (slot === undefined || entries?.delete(entry) !== true) return
-    if (entries.size === 0) this.#slots?.delete(slot)
+    if (entries.size === 0) this.#slots.delete(slot)
   }
 
   /**
@@ -43,7 +41,7 @@ export class Expiries {
   due (now: number): Entry[] {
     const due: Entry[] = []
     const emptied: Entry[] = []
-    for (const [slot, entries] of this.#slots ?? []) {
+    for (const [slot, entries] of this.#slots) {
       if (Number(slot) * SLOT_UNITS > now || due.length >= this.#maxDue) break
       for (const entry of entries) {
         // An entry may have lost all its values, and live on because it hides others. It has

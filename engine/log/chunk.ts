@@ -6,7 +6,8 @@
  *
  * An entry has its clock itself. But a search through the entries would fetch each entry it looks
  * at into the processor's cache, while the offsets lie side by side. An offset takes 2 bytes, or 4
- * once the clocks of the chunk span more than 65,536.
+ * once the clocks of the chunk span more than 65,536. While each offset is the number of its slot,
+ * the chunk has none: the least typed array takes 200 bytes.
  *
  *   invariants   offsets ascend
  */
@@ -22,13 +23,11 @@ export class Chunk {
   holes = 0
   #entries: (Entry | null)[]
   /** At least as long as the entries. */
-  #offsets: Offsets
+  #offsets: Offsets | null = null
 
   /** @param entries at consecutive clocks from `start` on. The list becomes the chunk's */
   constructor (readonly start: number, entries: Entry[]) {
     this.#entries = entries
-    this.#offsets = offsetsFor(entries.length, entries.length - 1)
-    for (let slot = 0; slot < entries.length; slot++) this.#offsets[slot] = slot
   }
 
   get live (): number {
@@ -48,21 +47,33 @@ export class Chunk {
   push (entry: Entry | null, clock: number): void {
     const { length } = this.#entries
     const offset = clock - this.start
-    const isFull = length === this.#offsets.length
-    if (isFull || (offset > MAX_SHORT_OFFSET && this.#offsets instanceof Uint16Array)) {
-      this.#offsets = resized(
-        this.#offsets,
-        isFull ? Math.max(8, length * 2) : this.#offsets.length,
-        offset
-      )
+    if (this.#offsets !== null || offset !== length) {
+      let offsets = this.#spelledOut()
+      const isFull = length === offsets.length
+      if (isFull || (offset > MAX_SHORT_OFFSET && offsets instanceof Uint16Array)) {
+        const room = isFull ? Math.max(8, length * 2) : offsets.length
+        this.#offsets = offsets = resized(offsets, room, offset)
+      }
+      offsets[length] = offset
     }
-    this.#offsets[length] = offset
     this.#entries.push(entry)
+  }
+
+  #spelledOut (): Offsets {
+    if (this.#offsets !== null) return this.#offsets
+    const { length } = this.#entries
+    const offsets = this.#offsets = offsetsFor(length, length - 1)
+    for (let slot = 0; slot < length; slot++) offsets[slot] = slot
+    return offsets
+  }
+
+  #offsetOf (slot: number): number {
+    return this.#offsets === null ? slot : this.#offsets[slot] as number
   }
 
   bury (clock: number): boolean {
     const slot = this.#slotFrom(clock)
-    if (this.#offsets[slot] !== clock - this.start || (this.#entries[slot] ?? null) === null) {
+    if ((this.#entries[slot] ?? null) === null || this.#offsetOf(slot) !== clock - this.start) {
       return false
     }
     this.#entries[slot] = null
@@ -86,12 +97,13 @@ export class Chunk {
   pack (): number {
     const { holes } = this
     if (holes > 0) {
+      const offsets = this.#spelledOut()
       let kept = 0
       for (let slot = 0; slot < this.#entries.length; slot++) {
         const entry = this.#entries[slot] as Entry | null
         if (entry === null) continue
         this.#entries[kept] = entry
-        this.#offsets[kept++] = this.#offsets[slot] as number
+        offsets[kept++] = offsets[slot] as number
       }
       this.#entries.length = kept
       this.holes = 0
@@ -104,7 +116,7 @@ export class Chunk {
   trim (): void {
     this.#entries = this.#entries.slice()
     // A new typed array takes long, and offsets are small.
-    if (this.#offsets.length <= this.#entries.length * 2) return
+    if (this.#offsets === null || this.#offsets.length <= this.#entries.length * 2) return
     this.#offsets = resized(this.#offsets, this.#entries.length, this.#lastOffset)
   }
 
@@ -117,19 +129,20 @@ export class Chunk {
   /** Takes over the live entries of another chunk. @returns how many holes were in both */
   join (right: Chunk): number {
     right.#entries.forEach((entry, slot) => {
-      if (entry !== null) this.push(entry, right.start + (right.#offsets[slot] as number))
+      if (entry !== null) this.push(entry, right.start + right.#offsetOf(slot))
     })
     return right.holes + this.pack()
   }
 
   get #lastOffset (): number {
-    return this.#offsets[this.#entries.length - 1] ?? 0
+    return this.#entries.length === 0 ? 0 : this.#offsetOf(this.#entries.length - 1)
   }
 
   /** The first slot at or above a clock. Without branches: half of them would be mispredicted. */
   #slotFrom (clock: number): number {
     const offset = clock - this.start
     const offsets = this.#offsets
+    if (offsets === null) return Math.min(Math.max(0, offset), this.#entries.length)
     // New entries stand at the end, one clock after the other.
     const guess = this.#entries.length - 1 - (this.#lastOffset - offset)
     if (guess >= 0 && guess < this.#entries.length && offsets[guess] === offset) return guess

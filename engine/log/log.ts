@@ -2,11 +2,11 @@
  * The shard's log: a Y.Doc with one root Y.Array that is only ever appended to. Only this
  * file of the product imports Yjs.
  *
- * Each incarnation is one item, whose content is a sparse list of the live entries (slots.ts). Yjs
- * makes an item of each append and joins it with the item before, whose list takes over the new
- * entries. So a flush costs its own length, however many incarnations there are. Yjs only knows how
- * many clocks an item covers. Superseded entries leave the list, and the log is never copied to be
- * rid of them.
+ * Each incarnation is one item, whose content is a sparse list of the live entries (slots.ts). The
+ * first append of an incarnation makes its item, in a transaction. Later ones lengthen the item
+ * where it stands (ADR 55). So a flush costs its own length, however many incarnations there are.
+ * Yjs only knows how many clocks an item covers. Superseded entries leave the list, and the log is
+ * never copied to be rid of them.
  *
  *   invariants   clocks of an incarnation are contiguous from 0; an entry of the log is live;
  *                nothing is ever pending inside Yjs; the document's state vector equals
@@ -27,44 +27,17 @@ const NONE: never[] = []
 
 /** The content of an item: for a number of clocks, the entries that are live. */
 class EntryRun extends Y.ContentAny {
-  readonly #slots: Slots
-  /** Appended entries, until it is known whether Yjs joins this item with the one before. */
-  #runs: readonly Run[]
-  #length: number
-
-  constructor (runs: readonly Run[], limits: Limits) {
+  constructor (readonly slots: Slots, public length: number) {
     super(NONE)
-    this.#slots = new Slots(limits)
-    this.#runs = runs
-    this.#length = runs.reduce((sum, { length }) => sum + length, 0)
-  }
-
-  get slots (): Slots {
-    if (this.#runs.length > 0) this.#take(this)
-    return this.#slots
-  }
-
-  #take (from: EntryRun): void {
-    for (const { entries, clock } of from.#runs) {
-      if (entries !== null) this.#slots.append(entries, clock)
-    }
-    from.#runs = NONE
   }
 
   override getLength (): number {
-    return this.#length
-  }
-
-  override mergeWith (right: EntryRun): boolean {
-    if (this.#runs.length > 0) this.#take(this)
-    this.#take(right)
-    this.#length += right.#length
-    return true
+    return this.length
   }
 
   /** Yjs is given undefined for each superseded entry. */
   override getContent (): unknown[] {
-    const content = new Array<unknown>(this.#length)
+    const content = new Array<unknown>(this.length)
     this.slots.each(0, entry => {
       content[entry.clock] = entry
       return true
@@ -80,28 +53,28 @@ class EntryRun extends Y.ContentAny {
   }
 }
 
-/** The parts of a document that serve providers and subdocuments. A log has neither. */
-const UNUSED = {
-  whenLoaded: Promise.resolve(),
-  whenSynced: Promise.resolve(),
-  subdocs: new Set(),
-  _observers: new Map()
-}
-/** The same for its array, which has no keys and no observers. */
+/** The parts of an array that serve keys and observers. A log has neither. */
 const UNUSED_OF_ROOT = { _map: new Map(), _eH: { l: NONE }, _dEH: { l: NONE } }
-/** Without an id, Yjs would make up a random one. */
-const DOC_OPTIONS = { guid: ROOT, gcFilter: () => true }
 
-/** A document without providers: their listeners and promises are half of its memory. */
-class QuietDoc extends Y.Doc {
-  constructor () {
-    super(DOC_OPTIONS)
-    Object.assign(this, UNUSED)
-  }
+/**
+ * All that the documents of logs have in common. The constructor of Yjs draws a random id, and
+ * makes listeners and promises for providers: that is most of the cost of a new shard.
+ */
+const COMMON: Y.Doc = Object.assign(new Y.Doc({ guid: ROOT }), {
+  // Each transaction emits several events, and Yjs makes a Map for each that has no listener.
+  emit: () => {}
+})
 
-  /** Each transaction emits several events, and Yjs makes a Map for each that has no listener. */
-  override emit (): void {}
+function newDoc (): Y.Doc {
+  const doc = Object.create(COMMON) as Y.Doc
+  doc.share = new Map()
+  doc.store = { clients: new Map(), pendingStructs: null, pendingDs: null }
+  doc._transaction = null
+  doc._transactionCleanups = []
+  return doc
 }
+
+type LogItem = Y.Item & { readonly content: EntryRun }
 
 export class ShardLog {
   readonly #limits: Limits
@@ -110,11 +83,11 @@ export class ShardLog {
   readonly #stateVector = new Map<number, number>()
   #holes = 0
   /** Entries that die together are mostly of one incarnation, and a Map is slow with such keys. */
-  #lastAsked: { readonly incarnation: number, readonly slots: Slots } | undefined
+  #lastAsked: LogItem | undefined
 
   constructor (limits: Limits) {
     this.#limits = limits
-    this.#doc = new QuietDoc()
+    this.#doc = newDoc()
     this.#root = Object.assign(this.#doc.getArray<Entry>(ROOT), UNUSED_OF_ROOT)
   }
 
@@ -133,42 +106,45 @@ export class ShardLog {
   }
 
   /**
-   * Appends runs in one Yjs transaction. Each must start exactly at the end of its incarnation. If
-   * Yjs throws, `stateVector` stays as it was, but the state of the document is unknown: this log
-   * must not be used any more.
+   * Appends runs. Each must start exactly at the end of its incarnation. If Yjs throws,
+   * `stateVector` stays as it was, but the state of the document is unknown: this log must not be
+   * used any more.
    */
   append (runs: readonly Run[]): void {
-    const spans = new Map<number, Run[]>()
-    for (const run of runs) {
-      const span = spans.get(run.incarnation)
-      const end = span === undefined ? this.end(run.incarnation) : endOf(span)
-      if (run.clock !== end) {
-        throw new Error(
-          `run at clock ${run.clock} of incarnation ${run.incarnation}, which ends at ${end}`
-        )
-      }
-      if (span === undefined) spans.set(run.incarnation, [run])
-      else span.push(run)
+    this.#assertContinues(runs)
+    if (runs.some(({ clock }) => clock === 0)) this.#begin(runs)
+    for (const { incarnation, clock, length, entries } of runs) {
+      const item = this.#item(incarnation) as LogItem
+      if (entries !== null) item.content.slots.append(entries, clock)
+      this.#root._length += clock + length - item.length
+      item.length = item.content.length = clock + length
     }
+    for (const run of runs) this.#stateVector.set(run.incarnation, run.clock + run.length)
+  }
+
+  #assertContinues (runs: readonly Run[]): void {
+    const ends = runs.length > 1 ? new Map<number, number>() : undefined
+    for (const { incarnation, clock, length } of runs) {
+      const end = ends?.get(incarnation) ?? this.end(incarnation)
+      if (clock !== end) {
+        throw new Error(`run at clock ${clock} of incarnation ${incarnation}, which ends at ${end}`)
+      }
+      ends?.set(incarnation, clock + length)
+    }
+  }
+
+  /** One transaction for all new incarnations: each transaction goes through all that there are. */
+  #begin (runs: readonly Run[]): void {
+    const root = this.#root
     this.#doc.transact(transaction => {
-      for (const [incarnation, span] of spans) {
-        const left = this.#item(incarnation)
+      for (const { incarnation, clock, length } of runs) {
+        if (clock > 0) continue
+        const content = new EntryRun(new Slots(this.#limits), length)
         // With the true right neighbour, Yjs does not have to search for conflicting items.
-        const right = left === null ? this.#root._start : left.right
-        const clock = (span[0] as Run).clock
-        new Y.Item(
-          Y.createID(incarnation, clock),
-          left,
-          left === null ? null : left.lastId,
-          right,
-          null,
-          this.#root,
-          null,
-          new EntryRun(span, this.#limits)
-        ).integrate(transaction, 0)
+        new Y.Item(Y.createID(incarnation, 0), null, null, root._start, null, root, null, content)
+          .integrate(transaction, 0)
       }
     })
-    for (const [incarnation, span] of spans) this.#stateVector.set(incarnation, endOf(span))
   }
 
   /** Leaves a hole where a superseded entry stood. @returns how many holes were taken out for it */
@@ -220,7 +196,7 @@ export class ShardLog {
    */
   forget (incarnation: number): void {
     const item = this.#item(incarnation)
-    if (item === null) return
+    if (item === undefined) return
     if (item.left === null) this.#root._start = item.right
     else item.left.right = item.right
     if (item.right !== null) item.right.left = item.left
@@ -230,17 +206,15 @@ export class ShardLog {
     this.#lastAsked = undefined
   }
 
-  #item (incarnation: number): Y.Item | null {
-    return (this.#doc.store.clients.get(incarnation)?.[0] ?? null) as Y.Item | null
+  #item (incarnation: number): LogItem | undefined {
+    const last = this.#lastAsked
+    // With `last?.`, V8 makes an object of each number to compare it.
+    if (last !== undefined && last.id.client === incarnation) return last
+    return this.#lastAsked = this.#doc.store.clients.get(incarnation)?.[0] as LogItem | undefined
   }
 
   #slots (incarnation: number): Slots {
-    const last = this.#lastAsked
-    // With `last?.`, V8 makes an object of each number to compare it.
-    if (last !== undefined && last.incarnation === incarnation) return last.slots
-    const { slots } = (this.#item(incarnation) as Y.Item).content as EntryRun
-    this.#lastAsked = { incarnation, slots }
-    return slots
+    return (this.#item(incarnation) as LogItem).content.slots
   }
 
   /** All that is above `since`, in its canonical encoding. */
@@ -266,11 +240,6 @@ export class ShardLog {
   get doc (): Y.Doc {
     return this.#doc
   }
-}
-
-function endOf (span: readonly Run[]): number {
-  const { clock, length } = span[span.length - 1] as Run
-  return clock + length
 }
 
 /** A plain document of Yjs, once it was given an update in Yjs's own format: for checks. */

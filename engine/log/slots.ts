@@ -97,10 +97,9 @@ export class Slots {
    */
   #tidy (at: number): number {
     const chunk = this.#chunks[at] as Chunk
-    if (chunk.live === 0) this.#chunks.splice(at, 1) // nothing is left of it
-    let taken = chunk.pack()
-    if (chunk.live > 0) { for (const left of [at, at - 1]) taken += this.#tryToJoin(left) }
-    return taken
+    if (chunk.live > 0) return chunk.pack() + this.#tryToJoin(at) + this.#tryToJoin(at - 1)
+    this.#chunks.splice(at, 1)
+    return chunk.holes
   }
 
   #tryToJoin (at: number): number {

@@ -26,7 +26,7 @@ function rightAfter (stamp: number): number {
  */
 export function unsetExpired (state: ShardState): number {
   // All are made before the first is buffered: that may flush, and a flush changes entries.
-  const unsets = state.expiries.due(state.now()).map(unsetOf)
+  const unsets = state.dueEntries().map(unsetOf)
   for (const unset of unsets) bufferWrite(state, unset)
   return unsets.length
 }

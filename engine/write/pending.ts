@@ -19,10 +19,13 @@ export interface Waiting {
   readonly losers: readonly Entry[]
 }
 
+/** A shard at rest has no list of its own, and a push to an empty one makes room for 17. */
+const NO_ENTRIES: Entry[] = []
+
 export class PendingEntries {
   readonly #most: number
-  #entries: Entry[] = []
-  #losers: Entry[] = []
+  #entries = NO_ENTRIES
+  #losers = NO_ENTRIES
   /** By record. */
   readonly #withClaims = new LazyMap<string, Entry>()
   /** Tombstones of the log that have a retry among the losers. */
@@ -43,7 +46,7 @@ export class PendingEntries {
   }
 
   add (entry: Entry): void {
-    this.#entries.push(entry)
+    this.#entries = pushed(this.#entries, entry)
     if (entry.hasClaims) this.#withClaims.set(entry.key, entry)
   }
 
@@ -55,7 +58,7 @@ export class PendingEntries {
 
   keep (loser: Entry): void {
     loser.live = false
-    this.#losers.push(loser)
+    this.#losers = pushed(this.#losers, loser)
   }
 
   /** Keeps a loser that may win once it has a dot. It has to be logged before anything is read. */
@@ -93,21 +96,22 @@ export class PendingEntries {
   /** The entries that a flush takes to the log. They stay here until clear(). */
   get waiting (): Waiting {
     const losers = this.#losers
-    return {
-      losers,
-      entries: losers.concat(
-        this.#dead === 0 ? this.#entries : this.#entries.filter(entry => entry.live)
-      )
-    }
+    const live = this.#dead === 0 ? this.#entries : this.#entries.filter(entry => entry.live)
+    return { losers, entries: losers.length === 0 ? live : losers.concat(live) }
   }
 
   /** Forgets all of them, once they were logged. */
   clear (): void {
-    this.#entries = []
-    this.#losers = []
+    this.#entries = this.#losers = NO_ENTRIES
     this.#withClaims.clear()
     this.#loggedAgain.clear()
     this.#dead = 0
     this.#isUndecided = false
   }
+}
+
+function pushed (entries: Entry[], entry: Entry): Entry[] {
+  if (entries.length === 0) return [entry]
+  entries.push(entry)
+  return entries
 }

@@ -119,14 +119,15 @@ export class Outbox {
     const { cache, self: { id, incarnation }, messenger, subjects, onEvent } = this.#context
     const sequence = this.sequence(group) + 1
     this.#sequences.set(group, sequence)
-    const { deltas, heads } = shareHeads(whole)
+    const isUnshared = this.#isUnshared(group)
+    const { deltas, heads } = isUnshared ? { deltas: whole } : shareHeads(whole)
     const batch: DeltaBatch = { incarnation, sequence, ack, deltas, cursors }
     // Not spread: V8 makes such an object in its runtime, name by name.
     if (store) batch.store = true
     if (heads !== undefined) batch.heads = heads
     const subject = subjects.deltas(cache, id, group)
     try {
-      if (!this.#isUnshared(group)) messenger.send(subject, 'deltas', batch)
+      if (!isUnshared) messenger.send(subject, 'deltas', batch)
     } catch (error) {
       // A server that came back with small messages must not end this process (SPEC B4).
       onEvent({ type: 'handler-failed', subject, error })

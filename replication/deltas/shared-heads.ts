@@ -23,12 +23,16 @@ export function shareHeads (deltas: DeltasOfBatch['deltas']): DeltasOfBatch {
   const isRepeated = numbers.filter(number => number > 0).length >= all.length
   if (!isRepeated) return { deltas }
   return {
-    deltas: deltas.map((
-      [shard, delta],
-      i
-    ) => [shard, delta.subarray(all[numbers[i] ?? 0]?.length)]),
+    deltas: deltas.map(([shard, delta], i) => [shard, restOf(delta, all[numbers[i] ?? 0]?.length)]),
     heads: { all, numbers }
   }
+}
+
+/** V8 keeps so many bytes inside their array, and makes a buffer for the first view of them. */
+const MOST_INNER_BYTES = 64
+
+function restOf (delta: Uint8Array, from = 0): Uint8Array {
+  return delta.length <= MOST_INNER_BYTES ? delta.slice(from) : delta.subarray(from)
 }
 
 /** Null where no sender could have made them: it packs whole deltas, up to one part. */

@@ -33,6 +33,8 @@ const EMPTY: ShardSummary = {
 }
 
 export abstract class ShardTable {
+  /** Shards that have had a field which expires: a sweep passes the others without a look. */
+  protected readonly expiring = new Set<number>()
   readonly #incarnation: number
   readonly #present = new Map<number, Present>()
   /**
@@ -83,6 +85,7 @@ export abstract class ShardTable {
   /** Takes note of a shard for which its facts answer. No store says so yet. */
   cool (facts: ColdShard): void {
     this.#present.set(facts.shard, { state: 'cold', facts })
+    if (facts.nextExpiry < Infinity) this.expiring.add(facts.shard)
   }
 
   /** The shard answers for itself again. */
@@ -107,6 +110,7 @@ export abstract class ShardTable {
   /** @param later the id to write under should the shard be taken up again */
   protected forget (shard: number, later: number): void {
     if (this.#present.delete(shard)) this.#later.set(shard, later)
+    this.expiring.delete(shard)
   }
 
   /** The id under which this node writes to a shard, or would. */
@@ -172,6 +176,7 @@ export abstract class ShardTable {
 
   /** The shard, unless it is known to have no field that has expired. @throws ColdShardError */
   protected withExpired (shard: number, clock: { now(): number }): Shard | undefined {
+    if (!this.expiring.has(shard)) return undefined
     const residency = this.at(shard)
     const isEarly = residency.state === 'cold' && residency.facts.nextExpiry > clock.now()
     return isEarly ? undefined : this.withRecords(shard)

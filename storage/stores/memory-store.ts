@@ -8,15 +8,23 @@
  */
 
 import { StoreError } from '../../engine/errors.js'
+import { LazyMap } from '../../engine/lazy-collections.js'
 import type { Store, StoreBatch, StoredShard } from '../store.js'
+
+/**
+ * A short one is a text, with a character for each byte. Among thousands of shards most deltas have
+ * one record, and an array takes 200 bytes beside its content.
+ */
+type KeptDelta = Uint8Array | string
+const MOST_BYTES_AS_TEXT = 1024
 
 interface ShardBlobs {
   snapshot: Uint8Array | null
   blocks: readonly Uint8Array[]
   /** For the next snapshot. */
   readonly given: Uint8Array[]
-  deltas: Uint8Array[]
-  readonly cursors: Map<string, Uint8Array>
+  deltas: KeptDelta[]
+  readonly cursors: LazyMap<string, Uint8Array>
 }
 
 /** The data, which outlives the Store that has it open. Like a file, open once at a time. */
@@ -85,7 +93,7 @@ class MemoryStore implements Store {
         shard,
         snapshot: stored.snapshot === null ? null : stored.snapshot.slice(),
         blocks: stored.blocks.map(block => block.slice()),
-        deltas: stored.deltas.map(delta => delta.slice()),
+        deltas: stored.deltas.map(bytesOfKept),
         cursors: [...stored.cursors].map(([consumerGroup, cursor]) => ({
           consumerGroup,
           cursor: cursor.slice()
@@ -105,7 +113,7 @@ class MemoryStore implements Store {
   async commit (batch: StoreBatch): Promise<void> {
     this.#assertOpen()
     for (const shard of batch.drops) this.byShard.delete(shard)
-    for (const { shard, delta } of batch.deltas) this.#shard(shard).deltas.push(copyOf(delta))
+    for (const { shard, delta } of batch.deltas) this.#shard(shard).deltas.push(keptOf(delta))
     for (const { shard, index, block } of batch.blocks) {
       this.#shard(shard).given.splice(index, Infinity, copyOf(block))
     }
@@ -136,7 +144,7 @@ class MemoryStore implements Store {
     if (stored === undefined) {
       this.byShard.set(
         shard,
-        stored = { snapshot: null, blocks: [], given: [], deltas: [], cursors: new Map() }
+        stored = { snapshot: null, blocks: [], given: [], deltas: [], cursors: new LazyMap() }
       )
     }
     return stored
@@ -156,4 +164,14 @@ class MemoryStore implements Store {
 /** A plain Uint8Array, whatever came in: `slice` of a Buffer would share the caller's memory. */
 function copyOf (bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes)
+}
+
+function keptOf (delta: Uint8Array): KeptDelta {
+  return delta.length > MOST_BYTES_AS_TEXT
+    ? copyOf(delta)
+    : Reflect.apply(String.fromCharCode, null, delta) as string
+}
+
+function bytesOfKept (kept: KeptDelta): Uint8Array {
+  return copyOf(typeof kept === 'string' ? Buffer.from(kept, 'latin1') : kept)
 }

@@ -13,6 +13,7 @@
  * data it has seen.
  */
 
+import { LazyMap } from '../../engine/lazy-collections.js'
 import type { Limits } from '../../engine/limits.js'
 import type { StoreBatch } from '../store.js'
 
@@ -34,7 +35,7 @@ interface ShardQueue {
   /** Behind the snapshot, if there is one. */
   deltas: Uint8Array[]
   /** Null for one to be deleted. */
-  readonly cursors: Map<string, Uint8Array | null>
+  readonly cursors: LazyMap<string, Uint8Array | null>
 }
 
 export class Unstored {
@@ -156,7 +157,7 @@ export class Unstored {
           nextBlocks: [],
           snapshot: undefined,
           deltas: [],
-          cursors: new Map()
+          cursors: new LazyMap()
         }
       )
     }

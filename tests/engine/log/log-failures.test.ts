@@ -1,43 +1,46 @@
 /**
- * Yjs throws, which it never should. Here a patch makes it throw at any of the items it puts into
- * its list, once or for good. A shard that lived through it must be the same as a twin to which
- * nothing happened, down to the bytes.
+ * The log throws, which it never should. Here a patch makes it throw at any item that Yjs puts into
+ * its list, and at any run that an item takes, once or for good. A shard that lived through it must
+ * be the same as a twin to which nothing happened, down to the bytes.
  */
 import { NO_FLOOR } from '../../../engine/garbage/floor.js'
 import test from 'ava'
 import * as Y from 'yjs'
 import { LogError } from '../../../engine/errors.js'
+import { Slots } from '../../../engine/log/slots.js'
+import { all as allPatches } from '../../../sim/mutants/mutant.js'
+import { patch } from '../../../sim/patch.js'
+import { decodeUpdate } from '../../../engine/log/update.js'
 import { limits } from '../../../engine/limits.js'
 import { digestOf, meet } from '../../../engine/base/state-vector.js'
 import { assertWhole, del, dump, openShard, put, replace, type TestShard } from '../shards.js'
 import { NO_ROW } from '../../../engine/row/row.js'
 
-type Integrate = (this: Y.Item, ...args: Parameters<Y.Item['integrate']>) => void
-
-const prototype: { integrate: Integrate } = Y.Item.prototype
-const integrate = Object.getOwnPropertyDescriptor(prototype, 'integrate')?.value as Integrate
-
 /**
- * Yjs throws at the items with these numbers, counted from now on, before or after it has done its
- * work.
+ * The log throws at the steps with these numbers, counted from now on, before or after it has done
+ * their work.
  */
-function failAt (isAt: (item: number) => boolean, late = false): { readonly thrown: number } {
-  const seen = { items: 0, thrown: 0 }
-  prototype.integrate = function (...args) {
-    const fails = isAt(seen.items++)
-    if (late || !fails) Reflect.apply(integrate, this, args)
-    if (!fails) return
-    seen.thrown++
-    throw new Error('Yjs is not itself')
-  }
+function failAt (isAt: (step: number) => boolean, late = false): { readonly thrown: number } {
+  const seen = { steps: 0, thrown: 0 }
+  const failing = (original: (...args: never[]) => void) =>
+    function (this: unknown, ...args: unknown[]): void {
+      const fails = isAt(seen.steps++)
+      if (late || !fails) Reflect.apply(original, this, args)
+      if (!fails) return
+      seen.thrown++
+      throw new Error('the log is not itself')
+    }
+  heal()
+  heal = allPatches(
+    patch(Y.Item.prototype, 'integrate', failing),
+    patch(Slots.prototype, 'append', failing)
+  )
   return seen
 }
 
-function heal (): void {
-  prototype.integrate = integrate
-}
+let heal = (): void => {}
 
-test.afterEach.always(heal)
+test.afterEach.always(() => heal())
 
 /** The writes of writers 3 to 7: more than one incarnation, and entries that supersede others. */
 function diffOf (writes = 20): Uint8Array {
@@ -124,6 +127,7 @@ for (const late of [false, true]) {
   const when = `${late ? 'after' : 'before'} it took the item`
   test(`where Yjs throws once ${when}, a merge makes the log anew and goes on (SPEC E24)`, t => {
     const diff = diffOf()
+    const liveRuns = decodeUpdate(diff, limits).filter(run => run.entries !== null).length
     for (let at = 0, done = false; !done; at++) {
       const shard = lived()
       shard.flush()
@@ -133,7 +137,7 @@ for (const late of [false, true]) {
       done = failing.thrown === 0
       t.is(outcome, 'merged')
       t.is(rebuilds(shard), done ? 0 : 1, `item ${at}`)
-      if (done) t.is(at, 5, 'every item had its turn: one of each incarnation')
+      if (done) t.is(at, 5 + liveRuns, 'the item of each incarnation had its turn, and each run')
       const twin = lived()
       twin.flush()
       twin.merge(diff)
