@@ -95,21 +95,16 @@ export const counter: FieldKindCells<CounterKind> = {
     ...once === true ? { once } : {}
   }),
 
-  make: ({ field, by, once }, before, epoch, writer) => {
-    const own = before.filter(({ of }) => of === writer.incarnation)
+  make: ({ field, by, once }, before, newEpoch, writer) => {
+    const own = before.filter(claim => claim.of === writer.incarnation)
     const total = own.filter(isTotal).reduce<TotalClaim | undefined>(
       (last, next) => last === undefined || next.clock >= last.clock ? next : last,
       undefined
     )
-    const base = {
-      field,
-      // Claims go on in the epoch of the first: a reset that had not been seen ends all of them,
-      // not just a part.
-      epoch: own[0]?.epoch ?? epoch,
-      of: writer.incarnation,
-      clock: Infinity
-    }
-    const remembered = own.filter(isOnce).filter(({ clock }) => clock >= (total?.folded ?? 0))
+    // Claims go on in the epoch of the first: a reset that had not been seen ends all of them, not
+    // just a part.
+    const [epoch, of, clock] = [own[0]?.epoch ?? newEpoch, writer.incarnation, Infinity]
+    const remembered = own.filter(isOnce).filter(claim => claim.clock >= (total?.folded ?? 0))
     const { sum, folded, kept } = foldOf(total?.total ?? 0, remembered, before, writer)
     const isRepeated = once === true &&
       remembered.some(claim => isSameIncrement(claim, writer))
@@ -121,7 +116,7 @@ export const counter: FieldKindCells<CounterKind> = {
     if (Math.max(Math.abs(all), Math.abs(nextTotal)) > Number.MAX_SAFE_INTEGER) {
       throw new LimitError(`counter ${field} would leave the range of safe integers with ${by}`)
     }
-    const made: CounterClaim[] = kept.map(claim => ({ ...claim, ...base, at: writer.now }))
+    const made: CounterClaim[] = kept.map(claim => ({ ...claim, epoch, clock, at: writer.now }))
     if (once === true) {
       // Those that another incarnation took too may have to be remembered for ever.
       const elsewhere = copiesOf(before, writer.incarnation)
@@ -136,7 +131,10 @@ export const counter: FieldKindCells<CounterKind> = {
       }
       made.push({
         kind: 'once',
-        ...base,
+        field,
+        epoch,
+        of,
+        clock,
         by,
         writer: writer.writer,
         sequence: writer.sequence,
@@ -144,12 +142,16 @@ export const counter: FieldKindCells<CounterKind> = {
       })
       if (folded === 0) return made
     }
-    return [...made, {
+    made.push({
       kind: 'counter',
-      ...base,
+      field,
+      epoch,
+      of,
+      clock,
       total: nextTotal === 0 ? 0 : nextTotal, // -0 would read back as 0
       folded: Math.max(folded, total?.folded ?? 0)
-    }]
+    })
+    return made
   },
 
   read: claims => {
@@ -242,6 +244,7 @@ function foldOf (
   before: readonly CounterClaim[],
   { incarnation, now, limits }: ClaimOrigin
 ): Fold {
+  if (remembered.length === 0) return NOTHING
   const isOver = ({ at, clock }: OnceClaim): boolean =>
     clock !== Infinity && now - at >= limits.idMemoryMs * VERSION_UNITS_PER_MS
   const logged = remembered.filter(({ clock }) => clock !== Infinity)

@@ -103,7 +103,7 @@ export function joinFloors (a: Floor, b: Floor, limits: Limits, memory = ALL): F
     eras: eras.length > limits.maxEras ? eras.slice(-limits.maxEras) : eras,
     graves: joinGraves(a.graves, b.graves),
     sketch,
-    forgotten: newestSketched(sketch),
+    forgotten: sketch === a.sketch ? a.forgotten : newestSketched(sketch),
     removals: joinRemovalGraves(a.removals, b.removals, limits),
     newest: Math.max(a.newest, b.newest)
   }
@@ -142,14 +142,14 @@ export function floorOf (
   const [dug, raised]: [Grave[], Grave[]] = [[], []]
   let newest = 0
   for (const entry of dropped) {
-    const { key, incarnation, clock, version, stamp, clears, fields, extra } = entry
+    const { key, incarnation, clock, version, stamp, clears, shape, extra } = entry
     below.set(incarnation, Math.max(clock + 1, below.get(incarnation) ?? 0))
     newest = Math.max(newest, version)
     const sinceS = Math.ceil(buriedAt(entry) / SECOND)
     const graveFor = (field?: string) => ({ hash: hashOf(key, field), version, stamp, sinceS })
     dug.push(clears ? graveFor() : graveFor(SHOWN))
     const into = extra !== null && extra.late > 0 ? raised : dug
-    for (const field of clears ? [] : Object.keys(fields)) into.push(graveFor(field))
+    for (const field of clears ? [] : shape.names) into.push(graveFor(field))
   }
   const sketch = sketchOf(raised)
   const [forgotten, removals] = [newestSketched(sketch), removalGravesOf(dropped)]

@@ -44,9 +44,7 @@ export function joinSketches (a: GraveSketch, b: GraveSketch, mostCells: number)
   const bits = Math.min(a.bits, b.bits)
   const both = b === NO_SKETCH ? a : merged(a, b, bits)
   if (both.cells.length <= mostCells) return both
-  let fewer = bits
-  while (cellsLeft(both, fewer) > mostCells) fewer--
-  return merged(both, NO_SKETCH, fewer)
+  return merged(both, NO_SKETCH, bitsFor(both, mostCells))
 }
 
 /** @param bits no more than either has */
@@ -65,25 +63,23 @@ function merged (a: GraveSketch, b: GraveSketch, bits: number): GraveSketch {
   return { bits, cells: cells.slice(0, count), versions: versions.slice(0, count) }
 }
 
-/** How many cells the sketch would have with fewer bits. */
-function cellsLeft ({ bits, cells }: GraveSketch, fewerBits: number): number {
-  const width = 2 ** (bits - fewerBits)
-  let [count, last] = [0, -1]
-  for (const cell of cells) {
-    if (Math.floor(cell / width) !== last) count++
-    last = Math.floor(cell / width)
+/** The most bits with which the sketch has no more than so many cells. */
+function bitsFor ({ bits, cells }: GraveSketch, mostCells: number): number {
+  /** By the first bit in which they differ, how many neighbours: that bit makes them two cells. */
+  const partings = new Uint32Array(bits)
+  for (let i = 1; i < cells.length; i++) {
+    const bit = Math.clz32((cells[i] as number) ^ (cells[i - 1] as number)) - (MOST_BITS - bits)
+    partings[bit] = (partings[bit] as number) + 1
   }
-  return count
+  let count = 1
+  return partings.findIndex(more => (count += more) > mostCells)
 }
 
 function packed (bits: number, given: Cell[]): GraveSketch {
   const kept = given.sort((a, b) => a[0] - b[0] || b[1] - a[1])
-    .filter(([cell], i) => i === 0 || cell !== given[i - 1]?.[0])
-  return {
-    bits,
-    cells: Uint32Array.from(kept, ([cell]) => cell),
-    versions: Float64Array.from(kept, ([, version]) => version)
-  }
+    .filter((pair, i) => i === 0 || pair[0] !== given[i - 1]?.[0])
+  const cells = new Uint32Array(kept.map(pair => pair[0]))
+  return { bits, cells, versions: new Float64Array(kept.map(pair => pair[1])) }
 }
 
 /** A version that no forgotten grave of the name exceeds; -1 where it had none. */
@@ -101,7 +97,9 @@ export function sketchedVersion ({ bits, cells, versions }: GraveSketch, hash: b
 
 /** A version that no forgotten grave exceeds; 0 where there is none. */
 export function newestSketched ({ versions }: GraveSketch): number {
-  return versions.reduce((newest, version) => Math.max(newest, version), 0)
+  let newest = 0
+  for (let i = 0; i < versions.length; i++) newest = Math.max(newest, versions[i] as number)
+  return newest
 }
 
 /** [number of cells, bits where there are any, then cell and version of each] */

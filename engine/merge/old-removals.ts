@@ -18,7 +18,6 @@ import { buriedRemovalOf, type RemovalGraves } from '../garbage/removal-graves.j
 import type { Entry } from '../record/entry.js'
 import { versionOf } from '../record/reading.js'
 import { claimsOf, entriesMeeting } from '../record/record.js'
-import { NO_ROW } from '../row/row.js'
 import type { ShardState } from '../shard-state.js'
 import { bufferInPieces } from '../write/buffered-operations.js'
 import { flush, unlessLogFails } from '../write/flushing.js'
@@ -93,7 +92,7 @@ export class OldRemovals {
       const stamp = state.now()
       const version = head === undefined ? stamp : versionOf(head)
       const copies = [...claims.values()].map(claim => ({ ...claim }))
-      bufferInPieces(state, { key, version, stamp, row: NO_ROW }, copies, false)
+      bufferInPieces(state, { key, version, stamp }, copies, false)
     }
   }
 }

@@ -19,6 +19,8 @@ import { LazyMap } from '../lazy-collections.js'
 type Some = Entry | Entry[]
 type Parts = Map<unknown, Some>
 
+const NO_KINDS: ReadonlyMap<Kind, Parts> = new Map()
+
 export class CrowdIndex {
   /** The live entries whose version was raised (write/late-writes.ts). */
   readonly raised = new Set<Entry>()
@@ -60,24 +62,24 @@ export class CrowdIndex {
   }
 
   /** Adds the entry that clears, and the one that sets or unsets the field. */
-  findPlain (found: Set<Entry>, field: string): void {
-    if (this.#clear?.live === true) found.add(this.#clear)
+  findPlain (found: Entry[], field: string): void {
+    if (this.#clear?.live === true) found.push(this.#clear)
     const entry = this.#registers.get(field)
-    if (entry?.live === true) found.add(entry)
+    if (entry?.live === true) found.push(entry)
   }
 
   /** Adds the entries that may have claims of such kinds about a field, or about a part of it. */
   findClaiming (
-    found: Set<Entry>,
+    found: Entry[],
     field: string,
     isMeant: (kind: Kind) => boolean,
     part?: unknown
   ): void {
-    this.#claims.get(field)?.forEach((parts, kind) => {
-      if (!isMeant(kind)) return
+    for (const [kind, parts] of this.#claims.get(field) ?? NO_KINDS) {
+      if (!isMeant(kind)) continue
       if (part !== undefined) addLive(found, parts.get(part))
       else for (const some of parts.values()) addLive(found, some)
-    })
+    }
   }
 
   /** The greatest epoch of a claim about the field that is not dated; 0 for none. */
@@ -87,15 +89,16 @@ export class CrowdIndex {
       return latest.claim.epoch
     }
     latest = undefined
-    const found = new Set<Entry>()
+    const found: Entry[] = []
     this.findClaiming(found, field, kind => !kind.isDated)
-    for (const entry of found) {
+    if (found.length === 0) return 0
+    for (const entry of new Set(found)) {
       for (const claim of entry.extra?.claims ?? []) {
         if (claim.field !== field || kindOf(claim).isDated) continue
         if (claim.epoch >= (latest?.claim.epoch ?? 0)) latest = { entry, claim }
       }
     }
-    if (latest !== undefined && found.size > 1) this.#latest.set(field, latest)
+    if (latest !== undefined && found.length > 1) this.#latest.set(field, latest)
     return latest?.claim.epoch ?? 0
   }
 
@@ -111,8 +114,8 @@ function listOf (some: Some | undefined): Entry[] {
   return some === undefined ? [] : Array.isArray(some) ? some : [some]
 }
 
-function addLive (found: Set<Entry>, some: Some | undefined): void {
-  for (const entry of listOf(some)) if (entry.live) found.add(entry)
+function addLive (found: Entry[], some: Some | undefined): void {
+  for (const entry of listOf(some)) if (entry.live) found.push(entry)
 }
 
 /** It may say so for a claim about another field. */

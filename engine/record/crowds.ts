@@ -79,12 +79,12 @@ export class Crowd {
   }
 
   /** The entries that clear, or that set or unset one of these fields, at least. */
-  plain (names: readonly string[]): Iterable<Entry> {
+  plain (names: readonly string[]): readonly Entry[] {
     const index = this.#indexed()
     if (index === undefined) return this.#list.all()
-    const found = new Set<Entry>()
+    const found: Entry[] = []
     for (const name of names) index.findPlain(found, name)
-    return found
+    return eachOnce(found)
   }
 
   /** The entries whose version was raised, at least. */
@@ -96,19 +96,19 @@ export class Crowd {
   claiming (field: string, isMeant: (kind: Kind) => boolean, part?: unknown): Iterable<Entry> {
     const index = this.#indexed()
     if (index === undefined) return this.#list.all()
-    const found = new Set<Entry>()
+    const found: Entry[] = []
     index.findClaiming(found, field, isMeant, part)
-    return found
+    return eachOnce(found)
   }
 
   /** The entries that a register or a tombstone of these fields may have to do with. */
   touchedBy (names: readonly string[], clears: boolean): readonly Entry[] {
     const index = clears ? undefined : this.#indexed()
     if (index === undefined) return this.#list.all()
-    const found = new Set<Entry>()
+    const found: Entry[] = []
     for (const name of names) index.findPlain(found, name)
     for (const name of names) index.findClaiming(found, name, () => true)
-    return [...found]
+    return eachOnce(found)
   }
 
   /** The entries that may lose something to this one, or take something from it. */
@@ -116,14 +116,14 @@ export class Crowd {
     if (!entry.hasClaims) return this.touchedBy(entry.shape.names, entry.clears)
     const index = this.#indexed()
     if (index === undefined) return this.#list.all()
-    const met = new Set<Entry>()
+    const met: Entry[] = []
     for (const { field } of claimsOf(entry)) index.findPlain(met, field)
     for (const claim of claimsOf(entry)) {
       const own = kindOf(claim)
       index.findClaiming(met, claim.field, kind => kind === own, placeOfClaim(own, claim))
       index.findClaiming(met, claim.field, kind => kind !== own)
     }
-    return [...met]
+    return eachOnce(met)
   }
 
   /** As CrowdIndex.latestEpoch; undefined where it has no index. */
@@ -199,4 +199,9 @@ export class Crowd {
     for (const entry of this.#list.all()) this.#index.note(entry, claimsOf(entry))
     return this.#index
   }
+}
+
+/** Nearly always there is one, or none: a Set would be most of the work. */
+function eachOnce (found: Entry[]): Entry[] {
+  return found.length < 2 ? found : [...new Set(found)]
 }

@@ -74,7 +74,7 @@ export type LargeRead = (head: Entry) => Fields | undefined
 export function onlyElement (head: Entry, field: string, element: Element): Fields | undefined {
   const kind = kindOfOperation('add')
   const isSet = crowdOf(head)?.isOnly(field, kind) === true &&
-    ![...plainEntriesOf(head, [field])].some(({ shape }) => shape.sets(field))
+    !plainEntriesOf(head, [field]).some(({ shape }) => shape.sets(field))
   return isSet ? { [field]: kind.read(claimsBeside(head, field, kind, element)) ?? [] } : undefined
 }
 

@@ -199,7 +199,7 @@ export function entriesOf (head: Entry | undefined): Entry[] {
 export function plainEntriesOf (
   head: Entry | undefined,
   names: readonly string[]
-): Iterable<Entry> {
+): readonly Entry[] {
   return crowdOf(head)?.plain(names) ?? entriesOf(head)
 }
 

@@ -104,24 +104,24 @@ export function someFieldsIn ({ shape, bytes }: Row, wanted: ReadonlySet<string>
 
 /** The row with some of its names: the same object where all are kept. */
 export function keepOf (row: Row, keeps: (name: string) => boolean): Row {
-  const { shape: { names, set }, bytes } = row
+  const { shape, shape: { names, set }, bytes } = row
   const kept = names.filter(keeps)
   if (kept.length === names.length) return row
   if (kept.length === 0) return NO_ROW
   const reader = new ValueReader(bytes)
   let left = ''
-  let count = 0
+  let cut = 0
   let keptFrom = 0
-  for (let i = 0; i < set; i++) {
+  for (let i = 0; i < set && cut < names.length - kept.length; i++) {
     const from = reader.at
     reader.skip()
-    if (names[i] === kept[count]) count++
-    else {
-      left += bytes.slice(keptFrom, from)
-      keptFrom = reader.at
-    }
+    if (names[i] === kept[i - cut]) continue
+    cut++
+    left += bytes.slice(keptFrom, from)
+    keptFrom = reader.at
   }
   left += bytes.slice(keptFrom)
   // A text that is put together of pieces keeps them all, and with them what was cut out.
-  return { shape: shapeOf(kept, count), bytes: Buffer.from(left, 'latin1').toString('latin1') }
+  const whole = Buffer.from(left, 'latin1').toString('latin1')
+  return { shape: shape.cutTo(kept, set - cut), bytes: whole }
 }

@@ -3,7 +3,7 @@
  *
  * Records of one feed have the same few shapes, so that a shape is one object for all of them. It
  * is found by walking from name to name. That is only a saving: equal shapes may be two objects,
- * once more than MOST_STEPS names were walked and the walk was begun anew.
+ * once more than MOST_STEPS names were walked and the walk was begun anew, or where one was cut.
  */
 import type { Fields, Value } from '../base/values.js'
 
@@ -20,6 +20,9 @@ const FEW_NAMES = 12
 const FEW_SEARCHES = 16
 /** Other shapes of which one remembers whether it meets them. Later ones are compared anew. */
 const MOST_PAIRS = 16
+
+/** To walk more names takes longer than the rest of a put. */
+const WIDE_NAMES = 32
 
 let made = 0
 
@@ -43,6 +46,7 @@ export class Shape {
   readonly #id = ++made
   /** The last shape that it did not meet, by its id: the shape itself would stay in memory. */
   #lastApart = 0
+  #wasCut = false
   #text: string | undefined
   #nameBytes: number | undefined
 
@@ -78,9 +82,21 @@ export class Shape {
   /** Whether it has some name of another one. */
   meets (other: Shape): boolean {
     if (other.#id === this.#lastApart) return false
+    if (this.names.length === 1) return other.has(this.names[0] as string)
     if (this.#with(other) === null) return true
     this.#lastApart = other.#id
     return false
+  }
+
+  /**
+   * The shape of some of its names. A wide shape that is cut for the first time may be that of one
+   * row alone, as all that follow from it: these are not worth a walk.
+   * @param names the list becomes the shape's
+   */
+  cutTo (names: readonly string[], set: number): Shape {
+    const isShared = this.#wasCut || names.length <= WIDE_NAMES
+    this.#wasCut = true
+    return isShared ? shapeOf(names, set) : new Shape(names, set)
   }
 
   /** Its names, then those of another one. Both have values only, and do not meet. */
@@ -111,8 +127,10 @@ export const NO_NAMES = new Shape([], 0)
 
 /** Everything that has been walked up to here. */
 class Step {
-  /** The names so far; by how many of them have values. */
-  shapes: Map<number, Shape> | undefined
+  /** The names so far, all with values. */
+  whole: Shape | undefined
+  /** The others, by how many of them have values. */
+  partial: Map<number, Shape> | undefined
   /** Nearly every step has one way on, which needs no map. */
   #usual: Step | undefined
   #others: Map<string, Step> | undefined
@@ -138,11 +156,12 @@ export function shapeOf (names: readonly string[], set = names.length): Shape {
   if (names.length === 0) return NO_NAMES
   let step = first
   for (const name of names) step = step.to(name)
-  const shapes = step.shapes ??= new Map<number, Shape>()
-  const known = shapes.get(set)
+  const isWhole = set === names.length
+  const known = isWhole ? step.whole : step.partial?.get(set)
   if (known !== undefined) return known
   const shape = new Shape([...names], set)
-  shapes.set(set, shape)
+  if (isWhole) step.whole = shape
+  else (step.partial ??= new Map()).set(set, shape)
   if (steps > MOST_STEPS) {
     first = new Step()
     steps = 0

@@ -22,6 +22,8 @@ import { flush } from './flushing.js'
 import type { ShardState } from '../shard-state.js'
 import type { Write } from './write.js'
 
+type DatedKey = Pick<Write, 'key' | 'version' | 'stamp'>
+
 /**
  * @param keepLoser log also what an earlier write beats
  * @returns whether it changed anything
@@ -35,30 +37,30 @@ export function bufferOperations (
   keepLoser: boolean
 ): boolean {
   const { limits, index, incarnation, floor } = state
-  const head = index.get(asked.key)
+  const { key, stamp } = asked
+  const head = index.get(key)
   // Claims decide by what they say, not by the version of their entry. So the version can be raised
   // to that of the record, which then never goes back because of one writer's clock.
-  const write = head === undefined
-    ? asked
-    : { ...asked, version: Math.max(asked.version, versionOf(head)) }
+  const version = head === undefined ? asked.version : Math.max(asked.version, versionOf(head))
+  const now = state.now()
   const claims = claimsFor(head, operations, {
     incarnation,
     writer: asked.entered?.writer ?? incarnation,
-    sequence: asked.entered?.sequence ?? asked.stamp,
+    sequence: asked.entered?.sequence ?? stamp,
     version: asked.version,
-    now: state.now(),
+    now,
     limits,
     lastDropped: field => lastDropped(floor, asked.key, field)
   })
   if (claims.length === 0) return false
-  const shared = state.pending.withClaims(asked.key)
+  const shared = state.pending.withClaims(key)
   if (shared !== undefined && !fitTogether(claimsOf(shared), claims, limits)) {
     // A removal must find every pending add of the record in one entry.
     flush(state)
     return bufferOperations(state, asked, operations, keepLoser)
   }
-  const changed = bufferInPieces(state, write, claims, keepLoser)
-  remember(state, asked, operations, claims)
+  const changed = bufferInPieces(state, { key, version, stamp }, claims, keepLoser)
+  remember(state, asked, operations, claims, now)
   return changed
 }
 
@@ -69,11 +71,13 @@ export function bufferOperations (
  */
 export function bufferInPieces (
   state: ShardState,
-  write: Write,
+  write: DatedKey,
   claims: readonly Claim[],
   keepLoser: boolean
 ): boolean {
-  const changed = piecesOf(claims, state.limits.maxClaimsPerEntry).map((piece, i) => {
+  const { maxClaimsPerEntry } = state.limits
+  if (claims.length <= maxClaimsPerEntry) return bufferClaims(state, write, claims, keepLoser)
+  const changed = piecesOf(claims, maxClaimsPerEntry).map((piece, i) => {
     if (i > 0) flushBetween(state)
     return bufferClaims(state, write, piece, keepLoser)
   })
@@ -85,20 +89,18 @@ function remember (
   state: ShardState,
   write: Write,
   operations: readonly Operation[],
-  made: readonly Claim[]
+  made: readonly Claim[],
+  now: number
 ): void {
-  const { again } = write
-  const { key } = state.index.get(write.key) ?? write
   const summedUp = made.filter(claim => !kindOf(claim).isDated)
+  if (summedUp.length === 0) return
+  const { key } = state.index.get(write.key) ?? write
+  const kept = { ...write, key }
   for (const name of new Set(summedUp.map(({ field }) => field))) {
     const claims = summedUp.filter(({ field }) => field === name)
-    const taken = again?.map(each => ({ ...each, claims })) ??
-      [{
-        write: { ...write, key },
-        operations: operations.filter(({ field }) => field === name),
-        claims
-      }]
-    state.recent.add({ key, field: name, taken }, state.now())
+    const taken = write.again?.map(each => ({ ...each, claims })) ??
+      [{ write: kept, operations: operations.filter(({ field }) => field === name), claims }]
+    state.recent.add({ key, field: name, taken }, now)
   }
 }
 
@@ -116,7 +118,7 @@ function flushBetween (state: ShardState): void {
 /** Buffers claims that fit into one entry, with those of the pending entry if there is one. */
 function bufferClaims (
   state: ShardState,
-  write: Write,
+  write: DatedKey,
   claims: readonly Claim[],
   keepLoser: boolean
 ): boolean {
@@ -138,18 +140,18 @@ function bufferClaims (
 function addTo (
   state: ShardState,
   shared: Entry,
-  write: Write,
+  write: DatedKey,
   claims: readonly Claim[]
 ): void {
   const added = entryOf({
-    ...write,
+    key: write.key,
     version: Math.max(shared.version, write.version),
     stamp: Math.max(shared.stamp, write.stamp)
   }, claims)
   addClaims(state.index, shared, added, mergeClaims, state)
 }
 
-function entryOf (write: Write, claims: readonly Claim[]): Entry {
+function entryOf (write: DatedKey, claims: readonly Claim[]): Entry {
   return new Entry(write.key, write.version, write.stamp, NO_ROW, false, 0, 0, {
     expires: 0,
     late: 0,

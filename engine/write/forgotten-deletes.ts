@@ -18,7 +18,7 @@ import type { Entry } from '../record/entry.js'
 import { claimsOf, entriesTouchedBy, plainEntriesOf } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
 import { eventTimeOf, mayRevive } from './late-writes.js'
-import { epochOf } from './operations.js'
+import { latestReset } from './operations.js'
 import { isClearing, unsetting, type Write } from './write.js'
 
 /**
@@ -62,7 +62,10 @@ function sparedClaims (
   }
   return [...fields]
     .filter(field => version > Math.max(graveOf(floor, key, field), knownReset(head, field)))
-    .map(field => ({ field, epoch: epochOf(head, field, lastDropped(floor, key, field)) }))
+    .map(field => ({
+      field,
+      epoch: latestReset(head, field, lastDropped(floor, key, field)).epoch
+    }))
     .filter(({ epoch }) => version <= epoch)
 }
 

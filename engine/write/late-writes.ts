@@ -119,7 +119,7 @@ export function mayRevive (
   floor: Floor
 ): string | undefined {
   const { key, version, row: { shape } } = write
-  const entries = [...plainEntriesOf(head, shape.names)]
+  const entries = plainEntriesOf(head, shape.names)
   if (isCleared(entries, write)) return undefined
   return shape.names.slice(0, shape.set).find(name => {
     const winner = entries.find(entry => entry.shape.has(name))
@@ -140,7 +140,7 @@ function cutLate (
   hadValues: ReadonlySet<string>
 ): LateWrites {
   const { key, version, stamp, row } = write
-  const entries = head === undefined ? [] : entriesOf(head).filter(entry => !entry.hasClaims)
+  const entries = plainEntriesOf(head, row.shape.names)
   if (isCleared(entries, write)) return { entering: [write], tombstones: [] }
   const asItIs = new Set<string>()
   const above = new Set<string>()

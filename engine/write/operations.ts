@@ -27,57 +27,61 @@ export function claimsFor (
   operations: readonly Operation[],
   origin: ClaimOrigin
 ): Claim[] {
+  if (operations.length === 1) {
+    const only = operations[0] as Operation
+    return withClaimsOf(only, [], head, fieldAt(head, only, origin), origin)
+  }
   /** By part (partOf in fields/kind.ts): claims about others are nothing to hold them against. */
   const made = new Map<unknown, Claim[]>()
   const fields = new Map<string, KnownField>()
   for (const operation of operations) {
-    const { field } = operation
-    const kind = kindOfOperation(operation.kind)
-    const known = fields.get(field) ?? fieldAt(head, field, kind, origin)
-    fields.set(field, known)
-    assertKind(known.kind, field, kind)
-    const { epoch, reset } = known
-    if (endsOperation(reset, origin.version)) continue
-    const part = kind.partOf(operation)
-    let ofPart = made.get(part) ?? []
-    const before = [
-      ...claimsMetBy(head, operation, origin.incarnation),
-      ...ofPart.filter(claim => claim.field === field && kindOf(claim) === kind)
-    ]
-    for (const next of kind.make(operation, before, epoch, origin)) {
-      if (ofPart.some(other => contest(next, other, true) < 0)) continue
-      ofPart = [...ofPart.filter(other => contest(next, other, true) <= 0), next]
-    }
-    made.set(part, ofPart)
+    const known = fields.get(operation.field) ?? fieldAt(head, operation, origin)
+    fields.set(operation.field, known)
+    const part = kindOfOperation(operation.kind).partOf(operation)
+    made.set(part, withClaimsOf(operation, made.get(part) ?? [], head, known, origin))
   }
   return ([] as Claim[]).concat(...made.values()) // flat() goes item by item
+}
+
+/** @param made by earlier operations of the call, about the same part */
+function withClaimsOf (
+  operation: Operation,
+  made: Claim[],
+  head: Entry | undefined,
+  known: KnownField,
+  origin: ClaimOrigin
+): Claim[] {
+  const { field } = operation
+  const kind = kindOfOperation(operation.kind)
+  assertKind(known.kind, field, kind)
+  if (endsOperation(known.reset.writtenAt, origin.version)) return made
+  const before = claimsMetBy(head, operation, origin.incarnation)
+  for (const claim of made) if (claim.field === field && kindOf(claim) === kind) before.push(claim)
+  let all = made
+  for (const next of kind.make(operation, before, known.reset.epoch, origin)) {
+    if (all.some(other => contest(next, other, true) < 0)) continue
+    all = all.filter(other => contest(next, other, true) <= 0)
+    all.push(next)
+  }
+  return all
 }
 
 /** A field as it is before the call: several operations of one call may be about it. */
 interface KnownField {
   readonly kind: FieldKind | undefined
-  readonly epoch: number
-  /** When the latest reset was written. */
-  readonly reset: number
+  readonly reset: LatestReset
 }
 
-/** @param kind of the first operation */
-function fieldAt (
-  head: Entry | undefined,
-  field: string,
-  kind: Kind,
-  origin: ClaimOrigin
-): KnownField {
-  const dropped = origin.lastDropped(field)
-  const epoch = epochOf(head, field, dropped)
+function fieldAt (head: Entry | undefined, first: Operation, origin: ClaimOrigin): KnownField {
+  const { field } = first
+  const kind = kindOfOperation(first.kind)
   return {
     kind: head === undefined
       ? undefined
       : crowdOf(head)?.isOnly(field, kind) === true
       ? kind.name
       : kindIn(head, field, origin.now),
-    epoch,
-    reset: Math.max(epoch, stampOfReset(head, field, dropped))
+    reset: latestReset(head, field, origin.lastDropped(field))
   }
 }
 
@@ -91,31 +95,35 @@ export function endsOperation (reset: number, version: number): boolean {
   return reset > version
 }
 
+/** Of the deletes, replacements, unsets and registers that end claims about a field; 0 for none. */
+export interface LatestReset {
+  /** Its version. Claims are made in this epoch, unless they are dated. */
+  readonly epoch: number
+  /**
+   * An operation that was dated before this is ended (SPEC E18). The reset of an event was written
+   * later than its version says, and had seen what was taken until then.
+   */
+  readonly writtenAt: number
+}
+
 /**
- * The latest reset of the field that is known here: claims are made in its epoch, unless they are
- * dated. An operation that was dated before it is ended by it (SPEC E18).
+ * As far as is known here.
  * @param dropped a version that no dropped tombstone of the field exceeds
  */
-export function epochOf (head: Entry | undefined, field: string, dropped: number): number {
+export function latestReset (head: Entry | undefined, field: string, dropped: number): LatestReset {
+  let version = dropped
+  let stamp = 0
+  for (const entry of plainEntriesOf(head, [field])) {
+    // A reset that is older than another one, dropped or not, has ended nothing.
+    if (entry.version < version || !(entry.clears || entry.shape.has(field))) continue
+    stamp = entry.version > version ? entry.stamp : Math.max(stamp, entry.stamp)
+    version = entry.version
+  }
   const claimed = crowdOf(head)?.latestEpoch(field) ??
     claimsAbout(head, field, kind => !kind.isDated)
       .reduce((latest, { epoch }) => Math.max(latest, epoch), 0)
-  return Math.max(claimed, dropped, latestReset(head, field, 'version'))
-}
-
-/**
- * When the latest reset of the field was written, as far as is known here. The reset of an event
- * was written later than its version says, and had seen what was taken until then.
- * @param dropped as for epochOf
- */
-export function resetWrittenAt (head: Entry | undefined, field: string, dropped: number): number {
-  return Math.max(epochOf(head, field, dropped), stampOfReset(head, field, dropped))
-}
-
-/** A reset that is older than another one, dropped or not, has ended nothing and does not count. */
-function stampOfReset (head: Entry | undefined, field: string, dropped: number): number {
-  const latest = Math.max(dropped, latestReset(head, field, 'version'))
-  return latestReset(head, field, 'stamp', latest)
+  const epoch = Math.max(claimed, version)
+  return { epoch, writtenAt: Math.max(epoch, stamp) }
 }
 
 function assertKind (known: FieldKind | undefined, field: string, { name }: Kind): void {
@@ -125,21 +133,6 @@ function assertKind (known: FieldKind | undefined, field: string, { name }: Kind
         'another field'
     )
   }
-}
-
-/** Of the deletes, replacements, unsets and registers that end claims about the field; or 0. */
-function latestReset (
-  head: Entry | undefined,
-  field: string,
-  date: 'version' | 'stamp',
-  leastVersion = 0
-): number {
-  let latest = 0
-  for (const entry of plainEntriesOf(head, [field])) {
-    if (entry.version < leastVersion) continue
-    if (entry.clears || entry.shape.has(field)) latest = Math.max(latest, entry[date])
-  }
-  return latest
 }
 
 /** Whether the entry that holds the claims `a` can hold `b` too. */
@@ -164,6 +157,8 @@ export function mergeClaims (pending: readonly Claim[], made: readonly Claim[]):
       if (contest(old, claim, false) > 0) lost.push(claim)
     }
   }
-  const all = pending.concat(made)
-  return lost.length === 0 ? all : all.filter(claim => !lost.includes(claim))
+  const all: Claim[] = []
+  for (const claim of pending) if (!lost.includes(claim)) all.push(claim)
+  for (const claim of made) if (!lost.includes(claim)) all.push(claim)
+  return all
 }

@@ -8,7 +8,7 @@
 import { isEndedBy } from '../fields/claims.js'
 import type { Operation } from '../fields/kinds.js'
 import { isLaterCall, tooOldToTake } from '../fields/set.js'
-import { endsOperation, resetWrittenAt } from './operations.js'
+import { endsOperation, latestReset } from './operations.js'
 import { graveOf, lastBuried, lastDropped, type Floor } from '../garbage/floor.js'
 import type { Entry } from '../record/entry.js'
 import { crowdOf } from '../record/crowds.js'
@@ -115,10 +115,12 @@ function resetAbove (
   { key, version }: Write,
   operations: readonly Operation[]
 ): number {
-  const resets = operations.map(({ field }) =>
-    resetWrittenAt(head, field, lastDropped(floor, key, field))
-  )
-  return Math.max(0, ...resets.filter(reset => endsOperation(reset, version)))
+  let latest = 0
+  for (const { field } of operations) {
+    const { writtenAt } = latestReset(head, field, lastDropped(floor, key, field))
+    if (endsOperation(writtenAt, version)) latest = Math.max(latest, writtenAt)
+  }
+  return latest
 }
 
 /**

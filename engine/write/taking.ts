@@ -12,14 +12,13 @@ import { MillpondError } from '../errors.js'
 import type { Claim, Operation } from '../fields/kinds.js'
 import { lastDropped } from '../garbage/floor.js'
 import { claimsOf, entriesTouchedBy } from '../record/record.js'
-import { NO_ROW } from '../row/row.js'
 import type { ShardState } from '../shard-state.js'
 import { assertRegisters } from './buffered-fields.js'
 import { bufferInPieces } from './buffered-operations.js'
 import { flush } from './flushing.js'
 import { pastForgotten } from './forgotten-deletes.js'
 import { comesLate } from './late-writes.js'
-import { endsOperation, epochOf, resetWrittenAt } from './operations.js'
+import { endsOperation, latestReset } from './operations.js'
 import type { Reset, TakenOnField } from './recent-operations.js'
 import { assertRecordHasRoom } from './record-size.js'
 import { bufferWrite } from './write-buffer.js'
@@ -43,7 +42,7 @@ function takeFields (state: ShardState, write: Write, keepLoser: boolean): boole
   if (isInParts && !isClearing(write)) assertRegisters(state, key, row.shape)
   if (seen.length > 0) {
     flush(state) // no pending entry has claims then; where the log takes nothing, nothing changed
-    bufferInPieces(state, { key, version: stamp, stamp, row: NO_ROW }, seen, false)
+    bufferInPieces(state, { key, version: stamp, stamp }, seen, false)
   }
   const changed = bufferWrite(state, write, keepLoser)
   if (state.recent.has(key)) {
@@ -67,7 +66,7 @@ function addsSeenBy ({ index, floor }: ShardState, write: Write): Claim[] {
     const known = ends.get(field)
     if (known !== undefined) return known
     const isLatest = (clears || shape.has(field)) &&
-      version > epochOf(head, field, lastDropped(floor, key, field))
+      version > latestReset(head, field, lastDropped(floor, key, field)).epoch
     ends.set(field, isLatest)
     return isLatest
   }
@@ -93,7 +92,7 @@ export function takeAgainAfter (state: ShardState, reset: Reset): void {
  */
 export function takeAgain (state: ShardState, { key, field, taken }: TakenOnField): void {
   const head = state.index.get(key)
-  const reset = resetWrittenAt(head, field, lastDropped(state.floor, key, field))
+  const reset = latestReset(head, field, lastDropped(state.floor, key, field)).writtenAt
   const later = taken.filter(({ write }) => !endsOperation(reset, write.version))
   const hasId = ({ operations }: Taken): boolean =>
     operations.some(operation => operation.kind === 'increment' && operation.once === true)

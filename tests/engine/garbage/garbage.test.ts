@@ -604,7 +604,7 @@ test('a claim that stands proves that an equal hash is that of another name (SPE
       version: 20,
       stamp: 20,
       clears: false,
-      fields: { b: 0 }
+      shape: { names: ['b'] }
     }
     const { graves } = floorOf([{ ...unset, extra: null } as unknown as Entry])
     shard.restoreFloor({ ...shard.floor, graves })

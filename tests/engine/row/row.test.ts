@@ -49,3 +49,11 @@ test('a record is checked by itself, whichever came before it or within it (SPEC
     code: 'LIMIT_EXCEEDED'
   })
 })
+
+test('rows of one wide shape share what is left of it, but for the first that is cut', t => {
+  const fields = Object.fromEntries(Array.from({ length: 40 }, (_, i) => [`wide${i}`, i]))
+  const [first, second, third] = [1, 2, 3].map(() => keepOf(rowOf(fields), it => it !== 'wide7'))
+  t.is(second?.shape, third?.shape)
+  t.is(first?.shape.text, second?.shape.text)
+  t.is(first?.bytes, second?.bytes)
+})
