@@ -29,7 +29,7 @@ export interface Observation {
    * @throws ConfigError when the port cannot be used, naming the flag
    */
   readonly serve: (
-    status: () => Shown,
+    status: () => Shown | Promise<Shown>,
     consumers?: () => readonly ConsumerStatus[],
     waitsFor?: () => string | undefined
   ) => Promise<MetricsServer | undefined>
@@ -61,7 +61,7 @@ export function observe (
         return await serveMetrics({
           port: metricsPort,
           contentType: metrics.contentType,
-          metrics: () => metrics.text(status()),
+          metrics: async () => await metrics.text(await status()),
           waitsFor,
           problem: () => isConnected ? unheldProblem(consumers()) : 'not connected to NATS'
         })

@@ -135,6 +135,11 @@ const usual = Object.freeze({
    * replica merges it in one turn.
    */
   warnRecordsPerShard: 131_072,
+  /**
+   * Keys in the first table of an index (large-map.ts). V8 makes it anew in about 20 ms. A
+   * further key takes two lookups.
+   */
+  maxKeysPerTable: 131_072,
   /** Shards per cache. Each costs a Y.Doc (about 2.5 KB when empty). */
   maxShards: 65_536,
   /**
@@ -621,7 +626,7 @@ const usual = Object.freeze({
    */
   maxKeysPerPage: 8192,
   /** Takes the place of maxQueryCandidates where keys are in order: more pages cost little. */
-  maxOrderedCandidates: 1000,
+  maxOrderedCandidates: 500,
   /**
    * Records of a page that a scan or query hands to its caller between two looks at the clock.
    * Nothing else runs while the caller's loop works on them.

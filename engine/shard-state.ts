@@ -24,6 +24,7 @@ import { DecodedRecords } from './record/decoded-records.js'
 import { admit, claimsOf, moveLast, replacedBy, takeOut, type AdmitSinks,
   type Index } from './record/record.js'
 import type { Run } from './log/run.js'
+import { LargeMap } from './large-map.js'
 import { digestOf, join, type StateVector } from './base/state-vector.js'
 import { PendingEntries } from './write/pending.js'
 import { RecentOperations } from './write/recent-operations.js'
@@ -65,7 +66,7 @@ export class ShardState implements AdmitSinks, LogOwner {
   readonly onDelta: (shard: number, delta: Uint8Array) => void
   readonly report: (event: EngineEvent) => void
   readonly onRecord: ((key: string) => void) | undefined
-  readonly index: Index = new Map()
+  readonly index: Index
   readonly pending: PendingEntries
   readonly recent: RecentOperations
   readonly decoded: DecodedRecords
@@ -92,6 +93,7 @@ export class ShardState implements AdmitSinks, LogOwner {
     this.onDelta = onDelta
     this.report = onEvent
     this.onRecord = onRecord
+    this.index = new LargeMap(limits.maxKeysPerTable)
     this.pending = new PendingEntries(limits)
     this.recent = recent ?? new RecentOperations(limits)
     this.decoded = decoded ?? new DecodedRecords(limits)

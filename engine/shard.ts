@@ -44,7 +44,7 @@ import { take } from './write/taking.js'
 import type { Write } from './write/write.js'
 import { repeatBurial } from './collection/burials.js'
 import { hasIdle } from './collection/survey.js'
-import { finish, type Steps } from './steps.js'
+import { eachInSteps, finish, type Steps } from './steps.js'
 import type { KeyOrder } from './query/key-order.js'
 import { crowdOf } from './record/crowds.js'
 
@@ -108,9 +108,16 @@ export class Shard {
 
   /** Records that exist now. O(records). */
   countRecords (): number {
+    return finish(this.counting())
+  }
+
+  /** The same in steps. A record that changes meanwhile may count as it was, or as it is. */
+  *counting (): Steps<number> {
     let count = 0
     const { now } = this
-    for (const head of this.index.values()) if (!isDeleted(head, now)) count++
+    yield* eachInSteps(this.index.values(), this.#state.limits, head => {
+      if (!isDeleted(head, now)) count++
+    }, head => crowdOf(head)?.size ?? 1)
     return count
   }
 

@@ -62,7 +62,9 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
   }))
   let server: MetricsServer | undefined
   try {
-    server = await serveMetrics(() => node.status(), () => [], () => node.waitsFor)
+    // That counts the records in steps. A node that closes answers no request.
+    const status = () => node.statusOf(node.name).catch(() => node.status())
+    server = await serveMetrics(status, () => [], () => node.waitsFor)
     const hasAll = await isReady(node, logger, signal)
     if (hasAll && flags.salvage === true) {
       await Promise.race([salvage(node, logger), aborted(signal)])

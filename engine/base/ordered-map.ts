@@ -38,8 +38,9 @@ export class OrderedMap<V> {
   get (key: Ordered): V | undefined {
     return this.#tree.get(key)
   }
-  set (key: Ordered, value: V): void {
-    this.#tree.set(key, value)
+  /** @returns whether the key is new */
+  set (key: Ordered, value: V): boolean {
+    return this.#tree.set(key, value)
   }
   delete (key: Ordered): void {
     this.#tree.delete(key)

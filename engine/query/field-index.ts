@@ -6,6 +6,8 @@
  * order. Where only one record has a value, as with most prices in a range index, the bare key
  * stands in place of a set of one key, which would take about 200 bytes.
  */
+import { LargeMap } from '../large-map.js'
+import type { Limits } from '../limits.js'
 import { ownText } from '../base/own-text.js'
 import { OrderedMap, type Ordered } from '../base/ordered-map.js'
 import { isIndexable, isMetBy, type Condition, type IndexKind, type Scalar } from './query.js'
@@ -18,9 +20,10 @@ export class FieldIndex {
   readonly #kind: IndexKind
   readonly #ordered = new OrderedMap<Posting>()
   readonly #hashed = new Map<Scalar, Posting>()
-  readonly #values = new Map<string, Scalar>()
+  readonly #values: LargeMap<Scalar>
 
-  constructor (kind: IndexKind) {
+  constructor (kind: IndexKind, { maxKeysPerTable }: Limits) {
+    this.#values = new LargeMap(maxKeysPerTable)
     this.#kind = kind
   }
 

@@ -6,6 +6,7 @@
  *
  *   invariants   once it is whole, it has exactly the keys of the index
  */
+import type { TextMap } from '../large-map.js'
 import { OrderedMap } from '../base/ordered-map.js'
 import type { Limits } from '../limits.js'
 import type { Steps } from '../steps.js'
@@ -23,12 +24,13 @@ export interface KeyPage {
 export class KeyOrder {
   readonly #keys = new OrderedMap<undefined>()
   readonly #limits: Limits
-  /** It sees the deletes that come between steps. New keys come last, and are told anyway. */
+  /** It sees the deletes that come between steps. New keys are told anyway. */
   #source: Iterator<string, unknown> | null
+  /** Of the keys that the index had at first: so many at most are not here yet. */
   #left: number
   #unreadChanges = 0
 
-  constructor (index: ReadonlyMap<string, unknown>, limits: Limits) {
+  constructor (index: TextMap<unknown>, limits: Limits) {
     this.#limits = limits
     this.#source = index.keys()
     this.#left = index.size
@@ -42,8 +44,8 @@ export class KeyOrder {
   *filling (): Steps {
     for (let done = 1; this.#source !== null; done++) {
       const key = this.#source.next()
-      if (key.done === true || this.#left-- === 0) this.#source = null
-      else this.#keys.set(key.value, undefined)
+      if (key.done === true || this.#left === 0) this.#source = null
+      else if (this.#keys.set(key.value, undefined)) this.#left--
       if (done % this.#limits.maxItemsPerStep === 0) yield
     }
   }

@@ -73,6 +73,8 @@ export class SecondaryIndexes {
   readonly #fields: ReadonlyMap<string, FieldIndex>
   readonly #indexed: ReadonlySet<string>
   readonly #touched = new Set<string>()
+  /** The condition that was last found to have many candidates. It decides costs, not results. */
+  #lastBroad: string | undefined
 
   constructor (options: SecondaryIndexesOptions) {
     const { declaration, read, readExpired = read, limits } = options
@@ -83,7 +85,7 @@ export class SecondaryIndexes {
     this.#readExpired = readExpired
     this.#indexed = new Set(Object.keys(declaration))
     this.#fields = new Map(
-      Object.entries(declaration).map(([field, kind]) => [field, new FieldIndex(kind)])
+      Object.entries(declaration).map(([field, kind]) => [field, new FieldIndex(kind, limits)])
     )
   }
 
@@ -110,12 +112,22 @@ export class SecondaryIndexes {
     }
   }
 
-  /** The order that a query would walk, if it has so many candidates. @throws NotIndexedError */
-  orderFor (conditions: readonly Condition[]): KeyOrder | undefined {
+  /**
+   * The order that a query would walk, if it has so many candidates.
+   * @param after as that of its page. A later page does not count them again
+   * @throws NotIndexedError
+   */
+  orderFor (conditions: readonly Condition[], after: string | null = null): KeyOrder | undefined {
     const most = this.#limits.maxKeysPerPage
     const by = this.#mostSelective(indexed(conditions, this.declaration))
     const index = this.#indexOf(by)
-    return index.size > most && index.count(by, most + 1) > most ? this.#keyOrder?.() : undefined
+    if (index.size <= most) return undefined
+    const text = JSON.stringify([by.field, by.range ?? [...by.values]])
+    if (after === null || text !== this.#lastBroad) {
+      const isBroad = index.count(by, most + 1) > most
+      if (isBroad || text === this.#lastBroad) this.#lastBroad = isBroad ? text : undefined
+    }
+    return text === this.#lastBroad ? this.#keyOrder?.() : undefined
   }
 
   /** @throws NotIndexedError when no index answers any of the conditions */
@@ -128,7 +140,7 @@ export class SecondaryIndexes {
     const asked = new Set(conditions.map(({ field }) => field))
     const meets = (row: Row): boolean => matches(someFieldsIn(row, asked), conditions)
     const most = this.#limits.maxQueryCandidates
-    const [index, order] = [this.#indexOf(by), this.orderFor([by])]
+    const [index, order] = [this.#indexOf(by), this.orderFor([by], after)]
     const { keys, next, looked } = order?.isWhole === true
       ? order.page(after, most, key => index.meets(key, by))
       : pageOfUnordered(index.keys(by), after, most)

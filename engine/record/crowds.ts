@@ -57,6 +57,11 @@ export class Crowd {
     this.#count()
   }
 
+  /** About how many entries and claims it has. */
+  get size (): number {
+    return this.#list.length + this.#claims
+  }
+
   get last (): Entry | undefined {
     return this.#list.last
   }

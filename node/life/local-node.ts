@@ -29,6 +29,7 @@ import { Leaving } from './leaving.js'
 import { NodeSelf } from './node-self.js'
 import { Readiness } from './readiness.js'
 import { replicatorOf, Serving } from './serving.js'
+import { finish, type Steps } from '../../engine/steps.js'
 import { nodeStatus } from './status.js'
 
 export interface MillpondNode {
@@ -257,10 +258,10 @@ export class LocalNode implements MillpondNode {
   }
 
   status (): NodeStatus {
-    return this.#status()
+    return finish(this.#status())
   }
 
-  #status (maxCountAgeMs?: number): NodeStatus {
+  #status (maxCountAgeMs?: number): Steps<NodeStatus> {
     return nodeStatus(this.#context, {
       self: this.#self,
       membership: this.#membership,

@@ -1,6 +1,7 @@
 /** The status of a node: members, caches, placement groups and consumers as it sees them now. */
+import type { Steps } from '../../engine/steps.js'
 import type { Membership } from '../../replication/membership/membership.js'
-import type { NodeStatus } from '../../pubsub/requests/status-protocol.js'
+import type { CacheStatus, NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import type { CacheReplica } from '../replica/cache-replica.js'
 import type { Caches } from '../caches.js'
 import type { NodeContext } from '../node-context.js'
@@ -13,11 +14,16 @@ export interface StatusParts {
   readonly caches: Pick<Caches, 'consumers'>
 }
 
-export function nodeStatus (
+/** Records are counted in steps (SPEC B13). */
+export function* nodeStatus (
   { limits: { maxStatusItems }, timing: configured }: NodeContext,
   { self: { name, incarnation }, membership: { members, pace }, replicas, caches }: StatusParts,
   maxCountAgeMs?: number
-): NodeStatus {
+): Steps<NodeStatus> {
+  const ofCaches: Array<[string, CacheStatus]> = []
+  for (const [cache, replica] of replicas) {
+    ofCaches.push([cache, yield* replica.status(maxCountAgeMs)])
+  }
   const { consumers } = caches
   return {
     node: name,
@@ -31,9 +37,7 @@ export function nodeStatus (
         failureTimeoutMs: configured.failureTimeoutMs
       }
     },
-    caches: Object.fromEntries(
-      [...replicas].map(([cache, replica]) => [cache, replica.status(maxCountAgeMs)])
-    ),
+    caches: Object.fromEntries(ofCaches),
     consumers: consumers.status(maxStatusItems),
     unlistedConsumers: Math.max(0, consumers.size - maxStatusItems)
   }

@@ -2,6 +2,7 @@
  * One cache on one node, from its open store up: reads back the shards in it, and wires shards to
  * replication.
  */
+import type { Steps } from '../../engine/steps.js'
 import { intervals } from '../../engine/timing.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
 import { everyStep, everyStepInTurn } from '../../engine/base/every-step.js'
@@ -141,25 +142,26 @@ export class CacheReplica {
     return this.#persister.unstoredBytes
   }
 
-  #counts (maxAgeMs: number): ShardCounts {
+  *#counts (maxAgeMs: number): Steps<ShardCounts> {
     const atMs = this.#clock.monotonicMs()
     if (this.#counted === undefined || maxAgeMs === 0 || atMs - this.#counted.atMs > maxAgeMs) {
-      this.#counted = { counts: this.replicator.shards.counts(), atMs }
+      this.#counted = { counts: yield* this.replicator.shards.counts(this.#limits), atMs }
     }
     return this.#counted.counts
   }
 
   /** @param maxCountAgeMs as in StatusOptions */
-  status (maxCountAgeMs = 0): CacheStatus {
+  *status (maxCountAgeMs = 0): Steps<CacheStatus> {
     const { shards, held, shape, inbox, outbox } = this.replicator
     const { maxStatusItems } = this.#limits
+    const counts = yield* this.#counts(maxCountAgeMs)
+    const unreadable = yield* shards.unreadable(this.#limits)
     const consumerGroups = [...shards.cursors.consumerGroups()]
-    const unreadable = [...shards.unreadable()]
     const { readiness: { lack }, lostGroups, roster } = this.replicator
     const away = new Set(held.all.flatMap(group => roster.missing(group)).map(({ node }) => node))
     return {
       ...shape,
-      ...this.#counts(maxCountAgeMs),
+      ...counts,
       ...lack === undefined ? {} : { waitsFor: lack },
       ...away.size === 0 ? {} : { away: [...away].slice(0, maxStatusItems) },
       lostGroups,

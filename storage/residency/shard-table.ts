@@ -19,10 +19,16 @@ import { NO_ROW, type Row } from '../../engine/row/row.js'
 import type { Shard } from '../../engine/shard.js'
 import { ColdShardError, onlyIfResident, type ColdShard, type Present, type Residency,
   type ShardCounts } from './residency.js'
-import type { Steps } from '../../engine/steps.js'
+import type { Limits } from '../../engine/limits.js'
+import { eachInSteps, type Steps } from '../../engine/steps.js'
 import type { Write } from '../../engine/write/write.js'
 
 type ShardSummary = Pick<ColdShard, 'known' | 'stateVector' | 'floor' | 'digest'>
+
+interface UnreadableShard {
+  readonly shard: number
+  readonly form: NewerForm
+}
 
 const ABSENT: Residency = { state: 'absent' }
 const EMPTY: ShardSummary = {
@@ -237,30 +243,36 @@ export abstract class ShardTable {
   }
 
   /** The shards that cannot get past an entry of a newer release. */
-  *unreadable (): Generator<{ readonly shard: number, readonly form: NewerForm }, void, undefined> {
-    for (const { shard, blockedBy } of this.residents()) {
-      if (blockedBy !== null) yield { shard, form: blockedBy }
-    }
+  *unreadable (limits: Limits): Steps<UnreadableShard[]> {
+    const found: UnreadableShard[] = []
+    yield* eachInSteps(this.residents(), limits, ({ shard, blockedBy }) => {
+      if (blockedBy !== null) found.push({ shard, form: blockedBy })
+    })
+    return found
   }
 
-  /** Over all shards, resident and cold. O(records in memory). */
-  counts (): ShardCounts {
+  /** Over all shards, resident and cold, each as it is in its turn. O(records in memory). */
+  *counts ({ maxItemsPerStep }: Limits): Steps<ShardCounts> {
     const sum = { records: 0, liveEntries: 0, deadEntries: 0 }
+    let looked = 0
     for (const residency of this.#present.values()) {
-      const { records, liveEntries, deadEntries } = countsOf(residency)
+      const { records, liveEntries, deadEntries } = yield* countsOf(residency)
       sum.records += records
       sum.liveEntries += liveEntries
       sum.deadEntries += deadEntries
+      if ((looked += 1 + liveEntries) < maxItemsPerStep) continue
+      looked = 0
+      yield
     }
     return sum
   }
 }
 
-function countsOf (residency: Present): ShardCounts {
+function* countsOf (residency: Present): Steps<ShardCounts> {
   switch (residency.state) {
     case 'resident': {
       const { liveEntries, deadEntries } = residency.shard
-      return { records: residency.shard.countRecords(), liveEntries, deadEntries }
+      return { records: yield* residency.shard.counting(), liveEntries, deadEntries }
     }
     case 'cold':
       return residency.facts.counts

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import test from 'ava'
 import { limits, limitsWith } from '../../engine/limits.js'
 import { rowOf } from '../../engine/row/row.js'
+import { finish } from '../../engine/steps.js'
 import type { Store } from '../../storage/store.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
 import { openSqliteStore } from '../../storage/stores/sqlite-store.js'
@@ -194,7 +195,7 @@ test('a store that has not heard of retired lives is read back with more than ar
   const { shards } = openShardSet(1, { ...ONE, limits: { ...SMALL, maxIncarnationsPerShard: 3 } })
   const stored = { shard: 0, snapshot: null, blocks: [], deltas, cursors: [], damaged: 0 }
   loadAll(shards, { shards: () => [stored] })
-  t.is(shards.counts().records, 4)
+  t.is(finish(shards.counts(limits)).records, 4)
 })
 
 test('among many shards a small one waits for the fold of a neighbour (SPEC S3)', async t => {

@@ -17,11 +17,12 @@ import { poll } from './poll.js'
 import { requestWithin, type ReadReply, type ReadRequest, type Asked } from '../request-protocol.js'
 import type { NodeStatus } from '../status-protocol.js'
 import type { KeyOrder } from '../../../engine/query/key-order.js'
+import { inTurns, type Steps } from '../../../engine/steps.js'
 import { onceOrdered, type PageContext } from './ordered-keys.js'
 
 export interface RequestServerOptions extends PageContext {
   readonly replicatorOf: (cache: string) => Replicator
-  readonly status: (maxCountAgeMs?: number) => NodeStatus
+  readonly status: (maxCountAgeMs?: number) => Steps<NodeStatus>
 }
 
 export class RequestServer {
@@ -48,7 +49,12 @@ export class RequestServer {
       throw new EnvelopeError('shape', 'the request is not shaped as it should be')
     }
     const request = parsed.output
-    if (request.op === 'status') return status(request.maxCountAgeMs)
+    if (request.op === 'status') {
+      const steps = status(request.maxCountAgeMs)
+      const first = steps.next()
+      if (first.done === true) return first.value
+      return inTurns(steps, this.#options, { goesAhead: true }) as Promise<NodeStatus>
+    }
     const replicator = replicatorOf(request.cache)
     if ('shape' in request && request.shape !== undefined) assertShape(replicator, request.shape)
     switch (request.op) {
@@ -113,5 +119,6 @@ function orderOfFirst (
   if (shard === undefined) return undefined
   assertReadable(replicator, shard)
   const found = replicator.shards.withRecords(shard)
-  return conditions ? replicator.shards.indexes.of(shard)?.orderFor(conditions) : found?.keyOrder()
+  if (conditions === null) return found?.keyOrder()
+  return replicator.shards.indexes.of(shard)?.orderFor(conditions, request.after)
 }

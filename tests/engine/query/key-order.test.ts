@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import test from 'ava'
 import fc from 'fast-check'
+import { LargeMap } from '../../../engine/large-map.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { KeyOrder } from '../../../engine/query/key-order.js'
 import { finish } from '../../../engine/steps.js'
@@ -11,11 +12,13 @@ const someKeys = fc.array(fc.nat(40).map(String), { size: 'medium' })
 
 test('pages have each wanted key once, whatever changed between the steps (SPEC B12)', t => {
   const property = fc.property(someKeys, someKeys, someKeys, (first, toggled, wanted) => {
-    const index = new Map(first.map(key => [key, 0]))
+    const index = new LargeMap<number>(3)
+    for (const key of first) index.set(key, 0)
     const order = new KeyOrder(index, FEW)
     for (const key of toggled) {
       order.filling().next()
-      if (!index.delete(key)) index.set(key, 0)
+      if (index.has(key)) index.delete(key)
+      else index.set(key, 0)
       order.changed(key, index.has(key))
     }
     finish(order.filling())

@@ -1,4 +1,5 @@
 import test from 'ava'
+import { limitsWith } from '../../../engine/limits.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
 
 test('records are counted anew unless the caller takes an earlier count', async t => {
@@ -16,4 +17,14 @@ test('records are counted anew unless the caller takes an earlier count', async 
   for (const maxCountAgeMs of [-1, 0.5, NaN, Infinity]) {
     t.throws(() => cluster.node('b').statusOf('a', { maxCountAgeMs }), { instanceOf: TypeError })
   }
+})
+
+test('a node takes writes while it counts its records (SPEC B13)', async t => {
+  const limits = limitsWith({ maxItemsPerStep: 1, maxStepsPerTurn: 1 })
+  const cluster = await startCluster(t, ['a'], { replicas: 1, shards: 1, groups: 1, limits })
+  const [{ time }, cache] = [cluster, cluster.cache('a')]
+  await time.wait(Promise.all(Array.from({ length: 50 }, (_, i) => cache.put(`k${i}`, { i }))))
+  const status = cluster.node('a').statusOf('a')
+  await time.wait(cache.delete('k49'))
+  t.is((await time.wait(status)).caches[CACHE]?.records, 49)
 })

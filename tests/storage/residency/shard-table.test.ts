@@ -1,6 +1,8 @@
 /** A shard that is in the store only is never taken for an empty one (SPEC S5). */
 import test from 'ava'
 import { NO_FLOOR } from '../../../engine/garbage/floor.js'
+import { limits } from '../../../engine/limits.js'
+import { finish } from '../../../engine/steps.js'
 import { ColdShardError } from '../../../storage/residency/residency.js'
 import { coldRow, cool } from '../../support/cold-shard.js'
 import { openShardSet } from '../../support/open-shard-set.js'
@@ -21,7 +23,7 @@ test('a cold shard says of itself what it said in memory (SPEC S5)', t => {
     root: shards.root(0),
     known: new Map(shards.known(shard)),
     floor: shards.floor(shard),
-    counts: shards.counts(),
+    counts: finish(shards.counts(limits)),
     incarnation: shards.incarnationOf(shard)
   })
   const before = told()
@@ -63,7 +65,7 @@ test('an absent shard answers as an empty one, and only a write begins it', t =>
   t.is(shards.known(0).size, 0)
   t.is(shards.floor(0), NO_FLOOR)
   t.is(shards.expire(0), 0)
-  t.deepEqual(shards.counts(), { records: 0, liveEntries: 0, deadEntries: 0 })
+  t.deepEqual(finish(shards.counts(limits)), { records: 0, liveEntries: 0, deadEntries: 0 })
   t.deepEqual(shards.at(0), { state: 'absent' })
   const begun = shards.open(0)
   t.deepEqual(shards.at(0), { state: 'resident', shard: begun })
@@ -84,6 +86,6 @@ test('a cold shard that is dropped is gone, and begins again under another id', 
   cool(shards, shard)
   shards.drop(0)
   t.is(shards.at(shard).state, 'absent')
-  t.is(shards.counts().records, 0)
+  t.is(finish(shards.counts(limits)).records, 0)
   t.not(shards.open(shard).incarnation, 1)
 })

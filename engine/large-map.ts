@@ -1,0 +1,91 @@
+/**
+ * A map by texts that never stops for long. V8 makes the table of a Map anew, in one go, whenever
+ * that is full or mostly empty: 80 ms at 260,000 keys. So beyond a number of keys, new ones go into
+ * one of many further tables, by their hash (SPEC B14). No key ever moves.
+ *
+ *   invariants   a key is in one table. An iteration sees each key that is there throughout, once
+ */
+
+/** The part of a Map that it has. No value may be undefined. */
+export interface TextMap<V> extends Iterable<[string, V]> {
+  readonly size: number
+  get(key: string): V | undefined
+  has(key: string): boolean
+  set(key: string, value: V): unknown
+  delete(key: string): unknown
+  keys(): IterableIterator<string>
+  values(): IterableIterator<V>
+}
+
+/** With these, no table is larger than the first below eight million keys. */
+const FURTHER_BITS = 6
+
+export class LargeMap<V> implements TextMap<V> {
+  readonly #first = new Map<string, V>()
+  readonly #mostOfFirst: number
+  #further: Array<Map<string, V>> | undefined
+  #furtherSize = 0
+
+  constructor (mostOfFirst: number) {
+    this.#mostOfFirst = mostOfFirst
+  }
+
+  get size (): number {
+    return this.#first.size + this.#furtherSize
+  }
+
+  get (key: string): V | undefined {
+    const value = this.#first.get(key) // it may be null
+    return value === undefined ? this.#further?.[placeOf(key)]?.get(key) : value
+  }
+
+  has (key: string): boolean {
+    return this.get(key) !== undefined
+  }
+
+  set (key: string, value: V): void {
+    const first = this.#first
+    if ((this.#further === undefined && first.size < this.#mostOfFirst) || first.has(key)) {
+      first.set(key, value)
+      return
+    }
+    const table = (this.#further ??= [])[placeOf(key)] ??= new Map<string, V>()
+    const { size } = table
+    this.#furtherSize += table.set(key, value).size - size
+  }
+
+  delete (key: string): void {
+    if (this.#first.delete(key) || this.#further?.[placeOf(key)]?.delete(key) !== true) return
+    if (--this.#furtherSize === 0) this.#further = undefined
+  }
+
+  keys (): IterableIterator<string> {
+    return this.#each(table => table.keys())
+  }
+  values (): IterableIterator<V> {
+    return this.#each(table => table.values())
+  }
+  [Symbol.iterator] (): IterableIterator<[string, V]> {
+    return this.#each(table => table.entries())
+  }
+
+  /** Keys that come during an iteration may be left out. */
+  #each<T> (of: (table: Map<string, V>) => IterableIterator<T>): IterableIterator<T> {
+    const further = this.#further
+    return further === undefined ? of(this.#first) : chained([this.#first, ...further], of)
+  }
+}
+
+function* chained<M, T> (
+  tables: ReadonlyArray<M | undefined>,
+  of: (table: M) => Iterable<T>
+): IterableIterator<T> {
+  for (const table of tables) if (table !== undefined) yield* of(table)
+}
+
+/** FNV-1a (Fowler, Noll and Vo, 1991): the call of xxHash takes longer than this loop. */
+function placeOf (key: string): number {
+  let hash = 0x811c9dc5 | 0
+  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193)
+  return Math.imul(hash, 0x9e3779b1) >>> (32 - FURTHER_BITS)
+}
