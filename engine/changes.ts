@@ -13,13 +13,18 @@
  * slower than the writers would never come to those that change most. So one page in a few begins
  * with the latest changes. A record that is given out ahead like this comes once more when the walk
  * reaches its place.
+ *
+ * A large record has a page of its own (SPEC B15). One that was written since the round began is
+ * not put off for that, or it might never come. It begins a new round instead: each of its later
+ * entries would bring it again, with only the few records between two of them.
  */
-import { entriesBelow, type Cursor, type Round } from './cursor.js'
+import { entriesBelow, type Cursor } from './cursor.js'
 import { floorOfReader, onFloor, originOf } from './cursor-floors.js'
+import { bringsNothing, isAfterRound, latestIn } from './cursor-rounds.js'
 import { hasSeen } from './garbage/floor.js'
-import { isMute } from './garbage/garbage.js'
 import type { Entry } from './record/entry.js'
 import { currentRow, joinedRow } from './record/reading.js'
+import { isLargerThan } from './record/record-bytes.js'
 import { claimsOf } from './record/record.js'
 import type { Shard } from './shard.js'
 import { hash32 } from './base/hash.js'
@@ -70,7 +75,9 @@ export type ChangePage =
     readonly outcome: 'changes',
     readonly changes: readonly ChangedRecord[],
     readonly cursor: Cursor,
-    readonly more: boolean
+    readonly more: boolean,
+    /** Whether it ends with a large record, or before one. */
+    readonly large?: 'given' | 'next' | undefined
   }
   /** This replica lacks entries that an earlier page was based on: ask another one, or later. */
   | { readonly outcome: 'behind' }
@@ -79,6 +86,15 @@ export type ChangePage =
    * the records that do not come again.
    */
   | { readonly outcome: 'reset' }
+
+export interface LargeRecords {
+  /** A record of more is large. */
+  readonly bytes: number
+  /** Whether changes of other shards lie before this page in its reply. */
+  readonly isBehindOthers: boolean
+}
+
+const NONE_LARGE: LargeRecords = { bytes: Infinity, isBehindOthers: false }
 
 /** The vectors of a shard, which are known even while its records are not in memory. */
 export type ShardVectors = Pick<Shard, 'stateVector' | 'known' | 'floor'>
@@ -131,7 +147,8 @@ export function changesSince (
   asked: Cursor,
   limit: number,
   maxBytes = Infinity,
-  maxPassed = Infinity
+  maxPassed = Infinity,
+  large = NONE_LARGE
 ): ChangePage {
   const { stateVector, known } = shard
   const cursor = pageOrCursor(shard, asked)
@@ -146,8 +163,15 @@ export function changesSince (
   const changes: ChangedRecord[] = []
   let bytes = 0
   let passed = 0
-  const isFull = (): boolean => changes.length >= limit || bytes >= maxBytes || passed >= maxPassed
+  const ending: { large?: 'given' | 'next', newRoundAt?: Entry } = {}
+  const isFull = (): boolean =>
+    changes.length >= limit || bytes >= maxBytes || passed >= maxPassed ||
+    ending.large !== undefined
+  const isLarge = (head: Entry): boolean => isLargerThan(head, large.bytes)
+  const wouldShare = (head: Entry): boolean =>
+    (changes.length > 0 || large.isBehindOthers) && isLarge(head)
   const give = (head: Entry): void => {
+    if (isLarge(head)) ending.large = 'given'
     if (isOfLatest || !isFlat) met.add(head.key)
     const change = changeOf(shard, head, cursor.seen)
     bytes += sizeOf(change)
@@ -161,7 +185,7 @@ export function changesSince (
   if (isOfLatest) {
     for (const head of latestIn(shard, cursor.seen, round.looked, limit)) {
       if (isFull()) break
-      give(head)
+      if (!wouldShare(head)) give(head)
     }
   }
   const above = [...stateVector].filter(([incarnation, end]) => (seen.get(incarnation) ?? 0) < end)
@@ -183,104 +207,40 @@ export function changesSince (
           passed++
           return true
         }
+        if (wouldShare(head) && !isAfterRound(entry, round)) {
+          ending.large = 'next'
+          stoppedAt = entry.clock
+          return false
+        }
         taken++
         give(head)
+        if (ending.large !== undefined && isAfterRound(entry, round)) ending.newRoundAt = entry
         return true
       })
       seen.set(incarnation, stoppedAt)
       return stoppedAt < end
     })
   }
-  const more = waiting.length > 0
-  if (more) {
-    const witness = new Map(known)
-    return {
-      outcome: 'changes',
-      changes,
-      cursor: {
-        ...cursor,
-        ...originOf(shard, cursor),
-        seen,
-        witness,
-        floor: floorOfReader(witness, cursor),
-        round: {
-          since: round?.since ?? cursor.seen,
-          until: round?.until ?? witness,
-          looked: isOfLatest || round === undefined ? new Map(stateVector) : round.looked
-        }
-      },
-      more
+  const outcome = 'changes'
+  if (waiting.length === 0) {
+    return { outcome, changes, cursor: atEnd(shard, cursor), more: false, large: ending.large }
+  }
+  const witness = new Map(known)
+  const at = ending.newRoundAt
+  const next = {
+    ...cursor,
+    ...originOf(shard, cursor),
+    seen,
+    witness,
+    floor: floorOfReader(witness, cursor),
+    round: {
+      // No record that was passed over lies in the new round: it may have changed since.
+      since: at ? new Map(seen).set(at.incarnation, at.clock) : round?.since ?? cursor.seen,
+      until: at ? witness : round?.until ?? witness,
+      looked: isOfLatest || round === undefined ? new Map(stateVector) : round.looked
     }
   }
-  return { outcome: 'changes', changes, cursor: atEnd(shard, cursor), more }
-}
-
-/**
- * Some of the records that changed after `looked`, at most `limit`. They are taken from another
- * place each time: of records that are written in one order again and again each has its chance.
- */
-function latestIn (
-  { log, index, stateVector }: Shard,
-  seen: StateVector,
-  looked: StateVector,
-  limit: number
-): Set<Entry> {
-  const heads = new Set<Entry>()
-  const grown = [...stateVector]
-    .map(([incarnation, end]) => ({
-      incarnation,
-      from: Math.max(looked.get(incarnation) ?? 0, seen.get(incarnation) ?? 0),
-      end
-    }))
-    .filter(({ from, end }) => end > from)
-  for (const [i, { incarnation, from, end }] of grown.entries()) {
-    const enough = Math.ceil(limit * (i + 1) / grown.length)
-    let first = end
-    log.eachLive(incarnation, from, ({ clock }) => {
-      first = clock
-      return false
-    })
-    if (first === end) continue
-    log.eachLive(incarnation, first + hash32(`${end}`) % (end - first), entry => {
-      if (heads.size >= enough) return false
-      heads.add(index.get(entry.key) as Entry)
-      return true
-    })
-  }
-  return heads
-}
-
-/**
- * Whether the record was given out by an earlier page of the round, with what this entry says.
- * @param seen where the page begins
- * @param given what the page has found out: a record may have thousands of entries, each of which
- *   is met
- */
-function bringsNothing (
-  head: Entry,
-  { key, clock, incarnation }: Entry,
-  seen: StateVector,
-  round: Round,
-  given: Map<string, boolean>
-): boolean {
-  if (head.next === null || clock >= (round.until.get(incarnation) ?? 0)) return false
-  const known = given.get(key) ?? wasGiven(head, seen, round)
-  given.set(key, known)
-  return known
-}
-
-/**
- * Whether the reader has passed another entry of the record in the round. An entry that only hides
- * others does not tell: the replica that gave the page may have dropped it, and given nothing for
- * it.
- */
-function wasGiven (head: Entry, seen: StateVector, { since }: Round): boolean {
-  for (let other: Entry | null = head; other !== null; other = other.next) {
-    const { incarnation, clock } = other
-    if (isMute(other)) continue
-    if (clock < (seen.get(incarnation) ?? 0) && clock >= (since.get(incarnation) ?? 0)) return true
-  }
-  return false
+  return { outcome, changes, cursor: next, more: true, large: ending.large }
 }
 
 /** As sizeOfRow. */

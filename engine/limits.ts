@@ -570,6 +570,8 @@ const usual = Object.freeze({
    * at least: some hundred records.
    */
   minPollReplyBytes: 64 * KIB,
+  /** A larger record has a poll reply of its own: no others wait for its way, or fail with it. */
+  largeRecordBytes: 512 * KIB,
   /** Bytes of records in the first reply of a node. Later ones follow the speed of the link. */
   firstReplyBytes: 256 * KIB,
   /**

@@ -5,8 +5,9 @@
  */
 import { LimitError } from '../errors.js'
 import { crowdOf } from '../record/crowds.js'
-import { bytesOfClaims, bytesOfEntry, bytesOfRow, bytesOfUse } from '../record/entry-size.js'
+import { bytesOfClaims, bytesOfRow, bytesOfUse } from '../record/entry-size.js'
 import type { Entry } from '../record/entry.js'
+import { mostBytesOfRecord } from '../record/record-bytes.js'
 import { claimsMetBy, claimsOf, entriesTouchedBy } from '../record/record.js'
 import { keepOf } from '../row/row.js'
 import type { ShardState } from '../shard-state.js'
@@ -19,7 +20,7 @@ export function assertRecordHasRoom ({ index, limits }: ShardState, write: Write
   if (head === undefined || head.next === null || isClearing(write)) return
   const added = addedBy(write)
   const crowd = crowdOf(head)
-  const most = crowd?.mostBytes ?? bytesOfRecord(head)
+  const most = mostBytesOfRecord(head)
   if (most + added <= limits.maxRecordBytes) return
   const growth = added - idleIn(write, head) - freedBy(write, head)
   if (growth <= 0 || (crowd?.countBytes() ?? most) + growth <= limits.maxRecordBytes) return
@@ -27,14 +28,6 @@ export function assertRecordHasRoom ({ index, limits }: ShardState, write: Write
     `record ${JSON.stringify(write.key)} would have more than ${limits.maxRecordBytes} bytes; ` +
       'unset some of its fields, or spread them over several keys'
   )
-}
-
-function bytesOfRecord (head: Entry): number {
-  let bytes = 0
-  for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
-    bytes += bytesOfEntry(entry)
-  }
-  return bytes
 }
 
 function addedBy ({ row, operations }: Write): number {

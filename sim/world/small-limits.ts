@@ -45,6 +45,8 @@ const SMALL: Limits = limitsWith({
   maxShardsPerPoll: 3,
   maxShardsPerHint: 2,
   maxPollReplyBytes: 8 * KIB,
+  largeRecordBytes: 200,
+  maxKeysPerTable: 2,
   maxQueryBytes: 8 * KIB,
   maxKeysPerGet: 3,
   maxExpiredPerSweep: 4

@@ -2,8 +2,8 @@
  * Answers consumers with the changes since their cursors. All that a poll needs is in its cursor,
  * so nothing stays here for a consumer that has gone or waits.
  */
-import { changesSince, pageWithoutLog, type ChangedRecord,
-  type ChangePage } from '../../../engine/changes.js'
+import { changesSince, pageWithoutLog, type ChangedRecord, type ChangePage,
+  type LargeRecords } from '../../../engine/changes.js'
 import { decodeCursor, encodeCursor, isStart, startOf,
   type Cursor } from '../../../engine/cursor.js'
 import type { Limits } from '../../../engine/limits.js'
@@ -46,9 +46,10 @@ export function poll (
     const isAnew = cursor.generation > 0 && isStart(cursor)
     const unproven = !isProvenHere(replicator, shard)
     const isMerging = replicator.shards.longMerges.has(shard)
+    const large = { bytes: limits.largeRecordBytes, isBehindOthers: left < limit }
     const page = (unproven && (isAnew || isMerging)) || !isTimelyHere(replicator, shard)
       ? BEHIND
-      : changesOf(replicator.shards, cursor, left, bytesLeft, mayPass)
+      : changesOf(replicator.shards, cursor, left, bytesLeft, mayPass, large)
     if (page.outcome === 'behind' || (page.outcome === 'reset' && unproven)) {
       pages.push({
         shard,
@@ -65,6 +66,8 @@ export function poll (
       pages.push({ shard, behind: false, reset: true, changes: NOTHING, cursor: null, more: true })
       continue
     }
+    // A shard without a page is the first of the next poll.
+    if (page.large === 'next' && page.changes.length === 0) break
     left -= page.changes.length
     const changes = isLocal ? NOTHING : encodeChanges(page.changes)
     const next = encodeCursor(page.cursor)
@@ -74,6 +77,7 @@ export function poll (
     if (unproven) told.unproven = true
     if (isLocal) told.decoded = page.changes.map(change => decodedChange(change, shard))
     pages.push(told)
+    if (page.large === 'given') break
   }
   return pages
 }
@@ -86,7 +90,7 @@ function bytesOf (changes: readonly ChangedRecord[]): number {
 function changesOf (
   shards: ShardSet,
   cursor: Cursor,
-  ...bounds: [limit: number, maxBytes: number, maxPassed: number]
+  ...bounds: [limit: number, maxBytes: number, maxPassed: number, large: LargeRecords]
 ): ChangePage {
   const residency = shards.at(cursor.shard)
   switch (residency.state) {
