@@ -28,7 +28,7 @@ import { flush } from './write/flushing.js'
 import { LogError, type NewerForm } from './errors.js'
 import { forgetting, joinFloors, shownVersion, type Floor,
   type GraveMemory } from './garbage/floor.js'
-import type { CollectOptions } from './garbage/garbage.js'
+import type { Ages, CollectOptions } from './garbage/garbage.js'
 import type { ShardLog } from './log/log.js'
 import { mergeAny, readUpdate, mergeUpdate, type MergeResult,
   type UpdateOrRuns } from './merge/merging.js'
@@ -253,10 +253,10 @@ export class Shard {
     if (left !== floor) this.#state.floor = left
   }
 
-  /** Whether tombstones written before this version-time are waiting to be collected. */
-  hasTombstones (before: number): Steps<boolean> {
+  /** Whether tombstones that are old enough are waiting to be collected. */
+  hasTombstones (ages: Ages): Steps<boolean> {
     this.flush()
-    return hasIdle(this.#state, before)
+    return hasIdle(this.#state, ages)
   }
 
   /**

@@ -140,18 +140,26 @@ export const TimingConfig = v.strictObject({
   /**
    * How long a shard remembers each delete exactly, at least, up to 366 days: an older event of its
    * key then has no effect. Afterwards such an event may be refused with EVENT_TOO_OLD, and sooner
-   * beyond limits.maxGravesPerShard or limits.maxGraveBytes. Longer lets older events be replayed,
-   * shorter frees memory. Default 7 days.
+   * beyond limits.maxGravesPerShard or limits.maxGraveBytes. The removal of a sequenced field stays
+   * as long; afterwards any value is taken. Longer lets older events be replayed, shorter frees
+   * memory. Default 7 days.
    */
   deleteMemoryMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
   /**
    * A consumer group of which no consumer has run for so long expires, as by `forgetGroup`, or up
    * to half of it later. One that returns reads everything again, and is told so in `resets`. From
    * a second up to 3,660 days; have the same on every node. Longer spares jobs that run seldom a
-   * new start, shorter frees their cursors and the tombstones that wait for them. Default 30 days.
+   * new start, shorter frees their cursors. Default 30 days.
    * Below a minute, a restart of nodes may end groups that run.
    */
   consumerGroupIdleMs: v.optional(interval(1000, 3660 * DAY_MS), 30 * DAY_MS),
+  /**
+   * Tombstones stop waiting for a consumer group of which no consumer has run for so long, or up to
+   * an eighth of it later. One that returns reads the shards again in which it missed a delete, and
+   * is told so in `resets`. From a second up to 3,660 days; have the same on every node. Longer
+   * spares jobs that run seldom a new start, shorter frees memory. Default 3 days.
+   */
+  consumerGroupAbandonedMs: v.optional(interval(1000, 3660 * DAY_MS), 3 * DAY_MS),
   /**
    * How long another node may take to answer one question, or to take a write that others could
    * take too, 10 to 3,600,000: then the next one is asked, or the same one again with twice the
@@ -406,8 +414,8 @@ export function newerFormMemoryMs (): number {
 }
 
 /** The date on which a consumer group was in use is renewed when it is so old. */
-export function groupRenewalMs ({ consumerGroupIdleMs }: Timing): number {
-  return consumerGroupIdleMs / 8
+export function groupRenewalMs (timing: Timing): number {
+  return Math.min(timing.consumerGroupIdleMs, timing.consumerGroupAbandonedMs) / 8
 }
 
 /** How often nodes look for idle consumer groups. */

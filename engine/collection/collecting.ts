@@ -35,7 +35,7 @@ export function* collectTombstones (
       if (at > 0) yield
       flush(state)
       const [some, now]: [Entry[], number] = [[], state.now()]
-      const isIdle = idleCheck(state.index, options.before, now)
+      const isIdle = idleCheck(state.index, options, now)
       for (let left = state.limits.maxItemsPerStep; left > 0 && at < found.length; at++) {
         const entry = found[at] as Entry
         left -= weightOfEntry(entry)

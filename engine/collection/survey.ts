@@ -6,7 +6,8 @@ import type { Entry } from '../record/entry.js'
 import { isDeleted } from '../record/reading.js'
 import type { ShardState } from '../shard-state.js'
 import { eachInSteps, type Steps } from '../steps.js'
-import { idleCheck, isMute, isStable, writtenAt, type CollectOptions } from '../garbage/garbage.js'
+import { idleCheck, isMute, isStable, removesSequenced, writtenAt, type Ages,
+  type CollectOptions } from '../garbage/garbage.js'
 import { amongLeast } from '../garbage/least.js'
 
 /** About what the numbers of an entry, or a claim, take in a block. */
@@ -24,14 +25,15 @@ export interface Survey {
 /** @throws LogError */
 export function* survey (state: ShardState, options: CollectOptions): Steps<Survey> {
   const { log, index, limits } = state
-  const { before, mayWait = Infinity, mayWaitPerRecord = 0 } = options
+  const { mayWait = Infinity, mayWaitPerRecord = 0 } = options
   const now = state.now()
-  const isIdle = idleCheck(index, before, now)
+  const isIdle = idleCheck(index, options, now)
   const [found, waiting, times]: [Entry[], Entry[], number[]] = [[], [], []]
   let [records, liveBytes, { forcedBefore }] = [index.size, 0, options]
   yield* eachLogged(log, limits, entry => {
     if (isMute(entry) && index.get(entry.key) === entry && isDeleted(entry, now)) records--
-    if (!isIdle(entry)) liveBytes += storedBytesOf(entry)
+    const mustWait = (): boolean => removesSequenced(entry) && !isStable(entry, options)
+    if (!isIdle(entry) || mustWait()) liveBytes += storedBytesOf(entry)
     else if (isStable(entry, options) || writtenAt(entry, now) < forcedBefore) found.push(entry)
     else {
       waiting.push(entry)
@@ -57,9 +59,9 @@ function storedBytesOf (entry: Entry): number {
     (1 + claims.length) * ITEM_BYTES
 }
 
-/** Whether a logged tombstone is idle, and from before this version-time. @throws LogError */
-export function* hasIdle (state: ShardState, before: number): Steps<boolean> {
-  const isIdle = idleCheck(state.index, before, state.now())
+/** Whether a logged tombstone is idle. @throws LogError */
+export function* hasIdle (state: ShardState, ages: Ages): Steps<boolean> {
+  const isIdle = idleCheck(state.index, ages, state.now())
   let isFound = false
   yield* eachLogged(state.log, state.limits, entry => {
     isFound = isIdle(entry)

@@ -1,6 +1,9 @@
 /**
  * Sequenced registers: the value with the greatest sequence number of its source is read, whatever
- * the clocks say. A claim without a value unsets the field.
+ * the clocks say.
+ *
+ * A claim without a value, a removal, unsets the field. Only its number tells a late event of its
+ * source from a new one, and no grave has that. So it stays for timing.deleteMemoryMs (SPEC E31).
  */
 import { ownText } from '../base/own-text.js'
 import { isCount } from '../checks/decoded-values.js'
@@ -59,19 +62,36 @@ export const sequenced: FieldKindCells<SequencedKind> = {
       : { kind, field, sequence, value: own(checkOneValue(value, field, limits), ownText) }
   },
 
-  make: ({ kind, field, sequence, value }, _, epoch) => [{ kind, field, epoch, sequence, value }],
+  make: ({ kind, field, sequence, value }, before, epoch, { logsLosers }) => {
+    // A replica that has dropped the removal would show a value that is logged beside it.
+    const hiding = before.find(claim =>
+      claim.value === undefined && claim.sequence > sequence && (logsLosers || claim.epoch < epoch)
+    )
+    return [
+      hiding === undefined || value === undefined
+        ? { kind, field, epoch, sequence, value }
+        : { ...hiding, epoch }
+    ]
+  },
 
   read,
 
-  // A sequenced field that was unset stays, too: only its number tells a late event of its source
-  // from a new one.
-  isMute: () => false,
+  isMute: ({ value }) => value === undefined,
   staysUntil: () => 0,
   isThere: claims => read(claims) !== undefined,
   byLife: null,
   partOf: () => undefined,
   nameOf: () => '',
   sizeOf: ({ value }) => measuredBytes(value ?? null)
+}
+
+/**
+ * Whether a removal takes the place of a claim, or hides it while both live. Another removal
+ * counts: it may have ended a value that lives elsewhere.
+ */
+export function hides (removal: SequencedClaim, other: SequencedClaim, isLater: boolean): boolean {
+  return removal.field === other.field && removal.value === undefined &&
+    (removal.sequence > other.sequence || sequenced.decide(removal, other, isLater) > 0)
 }
 
 function read (claims: readonly SequencedClaim[]): Value | undefined {

@@ -35,7 +35,10 @@ export interface CollectOptions {
   readonly mayWait?: number
   /** As many may wait for each record of the shard, where that is more. Default: 0. */
   readonly mayWaitPerRecord?: number
-  /** Which graves stay. Default: limits.maxGravesPerShard of them, of whatever age. */
+  /**
+   * Which graves stay, and which removals of sequenced fields. Default: limits.maxGravesPerShard
+   * graves, of whatever age, and all removals.
+   */
   readonly memory?: GraveMemory
 }
 
@@ -45,12 +48,28 @@ export function isMute (entry: Entry): boolean {
 }
 
 /**
- * Whether a logged entry is mute, was written before this version-time and hides nothing in its
+ * Whether a mute entry has the removal of a sequenced field. That leaves no grave: so it stays
+ * long, and is never dropped by force. It hides claims of later epochs too: so a dropped reset has
+ * to end it like a value.
+ */
+export function removesSequenced (entry: Entry): boolean {
+  return claimsOf(entry).some(claim => !kindOf(claim).isDated)
+}
+
+/** Which tombstones are old enough. */
+export type Ages = Pick<CollectOptions, 'before' | 'memory'>
+
+/**
+ * Whether a logged entry is mute, is old enough and hides nothing in its
  * record. A removal from a set may hide a copy of its add that is dated later, and both live
  * (fields/set.ts).
  * @returns the check. It remembers what it saw, so it is exact only until the index changes
  */
-export function idleCheck (index: Index, before: number, now: number): (entry: Entry) => boolean {
+export function idleCheck (
+  index: Index,
+  { before, memory }: Ages,
+  now: number
+): (entry: Entry) => boolean {
   /** One element may have thousands of removals, one for each id. */
   const shownAt = new Map<string, ReadonlySet<string>>()
   const hides = (key: string, claim: Claim): boolean => {
@@ -66,6 +85,7 @@ export function idleCheck (index: Index, before: number, now: number): (entry: E
   }
   return entry =>
     isMute(entry) && writtenAt(entry, now) < before &&
+    (!removesSequenced(entry) || writtenAt(entry, now) < (memory?.since ?? 0)) &&
     !claimsOf(entry).some(claim => kindOf(claim).staysUntil(claim) > now || hides(entry.key, claim))
 }
 

@@ -60,9 +60,9 @@ export function unseenCopies (
   return copies.map(copy => [copy, contentOf(held.get(originalOf(copy)) ?? [])])
 }
 
-/** Call it with those after the merge. */
-export function trimCopies (state: ShardState, copies: LateCopies): void {
-  for (const [copy, counts] of copies) if (copy.live && !trim(state, copy, counts)) state.drop(copy)
+/** Call it with each of those that is live after the merge. */
+export function trimCopy (state: ShardState, copy: Entry, counts: EntryContent): void {
+  if (!trim(state, copy, counts)) state.drop(copy)
 }
 
 /** The parts that only hide stay: a reader may have yet to meet them. @returns whether any does */
@@ -83,6 +83,7 @@ function hasOriginal (seen: StateVector, { lineage: { of, clock } }: Entry): boo
   return clock < (seen.get(of) ?? 0)
 }
 
-function originalOf ({ lineage: { of, clock } }: Entry): string {
+/** The same for an entry and its copies. */
+export function originalOf ({ lineage: { of, clock } }: Entry): string {
   return `${of}:${clock}`
 }

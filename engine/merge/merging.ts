@@ -9,11 +9,10 @@
 import type { Entry } from '../record/entry.js'
 import { hasSeen } from '../garbage/floor.js'
 import { LogError, NewerReleaseError, UpdateRefusedError, type NewerForm } from '../errors.js'
-import { isMute } from '../garbage/garbage.js'
 import { runFrom, type Run } from '../log/run.js'
 import type { ShardState } from '../shard-state.js'
 import { flush } from '../write/flushing.js'
-import { buryAgain } from '../write/ending-writes.js'
+import { buryAgain, mayBeBuried } from '../write/ending-writes.js'
 import type { TakenOnField } from '../write/recent-operations.js'
 import { takeAgain } from '../write/taking.js'
 import { closeEra } from './closing-eras.js'
@@ -115,7 +114,7 @@ export function* mergeUpdate (
     if (isFromStore || late.size === 0) return result
     yield* eachInSteps(late, state.limits, ([entry, spared]) => {
       // An earlier unset may have taken the object of this entry: then it is live, and mute.
-      if (entry.live && !isMute(entry)) buryAgain(state, entry, state.floor, spared)
+      if (mayBeBuried(entry)) buryAgain(state, entry, state.floor, spared)
     })
   } finally {
     for (const taken of ended) takeAgain(state, taken)

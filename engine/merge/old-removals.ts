@@ -4,7 +4,8 @@
  * An add that was sent again may have a copy on each side of a cut. A removal on one side takes
  * back both, where it meets them. But replicas drop a removal at different times: one that had
  * dropped it would keep the other copy for ever, under the same state vector. So the replica at
- * which an add meets an old removal, or the grave of one, writes that removal once more.
+ * which an add meets an old removal, or the grave of one, writes that removal once more. The
+ * removal of a sequenced field stands to a late value in the same way, and has no grave (SPEC E31).
  *
  *   old   written more than half of tombstoneMinAgeMs ago: the other half is for the add to spread
  *
@@ -12,16 +13,24 @@
  *                removal that is old on arrival therefore gets no answer that gets an answer
  */
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
+import { isEndedBy } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
-import { takesBack, type SetClaim } from '../fields/set.js'
+import { kindOf } from '../fields/lookup.js'
+import { hides } from '../fields/sequenced.js'
+import { takesBack } from '../fields/set.js'
+import { graveOf, lastDropped, type Floor } from '../garbage/floor.js'
 import { buriedRemovalOf, type RemovalGraves } from '../garbage/removal-graves.js'
+import { tupleOf } from '../record/claim-tuples.js'
 import type { Entry } from '../record/entry.js'
 import { versionOf } from '../record/reading.js'
 import { claimsOf, entriesMeeting } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
 import { bufferInPieces } from '../write/buffered-operations.js'
 import { flush, unlessLogFails } from '../write/flushing.js'
+import { originalOf } from './late-copies.js'
 import { LazyMap } from '../lazy-collections.js'
+
+const KINDS: ReadonlyArray<Claim['kind']> = ['add', 'remove', 'sequenced']
 
 /** Those of one update. */
 export class OldRemovals {
@@ -38,7 +47,7 @@ export class OldRemovals {
 
   /** Call it with an entry of the update that has claims, before the entry is admitted. */
   arrives (entry: Entry): void {
-    if (!claimsOf(entry).some(({ kind }) => kind === 'add' || kind === 'remove')) return
+    if (!claimsOf(entry).some(({ kind }) => KINDS.includes(kind))) return
     const others = entriesMeeting(this.#state.index, entry)
     for (const other of others) {
       this.#note(entry, other, others)
@@ -56,22 +65,43 @@ export class OldRemovals {
     }
   }
 
-  /** @param earlier an add that one of these has taken back already does not count */
-  #note (removing: Entry, adding: Entry, earlier: readonly Entry[]): void {
-    if (removing.stamp >= this.#before) return
-    const isOpen = (add: Claim): boolean =>
-      !earlier.some(entry => claimsOf(entry).some(claim => removes(claim, add)))
-    for (const claim of claimsOf(removing)) {
-      if (claim.kind !== 'remove') continue
-      if (!claimsOf(adding).some(add => removes(claim, add) && isOpen(add))) continue
-      this.#keep(removing.key, claim)
+  /**
+   * Call it with an entry of which a reset has taken claims. A sequenced one may have ended a late
+   * value here that lives elsewhere. Unless a reset of its field is the reason, a removal of its
+   * number does that everywhere.
+   * @param had its claims before
+   * @param floor of the peer
+   */
+  lost (entry: Entry, had: readonly Claim[], floor: Floor): void {
+    for (const claim of had) {
+      if (claim.kind !== 'sequenced' || (entry.live && claimsOf(entry).includes(claim))) continue
+      const removal = { ...claim, value: undefined }
+      const isReset = isEndedBy(claim, lastDropped(floor, entry.key, claim.field))
+      if (!isReset) this.#keep(entry.key, removal)
+      else this.#byKey.get(entry.key)?.delete(nameOf(removal)) // the merge may have noted it
     }
   }
 
-  #keep (key: string, removal: SetClaim): void {
+  /** @param earlier an add that one of these has taken back already does not count */
+  #note (removing: Entry, adding: Entry, earlier: readonly Entry[]): void {
+    if (removing.stamp >= this.#before || originalOf(removing) === originalOf(adding)) return
+    const isOpen = (add: Claim): boolean =>
+      !earlier.some(entry =>
+        claimsOf(entry).some(claim => removes(claim, add, entry.isLaterThan(adding)))
+      )
+    const isLater = removing.isLaterThan(adding)
+    for (const claim of claimsOf(removing)) {
+      if (!kindOf(claim).isMute(claim)) continue
+      if (!claimsOf(adding).some(add => removes(claim, add, isLater) && isOpen(add))) continue
+      // It is about to be buried, which a copy would escape (write/ending-writes.ts).
+      const grave = graveOf(this.#state.floor, removing.key, claim.field)
+      if (claim.kind !== 'sequenced' || !isEndedBy(claim, grave)) this.#keep(removing.key, claim)
+    }
+  }
+
+  #keep (key: string, removal: Claim): void {
     const ofKey = this.#byKey.get(key) ?? new Map<string, Claim>()
-    const { field, element, writer, sequence, epoch } = removal
-    ofKey.set(JSON.stringify([field, element, writer, sequence, epoch]), removal)
+    ofKey.set(nameOf(removal), removal)
     this.#byKey.set(key, ofKey)
   }
 
@@ -84,6 +114,7 @@ export class OldRemovals {
     const state = this.#state
     let isLogging = true
     for (const [key, claims] of this.#byKey) {
+      if (claims.size === 0) continue
       if (state.pending.withClaims(key) !== undefined) flush(state)
       else if (isLogging && state.pending.needsFlush()) {
         isLogging = unlessLogFails(() => flush(state))
@@ -97,6 +128,12 @@ export class OldRemovals {
   }
 }
 
-function removes (removal: Claim, add: Claim): boolean {
+function nameOf (removal: Claim): string {
+  return JSON.stringify(tupleOf(removal))
+}
+
+/** @param isLater whether the entry of the removal is */
+function removes (removal: Claim, add: Claim, isLater: boolean): boolean {
+  if (removal.kind === 'sequenced') return add.kind === 'sequenced' && hides(removal, add, isLater)
   return removal.kind === 'remove' && add.kind === 'add' && takesBack(removal, add)
 }

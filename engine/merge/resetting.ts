@@ -9,15 +9,14 @@ import { kindOf } from '../fields/lookup.js'
 import type { Entry } from '../record/entry.js'
 import { spelledOut, withoutMembers } from '../garbage/eras.js'
 import { graveDateOf, joinFloors, type Floor } from '../garbage/floor.js'
-import { isMute } from '../garbage/garbage.js'
 import { mergeRuns, type MergeResult } from './merging.js'
 import { contentOf, nameOfClaim } from '../record/entry-content.js'
-import { trimCopies, unseenCopies } from './late-copies.js'
+import { trimCopy, unseenCopies } from './late-copies.js'
 import { OldRemovals } from './old-removals.js'
-import { buryAgain } from '../write/ending-writes.js'
+import { buryAgain, mayBeBuried } from '../write/ending-writes.js'
 import type { TakenOnField } from '../write/recent-operations.js'
 import { takeAgain, takeAgainAfter } from '../write/taking.js'
-import { claimsAbout } from '../record/record.js'
+import { claimsAbout, claimsOf } from '../record/record.js'
 import { entryAt, type Run } from '../log/run.js'
 import type { ShardState } from '../shard-state.js'
 import { covers } from '../base/state-vector.js'
@@ -48,7 +47,11 @@ export function* resetTo (
   const copies = unseenCopies(state, runs, seen)
   const result = yield* mergeRuns(state, runs, ended, removals)
   if (result.outcome === 'gap' || result.outcome === 'refused') return result
-  trimCopies(state, copies)
+  for (const [copy, counts] of copies.filter(([{ live }]) => live)) {
+    const had = claimsOf(copy)
+    trimCopy(state, copy, counts)
+    removals.lost(copy, had, floor)
+  }
   const entries: Entry[] = []
   // A new replica has no entry to compare, and no floor that could hide one.
   if (before.size > 0) yield* eachLogged(log, limits, entry => entries.push(entry) > 0)
@@ -56,16 +59,19 @@ export function* resetTo (
   yield* eachInSteps(entries, limits, entry => {
     if (!entry.live || isNew(entry) || entry.clock >= (seen.get(entry.incarnation) ?? 0)) return
     const theirs = entryAt(byLife.get(entry.incarnation) ?? [], entry.clock)
-    if (theirs !== undefined && keepAs(state, entry, theirs)) return
-    state.drop(entry)
-    dropped++
+    const had = claimsOf(entry)
+    if (theirs === undefined || !keepAs(state, entry, theirs)) {
+      state.drop(entry)
+      dropped++
+    }
+    removals.lost(entry, had, floor)
   }, weightOfEntry)
   // Fields that only one side has seen, and whose tombstones the other side has dropped, are unset
   // with writes: a third replica may have seen those fields. Where each side lies below the floor
   // of the other, this goes for the entries that came with the snapshot too.
   const theirsToo = !covers(seen, state.floor.below)
   yield* eachInSteps(entries, limits, entry => {
-    if (!entry.live || isMute(entry)) return
+    if (!mayBeBuried(entry)) return
     const isMine = entry.clock >= (seen.get(entry.incarnation) ?? 0)
     if (isMine) {
       removals.meets(entry, floor.removals)

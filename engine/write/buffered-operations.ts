@@ -50,7 +50,8 @@ export function bufferOperations (
     version: asked.version,
     now,
     limits,
-    lastDropped: field => lastDropped(floor, asked.key, field)
+    logsLosers: keepLoser,
+    lastDropped: field => lastDropped(floor, key, field)
   })
   if (claims.length === 0) return false
   const shared = state.pending.withClaims(key)

@@ -8,6 +8,7 @@ import { takeAgainAfter } from './taking.js'
 import { unsetting, type Write } from './write.js'
 import { isEndedBy } from '../fields/claims.js'
 import { graveDateOf, graveOf, isBuried, type Floor } from '../garbage/floor.js'
+import { isMute, removesSequenced } from '../garbage/garbage.js'
 import type { Entry, Extra } from '../record/entry.js'
 import { claimsOf, fieldsClaimed } from '../record/record.js'
 import type { ShardState } from '../shard-state.js'
@@ -35,6 +36,11 @@ function unsetOf ({ key, version, stamp, shape, extra }: Entry): Write {
   const { expires, late } = extra as Extra
   const unset = { key, version, stamp: rightAfter(stamp), row: unsetting(shape.names), expires }
   return late > 0 ? { ...unset, late } : unset
+}
+
+/** Whether it makes a difference that a dropped tombstone would have hidden the entry. */
+export function mayBeBuried (entry: Entry): boolean {
+  return entry.live && (!isMute(entry) || removesSequenced(entry))
 }
 
 /**

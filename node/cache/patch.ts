@@ -22,7 +22,7 @@ export interface RegisterPatch {
 
 /**
  * A field ordered by its source's own numbers, whatever the clocks say. Without a value it is
- * unset.
+ * unset, and its number is remembered for timing.deleteMemoryMs (7 days).
  */
 export interface SequencedPatch {
   readonly value?: Value | undefined

@@ -13,7 +13,8 @@ export interface ConsumeOptions {
    * The consumer group whose cursors are read and committed: a text that is not empty, of at most
    * limits.maxConsumerGroupBytes (256). Consumers of one group continue from each other's commits,
    * and each is given every change. A group of which no consumer has run for 30 days expires
-   * (timing.consumerGroupIdleMs), and `forgetGroup` ends one sooner. Beyond
+   * (timing.consumerGroupIdleMs), and `forgetGroup` ends one sooner. After 3 days deletes stop
+   * waiting for it (timing.consumerGroupAbandonedMs), and it may have to read shards again. Beyond
    * limits.maxConsumerGroups of them (4,096), a consumer of a new one fails as it starts.
    */
   readonly group: string

@@ -2,9 +2,11 @@
  * Which entries of a shard are stable: all holders and all committed cursors have seen them. The
  * other holders tell by their heartbeats where these agree with this node, and else are asked.
  */
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { covers, join, meet, EMPTY_VECTOR,
   type StateVector } from '../../engine/base/state-vector.js'
 import { decodeCursor } from '../../engine/cursor.js'
+import { groupRenewalMs, intervals } from '../../engine/timing.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
@@ -23,10 +25,12 @@ export interface StabilityParts {
 export class Stability {
   readonly #context: CacheContext
   readonly #parts: StabilityParts
+  readonly #beganMs: number
 
   constructor (context: CacheContext, parts: StabilityParts) {
     this.#context = context
     this.#parts = parts
+    this.#beganMs = context.ports.clock.monotonicMs()
   }
 
   /**
@@ -69,7 +73,19 @@ export class Stability {
   }
 
   seenByConsumers (shard: number, stable: StateVector): StateVector {
-    return this.#positions(shard).reduce(meet, stable)
+    return this.#positions(shard, this.#abandoned(shard)).reduce(meet, stable)
+  }
+
+  /** The consumer groups that tombstones wait for no longer (SPEC C21). Dates: idle-groups.ts. */
+  #abandoned (shard: number): Set<string> {
+    const { timing, topology, membership, ports: { clock } } = this.#context
+    // No consumer could be heard while no node ran, nor for a while after.
+    const graceMs = Math.min(timing.consumerGroupAbandonedMs, intervals.maxAliveMs * 2)
+    if (clock.monotonicMs() - this.#beganMs < graceMs) return new Set()
+    const agoMs = timing.consumerGroupAbandonedMs + groupRenewalMs(timing)
+    const before = (membership.time.nowMs() - agoMs) * VERSION_UNITS_PER_MS
+    const uses = [...this.#parts.shards.cursors.usesOf(topology.groupOf(shard))]
+    return new Set(uses.filter(([, { usedAt }]) => usedAt > 0 && usedAt < before).map(([it]) => it))
   }
 
   /**
@@ -85,8 +101,9 @@ export class Stability {
       .reduce(meet, stable)
   }
 
-  #positions (shard: number): StateVector[] {
-    return this.#parts.shards.cursors.of([shard]).flatMap(([, , bytes]) => {
+  #positions (shard: number, leftOut?: ReadonlySet<string>): StateVector[] {
+    return this.#parts.shards.cursors.of([shard]).flatMap(([, consumerGroup, bytes]) => {
+      if (leftOut?.has(consumerGroup) === true) return []
       const { seen, retired, isForgotten } = decodeCursor(bytes, shard, this.#context.limits)
       return isForgotten === true ? [] : [join(seen, retired)]
     })

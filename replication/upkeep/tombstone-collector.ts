@@ -128,8 +128,8 @@ export class TombstoneCollector {
         // In every round: so all replicas forget the same graves at about one time.
         found.forgetGraves(memory)
         if (found.stateVector.size > maxIdleIncarnations) return true
-        return (yield* this.#parts.shards.whileResident(found, found.hasTombstones(before))) ===
-          true
+        const look = found.hasTombstones({ before, memory })
+        return (yield* this.#parts.shards.whileResident(found, look)) === true
       }
       case 'cold': {
         const { stateVector, oldestTombstone } = residency.facts

@@ -112,7 +112,8 @@ const words: ReadonlyArray<readonly [config: object | undefined, message: string
     'timing.heartBeatMs is not a setting; known are heartbeatMs, flushIntervalMs, ' +
     'hintIntervalMs, storeIntervalMs, failureTimeoutMs, joinWaitMs, settleMs, ' +
     'memoryLostAfterMs, diskLostAfterMs, drainTimeoutMs, collectIntervalMs, ' +
-    'tombstoneMinAgeMs, tombstoneMaxAgeMs, deleteMemoryMs, consumerGroupIdleMs, requestTimeoutMs'],
+    'tombstoneMinAgeMs, tombstoneMaxAgeMs, deleteMemoryMs, consumerGroupIdleMs, ' +
+    'consumerGroupAbandonedMs, requestTimeoutMs'],
   [{ caches: { prices: { replica: 3 } } },
     'caches.prices.replica is not a setting; known are replicas, shards, groups, indexes'],
   [{ nats: { servers: 'x', tls: { ca: 'x' } } },

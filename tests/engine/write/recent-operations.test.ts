@@ -264,7 +264,7 @@ test('an add that is called again with its id brings back nothing that was remov
   for (const shard of [a, b]) {
     shard.collect({ stable: a.stateVector, before: 1000, forcedBefore: 0 })
     t.is(shard.get('k'), undefined)
-    t.false(finish(shard.hasTombstones(1000)), 'nothing is left to be dropped')
+    t.false(finish(shard.hasTombstones({ before: 1000 })), 'nothing is left to be dropped')
   }
 })
 

@@ -122,3 +122,34 @@ test('a clock that jumps ends no group whose consumer runs (SPEC C18)', async t 
   await time.wait(Promise.all([consumer.return(), next]))
   t.deepEqual(cluster.eventsOf('consumer-group-expired'), [])
 })
+
+const SOON = { tombstoneMinAgeMs: 1000, collectIntervalMs: 500, consumerGroupAbandonedMs: 8000 }
+
+test('tombstones wait for a group until it is abandoned, and it is told (SPEC C21)', async t => {
+  const { cluster, time, cache, read } = await withRecords(t, { timing: SOON })
+  const dropped = () => cluster.eventsOf('tombstones-collected').length
+  await read('gone')
+  await time.wait(cache.delete('k0'))
+  await time.advance(7000)
+  t.is(dropped(), 0)
+  await time.advance(4000)
+  t.is(dropped(), 2, 'at each replica')
+  await time.wait(cache.delete('k1'))
+  await time.advance(SOON.tombstoneMinAgeMs + SOON.collectIntervalMs * 2)
+  t.is(dropped(), 4)
+  t.true((await read('gone')).resets > 0)
+})
+
+test('tombstones wait for a consumer that runs and commits nothing (SPEC C21)', async t => {
+  const { cluster, time, cache, read } = await withRecords(t, { timing: SOON })
+  await read('stuck')
+  const consumer = cache.consume({ group: 'stuck' })
+  await time.wait(Promise.all([consumer.next(), cache.delete('k0')]))
+  await time.advance(12_000)
+  for (const name of ['a', 'b']) cluster.kill(name)
+  await time.advance(12_000)
+  await cluster.start('a', 'b')
+  await time.advance(4000)
+  await time.wait(consumer.return())
+  t.deepEqual(cluster.eventsOf('tombstones-collected'), [])
+})

@@ -1,0 +1,127 @@
+/** The removal of a sequenced field is dropped in the end, and replicas agree all the same. */
+import assert from 'node:assert/strict'
+import test from 'ava'
+import fc from 'fast-check'
+import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
+import { covers, meet } from '../../../engine/base/state-vector.js'
+import { canPatch } from '../../../engine/garbage/floor.js'
+import { limits } from '../../../engine/limits.js'
+import { NO_ROW } from '../../../engine/row/row.js'
+import { assertProperty } from '../../support/properties.js'
+import { assertWhole, del, dump, openShardWithClock, type TestShard } from '../shards.js'
+
+const MIN_AGE_MS = 1000
+const MEMORY_MS = 5000
+
+function threeReplicas () {
+  let now = 1e12
+  const open = (id: number): TestShard => openShardWithClock(id, () => now, limits, MIN_AGE_MS)
+  const all = [open(1), open(2), open(3)] as const
+  const pull = (to: TestShard, from: TestShard): void => {
+    const { outcome } = canPatch(from.floor, to.known)
+      ? to.merge(from.encode(to.known))
+      : to.reset(from.encode(), from.floor)
+    assert(outcome === 'merged' || outcome === 'known', outcome)
+  }
+  return {
+    all,
+    pull,
+    wait: (ms: number) => now += ms * VERSION_UNITS_PER_MS,
+    /** Without a value it removes. */
+    write: (shard: TestShard, sequence: number, value?: number, keepLoser = false): void => {
+      const operation = { kind: 'sequenced', field: 'f', sequence } as const
+      const operations = [value === undefined ? operation : { ...operation, value }]
+      shard.write({ key: 'k', version: ++now, stamp: now, row: NO_ROW, operations }, keepLoser)
+    },
+    remove: (shard: TestShard) => shard.write(del('k', ++now)),
+    /** As a node does: what all have seen but a lost one, while none has seen more than this. */
+    collect: (shard: TestShard, lost?: TestShard): number => {
+      const vectors = all.filter(each => each === shard || each !== lost).map(({ known }) => known)
+      const hasAll = vectors.every(vector => covers(shard.known, vector))
+      return shard.collect({
+        stable: hasAll ? vectors.reduce(meet) : new Map(),
+        before: now - MIN_AGE_MS * VERSION_UNITS_PER_MS,
+        forcedBefore: 0,
+        memory: { since: now - MEMORY_MS * VERSION_UNITS_PER_MS, bytes: Infinity }
+      })
+    },
+    settle: (): void => {
+      for (let round = 0; round < 4; round++) {
+        for (const to of all) for (const from of all) if (from !== to) pull(to, from)
+      }
+    }
+  }
+}
+
+test('a removal holds against late events for deleteMemoryMs, and then goes (SPEC E31)', t => {
+  const { all: [a], wait, write, collect, settle } = threeReplicas()
+  write(a, 1, 10)
+  write(a, 9)
+  settle()
+  wait(MEMORY_MS - 1)
+  t.is(collect(a), 0)
+  write(a, 5, 50)
+  t.deepEqual(dump(a), {})
+  wait(2)
+  t.is(collect(a), 1)
+  t.is(a.index.size, 0)
+  assertWhole(t, a)
+})
+
+for (const how of ['there', 'beside the removal, to be confirmed'] as const) {
+  test(`a replica that has dropped a removal is given it again: a late value comes ${how}`, t => {
+    const { all, all: [a, b], wait, write, collect, settle } = threeReplicas()
+    write(a, 9)
+    settle()
+    wait(MEMORY_MS + 1)
+    t.is(collect(a), 1)
+    write(how === 'there' ? a : b, 5, 50, true)
+    settle()
+    t.deepEqual(all.map(dump), [{}, {}, {}])
+  })
+}
+
+test('a store that returns with a removed value ends a late one everywhere (SPEC E2, E31)', t => {
+  const { all, all: [a, b, away], pull, wait, write, collect, settle } = threeReplicas()
+  write(a, 7, 70)
+  settle()
+  write(a, 9)
+  pull(b, a)
+  wait(MEMORY_MS + 1)
+  t.is(collect(a, away) + collect(b, away), 2)
+  write(a, 5, 50)
+  settle()
+  t.deepEqual(all.map(dump), [{}, {}, {}])
+})
+
+const replica = fc.constantFrom(0, 1, 2)
+const flag = fc.boolean()
+const step = fc.oneof(
+  {
+    arbitrary: fc.record({ at: replica, sequence: fc.nat(6), isSet: flag, keepLoser: flag }),
+    weight: 4
+  },
+  { arbitrary: fc.record({ at: replica, from: replica }), weight: 8 },
+  { arbitrary: fc.record({ at: replica, lost: replica }), weight: 6 },
+  fc.record({ at: replica, deletes: fc.constant(true) }),
+  { arbitrary: fc.record({ waitMs: fc.constantFrom(MIN_AGE_MS + 1, MEMORY_MS + 1) }), weight: 3 }
+)
+
+test('replicas agree, whenever each of them drops a removal (SPEC E2, E31)', t => {
+  const property = fc.property(fc.array(step, { minLength: 30, maxLength: 80 }), steps => {
+    const { all, pull, wait, write, remove, collect, settle } = threeReplicas()
+    for (const each of steps) {
+      const shard = all['at' in each ? each.at : 0]
+      if ('waitMs' in each) wait(each.waitMs)
+      else if ('from' in each) pull(shard, all[each.from])
+      else if ('lost' in each) collect(shard, all[each.lost])
+      else if ('deletes' in each) remove(shard)
+      else write(shard, each.sequence, each.isSet ? each.sequence : undefined, each.keepLoser)
+    }
+    settle()
+    assert.equal(new Set(all.map(({ digest }) => digest)).size, 1)
+    for (const shard of all) assert.deepEqual(dump(shard), dump(all[0]))
+  })
+  const runs = Number(process.env['MILLPOND_RUNS'] ?? 300)
+  assertProperty(t, 'tests/engine/fields/sequenced.test.ts', property, runs)
+})
