@@ -35,9 +35,9 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
     const report = await runForm(quick)
     return { report, text: formTable(report) }
   },
-  growth: ({ quick, only }) => {
-    const report = runGrowth(quick, only)
-    return Promise.resolve({ report, text: growthTable(report) })
+  growth: async ({ quick, only }) => {
+    const report = await runGrowth(quick, only)
+    return { report, text: growthTable(report) }
   },
   pipeline: async options => {
     const report = await runPipeline({

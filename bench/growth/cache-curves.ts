@@ -4,8 +4,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { openNode, type Cache } from '../../index.js'
 import { keyOf } from '../engine/records.js'
 import { heapBytes } from '../measure.js'
-import { lengthMs, now, TurnMeter } from '../turns/turn-meter.js'
-import type { Costs, Curve } from './curve.js'
+import { now } from '../turns/turn-meter.js'
+import { SHORT_TURNS, type Costs, type Curve } from './curve.js'
+import { warmed, withTurns } from './pauses.js'
 import type { MillpondEvent } from '../../node/events.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
 
@@ -21,13 +22,13 @@ export const CACHE_CURVES: readonly Curve[] = [{
 }, {
   name: 'records of a query',
   sizes: [30_000, 100_000, 300_000],
-  measure: largeQuery,
-  most: { pauseMs: 10 }
+  measure: warmed(largeQuery, 30_000),
+  most: SHORT_TURNS
 }, {
   name: 'megabytes of a record',
   sizes: [4, 39],
   measure: largeRecord,
-  most: { othersInItsBatch: 0, pauseMs: 10 }
+  most: { othersInItsBatch: 0, ...SHORT_TURNS }
 }, {
   name: 'records around 1,500 deletes',
   sizes: [20_000, 200_000],
@@ -68,16 +69,6 @@ async function cpuMsOf (work: () => Promise<unknown>): Promise<number> {
   return (user + system) / 1000
 }
 
-/** Adds the longest turn of the event loop, without its wait for a processor. */
-async function withPause (measure: () => Promise<Costs>): Promise<Costs> {
-  const [meter, fromMs] = [new TurnMeter(1), now()]
-  const costs = await measure()
-  const toMs = now()
-  await sleep(10)
-  const turnsMs = meter.turnsIn({ fromMs, toMs }).map(turn => lengthMs(turn) - turn.queuedMs)
-  return { ...costs, pauseMs: Math.max(0, ...turnsMs) }
-}
-
 async function readAll (all: AsyncIterable<unknown>, records: number): Promise<void> {
   let count = 0
   for await (const _ of all) count++
@@ -102,8 +93,9 @@ async function catchUp (cache: Cache, records: number): Promise<{ next: Promise<
 async function manyShards (shards: number, scale: number): Promise<Costs> {
   const [cache, records] = [await cacheOf(shards), 60_000 / scale]
   await fill(await cacheOf(64), records) // for the compiler
-  const costs = await withPause(async () => ({
+  const costs = await withTurns(async () => ({
     putUs: await cpuMsOf(() => fill(cache, records)) * 1000 / records,
+    laterPutUs: await cpuMsOf(() => fill(cache, records)) * 1000 / records,
     scanMs: await cpuMsOf(() => readAll(cache.scan(), records)),
     consumeMs: await cpuMsOf(() => catchUp(cache, records))
   }))
@@ -116,7 +108,7 @@ async function largeQuery (records: number): Promise<Costs> {
   const cache = await cacheOf(1, { price: 'range' })
   await fill(cache, records)
   const query = () => readAll(cache.query({ price: { gte: 0 } }), records)
-  return await withPause(async () => ({ recordUs: await cpuMsOf(query) * 1000 / records }))
+  return await withTurns(async () => ({ recordUs: await cpuMsOf(query) * 1000 / records }))
 }
 
 async function idleConsumers (consumers: number, scale: number): Promise<Costs> {
@@ -136,7 +128,7 @@ async function wokenConsumers (consumers: number): Promise<Costs> {
   const woken: Array<Promise<void>> = []
   for (let i = 0; i < consumers; i++) woken.push((await catchUp(cache, 0)).next.then(() => {}))
   const wake = () => Promise.all([fill(cache, records), ...woken])
-  return await withPause(async () => ({ consumerUs: await cpuMsOf(wake) * 1000 / consumers }))
+  return await withTurns(async () => ({ consumerUs: await cpuMsOf(wake) * 1000 / consumers }))
 }
 
 /** A put is due every 2 ms, and its time counts from then. */
@@ -148,7 +140,7 @@ async function busyConsumers (consumers: number, scale: number): Promise<Costs> 
   }
   for (let i = 0; i < consumers; i++) void consume(i) // a failure ends the process
   await sleep(2000 / scale)
-  return await withPause(async () => {
+  return await withTurns(async () => {
     const putsMs: number[] = []
     for (
       let [i, dueMs] = [0, now()];
@@ -170,7 +162,7 @@ async function largeRecord (megabytes: number): Promise<Costs> {
   for (let i = 0; i < megabytes * 20; i++) await cache.put('large', { [i]: 'x'.repeat(50_000) })
   await fill(cache, 50)
   await sleep(1000)
-  return await withPause(async () => {
+  return await withTurns(async () => {
     let [itsBatches, othersInItsBatch] = [0, 0]
     for await (const { changes } of cache.consume({ group: 'g', stopWhenIdleMs: 0 })) {
       if (!changes.some(({ key }) => key === 'large')) continue

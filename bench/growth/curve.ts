@@ -1,8 +1,11 @@
 /** A curve: what one kind of work costs at several sizes, and the bounds that it has to keep. */
 import { atMost, type Target } from '../measure.js'
 
-/** Each name ends with its unit. */
+/** Each name ends with its unit. Every point that has noted turns also gets those of pauses.ts. */
 export type Costs = Readonly<Record<string, number>>
+
+/** One bound is on our own work, and one on all that keeps the event loop. */
+export const SHORT_TURNS: Costs = { ownMs: 10, pauseMs: 50 }
 
 export interface Curve {
   readonly name: string

@@ -1,22 +1,23 @@
 /** The costs of one record as it grows: by elements, fields, writers' lives and feeds. */
 import assert from 'node:assert/strict'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { listOf, piecesOf } from '../../engine/base/pieces.js'
 import { limits } from '../../engine/limits.js'
 import { rowOf } from '../../engine/row/row.js'
 import { keyOf, seededRandom } from '../engine/records.js'
 import { heapBytes, median, pause } from '../measure.js'
-import type { Costs, Curve } from './curve.js'
+import { SHORT_TURNS, type Costs, type Curve } from './curve.js'
 import { LoneShard } from './lone-shard.js'
+import { warmed, withSteps } from './pauses.js'
 
 const WRITES = 20_000
 /** As at a node that takes 2,000 writes a second. */
 const WRITES_PER_FLUSH = 10
-const ONE_WRITE = { writeUs: 20, pauseMs: 10 }
+const ONE_WRITE = { writeUs: 20, ...SHORT_TURNS }
 
 export const RECORD_CURVES: readonly Curve[] = [{
   name: 'elements of a set',
   sizes: [1000, 10_000, 100_000],
-  measure: largeSet,
+  measure: warmed(largeSet),
   most: { ...ONE_WRITE, newElementUs: 20 },
   mostRatio: { deltaBytes: 1.1 } // larger numbers take a byte more
 }, {
@@ -28,7 +29,8 @@ export const RECORD_CURVES: readonly Curve[] = [{
   name: 'lives of a counter',
   sizes: [100, 1000, 4000],
   measure: warmed(oldCounter),
-  most: ONE_WRITE
+  most: ONE_WRITE,
+  mostRatio: { recordBytes: 1.5 }
 }, {
   name: 'feeds of a record',
   sizes: [1, 2],
@@ -36,35 +38,26 @@ export const RECORD_CURVES: readonly Curve[] = [{
   mostRatio: { firstGetNs: 1.5, getNs: 1.5, recordBytes: 1.5 }
 }]
 
-/** The first run is for the compiler. */
-function warmed (measure: (size: number, scale: number) => Costs): Curve['measure'] {
-  return (size, scale) => ({ ...measure(Math.min(size, 1000), scale), ...measure(size, scale) })
-}
-
-/** The mean cost of a write with its share of a flush, and the longest of these rounds. */
+/** The mean cost of a write with its share of a flush. */
 function writeCosts (lone: LoneShard, writes: number, write: (i: number) => void) {
-  const roundsMs = Array.from({ length: writes / WRITES_PER_FLUSH }, (_, round) =>
-    pause(() => {
-      for (let i = 0; i < WRITES_PER_FLUSH; i++) write(round * WRITES_PER_FLUSH + i)
-      lone.shard.flush()
-    }))
-  return {
-    writeUs: roundsMs.reduce((a, b) => a + b) * 1000 / writes,
-    pauseMs: Math.max(...roundsMs),
-    deltaBytes: lone.lastDeltaBytes
-  }
+  let i = 0
+  const allMs = withSteps(() => {
+    for (const end = i + WRITES_PER_FLUSH; i < end; i++) write(i)
+    lone.shard.flush()
+    return i >= writes
+  })
+  return { writeUs: allMs * 1000 / writes, deltaBytes: lone.lastDeltaBytes }
 }
 
 /** The set grows to its size. Then its elements are added again. */
 function largeSet (size: number, scale: number): Costs {
   const [lone, random] = [new LoneShard(), seededRandom(1)]
-  const add = (i: number, key = 'k'): void =>
-    lone.operate(key, [{ kind: 'add', field: 's', element: keyOf(i) }])
-  writeCosts(lone, WRITES / scale, i => add(i % 5000, 'for the compiler'))
+  const add = (i: number): void =>
+    lone.operate('k', [{ kind: 'add', field: 's', element: keyOf(i) }])
   const grown = writeCosts(lone, size, add)
   const costs = writeCosts(lone, WRITES / scale, () => add(Math.floor(random() * size)))
   assert.equal((lone.shard.get('k')?.['s'] as unknown[] | undefined)?.length, size)
-  return { ...costs, newElementUs: grown.writeUs, pauseMs: Math.max(grown.pauseMs, costs.pauseMs) }
+  return { ...costs, newElementUs: grown.writeUs }
 }
 
 /** The record is written in the largest puts that there are, and then field by field. */
@@ -74,9 +67,8 @@ function wideRecord (size: number, scale: number): Costs {
   for (const some of piecesOf(fields, limits.maxFieldsPerWrite)) {
     lone.put('k', rowOf(Object.fromEntries(some)))
   }
-  const costs = writeCosts(lone, WRITES / scale, i => {
-    lone.put('k', rowOf({ [`field${Math.floor(random() * size)}`]: i }))
-  })
+  const puts = listOf(WRITES / scale, i => ({ [`field${Math.floor(random() * size)}`]: i }))
+  const costs = writeCosts(lone, puts.length, i => lone.put('k', rowOf(puts[i] ?? {})))
   assert.equal(Object.keys(lone.shard.get('k') ?? {}).length, size)
   return costs
 }
@@ -92,7 +84,7 @@ function oldCounter (lives: number, scale: number): Costs {
   }
   const costs = writeCosts(lone, WRITES / scale, () => lone.operate('k', increment))
   assert.equal(lone.shard.get('k')?.['n'], lives + WRITES / scale)
-  return costs
+  return { ...costs, recordBytes: lone.shard.encode().length }
 }
 
 /** A record has twelve fields, however many feeds share them. Only its first get decodes it. */

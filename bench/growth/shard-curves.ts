@@ -3,8 +3,9 @@ import assert from 'node:assert/strict'
 import { NO_ROW, rowOf } from '../../engine/row/row.js'
 import { keyOf } from '../engine/records.js'
 import { heapBytes, pause } from '../measure.js'
-import type { Costs, Curve } from './curve.js'
+import { SHORT_TURNS, type Costs, type Curve } from './curve.js'
 import { LoneShard } from './lone-shard.js'
+import { warmed, withSteps } from './pauses.js'
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { changesSince } from '../../engine/changes.js'
 import { encodeCursor, startOf } from '../../engine/cursor.js'
@@ -20,10 +21,10 @@ export const SHARD_CURVES: readonly Curve[] = [
   {
     name: 'tombstones of a collection',
     sizes: RECORDS,
-    measure: collection,
-    most: { pauseMs: 10 }
+    measure: warmed(collection, 30_000),
+    most: SHORT_TURNS
   },
-  { name: 'records of a reset', sizes: RECORDS, measure: reset, most: { pauseMs: 10 } },
+  { name: 'records of a reset', sizes: RECORDS, measure: reset, most: SHORT_TURNS },
   {
     name: 'lives of a shard',
     sizes: [500, 5000],
@@ -50,13 +51,8 @@ function collection (tombstones: number): Costs {
   return costs
 }
 
-/** The longest step, and all of them. A turn of a node has 5 ms of steps and one more. */
 function stepCosts (steps: Steps<unknown>): Costs {
-  const stepsMs: number[] = []
-  for (const work = { isDone: false }; !work.isDone;) {
-    stepsMs.push(pause(() => work.isDone = steps.next().done === true))
-  }
-  return { pauseMs: Math.max(...stepsMs), allMs: stepsMs.reduce((a, b) => a + b) }
+  return { allMs: withSteps(() => steps.next().done === true) }
 }
 
 /** Each life overwrites one record. The sizes go up and down with eras: these are the greatest. */
@@ -116,7 +112,7 @@ function plainMap (keys: number): Costs {
   )
 }
 
-/** The share of Yjs in two puts to each of so many new shards: a document and two transactions. */
+/** The share of Yjs in two puts to each of so many new shards: a document, a transaction. */
 function bareLogs (shards: number): Costs {
   const allMs = pause(() => {
     const logs = Array.from({ length: shards }, () => new ShardLog(limits))

@@ -26,29 +26,34 @@ const SCHEDULER_FILE = '/proc/thread-self/schedstat'
 
 export class TurnMeter {
   readonly #turns: Turn[] = []
+  readonly #timesSoFar = threadClock()
+  #last = this.#timesSoFar()
+  #lastMs = now()
 
   /**
-   * @param everyMs how often to look; 0 is at every turn, and takes a whole processor
+   * @param everyMs how often to look; 0 is at every turn, and takes a whole processor. Default: its
+   *   caller looks
    */
-  constructor (everyMs: number) {
-    let lastMs = now()
-    const timesSoFar = threadClock()
-    let last = timesSoFar()
-    const look = (): void => {
-      const atMs = now()
-      const fromMs = lastMs + everyMs
-      const times = timesSoFar()
-      if (atMs - fromMs >= LEAST_GAP_MS) {
-        const queuedMs = times.queuedMs - last.queuedMs
-        const asleepMs = Math.max(0, times.asleepMs - last.asleepMs)
-        this.#turns.push({ fromMs, toMs: atMs, queuedMs, asleepMs })
-      }
-      lastMs = atMs
-      last = times
-      if (everyMs === 0) setImmediate(look)
-      else setTimeout(look, everyMs)
+  constructor (everyMs?: number) {
+    const again = (): void => {
+      this.look(everyMs)
+      if (everyMs === 0) setImmediate(again)
+      else setTimeout(again, everyMs)
     }
-    look()
+    if (everyMs !== undefined) again()
+  }
+
+  /** @param waitedMs of the time since the last look, which is no part of a turn */
+  look (waitedMs = 0): void {
+    const [fromMs, toMs] = [this.#lastMs + waitedMs, now()]
+    const times = this.#timesSoFar()
+    if (toMs - fromMs >= LEAST_GAP_MS) {
+      const queuedMs = times.queuedMs - this.#last.queuedMs
+      const asleepMs = Math.max(0, times.asleepMs - this.#last.asleepMs)
+      this.#turns.push({ fromMs, toMs, queuedMs, asleepMs })
+    }
+    this.#lastMs = toMs
+    this.#last = times
   }
 
   /** The turns that touch the stretch. Call it a turn after the end of the stretch. */

@@ -3,8 +3,9 @@ import test from 'ava'
 import { judgeCurve } from '../../bench/growth/curve.js'
 import { runGrowth } from '../../bench/growth/growth.js'
 
-test('each bound of each curve gets a figure', t => {
-  t.deepEqual(runGrowth(true, '').targets.filter(({ value }) => !Number.isFinite(value)), [])
+test('each bound of each curve gets a figure', async t => {
+  const { targets } = await runGrowth(true, '')
+  t.deepEqual(targets.filter(({ value }) => !Number.isFinite(value)), [])
 })
 
 test('a bound is missed at any size, and by a cost that was not measured', t => {
