@@ -34,6 +34,7 @@ import { mergeAny, readUpdate, mergeUpdate, type MergeResult,
   type UpdateOrRuns } from './merge/merging.js'
 import { fieldsOf, isDeleted, versionOf, type LargeRead } from './record/reading.js'
 import type { Index } from './record/record.js'
+import { renewRemovalsAbove } from './merge/old-removals.js'
 import { resetTo } from './merge/resetting.js'
 import { ShardState, type ShardOptions } from './shard-state.js'
 import { EMPTY_VECTOR, type StateVector } from './base/state-vector.js'
@@ -136,6 +137,7 @@ export class Shard {
    *   (nothing changed)
    */
   write (write: Write, keepLoser = false): boolean {
+    if (write.operations !== undefined) renewRemovalsAbove(this.#state, write)
     return take(this.#state, write, keepLoser)
   }
 

@@ -74,8 +74,6 @@ export interface ClaimOrigin {
   readonly version: number
   readonly now: number
   readonly limits: Limits
-  /** Whether claims that lose here are logged all the same, for replicas to confirm. */
-  readonly logsLosers: boolean
   /**
    * A version that no dropped tombstone of the field exceeds: the least epoch of a new claim about
    * the field.

@@ -62,17 +62,7 @@ export const sequenced: FieldKindCells<SequencedKind> = {
       : { kind, field, sequence, value: own(checkOneValue(value, field, limits), ownText) }
   },
 
-  make: ({ kind, field, sequence, value }, before, epoch, { logsLosers }) => {
-    // A replica that has dropped the removal would show a value that is logged beside it.
-    const hiding = before.find(claim =>
-      claim.value === undefined && claim.sequence > sequence && (logsLosers || claim.epoch < epoch)
-    )
-    return [
-      hiding === undefined || value === undefined
-        ? { kind, field, epoch, sequence, value }
-        : { ...hiding, epoch }
-    ]
-  },
+  make: ({ kind, field, sequence, value }, _, epoch) => [{ kind, field, epoch, sequence, value }],
 
   read,
 

@@ -12,6 +12,7 @@
  *   invariants   a replica writes for an add when it comes, and when it is first taken back. A
  *                removal that is old on arrival therefore gets no answer that gets an answer
  */
+import { groupedBy } from '../base/grouped.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { isEndedBy } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
@@ -23,26 +24,63 @@ import { buriedRemovalOf, type RemovalGraves } from '../garbage/removal-graves.j
 import { tupleOf } from '../record/claim-tuples.js'
 import type { Entry } from '../record/entry.js'
 import { versionOf } from '../record/reading.js'
-import { claimsOf, entriesMeeting } from '../record/record.js'
+import { claimsOf, entriesMeeting, entriesTouchedBy } from '../record/record.js'
+import { shapeOf } from '../row/shape.js'
 import type { ShardState } from '../shard-state.js'
 import { bufferInPieces } from '../write/buffered-operations.js'
 import { flush, unlessLogFails } from '../write/flushing.js'
+import type { Write } from '../write/write.js'
 import { originalOf } from './late-copies.js'
 import { LazyMap } from '../lazy-collections.js'
 
 const KINDS: ReadonlyArray<Claim['kind']> = ['add', 'remove', 'sequenced']
 
-/** Those of one update. */
+interface KeptRemoval {
+  readonly claim: Claim
+  /** Of its entry, where that decides a tie: a later value of the same number has to stay ahead. */
+  readonly version: number | undefined
+}
+
+/**
+ * Call it before a write is taken. Its sequenced claims may be logged although they lose here.
+ * @throws LogError (no record changed)
+ */
+export function renewRemovalsAbove (state: ShardState, { key, operations = [] }: Write): void {
+  if (!operations.some(({ kind }) => kind === 'sequenced')) return
+  const removals = new OldRemovals(state)
+  for (const operation of operations) {
+    if (operation.kind === 'sequenced') removals.above(key, operation.field, operation.sequence)
+  }
+  if (removals.isEmpty) return
+  removals.writeAgain()
+  flush(state) // the write must not share its entry, and with that its version
+}
+
+/** Those of one update, or of one write. */
 export class OldRemovals {
   readonly #state: ShardState
   /** A version-time. */
   readonly #before: number
   /** Each removal once, however many copies of its add it meets. */
-  readonly #byKey = new LazyMap<string, Map<string, Claim>>()
+  readonly #byKey = new LazyMap<string, Map<string, KeptRemoval>>()
 
   constructor (state: ShardState) {
     this.#state = state
     this.#before = state.now() - state.tombstoneMinAgeMs / 2 * VERSION_UNITS_PER_MS
+  }
+
+  get isEmpty (): boolean {
+    return this.#byKey.size === 0
+  }
+
+  /** Notes the old removals of a sequenced field that have a greater number. */
+  above (key: string, field: string, sequence: number): void {
+    for (const entry of entriesTouchedBy(this.#state.index.get(key), shapeOf([field]), false)) {
+      for (const claim of entry.stamp < this.#before ? claimsOf(entry) : []) {
+        if (claim.kind !== 'sequenced' || claim.field !== field) continue
+        if (claim.value === undefined && claim.sequence > sequence) this.#keep(entry, claim)
+      }
+    }
   }
 
   /** Call it with an entry of the update that has claims, before the entry is admitted. */
@@ -61,7 +99,7 @@ export class OldRemovals {
     if (graves.size === 0) return
     for (const claim of claimsOf(entry)) {
       const removal = claim.kind === 'add' ? buriedRemovalOf(graves, entry.key, claim) : undefined
-      if (removal !== undefined) this.#keep(entry.key, removal)
+      if (removal !== undefined) this.#keep(entry, removal)
     }
   }
 
@@ -77,7 +115,7 @@ export class OldRemovals {
       if (claim.kind !== 'sequenced' || (entry.live && claimsOf(entry).includes(claim))) continue
       const removal = { ...claim, value: undefined }
       const isReset = isEndedBy(claim, lastDropped(floor, entry.key, claim.field))
-      if (!isReset) this.#keep(entry.key, removal)
+      if (!isReset) this.#keep(entry, removal)
       else this.#byKey.get(entry.key)?.delete(nameOf(removal)) // the merge may have noted it
     }
   }
@@ -95,13 +133,13 @@ export class OldRemovals {
       if (!claimsOf(adding).some(add => removes(claim, add, isLater) && isOpen(add))) continue
       // It is about to be buried, which a copy would escape (write/ending-writes.ts).
       const grave = graveOf(this.#state.floor, removing.key, claim.field)
-      if (claim.kind !== 'sequenced' || !isEndedBy(claim, grave)) this.#keep(removing.key, claim)
+      if (claim.kind !== 'sequenced' || !isEndedBy(claim, grave)) this.#keep(removing, claim)
     }
   }
 
-  #keep (key: string, removal: Claim): void {
-    const ofKey = this.#byKey.get(key) ?? new Map<string, Claim>()
-    ofKey.set(nameOf(removal), removal)
+  #keep ({ key, version }: Entry, claim: Claim): void {
+    const ofKey = this.#byKey.get(key) ?? new Map<string, KeptRemoval>()
+    ofKey.set(nameOf(claim), { claim, version: claim.kind === 'sequenced' ? version : undefined })
     this.#byKey.set(key, ofKey)
   }
 
@@ -113,17 +151,22 @@ export class OldRemovals {
   writeAgain (): void {
     const state = this.#state
     let isLogging = true
-    for (const [key, claims] of this.#byKey) {
-      if (claims.size === 0) continue
-      if (state.pending.withClaims(key) !== undefined) flush(state)
-      else if (isLogging && state.pending.needsFlush()) {
-        isLogging = unlessLogFails(() => flush(state))
+    for (const [key, kept] of this.#byKey) {
+      for (const [given, some] of groupedBy(kept.values(), ({ version }) => version)) {
+        if (state.pending.withClaims(key) !== undefined) flush(state)
+        else if (isLogging && state.pending.needsFlush()) {
+          isLogging = unlessLogFails(() => flush(state))
+        }
+        const head = state.index.get(key)
+        const stamp = state.now()
+        const version = given ?? (head === undefined ? stamp : versionOf(head))
+        bufferInPieces(
+          state,
+          { key, version, stamp },
+          some.map(({ claim }) => ({ ...claim })),
+          false
+        )
       }
-      const head = state.index.get(key)
-      const stamp = state.now()
-      const version = head === undefined ? stamp : versionOf(head)
-      const copies = [...claims.values()].map(claim => ({ ...claim }))
-      bufferInPieces(state, { key, version, stamp }, copies, false)
     }
   }
 }

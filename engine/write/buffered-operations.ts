@@ -50,7 +50,6 @@ export function bufferOperations (
     version: asked.version,
     now,
     limits,
-    logsLosers: keepLoser,
     lastDropped: field => lastDropped(floor, key, field)
   })
   if (claims.length === 0) return false

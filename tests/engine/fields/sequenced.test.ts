@@ -62,6 +62,9 @@ test('a removal holds against late events for deleteMemoryMs, and then goes (SPE
   t.is(collect(a), 0)
   write(a, 5, 50)
   t.deepEqual(dump(a), {})
+  settle()
+  wait(MEMORY_MS - 1)
+  t.is(collect(a), 0, 'a late event renews it')
   wait(2)
   t.is(collect(a), 1)
   t.is(a.index.size, 0)
@@ -92,6 +95,34 @@ test('a store that returns with a removed value ends a late one everywhere (SPEC
   write(a, 5, 50)
   settle()
   t.deepEqual(all.map(dump), [{}, {}, {}])
+})
+
+test('a removal stays in its epoch, where a delete ends it (SPEC E18, E31)', t => {
+  const { all, all: [a, b, c], pull, wait, write, remove, settle } = threeReplicas()
+  write(a, 100)
+  settle()
+  wait(MIN_AGE_MS)
+  remove(b)
+  pull(c, b)
+  write(c, 1, 10)
+  c.flush()
+  a.merge(c.deltas.at(-1) as Uint8Array) // without the delete
+  write(a, 2, 20, true)
+  settle()
+  for (const shard of all) t.deepEqual(dump(shard), { k: { f: 20 } })
+})
+
+test('a removal that is written again beats no later value of its number (SPEC E17, E31)', t => {
+  for (const waitMs of [0, MIN_AGE_MS]) {
+    const { all, all: [a, b], wait, write, settle } = threeReplicas()
+    write(a, 5)
+    settle()
+    wait(waitMs)
+    write(a, 5, 50)
+    write(b, 3, 30, true)
+    settle()
+    for (const shard of all) t.deepEqual(dump(shard), { k: { f: 50 } })
+  }
 })
 
 const replica = fc.constantFrom(0, 1, 2)
