@@ -1,0 +1,26 @@
+import test from 'ava'
+import { limitsWith } from '../../../engine/limits.js'
+import { startCluster } from '../../support/cluster.js'
+
+// It was never the first of a poll, and so was put off each time.
+test('a large record comes while more shards are busy than a poll names (SPEC B15)', async t => {
+  const limits = limitsWith({ largeRecordBytes: 200, maxShardsPerPoll: 4 })
+  const cluster = await startCluster(t, ['a'], { replicas: 1, shards: 8, groups: 1, limits })
+  const [{ time }, cache] = [cluster, cluster.cache('a')]
+  const large = ['large0', 'large1', 'large2', 'large3']
+  for (const key of large) {
+    for (const field of ['a', 'b']) await time.wait(cache.put(key, { [field]: 'x'.repeat(150) }))
+  }
+  const small = Array.from({ length: 60 }, (_, i) => `k${i}`)
+  const consumer = cache.consume({ group: 'g' })
+  const batches: string[][] = []
+  for (let round = 0; round < 20; round++) {
+    await time.wait(Promise.all(small.map(key => cache.put(key, { round }))))
+    await time.advance(20)
+    batches.push((await time.wait(consumer.next())).value?.changes.map(({ key }) => key) ?? [])
+  }
+  await time.wait(consumer.return())
+  const withLarge = batches.filter(keys => keys.some(key => large.includes(key)))
+  t.deepEqual(withLarge.sort((a, b) => a.join() < b.join() ? -1 : 1), large.map(key => [key]))
+  t.is(new Set(batches.flat()).size, 64)
+})
