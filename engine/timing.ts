@@ -141,8 +141,8 @@ export const TimingConfig = v.strictObject({
    * How long a shard remembers each delete exactly, at least, up to 366 days: an older event of its
    * key then has no effect. Afterwards such an event may be refused with EVENT_TOO_OLD, and sooner
    * beyond limits.maxGravesPerShard or limits.maxGraveBytes. The removal of a sequenced field stays
-   * as long; afterwards any value is taken. Longer lets older events be replayed, shorter frees
-   * memory. Default 7 days.
+   * as long after its last late event, and then hides nothing. Longer lets older events be
+   * replayed, shorter frees memory. Default 7 days.
    */
   deleteMemoryMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),
   /**
@@ -155,9 +155,9 @@ export const TimingConfig = v.strictObject({
   consumerGroupIdleMs: v.optional(interval(1000, 3660 * DAY_MS), 30 * DAY_MS),
   /**
    * Tombstones stop waiting for a consumer group of which no consumer has run for so long, or up to
-   * an eighth of it later. One that returns reads the shards again in which it missed a delete, and
-   * is told so in `resets`. From a second up to 3,660 days; have the same on every node. Longer
-   * spares jobs that run seldom a new start, shorter frees memory. Default 3 days.
+   * an eighth of it and an hour later. One that returns reads the shards again in which it missed a
+   * delete, and is told so in `resets`. From a second up to 3,660 days; have the same on every
+   * node. Longer spares jobs that run seldom a new start, shorter frees memory. Default 3 days.
    */
   consumerGroupAbandonedMs: v.optional(interval(1000, 3660 * DAY_MS), 3 * DAY_MS),
   /**

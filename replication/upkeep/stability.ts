@@ -25,12 +25,12 @@ export interface StabilityParts {
 export class Stability {
   readonly #context: CacheContext
   readonly #parts: StabilityParts
-  readonly #beganMs: number
+  /** By placement group and name, each with its date, and since when it is seen to be overdue. */
+  readonly #overdue = new Map<number, Map<string, { usedAt: number, sinceMs: number }>>()
 
   constructor (context: CacheContext, parts: StabilityParts) {
     this.#context = context
     this.#parts = parts
-    this.#beganMs = context.ports.clock.monotonicMs()
   }
 
   /**
@@ -73,19 +73,31 @@ export class Stability {
   }
 
   seenByConsumers (shard: number, stable: StateVector): StateVector {
-    return this.#positions(shard, this.#abandoned(shard)).reduce(meet, stable)
+    return this.#positions(shard, this.abandonedIn(this.#context.topology.groupOf(shard))).reduce(
+      meet,
+      stable
+    )
   }
 
-  /** The consumer groups that tombstones wait for no longer (SPEC C21). Dates: idle-groups.ts. */
-  #abandoned (shard: number): Set<string> {
-    const { timing, topology, membership, ports: { clock } } = this.#context
-    // No consumer could be heard while no node ran, nor for a while after.
-    const graceMs = Math.min(timing.consumerGroupAbandonedMs, intervals.maxAliveMs * 2)
-    if (clock.monotonicMs() - this.#beganMs < graceMs) return new Set()
+  /**
+   * The consumer groups that tombstones wait for no longer (SPEC C21), by the dates of
+   * idle-groups.ts. It takes two looks to find one.
+   */
+  abandonedIn (group: number): Set<string> {
+    const { timing, membership, ports: { clock } } = this.#context
+    const nowMs = clock.monotonicMs()
     const agoMs = timing.consumerGroupAbandonedMs + groupRenewalMs(timing)
     const before = (membership.time.nowMs() - agoMs) * VERSION_UNITS_PER_MS
-    const uses = [...this.#parts.shards.cursors.usesOf(topology.groupOf(shard))]
-    return new Set(uses.filter(([, { usedAt }]) => usedAt > 0 && usedAt < before).map(([it]) => it))
+    const overdue = [...this.#parts.shards.cursors.usesOf(group)]
+      .filter(([, { usedAt }]) => usedAt > 0 && usedAt < before)
+      .map(([name, { usedAt }]) => {
+        const known = this.#overdue.get(group)?.get(name)
+        return [name, known?.usedAt === usedAt ? known : { usedAt, sinceMs: nowMs }] as const
+      })
+    this.#overdue.set(group, new Map(overdue))
+    // No consumer could be heard while no node ran, and a clock may have jumped.
+    const sinceMs = nowMs - Math.min(timing.consumerGroupAbandonedMs, intervals.maxAliveMs * 2)
+    return new Set(overdue.filter(([, seen]) => seen.sinceMs <= sinceMs).map(([name]) => name))
   }
 
   /**

@@ -74,6 +74,7 @@ export class TombstoneCollector {
     const turns = turnsOf(ports)
     if (held.phase(group) !== 'ready') return
     const isWanted = (): boolean => !this.#closed && held.phase(group) === 'ready'
+    this.#stability.abandonedIn(group) // the first look must not wait for a tombstone
     const nowMs = membership.time.nowMs()
     const before = (nowMs - timing.tombstoneMinAgeMs) * VERSION_UNITS_PER_MS
     const forcedBefore = (nowMs - timing.tombstoneMaxAgeMs) * VERSION_UNITS_PER_MS

@@ -130,7 +130,7 @@ test('tombstones wait for a group until it is abandoned, and it is told (SPEC C2
   const dropped = () => cluster.eventsOf('tombstones-collected').length
   await read('gone')
   await time.wait(cache.delete('k0'))
-  await time.advance(7000)
+  await time.advance(15_000)
   t.is(dropped(), 0)
   await time.advance(4000)
   t.is(dropped(), 2, 'at each replica')
