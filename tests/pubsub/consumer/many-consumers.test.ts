@@ -1,5 +1,6 @@
 /** The consumers of one process share their watch, and take turns to ask. */
 import test, { type ExecutionContext } from 'ava'
+import { pause } from '../../../engine/base/pause.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { startCluster } from '../../support/cluster.js'
 import { intervals } from '../../../engine/timing.js'
@@ -93,4 +94,40 @@ test('a consumer that waits to compare its digests is not idle (SPEC C20)', asyn
   network.setFaults({ delayMs: [40, 40] })
   await time.wait(cluster.cache('a').put('k', { n: 1 }))
   t.deepEqual(await time.wait(ended), Array(MANY).fill(false))
+})
+
+test('polls wait for commits, which wait for nothing (SPEC C20)', async t => {
+  const time = new VirtualTime(1)
+  const slots = new AskingSlots({
+    ports: time.ports('r'),
+    limits: limitsWith({ maxAskingConsumers: 1 }),
+    requests: { farthestTripMs: 0 },
+    consumers: { size: 3 }
+  })
+  const now = () => Promise.resolve(time.nowMs)
+  void slots.beside(() => new Promise(() => {}))
+  const asked = [slots.beside(now), slots.run(new AbortController().signal, now)]
+  t.deepEqual(await time.wait(Promise.all(asked)), [0, intervals.commitSlotMs])
+})
+
+// Each lease ran out, and so ever more questions went to a node that was slow already.
+test('no further consumer asks while a slow holder answers others (SPEC C20)', async t => {
+  const time = new VirtualTime(1)
+  const ports = time.ports('r')
+  const slots = new AskingSlots({
+    ports,
+    limits: limitsWith({ maxAskingConsumers: 4 }),
+    requests: { farthestTripMs: 0 },
+    consumers: { size: 40 }
+  })
+  let [asking, most, freeMs] = [0, 0, 0]
+  const ask = async (): Promise<void> => {
+    most = Math.max(most, ++asking)
+    freeMs = Math.max(freeMs, time.nowMs) + intervals.askingSlotMs * 0.6
+    await pause(ports.timers, freeMs - time.nowMs)
+    asking--
+  }
+  const { signal } = new AbortController()
+  await time.wait(Promise.all(Array.from({ length: 40 }, () => slots.run(signal, ask))))
+  t.is(most, 4)
 })
