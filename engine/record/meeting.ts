@@ -6,6 +6,7 @@ import { keepOf, NO_ROW } from '../row/row.js'
 import type { Shape } from '../row/shape.js'
 import { claimsOf } from './crowds.js'
 import type { Entry } from './entry.js'
+import { rivalsOf } from './rivals.js'
 
 export interface ConflictSink {
   /** A field was used as more than one kind. Every replica gives up the same use. */
@@ -29,12 +30,11 @@ function meetClaims (a: Entry, b: Entry, sinks: ConflictSink): void {
   const aIsLater = a.isLaterThan(b)
   const lostByA: Claim[] = []
   const lostByB: Claim[] = []
-  const all = claimsOf(b)
-  for (const mine of claimsOf(a)) {
-    const kind = kindOf(mine)
-    for (const theirs of all) {
+  for (const theirs of claimsOf(b)) {
+    const kind = kindOf(theirs)
+    for (const mine of rivalsOf(theirs, claimsOf(a))) {
       if (mine.field !== theirs.field) continue
-      if (mine.kind !== theirs.kind && kindOf(theirs) !== kind) {
+      if (mine.kind !== theirs.kind && kindOf(mine) !== kind) {
         sinks.onKindConflict(a.key, mine.field)
         continue
       }

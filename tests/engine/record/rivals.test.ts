@@ -1,0 +1,41 @@
+import assert from 'node:assert/strict'
+import test from 'ava'
+import fc from 'fast-check'
+import { contest } from '../../../engine/fields/claims.js'
+import type { Claim } from '../../../engine/fields/kinds.js'
+import { kindOf } from '../../../engine/fields/lookup.js'
+import { rivalsOf } from '../../../engine/record/rivals.js'
+import { assertProperty } from '../../support/properties.js'
+
+const base = { field: fc.constantFrom('a', 'b', 'c'), epoch: fc.nat(1) }
+const small = fc.nat(3)
+const ofSet = fc.record({
+  ...base,
+  kind: fc.constantFrom('add' as const, 'remove' as const),
+  element: fc.constantFrom(1, '1', true, 2),
+  writer: fc.nat(1),
+  sequence: small
+})
+const total = { total: small, folded: small, of: small, clock: small }
+const claim: fc.Arbitrary<Claim> = fc.oneof(
+  { arbitrary: ofSet, weight: 6 },
+  fc.record({ ...base, kind: fc.constant('counter' as const), ...total })
+)
+
+test('the rivals of a claim are all that it decides or conflicts with (SPEC E1, E19)', t => {
+  const property = fc.property(claim, fc.array(claim, { minLength: 9 }), (one, among) => {
+    const matters = (other: Claim): boolean =>
+      other.field === one.field &&
+      (kindOf(other) !== kindOf(one) || contest(one, other, true) !== 0)
+    assert.deepEqual(rivalsOf(one, among).filter(matters), among.filter(matters))
+  })
+  assertProperty(t, 'tests/engine/record/rivals.test.ts', property, 500)
+})
+
+test('an add has no rival among the adds of other elements (SPEC B9)', t => {
+  const adds = Array.from(
+    { length: 128 },
+    (_, element): Claim => ({ kind: 'add', field: 's', epoch: 1, element, writer: 1, sequence: 1 })
+  )
+  t.deepEqual(rivalsOf(adds[7] as Claim, adds), [adds[7]])
+})
