@@ -71,7 +71,8 @@ export class Shard {
   get (key: string, ofLarge?: LargeRead): Fields | undefined {
     const head = this.index.get(key)
     if (head === undefined) return undefined
-    return head.decoded ?? this.#state.decoded.read(head) ?? (crowdOf(head) && ofLarge?.(head)) ??
+    return head.decoded ?? this.#state.decoded.read(head) ??
+      (crowdOf(head) && ofLarge?.(head, this.now)) ??
       Object.freeze(fieldsOf(head, this.now))
   }
 

@@ -4,7 +4,7 @@
  */
 import { indexed, type Condition, type IndexDeclaration } from '../engine/query/query.js'
 import type { Limits } from '../engine/limits.js'
-import { currentRow, mentionsAny } from '../engine/record/reading.js'
+import { currentRow, rowWith } from '../engine/record/reading.js'
 import { NO_ROW, type Row } from '../engine/row/row.js'
 import { SecondaryIndexes, type QueryPage,
   type QueryPageOptions } from '../engine/query/secondary-index.js'
@@ -35,9 +35,10 @@ export class ShardIndexes {
     const read = (key: string, isNow: boolean): Row => {
       const resident = onlyIfResident(this.#table.at(shard))
       const head = resident?.index.get(key)
-      // A counter or a set would be added up and encoded, only to show that it is not indexed.
-      if (head === undefined || (!isNow && !mentionsAny(head, fields))) return NO_ROW
-      return currentRow(head, isNow && !head.isPlain ? resident?.now : 0)
+      if (head === undefined) return NO_ROW
+      // A set of 100,000 elements would be read for a field beside it.
+      if (!isNow) return rowWith(head, fields)
+      return currentRow(head, head.isPlain ? 0 : resident?.now)
     }
     const indexes = new SecondaryIndexes({
       declaration: this.#declared,

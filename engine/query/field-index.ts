@@ -19,10 +19,11 @@ type Posting = string | Set<string>
 export class FieldIndex {
   readonly #kind: IndexKind
   readonly #ordered = new OrderedMap<Posting>()
-  readonly #hashed = new Map<Scalar, Posting>()
-  readonly #values: LargeMap<Scalar>
+  readonly #hashed: LargeMap<Scalar, Posting>
+  readonly #values: LargeMap<string, Scalar>
 
   constructor (kind: IndexKind, { maxKeysPerTable }: Limits) {
+    this.#hashed = new LargeMap(maxKeysPerTable)
     this.#values = new LargeMap(maxKeysPerTable)
     this.#kind = kind
   }

@@ -6,7 +6,7 @@
  *
  *   invariants   once it is whole, it has exactly the keys of the index
  */
-import type { TextMap } from '../large-map.js'
+import type { Table } from '../large-map.js'
 import { OrderedMap } from '../base/ordered-map.js'
 import type { Limits } from '../limits.js'
 import type { Steps } from '../steps.js'
@@ -30,7 +30,7 @@ export class KeyOrder {
   #left: number
   #unreadChanges = 0
 
-  constructor (index: TextMap<unknown>, limits: Limits) {
+  constructor (index: Table<string, unknown>, limits: Limits) {
     this.#limits = limits
     this.#source = index.keys()
     this.#left = index.size

@@ -7,13 +7,13 @@
  */
 import { kindThere, valuesOf } from '../fields/claims.js'
 import type { Claim, FieldKind } from '../fields/kinds.js'
-import { eachValue, fieldsIn, NO_ROW, rowOf, type Row } from '../row/row.js'
+import { eachValue, fieldsIn, NO_ROW, rowOf, someFieldsIn, type Row } from '../row/row.js'
 import { NO_NAMES, shapeOf } from '../row/shape.js'
 import { lastOf, crowdOf } from './crowds.js'
 import type { Entry } from './entry.js'
 import { claimsAbout, claimsOf, plainEntriesOf, claimsBeside } from './record.js'
 import type { Fields, Value } from '../base/values.js'
-import { kindOfOperation } from '../fields/lookup.js'
+import { kindOf, kindOfOperation } from '../fields/lookup.js'
 import type { Element } from '../fields/set.js'
 
 /** Each order of a record's entries is a shape, and more entries have too many orders. */
@@ -67,24 +67,49 @@ function rowOfMany (head: Entry, now: number): Row {
   return names.length === 0 ? NO_ROW : { shape: shapeOf(names), bytes }
 }
 
+/** A reader asks whether a set has an element; or, with neither, whether the record is there. */
+export interface RecordPart {
+  readonly field?: string | undefined
+  readonly element?: Element | undefined
+}
+
 /** The part of a large record that its reader needs; undefined for all of it. */
-export type LargeRead = (head: Entry) => Fields | undefined
+export type LargeRead = (head: Entry, now: number) => Fields | undefined
+
+/** Stands for any record. */
+const THERE: Fields = Object.freeze({ there: true })
+
+/** Fields that answer the question as the whole record would; undefined where there are none. */
+export function partOfRecord (
+  head: Entry,
+  now: number,
+  { field, element }: RecordPart
+): Fields | undefined {
+  if (field !== undefined && element !== undefined) return onlyElement(head, field, element)
+  return isDeleted(head, now) ? undefined : THERE
+}
 
 /** A set with this element or without, and no other. Undefined where the field may be no set. */
-export function onlyElement (head: Entry, field: string, element: Element): Fields | undefined {
+function onlyElement (head: Entry, field: string, element: Element): Fields | undefined {
   const kind = kindOfOperation('add')
   const isSet = crowdOf(head)?.isOnly(field, kind) === true &&
     !plainEntriesOf(head, [field]).some(({ shape }) => shape.sets(field))
   return isSet ? { [field]: kind.read(claimsBeside(head, field, kind, element)) ?? [] } : undefined
 }
 
-/** False where the record cannot have any of these fields. Its values are not decoded for that. */
-export function mentionsAny (head: Entry, fields: readonly string[]): boolean {
-  for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
-    for (const field of fields) if (entry.shape.sets(field)) return true
-    for (const { field } of claimsOf(entry)) if (fields.includes(field)) return true
+/** A row with these fields of the record at least, as currentRow has them at the time 0. */
+export function rowWith (head: Entry, fields: readonly string[]): Row {
+  const row = head.isPlain ? head.row : joinedRow(head)
+  if (row !== undefined) return row
+  const found: Record<string, Value> = {}
+  const wanted = new Set(fields)
+  for (const entry of plainEntriesOf(head, fields)) {
+    Object.assign(found, someFieldsIn(entry, wanted))
   }
-  return false
+  for (const [field, { value }] of valuesOf(fields.flatMap(name => claimsAbout(head, name)))) {
+    if (value !== undefined) found[field] = value
+  }
+  return rowOf(found)
 }
 
 /** The rows of a few entries behind each other; undefined where one is more than its values. */
@@ -124,10 +149,13 @@ export function versionOf (head: Entry): number {
 /** Whether nothing is left of a record. Its values are not decoded for that. */
 export function isDeleted (head: Entry, now = 0): boolean {
   if (head.isPlain) return head.shape === NO_NAMES
-  const claimed = new Set<string>()
   for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
     if (entry.shape.set > 0 && !hasExpired(entry, now)) return false
-    for (const { field } of claimsOf(entry)) claimed.add(field)
+    for (const claim of claimsOf(entry)) {
+      const kind = kindOf(claim)
+      if (kind.isMute(claim)) continue
+      if (kind.isThere(claimsBeside(head, claim.field, kind, kind.partOf(claim)))) return false
+    }
   }
-  return ![...claimed].some(field => kindThere(claimsAbout(head, field)) !== undefined)
+  return true
 }

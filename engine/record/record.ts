@@ -12,7 +12,7 @@
  *                is live iff it wins a field, has a live claim, or is the latest clear; at most one
  *                entry of a record clears; the outcome depends only on the set of entries admitted
  */
-import type { TextMap } from '../large-map.js'
+import type { Table } from '../large-map.js'
 import { ownText } from '../base/own-text.js'
 import type { Claim, Operation } from '../fields/kinds.js'
 import { kindOf, kindOfOperation, placeOfClaim, type Kind } from '../fields/lookup.js'
@@ -24,7 +24,7 @@ import { meetEntries, type ConflictSink } from './meeting.js'
 
 export { claimsOf } from './crowds.js'
 
-export type Index = TextMap<Entry>
+export type Index = Table<string, Entry>
 
 export interface AdmitSinks extends ConflictSink {
   /** Takes each entry that is dead from now on, the new one included. */

@@ -26,7 +26,7 @@ import { CacheAdmin, type CacheOptions } from './cache-admin.js'
 import { readPutOptions, type PutOptions } from './write-options.js'
 import { checkKeys, getMany } from '../../pubsub/requests/ask/get-many.js'
 import { HERE, placeToRead } from '../../pubsub/requests/ask/place-to-read.js'
-import { onlyElement, type LargeRead } from '../../engine/record/reading.js'
+import { partOfRecord, type LargeRead, type RecordPart } from '../../engine/record/reading.js'
 
 export interface CacheRecord<F = Fields> {
   readonly key: string
@@ -77,37 +77,45 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
    *   AbortedError
    */
   get (key: string, options: CallOptions = NONE): Promise<RecordOf<S> | undefined> {
-    return this.#read(key, options, this.#whole)
+    return this.#read(key, options, undefined)
   }
 
   readonly #whole = (): undefined => {
     this.#turns.beforeLargePiece()
   }
 
-  #read (key: string, options: CallOptions, ofLarge: LargeRead): Promise<RecordOf<S> | undefined> {
+  #only (part: RecordPart): LargeRead {
+    return (head, now) => partOfRecord(head, now, part) ?? this.#whole()
+  }
+
+  #read (
+    key: string,
+    options: CallOptions,
+    part: RecordPart | undefined
+  ): Promise<RecordOf<S> | undefined> {
     this.assertOpen()
     checkCallOptions(options, 'get')
     const checked = checkKey(key, this.#options.readers.limits)
     return this.#turns.isOverAtLast()
-      ? this.#getLater(checked, options, ofLarge)
-      : this.#get(checked, options, ofLarge)
+      ? this.#getLater(checked, options, part)
+      : this.#get(checked, options, part)
   }
 
   async #getLater (
     key: string,
     options: CallOptions,
-    ofLarge: LargeRead
+    part: RecordPart | undefined
   ): Promise<RecordOf<S> | undefined> {
     if (options.signal?.aborted === true) await this.#turns.giveWay(0)
     const call = this.#options.readers.requests.begin(options)
     await unlessAborted(this.#turns.nextForCall(call.timeoutMs), call.signal, 'no')
-    return await this.#get(key, options, ofLarge, call)
+    return await this.#get(key, options, part, call)
   }
 
   async #get (
     key: string,
     options: CallOptions,
-    ofLarge: LargeRead,
+    part: RecordPart | undefined,
     call?: Call
   ): Promise<RecordOf<S> | undefined> {
     const { readers, local } = this.#options
@@ -118,8 +126,12 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
     const shard = router.topology.shardOf(key)
     const group = router.topology.groupOf(shard)
     const place = placeToRead(readers, local, key, group)
-    if (place === HERE) return local?.shards.record(shard, key, ofLarge) as RecordOf<S> | undefined
-    const request = { cache: this.name, keys: [key] }
+    if (place === HERE) {
+      const ofLarge = part === undefined ? this.#whole : this.#only(part)
+      return local?.shards.record(shard, key, ofLarge) as RecordOf<S> | undefined
+    }
+    const whole = { cache: this.name, keys: [key] }
+    const request = part === undefined ? whole : { ...whole, part }
     const rows = await requests.askHolder(
       router,
       group,
@@ -151,7 +163,7 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
   /** Whether there is such a record. Fails as get does. */
   has (key: string, options: CallOptions = NONE): Promise<boolean> {
     checkCallOptions(options, 'has')
-    return this.get(key, options).then(fields => fields !== undefined)
+    return this.#read(key, options, NONE).then(fields => fields !== undefined)
   }
 
   /**
@@ -168,8 +180,7 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
     checkCallOptions(options, 'hasElement')
     checkBody({ operations: [{ kind: 'add', field, element }] }, this.#options.readers.limits)
     this.#options.kinds.assert(field, 'set')
-    const ofLarge: LargeRead = head => onlyElement(head, field, element) ?? this.#whole()
-    return this.#read(key, options, ofLarge).then(fields =>
+    return this.#read(key, options, { field, element }).then(fields =>
       isIn(fields as Fields | undefined, field, element)
     )
   }

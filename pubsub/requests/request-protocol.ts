@@ -5,6 +5,7 @@
  */
 import type { Change } from '../../engine/changes.js'
 import * as v from '../../engine/checks/schema.js'
+import type { Element } from '../../engine/fields/set.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Where } from '../../engine/query/query.js'
 import { intervals } from '../../engine/timing.js'
@@ -23,6 +24,11 @@ const where = v.custom<Where>(value => typeof value === 'object' && value !== nu
 const maxBytes = v.optional(v.count)
 /** How long a node may take to put the keys of a large shard in order. Default: 0. */
 const waitMs = v.optional(v.count)
+
+const part = v.optional(v.object({
+  field: v.optional(v.string()),
+  element: v.optional(v.custom<Element>(it => ['string', 'number', 'boolean'].includes(typeof it)))
+}))
 
 /** About how many bytes of records the reply to a request may have; one record at least. */
 export function roomOfReply (
@@ -43,7 +49,8 @@ export function requestWithin (limits: Limits) {
   )
   const upTo = (most: number) => v.pipe(v.count, v.minValue(1), v.maxValue(most))
   return v.variant('op', [
-    v.object({ op: v.literal('get'), cache, maxBytes, keys }),
+    /** Of a large record only `part` has to come (engine/record/reading.ts). */
+    v.object({ op: v.literal('get'), cache, maxBytes, keys, part }),
     /**
      * Changes since cursors, over several shards; null starts from the beginning. At most `limit`
      * records in all, and about `maxBytes`; one at least.

@@ -13,9 +13,11 @@ import { digestOf, EMPTY_VECTOR, type StateVector } from '../../engine/base/stat
 import type { Fields } from '../../engine/base/values.js'
 import type { NewerForm } from '../../engine/errors.js'
 import { hasSeen, NO_FLOOR, type Floor } from '../../engine/garbage/floor.js'
+import { crowdOf } from '../../engine/record/crowds.js'
 import type { Entry } from '../../engine/record/entry.js'
-import { currentRow, type LargeRead } from '../../engine/record/reading.js'
-import { NO_ROW, type Row } from '../../engine/row/row.js'
+import { currentRow, partOfRecord, type LargeRead,
+  type RecordPart } from '../../engine/record/reading.js'
+import { NO_ROW, rowOf, type Row } from '../../engine/row/row.js'
 import type { Shard } from '../../engine/shard.js'
 import { ColdShardError, onlyIfResident, type ColdShard, type Present, type Residency,
   type ShardCounts } from './residency.js'
@@ -154,11 +156,16 @@ export abstract class ShardTable {
     return this.withRecords(shard)?.index.get(key)
   }
 
-  /** The record of that entry as it lies in the shard; NO_ROW when there is none. */
-  rowAt (shard: number, head: Entry | undefined): Row {
+  /**
+   * The record of that entry as it lies in the shard; NO_ROW when there is none.
+   * @param part is all that the row of a large record has to tell
+   */
+  rowAt (shard: number, head: Entry | undefined, part?: RecordPart): Row {
     if (head === undefined) return NO_ROW
-    // No look at the clock, as a rule.
-    return head.isPlain ? head.row : currentRow(head, this.withRecords(shard)?.now)
+    if (head.isPlain) return head.row // no look at the clock, as a rule
+    const now = this.withRecords(shard)?.now ?? 0
+    const fields = part && crowdOf(head) && partOfRecord(head, now, part)
+    return fields === undefined ? currentRow(head, now) : rowOf(fields)
   }
 
   /**

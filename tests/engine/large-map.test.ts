@@ -12,14 +12,18 @@ const changes = fc.array(
   { size: 'medium' }
 )
 
-function change (map: LargeMap<number> | Map<string, number>, key: string, value: number | null) {
+function change (
+  map: LargeMap<string, number> | Map<string, number>,
+  key: string,
+  value: number | null
+) {
   if (value === null) map.delete(key)
   else map.set(key, value)
 }
 
 test('it holds what a Map holds, in whichever tables (SPEC B14)', t => {
   const property = fc.property(changes, fc.integer({ min: 1, max: 6 }), (all, most) => {
-    const [large, plain] = [new LargeMap<number>(most), new Map<string, number>()]
+    const [large, plain] = [new LargeMap<string, number>(most), new Map<string, number>()]
     for (const [key, value] of all) {
       for (const map of [large, plain]) change(map, key, value)
       assert.equal(large.size, plain.size)
@@ -34,7 +38,7 @@ test('it holds what a Map holds, in whichever tables (SPEC B14)', t => {
 
 test('an iteration sees each key once that is there throughout (SPEC B14)', t => {
   const property = fc.property(changes, changes, (before, meanwhile) => {
-    const map = new LargeMap<number>(3)
+    const map = new LargeMap<string, number>(3)
     for (const [key, value] of before) change(map, key, value)
     const staying = [...map.keys()]
       .filter(key => !meanwhile.some(([other, value]) => other === key && value === null))
@@ -59,14 +63,14 @@ test('no table has more keys than the first (SPEC B14)', t => {
         return original.call(this, key, value)
       }
   )
-  const map = new LargeMap<number>(200)
+  const map = new LargeMap<string, number>(200)
   for (let i = 0; i < 6400; i++) map.set(`item:${i}`, i)
   undo()
   t.is(Math.max(...[...tables].map(({ size }) => size)), 200)
 })
 
 test('null is a value like any other', t => {
-  const map = new LargeMap<null>(1)
+  const map = new LargeMap<string, null>(1)
   for (const key of ['a', 'b']) map.set(key, null)
   t.deepEqual(['a', 'b', 'c'].map(key => map.get(key)), [null, null, undefined])
 })

@@ -28,7 +28,7 @@ export function getRecords (
   const rows: Row[] = []
   let room = roomOfReply(asked, limits)
   for (const head of heads) {
-    const row = replicator.shards.rowAt(shards[rows.length] as number, head)
+    const row = replicator.shards.rowAt(shards[rows.length] as number, head, asked.part)
     room -= sizeOfRow(row)
     if (rows.length > 0 && room < 0) break
     rows.push(row)

@@ -12,7 +12,7 @@ const someKeys = fc.array(fc.nat(40).map(String), { size: 'medium' })
 
 test('pages have each wanted key once, whatever changed between the steps (SPEC B12)', t => {
   const property = fc.property(someKeys, someKeys, someKeys, (first, toggled, wanted) => {
-    const index = new LargeMap<number>(3)
+    const index = new LargeMap<string, number>(3)
     for (const key of first) index.set(key, 0)
     const order = new KeyOrder(index, FEW)
     for (const key of toggled) {

@@ -1,6 +1,11 @@
 /** Reads of a record that has many entries, at its holder. */
 import test, { type ExecutionContext } from 'ava'
 import { startCluster } from '../../support/cluster.js'
+import { rowWith } from '../../../engine/record/reading.js'
+import { fieldsIn, NO_ROW } from '../../../engine/row/row.js'
+import { openShard, put } from '../shards.js'
+import type { Entry } from '../../../engine/record/entry.js'
+import type { Transport } from '../../../replication/transport/transport.js'
 import { Turns } from '../../../engine/turns.js'
 
 async function withLargeSet (t: ExecutionContext) {
@@ -9,7 +14,7 @@ async function withLargeSet (t: ExecutionContext) {
   for (let i = 0; i < 100; i++) {
     await time.wait(Promise.all([cache.addToSet('k', 's', i), cache.flush()]))
   }
-  return { time, cache }
+  return { cluster, time, cache }
 }
 
 test('one element of a large set is found without the others (SPEC B9)', async t => {
@@ -30,4 +35,40 @@ test('a loop of reads of a large set gives way once the turn is over (SPEC B6)',
   await Promise.resolve()
   t.is(reads, 1)
   await time.wait(Promise.all(all))
+})
+
+test('a client is not sent a large set to learn whether something is there (SPEC B9)', async t => {
+  const { cluster, time, cache } = await withLargeSet(t)
+  const client = await cluster.client('c')
+  const transport = cluster.transports.get('a') as Transport
+  const [publish, sizes] = [transport.publish.bind(transport), [] as number[]]
+  transport.publish = (subject, bytes, replyTo) => {
+    if (subject.startsWith('_INBOX')) sizes.push(bytes.length)
+    return publish(subject, bytes, replyTo)
+  }
+  const ask = () =>
+    time.wait(Promise.all([
+      client.has('k'),
+      cache.has('k'),
+      ...[7, 100].map(element => client.hasElement('k', 's', element))
+    ]))
+  t.deepEqual(await ask(), [true, true, true, false])
+  t.true(sizes.length === 3 && Math.max(...sizes) < 100, sizes.join())
+  for (let i = 0; i < 100; i++) {
+    await time.wait(Promise.all([cache.removeFromSet('k', 's', i), cache.flush()]))
+  }
+  t.deepEqual(await ask(), [false, false, false, false])
+})
+
+test('an index is given its fields of a record, and not the set beside them (SPEC B9)', t => {
+  const shard = openShard(1)
+  shard.write(put('k', 1, { price: 3, title: 'x' }))
+  const operations = [{ kind: 'add', field: 's', element: 1 }, {
+    kind: 'increment',
+    field: 'n',
+    by: 2
+  }] as const
+  shard.write({ key: 'k', version: 2, stamp: 2, row: NO_ROW, operations })
+  const row = rowWith(shard.index.get('k') as Entry, ['price', 'n', 'absent'])
+  t.deepEqual(fieldsIn(row), { price: 3, n: 2 })
 })
