@@ -190,7 +190,7 @@ const usual = Object.freeze({
   maxBorrowedMs: 1000,
 
   /** Expired records one sweep writes down before it pauses: about 10 ms of work. */
-  maxExpiredPerSweep: 2048,
+  maxExpiredPerSweep: 512,
 
   /**
    * Bytes of one message part on the wire, below NATS's default max_payload (1 MiB) with room for
@@ -599,7 +599,7 @@ const usual = Object.freeze({
    * Keys an index leaves for later. A key that is written over and over meanwhile costs the index
    * one update. A query waits for all these keys, for a few milliseconds.
    */
-  maxUnindexedKeys: 1024,
+  maxUnindexedKeys: 256,
   /** Fields one query has conditions on: each is checked for every candidate. */
   maxQueryConditions: 32,
   /** Values one `in` lists: each is looked up in the index, or compared with. */

@@ -521,7 +521,7 @@ export const intervals = Object.freeze({
    */
   expirySweepMs: 1000,
   /** The pause within a long sweep, so that the node does other things most of the time. */
-  expiryRestMs: 50,
+  expiryRestMs: 12,
   /** The first look for ended incarnations. Each wait doubles, up to collectIntervalMs. */
   firstLivesLookMs: 1000,
   /** The shortest pause by which takeovers keep to limits.maxTakeoverBytesPerMs. */

@@ -41,7 +41,11 @@ export async function forgetGroup (
   for (const group of left) isThere ||= (await commits.readProven(group, call)).some(isLive)
   if (!isThere) return false
   // By placement group: where a holder does not answer, each is tried again by itself.
-  let marks = groups.flatMap(group => topology.shardsOf(group).map(shard => markOf(shard, version)))
+  let marks: ShardCursor[] = []
+  for (const group of groups) {
+    const some = () => topology.shardsOf(group).map(shard => markOf(shard, version))
+    for (const mark of await requests.inTurn('forgetGroup', call, some)) marks.push(mark)
+  }
   while (marks.length > 0) {
     const others = await commits.write(marks, call)
     // It was forgotten before, by a clock that is ahead of this one.

@@ -105,8 +105,12 @@ function isOfCounter (claim: Claim): claim is CounterClaim {
 }
 
 function withoutUndefined (object: object): object {
-  if (!Object.values(object).includes(undefined)) return { ...object }
-  return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined))
+  const defined: Record<string, unknown> = {}
+  for (const name in object) {
+    const value = (object as Record<string, unknown>)[name]
+    if (value !== undefined) defined[name] = value
+  }
+  return defined
 }
 
 const about = { field: v.string(), epoch: v.count }

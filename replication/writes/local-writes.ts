@@ -11,7 +11,7 @@ import { asError } from '../../engine/base/thrown.js'
 import { checkText } from '../../engine/base/values.js'
 import { intervals } from '../../engine/timing.js'
 import { turnsOf, type Turns } from '../../engine/turns.js'
-import type { Write } from '../../engine/write/write.js'
+import { isClearing, type Write } from '../../engine/write/write.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
@@ -54,6 +54,9 @@ interface WriteGroup {
   readonly begins: Array<() => void>
   brake?: Promise<void>
 }
+
+/** A row of so many is taken and flushed in some microseconds. */
+const SMALL_ROW_BYTES = 4096
 
 export class LocalWrites {
   readonly #context: CacheContext
@@ -227,10 +230,12 @@ export class LocalWrites {
     ])
   }
 
-  /** An operation may take a hundred times as long as a write of registers. */
-  #isOver ({ operations }: Write): boolean {
+  /** An operation, a delete of a large record or a long row may take a hundred times as long. */
+  #isOver (write: Write): boolean {
     const { dueMs } = this.#parts.flushes
-    return operations === undefined ? this.#turns.isOverAtLast(dueMs) : this.#turns.isOver(dueMs)
+    const isSmall = write.operations === undefined && !isClearing(write) &&
+      write.row.bytes.length <= SMALL_ROW_BYTES
+    return isSmall ? this.#turns.isOverAtLast(dueMs) : this.#turns.isOver(dueMs)
   }
 
   /**

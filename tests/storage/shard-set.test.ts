@@ -152,7 +152,8 @@ test('the first shard is read, made and merged in three pieces, the next in one 
     'absent,absent',
     'resident,absent',
     'merged,absent',
-    'merged,merged'
+    'merged,merged',
+    'merged,merged' // the roots of their placement group
   ])
 })
 

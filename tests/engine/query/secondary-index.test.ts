@@ -123,7 +123,8 @@ test('the condition that leaves the fewest records is looked up, the others are 
   for (let i = 0; i < 1000; i++) {
     put(`k${i}`, { country: i % 500 === 0 ? 'Malta' : 'France', price: i, size: i % 10 })
   }
-  t.is(page({ country: 'Malta', price: { gte: 0 } }, 10).looked, 1000 + 2, 'the index needs all')
+  const waiting = 1000 % limits.maxUnindexedKeys
+  t.is(page({ country: 'Malta', price: { gte: 0 } }, 10).looked, waiting + 2, 'the index is first')
   t.is(page({ country: 'Malta', price: { gte: 0 } }, 10).looked, 2)
   t.is(page({ country: 'France', price: { lt: 5 } }, 10).looked, 5)
   t.is(page({ price: { gte: 0 }, size: { lt: 1 } }, 10).looked, 100)

@@ -1,6 +1,6 @@
 /** The writes that a shard makes itself where fields have expired. */
 import test from 'ava'
-import { limits } from '../../../engine/limits.js'
+import { limits, limitsWith } from '../../../engine/limits.js'
 import { rowOf } from '../../../engine/row/row.js'
 import { unsetting } from '../../../engine/write/write.js'
 import { dump, openShardWithClock, put, replace } from '../shards.js'
@@ -57,7 +57,8 @@ test('what follows from the first and the last stamp can be read (SPEC E6)', t =
 // The flush emptied an entry that was due, and an unset of no field had the form of a delete.
 test('a sweep that fills the buffer beside a retry ends only what expired (SPEC E23)', t => {
   let now = 10
-  const shard = openShardWithClock(1, () => now)
+  const filling = limitsWith({ maxExpiredPerSweep: limits.maxPendingEntries })
+  const shard = openShardWithClock(1, () => now, filling)
   shard.write(put('k', 5, { lasting: 1 }))
   for (let i = 1; i < limits.maxPendingEntries; i++) shard.write({ ...EXPIRING, key: `k${i}` })
   shard.write(EXPIRING)
