@@ -21,6 +21,11 @@ export const RECORD_CURVES: readonly Curve[] = [{
   most: { ...ONE_WRITE, newElementUs: 20 },
   mostRatio: { deltaBytes: 1.1 } // larger numbers take a byte more
 }, {
+  name: 'elements that came in batches',
+  sizes: [1280, 12_800, 128_000],
+  measure: warmed(batchedSet, 12_800),
+  most: { elementUs: 20, ...SHORT_TURNS }
+}, {
   name: 'fields of a record',
   sizes: [1000, 3000, 10_000],
   measure: warmed(wideRecord),
@@ -58,6 +63,26 @@ function largeSet (size: number, scale: number): Costs {
   const costs = writeCosts(lone, WRITES / scale, () => add(Math.floor(random() * size)))
   assert.equal((lone.shard.get('k')?.['s'] as unknown[] | undefined)?.length, size)
   return { ...costs, newElementUs: grown.writeUs }
+}
+
+/** Each later batch has known elements of as many earlier ones as it can. */
+function batchedSet (size: number, scale: number): Costs {
+  const [lone, { maxClaimsPerEntry: most }] = [new LoneShard(), limits]
+  const add = (elementAt: (i: number) => number): void => {
+    lone.operate(
+      'k',
+      listOf(most, i => ({ kind: 'add', field: 's', element: keyOf(elementAt(i)) }))
+    )
+    lone.shard.flush()
+  }
+  for (let from = 0; from < size; from += most) add(i => from + i)
+  const batches = Math.ceil(100 / scale)
+  let batch = 0
+  const allMs = withSteps(() => {
+    add(i => (batch + i * 131) % size)
+    return ++batch === batches
+  })
+  return { elementUs: allMs * 1000 / (batches * most) }
 }
 
 /** The record is written in the largest puts that there are, and then field by field. */

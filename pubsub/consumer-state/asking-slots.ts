@@ -3,8 +3,7 @@
  * connection that is back, wakes all of them at once. This is a semaphore whose slots are leases.
  *
  *   invariants   consumers get their slots in the order in which they came
- *                a slot is free again once no question at all was answered for a whole lease: a
- *                holder that is slow keeps it, and one that is silent does not
+ *                a slot is free again after intervals.askingSlotMs, answered or not
  *                no consumer waits in a process that has limits.maxAskingConsumers or fewer
  */
 import { onAbort } from '../../engine/calls/on-abort.js'
@@ -25,7 +24,6 @@ export class AskingSlots {
   /** Two for each consumer at most, and one for each holder that it compares digests with. */
   readonly #waiting = new Set<() => void>()
   #taken = 0
-  #answeredMs = -Infinity
 
   constructor (options: AskingSlotsOptions) {
     this.#options = options
@@ -60,35 +58,14 @@ export class AskingSlots {
     if (ending.aborted) throw abortedBy(ending, 'no')
     if (this.#waiting.size === 0 && this.#taken < this.#slots) this.#taken++
     else await this.#wait(ending)
-    return await this.#leased(intervals.askingSlotMs, () => turnsOf(ports).run(ask))
-  }
-
-  /**
-   * A commit waits for no slot, since its time runs. It takes one all the same, also beyond their
-   * number: so consumers poll no faster than their nodes take the commits that follow.
-   */
-  beside<T> (commit: () => Promise<T>): Promise<T> {
-    if (!this.areMany) return commit()
-    this.#taken++
-    return this.#leased(intervals.commitSlotMs, commit)
-  }
-
-  async #leased<T> (leaseMs: number, ask: () => Promise<T>): Promise<T> {
     let isHeld = true
     const free = (): void => {
       if (isHeld) this.#handOn()
       isHeld = false
     }
-    const { timers, clock } = this.#options.ports
-    const look = (): void => {
-      if (clock.monotonicMs() - this.#answeredMs >= leaseMs) free()
-      else lease = timers.after(leaseMs, look)
-    }
-    let lease = timers.after(leaseMs, look)
+    const lease = ports.timers.after(intervals.askingSlotMs, free)
     try {
-      const answer = await ask()
-      this.#answeredMs = clock.monotonicMs()
-      return answer
+      return await turnsOf(ports).run(ask)
     } finally {
       lease.cancel()
       free()

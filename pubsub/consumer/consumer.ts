@@ -221,13 +221,13 @@ export class Consumer implements LiveConsumer {
     options: CallOptions = {}
   ): Promise<void> {
     checkCallOptions(options, 'commit')
-    const { context: { requests, limits, slots }, report } = this.#scope
+    const { context: { requests, limits }, report } = this.#scope
     const cursors = cursorsAt(reached)
     let others: readonly Standing[]
     try {
       const call = requests.begin(options, cursors.length / limits.maxCursorsInFlight)
       const settled = told.size === 0 ? cursors : await this.#resets.settle(told, cursors, call)
-      others = await slots.beside(() => this.#commits.write(settled, call))
+      others = await this.#commits.write(settled, call)
     } catch (error) {
       report.commitFailed(cursors.map(([shard]) => shard), error)
       throw error

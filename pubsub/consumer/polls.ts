@@ -20,8 +20,6 @@ interface SentPoll extends Pick<Asked<'poll'>, 'limit'> {
 type DueShards = [holder: string | undefined, shards: number[]]
 
 export class Polls {
-  /** Goes ahead of those that wait longer, once: its next record needs a reply of its own. */
-  first: number | undefined
   readonly #scope: ConsumerScope
   #ahead: SentPoll | undefined
   /** When the last full page was handed over, on the monotonic clock. */
@@ -38,7 +36,7 @@ export class Polls {
     let holder: string | undefined
     const shards: number[] = []
     let bytes = 0
-    for (const shard of this.#inOrder()) {
+    for (const shard of positions.dirty()) {
       const candidate = holders.of(topology.groupOf(shard))
       holder ??= candidate
       if (candidate === undefined || candidate !== holder) continue
@@ -49,18 +47,11 @@ export class Polls {
     return [holder, shards]
   }
 
-  *#inOrder (): Generator<number, void, undefined> {
-    const { positions } = this.#scope
-    const { first } = this
-    if (first !== undefined && positions.isDirty(first)) yield first
-    for (const shard of positions.dirty()) if (shard !== first) yield shard
-  }
-
   /** Marks the shards clean: a hint that comes during the poll marks them again. */
   ask (holder: string, shards: readonly number[], limit: number): Promise<PollPage[]> {
     const { positions, context: { ports: { clock } } } = this.#scope
     const ahead = this.#ahead
-    this.#ahead = this.first = undefined
+    this.#ahead = undefined
     this.#isQuick = clock.monotonicMs() - this.#fullMs <= intervals.prefetchedMs
     this.#fullMs = -Infinity
     const marked = positions.takeMarks()

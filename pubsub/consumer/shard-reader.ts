@@ -147,7 +147,6 @@ export class ShardReader {
       positions.moveTo(page.shard, page.cursor)
       if (positions.text(page.shard) !== before) this.#moved(page.shard)
       if (page.more) positions.markDirty(page.shard)
-      if (page.isNext === true) this.#polls.first = page.shard
       // Its program may have a copy from before, and lack deletes. Of an empty shard it has none.
       if (this.#forgotten.has(page.shard) && !positions.isAnew(page.shard)) {
         this.#forgotten.delete(page.shard)

@@ -66,6 +66,8 @@ export function poll (
       pages.push({ shard, behind: false, reset: true, changes: NOTHING, cursor: null, more: true })
       continue
     }
+    // A shard without a page is the first of the next poll.
+    if (page.large === 'next' && page.changes.length === 0) break
     left -= page.changes.length
     const changes = isLocal ? NOTHING : encodeChanges(page.changes)
     const next = encodeCursor(page.cursor)
@@ -74,9 +76,8 @@ export function poll (
     const told: PollPage = { shard, behind: false, reset: false, changes, cursor: next, more }
     if (unproven) told.unproven = true
     if (isLocal) told.decoded = page.changes.map(change => decodedChange(change, shard))
-    if (page.large === 'next') told.isNext = true
     pages.push(told)
-    if (page.large !== undefined) break
+    if (page.large === 'given') break
   }
   return pages
 }

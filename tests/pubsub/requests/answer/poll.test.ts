@@ -47,7 +47,7 @@ test('a group of which nothing may be told holds up no other (SPEC C12, T3)', t 
 const SMALL_IS_LARGE = limitsWith({ largeRecordBytes: 200 })
 const LONG = 'x'.repeat(100)
 
-/** A reader that asks for shards in the order in which consumers do. */
+/** A reader that asks for shards without a page first, as consumers do. */
 function withReader (count: number, limit = 100) {
   const { shards, put } = openShardSet(1, { shards: count, groups: 1 })
   const held = { has: () => true, phase: () => 'ready' }
@@ -56,11 +56,8 @@ function withReader (count: number, limit = 100) {
     [...shards.topology.allShards()].map(shard => [shard, null])
   )
   const copy = new Map<string, Fields>()
-  let first: number | undefined
   const next = (): string[] => {
-    const asked = [...cursors].sort(([a], [b]) => Number(b === first) - Number(a === first))
-    const pages = poll(replicator, { cache: 'c', shards: asked, limit }, SMALL_IS_LARGE)
-    first = pages.find(({ isNext }) => isNext)?.shard
+    const pages = poll(replicator, { cache: 'c', shards: [...cursors], limit }, SMALL_IS_LARGE)
     return pages.flatMap(({ shard, cursor, changes }) => {
       cursors.delete(shard)
       cursors.set(shard, cursor)
