@@ -189,7 +189,7 @@ const usual = Object.freeze({
    */
   maxBorrowedMs: 1000,
 
-  /** Expired records one sweep writes down before it pauses: about 10 ms of work. */
+  /** Expired records one sweep writes down before it pauses: 3 ms, and more with indexes. */
   maxExpiredPerSweep: 512,
 
   /**

@@ -138,7 +138,7 @@ export class Shard {
    *   (nothing changed)
    */
   write (write: Write, keepLoser = false): boolean {
-    if (write.operations !== undefined) renewRemovalsAbove(this.#state, write)
+    if (write.operations !== undefined) renewRemovalsAbove(this.#state, write, keepLoser)
     return take(this.#state, write, keepLoser)
   }
 

@@ -141,7 +141,7 @@ export const TimingConfig = v.strictObject({
    * How long a shard remembers each delete exactly, at least, up to 366 days: an older event of its
    * key then has no effect. Afterwards such an event may be refused with EVENT_TOO_OLD, and sooner
    * beyond limits.maxGravesPerShard or limits.maxGraveBytes. The removal of a sequenced field stays
-   * as long after its last late event, and then hides nothing. Longer lets older events be
+   * as long at least, and then hides nothing. Longer lets older events be
    * replayed, shorter frees memory. Default 7 days.
    */
   deleteMemoryMs: v.optional(interval(0, 366 * DAY_MS), 7 * DAY_MS),

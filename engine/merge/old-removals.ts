@@ -17,7 +17,7 @@ import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { isEndedBy } from '../fields/claims.js'
 import type { Claim } from '../fields/kinds.js'
 import { kindOf } from '../fields/lookup.js'
-import { hides } from '../fields/sequenced.js'
+import { hides, type SequencedKind } from '../fields/sequenced.js'
 import { takesBack } from '../fields/set.js'
 import { graveOf, lastDropped, type Floor } from '../garbage/floor.js'
 import { buriedRemovalOf, type RemovalGraves } from '../garbage/removal-graves.js'
@@ -29,6 +29,7 @@ import { shapeOf } from '../row/shape.js'
 import type { ShardState } from '../shard-state.js'
 import { bufferInPieces } from '../write/buffered-operations.js'
 import { flush, unlessLogFails } from '../write/flushing.js'
+import { latestReset } from '../write/operations.js'
 import type { Write } from '../write/write.js'
 import { originalOf } from './late-copies.js'
 import { LazyMap } from '../lazy-collections.js'
@@ -37,23 +38,25 @@ const KINDS: ReadonlyArray<Claim['kind']> = ['add', 'remove', 'sequenced']
 
 interface KeptRemoval {
   readonly claim: Claim
-  /** Of its entry, where that decides a tie: a later value of the same number has to stay ahead. */
+  /** Of its entry, where that decides a tie: a value of its number and a later version wins. */
   readonly version: number | undefined
 }
 
 /**
- * Call it before a write is taken. Its sequenced claims may be logged although they lose here.
+ * Call it before a write is taken, whose sequenced claims may be logged although they lose here.
+ * @param keepLoser as in Shard.write
  * @throws LogError (no record changed)
  */
-export function renewRemovalsAbove (state: ShardState, { key, operations = [] }: Write): void {
+export function renewRemovalsAbove (state: ShardState, write: Write, keepLoser: boolean): void {
+  const { key, operations = [] } = write
   if (!operations.some(({ kind }) => kind === 'sequenced')) return
   const removals = new OldRemovals(state)
   for (const operation of operations) {
-    if (operation.kind === 'sequenced') removals.above(key, operation.field, operation.sequence)
+    if (operation.kind === 'sequenced') removals.above(key, operation, keepLoser)
   }
   if (removals.isEmpty) return
   removals.writeAgain()
-  flush(state) // the write must not share its entry, and with that its version
+  flush(state) // throws where writeAgain could not: the write must not share its entry
 }
 
 /** Those of one update, or of one write. */
@@ -73,12 +76,17 @@ export class OldRemovals {
     return this.#byKey.size === 0
   }
 
-  /** Notes the old removals of a sequenced field that have a greater number. */
-  above (key: string, field: string, sequence: number): void {
-    for (const entry of entriesTouchedBy(this.#state.index.get(key), shapeOf([field]), false)) {
+  /** Notes the old removals with a greater number, beside which an operation would be logged. */
+  above (key: string, { field, sequence }: SequencedKind['operation'], keepLoser: boolean): void {
+    const { index, floor } = this.#state
+    const head = index.get(key)
+    // A claim of a later epoch lives on behind the removal.
+    const epoch = () => latestReset(head, field, lastDropped(floor, key, field)).epoch
+    for (const entry of entriesTouchedBy(head, shapeOf([field]), false)) {
       for (const claim of entry.stamp < this.#before ? claimsOf(entry) : []) {
         if (claim.kind !== 'sequenced' || claim.field !== field) continue
-        if (claim.value === undefined && claim.sequence > sequence) this.#keep(entry, claim)
+        if (claim.value !== undefined || claim.sequence <= sequence) continue
+        if (keepLoser || claim.epoch < epoch()) this.#keep(entry, claim)
       }
     }
   }
@@ -150,13 +158,14 @@ export class OldRemovals {
    */
   writeAgain (): void {
     const state = this.#state
-    let isLogging = true
+    let [isLogging, hasVersions] = [true, false]
     for (const [key, kept] of this.#byKey) {
       for (const [given, some] of groupedBy(kept.values(), ({ version }) => version)) {
         if (state.pending.withClaims(key) !== undefined) flush(state)
         else if (isLogging && state.pending.needsFlush()) {
           isLogging = unlessLogFails(() => flush(state))
         }
+        hasVersions ||= given !== undefined
         const head = state.index.get(key)
         const stamp = state.now()
         const version = given ?? (head === undefined ? stamp : versionOf(head))
@@ -168,6 +177,8 @@ export class OldRemovals {
         )
       }
     }
+    // An operation that shared their entry would raise its version.
+    if (hasVersions && isLogging) unlessLogFails(() => flush(state))
   }
 }
 
