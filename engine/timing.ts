@@ -677,10 +677,8 @@ export const intervals = Object.freeze({
   consumerRetryMs: 20,
   /** The same among thousands of consumers of one process, which would retry all the time. */
   maxConsumerRetryMs: 2000,
-  /** A consumer lets others ask after so long without any answer: its holder may be silent. */
+  /** A consumer lets others ask once a holder has answered nothing for so long. */
   askingSlotMs: 100,
-  /** The same for a commit, which costs its holder ten times as much as a poll. */
-  commitSlotMs: 1000,
   /** A node answers limits.maxAskingConsumers small polls in about this time. */
   nearTripMs: 4,
   /** A page that may wait for less does not wait for an order of keys: one turn may be as long. */

@@ -3,7 +3,8 @@
  * connection that is back, wakes all of them at once. This is a semaphore whose slots are leases.
  *
  *   invariants   consumers get their slots in the order in which they came
- *                a slot is free again after intervals.askingSlotMs, answered or not
+ *                a slot is free again after intervals.askingSlotMs, unless all nodes that are asked
+ *                keep answering: more questions would only make them slower
  *                no consumer waits in a process that has limits.maxAskingConsumers or fewer
  */
 import { onAbort } from '../../engine/calls/on-abort.js'
@@ -11,11 +12,15 @@ import { abortedBy } from '../../engine/calls/call.js'
 import type { Limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import { turnsOf, type TurnPorts } from '../../engine/turns.js'
+import type { AwaitedNodes } from '../requests/ask/awaited-nodes.js'
 
 export interface AskingSlotsOptions {
   readonly ports: TurnPorts
   readonly limits: Limits
-  readonly requests: { readonly farthestTripMs: number }
+  readonly requests: {
+    readonly farthestTripMs: number,
+    readonly awaited: Pick<AwaitedNodes, 'areAllAnswering'>
+  }
   readonly consumers: { readonly size: number }
 }
 
@@ -54,7 +59,7 @@ export class AskingSlots {
   }
 
   async #inSlot<T> (ending: AbortSignal, ask: () => Promise<T>): Promise<T> {
-    const { ports } = this.#options
+    const { ports, requests: { awaited } } = this.#options
     if (ending.aborted) throw abortedBy(ending, 'no')
     if (this.#waiting.size === 0 && this.#taken < this.#slots) this.#taken++
     else await this.#wait(ending)
@@ -63,7 +68,11 @@ export class AskingSlots {
       if (isHeld) this.#handOn()
       isHeld = false
     }
-    const lease = ports.timers.after(intervals.askingSlotMs, free)
+    const look = (): void => {
+      if (!awaited.areAllAnswering(intervals.askingSlotMs)) free()
+      else lease = ports.timers.after(intervals.askingSlotMs, look)
+    }
+    let lease = ports.timers.after(intervals.askingSlotMs, look)
     try {
       return await turnsOf(ports).run(ask)
     } finally {

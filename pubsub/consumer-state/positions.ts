@@ -5,7 +5,8 @@
  *   clean --hint, differing digest--> dirty --polled to its end--> clean
  *
  * Dirty shards are read in the order they became dirty, so no shard waits behind a busy one for
- * ever.
+ * ever. One that a poll has asked for counts as clean, and keeps its place until it is answered: a
+ * reply may leave out all but the first.
  *
  * A consumer may have 65,536 cursors. Each rests as a text, with its digest in one buffer for all:
  * a byte array of its own would take 200 bytes.
@@ -52,6 +53,8 @@ export class Positions {
   /** By placement group, until one of its shards moves. */
   readonly #roots: Array<string | undefined>
   readonly #dirty = new LazySet<number>()
+  /** Those of them that count as clean. */
+  readonly #asked = new LazySet<number>()
   #marks: Set<number> | undefined
   #unknownGroups = NO_GROUPS
   #moves = 0
@@ -153,17 +156,18 @@ export class Positions {
   }
 
   get isClean (): boolean {
-    return this.#dirty.size === 0
+    return this.dirtyCount === 0
   }
 
   get dirtyCount (): number {
-    return this.#dirty.size
+    return this.#dirty.size - this.#asked.size
   }
 
   markDirty (shard: number): void {
     const topology = this.#topology
     if (!topology.includes(shard) || this.#unknownGroups.has(topology.groupOf(shard))) return
     this.#dirty.add(shard)
+    this.#asked.delete(shard)
     this.#marks?.add(shard)
   }
 
@@ -198,17 +202,23 @@ export class Positions {
     }
   }
 
+  markAsked (shard: number): void {
+    if (this.#dirty.has(shard)) this.#asked.add(shard)
+  }
+
+  /** It is the last one when it becomes dirty again. */
   markClean (shard: number): void {
     this.#dirty.delete(shard)
+    this.#asked.delete(shard)
   }
 
   isDirty (shard: number): boolean {
-    return this.#dirty.has(shard)
+    return this.#dirty.has(shard) && !this.#asked.has(shard)
   }
 
   /** Dirty shards, the longest waiting first. */
-  dirty (): IterableIterator<number> {
-    return this.#dirty[Symbol.iterator]()
+  *dirty (): IterableIterator<number> {
+    for (const shard of this.#dirty) if (!this.#asked.has(shard)) yield shard
   }
 
   shardsOf (group: number): readonly number[] {

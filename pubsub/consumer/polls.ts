@@ -47,7 +47,7 @@ export class Polls {
     return [holder, shards]
   }
 
-  /** Marks the shards clean: a hint that comes during the poll marks them again. */
+  /** The shards count as clean: a hint that comes during the poll makes them dirty again. */
   ask (holder: string, shards: readonly number[], limit: number): Promise<PollPage[]> {
     const { positions, context: { ports: { clock } } } = this.#scope
     const ahead = this.#ahead
@@ -57,7 +57,7 @@ export class Polls {
     const marked = positions.takeMarks()
     const fits = this.#isQuick && ahead?.holder === holder && ahead.limit === limit &&
       ahead.shards.every(([shard, at], i) => shard === shards[i] && at === positions.text(shard))
-    for (const shard of shards) if (!fits || marked?.has(shard) !== true) positions.markClean(shard)
+    for (const shard of shards) if (!fits || marked?.has(shard) !== true) positions.markAsked(shard)
     return (fits ? ahead : this.#send(holder, shards, limit)).pages
   }
 

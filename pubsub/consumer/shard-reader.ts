@@ -99,6 +99,7 @@ export class ShardReader {
     } catch (error) {
       if (ending.aborted || !mayBeAnswered(error)) throw error
       report.goesOnAfter(error, shards)
+      for (const shard of shards) positions.markClean(shard) // those of other holders go first
       for (const shard of shards) this.#avoid(holder, shard)
       return NOTHING_READ
     }
@@ -123,11 +124,11 @@ export class ShardReader {
   #take (pages: readonly PollPage[], asked: readonly number[], holder: string): void {
     const { positions, behindShards, report } = this.#scope
     const answered = new Set(pages.map(({ shard }) => shard))
-    // Hints that came meanwhile have marked some again. Those that were not answered come first.
-    const changedSince = asked.filter(shard => answered.has(shard) && positions.isDirty(shard))
-    for (const shard of [...asked.filter(each => !answered.has(each)), ...changedSince]) {
-      positions.markClean(shard)
-      positions.markDirty(shard)
+    for (const shard of asked) {
+      const isLeft = !answered.has(shard) || positions.isDirty(shard) // by a hint meanwhile
+      // One that was left out keeps its place, unless all were: other holders have their turn then.
+      if (answered.has(shard) || pages.length === 0) positions.markClean(shard)
+      if (isLeft) positions.markDirty(shard)
     }
     const reset: number[] = []
     for (const page of pages) {

@@ -183,9 +183,7 @@ const PollPage = v.object({
   /** As change-bytes.ts has them. */
   changes: v.bytes,
   cursor: v.nullable(v.bytes),
-  more: v.boolean(),
-  /** It ends before a large record, which comes only to a poll that names this shard first. */
-  isNext: v.optional(v.boolean())
+  more: v.boolean()
 })
 export type PollPage = v.InferOutput<typeof PollPage> & {
   /** In the place of `changes`, for a consumer in the process of the node. It never travels. */

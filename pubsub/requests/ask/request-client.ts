@@ -21,6 +21,7 @@ import { isToken } from '../../../engine/checks/names.js'
 import type { Subjects } from '../../../replication/messages/subjects.js'
 import { CHANGES, ReadReplies, type Asked, type ReadRequest,
   type ReadReply } from '../request-protocol.js'
+import { AwaitedNodes } from './awaited-nodes.js'
 import { ReplySizes, type ReplyLimits } from './reply-sizes.js'
 
 /** @throws TypeError when it cannot be the name of a node */
@@ -59,6 +60,7 @@ export const BEFORE_OTHERS: Share = { nodes: 2 }
 const IN_KEY_ORDER: ReadonlySet<string> = new Set(['scan', 'find', 'export'])
 
 export class RequestClient {
+  readonly awaited: AwaitedNodes
   readonly #options: RequestClientOptions
   readonly #turns: Turns
   /** By call, the nodes that did not answer one of its questions in time. */
@@ -69,6 +71,7 @@ export class RequestClient {
   constructor (options: RequestClientOptions) {
     this.#options = options
     this.#sizes = new ReplySizes(options.ports.clock, options.limits)
+    this.awaited = new AwaitedNodes(options.ports.clock)
     this.#turns = turnsOf(options.ports)
   }
 
@@ -126,9 +129,12 @@ export class RequestClient {
       )
       : this.#request(node, { op, ...answeredWithin(request, waitMs) }, waitMs, kind)
     let reply: unknown
+    const ended = this.awaited.asked(node)
     try {
       reply = await unlessAborted(answer, call.signal, changes ? 'maybe' : 'no')
+      ended(true)
     } catch (error) {
+      ended(false)
       if (error instanceof TimeoutError) {
         this.#silent.set(call, [...this.silentIn(call).filter(each => each !== node), node])
       }

@@ -24,3 +24,20 @@ test('a large record comes while more shards are busy than a poll names (SPEC B1
   t.deepEqual(withLarge.sort((a, b) => a.join() < b.join() ? -1 : 1), large.map(key => [key]))
   t.is(new Set(batches.flat()).size, 64)
 })
+
+// Shards that a reply had left out went to the end, and the same few came round to the front.
+test('each shard is read although a reply has room for one of those named (SPEC C5)', async t => {
+  const limits = limitsWith({ maxShardsPerPoll: 4 })
+  const cluster = await startCluster(t, ['a'], { replicas: 1, shards: 9, groups: 1, limits })
+  const [{ time }, cache] = [cluster, cluster.cache('a')]
+  const consumer = cache.consume({ group: 'g', batchSize: 1 })
+  const shards = new Set<number | undefined>()
+  for (let round = 0; round < 12; round++) {
+    await time.wait(
+      Promise.all(Array.from({ length: 90 }, (_, i) => cache.put(`k${i}`, { round })))
+    )
+    shards.add((await time.wait(consumer.next())).value?.changes[0]?.shard)
+  }
+  await time.wait(consumer.return())
+  t.is(shards.size, 9)
+})

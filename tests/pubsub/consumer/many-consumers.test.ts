@@ -5,6 +5,7 @@ import { limits, limitsWith } from '../../../engine/limits.js'
 import { startCluster } from '../../support/cluster.js'
 import { intervals } from '../../../engine/timing.js'
 import { AskingSlots } from '../../../pubsub/consumer-state/asking-slots.js'
+import { AwaitedNodes } from '../../../pubsub/requests/ask/awaited-nodes.js'
 import type { Transport } from '../../../replication/transport/transport.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
@@ -59,7 +60,7 @@ test('neither a silent holder nor a consumer that ends keeps a slot (SPEC C20)',
   const slots = new AskingSlots({
     ports: time.ports('r'),
     limits: one,
-    requests: { farthestTripMs: 0 },
+    requests: { farthestTripMs: 0, awaited: new AwaitedNodes(time.ports('r').clock) },
     consumers: { size: 3 }
   })
   const [staying, ending] = [new AbortController(), new AbortController()]
@@ -96,38 +97,30 @@ test('a consumer that waits to compare its digests is not idle (SPEC C20)', asyn
   t.deepEqual(await time.wait(ended), Array(MANY).fill(false))
 })
 
-test('polls wait for commits, which wait for nothing (SPEC C20)', async t => {
-  const time = new VirtualTime(1)
-  const slots = new AskingSlots({
-    ports: time.ports('r'),
-    limits: limitsWith({ maxAskingConsumers: 1 }),
-    requests: { farthestTripMs: 0 },
-    consumers: { size: 3 }
-  })
-  const now = () => Promise.resolve(time.nowMs)
-  void slots.beside(() => new Promise(() => {}))
-  const asked = [slots.beside(now), slots.run(new AbortController().signal, now)]
-  t.deepEqual(await time.wait(Promise.all(asked)), [0, intervals.commitSlotMs])
-})
-
 // Each lease ran out, and so ever more questions went to a node that was slow already.
-test('no further consumer asks while a slow holder answers others (SPEC C20)', async t => {
-  const time = new VirtualTime(1)
-  const ports = time.ports('r')
-  const slots = new AskingSlots({
-    ports,
-    limits: limitsWith({ maxAskingConsumers: 4 }),
-    requests: { farthestTripMs: 0 },
-    consumers: { size: 40 }
-  })
-  let [asking, most, freeMs] = [0, 0, 0]
-  const ask = async (): Promise<void> => {
-    most = Math.max(most, ++asking)
-    freeMs = Math.max(freeMs, time.nowMs) + intervals.askingSlotMs * 0.6
-    await pause(ports.timers, freeMs - time.nowMs)
-    asking--
+test('no further consumer asks a slow holder, unless another is silent (SPEC C20)', async t => {
+  for (const hasSilent of [false, true]) {
+    const time = new VirtualTime(1)
+    const ports = time.ports('r')
+    const awaited = new AwaitedNodes(ports.clock)
+    const slots = new AskingSlots({
+      ports,
+      limits: limitsWith({ maxAskingConsumers: 4 }),
+      requests: { farthestTripMs: 0, awaited },
+      consumers: { size: 40 }
+    })
+    if (hasSilent) awaited.asked('silent')
+    let [asking, most, freeMs] = [0, 0, 0]
+    const ask = async (): Promise<void> => {
+      const ended = awaited.asked('slow')
+      most = Math.max(most, ++asking)
+      freeMs = Math.max(freeMs, time.nowMs) + intervals.askingSlotMs * 0.6
+      await pause(ports.timers, freeMs - time.nowMs)
+      asking--
+      ended(true)
+    }
+    const { signal } = new AbortController()
+    await time.wait(Promise.all(Array.from({ length: 40 }, () => slots.run(signal, ask))))
+    t.is(most > 4, hasSilent)
   }
-  const { signal } = new AbortController()
-  await time.wait(Promise.all(Array.from({ length: 40 }, () => slots.run(signal, ask))))
-  t.is(most, 4)
 })
