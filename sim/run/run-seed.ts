@@ -200,9 +200,12 @@ async function rest (world: World, plan: Plan): Promise<void> {
       noise.slice(0, 5).join(', ')
     )
   }
+  const nodes = plan.clusters.flatMap(({ name }) => world.nodesOf(name))
+  // The folds that follow the last collection may take longer than the quiet (seed 166).
+  const foldsEndMs = world.scheduler.nowMs + plan.settleMs
+  await world.scheduler.run(() => world.scheduler.nowMs >= foldsEndMs || !nodes.some(isStoring))
   const left = unsettled(world, plan)
   if (left !== null) throw left
-  const nodes = plan.clusters.flatMap(({ name }) => world.nodesOf(name))
   const journalsEndMs = world.scheduler.nowMs + intervals.brokenTransferMs
   while (world.scheduler.nowMs < journalsEndMs && nodes.some(hasOpenJournal)) {
     await runUntil(world, world.scheduler.nowMs + CHECK_EVERY_MS)
