@@ -51,7 +51,7 @@ async function pointOf (name: string, size: number, scale: number): Promise<Cost
   const program = fileURLToPath(import.meta.resolve('./growth-process.js'))
   const dir = await mkdtemp(join(tmpdir(), 'millpond-growth-'))
   try {
-    const flags = [...process.execArgv, '--expose-gc', ...traceFlags(dir)]
+    const flags = [...process.execArgv, ...traceFlags(dir)]
     const args = [...flags, program, name, String(size), String(scale)]
     const text = execFileSync(process.execPath, args, {
       encoding: 'utf8',

@@ -4,10 +4,12 @@
  */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setFlagsFromString } from 'node:v8'
 import { lengthMs, overlapMs, type Gap, type Turn } from './turn-meter.js'
 
 /** An event of Chromium's Trace Event Format. Times are microseconds of the monotonic clock. */
 export interface V8TraceEvent {
+  readonly name?: string
   readonly tid: number
   readonly ts: number
   /** Absent where the event is a moment, and no stretch of work. */
@@ -21,12 +23,25 @@ export interface CollectorWork extends Gap {
   readonly cpuMs: number
 }
 
-/** The flags with which a process of Node writes the trace into `dir`. */
+/** The flags with which a process of Node writes the trace into `dir`. It ends by `exitTraced`. */
 export function traceFlags (dir: string): string[] {
   return [
+    '--expose-gc',
     '--trace-event-categories=disabled-by-default-v8.gc',
     `--trace-event-file-pattern=${join(dir, '${rotation}.json')}`
   ]
+}
+
+/**
+ * Ends a traced process. At an exit Node writes out the trace while V8's sweeper threads may still
+ * add to it, and dies of SIGSEGV (of the kind of nodejs/node#25007). One more collection waits for
+ * those threads, and starts none.
+ */
+export function exitTraced (): never {
+  setFlagsFromString('--no-concurrent-sweeping')
+  setFlagsFromString('--no-concurrent-array-buffer-sweeping')
+  globalThis.gc?.()
+  process.exit(0)
 }
 
 /** The trace is whole only when its process has ended. */

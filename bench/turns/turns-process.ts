@@ -6,6 +6,7 @@
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { openNode, type MillpondNode } from '../../index.js'
+import { exitTraced } from './collector-trace.js'
 import { now, TurnMeter, type Gap, type Turn } from './turn-meter.js'
 
 export interface Measured {
@@ -110,4 +111,4 @@ async function control (): Promise<void> {
 }
 
 await { control, use, load }[role as TurnsRole]()
-process.exit(0)
+exitTraced()

@@ -1,5 +1,5 @@
 /** The turns benchmark takes the collector and the run queue off a turn, each of them once. */
-import { spawnSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -27,13 +27,33 @@ test('time in the run queue is taken off once, also where the collector was queu
   t.is(ownMsOf({ ...TURN, queuedMs: 30 }, collectorWorkOf([LOOP, event(1, 100, 140, 20)])), 50)
 })
 
-test('the trace of a process has its collections, at the times of the meter', async t => {
+/** @param program a module, which has `exitTraced` */
+async function traceOf (program: string): Promise<V8TraceEvent[]> {
   const dir = await mkdtemp(join(tmpdir(), 'millpond-trace-'))
-  t.teardown(() => rm(dir, { recursive: true, force: true }))
+  const from = import.meta.resolve('../../bench/turns/collector-trace.js')
+  const text = `import { exitTraced } from '${from}'; ${program}`
+  try {
+    const flags = [...process.execArgv, ...traceFlags(dir), '--input-type=module']
+    execFileSync(process.execPath, [...flags, '-e', text])
+    return await readTrace(dir)
+  } finally {
+    await rm(dir, { recursive: true, force: true })
+  }
+}
+
+test('the trace of a process has its collections, at the times of the meter', async t => {
   const fromMs = now()
-  spawnSync(process.execPath, [...traceFlags(dir), '--expose-gc', '-e', 'gc()'])
+  const work = collectorWorkOf(await traceOf('gc(); exitTraced()'))
   const toMs = now()
-  const work = collectorWorkOf(await readTrace(dir))
   t.not(work.length, 0)
   t.true(work.every(piece => piece.fromMs > fromMs && piece.toMs < toMs))
+})
+
+test('no thread sweeps while a traced process writes out its trace', async t => {
+  const garbage = 'let all = Array.from({ length: 1e6 }, (_, i) => ({ i })); gc()'
+  const trace = await traceOf(`${garbage}; all = all.filter(({ i }) => i % 2); gc(); exitTraced()`)
+  const lastOf = (name: string) =>
+    Math.max(...trace.filter(each => each.name === name).map(({ ts }) => ts))
+  t.not(lastOf('V8.GC_MC_BACKGROUND_SWEEPING'), -Infinity)
+  t.true(lastOf('V8.GC_MC_BACKGROUND_SWEEPING') < lastOf('V8.GC_MC_MARK'))
 })
