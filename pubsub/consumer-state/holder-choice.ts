@@ -35,6 +35,11 @@ export class HolderChoice {
     return this.#chosen[group] === node
   }
 
+  /** Whether no holder but these is in use. */
+  areAllAmong (nodes: readonly string[]): boolean {
+    return this.#chosen.every(holder => holder === undefined || nodes.includes(holder))
+  }
+
   /**
    * Chooses the holder after `from`.
    * @returns whether the choice changed: `from` was in use, and there is another holder

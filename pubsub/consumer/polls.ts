@@ -4,6 +4,7 @@
  *   invariants   one page at most is fetched ahead, and it moves no position until it is taken
  *                it is taken only for the cursors that it was asked with, and only while fresh
  *                a shard that was hinted meanwhile stays dirty
+ *                holders are asked in turns: the backlog of one does not hold up the others
  */
 import { intervals } from '../../engine/timing.js'
 import type { CursorText } from '../consumer-state/positions.js'
@@ -26,20 +27,28 @@ export class Polls {
   #fullMs = -Infinity
   /** Whether the program asked for more soon after that. Else a page would wait, and grow old. */
   #isQuick = false
+  /** The holders that have had their turn in this round. */
+  #asked: readonly string[] = []
 
   constructor (scope: ConsumerScope) {
     this.#scope = scope
   }
 
   due (): DueShards {
+    const due = this.#dueWithout(this.#asked)
+    return due[0] === undefined && this.#asked.length > 0 ? this.#dueWithout([]) : due
+  }
+
+  #dueWithout (asked: readonly string[]): DueShards {
     const { context: { router: { topology }, limits }, positions, holders } = this.#scope
     let holder: string | undefined
     const shards: number[] = []
     let bytes = 0
     for (const shard of positions.dirty()) {
       const candidate = holders.of(topology.groupOf(shard))
+      if (candidate === undefined || asked.includes(candidate)) continue
       holder ??= candidate
-      if (candidate === undefined || candidate !== holder) continue
+      if (candidate !== holder) continue
       shards.push(shard)
       bytes += positions.text(shard)?.length ?? 0 // it names process lives, perhaps thousands
       if (shards.length >= limits.maxShardsPerPoll || bytes >= limits.maxPollCursorBytes) break
@@ -49,7 +58,9 @@ export class Polls {
 
   /** The shards count as clean: a hint that comes during the poll makes them dirty again. */
   ask (holder: string, shards: readonly number[], limit: number): Promise<PollPage[]> {
-    const { positions, context: { ports: { clock } } } = this.#scope
+    const { positions, holders, context: { ports: { clock } } } = this.#scope
+    const asked = this.#asked.includes(holder) ? [holder] : [...this.#asked, holder]
+    this.#asked = holders.areAllAmong(asked) ? [] : asked
     const ahead = this.#ahead
     this.#ahead = undefined
     this.#isQuick = clock.monotonicMs() - this.#fullMs <= intervals.prefetchedMs

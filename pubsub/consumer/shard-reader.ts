@@ -101,6 +101,9 @@ export class ShardReader {
       report.goesOnAfter(error, shards)
       for (const shard of shards) positions.markClean(shard) // those of other holders go first
       for (const shard of shards) this.#avoid(holder, shard)
+      // A reply may have nothing but the first shard, which may be what fails.
+      positions.markClean(shards[0] as number)
+      positions.markDirty(shards[0] as number)
       return NOTHING_READ
     }
     this.#take(pages, shards, holder)
