@@ -60,9 +60,8 @@ export function removesSequenced (entry: Entry): boolean {
 export type Ages = Pick<CollectOptions, 'before' | 'memory'>
 
 /**
- * Whether a logged entry is mute, is old enough and hides nothing in its
- * record. A removal from a set may hide a copy of its add that is dated later, and both live
- * (fields/set.ts).
+ * Whether a logged entry is mute, is old enough and hides nothing in its record. A removal from a
+ * set may hide a copy of its add that is dated later, and both live (fields/set.ts).
  * @returns the check. It remembers what it saw, so it is exact only until the index changes
  */
 export function idleCheck (
