@@ -33,7 +33,8 @@ async function traceOf (program: string): Promise<V8TraceEvent[]> {
   const from = import.meta.resolve('../../bench/turns/collector-trace.js')
   const text = `import { exitTraced } from '${from}'; ${program}`
   try {
-    const flags = [...process.execArgv, ...traceFlags(dir), '--input-type=module']
+    const loaders = process.execArgv.filter(flag => flag !== '--single-threaded-gc')
+    const flags = [...loaders, ...traceFlags(dir), '--input-type=module']
     execFileSync(process.execPath, [...flags, '-e', text])
     return await readTrace(dir)
   } finally {
@@ -52,8 +53,8 @@ test('the trace of a process has its collections, at the times of the meter', as
 test('no thread sweeps while a traced process writes out its trace', async t => {
   const garbage = 'let all = Array.from({ length: 1e6 }, (_, i) => ({ i })); gc()'
   const trace = await traceOf(`${garbage}; all = all.filter(({ i }) => i % 2); gc(); exitTraced()`)
-  const lastOf = (name: string) =>
-    Math.max(...trace.filter(each => each.name === name).map(({ ts }) => ts))
-  t.not(lastOf('V8.GC_MC_BACKGROUND_SWEEPING'), -Infinity)
-  t.true(lastOf('V8.GC_MC_BACKGROUND_SWEEPING') < lastOf('V8.GC_MC_MARK'))
+  const marks = trace.filter(({ name }) => name === 'V8.GC_MC_MARK')
+  const lastMark = marks.reduce((a, b) => b.ts > a.ts ? b : a)
+  const sweeps = trace.filter(({ name = '', ts }) => name.includes('SWEEP') && ts > lastMark.ts)
+  t.deepEqual([...new Set(sweeps.map(({ tid }) => tid))], [lastMark.tid])
 })
