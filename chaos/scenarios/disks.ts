@@ -19,7 +19,9 @@ export const disks: readonly Scenario[] = [{
       await writeDurably(arena, round)
       if (round === 'second') break
       await cluster.disks.empty('a')
-      await until(() => cluster.eventsOf('a', 'store-recovered') > 0, 'a to find room')
+      // Its log does not tell: a small commit may have got through while the disk was full.
+      await until(async () => await writeTwice(arena, 'room') === RECORDS, 'a to find room')
+      await until(() => cluster.eventsOf('a', 'store-recovered') > 0, 'a to say so')
       // As before: operations are durable at each holder, where no other one can help.
       await Promise.all(Array.from({ length: RECORDS }, async (_, i) => {
         await cluster.cache.increment(`op${i}`, 'n', 1, { ack: 'durable' })
@@ -39,14 +41,10 @@ export const disks: readonly Scenario[] = [{
   replicas: 2,
   ack: { durable: 2 },
   run: async arena => {
-    const { cluster, truth, sleep } = arena
+    const { cluster, sleep } = arena
     await sleep(3000)
     await fillUp(arena)
-    await Promise.all(Array.from({ length: RECORDS }, async (_, i) => {
-      const [key, ack] = [`twice${i}`, { durable: 2 }]
-      const put = cluster.cache.put(key, { i }, { ack, timeoutMs: 2000 })
-      if (await truth.write(key, 'put', ack, put) === 'done') truth.keeps(key, { i })
-    }))
+    await writeTwice(arena, 'twice')
     await Promise.all(NAMES.map(name => cluster.kill(name)))
     await cluster.disks.empty('a')
     await cluster.wipe('b')
@@ -68,4 +66,16 @@ async function writeDurably ({ cluster, truth }: Arena, round: string): Promise<
     await cluster.cache.put(key, { i }, { ack: 'durable' })
     truth.keeps(key, { i })
   }))
+}
+
+/** @returns how many of the records were acknowledged as being in two stores */
+async function writeTwice ({ cluster, truth }: Arena, prefix: string): Promise<number> {
+  const stored = await Promise.all(Array.from({ length: RECORDS }, async (_, i) => {
+    const [key, ack] = [`${prefix}${i}`, { durable: 2 }]
+    const put = cluster.cache.put(key, { i }, { ack, timeoutMs: 2000 })
+    const isDone = await truth.write(key, 'put', ack, put) === 'done'
+    if (isDone) truth.keeps(key, { i })
+    return isDone
+  }))
+  return stored.filter(Boolean).length
 }
