@@ -28,25 +28,25 @@ export class Polls {
   /** Whether the program asked for more soon after that. Else a page would wait, and grow old. */
   #isQuick = false
   /** The holders that have had their turn in this round. */
-  #asked: readonly string[] = []
+  #hadTurn: readonly string[] = []
 
   constructor (scope: ConsumerScope) {
     this.#scope = scope
   }
 
   due (): DueShards {
-    const due = this.#dueWithout(this.#asked)
-    return due[0] === undefined && this.#asked.length > 0 ? this.#dueWithout([]) : due
+    const due = this.#dueWithout(this.#hadTurn)
+    return due[0] === undefined && this.#hadTurn.length > 0 ? this.#dueWithout([]) : due
   }
 
-  #dueWithout (asked: readonly string[]): DueShards {
+  #dueWithout (hadTurn: readonly string[]): DueShards {
     const { context: { router: { topology }, limits }, positions, holders } = this.#scope
     let holder: string | undefined
     const shards: number[] = []
     let bytes = 0
     for (const shard of positions.dirty()) {
       const candidate = holders.of(topology.groupOf(shard))
-      if (candidate === undefined || asked.includes(candidate)) continue
+      if (candidate === undefined || hadTurn.includes(candidate)) continue
       holder ??= candidate
       if (candidate !== holder) continue
       shards.push(shard)
@@ -59,8 +59,8 @@ export class Polls {
   /** The shards count as clean: a hint that comes during the poll makes them dirty again. */
   ask (holder: string, shards: readonly number[], limit: number): Promise<PollPage[]> {
     const { positions, holders, context: { ports: { clock } } } = this.#scope
-    const asked = this.#asked.includes(holder) ? [holder] : [...this.#asked, holder]
-    this.#asked = holders.areAllAmong(asked) ? [] : asked
+    const hadTurn = this.#hadTurn.includes(holder) ? [holder] : [...this.#hadTurn, holder]
+    this.#hadTurn = holders.areAllAmong(hadTurn) ? [] : hadTurn
     const ahead = this.#ahead
     this.#ahead = undefined
     this.#isQuick = clock.monotonicMs() - this.#fullMs <= intervals.prefetchedMs
