@@ -20,7 +20,7 @@ export const disks: readonly Scenario[] = [{
       if (round === 'second') break
       await cluster.disks.empty('a')
       // Its log does not tell: a small commit may have got through while the disk was full.
-      await until(async () => await writeTwice(arena, 'room') === RECORDS, 'a to find room')
+      await until(async () => await writeToTwoStores(arena, 'room') === RECORDS, 'a to find room')
       await until(() => cluster.eventsOf('a', 'store-recovered') > 0, 'a to say so')
       // As before: operations are durable at each holder, where no other one can help.
       await Promise.all(Array.from({ length: RECORDS }, async (_, i) => {
@@ -44,7 +44,7 @@ export const disks: readonly Scenario[] = [{
     const { cluster, sleep } = arena
     await sleep(3000)
     await fillUp(arena)
-    await writeTwice(arena, 'twice')
+    await writeToTwoStores(arena, 'twice')
     await Promise.all(NAMES.map(name => cluster.kill(name)))
     await cluster.disks.empty('a')
     await cluster.wipe('b')
@@ -69,7 +69,7 @@ async function writeDurably ({ cluster, truth }: Arena, round: string): Promise<
 }
 
 /** @returns how many of the records were acknowledged as being in two stores */
-async function writeTwice ({ cluster, truth }: Arena, prefix: string): Promise<number> {
+async function writeToTwoStores ({ cluster, truth }: Arena, prefix: string): Promise<number> {
   const stored = await Promise.all(Array.from({ length: RECORDS }, async (_, i) => {
     const [key, ack] = [`${prefix}${i}`, { durable: 2 }]
     const put = cluster.cache.put(key, { i }, { ack, timeoutMs: 2000 })
