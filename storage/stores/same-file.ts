@@ -5,6 +5,7 @@
  */
 import { closeSync, ftruncateSync, linkSync, openSync, readFileSync, renameSync, rmSync, statSync,
   writeFileSync } from 'node:fs'
+import { privateFile } from './files/modes.js'
 
 export class SameFile {
   readonly #path: string
@@ -38,7 +39,7 @@ export class SameFile {
   withdraw (): void {
     const [open, copy] = [openSync(this.#path, 'r+'), this.#sparePath()]
     try {
-      writeFileSync(copy, readFileSync(open), { flush: true, mode: statSync(this.#path).mode })
+      writeFileSync(privateFile(copy), readFileSync(open), { flush: true })
       renameSync(copy, this.#path)
       ftruncateSync(open)
     } finally {

@@ -16,6 +16,7 @@ import { appendFileSync, closeSync, existsSync, fsyncSync, openSync, readFileSyn
 import { checksum32 } from '../../engine/base/hash.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { StoreError } from '../../engine/errors.js'
+import { privateFile } from './files/modes.js'
 
 const HEAD_BYTES = 8
 
@@ -36,7 +37,7 @@ export class SpareRoster {
 
   /** Takes the room, beside a new database. @throws where there is none */
   begin (): void {
-    writeFileSync(this.#path, new Uint8Array(this.#bytes), { flush: true })
+    writeFileSync(privateFile(this.#path), new Uint8Array(this.#bytes), { flush: true })
   }
 
   /** Reads what the last life of the node left. @throws StoreError */
@@ -66,7 +67,7 @@ export class SpareRoster {
     head.writeUInt32LE(bytes.length, 4)
     const all = Buffer.concat([head, bytes])
     const isKept = attempt(() => this.#writeInPlace(all)) ||
-      attempt(() => writeFileSync(this.#path, all, { flush: true }))
+      attempt(() => writeFileSync(privateFile(this.#path), all, { flush: true }))
     this.#text = isKept ? text : ''
     return isKept
   }

@@ -2,13 +2,14 @@
  * Opens the file of a SQLite store, and prepares its statements. The only file that imports the
  * driver.
  */
-import { existsSync, lstatSync, mkdirSync, statSync, truncateSync } from 'node:fs'
+import { existsSync, lstatSync, statSync, truncateSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { isBytes } from '../../engine/checks/plain.js'
 import { StoreError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { CommitRow } from './commits/commit-row.js'
+import { makePrivateFolder, privateFile, tightenModes } from './files/modes.js'
 import { otherWriterOf } from './other-writer.js'
 import { pageBytesOf, type SqliteStoreOptions } from './sqlite-options.js'
 import { openingError } from './sqlite-errors.js'
@@ -34,7 +35,7 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
   const path = resolve(options.path)
   let db: Database.Database | undefined
   try {
-    mkdirSync(dirname(path), { recursive: true })
+    makePrivateFolder(dirname(path))
     assertNoLink(path)
     if (isLogAlone(path)) {
       throw new StoreError(
@@ -45,11 +46,12 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
     }
     assertNoOtherWriter(path)
     padIfEmptied(path)
-    db = new Database(path, { timeout: intervals.storeLockWaitMs })
+    db = new Database(privateFile(path), { timeout: intervals.storeLockWaitMs })
     if (isCutShort) db.unsafeMode().pragma('writable_schema = ON')
     const spare = new SpareRoster(path, options.limits.spareDiskBytes)
     prepareFile(db, path, options, spare)
     addChecks(db)
+    tightenModes(path)
     return { path, db, sql: prepareStatements(db), spare }
   } catch (cause) {
     db?.close()

@@ -7,8 +7,8 @@
  *
  *   invariants   the path has the old file or the whole new one; the old one is never overwritten
  */
-import { chmodSync, closeSync, existsSync, fsyncSync, ftruncateSync, linkSync, openSync, renameSync,
-  rmSync, statSync } from 'node:fs'
+import { closeSync, existsSync, fsyncSync, ftruncateSync, linkSync, openSync, renameSync, rmSync,
+  statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { errorCodeOf } from '../../../engine/base/thrown.js'
 import { openingError } from '../sqlite-errors.js'
@@ -115,7 +115,6 @@ function rebuild (old: SqliteFile, options: SqliteStoreOptions): void {
   try {
     const anew = openSqliteFile({ ...options, path })
     try {
-      chmodSync(path, statSync(old.path).mode)
       let damaged = 0
       // Without its settings nobody knows whose the file is: an error here ends the start.
       for (const { name, value, checksum } of old.sql.allMeta.all()) {
