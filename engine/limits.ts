@@ -556,6 +556,19 @@ const usual = Object.freeze({
    * nothing else can be. It has hundreds of kilobytes in the largest cluster (maxRosterStores).
    */
   spareDiskBytes: MIB,
+  /**
+   * The list of the pages that changed during a backup (ADR 58): a million of them, or 2 to 4 GiB.
+   * A store removes a longer one, because the backup may have been killed.
+   */
+  maxTrailBytes: 8 * MIB,
+  /** Passes in which a backup catches up with its node. One that is faster needs a few. */
+  maxCopyPasses: 64,
+  /** Passes among them that copy all pages, because the changed ones are not known. */
+  maxWholeCopies: 4,
+  /** Bytes of a pass between two fsyncs. One fsync of 1 GB kept the node's commits for 0.7 s. */
+  maxUnsyncedCopyBytes: 32 * MIB,
+  /** Longest tails, or findings, that a `store` command lists for a cache: they fit a screen. */
+  maxStoreReportItems: 10,
 
   /** Records one poll returns at most: the consumer has them all in memory at once. */
   maxPollLimit: 10_000,

@@ -10,6 +10,7 @@ import { StoreError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { CommitRow } from './commits/commit-row.js'
 import { makePrivateFolder, privateFile, tightenModes } from './files/modes.js'
+import { removeTrail } from './files/page-trail.js'
 import { otherWriterOf } from './other-writer.js'
 import { pageBytesOf, type SqliteStoreOptions } from './sqlite-options.js'
 import { openingError } from './sqlite-errors.js'
@@ -52,11 +53,18 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
     prepareFile(db, path, options, spare)
     addChecks(db)
     tightenModes(path)
+    removeTrail(path)
     return { path, db, sql: prepareStatements(db), spare }
   } catch (cause) {
     db?.close()
     throw openingError('open the store', path, cause)
   }
+}
+
+/** A bare connection to a file that exists, for tools/tool-file.ts. */
+export function connectTo (path: string): SqliteFile['db'] {
+  assertNoOtherWriter(path)
+  return new Database(path, { fileMustExist: true, timeout: intervals.storeLockWaitMs })
 }
 
 /** Fails as SQLite does where the lock still holds. */
@@ -66,7 +74,7 @@ function assertNoOtherWriter (path: string): void {
 }
 
 /** SQLite keeps the log beside the target of a link, where no check of the log would look. */
-function assertNoLink (path: string): void {
+export function assertNoLink (path: string): void {
   if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return
   throw new StoreError(
     `cannot open the store ${path}: it is a symbolic link. Move its target here, with the -wal ` +

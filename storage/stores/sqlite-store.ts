@@ -16,6 +16,7 @@ import type { Limits } from '../../engine/limits.js'
 import { bytesOfPages, isLogAlone, type SqliteFile } from './sqlite-file.js'
 import { closedError, openingError, storeError } from './sqlite-errors.js'
 import { pagesOf } from './wal-pages.js'
+import { extendTrail } from './files/page-trail.js'
 import { SameFile } from './same-file.js'
 import { SqliteSettings } from './sqlite-settings.js'
 import { checkSqliteOptions, inLaterTurn, type Pacer,
@@ -131,7 +132,7 @@ class SqliteStore implements Store {
   /** Moves the pages of the write-ahead log into the database. */
   #checkpoint (): void {
     this.#walPages = 0
-    this.#db.pragma('wal_checkpoint(PASSIVE)')
+    extendTrail(this.#path, this.#db.pragma('wal_checkpoint(PASSIVE)'), this.#limits)
   }
 
   /** A write would fill a cut with zeros. The look behind it notes how far the files have grown. */

@@ -9,7 +9,7 @@ import { chmodSync, closeSync, existsSync, lstatSync, mkdirSync, openSync,
 import { basename, dirname, join } from 'node:path'
 import { errorCodeOf } from '../../../engine/base/thrown.js'
 
-const FOLDER_MODE = 0o700
+export const STORE_FOLDER_MODE = 0o700
 export const STORE_FILE_MODE = 0o600
 const ENDINGS = /^(?:-anew)?(?:-wal|-wal\.spare|-shm|-roster|-damaged-\d+)?$/
 
@@ -17,8 +17,8 @@ const ENDINGS = /^(?:-anew)?(?:-wal|-wal\.spare|-shm|-roster|-damaged-\d+)?$/
 export function makePrivateFolder (path: string): void {
   const above = dirname(path)
   if (above !== path && !existsSync(above)) makePrivateFolder(above)
-  const made = mkdirSync(path, { recursive: true, mode: FOLDER_MODE })
-  if (made !== undefined) ifAllowed(() => chmodSync(path, FOLDER_MODE))
+  const made = mkdirSync(path, { recursive: true, mode: STORE_FOLDER_MODE })
+  if (made !== undefined) ifAllowed(() => chmodSync(path, STORE_FOLDER_MODE))
 }
 
 /** Makes an empty file, unless there is one. @returns its path */
