@@ -42,7 +42,7 @@ export class SpareRoster {
 
   /** Reads what the last life of the node left. @throws StoreError */
   load (): void {
-    if (existsSync(this.#path)) this.#text = textIn(this.#read())
+    if (existsSync(this.#path)) this.#text = spareRosterIn(this.#read())
     // The database came without it, as a copy may.
     else if (!attempt(() => this.begin())) rmSync(this.#path, { force: true })
   }
@@ -97,7 +97,7 @@ export class SpareRoster {
   }
 }
 
-function textIn (file: Buffer): string | undefined {
+export function spareRosterIn (file: Buffer): string | undefined {
   if (file.length < HEAD_BYTES) return ''
   const [checksum, length] = [file.readUInt32LE(0), file.readUInt32LE(4)]
   if (checksum === 0 && length === 0) return undefined

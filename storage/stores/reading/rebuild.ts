@@ -32,7 +32,7 @@ const ROWS_PER_COMMIT = 256
 type TableRow = unknown[]
 
 /** A setting of a file that was made anew, until it is read: in how many places rows were lost. */
-const REBUILT = 'rebuilt'
+export const REBUILT = 'rebuilt'
 const ORPHANS_KEPT = ', orphans kept'
 /** Behind damage so many keys are tried one by one. Then the steps grow by this share. */
 const KEYS_ONE_BY_ONE = 256

@@ -1,0 +1,69 @@
+/**
+ * Copies stores into a new data directory, whether their node runs or not (SPEC S22).
+ *
+ *   copy into `.partial-*` --> verify the copy --> move its log into it --> fsync --> rename
+ *
+ *   invariants   the target is whole, or it is not there
+ */
+import { closeSync, existsSync, fsyncSync, openSync, readdirSync, renameSync,
+  statSync } from 'node:fs'
+import { basename, dirname, join, resolve } from 'node:path'
+import type { Limits } from '../../../engine/limits.js'
+import { makePrivateFolder } from '../files/modes.js'
+import { copyStoreFiles } from './copy-files.js'
+import { advising, assertStoreIsThere, withLockedStore, withScratchFolder } from './tool-file.js'
+import { findDamage, orUnreadable, type StoreDamage } from './verify.js'
+
+/** The copy of a damaged store is kept: a salvage may want it. */
+export interface BackedUpStore extends StoreDamage {
+  readonly fileBytes: number
+}
+
+/**
+ * @param to a directory that does not exist yet
+ * @returns by the path of each store
+ * @throws StoreError; there is no target then
+ */
+export function backUpStores (
+  paths: readonly string[],
+  to: string,
+  limits: Limits
+): Map<string, BackedUpStore> {
+  const target = resolve(to)
+  return advising(`make the backup ${target}`, () => {
+    if (existsSync(target)) throw new Error('it exists already. Name a new directory with --to')
+    makePrivateFolder(dirname(target))
+    return withScratchFolder(`${target}.partial-`, folder => {
+      const copies = new Map(paths.map(path => [path, backUp(path, folder, limits)]))
+      for (const name of [...readdirSync(folder), '.']) syncPath(join(folder, name))
+      renameSync(folder, target)
+      syncPath(dirname(target))
+      return copies
+    })
+  })
+}
+
+function backUp (path: string, folder: string, limits: Limits): BackedUpStore {
+  return advising(`copy the store ${path} to ${dirname(folder)}`, () => {
+    const copy = join(folder, basename(path))
+    assertStoreIsThere(path)
+    copyStoreFiles(path, copy, limits)
+    const damage = orUnreadable(() =>
+      withLockedStore(copy, file => {
+        const found = findDamage(file, limits)
+        if (found.damaged === 0) file.db.pragma('wal_checkpoint(TRUNCATE)') // a close hides errors
+        return found
+      })
+    )
+    return { ...damage, fileBytes: statSync(copy).size }
+  })
+}
+
+function syncPath (path: string): void {
+  const file = openSync(path, 'r')
+  try {
+    fsyncSync(file)
+  } finally {
+    closeSync(file)
+  }
+}

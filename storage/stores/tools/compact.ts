@@ -1,0 +1,81 @@
+/**
+ * Gives the dead rows and the free pages of a closed store back to the file system (SPEC S22).
+ *
+ *   verify --> delete dead blocks --> take dead deltas out of their rows --> VACUUM
+ *
+ * Each step is made of transactions in the file itself, and none changes what a node reads. So a
+ * kill or a full disk may end the work anywhere. A new file that is renamed would need less room,
+ * but a node that waits for the lock meanwhile would get that of the old file.
+ */
+import { statSync } from 'node:fs'
+import type { Limits } from '../../../engine/limits.js'
+import { splitIds } from '../blocks/block-lists.js'
+import { countPlaces, deltaAt, encodeCommit, type CommitRow } from '../commits/commit-row.js'
+import { tightenModes } from '../files/modes.js'
+import { removeTrail } from '../files/page-trail.js'
+import { bytesOfLog } from '../sqlite-file.js'
+import { livePlaces, readFoldedNumbers } from './stored-rows.js'
+import { advising, withLockedStore, type ToolFile } from './tool-file.js'
+import { findDamage, orUnreadable, type StoreDamage } from './verify.js'
+
+/** A damaged store keeps all its rows. Bytes are those of the file and its log. */
+export interface CompactedStore extends StoreDamage {
+  readonly bytesBefore: number
+  readonly bytesAfter: number
+}
+
+/** @throws StoreError while its node runs, or for lack of room; no live row has changed then */
+export function compactStore (path: string, limits: Limits): CompactedStore {
+  const bytes = (): number =>
+    (statSync(path, { throwIfNoEntry: false })?.size ?? 0) + bytesOfLog(path)
+  return advising(`compact the store ${path}`, () => {
+    const bytesBefore = bytes()
+    const damage = orUnreadable(() => withLockedStore(path, file => compactIfSound(file, limits)))
+    return { ...damage, bytesBefore, bytesAfter: bytes() }
+  })
+}
+
+function compactIfSound (file: ToolFile, limits: Limits): StoreDamage {
+  const { db, path } = file
+  const damage = findDamage(file, limits)
+  if (damage.damaged > 0) return damage
+  removeTrail(path)
+  tightenModes(path)
+  db.pragma('synchronous = NORMAL') // each checkpoint has its fsyncs
+  db.pragma('temp_store = FILE')
+  dropDeadBlocks(file)
+  dropDeadDeltas(file)
+  db.pragma('wal_checkpoint(TRUNCATE)')
+  db.exec('VACUUM')
+  db.pragma('wal_checkpoint(TRUNCATE)')
+  return damage
+}
+
+/** SQLite keeps the list of the live ones in a temporary file where it is long. */
+function dropDeadBlocks ({ db }: ToolFile): void {
+  db.function('block_ids', (snapshot: Uint8Array) => JSON.stringify(splitIds(snapshot).ids))
+  db.exec(`
+    DELETE FROM blocks WHERE id NOT IN (
+      SELECT value FROM snapshots, JSON_EACH(IIF(data IS NULL, '[]', block_ids(data)))
+    )`)
+}
+
+/** A live delta keeps its number, its checksum and the id of its row. */
+function dropDeadDeltas (file: ToolFile): void {
+  const { db } = file
+  const folded = readFoldedNumbers(file)
+  const next = db.prepare<[number], CommitRow>(
+    'SELECT id, places, data FROM commits WHERE id > ? ORDER BY id LIMIT 1'
+  )
+  const drop = db.prepare('DELETE FROM commits WHERE id = ?')
+  const replace = db.prepare('UPDATE commits SET places = ?, data = ? WHERE id = ?')
+  for (let row = next.get(-1); row !== undefined; row = next.get(row.id)) {
+    const { id, places, data } = row
+    const live = livePlaces(places, folded)
+    if (live.length === 0) drop.run(id)
+    else if (live.length < countPlaces(places)) {
+      const rest = encodeCommit(live.map(place => ({ ...place, data: deltaAt(data, place) })))
+      replace.run(rest.places, rest.data, id)
+    }
+  }
+}

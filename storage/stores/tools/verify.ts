@@ -1,0 +1,152 @@
+/**
+ * Finds the damage that a node would find in a store, and mends none (SPEC S22).
+ *
+ * Dead blocks, dead deltas and the quarantine are left out. No node needs them, and a damaged delta
+ * that a node has set aside stays in its row as a dead one.
+ */
+import { existsSync, readFileSync, statSync } from 'node:fs'
+import { messageOf } from '../../../engine/base/thrown.js'
+import { describe, isBytes } from '../../../engine/checks/plain.js'
+import type { Limits } from '../../../engine/limits.js'
+import { deltaAt, wholePlaces } from '../commits/commit-row.js'
+import { REBUILT } from '../reading/rebuild.js'
+import { spareRosterIn } from '../spare-roster.js'
+import { bytesOfLog } from '../sqlite-file.js'
+import { SCHEMA } from '../sqlite-schema.js'
+import { blobChecksum, blockChecksum, cursorChecksum, settingChecksum,
+  type BlobRow } from '../stored-blobs.js'
+import { bytesOrNone, livePlaces, namedBlocks, readFoldedNumbers,
+  rowsOfQuery } from './stored-rows.js'
+import { advising, isDamageError, pragmaNumber, withUnchangedStore,
+  type ToolFile } from './tool-file.js'
+
+export interface StoreDamage {
+  /** How many findings there were; 0 for a sound store. */
+  readonly damaged: number
+  /** The first of them, in words. */
+  readonly findings: readonly string[]
+}
+
+const CHECKS = {
+  pages: checkPages,
+  tables: checkTables,
+  settings: checkSettings,
+  snapshots: checkSnapshots,
+  tails: checkTails,
+  cursors: checkCursors
+}
+
+/** @throws StoreError where the store cannot be looked at */
+export function verifyStore (path: string, limits: Limits): StoreDamage {
+  return advising(
+    `verify the store ${path}`,
+    () => orUnreadable(() => withUnchangedStore(path, limits, file => findDamage(file, limits)))
+  )
+}
+
+/** A file that is too damaged to be opened has one finding. */
+export function orUnreadable (find: () => StoreDamage): StoreDamage {
+  try {
+    return find()
+  } catch (error) {
+    if (!isDamageError(error)) throw error
+    return { damaged: 1, findings: [`file: ${messageOf(error)}`] }
+  }
+}
+
+export function findDamage (file: ToolFile, { maxStoreReportItems }: Limits): StoreDamage {
+  const findings: string[] = []
+  let damaged = 0
+  for (const [name, check] of Object.entries(CHECKS)) {
+    const note = (finding: string): void => {
+      if (++damaged <= maxStoreReportItems) findings.push(`${name}: ${finding}`)
+    }
+    try {
+      for (const finding of check(file)) note(finding)
+    } catch (error) {
+      if (!isDamageError(error)) throw error
+      note(messageOf(error))
+    }
+  }
+  return { damaged, findings }
+}
+
+/** SQLite's check covers the order of the rows and the types of their columns, in every table. */
+function* checkPages (file: ToolFile): Iterable<string> {
+  const rest = statSync(file.path).size % pragmaNumber(file.db, 'page_size')
+  if (rest !== 0 && bytesOfLog(file.path) === 0) yield 'the file ends within a page'
+  for (const [lines] of rowsOfQuery<[string]>(file, 'PRAGMA integrity_check')) {
+    yield* lines.split('\n').filter(line => line !== 'ok' && !line.startsWith('***'))
+  }
+}
+
+/** No checksum covers the names and types of the columns. */
+function* checkTables ({ db }: ToolFile): Iterable<string> {
+  const bare = (sql: string): string => sql.replaceAll(/[\s"]/g, '')
+  const made = db.prepare<[string], string>('SELECT sql FROM sqlite_schema WHERE name = ?').pluck()
+  for (const name of ['meta', 'snapshots', 'blocks', 'commits', 'cursors', 'quarantine']) {
+    const sql = made.get(name)
+    if (typeof sql === 'string' && bare(SCHEMA).includes(bare(sql))) continue
+    yield `${name} is not as Millpond made it`
+  }
+}
+
+function* checkSettings (file: ToolFile): Iterable<string> {
+  const rows = rowsOfQuery<[string, string, number]>(file, 'SELECT name, value, checksum FROM meta')
+  for (const [name, value, checksum] of rows) {
+    if (checksum !== settingChecksum(name, value)) yield `${describe(name)} is damaged`
+    // Blocks that lost their snapshot look dead until a node has moved them into the quarantine.
+    else if (name === REBUILT) yield 'the file was made anew, and no node has read all of it since'
+  }
+  const spare = `${file.path}-roster`
+  if (existsSync(spare) && spareRosterIn(readFileSync(spare)) === '') yield 'the roster is lost'
+}
+
+function* checkSnapshots (file: ToolFile): Iterable<string> {
+  const block = file.db.prepare<[number], BlobRow>('SELECT data, checksum FROM blocks WHERE id = ?')
+  for (const [shard, ids] of namedBlocks(file)) {
+    if (ids === undefined) yield `that of shard ${shard} is damaged`
+    for (const [index, id] of ids?.entries() ?? []) {
+      const { data, checksum } = block.get(id) ?? {}
+      if (isBytes(data) && checksum === blockChecksum(data, shard, id)) continue
+      yield `block ${index} of shard ${shard} is ${data === undefined ? 'missing' : 'damaged'}`
+    }
+  }
+}
+
+/**
+ * Deltas that were copied lie behind later ones. So a tail is judged at the end: its n deltas must
+ * have the highest number and the sum that 1 to n have.
+ */
+function* checkTails (file: ToolFile): Iterable<string> {
+  const folded = readFoldedNumbers(file)
+  const tails = new Map<number, { count: number, last: number, sum: number }>()
+  const rows = rowsOfQuery<[number, unknown, unknown]>(file, 'SELECT id, places, data FROM commits')
+  for (const [id, places, data] of rows) {
+    if (id < 0 || wholePlaces(bytesOrNone(places)) !== places) yield `commit ${id} is damaged`
+    for (const place of livePlaces(places, folded)) {
+      const { shard, seq, checksum } = place
+      if (checksum !== blobChecksum(deltaAt(bytesOrNone(data), place), shard, seq)) {
+        yield `delta ${seq} of shard ${shard} is damaged`
+      }
+      const nth = seq - (folded.get(shard) ?? 0)
+      const { count = 0, last = 0, sum = 0 } = tails.get(shard) ?? {}
+      tails.set(shard, { count: count + 1, last: Math.max(last, nth), sum: sum + nth })
+    }
+  }
+  for (const [shard, { count, last, sum }] of tails) {
+    if (last === count && sum === count * (count + 1) / 2) continue
+    yield `that of shard ${shard} has a hole, or a delta twice`
+  }
+}
+
+function* checkCursors (file: ToolFile): Iterable<string> {
+  const rows = rowsOfQuery<[number, string, unknown, number]>(
+    file,
+    'SELECT shard, consumer_group, data, checksum FROM cursors'
+  )
+  for (const [shard, consumerGroup, data, checksum] of rows) {
+    if (checksum === cursorChecksum(bytesOrNone(data), shard, consumerGroup)) continue
+    yield `that of ${describe(consumerGroup)} in shard ${shard} is damaged`
+  }
+}
