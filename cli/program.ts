@@ -23,6 +23,7 @@ import { runImport, type ImportFlags } from './commands/import.js'
 import type { IngestFlags } from './commands/ingest.js'
 import type { NodeFlags } from './commands/node.js'
 import { runStatus, type StatusFlags } from './commands/status.js'
+import { withStoreVerbs } from './commands/store-verbs.js'
 import { usualSettings } from '../node/config.js'
 import type { CacheFlags, ClusterFlags } from './cluster.js'
 import { EXIT } from './failure.js'
@@ -256,6 +257,8 @@ function createProgram (end: (status: number) => void): Command {
     .option('--cache <name>', 'only this cache (default: all)')
     .option('--json', 'print all there is as one JSON object')
     .action(async (flags: StatusFlags) => end(await runStatus(flags)))
+
+  withStoreVerbs(program.command('store'), end)
 
   program.command('chaos').description(
     'a cluster of real processes on this machine, under faults and a load, and a verdict'

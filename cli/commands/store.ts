@@ -1,0 +1,113 @@
+/** `millpond store`: the files in a data directory, without a cluster (docs/store.md). */
+import { readdirSync } from 'node:fs'
+import { basename, join } from 'node:path'
+import { messageOf } from '../../engine/base/thrown.js'
+import { isToken } from '../../engine/checks/names.js'
+import { describe } from '../../engine/checks/plain.js'
+import { ConfigError } from '../../engine/errors.js'
+import { limits } from '../../engine/limits.js'
+import { backUpStores } from '../../storage/stores/tools/backup.js'
+import { compactStore } from '../../storage/stores/tools/compact.js'
+import { inspectStore, STORE_PARTS, type StoredAmount,
+  type StoreSizes } from '../../storage/stores/tools/inspect.js'
+import { verifyStore, type StoreDamage } from '../../storage/stores/tools/verify.js'
+import { CommandError, EXIT, starting } from '../failure.js'
+import { writeText } from '../output.js'
+import { table } from '../table.js'
+
+export type StoreVerb = 'inspect' | 'verify' | 'compact' | 'backup'
+
+export interface StoreFlags {
+  readonly cache?: string
+  readonly json?: boolean
+  /** A backup has it. */
+  readonly to?: string
+}
+
+interface StoreReport {
+  readonly cache: string
+  readonly facts: StoreSizes | StoreDamage
+  readonly text: string
+}
+
+export async function runStore (verb: StoreVerb, dir: string, flags: StoreFlags): Promise<number> {
+  const reports = await starting(reportsOf(verb, storesIn(dir, flags), flags))
+  await writeText(
+    flags.json === true
+      ? `${JSON.stringify({ caches: reports.map(({ cache, facts }) => ({ cache, ...facts })) })}\n`
+      : reports.map(({ cache, text }) => `${cache}: ${text}`).join('')
+  )
+  const damaged = reports.filter(({ facts }) => 'damaged' in facts && facts.damaged > 0)
+  if (damaged.length === 0) return EXIT.ok
+  throw new CommandError(
+    EXIT.no,
+    `the store of ${damaged.map(({ cache }) => cache).join(', ')} is damaged. A node that starts ` +
+      'on it sets damage aside and fetches from other replicas; without any, see docs/store.md'
+  )
+}
+
+/** A log without its file counts: that store is damaged. */
+function storesIn (dir: string, { cache }: StoreFlags): string[] {
+  const advice = 'give the directory that the node has as --data'
+  let files: string[]
+  try {
+    files = readdirSync(dir)
+  } catch (error) {
+    throw new ConfigError(`directory ${describe(dir)}: ${messageOf(error)}; ${advice}`)
+  }
+  const all = new Set(files.flatMap(file => /^(.+)\.sqlite(?:-wal)?$/.exec(file)?.[1] ?? []))
+  const meant = [...all].filter(name => isToken(name) && name === (cache ?? name)).sort()
+  if (meant.length > 0) return meant.map(name => join(dir, `${name}.sqlite`))
+  const which = cache === undefined ? '' : ` of --cache ${describe(cache)}`
+  throw new ConfigError(`directory ${describe(dir)}: it has no store${which}; ${advice}`)
+}
+
+async function reportsOf (
+  verb: StoreVerb,
+  paths: readonly string[],
+  { to = '' }: StoreFlags
+): Promise<StoreReport[]> {
+  switch (verb) {
+    case 'inspect':
+      return paths.map(path => sizesReport(path, inspectStore(path, limits)))
+    case 'verify':
+      return paths.map(path => damageReport(path, verifyStore(path, limits), ''))
+    case 'compact':
+      return paths.map(path => {
+        const facts = compactStore(path, limits)
+        const sizes = `from ${figure(facts.bytesBefore)} to ${figure(facts.bytesAfter)} bytes`
+        return damageReport(
+          path,
+          facts,
+          facts.damaged > 0 ? ', not compacted' : `, compacted ${sizes}`
+        )
+      })
+    case 'backup':
+      return [...backUpStores(paths, to, limits)].map(([path, facts]) =>
+        damageReport(path, facts, `, ${figure(facts.fileBytes)} bytes copied to ${to}`)
+      )
+  }
+}
+
+const figure = (n: number): string => n.toLocaleString('en-US')
+
+function damageReport (path: string, facts: StoreDamage, done: string): StoreReport {
+  const { damaged, findings } = facts
+  const more = damaged > findings.length ? [`and ${figure(damaged - findings.length)} more`] : []
+  const lines = [`${damaged === 0 ? 'sound' : 'damaged'}${done}`, ...findings, ...more]
+  return { cache: basename(path, '.sqlite'), facts, text: `${lines.join('\n  ')}\n` }
+}
+
+function sizesReport (path: string, facts: StoreSizes): StoreReport {
+  const row = (name: string, { count, bytes }: StoredAmount): string[] => {
+    return [`  ${name.replace(/[A-Z]/, ' $&').toLowerCase()}`, figure(count), figure(bytes)]
+  }
+  const parts = table(['', 'count', 'bytes'], [
+    ['  file', '', figure(facts.fileBytes)],
+    ['  wal', '', figure(facts.walBytes)],
+    ...STORE_PARTS.map(part => row(part, facts[part])),
+    ...facts.longestTails.map(tail => row(`tail of shard ${tail.shard}`, tail))
+  ])
+  const text = `schema version ${facts.schemaVersion}\n${parts}`
+  return { cache: basename(path, '.sqlite'), facts, text }
+}
