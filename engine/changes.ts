@@ -109,7 +109,7 @@ export function pageWithoutLog (vectors: ShardVectors, cursor: Cursor): ChangePa
 }
 
 /** That page, or the cursor from which to read the log. */
-function pageOrCursor (
+export function pageOrCursor (
   { stateVector, known, floor }: ShardVectors,
   asked: Cursor
 ): ChangePage | Cursor {
@@ -141,6 +141,7 @@ function atEnd (vectors: ShardVectors, cursor: Cursor): Cursor {
  * @param maxBytes the page ends early once its records are about this large; default: no bound
  * @param maxPassed the page ends early, and may be empty, once it has passed so many entries that
  *   bring nothing new; default: no bound
+ * @param until how far an excerpt has all entries above the cursor. Default: to the end
  */
 export function changesSince (
   shard: Shard,
@@ -148,7 +149,8 @@ export function changesSince (
   limit: number,
   maxBytes = Infinity,
   maxPassed = Infinity,
-  large = NONE_LARGE
+  large = NONE_LARGE,
+  until?: StateVector
 ): ChangePage {
   const { stateVector, known } = shard
   const cursor = pageOrCursor(shard, asked)
@@ -188,7 +190,9 @@ export function changesSince (
       if (!wouldShare(head)) give(head)
     }
   }
-  const above = [...stateVector].filter(([incarnation, end]) => (seen.get(incarnation) ?? 0) < end)
+  const above = [...until ?? stateVector].filter(([incarnation, end]) =>
+    (seen.get(incarnation) ?? 0) < end
+  )
   const first = Math.floor(chance / PAGES_PER_LATEST) % above.length
   let waiting = [...above.slice(first), ...above.slice(0, first)]
   while (waiting.length > 0 && !isFull()) {
@@ -197,6 +201,7 @@ export function changesSince (
       let taken = 0
       let stoppedAt = end
       shard.log.eachLive(incarnation, seen.get(incarnation) ?? 0, entry => {
+        if (entry.clock >= end) return false
         if (taken >= turn || isFull()) {
           stoppedAt = entry.clock
           return false
@@ -222,7 +227,7 @@ export function changesSince (
     })
   }
   const outcome = 'changes'
-  if (waiting.length === 0) {
+  if (covers(seen, stateVector)) {
     return { outcome, changes, cursor: atEnd(shard, cursor), more: false, large: ending.large }
   }
   const witness = new Map(known)

@@ -521,7 +521,42 @@ const usual = Object.freeze({
   /** Bytes waiting to be stored at which a fold waits too: durable writes stand behind them. */
   maxFoldAheadBytes: MIB,
   /** Blocks and key pages after which a page of changes from disk ends: each takes up to 0.6 ms. */
-  maxBlockLooksPerPage: 16,
+  maxBlockLooksPerPage: 64,
+  /**
+   * Records in an excerpt of a cold shard, and entries or claims of one of them. An excerpt is made
+   * in one turn, at about 3 µs for each. For more the shard is hydrated.
+   */
+  maxExcerptItems: 1024,
+  /** Calls and deltas of a cache that wait for cold shards: twice what a writer has under way. */
+  maxColdWaits: 32_768,
+  /** Bytes of the deltas of peers among them. Others are left out, and are repaired later. */
+  maxColdWaitBytes: 16 * MIB,
+  /** Excerpts that a cache reads at once. A commit waits behind one read of each. */
+  maxColdReads: 16,
+  /** Shards that a cache hydrates at once. Half of the places are kept for callers that wait ... */
+  maxHydrations: 16,
+  /** ... and none begins beside others of so many bytes in memory: no budget has seen them yet. */
+  maxHydratingBytes: 16 * MIB,
+  /**
+   * Deltas in the tail of a cold shard, or one for each KiB of its snapshot. A get reads the row of
+   * each, in about 30 µs.
+   */
+  maxColdDeltas: 32,
+  /** Tail or late blocks with which a shard is spilled: its first get reads them, in 10 ms. */
+  maxLeavingTailBytes: 256 * KIB,
+  /** A shard of more is not spilled for being idle: the next scan or query would time out. */
+  maxIdleShardBytes: 64 * MIB,
+  /** Deltas in all tails from which a calm node folds them: a start takes 10 µs for each. */
+  maxCalmDeltas: 8192,
+  /** Tails that a node looks at each second. To fold so many small shards takes most of it. */
+  maxSweptTails: 2048,
+  /** A start checks and reads all of a store up to this size, in about a second. Else rows only. */
+  maxCheckedStoreBytes: 8 * MIB,
+  /**
+   * Bytes beyond the memory budget, or a tenth of that, at which writers are slowed. At eight times
+   * as many, writes are refused while the store fails.
+   */
+  minPressureBytes: 4 * MIB,
   /** Fields with claims that a snapshot names. With more it says that any field may have some. */
   maxClaimedFields: 64,
   /** Bytes of deltas waiting to be stored; a writer that outruns the disk is made to wait here. */

@@ -287,6 +287,10 @@ export class ShardState implements AdmitSinks, LogOwner {
     this.moved()
   }
 
+  get hasRetiredItself (): boolean {
+    return this.#ownEnd > this.log.end(this.incarnation)
+  }
+
   /** The state vector, with the ends of retired incarnations. */
   get known (): StateVector {
     const { stateVector } = this.log

@@ -26,7 +26,7 @@ import { entriesBelow } from './cursor.js'
 import type { Entry } from './record/entry.js'
 import { flush } from './write/flushing.js'
 import { LogError, type NewerForm } from './errors.js'
-import { forgetting, joinFloors, shownVersion, type Floor,
+import { forgetting, joinFloors, shownVersion, NO_FLOOR, type Floor,
   type GraveMemory } from './garbage/floor.js'
 import type { Ages, CollectOptions } from './garbage/garbage.js'
 import type { ShardLog } from './log/log.js'
@@ -48,6 +48,7 @@ import { hasIdle } from './collection/survey.js'
 import { eachInSteps, finish, type Steps } from './steps.js'
 import type { KeyOrder } from './query/key-order.js'
 import { crowdOf } from './record/crowds.js'
+import { eachLogged } from './log/walking.js'
 
 export type { MergeResult, UpdateOrRuns } from './merge/merging.js'
 
@@ -108,6 +109,11 @@ export class Shard {
     return entriesBelow(this.#state.log.stateVector)
   }
 
+  /** Whether its own incarnation has left the log: no store knows for sure where it ended. */
+  get hasRetiredItself (): boolean {
+    return this.#state.hasRetiredItself
+  }
+
   /** Records that exist now. O(records). */
   countRecords (): number {
     return finish(this.counting())
@@ -121,6 +127,11 @@ export class Shard {
       if (!isDeleted(head, now)) count++
     }, head => crowdOf(head)?.size ?? 1)
     return count
+  }
+
+  /** As eachLogged, without a flush. */
+  walking (visit: (entry: Entry) => boolean): Steps {
+    return eachLogged(this.#state.log, this.#state.limits, visit)
   }
 
   /** As ShardState.keyOrder. Ask again in each turn: an earlier one may be kept up no longer. */
@@ -209,7 +220,8 @@ export class Shard {
 
   /** Joins a floor with its own: that of a stored snapshot, or of a salvage. */
   restoreFloor (floor: Floor): void {
-    this.#state.floor = joinFloors(this.#state.floor, floor, this.#state.limits)
+    const { floor: own, limits } = this.#state
+    if (floor !== NO_FLOOR) this.#state.floor = joinFloors(own, floor, limits)
   }
 
   /**

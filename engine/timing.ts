@@ -127,6 +127,12 @@ export const TimingConfig = v.strictObject({
    */
   collectIntervalMs: v.optional(interval(10), 60_000),
   /**
+   * How long a shard stays in memory without being used, 10 ms to 366 days, on a node with a
+   * `dataDir`. Longer spares the next query a wait for the disk, and keeps memory that the budget
+   * allows. Default one hour.
+   */
+  shardIdleMs: v.optional(interval(10, 366 * DAY_MS), HOUR_MS),
+  /**
    * How long the tombstone of a delete stays at least, up to 366 days. Longer forgives replicas
    * that take longer to hear of each other's writes, and costs memory. Default 10 minutes.
    */
@@ -522,6 +528,20 @@ export const intervals = Object.freeze({
   expirySweepMs: 1000,
   /** The pause within a long sweep, so that the node does other things most of the time. */
   expiryRestMs: 12,
+  /** How soon shards that have changed are weighed, and those beyond the budget are spilled. */
+  spillSoonMs: 10,
+  /** How often a node looks for idle shards, and for tails that a start would have to read. */
+  residencySweepMs: 1000,
+  /** How long a shard that became hot is not pushed out by a hotter one. */
+  minResidenceMs: 1000,
+  /** Uses of a shard count half after so long, or sooner where there are many. */
+  heatHalfLifeMs: 30_000,
+  /** How often the hot set is written down, where it has changed. */
+  hotSetSaveMs: 2000,
+  /** How long a request or delta waits for a cold shard: as replyWaitMs, so that it is answered. */
+  coldWaitMs: 2000,
+  /** After so long a reply goes to no further cold shard. */
+  coldReplyMs: 100,
   /** The first look for ended incarnations. Each wait doubles, up to collectIntervalMs. */
   firstLivesLookMs: 1000,
   /** The shortest pause by which takeovers keep to limits.maxTakeoverBytesPerMs. */

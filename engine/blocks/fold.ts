@@ -22,7 +22,7 @@ import type { Entry } from '../record/entry.js'
 import { entriesOf } from '../record/record.js'
 import type { Shard } from '../shard.js'
 import { cutBlock, encodeBlock, LIFE_BYTES, type Block } from './block.js'
-import { noFacts, noteEntry, noteTombstone } from './facts.js'
+import { noFacts, noteEntry, noteTombstone, noteRecord, withCounts } from './facts.js'
 import { KeyPages } from './key-pages.js'
 import { encodeSnapshot, type BlockStart } from './snapshot.js'
 import { finish, type Steps } from '../steps.js'
@@ -47,6 +47,7 @@ export class ShardFold {
   #keys: KeyPages | undefined
   #indexedEntries = 0
   #pagesMade = 0
+  #blockBytes = 0
 
   /** @throws LogError */
   constructor (shard: Shard, limits: Limits) {
@@ -62,9 +63,14 @@ export class ShardFold {
       ? this.#indexedBlock()
       : this.#keyPage() ?? this.#lateBlock(stateVector)
     const index = this.#checksums.push(checksum32(block)) - 1
+    this.#blockBytes += block.length
     const isLast = this.#pagesMade === (this.#keys?.length ?? 0) &&
       covers(this.#written, stateVector)
     return { index, block, snapshot: isLast ? this.#snapshot() : null }
+  }
+
+  get lateBlocks (): number {
+    return this.#checksums.length - this.#directory.length - this.#pagesMade
   }
 
   #indexedBlock (): Uint8Array {
@@ -114,7 +120,10 @@ export class ShardFold {
     const runs = cutBlock(this.#shard.log, this.#written, until, { maxBlockBytes })
     for (const run of runs) this.#written.set(run.incarnation, run.clock + run.length)
     const entries = entriesIn(runs)
-    for (const entry of entries) noteEntry(this.#facts, entry, this.#limits)
+    for (const entry of entries) {
+      noteEntry(this.#facts, entry, this.#limits)
+      noteRecord(this.#facts, entry, this.#shard)
+    }
     return { runs, entries }
   }
 
@@ -124,11 +133,12 @@ export class ShardFold {
   }
 
   #snapshot (): Uint8Array {
-    const { stateVector, floor, index, liveEntries } = this.#shard
+    const { stateVector, floor } = this.#shard
     return encodeSnapshot({
       stateVector,
       floor,
-      facts: { ...this.#facts, keys: index.size, liveEntries },
+      facts: withCounts(this.#facts, this.#shard, covers(this.#began, stateVector)),
+      blockBytes: this.#blockBytes,
       directory: this.#directory,
       keyPages: this.#pagesMade,
       checksums: this.#checksums

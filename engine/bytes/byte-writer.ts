@@ -36,9 +36,20 @@ export class ByteWriter {
   /** The bytes that were written. Another piece may have the writer from then on. */
   end (): Uint8Array {
     const bytes = copyOf(this.#space, this.#end)
+    this.#free()
+    return bytes
+  }
+
+  /** As end, with a character for each byte. */
+  endAsText (): string {
+    const text = this.#space.toString('latin1', 0, this.#end)
+    this.#free()
+    return text
+  }
+
+  #free (): void {
     this.#end = -1 // a second call fails, or two pieces would share the buffer
     if (this.#space.length <= MAX_SPACE_BYTES) idle.push(this)
-    return bytes
   }
 
   byte (byte: number): void {

@@ -51,7 +51,9 @@ export class Admission {
         const entry = entries[place] as Entry
         const { hasClaims } = entry
         if (hasClaims) hear(state, entry, now)
-        else if (state.recent.has(entry.key)) ended.push(...state.recent.endedBy(entry, now))
+        else if (removals !== undefined && state.recent.has(entry.key)) {
+          ended.push(...state.recent.endedBy(entry, now)) // one from the store has done so before
+        }
         if (newest > 0 && (entry.version <= newest || hasClaims)) {
           late.set(entry, hasClaims ? sparedIn(state, entry, this.#spared) : NONE)
         }

@@ -22,6 +22,7 @@ import { OldRemovals } from './old-removals.js'
 import { decodeUpdate } from '../log/update.js'
 import { eachInSteps, finish, type Steps } from '../steps.js'
 import { Admission } from './admission.js'
+import type { Limits } from '../limits.js'
 
 export type MergeResult =
   /** `entries` were new; `maxStamp` is the greatest stamp among them. */
@@ -48,6 +49,15 @@ export const ANY_SIZE = {
   maxRunsPerUpdate: Number.MAX_SAFE_INTEGER
 } as const
 
+const ofStored = new WeakMap<Limits, Limits>()
+
+/** With ANY_SIZE. To copy all bounds takes longer than to decode a small delta. */
+export function limitsOfStored (limits: Limits): Limits {
+  let wide = ofStored.get(limits)
+  if (wide === undefined) ofStored.set(limits, wide = { ...limits, ...ANY_SIZE })
+  return wide
+}
+
 /**
  * The runs of an update, or why it is refused: it is malformed, or the buffered writes, which must
  * be logged before it, cannot be.
@@ -60,7 +70,7 @@ export function readUpdate (
   isFromStore = false
 ): Run[] | MergeResult {
   try {
-    const limits = isFromStore ? { ...state.limits, ...ANY_SIZE } : state.limits
+    const limits = isFromStore ? limitsOfStored(state.limits) : state.limits
     const runs = Array.isArray(update) ? update : decodeUpdate(update, limits)
     flush(state)
     return runs
@@ -154,7 +164,8 @@ export function* mergeRuns (
   }
   if (fresh.length === 0) return { outcome: 'known' }
   const { shard, incarnation, log: { stateVector } } = state
-  if (ends.has(incarnation)) {
+  // A shard that was cold finds its own entries in the store.
+  if (ends.has(incarnation) && removals !== undefined) {
     state.report({ type: 'own-incarnation', shard, incarnation })
     return refuse(
       state,

@@ -20,12 +20,18 @@ import { NO_NAMES } from '../row/shape.js'
 import type { Entry } from './entry.js'
 import { joinedRow, MOST_JOINED } from './reading.js'
 
+/** About what a decoded record takes in memory beside its values, and each field of it. */
+const RECORD_BYTES = 32
+const FIELD_BYTES = 24
+
 export class DecodedRecords {
-  readonly #most: number
+  #most: number
   readonly #mostBytes: number
   /** A ring, once it is full: the oldest is at #next. */
   readonly #entries: Entry[] = []
   #next = 0
+  /** About what one of the last records takes. */
+  #meanBytes = 0
 
   constructor (
     { maxDecodedRecords, maxDecodedBytes }: Pick<Limits, 'maxDecodedRecords' | 'maxDecodedBytes'>
@@ -46,7 +52,19 @@ export class DecodedRecords {
     if (row.bytes.length > this.#mostBytes || !isFlat(fields)) return fields
     if (!last.hasPlace) this.#makePlace(last)
     last.decoded = fields
+    const bytes = RECORD_BYTES + row.shape.set * FIELD_BYTES + row.bytes.length
+    this.#meanBytes += (bytes - this.#meanBytes) / Math.max(1, this.#entries.length)
     return fields
+  }
+
+  /** Lowers the bound, before the first read. */
+  keepAtMost (records: number): void {
+    this.#most = Math.min(this.#most, records)
+  }
+
+  /** About what they take in memory. */
+  get bytes (): number {
+    return Math.round(this.#entries.length * this.#meanBytes)
   }
 
   /** Gives all of them up: entries of shards that were dropped would stay in memory. */

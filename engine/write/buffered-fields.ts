@@ -41,7 +41,7 @@ export function bufferFields (
     return true
   }
   if (head !== undefined && !clears && !isChecked) assertRegisters(state, write.key, row.shape)
-  const entry = entryOf(write, row, clears)
+  const entry = entryOfWrite(write, row, clears)
   if (head !== undefined && clears && isUndecided(head, entry)) {
     state.pending.keepUndecided(entry)
     return true
@@ -112,12 +112,12 @@ function keepWhatLost (
   for (const hider of hiders) {
     if (hider.incarnation !== 0) pending.keepOnce(hider, retryOf(hider))
   }
-  if (left !== null) pending.keep(entryOf(write, left, clears))
+  if (left !== null) pending.keep(entryOfWrite(write, left, clears))
 }
 
 function retryOf ({ key, version, stamp, row, clears, extra }: Entry): Entry {
   const { late = 0, expires = 0 } = extra ?? {}
-  return entryOf({ key, version, stamp, late, expires }, clears ? NO_ROW : row, clears)
+  return entryOfWrite({ key, version, stamp, late, expires }, clears ? NO_ROW : row, clears)
 }
 
 /** The fields that none of the tombstones hides, or null when no value is left. */
@@ -128,7 +128,7 @@ function withoutHidden (row: Row, hiders: readonly Entry[]): Row | null {
   return left.shape.set === 0 ? null : left
 }
 
-function entryOf (write: Omit<Write, 'row'>, row: Row, clears: boolean): Entry {
+export function entryOfWrite (write: Omit<Write, 'row'>, row: Row, clears: boolean): Entry {
   const { key, version, stamp } = write
   return new Entry(key, version, stamp, row, clears, 0, 0, extraOf(write, row.shape))
 }

@@ -185,3 +185,11 @@ export class BareWrite implements Write {
     readonly stamp = version
   ) {}
 }
+
+/**
+ * Whether it must not come after a later write of its process. A removal would not find an add, and
+ * an unset would leave alone the field of a later operation.
+ */
+export function mustKeepPlace ({ operations, row: { shape } }: Write): boolean {
+  return operations?.some(({ kind }) => kind === 'add') ?? shape.set < shape.names.length
+}

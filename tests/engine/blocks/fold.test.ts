@@ -5,7 +5,6 @@ import fc from 'fast-check'
 import type { StateVector } from '../../../engine/base/state-vector.js'
 import { decodeBlock } from '../../../engine/blocks/block.js'
 import { ShardFold, foldWhole, type FoldedShard } from '../../../engine/blocks/fold.js'
-import { SnapshotReader } from '../../../engine/blocks/snapshot-reader.js'
 import { decodeSnapshot, isKeyPage, type Snapshot } from '../../../engine/blocks/snapshot.js'
 import { changesSince, type ChangedRecord } from '../../../engine/changes.js'
 import { startOf } from '../../../engine/cursor.js'
@@ -19,6 +18,7 @@ import { describeSeed, pickSeed } from '../../support/ports.js'
 import { assertProperty } from '../../support/properties.js'
 import { histories, play } from '../histories.js'
 import { openShard, openShardWithClock, put } from '../shards.js'
+import { ColdReader } from '../../../bench/storage/cold-reader.js'
 
 const FILE = 'tests/engine/blocks/fold.test.ts'
 const NOW = 300
@@ -54,12 +54,12 @@ function race ({ steps, stampsCollide, before, between, maxBlockBytes }: FoldRac
 
 const headOf = ({ snapshot }: FoldedShard) => decodeSnapshot(snapshot, limits) as Snapshot
 
-function readerOf (folded: FoldedShard, reads: number[] = []): Promise<SnapshotReader> {
+function readerOf (folded: FoldedShard, reads: number[] = []): Promise<ColdReader> {
   const read = async (index: number) => {
     reads.push(index)
     return folded.blocks[index]
   }
-  return SnapshotReader.open({ snapshot: headOf(folded), limits, read })
+  return ColdReader.open(headOf(folded), read)
 }
 
 function filled (records: number) {
@@ -81,7 +81,7 @@ test('the blocks of a fold merge to the shard as it is at the last step (SPEC S9
         assert.ok(entry.version <= facts.newestVersion)
         assert.ok(expires === 0 || expires >= facts.nextExpiry)
         assert.ok(!isMute(entry) || entry.stamp >= facts.oldestTombstone)
-        assert.ok(claimsOf(entry).every(({ field }) => facts.claimedFields?.has(field)))
+        assert.ok(claimsOf(entry).every(({ field }) => facts.claimedFields?.includes(field)))
       }
     }),
     400
@@ -100,8 +100,8 @@ test('blocks and the deltas behind them answer as their shard does (SPEC S10)', 
     const reader = await readerOf(folded)
     for (const delta of left) {
       shard.merge(delta)
-      reader.append(delta)
-      reader.append(delta)
+      reader.reader.append(delta)
+      reader.reader.append(delta)
     }
     for (const key of [...shard.index.keys(), 'none']) {
       t.deepEqual(await reader.get(key, NOW), shard.get(key))

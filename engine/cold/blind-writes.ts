@@ -1,0 +1,71 @@
+/**
+ * Writes and updates that go into the tail of a cold shard without a look at its records (SPEC
+ * S16). Superseding needs no look: it happens whenever the entries meet. A look is needed where a
+ * shard would refuse something, date it anew, or write something because of it.
+ */
+import type { Floor } from '../garbage/floor.js'
+import type { Limits } from '../limits.js'
+import { MillpondError } from '../errors.js'
+import type { RecentOperations } from '../write/recent-operations.js'
+import { entriesIn, type Run } from '../log/run.js'
+import type { ShardRow } from '../blocks/snapshot.js'
+import { isClearing, type Write } from '../write/write.js'
+import { bytesOfRow } from '../record/entry-size.js'
+import { decodeUpdate, encodeUpdate } from '../log/update.js'
+import { endInRow } from './shard-row.js'
+import { entryOfWrite } from '../write/buffered-fields.js'
+
+type Recent = Pick<RecentOperations, 'has'>
+
+export function isBlindWrite (
+  { floor, facts: { newestVersion, claimedFields, recordBytes } }: ShardRow,
+  write: Write,
+  { recent, limits }: { recent: Recent, limits: Limits }
+): boolean {
+  const { key, version, operations, row } = write
+  if (operations !== undefined || claimedFields === null || recent.has(key)) return false
+  if (version <= newestVersion || version <= floor.newest) return false
+  if (isClearing(write)) return claimedFields.length === 0
+  return !claimedFields.some(field => row.shape.has(field)) &&
+    recordBytes + bytesOfRow(row) <= limits.maxRecordBytes
+}
+
+/** The delta that a flush would make of it. */
+export function deltaOfBlind (row: ShardRow, write: Write, incarnation: number): Uint8Array {
+  const clock = endInRow(row, incarnation)
+  const entry = entryOfWrite(write, write.row, isClearing(write))
+  entry.setDot(incarnation, clock)
+  return encodeUpdate([{ incarnation, clock, length: 1, entries: [entry] }])
+}
+
+/**
+ * The runs of an update that a row can follow.
+ * @returns null for one that takes the whole shard: it changes the floor, has copies that the floor
+ *   may trim (merge/late-copies.ts), or is refused there by name
+ */
+export function plainRuns (floor: Floor, update: Uint8Array, limits: Limits): Run[] | null {
+  try {
+    const runs = decodeUpdate(update, limits)
+    return floor.below.size > 0 && entriesIn(runs).some(({ copied }) => copied !== null)
+      ? null
+      : runs
+  } catch (error) {
+    if (error instanceof MillpondError) return null
+    throw error
+  }
+}
+
+/** @param fresh as freshRuns gives them */
+export function isBlindMerge (
+  { stateVector, floor }: ShardRow,
+  fresh: readonly Run[],
+  { recent, limits, incarnation }: { recent: Recent, limits: Limits, incarnation: number }
+): boolean {
+  const lives = new Set(fresh.map(run => run.incarnation))
+  if (lives.has(incarnation) || stateVector.size + lives.size >= limits.maxIncarnationsPerShard) {
+    return false
+  }
+  return entriesIn(fresh).every(({ key, version, hasClaims }) =>
+    !hasClaims && version > floor.newest && !recent.has(key)
+  )
+}

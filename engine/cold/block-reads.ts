@@ -1,0 +1,103 @@
+/** The blocks that one excerpt reads of a snapshot: each once, and checked. */
+import { decodeBlock, type Block } from '../blocks/block.js'
+import type { Entry } from '../record/entry.js'
+import type { Limits } from '../limits.js'
+import type { Snapshot } from '../blocks/snapshot.js'
+import { StoreError } from '../errors.js'
+import { checksum32 } from '../base/hash.js'
+import { decodeEntries } from '../log/update.js'
+import { entriesInPage, pageOfKey } from '../blocks/key-pages.js'
+
+export interface BlockSource {
+  /** Null for a shard that was never folded. */
+  readonly snapshot: Snapshot | null
+  /** As Store.readBlock, for one shard. */
+  readonly read: (index: number) => Promise<Uint8Array | undefined>
+  readonly limits: Limits
+  /** Does a piece of work in a turn that has room for it. */
+  readonly inTurn: <T>(piece: () => T) => Promise<T>
+}
+
+/** The store does not give what it was given. Nothing changed. */
+export class DamageError extends StoreError {
+  constructor (message: string) {
+    super(message, undefined, { changed: 'no' })
+  }
+}
+
+/** @throws DamageError, StoreError */
+export async function checkedBlock (
+  { snapshot, read }: BlockSource,
+  index: number
+): Promise<Uint8Array> {
+  const bytes = await read(index)
+  if (bytes !== undefined && checksum32(bytes) === snapshot?.checksums[index]) return bytes
+  throw new DamageError(
+    `block ${index} is not that of its snapshot: it is damaged, or the shard was folded again`
+  )
+}
+
+export class BlockReads {
+  readonly #source: BlockSource
+  readonly #read = new Map<number, Promise<Uint8Array>>()
+  readonly #keys = new Set<string>()
+  /** By block, the places of the entries that may have one of the keys; null for all. */
+  readonly #places = new Map<number, Set<number> | null>()
+
+  constructor (source: BlockSource) {
+    this.#source = source
+  }
+
+  /** How many blocks and key pages it has asked for. */
+  get looks (): number {
+    return this.#read.size
+  }
+
+  async block (index: number): Promise<Block> {
+    return decodeBlock(await this.#once(index))
+  }
+
+  /** Finds out where a record lies. @returns false where it has too many entries or blocks */
+  async want (key: string): Promise<boolean> {
+    const { snapshot, limits } = this.#source
+    if (snapshot === null) return true
+    const { directory, keyPages } = snapshot
+    this.#keys.add(key)
+    if (keyPages === 0) {
+      this.#places.set(0, null)
+      return true
+    }
+    const page = await this.#once(directory.length + pageOfKey(key, keyPages))
+    const entries = await this.#source.inTurn(() => entriesInPage(page, key))
+    if (entries.length > limits.maxExcerptItems) return false
+    const mostLooks = this.looks + limits.maxBlockLooksPerPage
+    for (const entry of entries) {
+      const index = directory.findLastIndex(({ entriesBefore }) => entriesBefore <= entry)
+      const places = this.#places.get(index) ?? new Set()
+      this.#places.set(index, places.add(entry - (directory[index]?.entriesBefore ?? 0)))
+      this.#once(index).catch(() => {}) // it fails again where the block is needed
+      if (this.looks > mostLooks) return false
+    }
+    return true
+  }
+
+  /** The entries that the wanted records have in the indexed blocks. */
+  async wanted (): Promise<Entry[]> {
+    const { limits, inTurn } = this.#source
+    const found: Entry[] = []
+    for (const [index, places] of this.#places) {
+      const { update } = await this.block(index)
+      const wants = (place: number): boolean => places?.has(place) ?? true
+      for (const entry of await inTurn(() => decodeEntries(update, limits, wants))) {
+        if (this.#keys.has(entry.key)) found.push(entry)
+      }
+    }
+    return found
+  }
+
+  #once (index: number): Promise<Uint8Array> {
+    const bytes = this.#read.get(index) ?? checkedBlock(this.#source, index)
+    this.#read.set(index, bytes)
+    return bytes
+  }
+}
