@@ -11,6 +11,7 @@
  *   shards() never hands out a blob that was damaged. A store whose bytes outlive the process tells
  *   by a checksum of each blob; one in memory has none.
  */
+import type { ColdReads } from './cold-reads.js'
 
 /** The name of the setting that lists the stores which have each placement group. */
 export const ROSTER = 'roster'
@@ -121,6 +122,8 @@ export interface Store {
    * @throws StoreError when the store cannot be read
    */
   quarantined?(after: number): Promise<QuarantinePage>
+  /** Without it every shard stays in memory, and a start reads all of them. */
+  readonly cold?: ColdReads | undefined
   /**
    * Makes a batch durable; resolves when it is. Batches become durable in the order of the calls.
    * @throws StoreError when nothing of the batch was stored (a full disk, a closed store)

@@ -10,6 +10,7 @@
 import { StoreError } from '../../engine/errors.js'
 import { LazyMap } from '../../engine/lazy-collections.js'
 import type { Store, StoreBatch, StoredShard } from '../store.js'
+import { wholeShardReads, type WholeShards } from './cold/whole-shard-reads.js'
 
 /**
  * A short one is a text, with a character for each byte. Among thousands of shards most deltas have
@@ -31,6 +32,7 @@ interface ShardBlobs {
 export class MemoryDisk {
   readonly #meta = new Map<string, string>()
   readonly #shards = new Map<number, ShardBlobs>()
+  readonly #notes: WholeShards['notes'] = {}
   #owner: MemoryStore | undefined
 
   /** @throws StoreError when a store has it open already */
@@ -42,7 +44,7 @@ export class MemoryDisk {
         { changed: 'no' }
       )
     }
-    this.#owner = new MemoryStore(this.#meta, this.#shards, () => {
+    this.#owner = new MemoryStore(this.#meta, this.#shards, this.#notes, () => {
       this.#owner = undefined
     })
     return this.#owner
@@ -63,11 +65,22 @@ export function openMemoryStore (): Store {
 }
 
 class MemoryStore implements Store {
+  readonly cold = wholeShardReads(() => {
+    this.#assertOpen()
+    const { byShard, notes } = this
+    return {
+      numbers: () => [...byShard.keys()],
+      peek: shard => this.#copy(shard),
+      mend: () => 0,
+      notes
+    }
+  })
   #onRelease: (() => void) | undefined
 
   constructor (
     private readonly meta: Map<string, string>,
     private readonly byShard: Map<number, ShardBlobs>,
+    private readonly notes: WholeShards['notes'],
     onRelease: () => void
   ) {
     this.#onRelease = onRelease
@@ -87,19 +100,23 @@ class MemoryStore implements Store {
     this.#assertOpen()
     for (const shard of [...this.byShard.keys()].sort((a, b) => a - b)) {
       this.#assertOpen()
-      const stored = this.byShard.get(shard)
-      if (stored === undefined) continue
-      yield {
-        shard,
-        snapshot: stored.snapshot === null ? null : stored.snapshot.slice(),
-        blocks: stored.blocks.map(block => block.slice()),
-        deltas: stored.deltas.map(bytesOfKept),
-        cursors: [...stored.cursors].map(([consumerGroup, cursor]) => ({
-          consumerGroup,
-          cursor: cursor.slice()
-        })),
-        damaged: 0
-      }
+      const stored = this.#copy(shard)
+      if (stored !== undefined) yield stored
+    }
+  }
+
+  #copy (shard: number): StoredShard | undefined {
+    const stored = this.byShard.get(shard)
+    return stored && {
+      shard,
+      snapshot: stored.snapshot === null ? null : stored.snapshot.slice(),
+      blocks: stored.blocks.map(block => block.slice()),
+      deltas: stored.deltas.map(bytesOfKept),
+      cursors: [...stored.cursors].map(([consumerGroup, cursor]) => ({
+        consumerGroup,
+        cursor: cursor.slice()
+      })),
+      damaged: 0
     }
   }
 

@@ -25,7 +25,9 @@ const ADVICE: { readonly [code: string]: string } = {
   SQLITE_FULL:
     'there is no space left for it. Free or add space; what was stored before is intact, ' +
     'and later writes are only in memory here',
-  SQLITE_CORRUPT: `the file is damaged. ${START_OVER}`,
+  SQLITE_CORRUPT:
+    'the file is damaged. A node that runs mends it by itself, given room for a copy. ' +
+    `Where no start succeeds: ${START_OVER}`,
   SQLITE_NOTADB:
     `this is not a SQLite file, or its beginning is damaged. Check the path first. ${START_OVER}`,
   SQLITE_READONLY: 'it cannot be written. Check the permissions of the file and of its directory',

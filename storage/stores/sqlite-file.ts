@@ -14,7 +14,7 @@ import { removeTrail } from './files/page-trail.js'
 import { otherWriterOf } from './other-writer.js'
 import { pageBytesOf, type SqliteStoreOptions } from './sqlite-options.js'
 import { openingError } from './sqlite-errors.js'
-import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION } from './sqlite-schema.js'
+import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION, MIGRATIONS } from './sqlite-schema.js'
 import { SpareRoster } from './spare-roster.js'
 import { SQL } from './sqlite-statements.js'
 import { blockChecksum, cursorChecksum, placeChecksum, type BlobRow } from './stored-blobs.js'
@@ -171,7 +171,7 @@ function assertOurs (db: Database.Database, path: string): boolean {
       `cannot open the store ${path}: it is a SQLite file of another program. Check the path`
     )
   }
-  if (version !== SCHEMA_VERSION) {
+  if (version !== SCHEMA_VERSION && !MIGRATIONS.has(version)) {
     throw new StoreError(
       `cannot open the store ${path}: it has schema version ${version}, this version of ` +
         `Millpond reads ${SCHEMA_VERSION}. Run the version that wrote it, or give the node an ` +

@@ -14,7 +14,7 @@
  */
 
 /** Raised with every change of the tables, or of the form of their blobs. */
-export const SCHEMA_VERSION = 9
+export const SCHEMA_VERSION = 10
 
 /** Tells our files from other programs' SQLite files ('mill' in ASCII). */
 export const APPLICATION_ID = 0x6d696c6c
@@ -36,6 +36,14 @@ export const CURSORS = `(
     PRIMARY KEY (shard, consumer_group)
   ) STRICT, WITHOUT ROWID`
 
+/** A note that is lost or damaged only costs time. */
+const NOTES = `CREATE TABLE notes (
+    id INTEGER PRIMARY KEY, checksum INTEGER NOT NULL, data BLOB NOT NULL
+  ) STRICT`
+
+/** By version, the statements that make a file one of the next version (SPEC S23). */
+export const MIGRATIONS: ReadonlyMap<number, string> = new Map([[9, NOTES]])
+
 export const SCHEMA = `
   CREATE TABLE meta (
     name TEXT PRIMARY KEY, value TEXT NOT NULL, checksum INTEGER NOT NULL
@@ -47,4 +55,5 @@ export const SCHEMA = `
   CREATE TABLE quarantine (
     id INTEGER PRIMARY KEY, kind ANY, shard ANY, seq ANY, consumer_group ANY, data ANY, checksum ANY
   ) STRICT;
+  ${NOTES};
 `

@@ -69,10 +69,17 @@ export const SQL = {
     DROP TABLE cursors;
     ALTER TABLE anew RENAME TO cursors`,
 
+  // Without AS a column is named as in the stored schema, where one bit changes a letter's case.
   folded: `
-    SELECT shard, folded, checksum, data IS NULL AS isGone FROM snapshots
+    SELECT shard AS shard, folded AS folded, checksum AS checksum, data IS NULL AS isGone
+      FROM snapshots
       WHERE shard > ? AND is_placed(shard, folded, checksum, row_checksum)
       ORDER BY shard LIMIT ${ROWS_PER_STEP}`,
+  allSnapshots: 'SELECT shard, folded, checksum, data FROM snapshots',
+  allCommits: 'SELECT id, places, data FROM commits',
+  blockIdsAbove: 'SELECT id FROM blocks WHERE id > ? ORDER BY id LIMIT ?',
+  hotSet: 'SELECT data, checksum FROM notes WHERE id = 1',
+  putHotSet: 'INSERT OR REPLACE INTO notes (id, checksum, data) VALUES (1, ?, ?)',
   places: 'SELECT id, places FROM commits ORDER BY id',
   readCommit: 'SELECT id, places, data FROM commits WHERE id > ? ORDER BY id LIMIT 1',
   shardsOfCursors: 'SELECT DISTINCT shard FROM cursors',

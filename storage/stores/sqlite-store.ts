@@ -19,14 +19,16 @@ import { pagesOf } from './wal-pages.js'
 import { extendTrail } from './files/page-trail.js'
 import { SameFile } from './same-file.js'
 import { SqliteSettings } from './sqlite-settings.js'
-import { checkSqliteOptions, inLaterTurn, type Pacer,
-  type SqliteStoreOptions } from './sqlite-options.js'
+import { checkSqliteOptions, inLaterTurn, type SqliteStoreOptions } from './sqlite-options.js'
 import { readBlockRow } from './blocks/block-table.js'
 import { readQuarantine } from './reading/quarantine.js'
-import { openSoundFile } from './reading/rebuild.js'
+import { openSoundFile, isCheckedAtOpen, isCorruption, isSound,
+  rebuilt } from './reading/rebuild.js'
 import { readContents, readShards } from './reading/read-shards.js'
 import { copyRests, writeBatch, type FileContents } from './sqlite-contents.js'
 import type { QuarantinePage, Store, StoreBatch, StoredShard } from '../store.js'
+import { SqliteColdReads } from './cold/sqlite-cold-reads.js'
+import { migrate } from './reading/migrations.js'
 
 /**
  * @throws StoreError when the file is open elsewhere, is not ours, is from a newer version, or
@@ -43,51 +45,86 @@ export function openSqliteStore (options: SqliteStoreOptions): Store {
   }
 }
 
+/** An open file, and the parts that belong to it. A rebuild makes all of them anew. */
+function partsOf (file: SqliteFile, { durability, limits }: SqliteStoreOptions) {
+  const { db, path } = file
+  return {
+    file,
+    settings: new SqliteSettings(file, durability === 'sync'),
+    // After a damaged log the file may have more pages than count, and a checkpoint cuts these off.
+    files: [new SameFile(path, () => bytesOfPages(db)),
+      new SameFile(`${path}-wal`, () => limits.maxIdleWalBytes)] as const
+  }
+}
+
 class SqliteStore implements Store {
-  readonly #file: SqliteFile
-  readonly #db: SqliteFile['db']
+  readonly cold: SqliteColdReads
+  readonly #options: SqliteStoreOptions
   readonly #path: string
-  #known: FileContents | undefined
-  readonly #settings: SqliteSettings
   readonly #limits: Limits
-  readonly #pace: Pacer
-  /** The file, and its write-ahead log, which SQLite keeps while the file is open. */
-  readonly #files: readonly [file: SameFile, log: SameFile]
+  #parts: ReturnType<typeof partsOf>
+  #known: FileContents | undefined
+  #isMigrated = false
   /** Pages written since the last checkpoint, about. */
   #walPages = 0
 
   constructor (file: SqliteFile, options: SqliteStoreOptions) {
-    const { durability = 'async', limits, pace = inLaterTurn } = options
-    const { db, path } = this.#file = file
-    this.#db = db
-    this.#path = path
-    this.#settings = new SqliteSettings(file, durability === 'sync')
-    this.#limits = limits
-    this.#pace = pace
-    // After a damaged log the file may have more pages than count, and a checkpoint cuts these off.
-    this.#files = [new SameFile(path, () => bytesOfPages(db)),
-      new SameFile(`${path}-wal`, () => limits.maxIdleWalBytes)]
+    this.#options = { ...options, path: this.#path = file.path }
+    this.#limits = options.limits
+    this.#parts = partsOf(file, options)
+    this.cold = new SqliteColdReads({
+      file: () => this.#file,
+      contents: () => this.#contents,
+      known: () => this.#known,
+      setContents: contents => this.#known = contents,
+      readAll: () => this.shards(),
+      reading: run => this.#opening('read', run),
+      writing: run => this.#change(run)
+    }, options.limits)
     this.#assertThere('open')
   }
 
+  get #file (): SqliteFile {
+    return this.#parts.file
+  }
+
+  get #db (): SqliteFile['db'] {
+    return this.#parts.file.db
+  }
+
+  /** Makes the file anew where a page is malformed. */
+  #checkPages (): void {
+    this.#db.pragma('shrink_memory') // or pages that were cached would vouch for the disk
+    if (isSound(this.#file)) return
+    this.#assertThere('mend')
+    const { db, sql } =
+      (this.#parts = partsOf(rebuilt(this.#file, this.#options), this.#options)).file
+    this.#known &&= { ...this.#known, db, sql }
+  }
+
   getMeta (name: string): string | undefined {
-    return this.#opening('read', () => this.#settings.get(name))
+    return this.#opening('read', () => this.#parts.settings.get(name))
   }
 
   setMeta (name: string, value: string): void {
-    this.#write('write a setting to', () => this.#settings.set(name, value))
+    this.#write('write a setting to', () => this.#parts.settings.set(name, value))
   }
 
   *shards (): Iterable<StoredShard | null> {
+    this.#opening('read', () => {
+      if (this.cold.isSuspect || !isCheckedAtOpen(this.#file, this.#limits)) this.#checkPages()
+    })
+    this.cold.search(true)
     const steps = readShards(this.#file, this.#limits, this.#known?.lists, contents => {
       this.#known = contents
     })
     try {
       for (;;) {
         const { done, value } = this.#opening('read', () => steps.next())
-        if (done === true) return
+        if (done === true) break
         yield value
       }
+      this.cold.isSuspect = false
     } finally {
       steps.return() // or a reader that gives up would leave a table open
     }
@@ -98,7 +135,7 @@ class SqliteStore implements Store {
   }
 
   async readBlock (shard: number, index: number): Promise<Uint8Array | undefined> {
-    return this.#opening('read', () => {
+    return this.cold.read(() => {
       const { sql, lists } = this.#contents
       const id = lists.currentOf(shard)[index]
       return id === undefined ? undefined : readBlockRow(sql, shard, id)
@@ -112,7 +149,8 @@ class SqliteStore implements Store {
   // The driver is synchronous, and that also keeps commits in the order of the calls. Async, so
   // that an error rejects.
   async commit (batch: StoreBatch): Promise<void> {
-    this.#write('write to', () => writeBatch(this.#contents, batch))
+    this.cold.search(false)
+    this.#change(() => this.cold.keepingStrays(batch, () => writeBatch(this.#contents, batch)))
     this.#walPages += pagesOf(batch)
     const wasteful = this.#contents.live.wasteful(this.#limits)
     if (wasteful.length > 0) await this.#upkeep(() => copyRests(this.#contents, wasteful))
@@ -121,7 +159,7 @@ class SqliteStore implements Store {
 
   async #upkeep (piece: () => void): Promise<void> {
     try {
-      await this.#pace(() => {
+      await (this.#options.pace ?? inLaterTurn)(() => {
         if (this.#db.open) this.#write('write to', piece)
       })
     } catch {
@@ -135,6 +173,15 @@ class SqliteStore implements Store {
     extendTrail(this.#path, this.#db.pragma('wal_checkpoint(PASSIVE)'), this.#limits)
   }
 
+  /** A write of something that an earlier release may not read. */
+  #change (run: () => void): void {
+    this.#write('write to', () => {
+      if (!this.#isMigrated) migrate(this.#file)
+      this.#isMigrated = true
+      run()
+    })
+  }
+
   /** A write would fill a cut with zeros. The look behind it notes how far the files have grown. */
   #write (doing: string, run: () => void): void {
     this.#guard(doing, () => {
@@ -146,7 +193,7 @@ class SqliteStore implements Store {
 
   /** @throws StoreError when what was written cannot be found at the path any more */
   #assertThere (doing: string): void {
-    if (this.#files.some(file => file.look() !== 'whole')) throw this.#lostError(doing)
+    if (this.#parts.files.some(file => file.look() !== 'whole')) throw this.#lostError(doing)
   }
 
   #lostError (doing: string): StoreError {
@@ -159,8 +206,9 @@ class SqliteStore implements Store {
 
   async close (): Promise<void> {
     if (!this.#db.open) return
+    this.cold.stopReading()
     try {
-      const [file, log] = this.#files
+      const [file, log] = this.#parts.files
       const [ofFile, ofLog] = [file.look(), log.look()]
       const lacksPages = ofFile === 'cut' || isLogAlone(this.#path)
       // The driver closes with a checkpoint, and removes the log. A cut log would give the file
@@ -186,6 +234,7 @@ class SqliteStore implements Store {
     try {
       return run()
     } catch (cause) {
+      this.cold.isSuspect ||= isCorruption(cause)
       throw errorOf(`${doing} the store`, this.#path, cause)
     }
   }

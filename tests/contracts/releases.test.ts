@@ -24,6 +24,7 @@ import { openMemoryStore } from '../../storage/stores/memory-store.js'
 import { openShard, put } from '../engine/shards.js'
 import { replace } from '../support/replaced-adapters.js'
 import { NO_ROW, rowOf } from '../../engine/row/row.js'
+import { decodeSnapshot } from '../../engine/blocks/snapshot.js'
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex')
 
@@ -96,13 +97,23 @@ test('a floor and a snapshot have the same bytes for ever', t => {
       'c3d31922c50b1b63408f400000000000408f4000000000000000000100',
     stamped: '03010705e8071cc3d31922c50b1b63408f400000000000408f4800000000000000000100',
     sketched: '0602ac02020705e807000320a68dd71f84078eae9d82048407a2b2cc9e0ce807',
-    snapshot: '03030107020501000000000102e907ffffffffffffff0fffffffffffffff0f0100' +
+    snapshot: '0403010702000102e907ffffffffffffff0fffffffffffffff0f01000101e9073048' +
       '020700000701010103d5ce949805fbb585d109cdaff9b10a',
     blocks: [
       '000100e2010101057072696365e807010700010304016b000003f94100',
       '000100e20101010573746f636be907010701010304016b00000103',
       'bf50e0b000000000bf50e0b001000000'
     ]
+  })
+})
+
+test('a snapshot of form 3 is still read, and its count of records is a bound (SPEC S23)', t => {
+  const old = '03030107020501000000000102e907ffffffffffffff0fffffffffffffff0f0100' +
+    '020700000701010103d5ce949805fbb585d109cdaff9b10a'
+  t.like(decodeSnapshot(Buffer.from(old, 'hex'), limits), {
+    stateVector: new Map([[7, 2]]),
+    facts: { records: 1, isExact: false, liveEntries: 2, newestVersion: 1001 },
+    keyPages: 1
   })
 })
 

@@ -46,6 +46,11 @@ export class BlockLists {
     this.#dead.add(id)
   }
 
+  /** No snapshot or fold has a greater id. */
+  get lastId (): number {
+    return this.#lastId
+  }
+
   /** A snapshot in the file has these rows. */
   named (shard: number, ids: readonly number[]): void {
     this.#shards.set(shard, { current: ids, given: ids })

@@ -9,14 +9,19 @@ import { errorCodeOf } from '../../../engine/base/thrown.js'
 /** The third quickest quality, with a window of 64 KiB. A reader needs to know neither. */
 const params = { [constants.BROTLI_PARAM_QUALITY]: 2, [constants.BROTLI_PARAM_LGWIN]: 16 }
 
+/** Node takes 16 KiB for each call by itself, which V8 frees late: blocks may be far smaller. */
+function chunkFor (bytes: number): number {
+  return Math.max(constants.Z_MIN_CHUNK, Math.ceil(bytes))
+}
+
 export function compress (block: Uint8Array): Uint8Array {
-  return brotliCompressSync(block, { params })
+  return brotliCompressSync(block, { params, chunkSize: chunkFor(block.length / 2) })
 }
 
 /** @returns bytes with memory of their own; undefined where `compress` did not make the data */
 export function decompress (data: Uint8Array): Uint8Array | undefined {
   try {
-    return new Uint8Array(brotliDecompressSync(data))
+    return new Uint8Array(brotliDecompressSync(data, { chunkSize: chunkFor(data.length * 4) }))
   } catch (error) {
     if (/^(?:Z_BUF_ERROR|ERR__ERROR_FORMAT_)/.test(errorCodeOf(error))) return undefined
     throw error

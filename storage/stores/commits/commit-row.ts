@@ -144,11 +144,15 @@ function checksumAt (view: DataView, at: number): number {
   return sum
 }
 
-/** @param places whole ones: their checksums are not looked at again */
-export function placesIn (places: Uint8Array): DeltaPlace[] {
+/**
+ * @param places whole ones: their checksums are not looked at again
+ * @param only a shard. Default: all
+ */
+export function placesIn (places: Uint8Array, only?: number): DeltaPlace[] {
   const view = viewOf(places)
   const found: DeltaPlace[] = []
   for (let at = 0; at + PLACE_BYTES <= places.length; at += PLACE_BYTES) {
+    if (only !== undefined && view.getUint32(at, true) !== only) continue
     found.push({
       shard: view.getUint32(at, true),
       seq: seqAt(view, at),

@@ -61,6 +61,11 @@ export class LiveDeltas {
     return this.#tails.foldedOf(shard)
   }
 
+  /** The row of each live delta of a shard. */
+  rowsOf (shard: number): number[] {
+    return this.#tails.rowsOf(shard)
+  }
+
   /** The number of the next drop of a shard; 0 where there is nothing to drop. */
   nextDropOf (shard: number): number {
     const last = this.lastOf(shard)
@@ -188,10 +193,10 @@ export class LiveDeltas {
     this.found(copy)
   }
 
-  /** The live deltas in a row, each a copy. */
-  ofRow ({ places, data }: Pick<CommitRow, 'places' | 'data'>): StoredDelta[] {
+  /** The live deltas in a row, each a copy. @param only as in placesIn */
+  ofRow ({ places, data }: Pick<CommitRow, 'places' | 'data'>, only?: number): StoredDelta[] {
     const live: StoredDelta[] = []
-    for (const place of placesIn(places)) {
+    for (const place of placesIn(places, only)) {
       const { shard, seq, checksum } = place
       if (seq > this.foldedOf(shard)) {
         live.push({ shard, seq, checksum, data: deltaAt(data, place) })

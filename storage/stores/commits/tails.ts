@@ -84,6 +84,13 @@ export class StoredTails {
     this.#set(shard, LAST, upTo)
   }
 
+  /** The row of each piece of the shard. */
+  rowsOf (shard: number): number[] {
+    const rows: number[] = []
+    this.remove(shard, row => rows.push(row) === 0)
+    return rows
+  }
+
   /** @param isGone is asked of each piece of the shard, once */
   remove (shard: number, isGone: (row: number, length: number) => boolean): void {
     let after = NONE

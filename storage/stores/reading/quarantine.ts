@@ -1,6 +1,6 @@
 /**
  * The table `quarantine`: damaged blobs, and the intact ones that cannot be merged without them.
- * Those may be the only copy of their records (SPEC S11), so one reading of a store never drops a
+ * Those may be the only copy of their records (SPEC S11), so one life of a store never drops a
  * blob that it has set aside itself. Nor do these count against the earlier ones: they may be
  * thousands of outdated blocks of one shard.
  */
@@ -15,13 +15,20 @@ import { blobChecksum, blockChecksum } from '../stored-blobs.js'
 /** Runs a transaction that moves blobs into the quarantine. */
 export type Quarantining = (work: () => void) => void
 
-/** For one reading of a store. */
+/** By open file: the last blob that an earlier life has set aside. */
+const lastOfEarlier = new WeakMap<Statements, number>()
+
+/** A file was made anew within one life. */
+export function inheritQuarantine (from: Statements, to: Statements): void {
+  const earlier = lastOfEarlier.get(from)
+  if (earlier !== undefined) lastOfEarlier.set(to, earlier)
+}
+
 export function quarantining (sql: Statements, { maxQuarantinedBlobs }: Limits): Quarantining {
-  const lastId = (): number => sql.lastQuarantined.get() ?? 0
-  let earlier: number | undefined
   return work =>
     sql.atomically(() => {
-      earlier ??= lastId()
+      const earlier = lastOfEarlier.get(sql) ?? sql.lastQuarantined.get() ?? 0
+      lastOfEarlier.set(sql, earlier)
       work()
       sql.trimQuarantine.run(earlier - maxQuarantinedBlobs)
     })

@@ -82,7 +82,7 @@ export function* readShards (
 }
 
 /** @param isOrphan whether its blocks are in the quarantine already, without their snapshot */
-function* readShard (
+export function* readShard (
   contents: FileContents,
   shard: number,
   deltas: readonly DeltaRow[],
@@ -123,13 +123,13 @@ function* readFolded ({ sql }: SqliteFile): ReadSteps<FoldedRow[]> {
 /** For a store that is used before its shards were read. */
 export function readContents (file: SqliteFile, limits: Limits): FileContents {
   const { db, sql } = file
-  const folded = atOnce(readFolded(file))
+  const folded = readAtOnce(readFolded(file))
   const live = new LiveDeltas(folded)
   for (const { id, places } of sql.places.iterate()) live.found({ id, places: wholePlaces(places) })
-  return { db, sql, limits, live, lists: atOnce(readBlockLists(sql, folded)) }
+  return { db, sql, limits, live, lists: readAtOnce(readBlockLists(sql, folded)) }
 }
 
-function atOnce<Result> (steps: ReadSteps<Result>): Result {
+export function readAtOnce<Result> (steps: ReadSteps<Result>): Result {
   for (;;) {
     const { done, value } = steps.next()
     if (done === true) return value

@@ -16,7 +16,8 @@ import { bytesOfLog, bytesOfPages, openSqliteFile, type SqliteFile } from '../sq
 import type { SqliteStoreOptions } from '../sqlite-options.js'
 import { SQL } from '../sqlite-statements.js'
 import { settingChecksum } from '../stored-blobs.js'
-import type { Quarantining } from './quarantine.js'
+import { inheritQuarantine, type Quarantining } from './quarantine.js'
+import type { Limits } from '../../../engine/limits.js'
 
 /** Each with the whole number that its rows are ordered by. */
 const TABLES = {
@@ -37,12 +38,16 @@ const ORPHANS_KEPT = ', orphans kept'
 /** Behind damage so many keys are tried one by one. Then the steps grow by this share. */
 const KEYS_ONE_BY_ONE = 256
 
-/** @throws StoreError; no row of the file has changed then */
+/**
+ * The pages of a large file are not checked: that reads all of it.
+ * @throws StoreError; no row of the file has changed then
+ */
 export function openSoundFile (options: SqliteStoreOptions): SqliteFile {
   const wasKilled = existsSync(`${options.path}-wal`)
   const { file, isCutShort } = openEvenIfCutShort(options)
   try {
-    const looksWhole = !isCutShort && !endsWithinPage(file) && isSound(file)
+    const isTrusted = !isCheckedAtOpen(file, options.limits)
+    const looksWhole = !isCutShort && !endsWithinPage(file) && (isTrusted || isSound(file))
     if (looksWhole && (!wasKilled || fillsUp(file))) return file
     rebuild(file, options)
   } catch (cause) {
@@ -51,6 +56,15 @@ export function openSoundFile (options: SqliteStoreOptions): SqliteFile {
   }
   file.db.close()
   return openSqliteFile(options)
+}
+
+/** For a file that is in use. @throws where it cannot be made anew: it stays open then */
+export function rebuilt (file: SqliteFile, options: SqliteStoreOptions): SqliteFile {
+  rebuild(file, options)
+  file.db.close()
+  const anew = openSqliteFile(options)
+  inheritQuarantine(file.sql, anew.sql)
+  return anew
 }
 
 /**
@@ -67,6 +81,15 @@ export function finishRebuild ({ db, sql }: SqliteFile, aside: Quarantining): nu
     })
   }
   return Number.parseInt(told) || 1
+}
+
+export function isCheckedAtOpen ({ db }: SqliteFile, { maxCheckedStoreBytes }: Limits): boolean {
+  return bytesOfPages(db) <= maxCheckedStoreBytes
+}
+
+/** Whether the losses of a rebuild have yet to be found. */
+export function wasRebuilt ({ sql }: SqliteFile): boolean {
+  return sql.getMeta.get(REBUILT) !== undefined
 }
 
 /** Once every shard was read: a start that ends earlier leaves the same to the next one. */
@@ -100,7 +123,7 @@ function fillsUp ({ db, path }: SqliteFile): boolean {
 }
 
 /** Rows that are out of order are mended in place (row-order.ts). */
-function isSound ({ db }: SqliteFile): boolean {
+export function isSound ({ db }: SqliteFile): boolean {
   const findings = unlessCorrupt(() => db.prepare<[], string>('PRAGMA quick_check').pluck().all())
   const isHarmless = (line: string): boolean => /^ok$|^\*\*\* in database|out of order$/.test(line)
   return findings?.every(finding => finding.split('\n').every(isHarmless)) === true
@@ -214,11 +237,15 @@ function replace ({ db, path }: SqliteFile, by: string): void {
   }
 }
 
-function unlessCorrupt<T> (read: () => T): T | undefined {
+export function isCorruption (error: unknown): boolean {
+  return /^SQLITE_(?:CORRUPT|IOERR_SHORT_READ)/.test(errorCodeOf(error))
+}
+
+export function unlessCorrupt<T> (read: () => T): T | undefined {
   try {
     return read()
   } catch (error) {
-    if (/^SQLITE_(?:CORRUPT|IOERR_SHORT_READ)/.test(errorCodeOf(error))) return undefined
+    if (isCorruption(error)) return undefined
     throw error
   }
 }

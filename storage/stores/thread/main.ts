@@ -6,6 +6,7 @@ import { asOnThread } from '../sqlite-options.js'
 import { openSqliteStore } from '../sqlite-store.js'
 import { failureOfError, packedBlock, unpackedBatch, type Numbered, type ShardPage, type StoreReply,
   type StoreRequest, type ThreadData } from './messages.js'
+import type { StoredTail } from '../../cold-reads.js'
 
 interface Opened {
   readonly store: Store
@@ -14,6 +15,8 @@ interface Opened {
 }
 
 type ShardSteps = Iterator<ShardPage['shards'][number] | null, void>
+
+const MOST_COPIED_BYTES = 256 * 1024
 
 const { port, replies } = workerData as ThreadData
 const stores = new Map<number, Opened>()
@@ -29,9 +32,19 @@ async function answer ({ id, body }: Numbered<StoreRequest>): Promise<void> {
 }
 
 function reply (id: number, body: StoreReply): void {
-  port.postMessage({ id, body } satisfies Numbered<StoreReply>, [])
+  port.postMessage({ id, body } satisfies Numbered<StoreReply>, handedOf(body))
   Atomics.add(replies, 0, 1)
   Atomics.notify(replies, 0)
+}
+
+/** A long tail would be copied in one turn of its receiver. */
+function handedOf (body: StoreReply): ArrayBuffer[] {
+  const bytes = 'value' in body
+    ? (body.value as Partial<StoredTail> | null | undefined)?.deltas?.bytes
+    : undefined
+  return bytes !== undefined && bytes.length > MOST_COPIED_BYTES
+    ? [bytes.buffer as ArrayBuffer]
+    : []
 }
 
 function serve (request: StoreRequest): unknown {
@@ -63,6 +76,8 @@ function serve (request: StoreRequest): unknown {
       )
     case 'quarantined':
       return store.quarantined?.(request.after)
+    case 'cold':
+      return store.cold?.[request.method](request.argument as never)
     case 'commit':
       return store.commit(unpackedBatch(request.batch))
     case 'close':

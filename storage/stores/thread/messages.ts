@@ -7,6 +7,7 @@ import { errorCodeOf, messageOf } from '../../../engine/base/thrown.js'
 import { StoreError, type Changed } from '../../../engine/errors.js'
 import { bytesInBatch, type StoreBatch, type StoredShard } from '../../store.js'
 import type { SqliteStoreOptions } from '../sqlite-options.js'
+import type { ColdReads } from '../../cold-reads.js'
 
 export type ThreadedStoreOptions = Omit<SqliteStoreOptions, 'pace'>
 
@@ -26,6 +27,12 @@ export type StoreRequest =
     readonly index: number
   }
   | { readonly type: 'quarantined', readonly store: number, readonly after: number }
+  | {
+    readonly type: 'cold',
+    readonly store: number,
+    readonly method: keyof ColdReads,
+    readonly argument: unknown
+  }
   | { readonly type: 'commit', readonly store: number, readonly batch: PackedBatch }
   | { readonly type: 'close', readonly store: number }
 

@@ -56,7 +56,7 @@ export class StoreThread {
   readonly #worker: Worker
   readonly #port: MessagePort
   readonly #replies = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT))
-  /** Bounded by the stores: each has one commit or one read under way. */
+  /** Bounded by the stores: each has one commit, and some reads of cold shards, under way. */
   readonly #unanswered = new Map<number, ThreadCall>()
   #lastId = 0
   #end: StoreReply | undefined

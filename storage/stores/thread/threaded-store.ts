@@ -2,7 +2,8 @@
  * A SQLite store whose file is open on the store thread, so that a slow disk does not keep the
  * event loop (SPEC S8). The file and its promises are those of sqlite-store.ts.
  *
- *   open, commit, close   wait for the thread while the event loop goes on. So does readBlock.
+ *   open, commit, close   wait for the thread while the event loop goes on. So do readBlock
+ *                         and the calls of `cold`.
  *   shards                gives null while the thread reads. It reads a page of shards at a time.
  *                         A damaged shard begins a page, so its damage is set aside only when the
  *                         caller asks for it.
@@ -19,6 +20,7 @@ import { checkSqliteOptions } from '../sqlite-options.js'
 import { packedBatch, unpackedBlock, type ShardPage,
   type ThreadedStoreOptions } from './messages.js'
 import type { StoreThread, ThreadCall } from './store-thread.js'
+import { coldReadsBy } from '../../cold-reads.js'
 
 /** Most steps of a read take less. A longer one leaves the rest of the turn to the caller. */
 const READ_WAIT_MS = 1
@@ -26,6 +28,12 @@ const READ_WAIT_MS = 1
 export class ThreadedStore implements Store {
   /** The store may be used once this call has succeeded. It fails as openSqliteStore does. */
   readonly opening: ThreadCall
+  readonly cold = coldReadsBy(async (method, argument) => {
+    this.#assertOpen('read')
+    return await this.#thread.result(
+      this.#thread.send({ type: 'cold', store: this.#id, method, argument })
+    )
+  })
   readonly #thread: StoreThread
   readonly #id: number
   readonly #path: string

@@ -397,7 +397,7 @@ test('a setting whose name has rotted does not pass for one that was never set',
   }
 })
 
-for (const version of [1, 10]) {
+for (const version of [1, 11]) {
   test(`a file of schema version ${version} is refused in one line, and left as it is`, async t => {
     const path = await createFilled(t)
     const db = new Database(path)
@@ -405,7 +405,7 @@ for (const version of [1, 10]) {
     db.close()
     t.throws(() => openSqliteStore({ path, limits }), {
       instanceOf: StoreError,
-      message: new RegExp(`^.*schema version ${version}\\b.*reads 9.*$`)
+      message: new RegExp(`^.*schema version ${version}\\b.*reads 10.*$`)
     })
     const after = new Database(path)
     t.is(after.pragma('user_version', { simple: true }), version)

@@ -1,0 +1,133 @@
+/**
+ * Reads the snapshots and tails of a file in one pass, for a start that leaves the blocks alone. It
+ * sets nothing aside: at the first sign of damage it gives up, and read-shards.ts has to do it.
+ */
+import { BlockLists, splitIds } from '../blocks/block-lists.js'
+import { wholePlaces, type CommitRow } from '../commits/commit-row.js'
+import { NO_SNAPSHOT, type FileContents } from '../sqlite-contents.js'
+import type { Limits } from '../../../engine/limits.js'
+import { LiveDeltas } from '../commits/live-deltas.js'
+import { packBlobs, type RowPage } from '../../cold-reads.js'
+import { SQL } from '../sqlite-statements.js'
+import type { SqliteFile } from '../sqlite-file.js'
+import type { Steps } from '../../../engine/steps.js'
+import { blobChecksum, snapshotChecksum } from '../stored-blobs.js'
+import { isBytes } from '../../../engine/checks/plain.js'
+import { isCount } from '../../../engine/checks/decoded-values.js'
+import { wasRebuilt } from '../reading/rebuild.js'
+
+type Pages<T> = Generator<RowPage, T, undefined>
+type SnapshotColumns = [shard: number, folded: number, checksum: number, data: unknown]
+
+/** Blobs in a page: the node decodes one page while the next one is read. */
+const PAGE_BLOBS = 2048
+
+export interface ReadRows {
+  readonly contents: FileContents
+  /** The ids of the blocks that snapshots have. */
+  readonly named: number[]
+}
+
+/** @returns null where something is damaged. @throws the errors of the driver */
+export function* readRowPages (file: SqliteFile, limits: Limits): Pages<ReadRows | null> {
+  const { db, sql } = file
+  const contents = { db, sql, limits, live: new LiveDeltas([]), lists: new BlockLists() }
+  const named: number[] = []
+  const isWhole = !wasRebuilt(file) && (yield* snapshots(contents, named)) &&
+    (yield* deltas(contents))
+  if (!isWhole) return null
+  const shards = sql.shardsOfCursors.all()
+  if (shards.some((shard, i) => !isCount(shard) || shard <= (shards[i - 1] ?? -1))) return null
+  yield { kind: 'cursors', shards }
+  return { contents, named }
+}
+
+function* snapshots ({ db, live, lists, limits }: FileContents, named: number[]): Pages<boolean> {
+  const page = new BlobPage('snapshots', limits)
+  let last = -1
+  for (
+    const [shard, folded, checksum, data] of db.prepare<[], SnapshotColumns>(SQL.allSnapshots).raw()
+      .iterate()
+  ) {
+    const bytes = data ?? NO_SNAPSHOT
+    if (shard <= last || !isBytes(bytes) || checksum !== snapshotChecksum(bytes, shard, folded)) {
+      return false
+    }
+    live.folded(last = shard, folded)
+    if (data === null) continue
+    const { ids, snapshot } = splitIds(bytes)
+    lists.named(shard, ids)
+    for (const id of ids) named.push(id)
+    if (page.isFullWith(shard, snapshot)) yield page.take()
+  }
+  yield page.take()
+  return true
+}
+
+function* deltas ({ db, live, limits }: FileContents): Pages<boolean> {
+  const page = new BlobPage('deltas', limits)
+  const counts = new Map<number, number>()
+  let last = -1
+  for (const row of db.prepare<[], CommitRow>(SQL.allCommits).iterate()) {
+    const { id, places } = row
+    if (id <= last || !isBytes(places) || !isBytes(row.data) || wholePlaces(places) !== places) {
+      return false
+    }
+    last = id
+    live.found(row)
+    for (const { shard, seq, checksum, data } of live.ofRow(row)) {
+      if (checksum !== blobChecksum(data, shard, seq)) return false
+      counts.set(shard, (counts.get(shard) ?? 0) + 1)
+      if (page.isFullWith(shard, data)) yield page.take()
+    }
+  }
+  yield page.take()
+  return [...counts].every(([shard, count]) => live.foldedOf(shard) + count === live.lastOf(shard))
+}
+
+class BlobPage {
+  readonly #blobs: Array<[number, Uint8Array]> = []
+  #bytes = 0
+
+  constructor (private readonly kind: 'snapshots' | 'deltas', private readonly limits: Limits) {}
+
+  isFullWith (shard: number, blob: Uint8Array): boolean {
+    this.#bytes += blob.length
+    return this.#blobs.push([shard, blob]) >= PAGE_BLOBS ||
+      this.#bytes >= this.limits.maxCommitBytes
+  }
+
+  take (): RowPage {
+    this.#bytes = 0
+    return { kind: this.kind, blobs: packBlobs(this.#blobs.splice(0)) }
+  }
+}
+
+/** Rows of blocks that a commit looks at. Each may lie on a page of its own. */
+const SEARCHED_ROWS = 64
+
+/**
+ * Finds the blocks that earlier lives have left dead. The first step finds those whose ids could be
+ * given again, and has to come before any commit.
+ */
+export function* searchDeadBlocks (
+  { contents: { lists }, named }: ReadRows,
+  file: () => SqliteFile
+): Steps {
+  const idsAbove = (id: number, most: number): number[] =>
+    file().db.prepare<[number, number], number>(SQL.blockIdsAbove).pluck().all(id, most)
+  const { lastId } = lists
+  for (const id of idsAbove(lastId, -1)) lists.found(id)
+  yield
+  const sorted = Float64Array.from(named.splice(0)).sort()
+  for (let after = 0, at = 0; after < lastId; yield) {
+    const ids = idsAbove(after, SEARCHED_ROWS)
+    if (ids.length === 0) return
+    for (const id of ids) {
+      if (id <= after || id > lastId) return
+      while ((sorted[at] ?? Infinity) < id) at++
+      if (sorted[at] !== id) lists.found(id)
+      after = id
+    }
+  }
+}

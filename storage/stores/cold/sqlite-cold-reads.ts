@@ -1,0 +1,237 @@
+/**
+ * ColdReads of a SQLite store. A large file is not checked when it is opened, so damage is met here
+ * (SPEC S20).
+ *
+ *   a checksum fails                       `mend` sets blobs of that shard aside
+ *   a row is missing, a page is malformed  the file is suspect: `mend` checks and reads all of it
+ */
+import { inspectShard, plainBytes, blobChecksum, type BlobRow,
+  type DeltaRow } from '../stored-blobs.js'
+import { packBlobs, type ColdReads, type RowPage, type ShardDamage, type StoredCursors,
+  type StoredTail } from '../../cold-reads.js'
+import type { FileContents } from '../sqlite-contents.js'
+import type { Limits } from '../../../engine/limits.js'
+import { SQL } from '../sqlite-statements.js'
+import { bytesOfPages, type SqliteFile } from '../sqlite-file.js'
+import { finish, type Steps } from '../../../engine/steps.js'
+import type { StoredShard, StoreBatch } from '../../store.js'
+import { checksum32 } from '../../../engine/base/hash.js'
+import { isBytes } from '../../../engine/checks/plain.js'
+import { isMigrated } from '../reading/migrations.js'
+import { quarantining } from '../reading/quarantine.js'
+import { readAtOnce, readShard } from '../reading/read-shards.js'
+import { readBlockRow } from '../blocks/block-table.js'
+import { readRowPages, searchDeadBlocks } from './read-rows.js'
+import { setAside } from '../reading/set-aside.js'
+import { splitIds } from '../blocks/block-lists.js'
+import { unlessCorrupt } from '../reading/rebuild.js'
+
+/** The store that these reads belong to. Its file and contents change with a mend. */
+export interface OpenedFile {
+  readonly file: () => SqliteFile
+  readonly contents: () => FileContents
+  /** Undefined before the store was read or written. */
+  readonly known: () => FileContents | undefined
+  readonly setContents: (contents: FileContents) => void
+  /** As Store.shards, once the pages were checked. */
+  readonly readAll: () => Iterable<StoredShard | null>
+  /** Both give failures a code and advice. */
+  readonly reading: <T>(run: () => T) => T
+  readonly writing: (run: () => void) => void
+}
+
+export class SqliteColdReads implements ColdReads {
+  isSuspect = false
+  readonly #store: OpenedFile
+  readonly #limits: Limits
+  #pages: ReturnType<typeof readRowPages> | undefined
+  #search: Steps | undefined
+  /** Shards that a mend has cut, until their next snapshot. */
+  readonly #cut = new Set<number>()
+  /** Found by a mend that has failed half-way. */
+  readonly #damage = new Map<number, number>()
+
+  constructor (store: OpenedFile, limits: Limits) {
+    this.#store = store
+    this.#limits = limits
+  }
+
+  /** @returns undefined where a page is malformed. @throws StoreError */
+  read<T> (run: () => T): T | undefined {
+    const read = this.#store.reading(() => unlessCorrupt(() => [run()]))
+    this.isSuspect ||= read === undefined
+    return read?.[0]
+  }
+
+  async bytes (): Promise<number> {
+    return this.#store.reading(() => bytesOfPages(this.#store.file().db))
+  }
+
+  async rows (page: number): Promise<RowPage | null> {
+    if (page === 0) {
+      this.#cut.clear() // a start goes on from the rows as they are
+      this.stopReading()
+      this.#pages = readRowPages(this.#store.file(), this.#limits)
+    }
+    const found = this.read(() => {
+      const step = this.#pages?.next()
+      if (step?.done !== true) return step?.value ?? null
+      this.#pages = undefined
+      if (step.value === null) return undefined
+      if (this.#store.known() !== undefined) return null
+      const search = searchDeadBlocks(step.value, this.#store.file)
+      search.next()
+      this.#search = search
+      this.#store.setContents(step.value.contents)
+      return null
+    })
+    this.isSuspect ||= found === undefined
+    return found === undefined ? { kind: 'damaged' } : found
+  }
+
+  /** SQLite closes no file while a table is being read. */
+  stopReading (): void {
+    this.#pages?.return(null)
+    this.#pages = undefined
+  }
+
+  /** Takes one step of the search for dead blocks, or all that are left. */
+  search (isWhole: boolean): void {
+    const search = this.#search
+    if (search === undefined) return
+    const isOver = this.read(() => isWhole ? finish(search) : search.next().done) !== false
+    if (isOver) this.#search = undefined
+  }
+
+  async tail (shard: number): Promise<StoredTail | undefined> {
+    return this.read(() => {
+      const { sql, live, lists } = this.#store.contents()
+      const [ids, folded, snapshot] = [lists.currentOf(shard), live.foldedOf(shard),
+        sql.snapshot.get(shard)]
+      const deltas = this.#deltasOf(shard)
+      const isThere = folded + deltas.length === live.lastOf(shard) &&
+        (snapshot === undefined ? ids.length === 0 : isBytes(snapshot.data))
+      this.isSuspect ||= !isThere
+      if (!isThere) return undefined
+      const { stored } = inspectShard({ shard, folded, snapshot, blocks: [], deltas, cursors: [] })
+      return stored.damaged > 0 ? undefined : {
+        snapshot: stored.snapshot && splitIds(stored.snapshot).snapshot,
+        onlyBlock: ids.length === 1 ? readBlockRow(sql, shard, ids[0] as number) : undefined,
+        deltas: packBlobs(stored.deltas.map(delta => [shard, delta]))
+      }
+    })
+  }
+
+  #deltasOf (shard: number): DeltaRow[] {
+    const { sql, live } = this.#store.contents()
+    return [...new Set(live.rowsOf(shard))].flatMap(id => {
+      const row = sql.readCommit.get(id - 1)
+      return row?.id === id && isBytes(row.places) && isBytes(row.data)
+        ? live.ofRow(row, shard)
+        : []
+    }).sort((a, b) => a.seq - b.seq)
+  }
+
+  async cursors (asked: readonly number[]): Promise<StoredCursors | undefined> {
+    return this.read(() => {
+      const cursors: Array<StoredCursors['cursors'][number]> = []
+      const damaged: ShardDamage[] = []
+      let shards = 0
+      for (const shard of asked) {
+        const { sql } = this.#store.file()
+        const found = inspectShard({
+          shard,
+          snapshot: undefined,
+          blocks: [],
+          deltas: [],
+          cursors: sql.cursors.all(shard)
+        })
+        for (const row of found.stored.cursors) cursors.push({ shard, ...row })
+        if (found.stored.damaged > 0) {
+          setAside(this.#store.contents(), found, [], quarantining(sql, this.#limits))
+          damaged.push({ shard, blobs: found.stored.damaged })
+        }
+        shards++
+        if (cursors.length >= this.#limits.maxItemsPerStep) break
+      }
+      return { cursors, damaged, shards }
+    })
+  }
+
+  async mend (shard?: number | 'all'): Promise<readonly ShardDamage[]> {
+    this.stopReading()
+    if (shard === 'all') this.isSuspect = true
+    else if (shard !== undefined) {
+      await this.tail(shard)
+      this.read(() => this.#mendShard(shard))
+    }
+    if (this.isSuspect) this.#store.reading(() => this.#mendAll())
+    const damage = Array.from(this.#damage, ([each, blobs]) => ({ shard: each, blobs }))
+    this.#damage.clear()
+    return damage
+  }
+
+  #found (shard: number, blobs: number): void {
+    this.#damage.set(shard, blobs)
+    this.#cut.add(shard)
+  }
+
+  /**
+   * A node hears of a mend only after it has sent more deltas. These lie behind a hole, and the
+   * next fold deletes them. So the quarantine gets a copy, for a salvage.
+   * @param write stores the batch
+   */
+  keepingStrays ({ deltas, snapshots, drops }: StoreBatch, write: () => void): void {
+    if (this.#cut.size === 0) return write()
+    const { sql } = this.#store.file()
+    const strays = deltas.filter(({ shard }) => this.#cut.has(shard))
+    if (strays.length > 0) {
+      quarantining(sql, this.#limits)(() => {
+        for (const { shard, delta } of strays) {
+          sql.keepDelta.run(shard, 0, delta, blobChecksum(delta, shard, 0))
+        }
+      })
+    }
+    write()
+    for (const shard of [...drops, ...snapshots.map(each => each.shard)]) this.#cut.delete(shard)
+  }
+
+  #mendShard (shard: number): void {
+    const contents = this.#store.contents()
+    const { sql, lists } = contents
+    this.isSuspect ||= lists.currentOf(shard).some(id => sql.blockBytes.get(id) === undefined)
+    if (this.isSuspect) return
+    const aside = quarantining(sql, this.#limits)
+    const { damaged } = readAtOnce(readShard(contents, shard, this.#deltasOf(shard), aside, false))
+    if (damaged > 0) this.#found(shard, damaged)
+  }
+
+  #mendAll (): void {
+    const before = this.#store.known()?.live
+    for (const stored of this.#store.readAll()) {
+      if (stored !== null && stored.damaged > 0) this.#found(stored.shard, stored.damaged)
+    }
+    // Only the memory of this life tells whose last deltas, or whose snapshot, a lost row had.
+    const { live, lists } = this.#store.contents()
+    for (let shard = 0; before !== undefined && shard < this.#limits.maxShards; shard++) {
+      if (live.lastOf(shard) >= before.lastOf(shard)) continue
+      if (!this.#damage.has(shard)) this.#found(shard, 1)
+      if (live.foldedOf(shard) === 0) {
+        lists.done(lists.plan({ drops: [shard], blocks: [], snapshots: [] }), [])
+      }
+    }
+  }
+
+  async hotSet (): Promise<Uint8Array | undefined> {
+    const { db } = this.#store.file()
+    const { data, checksum } =
+      this.read(() => isMigrated(db) ? db.prepare<[], BlobRow>(SQL.hotSet).get() : undefined) ?? {}
+    return isBytes(data) && checksum === checksum32(data) ? plainBytes(data) : undefined
+  }
+
+  async saveHotSet (bytes: Uint8Array): Promise<void> {
+    this.#store.writing(() =>
+      this.#store.file().db.prepare(SQL.putHotSet).run(checksum32(bytes), bytes)
+    )
+  }
+}
