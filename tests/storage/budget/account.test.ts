@@ -1,0 +1,85 @@
+/** The account of a node is held against its heap: both fall when its shards are spilled. */
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import test from 'ava'
+import { waitFor } from '../../../testing/wait-for.js'
+import type { Cache } from '../../../node/cache/cache.js'
+import { ColdNode, itemKey } from '../../../cli/demo/cold/cold-node.js'
+import { DecodedRecords } from '../../../engine/record/decoded-records.js'
+import { Entry } from '../../../engine/record/entry.js'
+import type { IndexDeclaration } from '../../../engine/query/query.js'
+import { limits } from '../../../engine/limits.js'
+import { rowOf } from '../../../engine/row/row.js'
+import { temporaryFolder } from '../stores/temporary-folder.js'
+
+setFlagsFromString('--expose-gc')
+const collect = runInNewContext('gc') as () => void
+const RECORDS = 30_000
+
+function heapUsed (): number {
+  for (let i = 0; i < 3; i++) collect()
+  return process.memoryUsage().heapUsed
+}
+
+interface Weighed {
+  readonly shards?: number
+  readonly indexes?: IndexDeclaration
+  readonly write: (cache: Cache, key: string, i: number) => unknown
+}
+
+const put: Weighed['write'] = (cache, key, i) => cache.put(key, { price: i, title: `thing ${i}` })
+const LOADS: Record<string, Weighed> = {
+  'small records': { write: put },
+  'small shards': { shards: 5000, write: put },
+  'large values': { write: (cache, key) => cache.put(key, { text: key.repeat(60) }) },
+  'two feeds': { write: (cache, key, i) => [put(cache, key, i), cache.put(key, { stock: i })] },
+  'expiring records': { write: (cache, key, i) => cache.put(key, { n: i }, { ttlMs: 1e7 }) },
+  indexes: { indexes: { price: 'range', title: 'equality' }, write: put },
+  'names of their own': {
+    write: (cache, key, i) =>
+      cache.put(key, Object.fromEntries('abcdefghijkl'.split('').map(name => [`${name}${i}`, 1])))
+  },
+  counters: { write: (cache, key) => cache.increment(key, 'sold') },
+  'large sets': { write: (cache, key, i) => cache.addToSet(`set ${i % 100}`, 'all', [key]) }
+}
+
+/** An earlier node that was freed between two looks at the heap would count. */
+const kept = new Set<ColdNode>()
+
+// Many shards: V8's compiler may keep the last one or two for a moment.
+for (const [name, { shards = 64, indexes = {}, write }] of Object.entries(LOADS)) {
+  test.serial(`the account of ${name} is within a quarter of the heap (SPEC S17)`, async t => {
+    const config = { caches: { items: { shards, replicas: 1, indexes } } }
+    const node = await ColdNode.open({
+      dataDir: temporaryFolder(t),
+      shards,
+      records: 0,
+      budgetBytes: 1e9,
+      config
+    })
+    kept.add(node)
+    t.teardown(() => node.node.close())
+    for (let i = 0; i < RECORDS; i++) await write(node.cache, itemKey(i), i)
+    await node.spillAll() // the buffers of the writes go with it
+    await node.hydrateAll()
+    for (const { shard } of node.shards.residents()) node.shards.indexes.of(shard)?.refresh()
+    await waitFor(() => node.shards.cold.spills.isIdle, 'the shards to be weighed')
+    const [full, { bytes }] = [heapUsed(), node.residency]
+    await node.spillAll()
+    const ratio = (bytes - node.residency.bytes) / (full - heapUsed())
+    t.log(ratio.toFixed(2))
+    t.true(ratio > 0.75 && ratio < 1.25)
+  })
+}
+
+test.serial('so is that of decoded records (SPEC S17)', t => {
+  const entries = Array.from(
+    { length: RECORDS },
+    (_, i) => new Entry('k', 1, 1, rowOf({ price: i / 7, title: `thing ${i}`, stock: i }), false)
+  )
+  const [decoded, before] = [new DecodedRecords(limits), heapUsed()]
+  for (const entry of entries) decoded.read(entry)
+  const ratio = decoded.bytes / (heapUsed() - before)
+  t.log(ratio.toFixed(2))
+  t.true(ratio > 0.75 && ratio < 1.25 && entries.length === RECORDS)
+})
