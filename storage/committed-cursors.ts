@@ -31,6 +31,8 @@ export interface CommittedCursorsOptions {
 }
 
 export class CommittedCursors {
+  /** Placement groups whose cursors the store has yet to give (spilling/unread-cursors.ts). */
+  readonly unread = new Set<number>()
   readonly #options: CommittedCursorsOptions
   readonly #byShard = new Map<number, ShardCursors>()
   /** By consumer group, in how many shards it has a cursor. */
@@ -40,6 +42,11 @@ export class CommittedCursors {
 
   constructor (options: CommittedCursorsOptions) {
     this.#options = options
+  }
+
+  /** No cursor of another placement group may be told or changed: ShardAccess.withCursors. */
+  isRead (group: number): boolean {
+    return !this.unread.has(group)
   }
 
   /** Grows whenever a cursor comes to a later generation, in whichever way. */

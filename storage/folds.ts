@@ -14,7 +14,7 @@ import { ShardFold, folding } from '../engine/blocks/fold.js'
 import type { Limits } from '../engine/limits.js'
 import type { Shard } from '../engine/shard.js'
 import { unlessLogFails } from '../engine/write/flushing.js'
-import { onlyIfResident } from './residency/residency.js'
+import { onlyIfResident, ColdShardError } from './residency/residency.js'
 import type { ShardTable } from './residency/shard-table.js'
 import type { Persister } from './write-behind/persister.js'
 import { finish, type Steps } from '../engine/steps.js'
@@ -56,6 +56,11 @@ export class Folds {
   /** Until its fold ends, the shard must not collect tombstones or retire incarnations. */
   isUnderWay (shard: number): boolean {
     return this.#wanted.get(shard) !== undefined
+  }
+
+  /** Whether a fold of the shard waits, is under way, or is kept back. */
+  concerns (shard: number): boolean {
+    return this.#wanted.has(shard) || this.#held.has(shard) || this.#paused.has(shard)
   }
 
   /** The shard is to be stored anew. Asks for a flush: on a node that only merges no write does. */
@@ -115,6 +120,7 @@ export class Folds {
   *whole (found: Shard): Steps {
     const { persister, limits } = this.#options
     const { shard } = found
+    if (this.#options.table.isSpilled(shard)) throw new ColdShardError(shard) // an excerpt
     this.#wanted.set(shard, undefined) // should the log fail, it stays wanted
     const { snapshot, blocks } = yield* folding(found, limits)
     blocks.forEach((block, index) => persister.block(shard, index, block))
@@ -162,6 +168,7 @@ export class Folds {
     this.#dueBytes = Math.max(0, this.#dueBytes - block.length)
     if (snapshot !== null) {
       persister.snapshot(shard, snapshot)
+      persister.tails.hasLateBlocks(shard, fold.lateBlocks)
       this.forget(shard)
     }
     return block.length

@@ -59,7 +59,7 @@ export function* loadShards (
     if (!topology.includes(shard)) {
       // Its number may be what is damaged.
       if (damaged > 0 && isEmpty(stored)) continue
-      throw unreadable(shard, 'it is not one of the shards of this cache', setAside)
+      throw unreadableShard(shard, 'it is not one of the shards of this cache', setAside)
     }
     persister.restored(stored)
     if (isFirst && (stored.snapshot !== null || stored.deltas.length > 0)) {
@@ -72,7 +72,7 @@ export function* loadShards (
     try {
       yield* loadShard(stored, context, target)
     } catch (error) {
-      throw error instanceof Unreadable ? unreadable(shard, error.message, setAside) : error
+      throw error instanceof Unreadable ? unreadableShard(shard, error.message, setAside) : error
     }
     yield shard
   }
@@ -148,14 +148,17 @@ function merge (
 ): MergeResult['outcome'] {
   const result = target.merge(shard, update)
   if (result.outcome !== 'refused') return result.outcome
-  const { newer, reason } = result
-  throw new Unreadable(newer === undefined ? reason : new NewerReleaseError(newer).message)
+  throw new Unreadable(whyRefused(result))
+}
+
+export function whyRefused ({ newer, reason }: MergeResult & { outcome: 'refused' }): string {
+  return newer === undefined ? reason : new NewerReleaseError(newer).message
 }
 
 /** Why intact bytes cannot be read back; loadShards makes it the error of the start. */
 class Unreadable extends Error {}
 
-function unreadable (shard: number, why: string, setAside: number): StoreError {
+export function unreadableShard (shard: number, why: string, setAside: number): StoreError {
   const changed = setAside === 0
     ? 'nothing was changed'
     : `nothing was changed but that damaged blobs (${setAside}) were set aside`

@@ -8,8 +8,8 @@ import { currentRow, rowWith } from '../engine/record/reading.js'
 import { NO_ROW, type Row } from '../engine/row/row.js'
 import { SecondaryIndexes, type QueryPage,
   type QueryPageOptions } from '../engine/query/secondary-index.js'
-import { onlyIfResident } from './residency/residency.js'
 import type { ShardTable } from './residency/shard-table.js'
+import type { Shard } from '../engine/shard.js'
 
 const NOTHING: QueryPage = { records: [], next: null, looked: 0, bytes: 0 }
 
@@ -28,24 +28,28 @@ export class ShardIndexes {
     this.#limits = limits
   }
 
-  /** Makes the indexes of a new shard. @returns takes each record that may have changed */
-  begin (shard: number): ((key: string) => void) | undefined {
+  /**
+   * Makes the indexes of a new shard.
+   * @param found gives the shard, also while it is read back
+   * @returns takes each record that may have changed
+   */
+  begin (shard: number, found: () => Shard): ((key: string) => void) | undefined {
     const fields = this.#fields
     if (fields.length === 0) return undefined
     const read = (key: string, isNow: boolean): Row => {
-      const resident = onlyIfResident(this.#table.at(shard))
-      const head = resident?.index.get(key)
+      const resident = found()
+      const head = resident.index.get(key)
       if (head === undefined) return NO_ROW
       // A set of 100,000 elements would be read for a field beside it.
       if (!isNow) return rowWith(head, fields)
-      return currentRow(head, head.isPlain ? 0 : resident?.now)
+      return currentRow(head, head.isPlain ? 0 : resident.now)
     }
     const indexes = new SecondaryIndexes({
       declaration: this.#declared,
       limits: this.#limits,
       read: key => read(key, true),
       readExpired: key => read(key, false),
-      keyOrder: () => onlyIfResident(this.#table.at(shard))?.keyOrder()
+      keyOrder: () => found().keyOrder()
     })
     this.#indexes.set(shard, indexes)
     return key => indexes.touch(key)

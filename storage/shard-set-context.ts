@@ -6,6 +6,14 @@ import type { IndexDeclaration } from '../engine/query/query.js'
 import type { Topology } from '../engine/topology/topology.js'
 import type { Persister } from './write-behind/persister.js'
 
+/** A shard left memory, or came back. A spill takes its time from the decision on. */
+interface ShardMove<Type> {
+  readonly type: Type
+  readonly shard: number
+  readonly entries: number
+  readonly tookMs: number
+}
+
 export type ShardSetEvent =
   | EngineEvent
   /**
@@ -13,6 +21,10 @@ export type ShardSetEvent =
    * it, and not counted.
    */
   | { readonly type: 'shard-damaged', readonly shard: number, readonly blobs: number }
+  | ShardMove<'shard-spilled'>
+  | ShardMove<'shard-hydrated'>
+  /** Work on cold shards failed. It is told once a second at most, and is tried again. */
+  | { readonly type: 'cold-work-failed', readonly error: unknown }
 
 export interface ShardSetContext {
   readonly topology: Topology
@@ -37,4 +49,6 @@ export interface ShardSetListener {
   readonly onChange: (shard: number) => void
   /** A write is buffered, or a shard is to be stored anew: flush() within the flush interval. */
   readonly onPending: () => void
+  /** A cold shard was damaged, and has less now than this node has said. */
+  readonly onLoss?: (shard: number) => void
 }

@@ -8,9 +8,7 @@
  * A merged update is stored as it arrived, an own write as the delta its flush made. A shard whose
  * deltas outgrow it is stored anew as a snapshot.
  *
- * Shards are changed here. They are asked, whether in memory or not, in residency/shard-table.ts,
- * and read back in loading.ts. Their cursors, indexes and digests are in committed-cursors.ts,
- * shard-indexes.ts and group-digests.ts.
+ * Shards are changed here. They are asked in residency/shard-table.ts.
  */
 import type { StateVector } from '../engine/base/state-vector.js'
 import type { ShardRemains } from '../engine/blocks/salvage.js'
@@ -46,26 +44,28 @@ export class ShardSet extends ShardTable {
   readonly indexes: ShardIndexes
   readonly journals: Journals
   readonly longMerges: LongMerges
-  readonly #context: ShardSetContext
-  readonly #listener: ShardSetListener
-  readonly #digests: GroupDigests
-  readonly #queue: FlushQueue
-  readonly #folds: Folds
-  readonly #decoded: DecodedRecords
-  readonly #shared: Omit<ShardOptions, 'shard' | 'incarnation'>
+  protected readonly context: ShardSetContext
+  protected readonly listener: ShardSetListener
+  protected readonly digests: GroupDigests
+  protected readonly queue: FlushQueue
+  protected readonly folds: Folds
+  protected readonly decoded: DecodedRecords
+  protected readonly shared: Omit<ShardOptions, 'shard' | 'incarnation'> & {
+    recent: RecentOperations
+  }
   readonly #clock: ClockFollowing
   /** Shards whose buffered writes the listener knows of: their next delta is no news. */
   readonly #toldEarly = new Set<number>()
 
   constructor (context: ShardSetContext, listener: ShardSetListener) {
-    super(context.incarnation)
+    super(context.incarnation, context.limits)
     const { topology, limits, persister, onEvent } = context
-    this.#context = context
-    this.#listener = listener
+    this.context = context
+    this.listener = listener
     this.topology = topology
     this.#clock = new ClockFollowing(context)
     this.indexes = new ShardIndexes(context.indexes ?? {}, this, limits)
-    this.#digests = new GroupDigests({
+    this.digests = new GroupDigests({
       limits,
       topology,
       ofShard: shard => this.loggedDigest(shard),
@@ -77,31 +77,31 @@ export class ShardSet extends ShardTable {
       groupOf: shard => topology.groupOf(shard),
       floorOf: shard => this.floor(shard),
       onMoved: (shard, consumerGroup, cursor) => {
-        this.#digests.cursorMoved(shard)
+        this.digests.cursorMoved(shard)
         persister.cursor(shard, consumerGroup, cursor)
       }
     })
-    this.#decoded = new DecodedRecords(limits)
-    this.#shared = {
+    this.decoded = new DecodedRecords(limits)
+    this.shared = {
       limits,
       onEvent,
       now: () => context.clock.now(),
       tombstoneMinAgeMs: context.tombstoneMinAgeMs ?? Infinity,
-      onDelta: (shard, delta) => this.#ownDelta(shard, delta),
+      onDelta: (shard, delta) => this.ownDelta(shard, delta),
       onExpiring: shard => this.expiring.add(shard),
       recent: new RecentOperations(limits),
-      decoded: this.#decoded
+      decoded: this.decoded
     }
     const { onPending } = listener
-    this.#folds = new Folds({ table: this, persister, limits, onPending })
-    this.journals = new Journals(this, persister, this.#folds)
-    this.#queue = new FlushQueue({ table: this, folds: this.#folds, onPending })
+    this.folds = new Folds({ table: this, persister, limits, onPending })
+    this.journals = new Journals(this, persister, this.folds)
+    this.queue = new FlushQueue({ table: this, folds: this.folds, onPending })
     this.longMerges = new LongMerges({
       table: this,
-      folds: this.#folds,
-      store: (shard, update) => this.#store(shard, update),
-      onMerged: (shard, maxStamp) => this.#merged(shard, maxStamp),
-      onDelta: (shard, delta) => this.#ownDelta(shard, delta)
+      folds: this.folds,
+      store: (shard, update) => this.store(shard, update),
+      onMerged: (shard, maxStamp) => this.merged(shard, maxStamp),
+      onDelta: (shard, delta) => this.ownDelta(shard, delta)
     })
   }
 
@@ -118,36 +118,38 @@ export class ShardSet extends ShardTable {
    */
   *loading (store: Pick<Store, 'shards'>): Generator<number | null, void, undefined> {
     const loaded: number[] = []
-    const shards = loadShards(store, this.#context, {
+    const shards = loadShards(store, this.context, {
       open: shard => this.open(shard),
       merge: (shard, update) => this.#merge(shard, update, true),
       restoreJournal: (shard, delta) => this.journals.restore(shard, delta),
       restoreCursor: (shard, consumerGroup, cursor) => {
         this.cursors.restore(shard, consumerGroup, cursor)
-        this.#digests.cursorMoved(shard)
+        this.digests.cursorMoved(shard)
       }
     })
     for (const shard of shards) {
       if (shard !== null) {
         loaded.push(shard)
-        this.#digests.changed(shard)
+        this.digests.changed(shard)
         this.loggedDigest(shard) // it is kept; the first heartbeat would compute all in one turn
       }
       yield shard
     }
     for (const group of new Set(loaded.map(shard => this.topology.groupOf(shard)))) {
-      this.#digests.root(group) // both are kept, as the digests are
-      this.#digests.cursorRoot(group)
+      this.digests.root(group) // both are kept, as the digests are
+      this.digests.cursorRoot(group)
       yield null
     }
     for (const shard of loaded) {
-      this.#folds.grown(shard, 0) // the last life may have ended before its fold
-      if (this.at(shard).state !== 'absent') this.#listener.onChange(shard)
+      this.folds.grown(shard, 0) // the last life may have ended before its fold
+      if (this.at(shard).state !== 'absent') this.listener.onChange(shard)
     }
   }
 
-  protected override begin (shard: number, incarnation: number): Shard {
-    return new Shard({ ...this.#shared, shard, incarnation, onRecord: this.indexes.begin(shard) })
+  protected override begin (shard: number, incarnation: number, shared = this.shared): Shard {
+    const onRecord = this.indexes.begin(shard, () => begun)
+    const begun: Shard = new Shard({ ...shared, shard, incarnation, onRecord })
+    return begun
   }
 
   /**
@@ -156,12 +158,12 @@ export class ShardSet extends ShardTable {
    * @throws KindError, LimitError, CounterFullError, LogError, as Shard.write (nothing changed)
    */
   write (shard: number, write: Write, keepLoser: boolean): void {
-    this.#context.clock.observe(write.stamp)
+    this.context.clock.observe(write.stamp)
     const found = this.open(shard)
     const isChanged = found.write(write, keepLoser)
-    this.#queue.flushSoon(shard)
+    this.queue.flushSoon(shard)
     if (!isChanged) return
-    this.#listener.onChange(shard) // a poll does not wait for the flush
+    this.listener.onChange(shard) // a poll does not wait for the flush
     if (found.pendingEntries > 0) this.#toldEarly.add(shard)
   }
 
@@ -171,24 +173,24 @@ export class ShardSet extends ShardTable {
    * @returns whether that was all
    */
   flush (isOver?: () => boolean): boolean {
-    return this.#queue.flush(isOver)
+    return this.queue.flush(isOver)
   }
 
   /** Whether all that was buffered in a shard is logged. */
   isLogged (shard: number): boolean {
-    return !this.#queue.waits(shard)
+    return !this.queue.waits(shard)
   }
 
-  #ownDelta (shard: number, delta: Uint8Array): void {
+  protected ownDelta (shard: number, delta: Uint8Array): void {
     if (this.longMerges.keeps(shard, delta)) return
-    this.#store(shard, delta)
-    if (this.#toldEarly.delete(shard)) this.#digests.changed(shard)
+    this.store(shard, delta)
+    if (this.#toldEarly.delete(shard)) this.digests.changed(shard)
     else this.#changed(shard)
-    this.#listener.onDelta(shard, delta)
+    this.listener.onDelta(shard, delta)
   }
 
   /** Merges a peer's update and stores it. During a long merge each is behind a gap. */
-  merge (shard: number, update: UpdateOrRuns): MergeResult {
+  override merge (shard: number, update: UpdateOrRuns): MergeResult {
     if (this.longMerges.has(shard)) return { outcome: 'gap' }
     // Blocks are stored as one delta, or as a snapshot: of several deltas a crash could leave some.
     // Only a snapshot frees a journal, and the disk may have no room for the shard a third time.
@@ -196,14 +198,14 @@ export class ShardSet extends ShardTable {
       ? update
       : this.journals.isOpen(shard)
       ? null
-      : asOneUpdate(update, this.#context.limits)
+      : asOneUpdate(update, this.context.limits)
     const result = this.#merge(shard, update, false)
     // Writes that follow from it are stored with it: after a restart nobody would make them.
-    this.#queue.log(shard)
+    this.queue.log(shard)
     if (result.outcome !== 'merged') return result
-    if (delta === null) this.#folds.now(this.open(shard))
-    else this.#store(shard, delta)
-    if (result.isTrimmed === true) this.#folds.soon(shard) // a salvage would take all of it
+    if (delta === null) this.folds.now(this.open(shard))
+    else this.store(shard, delta)
+    if (result.isTrimmed === true) this.folds.soon(shard) // a salvage would take all of it
     return result
   }
 
@@ -211,12 +213,13 @@ export class ShardSet extends ShardTable {
     const found = this.open(shard)
     const { floor } = found
     const result = found.merge(update, isFromStore)
-    if (found.floor !== floor) this.#folds.restart(shard) // an era was closed
-    if (found.pendingEntries > 0) this.#queue.flushSoon(shard)
+    if (found.floor !== floor) this.folds.restart(shard) // an era was closed
+    if (found.pendingEntries > 0) this.queue.flushSoon(shard)
     if (result.outcome === 'merged') {
       this.#clock.merged(shard, result.maxStamp)
-      this.#digests.changed(shard)
-      if (!isFromStore) this.#listener.onChange(shard)
+      this.digests.changed(shard)
+      if (!isFromStore) this.listener.onChange(shard)
+      else if (result.isTrimmed === true) this.context.persister.tails.needsFold(shard)
     }
     return result
   }
@@ -229,15 +232,15 @@ export class ShardSet extends ShardTable {
     const found = this.open(shard)
     const result = found.reset(snapshot, floor)
     if (result.outcome !== 'merged') return result
-    this.#merged(shard, result.maxStamp)
-    this.#folds.now(found)
+    this.merged(shard, result.maxStamp)
+    this.folds.now(found)
     return result
   }
 
-  #merged (shard: number, maxStamp: number): void {
+  protected merged (shard: number, maxStamp: number): void {
     this.#clock.merged(shard, maxStamp)
     this.#changed(shard)
-    this.#queue.flushSoon(shard)
+    this.queue.flushSoon(shard)
   }
 
   /**
@@ -248,29 +251,30 @@ export class ShardSet extends ShardTable {
     const found = this.open(shard)
     const result = this.#merge(shard, remains.diff(found.index), false)
     if (result.outcome !== 'merged') return result
-    found.restoreFloor({ ...NO_FLOOR, below: new Map([[this.#context.drawIncarnation(), 1]]) })
+    found.restoreFloor({ ...NO_FLOOR, below: new Map([[this.context.drawIncarnation(), 1]]) })
     this.#changed(shard)
-    this.#folds.now(found)
+    this.folds.now(found)
     return result
   }
 
-  #store (shard: number, update: Uint8Array): void {
-    this.#context.persister.delta(shard, update)
-    this.#folds.grown(shard, update.length)
+  protected store (shard: number, update: Uint8Array): void {
+    this.context.persister.delta(shard, update)
+    this.folds.grown(shard, update.length)
   }
 
   #changed (shard: number): void {
-    this.#digests.changed(shard)
-    this.#listener.onChange(shard)
+    this.digests.changed(shard)
+    this.listener.onChange(shard)
   }
 
   /**
    * Unsets what has expired in one shard, so that consumers hear of it.
+   * @param _isInCharge is asked again where that is done later
    * @returns how many entries expired
    */
-  expire (shard: number): number {
-    const expired = this.withExpired(shard, this.#context.clock)?.expire() ?? 0
-    if (expired > 0) this.#queue.flushSoon(shard)
+  expire (shard: number, _isInCharge?: (shard: number) => boolean): number {
+    const expired = this.withExpired(shard, this.context.clock)?.expire() ?? 0
+    if (expired > 0) this.queue.flushSoon(shard)
     return expired
   }
 
@@ -281,8 +285,8 @@ export class ShardSet extends ShardTable {
 
   /** The same in steps (collections.ts). */
   collecting (shard: number, options: CollectOptions): Steps<number> {
-    const { persister } = this.#context
-    return collection({ table: this, folds: this.#folds, persister }, shard, options)
+    const { persister } = this.context
+    return collection({ table: this, folds: this.folds, persister }, shard, options)
   }
 
   /**
@@ -290,37 +294,37 @@ export class ShardSet extends ShardTable {
    * replica has seen everything.
    */
   retire (shard: number, stable: StateVector, inUse: ReadonlySet<number>): void {
-    if (this.#folds.isUnderWay(shard)) return
+    if (this.folds.isUnderWay(shard) || this.isSpilled(shard)) return
     const retired = this.withRecords(shard)?.retire(stable, inUse) ?? []
     if (retired.length === 0) return
-    this.#digests.changed(shard)
-    this.#folds.soon(shard)
+    this.digests.changed(shard)
+    this.folds.soon(shard)
   }
 
   /** The deltas after which more of these incarnations own nothing (engine/blocks/takeover.ts). */
   takeOver (shard: number, ended: StateVector): ReturnType<typeof takeOver> {
-    return takeOver(this.open(shard), ended, this.#context)
+    return takeOver(this.open(shard), ended, this.context)
   }
 
   /** Whether a fold waits or is under way. */
   get isFolding (): boolean {
-    return !this.#folds.isIdle
+    return !this.folds.isIdle
   }
 
   /** One digest over all shards of a group, buffered writes included (they are logged). */
   root (group: number): string {
-    for (const shard of this.topology.shardsOf(group)) this.#queue.log(shard)
-    return this.#digests.root(group)
+    for (const shard of this.topology.shardsOf(group)) this.queue.log(shard)
+    return this.digests.root(group)
   }
 
   /** The same without what waits for the next flush: heartbeats do not flush all there is. */
   loggedRoot (group: number): string {
-    return this.#digests.root(group)
+    return this.digests.root(group)
   }
 
   /** One digest over all committed cursors of a group. */
   cursorRoot (group: number): string {
-    return this.#digests.cursorRoot(group)
+    return this.digests.cursorRoot(group)
   }
 
   /**
@@ -328,18 +332,18 @@ export class ShardSet extends ShardTable {
    * they hold all of it.
    */
   drop (group: number): void {
-    const incarnation = this.#context.drawIncarnation()
+    const incarnation = this.context.drawIncarnation()
     for (const shard of this.topology.shardsOf(group)) {
       this.longMerges.forget(shard)
-      this.#queue.forget(shard)
+      this.queue.forget(shard)
       this.cursors.drop(shard)
       this.indexes.drop(shard)
       // Also where nothing is in memory: the disk may have cursors of an empty shard, or rows that
       // could not be read.
-      this.#context.persister.drop(shard)
+      this.context.persister.drop(shard)
       this.forget(shard, incarnation)
     }
-    this.#decoded.clear()
-    this.#digests.forget(group)
+    this.decoded.clear()
+    this.digests.forget(group)
   }
 }

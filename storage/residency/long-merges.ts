@@ -89,7 +89,7 @@ export class LongMerges {
     const { table, onDelta, onMerged } = this.#parts
     const { found, found: { shard }, before, steps, deltas } = merge
     if (this.#underWay.get(shard) !== merge) return false
-    table.warm(found) // its secondary indexes read it there
+    table.warm(found)
     try {
       const step = steps.next()
       if (step.done !== true) {

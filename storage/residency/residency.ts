@@ -9,13 +9,14 @@
  * would drop its last copy (SPEC S5). So ShardSet answers with one of the three, and its callers
  * switch over them; the lint rule for switches and the return types refuse a case that is left out.
  *
- * Every store is read back whole at the start. So far a shard is cold only between the steps of a
- * long merge (long-merges.ts).
+ * A shard is cold where it was spilled (spilling/), and between the steps of a long merge
+ * (long-merges.ts).
  */
-import { MillpondError } from '../../engine/errors.js'
+import { MillpondError, UnavailableError } from '../../engine/errors.js'
 import type { Floor } from '../../engine/garbage/floor.js'
 import type { Shard } from '../../engine/shard.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
+import type { Limits } from '../../engine/limits.js'
 
 export type Residency =
   | { readonly state: 'resident', readonly shard: Shard }
@@ -30,6 +31,24 @@ export interface ShardCounts {
   readonly liveEntries: number
   readonly deadEntries: number
 }
+
+/** The records that a piece of work needs of a shard. */
+export type Need =
+  /** With `isChange`, later reads and deltas wait for it also once the shard is resident. */
+  | { readonly kind: 'keys', readonly keys: readonly string[], readonly isChange?: true }
+  /** The first `most` that have an entry above a vector. Default: all of them. */
+  | { readonly kind: 'above', readonly since: StateVector, readonly most?: number }
+  | { readonly kind: 'whole', readonly isChange?: true }
+
+/** So many keys of a large shard are read at a time: each takes a key page and a block. */
+export function keysPerVisit ({ maxBlockLooksPerPage }: Limits): number {
+  return Math.ceil(maxBlockLooksPerPage / 2)
+}
+
+export const WHOLE_SHARD: Need = { kind: 'whole' }
+
+/** @param until as in Selection; undefined where the whole shard is in memory */
+export type Visitor<T> = (until?: StateVector) => T
 
 /** The answers of a cold shard that do not need it read back. */
 export interface ColdShard {
@@ -51,15 +70,22 @@ export interface ColdShard {
 }
 
 /**
- * A cold shard was needed in memory, and could not be read back. Nothing changed; another holder of
+ * The records of a cold shard were needed, without a visit. Nothing changed; another holder of
  * the shard may have it in memory.
  */
 export class ColdShardError extends MillpondError {
   constructor (readonly shard: number) {
-    super('STORE', `shard ${shard} is cold, and this version cannot read it back while it runs`, {
+    super('STORE', `shard ${shard} is cold, and its records were not read`, {
       changed: 'no',
       retryable: true
     })
+  }
+}
+
+/** A visit was not done: the store is slow or fails. Nothing changed. */
+export class UnreadShardError extends UnavailableError {
+  constructor (shard: number, why: string, cause?: unknown) {
+    super(`shard ${shard} is cold, and ${why}`, cause)
   }
 }
 

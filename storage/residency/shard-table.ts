@@ -3,11 +3,11 @@
  * other:
  *
  *   absent --open--> resident
- *   cold --open, hydrate--> resident      (only from a long merge, so far: long-merges.ts)
+ *   resident --spill, cool--> cold --warm--> resident
  *   resident, cold --forget--> absent
  *
  * Questions that the facts of a cold shard answer (known, floor, digest, counts) are answered
- * without reading it back; questions about records read it back.
+ * without reading it back; questions about records need a visit (shard-access.ts).
  */
 import { digestOf, EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
 import type { Fields } from '../../engine/base/values.js'
@@ -24,6 +24,9 @@ import { ColdShardError, onlyIfResident, type ColdShard, type Present, type Resi
 import type { Limits } from '../../engine/limits.js'
 import { eachInSteps, type Steps } from '../../engine/steps.js'
 import type { Write } from '../../engine/write/write.js'
+import { ColdRows } from './cold-rows.js'
+import { ShardAccess } from './shard-access.js'
+import type { ShardRow } from '../../engine/blocks/snapshot.js'
 
 type ShardSummary = Pick<ColdShard, 'known' | 'stateVector' | 'floor' | 'digest'>
 
@@ -40,7 +43,8 @@ const EMPTY: ShardSummary = {
   digest: digestOf(EMPTY_VECTOR)
 }
 
-export abstract class ShardTable {
+export abstract class ShardTable extends ShardAccess {
+  readonly rows: ColdRows
   /** Shards that have had a field which expires: a sweep passes the others without a look. */
   protected readonly expiring = new Set<number>()
   readonly #incarnation: number
@@ -52,7 +56,9 @@ export abstract class ShardTable {
   readonly #later = new Map<number, number>()
 
   /** @param incarnation the id of this process life */
-  constructor (incarnation: number) {
+  constructor (incarnation: number, limits: Limits) {
+    super()
+    this.rows = new ColdRows(limits)
     this.#incarnation = incarnation
   }
 
@@ -61,7 +67,18 @@ export abstract class ShardTable {
 
   /** Where a shard is: in memory, in the store only, or nowhere. */
   at (shard: number): Residency {
-    return this.#present.get(shard) ?? ABSENT
+    return this.#present.get(shard) ?? this.rows.at(shard) ?? ABSENT
+  }
+
+  /** Whether its records are in the store only. Those of a long merge are not. */
+  isSpilled (shard: number): boolean {
+    return this.rows.has(shard)
+  }
+
+  /** A row answers for the shard from now on. */
+  spill (shard: number, row: ShardRow): void {
+    this.#present.delete(shard)
+    this.rows.set(shard, row)
   }
 
   /**
@@ -83,14 +100,12 @@ export abstract class ShardTable {
     }
   }
 
-  /**
-   * Reads a cold shard back into memory. @throws ColdShardError always, until stores can do it
-   */
+  /** The records of a cold shard, as far as they are at hand. @throws ColdShardError */
   hydrate ({ shard }: ColdShard): Shard {
     throw new ColdShardError(shard)
   }
 
-  /** Takes note of a shard for which its facts answer. No store says so yet. */
+  /** Takes note of a shard for which its facts answer. */
   cool (facts: ColdShard): void {
     this.#present.set(facts.shard, { state: 'cold', facts })
     if (facts.nextExpiry < Infinity) this.expiring.add(facts.shard)
@@ -98,6 +113,7 @@ export abstract class ShardTable {
 
   /** The shard answers for itself again. */
   warm (shard: Shard): void {
+    this.rows.delete(shard.shard)
     this.#present.set(shard.shard, { state: 'resident', shard })
   }
 
@@ -117,8 +133,13 @@ export abstract class ShardTable {
 
   /** @param later the id to write under should the shard be taken up again */
   protected forget (shard: number, later: number): void {
-    if (this.#present.delete(shard)) this.#later.set(shard, later)
+    if (this.#present.delete(shard) || this.rows.delete(shard)) this.writeAs(shard, later)
     this.expiring.delete(shard)
+  }
+
+  /** For a shard that is not in memory, and may not know all clocks that it has given out. */
+  writeAs (shard: number, later: number): void {
+    this.#later.set(shard, later)
   }
 
   /** The id under which this node writes to a shard, or would. */
@@ -260,9 +281,13 @@ export abstract class ShardTable {
 
   /** Over all shards, resident and cold, each as it is in its turn. O(records in memory). */
   *counts ({ maxItemsPerStep }: Limits): Steps<ShardCounts> {
-    const sum = { records: 0, liveEntries: 0, deadEntries: 0 }
+    const sum = {
+      records: this.rows.sum.records,
+      liveEntries: this.rows.sum.liveEntries,
+      deadEntries: 0
+    }
     let looked = 0
-    for (const residency of this.#present.values()) {
+    for (const residency of Array.from(this.#present.values())) {
       const { records, liveEntries, deadEntries } = yield* countsOf(residency)
       sum.records += records
       sum.liveEntries += liveEntries

@@ -54,6 +54,7 @@ export interface CommitLoopOptions {
 }
 
 interface Commit {
+  readonly queue: Unstored
   readonly bytes: number
   waiters: Waiters | undefined
 }
@@ -94,6 +95,16 @@ export class CommitLoop {
   /** Bytes that are not durable yet, those of a running commit included. */
   get unstoredBytes (): number {
     return this.#queue.bytes + (this.#running?.bytes ?? 0)
+  }
+
+  /** All that is not known to be durable, the oldest first. */
+  protected get unstored (): Unstored[] {
+    return this.#running === undefined ? [this.#queue] : [this.#running.queue, this.#queue]
+  }
+
+  /** Whether the last commit has failed. */
+  get isFailing (): boolean {
+    return this.#failures > 0
   }
 
   /** The error of the last commit while the next one has to wait, for seconds maybe. */
@@ -193,7 +204,7 @@ export class CommitLoop {
 
   #start (): Promise<StoreError | undefined> {
     const queue = this.#queue
-    const commit: Commit = { bytes: queue.bytes, waiters: this.#waiters }
+    const commit: Commit = { queue, bytes: queue.bytes, waiters: this.#waiters }
     this.#queue = new Unstored()
     this.#waiters = undefined
     this.#running = commit

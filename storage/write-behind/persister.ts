@@ -16,39 +16,59 @@
 import type { StoredShard } from '../store.js'
 import { CommitLoop, type CommitLoopOptions } from './commit-loop.js'
 import { TailSizes } from './tail-sizes.js'
+import { UPDATE_FORM } from '../../engine/log/update.js'
+import { isCurrentSnapshot } from '../../engine/blocks/snapshot.js'
 
 export type { PersisterEvent } from './commit-loop.js'
 
 export class Persister extends CommitLoop {
-  readonly #tails: TailSizes
+  readonly tails: TailSizes
 
   constructor (options: CommitLoopOptions) {
     super(options)
-    this.#tails = new TailSizes(options.limits)
+    this.tails = new TailSizes(options.limits)
   }
 
   /** Takes note of the blobs that the store already has of a shard, as read at the start. */
   restored (stored: StoredShard): void {
-    this.#tails.drop(stored.shard)
-    stored.blocks.forEach(({ length }, index) => this.#tails.block(stored.shard, index, length))
-    if (stored.snapshot !== null) this.#tails.snapshot(stored.shard, stored.snapshot.length)
-    for (const delta of stored.deltas) this.#tails.delta(stored.shard, delta.length)
+    this.tails.drop(stored.shard)
+    stored.blocks.forEach(({ length }, index) => this.tails.block(stored.shard, index, length))
+    if (stored.snapshot !== null) this.tails.snapshot(stored.shard, stored.snapshot.length)
+    if (stored.snapshot !== null && !isCurrentSnapshot(stored.snapshot)) {
+      this.tails.needsFold(stored.shard)
+    }
+    for (const delta of stored.deltas) this.#noteDelta(stored.shard, delta)
   }
 
   delta (shard: number, delta: Uint8Array): void {
     this.enqueue(unstored => unstored.delta(shard, delta))
-    this.#tails.delta(shard, delta.length)
+    this.#noteDelta(shard, delta)
+  }
+
+  #noteDelta (shard: number, delta: Uint8Array): void {
+    this.tails.delta(shard, delta.length)
+    if (delta[0] !== UPDATE_FORM) this.tails.needsFold(shard)
+  }
+
+  /** The end of a shard's tail that the store may lack. */
+  unstoredDeltas (shard: number): Uint8Array[] {
+    return this.unstored.flatMap(queue => queue.deltasOf(shard))
+  }
+
+  /** Whether the store may lack the last snapshot of a shard, or its drop. */
+  isReplacing (shard: number): boolean {
+    return this.unstored.some(queue => queue.replaces(shard))
   }
 
   /** A block for the next snapshot of the shard. Their indexes are 0, 1, 2, ... for each. */
   block (shard: number, index: number, block: Uint8Array): void {
     this.enqueue(unstored => unstored.block({ shard, index, block }))
-    this.#tails.block(shard, index, block.length)
+    this.tails.block(shard, index, block.length)
   }
 
   snapshot (shard: number, snapshot: Uint8Array): void {
     this.enqueue(unstored => unstored.snapshot(shard, snapshot))
-    this.#tails.snapshot(shard, snapshot.length)
+    this.tails.snapshot(shard, snapshot.length)
   }
 
   cursor (shard: number, consumerGroup: string, cursor: Uint8Array | null): void {
@@ -57,26 +77,26 @@ export class Persister extends CommitLoop {
 
   drop (shard: number): void {
     this.enqueue(unstored => unstored.drop(shard))
-    this.#tails.drop(shard)
+    this.tails.drop(shard)
   }
 
   /** The shards that are cheap to fold together with this one. */
   neighboursToFold (shard: number): number[] {
-    return this.#tails.neighboursToFold(shard)
+    return this.tails.neighboursToFold(shard)
   }
 
   /** As TailSizes.bytesOf. */
   bytesOf (shard: number): number {
-    return this.#tails.bytesOf(shard)
+    return this.tails.bytesOf(shard)
   }
 
   /** As TailSizes.mayGrow. */
   mayGrow (shard: number): boolean {
-    return this.#tails.mayGrow(shard)
+    return this.tails.mayGrow(shard)
   }
 
   /** Whether the shard's deltas, stored and queued, are worth folding into a new snapshot. */
   wantsSnapshot (shard: number): boolean {
-    return this.#tails.wantsSnapshot(shard)
+    return this.tails.wantsSnapshot(shard)
   }
 }

@@ -33,6 +33,12 @@ const GROWING_TAIL_SHARE = 3
 /** ... where its deltas have so many bytes on average. */
 const LARGE_DELTA_BYTES = 1024
 
+/** A large cold shard may have a delta for so many of its bytes. */
+const COLD_BYTES_PER_DELTA = 1024
+
+/** A shard leaves with so much of the longest cold tail at most. Else it would soon be back. */
+const LEAVING_TAIL = 0.5
+
 interface Tail {
   snapshotBytes: number
   deltas: number
@@ -44,6 +50,12 @@ export class TailSizes {
   readonly #tails = new Map<number, Tail>()
   /** Bytes of the blocks that wait for their snapshot. */
   readonly #given = new Map<number, number>()
+  readonly #unplain = new Set<number>()
+  /** Shards whose snapshots have many late blocks, which a reader keeps in memory like a tail. */
+  readonly #late = new Set<number>()
+  /** Deltas in all tails, and how many were ever added. */
+  deltas = 0
+  added = 0
 
   constructor (limits: Limits) {
     this.#limits = limits
@@ -54,6 +66,8 @@ export class TailSizes {
     if (tail === undefined) {
       this.#tails.set(shard, tail = { snapshotBytes: 0, deltas: 0, deltaBytes: 0 })
     }
+    this.deltas++
+    this.added++
     tail.deltas++
     tail.deltaBytes += bytes
   }
@@ -64,13 +78,52 @@ export class TailSizes {
 
   snapshot (shard: number, bytes: number): void {
     const snapshotBytes = bytes + (this.#given.get(shard) ?? 0)
-    this.#given.delete(shard)
+    this.#end(shard)
     this.#tails.set(shard, { snapshotBytes, deltas: 0, deltaBytes: 0 })
   }
 
   drop (shard: number): void {
-    this.#given.delete(shard)
+    this.#end(shard)
     this.#tails.delete(shard)
+  }
+
+  #end (shard: number): void {
+    this.deltas -= this.#tails.get(shard)?.deltas ?? 0
+    this.#given.delete(shard)
+    this.#unplain.delete(shard)
+    this.#late.delete(shard)
+  }
+
+  /** The store has more of the shard than a snapshot and updates, or less: it cannot be cold so. */
+  needsFold (shard: number): void {
+    this.#unplain.add(shard)
+  }
+
+  isPlain (shard: number): boolean {
+    return !this.#unplain.has(shard)
+  }
+
+  hasLateBlocks (shard: number, blocks: number): void {
+    if (blocks * this.#limits.maxBlockBytes > this.#limits.maxLeavingTailBytes) {
+      this.#late.add(shard)
+    }
+  }
+
+  /** Whether a shard that is in memory had better be folded before it leaves. */
+  isLongToLeave (shard: number): boolean {
+    const { snapshotBytes = 0, deltaBytes = 0 } = this.#tails.get(shard) ?? {}
+    return this.coldLength(shard) > LEAVING_TAIL || this.#late.has(shard) ||
+      deltaBytes > Math.min(snapshotBytes, this.#limits.maxLeavingTailBytes)
+  }
+
+  /** The length of a tail, where 1 is as long as that of a cold shard should be. */
+  coldLength (shard: number): number {
+    const { snapshotBytes = 0, deltas = 0, deltaBytes = 0 } = this.#tails.get(shard) ?? {}
+    const { maxColdDeltas, minStoredDeltaBytes } = this.#limits
+    return Math.max(
+      deltas / Math.max(maxColdDeltas, snapshotBytes / COLD_BYTES_PER_DELTA),
+      deltaBytes / Math.max(minStoredDeltaBytes, snapshotBytes / 2)
+    )
   }
 
   /** Of the snapshot with its blocks, and of the deltas behind it. */

@@ -106,6 +106,16 @@ export class Unstored {
     queue.cursors.clear()
   }
 
+  deltasOf (shard: number): readonly Uint8Array[] {
+    return this.#shards.get(shard)?.deltas ?? []
+  }
+
+  /** Whether it has a snapshot or a drop of the shard. */
+  replaces (shard: number): boolean {
+    const queue = this.#shards.get(shard)
+    return queue !== undefined && (queue.drop || queue.snapshot !== undefined)
+  }
+
   /** Puts `later`, which came after all of this, behind it. `later` must not be used any more. */
   append (later: Unstored): void {
     for (const [shard, { drop, blocks, snapshot, nextBlocks, deltas, cursors }] of later.#shards) {

@@ -14,10 +14,13 @@ const KILLS_PER_TEST = 20
 const KILLS = Number(process.env['MILLPOND_KILLS'] ?? KILLS_PER_TEST)
 
 for (let from = 1; from <= KILLS; from += KILLS_PER_TEST) {
-  test.serial(`kills from number ${from} on lose no durable write (SPEC S1, S9)`, killOften)
+  test.serial(`kills from number ${from} on lose no durable write (SPEC S1, S9)`, t =>
+    killOften(t, 'resident'))
+  test.serial(`nor do those from ${from} on while shards spill (SPEC S15, S19)`, t =>
+    killOften(t, 'spilling'))
 }
 
-async function killOften (t: ExecutionContext): Promise<void> {
+async function killOften (t: ExecutionContext, mode: string): Promise<void> {
   t.timeout(240_000)
   const seed = pickSeed()
   t.log(describeSeed(seed))
@@ -25,7 +28,7 @@ async function killOften (t: ExecutionContext): Promise<void> {
   const folder = temporaryFolder(t)
   let printed = 0
   for (let life = 0; life <= KILLS_PER_TEST; life++) {
-    const child = spawn(process.execPath, [...CHILD, folder, String(printed)], {
+    const child = spawn(process.execPath, [...CHILD, folder, String(printed), mode], {
       stdio: ['ignore', 'pipe', 'inherit']
     })
     t.teardown(() => child.kill('SIGKILL'))

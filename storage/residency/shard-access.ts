@@ -1,0 +1,93 @@
+/**
+ * How work comes to records that may be on disk only (SPEC S5, ADR 57). Callers go through these
+ * methods whatever their store is. Here no shard is ever spilled, so nothing waits:
+ * spilling/spilling-shard-set.ts overrides each of them.
+ */
+import type { MergeResult, UpdateOrRuns } from '../../engine/merge/merging.js'
+import type { Need, Visitor } from './residency.js'
+import type { StateVector } from '../../engine/base/state-vector.js'
+import type { Write } from '../../engine/write/write.js'
+
+export interface VisitTerms<T> {
+  /** Default: intervals.coldWaitMs. */
+  readonly timeoutMs?: number
+  /** Is called in the place of the work where the read fails, before any later visit ends. */
+  readonly instead?: (() => T) | undefined
+}
+
+/** The visits that make one reply. Each callback is given a place in `shards`. */
+export interface VisitSeries<T> {
+  readonly shards: readonly number[]
+  /** Null where the row will do. Default: the whole shard. */
+  readonly needOf?: (place: number) => Need | null
+  /** @returns whether to go on */
+  readonly work: (place: number, until?: StateVector) => boolean
+  /** Takes the place of `work` for a shard that cannot be read. Default: the series fails. */
+  readonly unread?: (place: number) => void
+  /** @param visited one at least, where there is a shard */
+  readonly end: (visited: number) => T
+}
+
+export abstract class ShardAccess {
+  abstract merge (shard: number, update: UpdateOrRuns): MergeResult
+
+  /** Whether a read of the shard's records needs a visit. */
+  mustWait (_shard: number): boolean {
+    return false
+  }
+
+  /** Whether the write needs none. */
+  takesAtOnce (_shard: number, _write: Write): boolean {
+    return true
+  }
+
+  /** Whether `merge` of the update needs none. */
+  mergesAtOnce (_shard: number, _update: Uint8Array): boolean {
+    return true
+  }
+
+  /**
+   * Calls `work` once the records are at hand, behind the changes of the shard that wait. Until it
+   * returns, it may use these records as those of a resident shard, and no others.
+   * @throws what `work` throws; BusyError or UnreadShardError where it was not called
+   */
+  visit<T> (_shard: number, _need: Need, work: Visitor<T>, _terms?: VisitTerms<T>): T | Promise<T> {
+    return work()
+  }
+
+  /** Visits shards one after the other. It ends early after intervals.coldReplyMs of waiting. */
+  visitEach<T> ({ shards, work, end }: VisitSeries<T>): T | Promise<T> {
+    let visited = 0
+    while (visited < shards.length && work(visited++));
+    return end(visited)
+  }
+
+  /** Merges a live delta, in a visit where it needs one. Where that fails, the outcome is `gap`. */
+  mergeSoon (shard: number, delta: Uint8Array): MergeResult | Promise<MergeResult> {
+    return this.merge(shard, delta)
+  }
+
+  /**
+   * Has the whole shard in memory for a work of many turns, without making it hot.
+   * @throws what `work` throws; StoreError where it was not called
+   */
+  during<T> (_shard: number, work: () => Promise<T>): Promise<T> {
+    return work()
+  }
+
+  /**
+   * Calls `work` once the committed cursors of these placement groups were read from the store.
+   * @throws what `work` throws; StoreError
+   */
+  withCursors<T> (_groups: readonly number[], work: () => T | Promise<T>): T | Promise<T> {
+    return work()
+  }
+
+  /** While memory is short: resolves once enough shards were spilled. It never rejects. */
+  get pressure (): Promise<void> | undefined {
+    return undefined
+  }
+
+  /** @throws BusyError while memory has run out, and the store takes nothing */
+  assertRoom (): void {}
+}

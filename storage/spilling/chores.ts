@@ -1,0 +1,84 @@
+/**
+ * Work that no caller waits for, and that takes a whole shard: the shard is a guest meanwhile.
+ *
+ *   a cold tail has grown long   the shard is folded
+ *   a field is due               all that has expired in the shard is unset
+ *   all tails together are long  some are folded, so that a start has few deltas to read
+ */
+import { Semaphore } from '../../engine/calls/semaphore.js'
+import type { SpillingContext } from './spilling-context.js'
+import { turnsOf } from '../../engine/turns.js'
+
+/** A node is calm in a sweep interval in which it stores fewer deltas. */
+const CALM_DELTAS = 500
+/** Any other folds only small cold shards for its next start, and so few of them. */
+const BUSY_SHARE = 1 / 32
+/** For a start, tails are folded from this share of the longest cold one on. */
+const SHORT_TAIL = 1 / 8
+
+export interface ChoreParts {
+  /** As ShardAccess.during, behind callers that wait. */
+  readonly during: (shard: number, work: () => Promise<void>) => Promise<void>
+}
+
+type Chore = () => Promise<void>
+
+export class Chores {
+  readonly #context: SpillingContext
+  readonly #parts: ChoreParts
+  /** Each shard has one chore at most. */
+  readonly #shards = new Set<number>()
+  readonly #places: Semaphore
+  #added = 0
+  #hand = 0
+
+  constructor (context: SpillingContext, parts: ChoreParts) {
+    this.#context = context
+    this.#parts = parts
+    this.#places = new Semaphore(Math.ceil(context.limits.maxHydrations / 4))
+  }
+
+  get isIdle (): boolean {
+    return this.#shards.size === 0
+  }
+
+  /** @param isDue is asked again when the turn of the shard has come */
+  add (shard: number, isDue: () => boolean, chore: Chore): void {
+    const { isRunning, onFailed, ports } = this.#context
+    if (this.#shards.has(shard) || !isRunning() || !isDue()) return
+    this.#shards.add(shard)
+    void this.#places.run(async () => {
+      await turnsOf(ports).run(() => {}) // not within the call that found it due
+      if (isRunning() && isDue()) await this.#parts.during(shard, chore)
+    }).catch(onFailed).finally(() => this.#shards.delete(shard))
+  }
+
+  /** Folds a shard whose tail is so long, as TailSizes.coldLength tells it. */
+  foldFrom (shard: number, length: number): void {
+    const { persister, folds } = this.#context
+    const isDue = (): boolean =>
+      !persister.isFailing &&
+      (persister.tails.coldLength(shard) >= length || persister.wantsSnapshot(shard))
+    this.add(shard, isDue, async () => folds.soon(shard))
+  }
+
+  /** For each residency sweep. It also finds folds that have failed, or that a start left. */
+  sweep (): void {
+    const { persister: { tails }, limits, table, topology: { shape: { shards } } } = this.#context
+    const areMany = tails.deltas > limits.maxCalmDeltas
+    const isCalm = tails.added - this.#added < CALM_DELTAS
+    this.#added = tails.added
+    const most = limits.maxSweptTails * (isCalm ? 1 : BUSY_SHARE)
+    for (
+      let left = Math.min(shards, limits.maxSweptTails);
+      left > 0 && this.#shards.size < most;
+      left--
+    ) {
+      const shard = this.#hand = (this.#hand + 1) % shards
+      const isCold = table.isSpilled(shard)
+      const isCheap = isCold && tails.bytesOf(shard) <= limits.maxBlockBytes
+      if (areMany && (isCalm || isCheap)) this.foldFrom(shard, SHORT_TAIL)
+      else if (isCold) this.foldFrom(shard, 1)
+    }
+  }
+}

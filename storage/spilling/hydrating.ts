@@ -1,0 +1,173 @@
+/**
+ * Reads one cold shard back, while its tail goes on growing. The shard has to come out as its row
+ * says. Where it does not, the store is damaged (SPEC S20):
+ *
+ *   read --as the row says--> resident
+ *     +--> the store sets the damage aside --> read what is left --> resident, and unproven
+ *
+ *   invariants   a shard that has lost entries writes under a new incarnation: others have its dots
+ */
+import { DamageError, checkedBlock, type BlockSource } from '../../engine/cold/block-reads.js'
+import type { EmptyShard, SpillingContext } from './spilling-context.js'
+import { NO_FLOOR } from '../../engine/garbage/floor.js'
+import type { Shard } from '../../engine/shard.js'
+import { eachOfTail, type StoredShardReads } from './stored-shards.js'
+import { decodeBlock } from '../../engine/blocks/block.js'
+import { inTurns } from '../../engine/steps.js'
+import { isKeyPage } from '../../engine/blocks/snapshot.js'
+import { knownInRow } from '../../engine/cold/shard-row.js'
+import { sameVector } from '../../engine/base/state-vector.js'
+import { unreadableShard, whyRefused } from '../loading.js'
+import { Semaphore } from '../../engine/calls/semaphore.js'
+import type { ShardDamage } from '../cold-reads.js'
+import { asError } from '../../engine/base/thrown.js'
+
+/** Mends that fail take one of so many parts of the store's time. */
+const REST_TIMES = 10
+
+export interface HydratingParts {
+  readonly stored: StoredShardReads
+  readonly begin: (shard: number, incarnation: number) => EmptyShard
+  /** The shard that was begun is not used. */
+  readonly discard: (shard: number) => void
+  /** As ShardSetListener.onLoss. */
+  readonly onLoss: (shard: number) => void
+  /** A cold shard is damaged, and has to be hydrated now. */
+  readonly onDamaged: (shard: number) => void
+}
+
+export class Hydrating {
+  /** Cold shards that take nothing into their tails: it would lie behind a hole. */
+  readonly damaged = new Set<number>()
+  readonly #context: SpillingContext
+  readonly #parts: HydratingParts
+  readonly #mends = new Semaphore(1)
+  #rest: { readonly error: Error, readonly untilMs: number } | undefined
+
+  constructor (context: SpillingContext, parts: HydratingParts) {
+    this.#context = context
+    this.#parts = parts
+  }
+
+  /** Does nothing where the shard is not cold, or is dropped meanwhile. @throws StoreError */
+  async run (shard: number): Promise<void> {
+    const { table, persister, isRunning } = this.#context
+    const incarnation = table.incarnationOf(shard)
+    const isWanted = (): boolean =>
+      isRunning() && table.isSpilled(shard) && table.incarnationOf(shard) === incarnation
+    try {
+      if (isWanted() && !this.damaged.has(shard)) await this.#read(shard, isWanted, true)
+    } catch (error) {
+      if (!(error instanceof DamageError)) throw error
+    }
+    if (!isWanted()) return
+    this.damaged.add(shard)
+    await persister.synced().catch(() => {}) // a salvage finds only deltas that were stored
+    await this.mend(shard)
+    if (isWanted()) await this.#read(shard, isWanted, false)
+  }
+
+  /** As ColdReads.mend. A resident shard has lost nothing, and is stored anew. */
+  async mend (suspect?: number | 'all'): Promise<void> {
+    const { table, folds, persister, onEvent, isRunning } = this.#context
+    for (const { shard, blobs } of await this.#mended(suspect)) {
+      onEvent({ type: 'shard-damaged', shard, blobs })
+      if (!isRunning() || table.at(shard).state === 'absent') continue
+      persister.tails.needsFold(shard)
+      if (table.isSpilled(shard)) {
+        this.damaged.add(shard)
+        this.#parts.onDamaged(shard)
+      } else {
+        folds.restart(shard)
+        folds.soon(shard)
+      }
+    }
+  }
+
+  /** One at a time, with a rest after a failure: each may read all of the store. */
+  #mended (suspect: number | 'all' | undefined): Promise<readonly ShardDamage[]> {
+    const { cold, ports: { clock } } = this.#context
+    return this.#mends.run(async () => {
+      const fromMs = clock.monotonicMs()
+      if (this.#rest !== undefined && fromMs < this.#rest.untilMs) throw this.#rest.error
+      return await cold.mend(suspect).catch((error: unknown) => {
+        this.#rest = {
+          error: asError(error),
+          untilMs: fromMs + (clock.monotonicMs() - fromMs) * REST_TIMES
+        }
+        throw error
+      })
+    })
+  }
+
+  /** @param isWhole whether the store is taken to have all of it. @throws DamageError if not */
+  async #read (shard: number, isWanted: () => boolean, isWhole: boolean): Promise<void> {
+    const { table, drawIncarnation } = this.#context
+    const { stored, begin, discard } = this.#parts
+    const { floor } = table.rows.get(shard)
+    const empty = begin(shard, isWhole ? table.incarnationOf(shard) : drawIncarnation())
+    try {
+      await stored.open(shard, async opened => {
+        await mergeBlocks(empty.found, opened.source, isWanted)
+        empty.found.restoreFloor(isWhole ? floor : opened.source.snapshot?.floor ?? NO_FLOOR)
+        const steps = eachOfTail(
+          opened,
+          delta => mergeStored(empty.found, delta),
+          () => this.#end(empty, isWhole)
+        )
+        await inTurns(steps, this.#context, { goesAhead: true, isWanted })
+      })
+    } finally {
+      if (table.isSpilled(shard)) discard(shard)
+    }
+  }
+
+  #end (empty: EmptyShard, isWhole: boolean): void {
+    const { table, folds, persister, onEvent } = this.#context
+    const { found, found: { shard } } = empty
+    const row = table.rows.get(shard)
+    const hasAll = sameVector(found.stateVector, row.stateVector) &&
+      sameVector(found.known, knownInRow(row))
+    if (isWhole && !hasAll) throw new DamageError(`the store lacks deltas of shard ${shard}`)
+    if (!isWhole) table.writeAs(shard, found.incarnation)
+    empty.isFilled = true
+    table.warm(found)
+    if (this.damaged.delete(shard)) folds.soon(shard)
+    if (hasAll) return
+    // No checksum tells of the last deltas of a tail where they are gone.
+    if (persister.tails.isPlain(shard)) onEvent({ type: 'shard-damaged', shard, blobs: 1 })
+    this.#parts.onLoss(shard)
+  }
+}
+
+/** Blocks that the store reads while one is merged: each wait takes a turn of a busy node. */
+const BLOCKS_AHEAD = 4
+
+async function mergeBlocks (
+  found: Shard,
+  source: BlockSource,
+  isWanted: () => boolean
+): Promise<void> {
+  const { snapshot, inTurn } = source
+  if (snapshot === null) return
+  const reads: Array<Promise<Uint8Array>> = []
+  const { length } = snapshot.checksums
+  for (let index = 0; index < length && isWanted(); index++) {
+    // Key pages are read too: excerpts would meet their damage again and again.
+    while (reads.length <= BLOCKS_AHEAD && index + reads.length < length) {
+      const read = checkedBlock(source, index + reads.length)
+      read.catch(() => {}) // it is awaited in its turn
+      reads.push(read)
+    }
+    const block = await reads.shift() as Uint8Array
+    if (!isKeyPage(snapshot, index)) {
+      await inTurn(() => mergeStored(found, decodeBlock(block).update))
+    }
+  }
+}
+
+/** @throws StoreError for intact bytes that this release cannot read: they stay as they are */
+function mergeStored (found: Shard, update: Uint8Array): void {
+  const result = found.merge(update, true)
+  if (result.outcome === 'refused') throw unreadableShard(found.shard, whyRefused(result), 0)
+}

@@ -1,0 +1,289 @@
+/**
+ * The shards of a cache whose store can be read while the node runs: some of them are cold (D17,
+ * ADR 57). A write or a delta comes to a cold shard in the first of these ways that will do:
+ *
+ *   blind      the row alone tells that nothing follows from it (engine/cold/blind-writes.ts)
+ *   excerpt    a visit reads its records, and ShardSet works on these as on a whole shard
+ *   hydrated   the shard is a guest
+ *
+ *   invariants   a cold shard buffers nothing. Each of its deltas goes through `store`, which keeps
+ *                its row and its readers up to date
+ */
+import { visitEach } from './visit-series.js'
+import { BusyError } from '../../engine/errors.js'
+import type { ColdShard, Need, Visitor } from '../residency/residency.js'
+import { ColdShards } from './cold-shards.js'
+import { DecodedRecords } from '../../engine/record/decoded-records.js'
+import type { EmptyShard, SpillingOptions } from './spilling-context.js'
+import type { EngineEvent } from '../../engine/events.js'
+import type { Entry } from '../../engine/record/entry.js'
+import type { Fields } from '../../engine/base/values.js'
+import type { LargeRead } from '../../engine/record/reading.js'
+import type { MergeResult, UpdateOrRuns } from '../../engine/merge/merging.js'
+import { entriesIn, type Run } from '../../engine/log/run.js'
+import { Shard } from '../../engine/shard.js'
+import type { ShardRow } from '../../engine/blocks/snapshot.js'
+import { ShardSet } from '../shard-set.js'
+import type { ShardSetContext, ShardSetListener } from '../shard-set-context.js'
+import type { VisitSeries, VisitTerms } from '../residency/shard-access.js'
+import type { Write } from '../../engine/write/write.js'
+import { decodeUpdate } from '../../engine/log/update.js'
+import { deltaOfBlind, isBlindMerge, isBlindWrite,
+  plainRuns } from '../../engine/cold/blind-writes.js'
+import { freshRuns, rowAfter } from '../../engine/cold/shard-row.js'
+import { turnsOf } from '../../engine/turns.js'
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
+
+/** Expiry is written down a millisecond later for so many stored bytes: it hydrates. */
+const BYTES_PER_LATE_MS = 2048
+/** A decoded record may be kept for so many bytes of the budget: about a sixteenth of it. */
+const BUDGET_PER_DECODED = 8192
+const GAP: MergeResult = { outcome: 'gap' }
+const WHOLE_CHANGE: Need = { kind: 'whole', isChange: true }
+
+export class SpillingShardSet extends ShardSet {
+  readonly cold: ColdShards
+  #waitingBytes = 0
+
+  constructor (context: ShardSetContext, listener: ShardSetListener, options: SpillingOptions) {
+    const onChange = (shard: number): void => {
+      this.cold.account.changed(shard)
+      listener.onChange(shard)
+    }
+    super(context, { ...listener, onChange })
+    this.decoded.keepAtMost(Math.ceil(options.budget.bytes / BUDGET_PER_DECODED))
+    const decoded = new DecodedRecords({ maxDecodedRecords: 1, maxDecodedBytes: 0 })
+    this.cold = new ColdShards({ ...context, ...options, table: this, folds: this.folds }, {
+      begin: (shard, incarnation) => this.#empty(shared => this.begin(shard, incarnation, shared)),
+      beginExcerpt: shard =>
+        this.#empty(shared =>
+          new Shard({ ...shared, shard, incarnation: this.incarnationOf(shard), decoded })
+        ),
+      discard: shard => this.indexes.drop(shard),
+      log: shard => this.queue.log(shard),
+      unread: this.cursors.unread,
+      restore: (shard, consumerGroup, cursor) => {
+        this.cursors.restore(shard, consumerGroup, cursor)
+        this.digests.cursorMoved(shard)
+      },
+      decodedBytes: () => this.decoded.bytes,
+      onLoss: shard => {
+        this.merged(shard, 0)
+        listener.onLoss?.(shard)
+      }
+    })
+  }
+
+  #empty (begin: (shared: typeof this.shared) => Shard): EmptyShard {
+    const onEvent = (event: EngineEvent): void => {
+      if (empty.isFilled) this.context.onEvent(event)
+    }
+    const empty: EmptyShard = { found: begin({ ...this.shared, onEvent }), isFilled: false }
+    return empty
+  }
+
+  override warm (found: Shard): void {
+    this.cold.account.add(found, this.cold.guessedBytes(found.shard))
+    this.cold.readers.forget(found.shard)
+    super.warm(found)
+  }
+
+  protected override forget (shard: number, later: number): void {
+    const { account, readers, hydrating, cursors } = this.cold
+    super.forget(shard, later)
+    account.remove(shard)
+    readers.forget(shard)
+    hydrating.damaged.delete(shard)
+    cursors.groups.delete(this.topology.groupOf(shard))
+  }
+
+  #excerptOf (shard: number): Shard | undefined {
+    const { current } = this.cold.visits
+    return current?.shard === shard ? current.excerpt : undefined
+  }
+
+  override hydrate (facts: ColdShard): Shard {
+    return this.#excerptOf(facts.shard) ?? super.hydrate(facts)
+  }
+
+  override record (shard: number, key: string, ofLarge?: LargeRead): Fields | undefined {
+    this.cold.use(shard)
+    return super.record(shard, key, ofLarge)
+  }
+
+  override headOf (shard: number, key: string): Entry | undefined {
+    this.cold.use(shard)
+    return super.headOf(shard, key)
+  }
+
+  override mustWait (shard: number): boolean {
+    const { visits } = this.cold
+    return this.isSpilled(shard) ? visits.current?.shard !== shard : this.#hasChanges(shard)
+  }
+
+  #hasChanges (shard: number): boolean {
+    return (this.cold.visits.lineOf(shard)?.changes ?? 0) > 0
+  }
+
+  override visit<T> (
+    shard: number,
+    need: Need,
+    work: Visitor<T>,
+    terms: VisitTerms<T> = {}
+  ): T | Promise<T> {
+    const { visits, spills } = this.cold
+    const kept: Visitor<T> = need.kind !== 'whole' ? work : () => {
+      spills.keep(shard)
+      return work()
+    }
+    const waits = this.mustWait(shard) || visits.lineOf(shard) !== undefined
+    return waits ? visits.add(shard, need, kept, terms) : kept()
+  }
+
+  override visitEach<T> (series: VisitSeries<T>): T | Promise<T> {
+    return visitEach(this.cold, series)
+  }
+
+  override during<T> (shard: number, work: () => Promise<T>): Promise<T> {
+    return this.cold.during(shard, work, true)
+  }
+
+  /** The row of a cold shard whose tail takes what is blind. */
+  #openRow (shard: number): ShardRow | undefined {
+    const isOpen = this.isSpilled(shard) && this.#excerptOf(shard) === undefined &&
+      !this.cold.needsWhole(shard, true)
+    return isOpen ? this.rows.get(shard) : undefined
+  }
+
+  #isBlind (shard: number, write: Write): boolean {
+    const row = this.#openRow(shard)
+    return row !== undefined && isBlindWrite(row, write, this.shared)
+  }
+
+  override takesAtOnce (shard: number, write: Write): boolean {
+    if (this.cold.visits.lineOf(shard)?.names(write.key) === true) return false
+    return !this.isSpilled(shard) || !this.mustWait(shard) || this.#isBlind(shard, write)
+  }
+
+  override standingAbove (shard: number, write: Write): number {
+    return this.#isBlind(shard, write) ? 0 : super.standingAbove(shard, write)
+  }
+
+  override write (shard: number, write: Write, keepLoser: boolean): void {
+    this.assertRoom()
+    if (this.#isBlind(shard, write)) {
+      this.context.clock.observe(write.stamp)
+      this.ownDelta(shard, deltaOfBlind(this.rows.get(shard), write, this.incarnationOf(shard)))
+    } else {
+      super.write(shard, write, keepLoser)
+      this.#excerptOf(shard)?.flush()
+    }
+    this.cold.use(shard)
+  }
+
+  /** @returns the new runs; null behind a gap; undefined where the row alone will not do */
+  #blindRuns (shard: number, update: UpdateOrRuns): Run[] | null | undefined {
+    const { recent, limits } = this.shared
+    const row = this.#openRow(shard)
+    if (row === undefined || Array.isArray(update)) return undefined
+    const runs = plainRuns(row.floor, update, limits)
+    if (runs === null) return undefined
+    const fresh = freshRuns(row, runs)
+    const incarnation = this.incarnationOf(shard)
+    return fresh === null || isBlindMerge(row, fresh, { recent, limits, incarnation })
+      ? fresh
+      : undefined
+  }
+
+  override mergesAtOnce (shard: number, update: Uint8Array): boolean {
+    return !this.isSpilled(shard) || this.#blindRuns(shard, update) !== undefined
+  }
+
+  override merge (shard: number, update: UpdateOrRuns): MergeResult {
+    const result = this.#mergeBlind(shard, update) ?? super.merge(shard, update)
+    this.#excerptOf(shard)?.flush()
+    return result
+  }
+
+  #mergeBlind (shard: number, update: UpdateOrRuns): MergeResult | undefined {
+    const fresh = this.#blindRuns(shard, update)
+    if (fresh === undefined || Array.isArray(update)) return undefined
+    if (fresh === null || fresh.length === 0) return fresh === null ? GAP : { outcome: 'known' }
+    const entries = entriesIn(fresh)
+    const maxStamp = entries.reduce((most, { stamp }) => Math.max(most, stamp), 0)
+    this.store(shard, update)
+    this.merged(shard, maxStamp)
+    return { outcome: 'merged', entries: entries.length, maxStamp }
+  }
+
+  override mergeSoon (shard: number, delta: Uint8Array): MergeResult | Promise<MergeResult> {
+    const { limits } = this.context
+    if (this.cold.spills.isStuck) return GAP
+    this.cold.use(shard)
+    if (!this.mustWait(shard)) return this.merge(shard, delta)
+    const blind = this.#hasChanges(shard) ? undefined : this.#mergeBlind(shard, delta)
+    if (blind !== undefined || this.#waitingBytes >= limits.maxColdWaitBytes) return blind ?? GAP
+    const runs = this.isSpilled(shard) ? plainRuns(this.floor(shard), delta, limits) : null
+    const keys = runs && entriesIn(runs).map(({ key }) => key)
+    const need: Need = keys === null ? WHOLE_CHANGE : { kind: 'keys', keys, isChange: true }
+    const own = new Uint8Array(delta) // a view would keep its whole message
+    this.#waitingBytes += own.length
+    return Promise.resolve(this.visit(shard, need, () => this.merge(shard, own)))
+      .catch(() => GAP).finally(() => this.#waitingBytes -= own.length)
+  }
+
+  protected override store (shard: number, update: Uint8Array): void {
+    const { account, stored, readers, chores } = this.cold
+    const { persister, limits } = this.context
+    if (!this.isSpilled(shard)) {
+      account.changed(shard, update.length)
+      return super.store(shard, update)
+    }
+    persister.delta(shard, update)
+    this.rows.set(shard, rowAfter(this.rows.get(shard), decodeUpdate(update, limits), limits))
+    this.digests.changed(shard)
+    stored.appended(shard, update)
+    readers.appended(shard, update)
+    chores.foldFrom(shard, 1)
+  }
+
+  /** A cold shard that is due has a chore, and counts for nothing here. */
+  override expire (shard: number, isInCharge?: (shard: number) => boolean): number {
+    if (!this.isSpilled(shard)) return super.expire(shard)
+    if (this.rows.nextExpiry(shard) === Infinity) return 0
+    const { clock, ports, persister, isRunning } = this.cold.context
+    const late = persister.bytesOf(shard) / BYTES_PER_LATE_MS * VERSION_UNITS_PER_MS
+    const step = (): boolean =>
+      isRunning() && isInCharge?.(shard) !== false && super.expire(shard) > 0
+    this.cold.chores.add(
+      shard,
+      () => this.rows.nextExpiry(shard) + late <= clock.now(),
+      async () => {
+        while (await turnsOf(ports).run(step));
+      }
+    )
+    return 0
+  }
+
+  override withCursors<T> (groups: readonly number[], work: () => T | Promise<T>): T | Promise<T> {
+    return groups.every(group => this.cursors.isRead(group))
+      ? work()
+      : this.cold.cursors.read(groups).then(work)
+  }
+
+  override get pressure (): Promise<void> | undefined {
+    return this.cold.spills.pressure
+  }
+
+  override assertRoom (): void {
+    if (!this.cold.spills.isStuck) return
+    throw new BusyError(
+      `memoryBudgetBytes (${this.cold.context.budget.bytes}) is used up, and the store takes ` +
+        'nothing: free or add space on the disk'
+    )
+  }
+
+  override get isFolding (): boolean {
+    return super.isFolding || !this.cold.chores.isIdle
+  }
+}

@@ -1,0 +1,176 @@
+/**
+ * Shards leave memory: guests where the budget is used up, and shards that are idle (SPEC S15).
+ *
+ *   guest --> leaving --flushed; folded where its tail is long; its snapshot stored--> cold
+ *                +--> it has become hot: stays
+ *
+ * The bytes of the leaving shards are the pressure: where they pile up, writers wait.
+ */
+import type { Shard } from '../../engine/shard.js'
+import type { SpillingContext } from './spilling-context.js'
+import { inTurns, type Steps } from '../../engine/steps.js'
+import type { Timer } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
+import { onlyIfResident } from '../residency/residency.js'
+import { rowOfShard } from '../../engine/cold/shard-row.js'
+
+/** The guests that were read whole last stay for a while: the next page of a scan follows. */
+const KEPT_GUESTS = 2
+/** A large one stays for several times as long as its hydration took. */
+const KEPT_BYTES_PER_MS = 16 * 1024
+const PRESSURE_SHARE = 0.1
+const REFUSAL_TIMES = 8
+
+export interface SpillParts {
+  readonly isPinned: (shard: number) => boolean
+  /** As FlushQueue.log. */
+  readonly log: (shard: number) => boolean
+  readonly onSpilled: (found: Shard, tookMs: number) => void
+  readonly onRound: () => void
+}
+
+interface LeavingShard {
+  readonly sinceMs: number
+  /** Once: under writers its tail is never short. */
+  mayFold: boolean
+}
+
+export class Spills {
+  /** As ShardAccess.pressure. */
+  pressure: Promise<void> | undefined
+  readonly #context: SpillingContext
+  readonly #parts: SpillParts
+  readonly #leaving = new Map<number, LeavingShard>()
+  /** Each with the time until which it stays. */
+  readonly #kept = new Map<number, number>()
+  #resolve = (): void => {}
+  #timer: Timer | undefined
+  #isAsked = false
+
+  constructor (context: SpillingContext, parts: SpillParts) {
+    this.#context = context
+    this.#parts = parts
+  }
+
+  /** Whether no round is planned or under way. */
+  get isIdle (): boolean {
+    return this.#timer === undefined
+  }
+
+  /** Asks for a round. */
+  soon (): void {
+    const { ports, isRunning } = this.#context
+    this.#isAsked = true
+    if (isRunning()) {
+      this.#timer ??= ports.timers.after(intervals.spillSoonMs, () => void this.#round())
+    }
+  }
+
+  /** The whole shard is in use, or was a moment ago. */
+  keep (shard: number): void {
+    const { ports, account } = this.#context
+    account.visited(shard)
+    if (account.isHot(shard)) return
+    const stayMs = intervals.minResidenceMs + account.bytesOf(shard) / KEPT_BYTES_PER_MS
+    this.#kept.set(shard, ports.clock.monotonicMs() + stayMs)
+    const surplus = [...this.#kept].reverse().sort(([, a], [, b]) => b - a).slice(KEPT_GUESTS)
+    for (const [each] of surplus) this.#kept.delete(each)
+  }
+
+  leave (shard: number): void {
+    if (this.#leaving.has(shard)) return
+    this.#leaving.set(shard, { sinceMs: this.#context.ports.clock.monotonicMs(), mayFold: true })
+    this.soon()
+  }
+
+  /** Whether memory has run out, and no spill can help. */
+  get isStuck (): boolean {
+    const { persister, budget } = this.#context
+    return persister.isFailing &&
+      budget.excessBytes + persister.unstoredBytes > this.#pressureBytes * REFUSAL_TIMES
+  }
+
+  get #pressureBytes (): number {
+    const { budget, limits } = this.#context
+    return Math.max(limits.minPressureBytes, budget.bytes * PRESSURE_SHARE)
+  }
+
+  async #round (): Promise<void> {
+    const { isRunning, onFailed, account, budget, persister } = this.#context
+    this.#isAsked = false
+    await inTurns(this.#steps(), this.#context, { goesAhead: true, isWanted: isRunning }).catch(
+      onFailed
+    )
+    let bytes = 0
+    for (const shard of this.#leaving.keys()) bytes += account.bytesOf(shard)
+    const isPressed = isRunning() && !persister.isFailing &&
+      Math.min(bytes, budget.excessBytes) > this.#pressureBytes
+    if (isPressed) this.pressure ??= new Promise(resolve => this.#resolve = resolve)
+    else this.#relieve()
+    this.#timer = undefined
+    if (this.#isAsked || this.#leaving.size > 0) this.soon()
+    this.#parts.onRound()
+  }
+
+  *#steps (): Steps {
+    const { account, budget, ports, limits } = this.#context
+    yield* account.weighing(limits)
+    budget.balance(ports.clock.monotonicMs())
+    let excess = budget.excessBytes
+    for (const shard of this.#leaving.keys()) {
+      if (!this.#mayLeave(shard)) this.#leaving.delete(shard)
+      else if (!this.#context.persister.isFailing) excess -= account.bytesOf(shard)
+    }
+    for (const shard of account.guests) {
+      if (excess <= 0) break
+      if (this.#leaving.has(shard) || !this.#mayLeave(shard)) continue
+      excess -= account.bytesOf(shard)
+      this.leave(shard)
+    }
+    for (const [shard, leaving] of Array.from(this.#leaving)) yield* this.#spill(shard, leaving)
+  }
+
+  #mayLeave (shard: number): boolean {
+    const { account, table, folds, ports } = this.#context
+    const keptMs = this.#kept.get(shard)
+    return account.guests.has(shard) && !this.#parts.isPinned(shard) && !folds.isHeld(shard) &&
+      (keptMs === undefined || keptMs <= ports.clock.monotonicMs()) &&
+      onlyIfResident(table.at(shard))?.blockedBy === null
+  }
+
+  /** Whether the store and the persister's deltas have all of the shard, in a form for a reader. */
+  #isStored (shard: number): boolean {
+    const { folds, persister } = this.#context
+    if (!persister.tails.isPlain(shard)) folds.soon(shard)
+    return this.#parts.log(shard) && !folds.concerns(shard) && !persister.isReplacing(shard)
+  }
+
+  *#spill (shard: number, leaving: LeavingShard): Steps {
+    const { table, persister, folds, limits, ports, drawIncarnation } = this.#context
+    const found = onlyIfResident(table.at(shard))
+    if (found === undefined || !this.#isStored(shard)) return
+    if (leaving.mayFold && !persister.isFailing && persister.tails.isLongToLeave(shard)) {
+      leaving.mayFold = false
+      folds.soon(shard)
+      return yield
+    }
+    const row = yield* table.whileResident(found, rowOfShard(found, limits))
+    if (row !== undefined && this.#mayLeave(shard) && this.#isStored(shard)) {
+      if (found.hasRetiredItself) table.writeAs(shard, drawIncarnation())
+      table.spill(shard, row)
+      this.#leaving.delete(shard)
+      this.#parts.onSpilled(found, ports.clock.monotonicMs() - leaving.sinceMs)
+    }
+    yield
+  }
+
+  close (): void {
+    this.#timer?.cancel()
+    this.#relieve()
+  }
+
+  #relieve (): void {
+    this.#resolve()
+    this.pressure = undefined
+  }
+}

@@ -1,0 +1,73 @@
+/**
+ * Committed cursors are read after the start, by placement group (SPEC S19): at once where a caller
+ * needs them, and else one placement group after the other.
+ *
+ *   invariants   no cursor of a placement group is told or changed before all of them were read
+ */
+import { DamageError } from '../../engine/cold/block-reads.js'
+import type { SpillingContext } from './spilling-context.js'
+import { UnavailableError } from '../../engine/errors.js'
+import { eachInSteps, inTurns } from '../../engine/steps.js'
+
+export interface UnreadCursorParts {
+  readonly unread: Set<number>
+  readonly restore: (shard: number, consumerGroup: string, cursor: Uint8Array) => void
+  readonly mend: () => Promise<void>
+}
+
+/** To decode a cursor takes as long as to visit so many entries. */
+const ITEMS_PER_CURSOR = 8
+
+export class UnreadCursors {
+  /** The placement groups whose cursors were not read yet. */
+  readonly groups: Set<number>
+  readonly #context: SpillingContext
+  readonly #parts: UnreadCursorParts
+  readonly #reading = new Map<number, Promise<void>>()
+
+  constructor (context: SpillingContext, parts: UnreadCursorParts) {
+    this.#context = context
+    this.#parts = parts
+    this.groups = parts.unread
+  }
+
+  /** @throws StoreError; UnavailableError where the node closes */
+  async read (groups: Iterable<number>): Promise<void> {
+    for (const group of groups) {
+      if (!this.groups.has(group)) continue
+      const reading = this.#reading.get(group) ??
+        this.#read(group).finally(() => this.#reading.delete(group))
+      this.#reading.set(group, reading)
+      await reading
+    }
+  }
+
+  /** Reads all, unless some are being read. */
+  sweep (): void {
+    if (this.#reading.size === 0) this.read(this.groups).catch(this.#context.onFailed)
+  }
+
+  async #read (group: number): Promise<void> {
+    const { cold, topology, limits, onEvent, isRunning } = this.#context
+    const { restore, mend } = this.#parts
+    const isWanted = (): boolean => this.groups.has(group)
+    for (let left = topology.shardsOf(group); left.length > 0 && isWanted();) {
+      const asked = left.slice(0, limits.maxItemsPerStep)
+      const page = await cold.cursors(asked) ?? await mend().then(() => cold.cursors(asked))
+      if (page === undefined) {
+        throw new DamageError(`cursors of placement group ${group} are damaged`)
+      }
+      for (const damage of page.damaged) onEvent({ type: 'shard-damaged', ...damage })
+      const steps = eachInSteps(
+        page.cursors,
+        limits,
+        row => restore(row.shard, row.consumerGroup, row.cursor),
+        () => ITEMS_PER_CURSOR
+      )
+      await inTurns(steps, this.#context, { isWanted, goesAhead: true })
+      if (!isRunning()) throw new UnavailableError('this node is closing')
+      left = left.slice(page.shards)
+    }
+    this.groups.delete(group)
+  }
+}

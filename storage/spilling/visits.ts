@@ -1,0 +1,245 @@
+/**
+ * Work that waits for records of a cold shard (SPEC S16, ADR 57). Each shard has a line. The
+ * records of its first visits are read together, and each work is done on an excerpt. Where no
+ * excerpt will do, the shard is hydrated.
+ *
+ *   invariants   1. the visits of a shard are done, or fail for their read, in the order in which
+ *                   they came: so a program reads what it wrote, and deltas keep their order
+ *                2. a visit that has failed, or timed out, is never done
+ *                3. a shard is not spilled while a visit waits for it
+ */
+import { BusyError } from '../../engine/errors.js'
+import { DamageError } from '../../engine/cold/block-reads.js'
+import { Deadlines } from '../../engine/calls/deadlines.js'
+import { EMPTY_VECTOR, covers } from '../../engine/base/state-vector.js'
+import type { EmptyShard, SpillingContext } from './spilling-context.js'
+import type { Entry } from '../../engine/record/entry.js'
+import type { HydrationQueue } from './hydration-queue.js'
+import { UnreadShardError, keysPerVisit, type Need, type Visitor } from '../residency/residency.js'
+import type { Readers } from './readers.js'
+import type { Selection, SnapshotReader } from '../../engine/cold/snapshot-reader.js'
+import { Semaphore } from '../../engine/calls/semaphore.js'
+import type { Shard } from '../../engine/shard.js'
+import { VisitLine, keysNeeded, type WaitingVisit } from './visit-line.js'
+import type { VisitTerms } from '../residency/shard-access.js'
+import { asError, messageOf } from '../../engine/base/thrown.js'
+import { intervals } from '../../engine/timing.js'
+import { turnsOf } from '../../engine/turns.js'
+
+export interface VisitParts {
+  readonly readers: Readers
+  readonly hydrations: HydrationQueue
+  /** As Spills.keep. */
+  readonly keep: (shard: number) => void
+  /** Whether no excerpt will do: the shard is damaged, or its tail takes no more. */
+  readonly needsWhole: (shard: number, isChange: boolean) => boolean
+  readonly beginExcerpt: (shard: number) => EmptyShard
+}
+
+interface Selected {
+  readonly reader: SnapshotReader
+  readonly selection: Selection
+}
+
+export class Visits {
+  /** The shard whose visit is being done right now. */
+  current: { readonly shard: number, readonly excerpt: Shard | undefined } | undefined
+  waiting = 0
+  readonly #context: SpillingContext
+  readonly #parts: VisitParts
+  readonly #lines = new Map<number, VisitLine>()
+  readonly #pins = new Map<number, number>()
+  readonly #deadlines: Deadlines
+  readonly #reads: Semaphore
+
+  constructor (context: SpillingContext, parts: VisitParts) {
+    this.#context = context
+    this.#parts = parts
+    this.#deadlines = new Deadlines(context.ports)
+    this.#reads = new Semaphore(context.limits.maxColdReads)
+  }
+
+  isPinned (shard: number): boolean {
+    return this.#pins.has(shard)
+  }
+
+  /** Undefined where nothing waits, and within a visit of the shard. */
+  lineOf (shard: number): VisitLine | undefined {
+    return this.#lines.size === 0 || this.current?.shard === shard
+      ? undefined
+      : this.#lines.get(shard)
+  }
+
+  /** Keeps the shard from being spilled, and its reader from being given up, during a work. */
+  async pinned<T> (shard: number, work: () => Promise<T>): Promise<T> {
+    this.#pins.set(shard, (this.#pins.get(shard) ?? 0) + 1)
+    try {
+      return await work()
+    } finally {
+      const left = (this.#pins.get(shard) ?? 0) - 1
+      if (left > 0) this.#pins.set(shard, left)
+      else {
+        this.#pins.delete(shard)
+        this.#parts.readers.release(shard)
+        this.#parts.readers.trim(each => this.isPinned(each))
+      }
+    }
+  }
+
+  /** As ShardAccess.visit. */
+  add<T> (shard: number, need: Need, work: Visitor<T>, terms: VisitTerms<T>): Promise<T> {
+    const { limits, table } = this.#context
+    if (this.waiting >= limits.maxColdWaits) {
+      return Promise.reject(new BusyError(`${this.waiting} calls wait for cold shards already`))
+    }
+    const { timeoutMs = intervals.coldWaitMs, instead } = terms
+    return new Promise((resolve, reject) => {
+      const forget = this.#deadlines.after(timeoutMs, () => {
+        visit.isWanted = false
+        reject(new UnreadShardError(shard, `is still being read after ${timeoutMs} ms; try again`))
+      })
+      const end = (outcome: () => T): void => {
+        forget()
+        try {
+          if (visit.isWanted) resolve(outcome())
+        } catch (error) {
+          reject(asError(error))
+        }
+      }
+      const visit: WaitingVisit = {
+        need,
+        incarnation: table.incarnationOf(shard),
+        isWanted: true,
+        run: until => end(() => work(until)),
+        fail: cause =>
+          end(() => {
+            if (instead !== undefined) return instead()
+            throw new UnreadShardError(shard, `cannot be read: ${messageOf(cause)}`, cause)
+          })
+      }
+      this.waiting++
+      if (need.kind !== 'whole' || 'isChange' in need || !table.isSpilled(shard)) {
+        return this.#enter(shard, visit)
+      }
+      // Beside the line: gets and writes go on with excerpts meanwhile.
+      this.pinned(shard, () => this.#hydrate(shard).then(() => this.#enter(shard, visit))).catch(
+        (error: unknown) => {
+          this.waiting--
+          this.#context.onFailed(error)
+          visit.fail(error)
+        }
+      )
+    })
+  }
+
+  async #hydrate (shard: number): Promise<void> {
+    await this.#parts.hydrations.add(shard, true)
+    this.#parts.keep(shard) // a caller that had no time for this asks again
+  }
+
+  #enter (shard: number, visit: WaitingVisit): void {
+    const line = this.#lines.get(shard) ?? new VisitLine()
+    line.push(visit)
+    if (this.#lines.has(shard)) return
+    this.#lines.set(shard, line)
+    void this.pinned(shard, async () => {
+      await Promise.resolve() // the other writes of a batch share the first read
+      while (line.first !== undefined) await this.#serve(shard, line)
+      this.#lines.delete(shard)
+    })
+  }
+
+  /** Ends the first visits of a line. It never rejects. */
+  async #serve (shard: number, line: VisitLine): Promise<void> {
+    const { table, ports, persister, limits, onFailed } = this.#context
+    const turns = turnsOf(ports)
+    const isLarge = persister.bytesOf(shard) > limits.maxBlockLooksPerPage * limits.maxBlockBytes
+    const left = { visits: 0 }
+    const select = (): Promise<Selected | null> => {
+      const batch = line.batch(isLarge ? keysPerVisit(limits) : limits.maxExcerptItems)
+      left.visits = batch.length
+      return this.#select(shard, batch.filter(({ isWanted }) => isWanted).map(({ need }) => need))
+    }
+    const pass = (): void => {
+      line.shift()
+      this.waiting--
+      left.visits--
+    }
+    try {
+      const selected = await (table.isSpilled(shard) ? this.#reads.run(select) : select())
+      const doSome = (): boolean => {
+        do {
+          if (!this.#do(shard, line.first as WaitingVisit, selected)) return false
+          pass()
+        } while (left.visits > 0 && !turns.isOver())
+        return true
+      }
+      while (left.visits > 0) if (!await turns.runAhead(doSome)) await this.#hydrate(shard)
+    } catch (error) {
+      onFailed(error)
+      for (; left.visits > 0; pass()) line.first?.fail(error)
+    }
+  }
+
+  /** @returns null where it takes the whole shard */
+  async #select (shard: number, needs: readonly Need[]): Promise<Selected | null> {
+    const { table, limits: { maxExcerptItems } } = this.#context
+    const [need] = needs
+    if (
+      need === undefined || need.kind === 'whole' || !table.isSpilled(shard) ||
+      this.#parts.needsWhole(shard, 'isChange' in need)
+    ) return null
+    try {
+      const reader = await this.#parts.readers.of(shard)
+      const selection = need.kind === 'keys'
+        ? await reader.selectKeys(needs.flatMap(keysNeeded))
+        : await reader.selectAbove(need.since, Math.min(need.most ?? Infinity, maxExcerptItems))
+      return selection && { reader, selection }
+    } catch (error) {
+      // A hydration sees to damage. The store of a shard that is back may have gone on.
+      if (error instanceof DamageError || !table.isSpilled(shard)) return null
+      throw error
+    }
+  }
+
+  /** @returns false where the records are not at hand */
+  #do (
+    shard: number,
+    { need, incarnation, isWanted, run, fail }: WaitingVisit,
+    selected: Selected | null
+  ): boolean {
+    const { table, isRunning } = this.#context
+    if (!isWanted) return true
+    if (!isRunning() || table.incarnationOf(shard) !== incarnation) {
+      fail(new Error('it was given up or found damaged meanwhile, or the node closes'))
+      return true
+    }
+    const excerpt = table.isSpilled(shard)
+      ? selected && this.#excerpt(shard, need, selected)
+      : undefined
+    if (excerpt === null) return false
+    this.current = { shard, excerpt }
+    run(excerpt && selected?.selection.until)
+    this.current = undefined
+    return true
+  }
+
+  /** @returns null where the selection will do no longer */
+  #excerpt (shard: number, need: Need, { reader, selection }: Selected): Shard | null {
+    const { readers, needsWhole, beginExcerpt } = this.#parts
+    if (needsWhole(shard, 'isChange' in need) || !readers.isCurrent(shard, reader)) return null
+    const needsAll = need.kind === 'above' && need.most === undefined
+    if (needsAll && !covers(selection.until ?? EMPTY_VECTOR, reader.stateVector)) return null
+    const records = need.kind === 'keys'
+      ? new Map(need.keys.map(key => [key, selection.records.get(key) as readonly Entry[]]))
+      : selection.records
+    const empty = beginExcerpt(shard)
+    reader.makeExcerpt(
+      empty.found,
+      { ...selection, records },
+      this.#context.table.rows.get(shard).floor
+    )
+    empty.isFilled = true
+    return empty.found
+  }
+}

@@ -1,0 +1,153 @@
+/**
+ * A start reads the row of each shard, and none of its blocks (SPEC S19). The row is that of the
+ * snapshot, brought up to date by the tail. A shard that could not be cold as it is stored was in
+ * memory when the last life ended, and is read whole.
+ */
+import { NO_SHARD_ROW, endInRow, knownInRow, rowAfter } from '../../engine/cold/shard-row.js'
+import { decodeSnapshot, isCurrentSnapshot, type ShardRow } from '../../engine/blocks/snapshot.js'
+import type { SpillingContext } from '../spilling/spilling-context.js'
+import type { StateVector } from '../../engine/base/state-vector.js'
+import type { StoredShard } from '../store.js'
+import { blobsIn } from '../cold-reads.js'
+import { eachInSteps, inTurns } from '../../engine/steps.js'
+import { heapOfRow } from '../../engine/cold/heap-bytes.js'
+import { limitsOfStored } from '../../engine/merge/merging.js'
+import { plainRuns } from '../../engine/cold/blind-writes.js'
+import { TailHoles } from './tail-holes.js'
+
+export interface StartRows {
+  /** The shards that have a row in the table now, each with all that it has seen. */
+  readonly cold: Map<number, StateVector>
+  /** The shards that have to be read whole. */
+  readonly whole: Set<number>
+  readonly withCursors: number[]
+  readonly holes: TailHoles
+  /** About what all would take in memory. */
+  bytes: number
+  newestStamp: number
+}
+
+/** To decode a row takes as long as to visit so many entries; and about the bytes of an entry. */
+const ITEMS_PER_BLOB = 2
+const ITEM_BYTES = 128
+
+/** @returns null where the store has to be mended: no row stays then. @throws StoreError */
+export async function readStartRows (context: SpillingContext): Promise<StartRows | null> {
+  const { cold, limits } = context
+  const rows: StartRows = {
+    cold: new Map(),
+    whole: new Set(),
+    withCursors: [],
+    holes: new TailHoles(),
+    bytes: 0,
+    newestStamp: 0
+  }
+  let taking: Promise<unknown> | undefined
+  for (let number = 0;; number++) {
+    // The store reads a page while the one before is taken.
+    const [page] = await Promise.all([cold.rows(number), taking])
+    if (page === null) {
+      await inTurns(rows.holes.finding(limits, shard => needsWhole(context, rows, shard)), context)
+      return rows
+    }
+    if (page.kind === 'damaged') {
+      forgetRows(context, rows.cold.keys())
+      return null
+    }
+    if (page.kind === 'cursors') { for (const shard of page.shards) rows.withCursors.push(shard) }
+    else {
+      const steps = eachInSteps(
+        blobsIn(page.blobs),
+        limits,
+        ({ shard, blob }) => take(context, rows, shard, blob, page.kind === 'snapshots'),
+        ({ blob }) => ITEMS_PER_BLOB + blob.length / ITEM_BYTES
+      )
+      taking = Promise.resolve().then(() => inTurns(steps, context))
+    }
+  }
+}
+
+export function forgetRows ({ table, persister }: SpillingContext, shards: Iterable<number>): void {
+  for (const shard of shards) {
+    table.rows.delete(shard)
+    persister.tails.drop(shard)
+  }
+}
+
+/** The row of the shard does not count. */
+export function needsWhole (context: SpillingContext, rows: StartRows, shard: number): void {
+  rows.whole.add(shard)
+  rows.cold.delete(shard)
+  forgetRows(context, [shard])
+}
+
+function take (
+  context: SpillingContext,
+  rows: StartRows,
+  shard: number,
+  blob: Uint8Array,
+  isSnapshot: boolean
+): void {
+  const { table, topology, incarnation } = context
+  if (rows.whole.has(shard)) return
+  const row = isSnapshot
+    ? ofSnapshot(context, rows, shard, blob)
+    : ofDelta(context, rows, shard, blob)
+  // The start refuses the last two, as it reads them.
+  if (row === null || !topology.includes(shard) || endInRow(row, incarnation) > 0) {
+    return needsWhole(context, rows, shard)
+  }
+  table.rows.set(shard, row)
+  rows.cold.set(shard, knownInRow(row))
+  rows.newestStamp = Math.max(rows.newestStamp, row.facts.newestStamp)
+}
+
+function ofSnapshot (
+  { persister, limits }: SpillingContext,
+  rows: StartRows,
+  shard: number,
+  blob: Uint8Array
+): ShardRow | null {
+  const snapshot = isCurrentSnapshot(blob) ? decodeSnapshot(blob, limits) : null
+  if (snapshot === null) return null
+  persister.tails.snapshot(shard, blob.length + snapshot.blockBytes)
+  const { checksums, directory, keyPages } = snapshot
+  persister.tails.hasLateBlocks(shard, checksums.length - directory.length - keyPages)
+  rows.bytes += heapOfRow(snapshot, snapshot.blockBytes)
+  return snapshot
+}
+
+function ofDelta (
+  { table, persister, limits }: SpillingContext,
+  rows: StartRows,
+  shard: number,
+  blob: Uint8Array
+): ShardRow | null {
+  const before = table.isSpilled(shard) ? table.rows.get(shard) : NO_SHARD_ROW
+  const runs = plainRuns(before.floor, blob, limitsOfStored(limits))
+  if (runs === null) return null
+  rows.holes.note(shard, before, runs)
+  const row = rowAfter(before, runs, limits)
+  persister.tails.delta(shard, blob.length)
+  rows.bytes += heapOfRow(row, blob.length) - (before === NO_SHARD_ROW ? 0 : heapOfRow(before, 0))
+  return row
+}
+
+/** As Store.shards gives it, without cursors. @returns undefined where something is damaged */
+export async function readWholeShard (
+  { cold, store, limits }: SpillingContext,
+  shard: number
+): Promise<StoredShard | undefined> {
+  const tail = await cold.tail(shard)
+  if (tail === undefined) return undefined
+  const { snapshot, onlyBlock } = tail
+  const count = (snapshot && decodeSnapshot(snapshot, limits))?.checksums.length ?? 0
+  const blocks: Uint8Array[] = []
+  while (blocks.length < count) {
+    const block = onlyBlock ?? await store.readBlock(shard, blocks.length)
+    if (block === undefined) return undefined
+    blocks.push(block)
+  }
+  const deltas = Array.from(blobsIn(tail.deltas), ({ blob }) => blob)
+  return { shard, snapshot, blocks, deltas, cursors: [], damaged: 0 }
+}

@@ -1,0 +1,69 @@
+/**
+ * How a cache comes back whose shards may be cold (SPEC S19).
+ *
+ *   a small store that fits the budget   is checked and read whole, as any other (loading.ts)
+ *   any other                            rows only. Damage to blocks is found when they are read
+ */
+import type { ColdShards } from '../spilling/cold-shards.js'
+import { DamageError } from '../../engine/cold/block-reads.js'
+import { EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
+import type { Store } from '../store.js'
+import { forgetRows, readStartRows, readWholeShard, needsWhole,
+  type StartRows } from './reading-rows.js'
+
+/** Records take about so many times their compressed bytes in memory. */
+const HEAP_PER_FILE_BYTE = 8
+
+/**
+ * @param first as readStartRows has given them
+ * @param load reads these shards into memory
+ * @returns by shard, the entries that the store has of those that were not given to `load`
+ * @throws StoreError
+ */
+export async function readBack (
+  { context, cursors }: ColdShards,
+  first: StartRows | null,
+  load: (store: Pick<Store, 'shards'>) => Promise<void>
+): Promise<Map<number, StateVector>> {
+  const { cold, store, limits, budget, topology, clock, onEvent } = context
+  const storeBytes = await cold.bytes()
+  let rows = first
+  const mostBytes = Math.min(
+    budget.bytes / 2 / budget.caches,
+    limits.maxCheckedStoreBytes * HEAP_PER_FILE_BYTE
+  )
+  if (storeBytes <= limits.maxCheckedStoreBytes && (rows?.bytes ?? storeBytes) <= mostBytes) {
+    forgetRows(context, rows?.cold.keys() ?? [])
+    await load(store)
+    return new Map()
+  }
+  const damaged: number[] = []
+  const mend = async (suspect?: number): Promise<void> => {
+    for (const damage of await cold.mend(suspect)) {
+      onEvent({ type: 'shard-damaged', ...damage })
+      damaged.push(damage.shard)
+    }
+  }
+  rows ??= await mend().then(() => readStartRows(context)) ?? stillDamaged()
+  for (const shard of rows.whole) {
+    const before = damaged.length
+    const stored = await readWholeShard(context, shard) ??
+      await mend(shard).then(() => readWholeShard(context, shard)) ?? stillDamaged()
+    await load({ shards: () => [stored] })
+    // The row of such a one says more than its store has now.
+    for (const other of damaged.slice(before).filter(each => rows.cold.has(each))) {
+      needsWhole(context, rows, other)
+    }
+  }
+  for (const shard of [...damaged, ...rows.whole]) context.persister.tails.needsFold(shard)
+  for (const shard of [...rows.withCursors, ...damaged].filter(each => topology.includes(each))) {
+    cursors.groups.add(topology.groupOf(shard))
+    if (!rows.cold.has(shard) && !rows.whole.has(shard)) rows.cold.set(shard, EMPTY_VECTOR)
+  }
+  clock.observe(rows.newestStamp)
+  return rows.cold
+}
+
+function stillDamaged (): never {
+  throw new DamageError('the store is damaged again right after it was mended. Check the disk')
+}
