@@ -61,9 +61,7 @@ export interface ReplicatorParts {
   readonly saveRoster: (text: string) => void
   readonly persister: Persister
   /** Makes the shards, which tell the replicator of deltas and of writes that wait for a flush. */
-  readonly createShards: (
-    listener: Pick<ShardSetListener, 'onDelta' | 'onPending'>
-  ) => ShardSet
+  readonly createShards: (listener: Omit<ShardSetListener, 'onChange'>) => ShardSet
 }
 
 export class Replicator {
@@ -126,6 +124,13 @@ export class Replicator {
     })
     const shards = this.shards = createShards({
       onPending: () => flushes.soon(),
+      onLoss: shard => {
+        const group = this.topology.groupOf(shard)
+        acks.damaged(group, shard)
+        inbox.forgetPlacementGroup(group)
+        held.damaged(group)
+        moves.step()
+      },
       onDelta: (shard, delta) => {
         outbox.addDelta(shard, delta)
         firstWrites.logged(shard)
@@ -136,13 +141,8 @@ export class Replicator {
     const firstWrites = new FirstWrites(context, held)
     const rest = new RepairRest(context, shards)
     const named = new NamedShards(context.topology)
-    const inbox = this.inbox = new Inbox(context, {
-      shards,
-      held,
-      confirmations,
-      stored,
-      gaps: rest
-    })
+    const merging = { shards, held, confirmations, stored, gaps: rest }
+    const inbox = this.inbox = new Inbox(context, merging)
     const stores = { shards, persister }
     const exchange = new Exchange(context, { ...stores, client, held, inbox, rest, named })
     this.exchange = exchange
@@ -236,14 +236,8 @@ export class Replicator {
       written: () => watch.written(),
       fetch: (peer, group) => repairs.differing(peer, group)
     })
-    this.upkeep = new Upkeep(context, {
-      shards,
-      held,
-      peers,
-      roster,
-      coverage,
-      writes: this.writes
-    })
+    const { writes } = this
+    this.upkeep = new Upkeep(context, { shards, held, peers, roster, coverage, writes })
     this.salvage = new Salvage(context, { ...stores, client, held, peers, roster, exchange })
     this.#closing = [this.writes, flushes, this.upkeep, this.#members, repairs, exchange, moves,
       acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage]

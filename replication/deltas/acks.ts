@@ -9,7 +9,7 @@
  * batch. It confirms when it is asked. While a writer waits, each batch of the group asks, and
  * after a while without one an empty batch does: a confirmation may get lost.
  */
-import { BusyError, WriteConcernError } from '../../engine/errors.js'
+import { BusyError, WriteConcernError, StoreError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { CacheContext } from '../contexts.js'
@@ -27,7 +27,7 @@ interface Waiter {
   readonly isDurable: boolean
   readonly confirmedBy: Set<string>
   readonly done: () => void
-  readonly giveUp: () => void
+  readonly giveUp: (error?: Error) => void
   timer: Timer | undefined
 }
 
@@ -81,13 +81,13 @@ export class Acks {
         isDurable,
         confirmedBy: new Set(),
         done: () => this.#settle(group, waiter, resolve),
-        giveUp: () =>
+        giveUp: error =>
           this.#settle(
             group,
             waiter,
             () =>
               reject(
-                new WriteConcernError(
+                error ?? new WriteConcernError(
                   textOf(concern),
                   1 + waiter.confirmedBy.size,
                   needed,
@@ -97,7 +97,7 @@ export class Acks {
           ),
         timer: undefined
       }
-      waiter.timer = this.#context.ports.timers.after(timeoutMs, waiter.giveUp)
+      waiter.timer = this.#context.ports.timers.after(timeoutMs, () => waiter.giveUp())
       waiters.unpublished.add(waiter)
       this.#count += writes
     })
@@ -192,6 +192,16 @@ export class Acks {
     for (const { unpublished, published } of [...this.#groups.values()]) {
       const waiting = [...published].flatMap(({ waiters }) => [...waiters])
       for (const waiter of [...unpublished, ...waiting]) waiter.giveUp()
+    }
+  }
+
+  /** This replica may have lost the writes: it counts no more, and equal digests prove nothing. */
+  damaged (group: number, shard: number): void {
+    const { unpublished = [], published = [] } = this.#groups.get(group) ?? {}
+    for (
+      const waiter of [...unpublished, ...[...published].flatMap(({ waiters }) => [...waiters])]
+    ) {
+      if (waiter.shard === shard) waiter.giveUp(new StoreError(`shard ${shard} was found damaged`))
     }
   }
 

@@ -22,6 +22,8 @@ import type { StoredConfirmations } from './stored-confirmations.js'
 import { GapBuffer } from './gap-buffer.js'
 import { DeltaBatch } from './outbox.js'
 import { wholeDeltas } from './shared-heads.js'
+import type { MergeResult } from '../../engine/merge/merging.js'
+import { isPromised } from '../../engine/checks/plain.js'
 
 interface PeerPosition {
   /** Everything up to here was merged; -1 while that is not known. */
@@ -32,6 +34,8 @@ interface PeerPosition {
   wanted: number
   /** The same, from the store. */
   wantedOfStore: number
+  /** While batches wait for cold shards: resolves once the last of them has been judged. */
+  judged?: Promise<void> | undefined
 }
 
 /** Hears of deltas that do not follow what a shard has. */
@@ -39,10 +43,12 @@ export interface GapListener {
   gap(peer: string, group: number, shard: number): void
 }
 
+type Outcomes = ReadonlyArray<Pick<MergeResult, 'outcome'>>
+
 type InboxContext = Pick<CacheContext, 'cache' | 'limits' | 'onEvent'>
 
 export interface InboxParts {
-  readonly shards: Pick<ShardSet, 'merge' | 'cursors' | 'topology'>
+  readonly shards: Pick<ShardSet, 'mergeSoon' | 'withCursors' | 'cursors' | 'topology'>
   readonly held: Pick<HeldGroups, 'has' | 'isParting'>
   readonly confirmations: Pick<Confirmations, 'send'>
   readonly stored: Pick<StoredConfirmations, 'want'>
@@ -105,7 +111,7 @@ export class Inbox {
       return 'whole'
     }
     const { output: batch } = parsed
-    this.merge(node, group, batch)
+    void this.merge(node, group, batch)
     const { merged, heard } = this.#position(node, batch.incarnation, group)
     if (merged === heard) return 'whole'
     return batch.ack || batch.store === true ? 'waited for' : 'missing'
@@ -115,10 +121,13 @@ export class Inbox {
     this.#context.onEvent({ type: 'message-refused', subject: `deltas of ${node}`, reason })
   }
 
-  /** Merges a batch, live or asked for again. */
-  merge (node: string, group: number, batch: DeltaBatch): void {
-    const { incarnation, sequence, ack, store = false, cursors } = batch
-    const { shards, held, gaps } = this.#parts
+  /**
+   * Merges a batch, live or asked for again.
+   * @returns a promise, which never rejects, where it waits for a cold shard
+   */
+  merge (node: string, group: number, batch: DeltaBatch): Promise<void> | void {
+    const { incarnation, cursors } = batch
+    const { shards, held } = this.#parts
     if (!held.has(group)) return
     const deltas = wholeDeltas(batch, this.#context.limits)
     if (deltas === null) return this.#refuse(node, 'heads')
@@ -126,24 +135,45 @@ export class Inbox {
     const { topology } = shards
     const isMember = (shard: number): boolean =>
       topology.includes(shard) && topology.groupOf(shard) === group
-    const unmerged: DeltaBatch['deltas'] = []
-    let isRefused = false
-    for (const [shard, delta] of deltas) {
-      if (!isMember(shard)) {
-        this.#refuse(node, `shard ${shard} is not in group ${group}`)
-        isRefused = true
-        continue
+    const results = deltas.map(([shard, delta]) => {
+      if (isMember(shard)) return shards.mergeSoon(shard, delta)
+      this.#refuse(node, `shard ${shard} is not in group ${group}`)
+      return { outcome: 'refused' } as const
+    })
+    const joined = cursors.length === 0 ? undefined : shards.withCursors([group], () => {
+      for (const [shard, consumerGroup, cursor] of held.has(group) ? cursors : []) {
+        if (isMember(shard)) shards.cursors.merge(shard, consumerGroup, cursor)
       }
-      const { outcome } = shards.merge(shard, delta)
-      if (outcome === 'refused') isRefused = true
-      else if (outcome === 'gap') {
-        unmerged.push([shard, delta])
-        gaps.gap(node, group, shard)
+    })
+    if (position.judged === undefined && joined === undefined && !results.some(isPromised)) {
+      return this.#judge(node, group, batch, deltas, results as Outcomes)
+    }
+    // In order, or the next batch would pass for one behind a gap. A repair brings lost cursors.
+    const all = Promise.all(results.map(result => Promise.resolve(result)))
+    const judged: Promise<void> = Promise.allSettled([all, joined, position.judged]).then(
+      async () => {
+        const outcomes = await all
+        if (position.judged === judged) position.judged = undefined
+        const isKept = this.#peers.get(node)?.get(incarnation)?.get(group) === position
+        if (isKept) this.#judge(node, group, batch, deltas, outcomes)
       }
-    }
-    for (const [shard, consumerGroup, cursor] of cursors) {
-      if (isMember(shard)) shards.cursors.merge(shard, consumerGroup, cursor)
-    }
+    )
+    return position.judged = judged
+  }
+
+  /** Moves the position over a batch that was merged, or keeps what is left of the batch. */
+  #judge (
+    node: string,
+    group: number,
+    batch: DeltaBatch,
+    deltas: DeltaBatch['deltas'],
+    outcomes: Outcomes
+  ): void {
+    const { incarnation, sequence, ack, store = false } = batch
+    const position = this.#position(node, incarnation, group)
+    const isRefused = outcomes.some(({ outcome }) => outcome === 'refused')
+    const unmerged = deltas.filter((_, i) => outcomes[i]?.outcome === 'gap')
+    for (const [shard] of unmerged) this.#parts.gaps.gap(node, group, shard)
     position.heard = Math.max(position.heard, sequence)
     if (ack) position.wanted = Math.max(position.wanted, sequence)
     if (store) position.wantedOfStore = Math.max(position.wantedOfStore, sequence)
@@ -152,6 +182,11 @@ export class Inbox {
     else if (unmerged.length === 0 && sequence === Math.max(position.merged, 0) + 1) {
       this.#advance(node, incarnation, group, position, sequence)
     } else this.#buffer.keep(position, sequence, unmerged)
+  }
+
+  /** While batches of the group wait for cold shards: they are not missing. It never rejects. */
+  judged (node: string, incarnation: number, group: number): Promise<void> | undefined {
+    return this.#position(node, incarnation, group).judged
   }
 
   /** Whether the first batch that is missing of a group is here, and waits for mergeBuffered. */
@@ -171,7 +206,7 @@ export class Inbox {
     const deltas = this.#buffered(position)
     if (deltas === undefined) return false
     const sequence = position.merged + 1
-    this.merge(node, group, { incarnation, sequence, ack: false, deltas, cursors: [] })
+    void this.merge(node, group, { incarnation, sequence, ack: false, deltas, cursors: [] })
     return position.merged >= sequence
   }
 

@@ -180,6 +180,13 @@ export class HeldGroups {
     membership.selfChanged()
   }
 
+  /** A shard of the group has lost entries. No fetch that is under way may prove the group. */
+  damaged (group: number): void {
+    this.#contactLosses++
+    this.tell(group, 'damaged')
+    if (!this.#isOwner(group)) this.tell(group, 'disowned')
+  }
+
   /** A peer was heard again for the first time in longer than the failure timeout. */
   met (peer: Member): void {
     this.lostContact(peer)

@@ -83,6 +83,8 @@ export type GroupEvent =
   | 'cut-off'
   /** This node lost its network, and the exchanges that would prove it will not come about. */
   | 'left-behind'
+  /** A cold shard has lost entries in the store: the group is as after a restart. */
+  | 'damaged'
   /** Every owner proved that it has all that is here. */
   | 'handed-over'
 
@@ -96,6 +98,7 @@ const AFTER: { readonly [phase in PhaseName]: { readonly [event in GroupEvent]: 
     proven: 'dropped',
     'cut-off': 'dropped',
     'left-behind': 'dropped',
+    damaged: 'dropped',
     'handed-over': 'dropped'
   },
   syncing: {
@@ -105,6 +108,7 @@ const AFTER: { readonly [phase in PhaseName]: { readonly [event in GroupEvent]: 
     proven: 'ready',
     'cut-off': 'syncing',
     'left-behind': 'syncing',
+    damaged: 'syncing',
     'handed-over': 'syncing'
   },
   ready: {
@@ -114,6 +118,7 @@ const AFTER: { readonly [phase in PhaseName]: { readonly [event in GroupEvent]: 
     proven: 'ready',
     'cut-off': 'stale',
     'left-behind': 'ready',
+    damaged: 'syncing',
     'handed-over': 'ready'
   },
   stale: {
@@ -123,6 +128,7 @@ const AFTER: { readonly [phase in PhaseName]: { readonly [event in GroupEvent]: 
     proven: 'ready',
     'cut-off': 'stale',
     'left-behind': 'syncing',
+    damaged: 'syncing',
     'handed-over': 'dropped'
   },
   leaving: {
@@ -132,6 +138,7 @@ const AFTER: { readonly [phase in PhaseName]: { readonly [event in GroupEvent]: 
     proven: 'leaving',
     'cut-off': 'stale',
     'left-behind': 'leaving',
+    damaged: 'stray',
     'handed-over': 'dropped'
   },
   stray: {
@@ -141,6 +148,7 @@ const AFTER: { readonly [phase in PhaseName]: { readonly [event in GroupEvent]: 
     proven: 'stray',
     'cut-off': 'stray',
     'left-behind': 'stray',
+    damaged: 'stray',
     'handed-over': 'dropped'
   }
 }

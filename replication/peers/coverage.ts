@@ -48,6 +48,7 @@ export class Coverage {
     const shards = this.#shards
     const vectors: Array<GroupContent['vectors'][number]> = []
     const cursors: Array<GroupContent['cursors'][number]> = []
+    if (!shards.cursors.isRead(group)) await shards.withCursors([group], () => {})
     for (const shard of topology.shardsOf(group)) {
       if (turns.isOverAtLast()) await turns.next() // a shard may have hundreds of cursors
       const committed = shards.cursors.of([shard])

@@ -3,12 +3,11 @@
  * here. Two of them tell this node what it lacks: it fetches that itself, after `takes` at once.
  */
 import * as v from '../../engine/checks/schema.js'
-import { decodeStateVector, encodeStateVector,
-  type StateVector } from '../../engine/base/state-vector.js'
+import { decodeStateVector, encodeStateVector } from '../../engine/base/state-vector.js'
 import { EnvelopeError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { turnsOf } from '../../engine/turns.js'
-import type { Present } from '../../storage/residency/residency.js'
+import { WHOLE_SHARD } from '../../storage/residency/residency.js'
 import { asManyAsFit, mayGoOn } from '../messages/shard-lists.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
@@ -19,10 +18,11 @@ import type { Roster } from '../roster/roster.js'
 import { isProven } from '../membership/phase-names.js'
 import type { NamedShards } from './named-shards.js'
 import { NO_ANSWER } from '../messages/request-reply.js'
-import { peerQuestionWithin, type HeldDigests, type PeerAnswer, type PeerOp, type PeerQuestion,
-  type ShardDiff } from './peer-protocol.js'
-import { bytesOfBatches, bytesOfDiff } from './answer-bytes.js'
-import { blocksOfDiff, decodePosition, diffOf } from './shard-diffs.js'
+import { peerQuestionWithin, type HeldDigests, type PeerAnswer, type PeerOp,
+  type PeerQuestion } from './peer-protocol.js'
+import { bytesOfBatches } from './answer-bytes.js'
+import { blocksOfDiff, decodePosition } from './shard-diffs.js'
+import { answerDiffs } from './diffs-answer.js'
 
 export interface PeerServerParts {
   readonly shards: ShardSet
@@ -74,13 +74,19 @@ export class PeerServer {
       case 'resend':
         return this.#resend(question.groups, this.#limitsFor(question))
       case 'digests':
-        return this.#digestsAndCursors(question)
+        return shards.withCursors(
+          question.groups.map(([group]) => group),
+          () => this.#digestsAndCursors(question)
+        )
       case 'diffs':
-        return this.#diffs(question.shards, this.#limitsFor(question))
+        return answerDiffs(this.#context, this.#parts, question.shards, this.#limitsFor(question))
       case 'blocks':
-        return this.#blocks(question)
+        return shards.visit(question.shard, WHOLE_SHARD, () => this.#blocks(question))
       case 'covers':
-        return this.#lacking(question)
+        return shards.withCursors(
+          question.cursors.map(([shard]) => shards.topology.groupOf(shard)),
+          () => this.#lacking(question)
+        )
       case 'takes':
         return { lacking: this.#takes(question) }
       case 'vectors':
@@ -95,7 +101,7 @@ export class PeerServer {
         return { isKnown: known?.incarnation === incarnation }
       }
       case 'cursors':
-        return this.#cursors(question)
+        return shards.withCursors(question.groups, () => this.#cursors(question))
     }
   }
 
@@ -150,59 +156,6 @@ export class PeerServer {
         : topology.shardsOf(group).map(shard => shards.digest(shard))
       return [group, outbox.sequence(group), digests, isProven(held.phase(group))]
     })
-  }
-
-  #diffs (
-    wanted: ReadonlyArray<readonly [number, Uint8Array]>,
-    limits: Limits
-  ): PeerAnswer<'diffs'> {
-    const { shards, held } = this.#parts
-    const { topology, limits: { maxDiffReplyBytes: mostWorkBytes } } = this.#context
-    const groups = [...new Set(wanted.map(([shard]) => topology.groupOf(shard)))]
-    const answer: PeerAnswer<'diffs'> = {
-      diffs: [],
-      rest: [],
-      gone: groups.filter(group => !held.has(group)),
-      unproven: groups.filter(group => !isProven(held.phase(group))),
-      tooLarge: []
-    }
-    let [bytes, workBytes] = [0, 0]
-    for (const [shard, sv] of wanted) {
-      const residency = shards.at(shard)
-      if (residency.state === 'absent') continue
-      if (bytes >= limits.maxDiffReplyBytes || bytes + workBytes >= mostWorkBytes) {
-        answer.rest.push(shard)
-        continue
-      }
-      const diff = this.#diffOf(residency, decodeStateVector(sv, limits), limits)
-      if (diff === null) continue
-      if (typeof diff === 'number') {
-        answer.tooLarge.push([shard, diff])
-        workBytes += Math.min(diff, limits.maxDiffReplyBytes) // to find that out took its time
-        continue
-      }
-      const size = bytesOfDiff(diff)
-      // The asker has to be able to take the whole answer, and one shard may be as large as that.
-      if (bytes > 0 && bytes + size > limits.maxDiffReplyBytes) {
-        answer.rest.push(shard)
-        bytes = limits.maxDiffReplyBytes // this one was made in vain, and no others are
-        continue
-      }
-      bytes += size
-      answer.diffs.push(diff)
-    }
-    return answer
-  }
-
-  /** A cold shard is read back only when its row says that there is something to send. */
-  #diffOf (residency: Present, since: StateVector, limits: Limits): ShardDiff | number | null {
-    const { shards } = this.#parts
-    switch (residency.state) {
-      case 'resident':
-        return diffOf(residency.shard, since, () => residency.shard, limits)
-      case 'cold':
-        return diffOf(residency.facts, since, () => shards.hydrate(residency.facts), limits)
-    }
   }
 
   #blocks (question: Extract<PeerQuestion, { op: 'blocks' }>): PeerAnswer<'blocks'> {

@@ -7,10 +7,11 @@ import { canPatch, encodeFloor } from '../../engine/garbage/floor.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Shard } from '../../engine/shard.js'
 import type { DiffEnd, ShardBlocks, ShardDiff } from './peer-protocol.js'
+import { encodeUpdate } from '../../engine/log/update.js'
 
 /**
  * The diff for a replica that has seen `since`.
- * @param inMemory the shard itself, asked for only when there is something to send
+ * @param inMemory the shard itself, asked for only when there are entries to send
  * @returns null when it lacks nothing of the shard; about the bytes of a diff that is too large
  */
 export function diffOf (
@@ -23,7 +24,10 @@ export function diffOf (
   const { shard, stateVector, known } = vectors
   const end = endOfDiff(vectors, since)
   const isWhole = end.floor !== null
-  if (!isWhole && covers(since, stateVector) && end.retired.length === 0) return null
+  if (isWhole ? stateVector.size === 0 : covers(since, stateVector)) {
+    if (!isWhole && end.retired.length === 0) return null
+    return { shard, update: encodeUpdate([]), known: encodeStateVector(known), ...end }
+  }
   const found = inMemory()
   // To read it back may have ended a long merge.
   if (found !== vectors) return diffOf(found, since, () => found, limits)

@@ -6,9 +6,13 @@ import type { MergeResult, UpdateOrRuns } from '../../engine/shard.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { ShardDiff } from '../peers/peer-protocol.js'
 import { weightOfEntry } from '../../engine/log/walking.js'
-import type { Steps } from '../../engine/steps.js'
+import { inTurns, oneAfterAnother, type Steps } from '../../engine/steps.js'
 import { onlyIfResident } from '../../storage/residency/residency.js'
 import { isProven, type Phase } from '../membership/phase-names.js'
+import type { CacheContext } from '../contexts.js'
+import { intervals } from '../../engine/timing.js'
+import { packed } from '../../engine/base/pieces.js'
+import { settledWithin } from '../../engine/base/settled-within.js'
 
 export interface FetchedDiff extends Omit<ShardDiff, 'update'> {
   readonly update: UpdateOrRuns
@@ -67,4 +71,49 @@ export function retiresMore (shards: ShardSet, { shard, retired }: FetchedDiff):
   if (retired.length === 0) return false
   const listed = shards.stateVector(shard)
   return retired.some(([incarnation]) => listed.has(incarnation))
+}
+
+interface PieceContext extends Pick<CacheContext, 'ports' | 'limits'> {
+  readonly shards: ShardSet
+  readonly isClosed: () => boolean
+}
+
+/**
+ * The diffs of an answer may be megabytes in all. Small ones share a piece: a busy node has few
+ * turns. A cold shard takes its diff into its tail where it can, and is a guest for it otherwise.
+ * @throws what `apply` throws; StoreError
+ */
+export async function applyInPieces (
+  context: PieceContext,
+  diffs: readonly ShardDiff[],
+  apply: (diff: ShardDiff) => Steps
+): Promise<void> {
+  const { shards, limits, ports, isClosed } = context
+  const room = { maxBytes: limits.maxMergedAtOnceBytes, maxItems: limits.maxMergedAtOnce }
+  // The work on a floor grows with the shard, however small the diff is.
+  const roomOf = (diff: ShardDiff): number =>
+    diff.floor === null && (isClosed() || !retiresMore(shards, diff))
+      ? diff.update.length
+      : room.maxBytes
+  const run = (steps: Steps) =>
+    inTurns(steps, context, { goesAhead: true, isWanted: () => !isClosed() })
+  const cold: ShardDiff[] = []
+  function* unlessCold (diff: ShardDiff): Steps {
+    const isAtHand = !shards.isSpilled(diff.shard) ||
+      (roomOf(diff) < room.maxBytes && shards.mergesAtOnce(diff.shard, diff.update))
+    if (isAtHand) yield* apply(diff)
+    else cold.push(diff)
+  }
+  for (const { items } of packed(diffs, roomOf, room)) {
+    await run(oneAfterAnother(items.map(unlessCold)))
+    if (cold.length > 0) {
+      await Promise.all(
+        cold.splice(0).map(diff => shards.during(diff.shard, () => run(apply(diff))))
+      )
+    }
+    const pressure = isClosed() ? undefined : shards.pressure
+    if (pressure !== undefined) {
+      await settledWithin(pressure, ports.timers, intervals.maxStoreRetryMs)
+    }
+  }
 }

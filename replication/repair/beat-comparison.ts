@@ -16,7 +16,7 @@ import type { NamedShards } from '../peers/named-shards.js'
 import type { Repairs } from './repairs.js'
 
 export interface BeatComparisonParts {
-  readonly shards: Pick<ShardSet, 'loggedRoot' | 'cursorRoot'>
+  readonly shards: Pick<ShardSet, 'loggedRoot' | 'cursorRoot' | 'cursors'>
   readonly peers: Pick<CachePeers, 'cacheOf'>
   readonly held: Pick<HeldGroups, 'has'>
   readonly inbox: Pick<Inbox, 'heard'>
@@ -56,6 +56,7 @@ export class BeatComparison {
         acks.confirm(member.id, group, outbox.sequence(group), isStored)
       }
       const differs = !repairs.isMoving(group) && !repairs.isNeedless(group) &&
+        shards.cursors.isRead(group) &&
         digests.differs(member.id, group, theirs, root, shards.cursorRoot(group))
       if (differs || named.of(member.id, group).length > 0) {
         repairs.differing(member.id, group)

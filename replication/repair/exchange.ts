@@ -9,7 +9,7 @@
  * Always a pull: the node that lacks something asks, at its own pace, and merges the answer itself;
  * so flow control is the asking. When exchanges are worth their trips is decided in repairs.ts.
  */
-import { packed, piecesOf } from '../../engine/base/pieces.js'
+import { piecesOf } from '../../engine/base/pieces.js'
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { asError } from '../../engine/base/thrown.js'
 import { TimeoutError } from '../../engine/errors.js'
@@ -22,9 +22,9 @@ import type { HeldGroups } from '../groups/held-groups.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import { isProven } from '../membership/phase-names.js'
 import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
-import type { ShardBlocks, ShardDiff } from '../peers/peer-protocol.js'
+import type { ShardBlocks } from '../peers/peer-protocol.js'
 import type { NamedShards } from '../peers/named-shards.js'
-import { applyDiff, retireAsSender, retiresMore, type FetchedDiff } from './apply-diff.js'
+import { applyDiff, retireAsSender, applyInPieces, type FetchedDiff } from './apply-diff.js'
 import { AskedShards } from './asked-shards.js'
 import { CursorFetch } from './cursor-fetch.js'
 import { FetchProgress, type ShardsLeft } from './fetch-progress.js'
@@ -33,7 +33,7 @@ import { MovingGroups } from './moving-groups.js'
 import type { RepairRest } from './repair-rest.js'
 import { StorePace } from '../../storage/write-behind/store-pace.js'
 import { Transfers } from './transfers.js'
-import { inTurns, oneAfterAnother, type Steps } from '../../engine/steps.js'
+import type { Steps } from '../../engine/steps.js'
 
 export interface ExchangeParts {
   readonly client: PeerClient
@@ -121,6 +121,8 @@ export class Exchange {
     let [repaired, bytes] = [0, 0]
     let failure: Error | undefined
     for (const page of this.#pages(awake)) {
+      const reading = shards.withCursors(page, () => shards.assertRoom())
+      if (reading !== undefined) await reading
       const answer = await client.ask(asked, 'digests', {
         groups: page.map(group => [group, shards.root(group)]),
         withCursors: true
@@ -231,7 +233,7 @@ export class Exchange {
       for (const group of now.unproven) unproven.add(group)
       for (const { update } of diffs) bytes += update.length
       for (const { shard } of diffs) unmerged.add(shard)
-      await this.#inPieces(diffs, merge)
+      await applyInPieces({ ...this.#context, shards, isClosed }, diffs, merge)
       for (const shard of isClosed() ? unmerged : []) failed.add(topology.groupOf(shard))
       return unsent
     }
@@ -243,10 +245,12 @@ export class Exchange {
         if (pace.isAhead && answer.end === null) await pace.wait()
       }
       const order = { peer, shard, isWanted: () => isWanted(shard), onAnswer, merge }
-      const outcome = await this.transfers.fetch(order).catch((error: unknown) => {
-        if (isOutOfReach(error) || error instanceof TimeoutError) throw error // each would wait
-        failure ??= asError(error)
-      })
+      const outcome = await shards.during(shard, () => this.transfers.fetch(order)).catch(
+        (error: unknown) => {
+          if (isOutOfReach(error) || error instanceof TimeoutError) throw error // each would wait
+          failure ??= asError(error)
+        }
+      )
       if (outcome === 'waited') waiting.push(shard)
       else if (outcome !== 'fetched') failed.add(group)
     }
@@ -297,21 +301,6 @@ export class Exchange {
     if (phase === undefined) return true
     return phase === 'stray' && named.of(peer, group).length === 0 &&
       hasNothingOf(shards, this.#context.topology.shardsOf(group))
-  }
-
-  /** Diffs may be megabytes in all. Small ones share a piece: a busy node has few turns. */
-  async #inPieces (diffs: readonly ShardDiff[], merge: (diff: ShardDiff) => Steps): Promise<void> {
-    const { limits } = this.#context
-    const room = { maxBytes: limits.maxMergedAtOnceBytes, maxItems: limits.maxMergedAtOnce }
-    // The work on a floor grows with the shard, however small the diff is.
-    const roomOf = (diff: ShardDiff): number =>
-      diff.floor === null && (this.#closed || !retiresMore(this.#parts.shards, diff))
-        ? diff.update.length
-        : room.maxBytes
-    for (const { items } of packed(diffs, roomOf, room)) {
-      const steps = oneAfterAnother(items.map(merge))
-      await inTurns(steps, this.#context, { goesAhead: true, isWanted: () => !this.#closed })
-    }
   }
 
   /**

@@ -196,6 +196,8 @@ export class Repairs {
     while (buffered.length > 0 && !this.#closed) {
       await turnsOf(ports).runAhead(() => this.#mergeSome(life, buffered))
     }
+    const judged = groups.flatMap(group => inbox.judged(peer, life.incarnation, group) ?? [])
+    if (judged.length > 0) await Promise.all(judged)
     const ask: Array<[group: number, from: number]> = []
     let missed = 0
     for (const group of groups) {
@@ -219,8 +221,10 @@ export class Repairs {
     )
     for (const [group, found] of answer) {
       for (const batch of found ?? []) {
-        if (batch.incarnation === life.incarnation) inbox.merge(peer, group, batch)
+        if (batch.incarnation === life.incarnation) void inbox.merge(peer, group, batch)
       }
+      const merging = inbox.judged(peer, life.incarnation, group)
+      if (merging !== undefined) await merging
       const still = inbox.missing(peer, life.incarnation, group)
       if (still.state !== 'none') work.differing.add(group)
       // A batch that was refused, in whole or in part, moves no position.

@@ -75,7 +75,8 @@ export class Salvage {
     const report: SalvagedShard[] = []
     for (const [shard, blobs] of await intactBlobsOf(store)) {
       if (!topology.includes(shard)) continue
-      const outcome = await this.#putBack(shard, blobs).finally(() => this.#shard = undefined)
+      const outcome = await this.#parts.shards.during(shard, () => this.#putBack(shard, blobs))
+        .finally(() => this.#shard = undefined)
       report.push({ cache, shard, ...outcome })
       this.#assertOpen()
       await this.#parts.persister.synced()

@@ -24,6 +24,7 @@ import { isOutOfReach } from '../peers/peer-client.js'
 import type { LocalWrites } from '../writes/local-writes.js'
 import { isFirstOwner } from './first-owner.js'
 import { Stability, type StabilityParts } from './stability.js'
+import { ColdLooks } from './cold-looks.js'
 
 export interface EndedLivesParts extends StabilityParts {
   readonly writes: Pick<LocalWrites, 'takeUpdate'>
@@ -33,6 +34,7 @@ export class EndedLives {
   readonly #context: CacheContext
   readonly #parts: EndedLivesParts
   readonly #stability: Stability
+  readonly #looks = new ColdLooks()
   #timer: Timer | undefined
   #owedRestMs = 0
   #closed = false
@@ -69,12 +71,15 @@ export class EndedLives {
     const { topology, limits, ports } = this.#context
     const turns = turnsOf(ports)
     for (const group of this.#rotated([...this.#parts.held.all])) {
-      if (!this.#isInCharge(group)) continue
+      if (!this.#isInCharge(group) || !this.#parts.shards.cursors.isRead(group)) continue
       const long = topology.shardsOf(group).filter(shard => this.#mayBeLong(shard))
       for (const page of piecesOf(this.#rotated(long), limits.maxShardsPerCollection)) {
         if (!this.#isInCharge(group)) break
         const seen = await this.#stability.seenByReplicas(group, page).catch(this.#failed)
-        for (const shard of page) await this.#shorten(shard, seen?.get(shard)).catch(this.#failed)
+        for (const shard of page) {
+          const shorten = () => this.#shorten(shard, seen?.get(shard))
+          await this.#parts.shards.during(shard, shorten).catch(this.#failed)
+        }
       }
       if (turns.isOver()) await turns.next()
     }
@@ -103,6 +108,12 @@ export class EndedLives {
 
   #mayBeLong (shard: number): boolean {
     const { maxEndedIncarnations, membersPerEra } = this.#context.limits
+    const { rows } = this.#parts.shards
+    if (rows.has(shard)) {
+      const { stateVector, floor } = rows.get(shard)
+      const isLong = stateVector.size > maxEndedIncarnations || floor.below.size >= membersPerEra
+      return this.#looks.isDue(shard, isLong)
+    }
     const found = onlyIfResident(this.#parts.shards.at(shard))
     return found !== undefined &&
       (found.loggedIncarnations > maxEndedIncarnations || found.floor.below.size >= membersPerEra)

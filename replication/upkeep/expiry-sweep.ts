@@ -76,9 +76,13 @@ export class ExpirySweep {
     return true
   }
 
+  readonly #isInCharge = (shard: number): boolean =>
+    !hasOwnTimeOnly(this.#context, this.#parts) &&
+    isFirstOwner(this.#context, this.#parts, this.#context.topology.groupOf(shard))
+
   #expire (shard: number): number {
     try {
-      return this.#parts.shards.expire(shard)
+      return this.#parts.shards.expire(shard, this.#isInCharge)
     } catch (error) {
       const { cache, onEvent } = this.#context
       onEvent({ type: 'upkeep-failed', cache, work: 'expiry', error })

@@ -53,7 +53,9 @@ export class IdleGroups {
     const { cursors, held } = this.#parts
     const due = this.#versionAgo(groupRenewalMs(this.#context.timing))
     for (const group of cursors.datedUpTo(consumerGroup, due)) {
-      if (held.has(group) && !held.isParting(group)) this.#date(group, consumerGroup)
+      if (held.has(group) && !held.isParting(group) && cursors.isRead(group)) {
+        this.#date(group, consumerGroup)
+      }
     }
   }
 
@@ -114,7 +116,8 @@ export class IdleGroups {
   }
 
   #decides (group: number): boolean {
-    return !this.#closed && isFirstOwner(this.#context, this.#parts, group) &&
+    return !this.#closed && this.#parts.cursors.isRead(group) &&
+      isFirstOwner(this.#context, this.#parts, group) &&
       !hasOwnTimeOnly(this.#context, this.#parts)
   }
 

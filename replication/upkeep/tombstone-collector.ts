@@ -24,6 +24,7 @@ import { isOutOfReach } from '../peers/peer-client.js'
 import { Stability, type StabilityParts } from './stability.js'
 import type { GraveMemory } from '../../engine/garbage/floor.js'
 import { inTurns, type Steps } from '../../engine/steps.js'
+import { ColdLooks } from './cold-looks.js'
 
 /**
  * A reader that passes records at a quarter of the speed at which they are deleted comes to its end
@@ -35,6 +36,7 @@ export class TombstoneCollector {
   readonly #context: CacheContext
   readonly #parts: StabilityParts
   readonly #stability: Stability
+  readonly #looks = new ColdLooks()
   #timer: Timer | undefined
   #closed = false
 
@@ -70,9 +72,9 @@ export class TombstoneCollector {
 
   async #collect (group: number): Promise<void> {
     const { topology, ports, timing, limits, membership } = this.#context
-    const { held } = this.#parts
+    const { held, shards } = this.#parts
     const turns = turnsOf(ports)
-    if (held.phase(group) !== 'ready') return
+    if (held.phase(group) !== 'ready' || !shards.cursors.isRead(group)) return
     const isWanted = (): boolean => !this.#closed && held.phase(group) === 'ready'
     this.#stability.abandonedIn(group) // the first look must not wait for a tombstone
     const nowMs = membership.time.nowMs()
@@ -99,7 +101,7 @@ export class TombstoneCollector {
       for (const shard of page) {
         const ages = { before, forcedBefore, memory }
         const steps = this.#drop(shard, seen.get(shard) ?? EMPTY_VECTOR, ages)
-        await inTurns(steps, this.#context, { isWanted })
+        await shards.during(shard, () => inTurns(steps, this.#context, { isWanted }))
       }
     }
   }
@@ -134,7 +136,8 @@ export class TombstoneCollector {
       }
       case 'cold': {
         const { stateVector, oldestTombstone } = residency.facts
-        return stateVector.size > maxIdleIncarnations || oldestTombstone < before
+        const mayHaveWork = stateVector.size > maxIdleIncarnations || oldestTombstone < before
+        return this.#looks.isDue(shard, mayHaveWork)
       }
       case 'absent':
         return false

@@ -104,7 +104,7 @@ export class LocalWrites {
     } catch (error) {
       return Promise.reject(asError(error))
     }
-    if (persister.backlogged) {
+    if (persister.backlogged || shards.pressure !== undefined) {
       if (this.#batch === undefined) return this.#brake(timeoutMs)
       return this.#batch.brake ??= this.#brake(timeoutMs)
     }
@@ -143,6 +143,7 @@ export class LocalWrites {
   takeUpdate (shard: number, update: Uint8Array): void {
     const { shards, outbox, flushes } = this.#parts
     this.#assertStaying(shard)
+    shards.assertRoom()
     const result = shards.merge(shard, update)
     if (result.outcome === 'refused') {
       throw new UpdateRefusedError(result.reason, `shard ${shard} does not take the update`)
@@ -220,6 +221,7 @@ export class LocalWrites {
     // that waited for that attempt would keep back the answer to the puts of its batch.
     if (persister.failure !== undefined && held.owners(group).length > 1) throw persister.failure
     await Promise.all([
+      this.#parts.shards.pressure && this.#brake(timeoutMs),
       this.#within(timeoutMs, persister.synced(), 'the store, which was to make a write durable'),
       remembered.waiting === undefined ? undefined : this.#within(
         timeoutMs,
@@ -239,12 +241,14 @@ export class LocalWrites {
   }
 
   /**
-   * Slows down a writer that is faster than the store. The write itself has all that was asked for:
-   * a store that fails, or takes too long, does not fail it.
+   * Slows down a writer that is faster than the store, or than the spills. The write itself has all
+   * that was asked for: a store that fails, or takes too long, does not fail it.
    */
   async #brake (timeoutMs: number): Promise<void> {
     const mostMs = Math.min(timeoutMs / 2, intervals.maxStoreRetryMs)
-    await settledWithin(this.#parts.persister.synced(), this.#context.ports.timers, mostMs)
+    const { persister, shards } = this.#parts
+    const caughtUp = Promise.all([persister.synced(), shards.pressure])
+    await settledWithin(caughtUp, this.#context.ports.timers, mostMs)
   }
 
   /** @throws what the promise throws; TimeoutError when it takes longer, which names `what` */
@@ -262,6 +266,7 @@ export class LocalWrites {
 
   /** Logs what is buffered. A write that the log does not take stays buffered: it may yet stand. */
   #log (shard: number): void {
+    if (this.#parts.shards.isSpilled(shard)) return // it buffers nothing
     try {
       this.#parts.shards.open(shard).flush()
     } catch (error) {

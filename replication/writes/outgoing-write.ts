@@ -25,7 +25,7 @@ import { EnvelopeError, MillpondError, OutcomeUnknownError, RemoteError, Timeout
   WriteConcernError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import { writeRetryMs } from '../../engine/timing.js'
-import { countsTwice, type Write } from '../../engine/write/write.js'
+import { countsTwice, mustKeepPlace, type Write } from '../../engine/write/write.js'
 import type { WriteConcern } from '../deltas/write-concern.js'
 import type { WriteOutcome } from './write-protocol.js'
 
@@ -210,14 +210,15 @@ export class OutgoingWrite {
       : new WriteConcernError(concern.wanted, concern.reached, concern.needed, this.timeoutMs)
     const isStoreAtFault = code === 'STORE' || (code === 'TIMEOUT' && this.concern === 'durable')
     this.#wasTaken ||= isStoreAtFault
-    const isElsewhere = isStoreAtFault && this.write.operations === undefined &&
+    const isFinal = code === 'STORE' && changed === 'no' && mustKeepPlace(this.write)
+    const isElsewhere = isStoreAtFault && !isFinal && this.write.operations === undefined &&
       ++this.#storesFailed < others.holders
     // Another holder may go by another time, or have more room.
     const isOfHolder = code === 'VERSION_IN_FUTURE' || code === 'COUNTER_FULL'
     if (isElsewhere || (isOfHolder && ++this.#refusals < others.holders)) {
       return this.failed(error, nowMs, { ...others, isRefusedHere: true })
     }
-    if (changed === 'no' && retryable) return this.failed(error, nowMs, others)
+    if (changed === 'no' && retryable && !isFinal) return this.failed(error, nowMs, others)
     this.#giveUp(error)
     return null
   }

@@ -7,8 +7,8 @@
  * Each batch is taken once, though it may arrive several times (taken-batches.ts). A batch for an
  * earlier process life of this name is left alone, because that life may have taken it or not.
  */
-import { EnvelopeError, FutureVersionError, LimitError, MillpondError,
-  WriteConcernError } from '../../engine/errors.js'
+import { EnvelopeError, FutureVersionError, LimitError, MillpondError, WriteConcernError, BusyError,
+  StoreError } from '../../engine/errors.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
@@ -17,20 +17,21 @@ import * as v from '../../engine/checks/schema.js'
 import { asError } from '../../engine/base/thrown.js'
 import { checkKey } from '../../engine/base/values.js'
 import { decodeWrites, type ArrivedWrite } from '../../engine/write/write-bytes.js'
-import { checkOperations, hasNoEventTime, isClearing,
+import { checkOperations, hasNoEventTime, isClearing, mustKeepPlace,
   type Write } from '../../engine/write/write.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import { NO_ANSWER, refusalOf, type MISSING } from '../messages/request-reply.js'
-import type { LocalWrites } from './local-writes.js'
+import { TAKEN, type LocalWrites } from './local-writes.js'
 import { TakenBatches } from './taken-batches.js'
 import { inRanges, WriteBatch, type OutcomeRanges, type WriteOutcome,
   type WriteOutcomes } from './write-protocol.js'
+import { UnreadShardError } from '../../storage/residency/residency.js'
 
 /** The replica that takes the writes of a batch. */
 export interface ServedReplicator {
   readonly topology: Topology
   readonly writes: Pick<LocalWrites, 'take' | 'together'>
-  readonly shards: Pick<ShardSet, 'standingAbove' | 'stampsAbove'>
+  readonly shards: Pick<ShardSet, 'standingAbove' | 'stampsAbove' | 'takesAtOnce' | 'visit'>
 }
 
 export interface WriteServerOptions {
@@ -80,9 +81,12 @@ export class WriteServer {
     const outcomes: WriteOutcomes = arrived.map(() => null)
     /** The places of the writes that wait for each promise: a batch has few promises. */
     const waits = new Map<Promise<void>, number[]>()
-    const take = (each: ArrivedWrite, place: number): void => {
-      const write = this.#checked(each, horizon)
-      const shard = replicator.topology.shardOf(write.key)
+    const takeNow = (
+      shard: number,
+      write: Write,
+      place: number,
+      leftMs = timeoutMs
+    ): Promise<void> => {
       const above = restamps && hasNoEventTime(write)
         ? replicator.shards.standingAbove(shard, write)
         : 0
@@ -91,10 +95,23 @@ export class WriteServer {
           ? { stamps: replicator.shards.stampsAbove(shard, write, writer) }
           : {}
         outcomes[place] = { ...overtaken(write.key, above, this.#options.clock.lead()), ...stamps }
-      } else {
-        const wait = replicator.writes.take(shard, write, concern, timeoutMs)
-        if (waits.get(wait)?.push(place) === undefined) waits.set(wait, [place])
+        return TAKEN
       }
+      return replicator.writes.take(shard, write, concern, leftMs)
+    }
+    const take = (each: ArrivedWrite, place: number): void => {
+      const write = this.#checked(each, horizon)
+      const shard = replicator.topology.shardOf(write.key)
+      const wait = replicator.shards.takesAtOnce(shard, write)
+        ? takeNow(shard, write, place)
+        : this.#afterRead(
+          replicator,
+          shard,
+          write,
+          timeoutMs,
+          leftMs => takeNow(shard, write, place, leftMs)
+        )
+      if (waits.get(wait)?.push(place) === undefined) waits.set(wait, [place])
     }
     replicator.writes.together(() =>
       arrived.forEach((each, place) => {
@@ -111,6 +128,29 @@ export class WriteServer {
         for (const place of places) outcomes[place] = outcome
       })))
     return outcomes
+  }
+
+  /** Takes a write once its record in a cold shard is at hand (SPEC S16). */
+  async #afterRead (
+    { shards }: ServedReplicator,
+    shard: number,
+    write: Write,
+    timeoutMs: number,
+    take: (leftMs: number) => Promise<void>
+  ): Promise<void> {
+    const { monotonic } = this.#options
+    const endMs = monotonic.monotonicMs() + timeoutMs
+    const need = { kind: 'keys', keys: [write.key], isChange: true } as const
+    const work = () => take(Math.max(0, Math.floor(endMs - monotonic.monotonicMs())))
+    try {
+      await shards.visit(shard, need, work, { timeoutMs })
+    } catch (error) {
+      const isUnread = error instanceof UnreadShardError || error instanceof BusyError
+      // Its writer does not send that again (outgoing-write.ts).
+      throw isUnread && mustKeepPlace(write)
+        ? new StoreError(error.message, error, { changed: 'no' })
+        : error
+    }
   }
 
   /** @throws FutureVersionError, LimitError, and as checkKey and checkOperations */

@@ -137,3 +137,14 @@ test('a replica that has died since it confirmed counts no more, a store does', 
   acks.confirm('b', 0, 1, false)
   t.deepEqual(await take(), ['memory done'])
 })
+
+test('no write to a shard that was found damaged is confirmed any more (SPEC S20)', async t => {
+  const { acks, wait, take } = open()
+  wait('lost', 0, 2)
+  acks.published(0, 1, ALL)
+  acks.damaged(0, 2)
+  t.deepEqual(await take(), [])
+  acks.damaged(0, 0)
+  acks.confirm('b', 0, 1, true)
+  t.deepEqual(await take(), ['lost STORE undefined'])
+})

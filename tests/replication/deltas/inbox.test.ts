@@ -24,7 +24,8 @@ function open (outcomeOf: (delta: Uint8Array) => MergeResult = () => MERGED) {
     shards: {
       topology: new Topology({ shards: 4, groups: 2 }),
       cursors: NO_CURSORS,
-      merge: (shard, delta: Uint8Array) => {
+      withCursors: (_, work) => work(),
+      mergeSoon: (shard, delta: Uint8Array) => {
         merged.push(shard)
         return outcomeOf(delta)
       }
@@ -80,7 +81,7 @@ test('a batch behind a missing one is merged, but confirmed only when both are (
   t.deepEqual(confirmed, [1])
   t.deepEqual(missing, [0])
   t.deepEqual(inbox.missing('b', 7, 0), { state: 'from', sequence: 2, batches: 2 })
-  inbox.merge('b', 0, batch(2))
+  void inbox.merge('b', 0, batch(2))
   t.deepEqual(confirmed, [1, 3])
   t.deepEqual(inbox.missing('b', 7, 0), { state: 'none' })
   t.deepEqual(inbox.missing('b', 7, 1), { state: 'unknown' })

@@ -7,6 +7,7 @@ import type { CacheContext } from '../../../replication/contexts.js'
 import type { PeerAnswer } from '../../../replication/peers/peer-protocol.js'
 import { PeerServer, type PeerServerParts } from '../../../replication/peers/peer-server.js'
 import { del, openShard, put } from '../../engine/shards.js'
+import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
 const limits = limitsWith({ maxDiffReplyBytes: 1000 })
 
@@ -35,7 +36,7 @@ test('an answer has several shards within its bound, and names a larger one', as
     return shard
   })
   const peer = server({
-    shards: { at: (id: number) => ({ state: 'resident', shard: all[id] }) },
+    shards: { ...NEVER_SPILLED, at: (id: number) => ({ state: 'resident', shard: all[id] }) },
     held: { has: () => true, phase: () => 'ready' }
   })
   const diffs = async (...shards: number[]): Promise<number[][]> => {
@@ -53,7 +54,7 @@ test('floors count for the bound of an answer, where shards have little else', a
   for (let i = 1; i <= 60; i++) shard.write(del(`k${i}`, i))
   shard.collect({ stable: shard.stateVector, before: 100, forcedBefore: 0 })
   const peer = server({
-    shards: { at: () => ({ state: 'resident', shard }) },
+    shards: { ...NEVER_SPILLED, at: () => ({ state: 'resident', shard }) },
     held: { has: () => true, phase: () => 'ready' }
   })
   const shards = [0, 1, 2].map(id => [id, encodeStateVector(new Map())])

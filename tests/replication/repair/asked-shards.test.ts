@@ -9,6 +9,7 @@ import { NamedShards } from '../../../replication/peers/named-shards.js'
 import { AskedShards } from '../../../replication/repair/asked-shards.js'
 import { Exchange, type ExchangeParts } from '../../../replication/repair/exchange.js'
 import { VirtualTime } from '../../support/virtual-time.js'
+import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
 const TRIP_MS = 100
 const TIMEOUT_MS = 3000
@@ -57,6 +58,7 @@ function fetcher (phase: string | undefined, floorOfPeers?: Floor) {
           : { diffs: await diffs(id, shards), rest: [], gone: [], unproven: [], tooLarge: [] }
     },
     shards: {
+      ...NEVER_SPILLED,
       root: () => 'root',
       digest: () => 'digest',
       known: (shard: number) => merged.has(shard) ? ALL : new Map(),

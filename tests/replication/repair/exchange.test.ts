@@ -12,6 +12,7 @@ import { Exchange, type ExchangeParts } from '../../../replication/repair/exchan
 import { NamedShards } from '../../../replication/peers/named-shards.js'
 import { PeerServer, type PeerServerParts } from '../../../replication/peers/peer-server.js'
 import { CommittedCursors } from '../../../storage/committed-cursors.js'
+import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
 /** A context whose clock goes on by a whole turn with every look at it. */
 function contextOf (): CacheContext {
@@ -45,7 +46,7 @@ test('an exchange closed half-way claims nothing that it did not fetch (SPEC R3)
         return op === 'digests' ? [[0, 5, ['another', 'another']], [1, 5, null]] : []
       }
     },
-    shards: { root: () => 'root', digest: () => 'digest' },
+    shards: { ...NEVER_SPILLED, root: () => 'root', digest: () => 'digest' },
     held: { phase: () => 'ready' },
     rest: {
       groupRests: () => false,
@@ -93,6 +94,7 @@ async function merging (bytes: number, retired: Array<[life: number, end: number
       }
     },
     shards: {
+      ...NEVER_SPILLED,
       root: () => 'root',
       digest: () => 'digest',
       known: () => new Map(),
@@ -160,7 +162,7 @@ test('all committed cursors are fetched, in answers of a bounded size (SPEC C3)'
   }
   const peer = new PeerServer(
     context,
-    { shards: { cursors: theirs } } as unknown as PeerServerParts
+    { shards: { ...NEVER_SPILLED, cursors: theirs } } as unknown as PeerServerParts
   )
   const sizes: number[] = []
   const exchange = new Exchange(context, {
@@ -175,7 +177,7 @@ test('all committed cursors are fetched, in answers of a bounded size (SPEC C3)'
         return answer
       }
     },
-    shards: { root: () => 'root', cursors: ours },
+    shards: { ...NEVER_SPILLED, root: () => 'root', cursors: ours },
     held: { has: () => true, phase: () => 'ready' },
     rest: { groupRests: () => false, fetched: () => {} },
     inbox: { caughtUp: () => {} },
@@ -200,7 +202,11 @@ test('cursors are merged turn by turn, none once the exchange is closed (SPEC C3
         return Array.from({ length: 1000 }, (__, i) => [i % 4, `g${i}`, new Uint8Array()])
       }
     },
-    shards: { root: () => 'root', cursors: { merge: (shard: number) => merged.push(shard) } },
+    shards: {
+      ...NEVER_SPILLED,
+      root: () => 'root',
+      cursors: { merge: (shard: number) => merged.push(shard) }
+    },
     held: { has: () => true, phase: () => 'ready' },
     rest: { groupRests: () => false, fetched: () => {} },
     inbox: { caughtUp: () => {} },
@@ -229,7 +235,12 @@ test('a group that is fetched has the floors of equal shards, too (SPEC E21)', a
           return { diffs: [], rest: [], ...ALL_THERE }
         }
       },
-      shards: { root: () => 'root', digest: () => 'digest', known: () => new Map([[7, 1]]) },
+      shards: {
+        ...NEVER_SPILLED,
+        root: () => 'root',
+        digest: () => 'digest',
+        known: () => new Map([[7, 1]])
+      },
       held: { phase: () => phase, has: () => true },
       rest: { groupRests: () => false, shardRests: () => false, fetched: () => {} },
       inbox: { caughtUp: () => {} },
@@ -264,7 +275,7 @@ async function fetchAll (answer: object, blocks: object | null = null) {
         return op === 'cursors' ? [] : { diffs: [], rest: [], ...ALL_THERE, ...answer }
       }
     },
-    shards: { root: () => 'root', known: () => new Map() },
+    shards: { ...NEVER_SPILLED, root: () => 'root', known: () => new Map() },
     held: { phase: () => 'syncing', has: () => true },
     rest: {
       groupRests: () => false,
@@ -322,6 +333,7 @@ test('a peer that may have what was deleted has to fetch first (SPEC E21)', asyn
       }
     },
     shards: {
+      ...NEVER_SPILLED,
       root: () => 'root',
       known: () => new Map(),
       longMerges: { settle: () => [] },

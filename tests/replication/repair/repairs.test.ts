@@ -35,6 +35,7 @@ async function repairing (
       }
     },
     inbox: {
+      judged: () => undefined,
       hasBuffered: () => false,
       missing: () => ({ state: 'from', sequence: 3, batches: 50 })
     },
@@ -98,6 +99,7 @@ async function mergedByTurn (bytes: number): Promise<number[]> {
     held: { phase: () => 'ready' },
     client: { life: (id: string) => ({ id, incarnation: 7 }) },
     inbox: {
+      judged: () => undefined,
       hasBuffered: () => true,
       bufferedBytes: () => bytes,
       missing: () => ({ state: 'none' }),

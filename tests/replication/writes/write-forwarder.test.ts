@@ -52,7 +52,12 @@ function forwarding (
         together: takeAll => takeAll(),
         take: (_, write, __, timeoutMs) => take(write, timeoutMs)
       },
-      shards: { stampsAbove: () => [], standingAbove: (_, write) => above(write) }
+      shards: {
+        stampsAbove: () => [],
+        takesAtOnce: () => true,
+        visit: (_, __, work) => work(),
+        standingAbove: (_, write) => above(write)
+      }
     }),
     clock: new HybridClock(ownClock, limits),
     monotonic: ports.clock,

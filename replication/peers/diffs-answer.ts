@@ -1,0 +1,101 @@
+/**
+ * The answer to a peer that asks for the diffs of many shards. Of a cold shard the row tells
+ * whether there is something to send. A short diff comes from an excerpt (SPEC S16).
+ */
+import type { CacheContext } from '../contexts.js'
+import { EMPTY_VECTOR, decodeStateVector, meet,
+  type StateVector } from '../../engine/base/state-vector.js'
+import type { HeldGroups } from '../groups/held-groups.js'
+import type { Limits } from '../../engine/limits.js'
+import { WHOLE_SHARD, type Need, type Residency } from '../../storage/residency/residency.js'
+import type { PeerAnswer, ShardDiff } from './peer-protocol.js'
+import type { ShardSet } from '../../storage/shard-set.js'
+import { bytesOfDiff } from './answer-bytes.js'
+import { canPatch } from '../../engine/garbage/floor.js'
+import { diffOf } from './shard-diffs.js'
+import { entriesBelow } from '../../engine/cursor.js'
+import { isProven } from '../membership/phase-names.js'
+
+/** @param limits with the size of the answer that the peer wants. @throws as decodeStateVector */
+export function answerDiffs (
+  { topology, limits: { maxDiffReplyBytes: mostWorkBytes } }: CacheContext,
+  { shards, held }: { readonly shards: ShardSet, readonly held: HeldGroups },
+  wanted: ReadonlyArray<readonly [shard: number, known: Uint8Array]>,
+  limits: Limits
+): PeerAnswer<'diffs'> | Promise<PeerAnswer<'diffs'>> {
+  const asked = wanted.map(([shard]) => shard)
+  const sinceAt = (place: number) => decodeStateVector(wanted[place]?.[1] as Uint8Array, limits)
+  const answer: Omit<PeerAnswer<'diffs'>, 'gone' | 'unproven'> = {
+    diffs: [],
+    rest: [],
+    tooLarge: []
+  }
+  const [gone, unproven] = [new Set<number>(), new Set<number>()]
+  /** As of each shard's turn: a placement group may go while another shard is read. */
+  const isThere = (shard: number): boolean => {
+    const group = topology.groupOf(shard)
+    if (!held.has(group)) gone.add(group)
+    if (!isProven(held.phase(group))) unproven.add(group)
+    return shards.at(shard).state !== 'absent'
+  }
+  let [bytes, workBytes] = [0, 0]
+  const add = (shard: number, diff: ShardDiff | number): void => {
+    if (typeof diff === 'number') {
+      answer.tooLarge.push([shard, diff])
+      workBytes += Math.min(diff, limits.maxDiffReplyBytes) // to find that out took its time
+      return
+    }
+    const size = bytesOfDiff(diff)
+    // The asker has to be able to take the whole answer, and one shard may be as large as that.
+    if (bytes > 0 && bytes + size > limits.maxDiffReplyBytes) answer.rest.push(shard)
+    else answer.diffs.push(diff)
+    bytes += size
+  }
+  return shards.visitEach({
+    shards: asked,
+    needOf: place => needOfDiff(shards.at(asked[place] as number), sinceAt(place), limits),
+    work: place => {
+      const shard = asked[place] as number
+      const diff = isThere(shard) ? diffIn(shards, shard, sinceAt(place), limits) : null
+      if (diff !== null) add(shard, diff)
+      return bytes < limits.maxDiffReplyBytes && bytes + workBytes < mostWorkBytes
+    },
+    unread: place => gone.add(topology.groupOf(asked[place] as number)),
+    end: visited => {
+      const rest = answer.rest.concat(asked.slice(visited).filter(isThere))
+      return { ...answer, rest, gone: [...gone], unproven: [...unproven] }
+    }
+  })
+}
+
+function needOfDiff (
+  residency: Residency,
+  seen: StateVector,
+  { maxExcerptItems }: Limits
+): Need | null {
+  if (residency.state !== 'cold') return null
+  const { floor, stateVector, counts } = residency.facts
+  const since = canPatch(floor, seen) ? seen : EMPTY_VECTOR
+  const clocks = entriesBelow(stateVector) - entriesBelow(meet(stateVector, since))
+  if (clocks === 0) return null
+  return Math.min(clocks, counts.liveEntries) > maxExcerptItems
+    ? WHOLE_SHARD
+    : { kind: 'above', since }
+}
+
+function diffIn (
+  shards: ShardSet,
+  shard: number,
+  since: StateVector,
+  limits: Limits
+): ShardDiff | number | null {
+  const residency = shards.at(shard)
+  switch (residency.state) {
+    case 'resident':
+      return diffOf(residency.shard, since, () => residency.shard, limits)
+    case 'cold':
+      return diffOf(residency.facts, since, () => shards.hydrate(residency.facts), limits)
+    case 'absent':
+      return null
+  }
+}
