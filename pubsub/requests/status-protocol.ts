@@ -45,16 +45,47 @@ const ConsumerStatus = v.object({
 })
 export type ConsumerStatus = v.InferOutput<typeof ConsumerStatus>
 
+/** Since the node started: shards, their live entries, and the sum of the times that each took. */
+const ShardMoves = v.object({ shards: v.count, entries: v.count, tookMs: v.number() })
+
+const ResidencyStatus = v.object({
+  /** Shards in memory, shards in the store only, and those of the latter that are to come back. */
+  resident: v.count,
+  cold: v.count,
+  hydrating: v.count,
+  /** About what the cache takes in memory, and what all caches of the node may take. */
+  bytes: v.count,
+  budgetBytes: v.count,
+  /** Whether writers are slowed or refused, because spills are behind. */
+  isPressed: v.boolean(),
+  /** Whether the hot set of the last life is still on its way back. */
+  isWarmingUp: v.boolean(),
+  /** Where it is false, `records` and `liveEntries` are upper bounds: cold shards have tails. */
+  areCountsExact: v.boolean(),
+  /** Gets, writes and deltas since the node started: to a shard in memory, and to a cold one. */
+  hits: v.count,
+  misses: v.count,
+  /** Deltas that no snapshot has yet. A start reads each of them. */
+  tailDeltas: v.count,
+  /** Placement groups whose cursors were not read yet: `consumerGroups` leaves these out. */
+  unreadCursorGroups: v.count,
+  spilled: ShardMoves,
+  hydrated: ShardMoves
+})
+export type ResidencyStatus = v.InferOutput<typeof ResidencyStatus>
+
 const CacheStatus = v.object({
   shards: v.count,
   groups: v.count,
   replicas: v.count,
   /** Records that exist, over the shards held here. */
   records: v.count,
-  /** Entries in memory that records consist of, over the shards held here. */
+  /** Entries that records consist of, over the shards held here. */
   liveEntries: v.count,
   /** Superseded entries still in memory, over the shards held here. */
   deadEntries: v.count,
+  /** Absent where the store lets no shard be cold, as that of a node without `dataDir`. */
+  residency: v.optional(ResidencyStatus),
   /** Batches heard of and not merged yet. */
   lag: v.count,
   /** Bytes that were fetched from peers since the node started: to join, and to repair. */

@@ -13,9 +13,18 @@ import type { Replicator } from '../../../replication/replicator.js'
 import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
 import { assertReadable } from './held-shards.js'
 import { keysAbove } from './ordered-keys.js'
+import { WHOLE_SHARD } from '../../../storage/residency/residency.js'
 
 /** @throws UnavailableError when another holder has to be asked; LogError */
 export function exportPage (
+  replicator: Replicator,
+  asked: Asked<'export'>,
+  limits: Limits
+): ReadReply<'export'> | Promise<ReadReply<'export'>> {
+  return replicator.shards.visit(asked.shard, WHOLE_SHARD, () => pageOf(replicator, asked, limits))
+}
+
+function pageOf (
   replicator: Replicator,
   { shard, after, consumerGroups, ...asked }: Asked<'export'>,
   limits: Limits
@@ -68,12 +77,12 @@ export function standingRecords (
   replicator: Replicator,
   { keys }: Asked<'standing'>,
   { maxDeltaBytes }: Limits
-): ReadReply<'standing'> {
+): ReadReply<'standing'> | Promise<ReadReply<'standing'>> {
   const records: ReadReply<'standing'> = []
   let bytes = 0
-  for (const key of keys) {
-    if (bytes >= maxDeltaBytes) break
-    const shard = replicator.topology.shardOf(key)
+  const shards = keys.map(key => replicator.topology.shardOf(key))
+  const work = (place: number): boolean => {
+    const [key, shard] = [keys[place] as string, shards[place] as number]
     assertReadable(replicator, shard)
     const found = replicator.shards.withRecords(shard)
     found?.flush()
@@ -87,8 +96,10 @@ export function standingRecords (
       forgotten: Math.max(0, lastForgotten(floor, key)),
       newest: floor.newest
     })
+    return bytes < maxDeltaBytes
   }
-  return records
+  // Whole shards: an import asks for all keys of one, and then writes them.
+  return replicator.shards.visitEach({ shards, work, end: () => records })
 }
 
 /** @throws as LocalWrites.takeUpdate, commitCursor and take; EnvelopeError, CursorError */
@@ -108,8 +119,15 @@ export async function importUpdates (
       'an imported update is larger than a delta, or of another form'
     )
   }
-  for (const [shard, update] of updates) writes.takeUpdate(shard, update)
+  for (const [shard, update] of updates) {
+    const taking = replicator.shards.visit(shard, WHOLE_SHARD, () => {
+      assertReadable(replicator, shard)
+      writes.takeUpdate(shard, update)
+    })
+    if (taking !== undefined) await taking
+  }
   for (const [shard, consumerGroup, cursor] of cursors) {
+    assertReadable(replicator, shard)
     writes.commitCursor(shard, consumerGroup, decodeCursor(cursor, shard, limits))
   }
   const owners = held.owners(topology.groupOf(shards[0] ?? 0)).length

@@ -4,13 +4,16 @@
 import type { Limits } from '../../../engine/limits.js'
 import type { Entry } from '../../../engine/record/entry.js'
 import { currentRow, isDeleted } from '../../../engine/record/reading.js'
-import { sizeOfRow, type Row } from '../../../engine/row/row.js'
+import { sizeOfRow, NO_ROW, type Row } from '../../../engine/row/row.js'
 import type { Shard } from '../../../engine/shard.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { assertReadable } from './held-shards.js'
 import { encodeRecords, encodeRows, type LyingRecord } from '../record-bytes.js'
 import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
 import { keysAbove } from './ordered-keys.js'
+import { groupedBy } from '../../../engine/base/grouped.js'
+import { keysPerVisit } from '../../../storage/residency/residency.js'
+import { piecesOf } from '../../../engine/base/pieces.js'
 
 /**
  * Takes the keys in turn until the reply is full. The reply leaves out the keys behind that point.
@@ -19,16 +22,57 @@ export function getRecords (
   replicator: Replicator,
   asked: Asked<'get'>,
   limits: Limits
-): ReadReply<'get'> {
+): ReadReply<'get'> | Promise<ReadReply<'get'>> {
   const { keys } = asked
   const shards = keys.map(key => replicator.topology.shardOf(key))
   for (const shard of new Set(shards)) assertReadable(replicator, shard)
+  if (shards.some(shard => replicator.shards.mustWait(shard))) {
+    return coldRows(replicator, asked, shards, limits).then(rows =>
+      asManyRows(asked, limits, i => rows[i] as Row)
+    )
+  }
   // A lookup waits for memory. In a short loop the processor waits for several at once.
   const heads = keys.map((key, i) => replicator.shards.headOf(shards[i] as number, key))
+  return asManyRows(
+    asked,
+    limits,
+    i => replicator.shards.rowAt(shards[i] as number, heads[i], asked.part)
+  )
+}
+
+/** All shards are read side by side. @param shards of each key */
+async function coldRows (
+  replicator: Replicator,
+  { keys, part }: Asked<'get'>,
+  shards: readonly number[],
+  limits: Limits
+): Promise<Row[]> {
+  const table = replicator.shards
+  const rows = keys.map(() => NO_ROW)
+  const byShard = groupedBy(keys.entries(), ([place]) => shards[place] as number)
+  const visits = [...byShard].flatMap(([shard, all]) =>
+    piecesOf(all, keysPerVisit(limits)).map(some => [shard, some] as const)
+  )
+  await Promise.all(visits.map(async ([shard, some]) => {
+    await table.visit(shard, { kind: 'keys', keys: some.map(([, key]) => key) }, () => {
+      assertReadable(replicator, shard)
+      for (const [place, key] of some) {
+        rows[place] = table.rowAt(shard, table.headOf(shard, key), part)
+      }
+    })
+  }))
+  return rows
+}
+
+function asManyRows (
+  asked: Asked<'get'>,
+  limits: Limits,
+  rowAt: (place: number) => Row
+): ReadReply<'get'> {
   const rows: Row[] = []
   let room = roomOfReply(asked, limits)
-  for (const head of heads) {
-    const row = replicator.shards.rowAt(shards[rows.length] as number, head, asked.part)
+  while (rows.length < asked.keys.length) {
+    const row = rowAt(rows.length)
     room -= sizeOfRow(row)
     if (rows.length > 0 && room < 0) break
     rows.push(row)
@@ -48,17 +92,19 @@ export function scanShard (
   replicator: Replicator,
   asked: Asked<'scan'>,
   limits: Limits
-): ReadReply<'scan'> {
+): ReadReply<'scan'> | Promise<ReadReply<'scan'>> {
   const most = Math.min(asked.limit, limits.maxQueryCandidates)
   const page: ScanPage = { records: [], most, roomBytes: roomOfReply(asked, limits) }
   let [followed, looked] = [-1, 0]
   let next: string | null = null
-  for (const shard of [asked.shard, ...asked.following ?? []]) {
+  const shards = [asked.shard, ...asked.following ?? []]
+  const work = (place: number): boolean => {
+    const shard = shards[place] as number
     assertReadable(replicator, shard)
     const found = replicator.shards.withRecords(shard)
-    if (followed >= 0 && (found?.index.size ?? 0) > limits.maxKeysPerPage) break
+    if (followed >= 0 && (found?.index.size ?? 0) > limits.maxKeysPerPage) return false
     followed++
-    if (found === undefined) continue
+    if (found === undefined) return true
     next = addAbove(page, found, followed === 0 ? asked.after : null)
     // A reader from before `waitMs` goes on from the last record, and needs one.
     while (asked.waitMs === undefined && next !== null && page.records.length === 0) {
@@ -66,9 +112,10 @@ export function scanShard (
     }
     looked += found.index.size
     const isFull = next !== null || page.records.length >= most || page.roomBytes <= 0
-    if (isFull || looked >= limits.maxQueryRecordsPerTurn) break
+    return !isFull && looked < limits.maxQueryRecordsPerTurn
   }
-  return { records: encodeRecords(page.records), more: next !== null, followed, next }
+  const end = () => ({ records: encodeRecords(page.records), more: next !== null, followed, next })
+  return replicator.shards.visitEach({ shards, work, end })
 }
 
 /** @returns the key above which the shard goes on; null at its end */

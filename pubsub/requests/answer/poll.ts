@@ -2,7 +2,7 @@
  * Answers consumers with the changes since their cursors. All that a poll needs is in its cursor,
  * so nothing stays here for a consumer that has gone or waits.
  */
-import { changesSince, pageWithoutLog, type ChangedRecord, type ChangePage,
+import { changesSince, pageWithoutLog, pageOrCursor, type ChangedRecord, type ChangePage,
   type LargeRecords } from '../../../engine/changes.js'
 import { decodeCursor, encodeCursor, isStart, startOf,
   type Cursor } from '../../../engine/cursor.js'
@@ -12,6 +12,8 @@ import type { Replicator } from '../../../replication/replicator.js'
 import { assertHeld, assertReadable, isProvenHere, isTimelyHere } from './held-shards.js'
 import { decodedChange, encodeChanges } from '../change-bytes.js'
 import { roomOfReply, type Asked, type PollPage } from '../request-protocol.js'
+import type { Need } from '../../../storage/residency/residency.js'
+import type { StateVector } from '../../../engine/base/state-vector.js'
 
 const NOTHING = encodeChanges([])
 const BEHIND = { outcome: 'behind' } as const
@@ -31,7 +33,7 @@ export function poll (
   { shards, limit, ...asked }: Asked<'poll'>,
   limits: Limits,
   isLocal = false
-): PollPage[] {
+): PollPage[] | Promise<PollPage[]> {
   if (!shards.some(([shard]) => isTimelyHere(replicator, shard))) {
     for (const [shard] of shards) assertReadable(replicator, shard)
   }
@@ -39,35 +41,31 @@ export function poll (
   let left = limit
   let bytesLeft = roomOfReply(asked, limits)
   const mayPass = Math.ceil(limits.maxPassedPerPoll / shards.length)
-  for (const [shard, bytes] of shards) {
-    if (left <= 0 || bytesLeft <= 0) break
+  const cursorAt = (place: number): Cursor => {
+    const [shard, bytes] = shards[place] as typeof shards[number]
     assertHeld(replicator, shard)
-    const cursor = bytes === null ? startOf(shard) : decodeCursor(bytes, shard, limits)
+    return bytes === null ? startOf(shard) : decodeCursor(bytes, shard, limits)
+  }
+  const work = (place: number, until?: StateVector): boolean => {
+    const cursor = cursorAt(place)
+    const { shard } = cursor
     const isAnew = cursor.generation > 0 && isStart(cursor)
     const unproven = !isProvenHere(replicator, shard)
     const isMerging = replicator.shards.longMerges.has(shard)
     const large = { bytes: limits.largeRecordBytes, isBehindOthers: left < limit }
     const page = (unproven && (isAnew || isMerging)) || !isTimelyHere(replicator, shard)
       ? BEHIND
-      : changesOf(replicator.shards, cursor, left, bytesLeft, mayPass, large)
+      : changesOf(replicator.shards, cursor, left, bytesLeft, mayPass, large, until)
     if (page.outcome === 'behind' || (page.outcome === 'reset' && unproven)) {
-      pages.push({
-        shard,
-        behind: true,
-        unproven,
-        reset: false,
-        changes: NOTHING,
-        cursor: null,
-        more: false
-      })
-      continue
+      pages.push(behindPage(shard, unproven))
+      return true
     }
     if (page.outcome === 'reset') {
       pages.push({ shard, behind: false, reset: true, changes: NOTHING, cursor: null, more: true })
-      continue
+      return true
     }
     // A shard without a page is the first of the next poll.
-    if (page.large === 'next' && page.changes.length === 0) break
+    if (page.large === 'next' && page.changes.length === 0) return false
     left -= page.changes.length
     const changes = isLocal ? NOTHING : encodeChanges(page.changes)
     const next = encodeCursor(page.cursor)
@@ -77,20 +75,51 @@ export function poll (
     if (unproven) told.unproven = true
     if (isLocal) told.decoded = page.changes.map(change => decodedChange(change, shard))
     pages.push(told)
-    if (page.large === 'given') break
+    return page.large !== 'given' && left > 0 && bytesLeft > 0
   }
-  return pages
+  return replicator.shards.visitEach({
+    shards: shards.map(([shard]) => shard),
+    needOf: place => needOfPage(replicator.shards, cursorAt(place), left),
+    work,
+    unread: place => pages.push(behindPage(cursorAt(place).shard, true)),
+    end: () => pages
+  })
+}
+
+/** @param unproven whether that tells nothing of what other holders have, or this one later */
+function behindPage (shard: number, unproven: boolean): PollPage {
+  return {
+    shard,
+    behind: true,
+    unproven,
+    reset: false,
+    changes: NOTHING,
+    cursor: null,
+    more: false
+  }
+}
+
+function needOfPage (shards: ShardSet, cursor: Cursor, most: number): Need | null {
+  const residency = shards.at(cursor.shard)
+  const found = residency.state === 'cold' ? pageOrCursor(residency.facts, cursor) : BEHIND
+  return 'outcome' in found ? null : { kind: 'above', since: found.seen, most }
 }
 
 function bytesOf (changes: readonly ChangedRecord[]): number {
   return changes.reduce((sum, { key, row }) => sum + key.length + row.bytes.length, 0)
 }
 
-/** A cold shard is read back only when its log has something for this reader. */
+/** A cold shard is read only when its log has something for this reader. */
 function changesOf (
   shards: ShardSet,
   cursor: Cursor,
-  ...bounds: [limit: number, maxBytes: number, maxPassed: number, large: LargeRecords]
+  ...bounds: [
+    limit: number,
+    maxBytes: number,
+    maxPassed: number,
+    large: LargeRecords,
+    until: StateVector | undefined
+  ]
 ): ChangePage {
   const residency = shards.at(cursor.shard)
   switch (residency.state) {

@@ -15,28 +15,25 @@ export function queryPage (
   replicator: Replicator,
   { where, shards, after, limit, ...asked }: Asked<'find'>,
   limits: Limits
-): ReadReply<'find'> {
+): ReadReply<'find'> | Promise<ReadReply<'find'>> {
   const conditions = conditionsOf(where, limits)
   const room = roomOfReply(asked, limits)
   const records: LyingRecord[] = []
-  const reply = (next: ReadReply<'find'>['next']): ReadReply<'find'> => ({
-    records: encodeRecords(records),
-    next,
-    looked
-  })
+  /** Where the page has ended within a shard. */
+  let next: ReadReply<'find'>['next'] = null
   let bytes = 0
   let looked = 0
   let above = after
-  for (const shard of shards) {
-    if (
-      records.length >= limit || bytes >= room ||
-      looked >= limits.maxQueryRecordsPerTurn
-    ) return reply({ shard, after: above })
+  const work = (place: number): boolean => {
+    const shard = shards[place] as number
     assertReadable(replicator, shard)
     const order = shard === shards[0]
       ? null
       : replicator.shards.indexes.of(shard)?.orderFor(conditions)
-    if (order?.isWhole === false) return reply({ shard, after: null }) // the next page waits for it
+    if (order?.isWhole === false) {
+      next = { shard, after: null } // the next page waits for it
+      return false
+    }
     const page = replicator.shards.indexes.query(shard, conditions, {
       limit: limit - records.length,
       after: above,
@@ -49,9 +46,16 @@ export function queryPage (
     bytes += page.bytes
     looked += page.looked
     above = null
-    if (page.next !== null) return reply({ shard, after: page.next })
+    if (page.next !== null) next = { shard, after: page.next }
+    return next === null && records.length < limit && bytes < room &&
+      looked < limits.maxQueryRecordsPerTurn
   }
-  return reply(null)
+  const end = (visited: number): ReadReply<'find'> => {
+    const shard = shards[visited]
+    if (shard !== undefined) next ??= { shard, after: null }
+    return { records: encodeRecords(records), next, looked }
+  }
+  return replicator.shards.visitEach({ shards, work, end })
 }
 
 /**

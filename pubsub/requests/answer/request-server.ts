@@ -16,14 +16,18 @@ import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
 import { poll } from './poll.js'
 import { requestWithin, type ReadReply, type ReadRequest, type Asked } from '../request-protocol.js'
 import type { NodeStatus } from '../status-protocol.js'
-import type { KeyOrder } from '../../../engine/query/key-order.js'
 import { inTurns, type Steps } from '../../../engine/steps.js'
 import { onceOrdered, type PageContext } from './ordered-keys.js'
+import type { Topology } from '../../../engine/topology/topology.js'
+import { WHOLE_SHARD } from '../../../storage/residency/residency.js'
 
 export interface RequestServerOptions extends PageContext {
   readonly replicatorOf: (cache: string) => Replicator
   readonly status: (maxCountAgeMs?: number) => Steps<NodeStatus>
 }
+
+type CacheRequest = Exclude<ReadRequest, { op: 'status' }>
+type AnyReply = ReadReply<ReadRequest['op']>
 
 export class RequestServer {
   readonly #options: RequestServerOptions
@@ -42,8 +46,8 @@ export class RequestServer {
   answer (
     value: unknown,
     isLocal = false
-  ): ReadReply<ReadRequest['op']> | Promise<ReadReply<ReadRequest['op']>> {
-    const { replicatorOf, status, limits } = this.#options
+  ): AnyReply | Promise<AnyReply> {
+    const { replicatorOf, status } = this.#options
     const parsed = v.safeParse(this.#request, value)
     if (!parsed.success) {
       throw new EnvelopeError('shape', 'the request is not shaped as it should be')
@@ -57,6 +61,17 @@ export class RequestServer {
     }
     const replicator = replicatorOf(request.cache)
     if ('shape' in request && request.shape !== undefined) assertShape(replicator, request.shape)
+    if (replicator.shards.cursors.unread.size === 0) return this.#of(replicator, request, isLocal)
+    const groups = cursorGroupsOf(request, replicator.topology)
+    return replicator.shards.withCursors(groups, () => this.#of(replicator, request, isLocal))
+  }
+
+  #of (
+    replicator: Replicator,
+    request: CacheRequest,
+    isLocal: boolean
+  ): AnyReply | Promise<AnyReply> {
+    const { limits } = this.#options
     switch (request.op) {
       case 'get':
         return getRecords(replicator, request, limits)
@@ -95,30 +110,30 @@ export class RequestServer {
   #page<Request extends Asked<'scan'> | Asked<'export'> | Asked<'find'>, Reply> (
     replicator: Replicator,
     request: Request,
-    answer: (replicator: Replicator, request: Request, limits: Limits) => Reply
+    answer: (replicator: Replicator, request: Request, limits: Limits) => Reply | Promise<Reply>
   ): Reply | Promise<Reply> {
     const { replicatorOf, limits } = this.#options
-    const order = orderOfFirst(replicator, request, limits)
-    return onceOrdered(
-      this.#options,
-      order,
-      request,
-      () => answer(replicatorOf(request.cache), request, limits)
-    )
+    const asked: Asked<'scan'> | Asked<'export'> | Asked<'find'> = request
+    const conditions = 'where' in asked ? conditionsOf(asked.where, limits) : null
+    const first = 'where' in asked ? asked.shards[0] : asked.shard
+    const page = () => answer(replicatorOf(request.cache), request, limits)
+    if (first === undefined) return page()
+    assertReadable(replicator, first)
+    const { shards } = replicator
+    return shards.visit(first, WHOLE_SHARD, () => {
+      const found = shards.withRecords(first)
+      const order = conditions === null
+        ? found?.keyOrder()
+        : shards.indexes.of(first)?.orderFor(conditions, request.after)
+      return onceOrdered(this.#options, order, request, page)
+    }) as Reply | Promise<Reply>
   }
 }
 
-/** The order of keys that the first shard of a page needs. @throws as the page would */
-function orderOfFirst (
-  replicator: Replicator,
-  request: Asked<'scan'> | Asked<'export'> | Asked<'find'>,
-  limits: Limits
-): KeyOrder | undefined {
-  const conditions = 'where' in request ? conditionsOf(request.where, limits) : null
-  const shard = 'where' in request ? request.shards[0] : request.shard
-  if (shard === undefined) return undefined
-  assertReadable(replicator, shard)
-  const found = replicator.shards.withRecords(shard)
-  if (conditions === null) return found?.keyOrder()
-  return replicator.shards.indexes.of(shard)?.orderFor(conditions, request.after)
+/** The placement groups whose committed cursors an answer reads or changes. */
+function cursorGroupsOf (request: CacheRequest, topology: Topology): readonly number[] {
+  if (request.op === 'cursors') return request.groups
+  if (request.op === 'groups') return [request.group]
+  if (request.op === 'export') return [topology.groupOf(request.shard)]
+  return 'cursors' in request ? request.cursors.map(([shard]) => topology.groupOf(shard)) : []
 }

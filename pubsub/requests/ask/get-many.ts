@@ -100,12 +100,13 @@ function missing (
     const shard = topology.shardOf(key)
     const group = topology.groupOf(shard)
     const place = placeToRead(readers, local, key, group)
-    if (place === HERE) {
+    if (place === HERE && local?.shards.mustWait(shard) !== true) {
       found.push(local?.shards.record(shard, key))
       continue
     }
     const holders = router.holders(group)
-    const holder = place !== undefined && holders.includes(place) ? place : holders[0]
+    const first = place === HERE ? router.here : place
+    const holder = first !== undefined && holders.includes(first) ? first : holders[0]
     elsewhere.push({ key, index: found.push(undefined) - 1, group, holder })
   }
   return elsewhere

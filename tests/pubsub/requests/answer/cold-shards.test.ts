@@ -7,7 +7,7 @@ import { getRecords, scanShard } from '../../../../pubsub/requests/answer/get-an
 import { poll } from '../../../../pubsub/requests/answer/poll.js'
 import type { Replicator } from '../../../../replication/replicator.js'
 import { ColdShardError } from '../../../../storage/residency/residency.js'
-import { cool } from '../../../support/cold-shard.js'
+import { cool, withoutWaiting } from '../../../support/cold-shard.js'
 import { openShardSet } from '../../../support/open-shard-set.js'
 import { decodeChanges } from '../../../../pubsub/requests/change-bytes.js'
 
@@ -24,7 +24,11 @@ function open () {
     held: { has: () => true, phase: () => 'ready' }
   } as unknown as Replicator
   const pollFrom = (cursor: Uint8Array | null) => {
-    const [page] = poll(replicator, { cache, shards: [[0, cursor]], limit: 100 }, limits)
+    const [page] = withoutWaiting(poll)(
+      replicator,
+      { cache, shards: [[0, cursor]], limit: 100 },
+      limits
+    )
     if (page === undefined) throw new Error('no page')
     return page
   }

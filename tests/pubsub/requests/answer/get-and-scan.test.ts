@@ -9,6 +9,7 @@ import { startCluster } from '../../../support/cluster.js'
 import { openShardSet } from '../../../support/open-shard-set.js'
 import type { KeyOrder } from '../../../../engine/query/key-order.js'
 import { finish } from '../../../../engine/steps.js'
+import { withoutWaiting } from '../../../support/cold-shard.js'
 
 const cache = 'prices'
 const limits = limitsWith({ maxQueryCandidates: 10 })
@@ -27,7 +28,11 @@ test('a large shard is scanned in short pages, past any number of deletes (SPEC 
   const found: string[] = []
   for (let isMore = true; isMore;) {
     const after = found.at(-1) ?? null
-    const page = scanShard(replicator, { cache, shard: 0, after, limit: 100 }, limits)
+    const page = withoutWaiting(scanShard)(
+      replicator,
+      { cache, shard: 0, after, limit: 100 },
+      limits
+    )
     const records = decodeRecords(page.records, 10, limits)
     t.true(records.length > 0, 'a reader goes on from the last record')
     found.push(...records.map(({ key }) => key))
@@ -42,8 +47,13 @@ test('a reader of an earlier release gets a record behind many deletes (SPEC B12
   for (const key of 'abcdef') put(key, key === 'f' ? { key } : null)
   finish((shards.open(0).keyOrder() as KeyOrder).filling())
   const asked = { cache, shard: 0, after: null, limit: 100 }
-  t.like(scanShard(holderOf(shards), { ...asked, waitMs: 0 }, few), { more: true, next: 'b' })
-  t.like(decodeRecords(scanShard(holderOf(shards), asked, few).records, 9, few), [{ key: 'f' }])
+  t.like(withoutWaiting(scanShard)(holderOf(shards), { ...asked, waitMs: 0 }, few), {
+    more: true,
+    next: 'b'
+  })
+  t.like(decodeRecords(withoutWaiting(scanShard)(holderOf(shards), asked, few).records, 9, few), [{
+    key: 'f'
+  }])
 })
 
 test('one page has the records of many small shards (SPEC B9)', t => {
@@ -51,7 +61,7 @@ test('one page has the records of many small shards (SPEC B9)', t => {
   for (const key of 'abcde') put(key, { key })
   const following = shards.topology.shardsOf(0).slice(1)
   const asked = { cache, shard: 0, after: null, limit: 100, following }
-  const { records, ...rest } = scanShard(holderOf(shards), asked, limits)
+  const { records, ...rest } = withoutWaiting(scanShard)(holderOf(shards), asked, limits)
   t.is(decodeRecords(records, 10, limits).length, 5)
   t.deepEqual(rest, { more: false, followed: 99, next: null })
 })

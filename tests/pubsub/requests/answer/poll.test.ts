@@ -10,6 +10,7 @@ import type { Replicator } from '../../../../replication/replicator.js'
 import { assertProperty } from '../../../support/properties.js'
 import { openShardSet } from '../../../support/open-shard-set.js'
 import { decodeChanges } from '../../../../pubsub/requests/change-bytes.js'
+import { withoutWaiting } from '../../../support/cold-shard.js'
 
 function pollIn (phase: Phase, hasSharedTime: boolean): number | undefined {
   const { shards, put } = openShardSet(1, { shards: 1, groups: 1 })
@@ -17,7 +18,11 @@ function pollIn (phase: Phase, hasSharedTime: boolean): number | undefined {
   const held = { has: () => true, phase: () => phase, lack: () => 'it lacks something' }
   const parts = { cache: 'prices', shards, topology: shards.topology, held, hasSharedTime }
   const replicator = parts as unknown as Replicator
-  const [page] = poll(replicator, { cache: 'prices', shards: [[0, null]], limit: 10 }, limits)
+  const [page] = withoutWaiting(poll)(replicator, {
+    cache: 'prices',
+    shards: [[0, null]],
+    limit: 10
+  }, limits)
   return page === undefined ? undefined : decodeChanges(page.changes, 0, limits).length
 }
 
@@ -35,7 +40,7 @@ test('a group of which nothing may be told holds up no other (SPEC C12, T3)', t 
   for (const key of ['a', 'b', 'c', 'd', 'e', 'f']) put(key, { n: 1 })
   const held = { has: () => true, phase: (group: number) => group === 0 ? 'syncing' : 'ready' }
   const parts = { cache: 'prices', shards, topology: shards.topology, held, hasSharedTime: false }
-  const [waiting, ready] = poll(
+  const [waiting, ready] = withoutWaiting(poll)(
     parts as unknown as Replicator,
     { cache: 'prices', shards: [[0, null], [1, null]], limit: 10 },
     limits
@@ -57,7 +62,11 @@ function withReader (count: number, limit = 100) {
   )
   const copy = new Map<string, Fields>()
   const next = (): string[] => {
-    const pages = poll(replicator, { cache: 'c', shards: [...cursors], limit }, SMALL_IS_LARGE)
+    const pages = withoutWaiting(poll)(
+      replicator,
+      { cache: 'c', shards: [...cursors], limit },
+      SMALL_IS_LARGE
+    )
     return pages.flatMap(({ shard, cursor, changes }) => {
       cursors.delete(shard)
       cursors.set(shard, cursor)
