@@ -11,6 +11,8 @@
 
 // Where one node keeps one cache.
 export type { Store, StoreBatch, StoredShard } from './storage/store.js'
+export { packBlobs, type ColdReads, type PackedBlobs, type RowPage, type ShardDamage,
+  type StoredCursors, type StoredTail } from './storage/cold-reads.js'
 export { MemoryDisk, openMemoryStore } from './storage/stores/memory-store.js'
 export type { Pacer, SqliteStoreOptions } from './storage/stores/sqlite-options.js'
 export { openSqliteStore } from './storage/stores/sqlite-store.js'

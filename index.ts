@@ -15,7 +15,8 @@ export { createNetwork } from './node/network.js'
 export type { Network } from './node/network.js'
 export type { InProcessNetwork } from './replication/transport/in-process/network.js'
 export type { MillpondEvent, OnMillpondEvent } from './node/events.js'
-export type { ConsumerStatus, NodeStatus } from './pubsub/requests/status-protocol.js'
+export type { ConsumerStatus, NodeStatus,
+  ResidencyStatus } from './pubsub/requests/status-protocol.js'
 export type { Pace } from './engine/timing.js'
 
 // Caches: writing, reading, consuming.
@@ -25,7 +26,7 @@ export type { NameOf, RecordOf, RegistersOf, Schema } from './node/cache/cache-s
 export type { PutOptions, RepeatableOptions, WriteOptions } from './node/cache/write-options.js'
 export type { StatusOptions } from './node/caches.js'
 export type { AckOptions } from './node/cache/ack-options.js'
-export type { IfForgotten } from './node/cache/if-forgotten.js'
+export type { IfForgotten } from './node/cache/dating.js'
 export type { Patch, RegisterPatch, SequencedPatch } from './node/cache/patch.js'
 export type { WriteConcern } from './replication/deltas/write-concern.js'
 export type { ConsumedBatch as Batch, ConsumeOptions } from './pubsub/consumer/options.js'

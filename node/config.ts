@@ -123,6 +123,13 @@ const nodeConfig = (limits: Limits) =>
      */
     durability: v.optional(v.picklist(['async', 'sync']), usualSettings.durability),
     /**
+     * Bytes of heap that the records and indexes of all caches may take, from 1,024 up. Beyond, the
+     * least used shards are in the store only. Less makes more calls wait for the disk. The largest
+     * shard has to fit into the process all the same. It needs a `dataDir`, or a store with `cold`.
+     * Default: half of the cgroup's limit, else of RAM, and at most half of V8's heap limit.
+     */
+    memoryBudgetBytes: v.optional(wholeNumber(1024, Number.MAX_SAFE_INTEGER)),
+    /**
      * Where the node runs, a text of at most limits.maxZoneBytes (256): replicas are spread over
      * distinct zones first, at the price of less even shares where zones differ in size. Default:
      * none.

@@ -29,7 +29,10 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   const { openStore: openOwn, network: givenNetwork, onInside } = wiring
   const checked = withAbsoluteDir(checkNodeConfig(config, limits))
   if (openOwn !== undefined) assertOneStore(config)
-  const { cluster, nats, timing } = checked
+  const { cluster, nats } = checked
+  // On a network of its own there is no other node to listen for.
+  const isAlone = nats === undefined && givenNetwork === undefined
+  const timing = isAlone ? { ...checked.timing, joinWaitMs: 0 } : checked.timing
   const name = checked.name ?? `node-${ports.random.uint32().toString(36)}`
   const own = new Map<string, OpenedStore & { readonly shape: CacheShape }>()
   const undo: Array<() => Promise<void> | void> = []
@@ -38,6 +41,7 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
       const opened = await turns.run(() => openStore(checked, cache, shape, surroundings, openOwn))
       own.set(cache, { ...opened, shape })
       undo.push(() => opened.store.close())
+      if (checked.memoryBudgetBytes !== undefined) assertSpills(opened)
     }
     const network = givenNetwork ??
       (nats === undefined ? createNetwork(ports, limits) : undefined)
@@ -71,6 +75,15 @@ function assertOneStore (config: NodeConfig): void {
         'one of them out'
     )
   }
+}
+
+/** @throws ConfigError where a budget could not be kept */
+function assertSpills ({ store, identity }: OpenedStore): void {
+  if (identity.durable && store.cold !== undefined) return
+  throw new ConfigError(
+    'memoryBudgetBytes is given, and shards have no place but memory: give the node a dataDir, ' +
+      'or a store with `cold`, or leave the budget out'
+  )
 }
 
 function shapesOf ({ caches }: CheckedNodeConfig): Array<[cache: string, shape: CacheShape]> {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import type { Store, StoreBatch } from '../storage/store.js'
 import { batch, bytesOf, readAll } from './store-batches.js'
 
-type DeclareDuty = (
+export type DeclareDuty = (
   title: string,
   run: (store: Store, place: { open(): Store }) => Promise<void>
 ) => void

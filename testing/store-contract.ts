@@ -12,6 +12,7 @@ import type { Store } from '../storage/store.js'
 import { blockContract } from './block-contract.js'
 import type { DeclareTest } from './runner.js'
 import { batch, bytesOf, readAll } from './store-batches.js'
+import { coldContract } from './cold-contract.js'
 
 /** Where data outlives a Store: a directory, a file, a MemoryDisk. */
 export interface StorePlace {
@@ -61,6 +62,7 @@ export function storeContract ({ test, name, createPlace }: StoreContractOptions
   }
 
   blockContract(contract)
+  coldContract(contract)
 
   contract('a new store has no shards and no settings', async store => {
     assert.deepEqual(readAll(store), [])

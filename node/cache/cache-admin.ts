@@ -16,7 +16,7 @@ import { Import, type ImportOptions, type ImportResult } from '../../pubsub/port
 import { drawIncarnation } from '../incarnation.js'
 import type { Schema } from './cache-schema.js'
 import { CacheWrites, type WritesOptions } from './cache-writes.js'
-import { assertIfForgotten } from './if-forgotten.js'
+import { assertIfForgotten } from './dating.js'
 
 const EXPORT: ReadonlySet<string> = new Set<keyof ExportOptions>([...CALL_OPTIONS, 'after',
   'groups'])

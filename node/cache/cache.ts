@@ -126,7 +126,7 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
     const shard = router.topology.shardOf(key)
     const group = router.topology.groupOf(shard)
     const place = placeToRead(readers, local, key, group)
-    if (place === HERE) {
+    if (place === HERE && local?.shards.mustWait(shard) !== true) {
       const ofLarge = part === undefined ? this.#whole : this.#only(part)
       return local?.shards.record(shard, key, ofLarge) as RecordOf<S> | undefined
     }
@@ -138,7 +138,7 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
       'get',
       request,
       call ?? requests.begin(options),
-      place
+      place === HERE ? router.here : place // a cold shard is asked for as any holder's
     )
     return decodeRows(rows, 1, limits)[0] as RecordOf<S> | undefined
   }

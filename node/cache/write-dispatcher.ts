@@ -26,11 +26,11 @@ import type { Router } from '../../replication/membership/router.js'
 import { datedAbove } from '../../replication/writes/overtaking.js'
 import type { WriteForwarder, WriteTerms } from '../../replication/writes/write-forwarder.js'
 import type { AckOptions } from './ack-options.js'
-import { expiryOf } from './expiry.js'
-import { assertIfForgotten, type IfForgotten } from './if-forgotten.js'
+import { assertIfForgotten, expiring, expiryOf, type Dating } from './dating.js'
 import { UpdatesUnderWay } from './updates-under-way.js'
 import { WriteAccounts, type FailureLimits, type WriteAccount } from './write-account.js'
 import { WriteCall, type WriteCallContext } from './write-call.js'
+import { afterColdRead } from './cold-writes.js'
 
 export interface WriteDispatcherOptions extends WriteCallContext {
   readonly limits: FailureLimits & Pick<Limits, 'maxReplicas'>
@@ -45,13 +45,6 @@ export interface WriteDispatcherOptions extends WriteCallContext {
   readonly forwarder: WriteForwarder
   /** The replica on this node, when it runs the cache. */
   readonly local?: Replicator
-}
-
-/** The options of a call that decide its dates. */
-interface Dating {
-  readonly at?: Date | number | undefined
-  readonly ttlMs?: number | undefined
-  readonly ifForgotten?: IfForgotten | undefined
 }
 
 export class WriteDispatcher {
@@ -249,6 +242,9 @@ export class WriteDispatcher {
     if (local === undefined || shard === undefined) {
       return forwarder.forward(shard, write, terms, call)
     }
+    if (!local.shards.takesAtOnce(shard, write)) {
+      return this.#later(local, shard, write, terms, call)
+    }
     let dated = write
     try {
       dated = this.#datedFor(local, shard, write)
@@ -261,6 +257,20 @@ export class WriteDispatcher {
       ? this.#elsewhereIfStoreFails(here, shard, dated, terms)
       : here
     call.follow(write, signal === undefined ? taken : unlessAborted(taken, signal, 'maybe'))
+  }
+
+  #later (
+    { shards }: Replicator,
+    shard: number,
+    write: Write,
+    terms: WriteTerms,
+    call: WriteCall
+  ): void {
+    const { monotonic, forwarder } = this.#options
+    void afterColdRead({ shards, monotonic }, shard, write, terms, {
+      here: left => this.#dispatch(write, left, call),
+      elsewhere: left => forwarder.forward(shard, write, left, call)
+    }).catch((error: unknown) => call.failed(write, error)).finally(this.#reading.begin())
   }
 
   readonly #onTakenHere = (write: Write): void => this.#options.forwarder.takenHere(write)
@@ -333,8 +343,4 @@ export class WriteDispatcher {
   close (): void {
     this.#closed = true
   }
-}
-
-function expiring (write: Write, expires: number | undefined): Write {
-  return expires === undefined ? write : { ...write, expires }
 }

@@ -2,7 +2,7 @@
 import { NONE } from '../../engine/calls/call.js'
 import { assertKnown, readOptions } from '../../engine/checks/known.js'
 import { ACK_OPTIONS, type AckOptions } from './ack-options.js'
-import type { IfForgotten } from './if-forgotten.js'
+import type { IfForgotten } from './dating.js'
 
 export interface WriteOptions extends AckOptions {
   /**
@@ -27,7 +27,7 @@ export interface PutOptions extends WriteOptions {
    * After how many milliseconds, counted from `at`, the fields of this write read as absent unless
    * they are written again: above 0, and ending by the year 2255. A later write of a field decides
    * anew. An event of long ago may have expired when it is written. Consumers hear of the end
-   * within two seconds. Default: never.
+   * within two seconds, and later where the shard is cold (SPEC C10). Default: never.
    */
   readonly ttlMs?: number
 }

@@ -10,6 +10,8 @@ import { StoreError } from '../../engine/errors.js'
 import type { Store, StoreBatch, StoredShard } from '../../storage/store.js'
 import { assertHas, closeAnything, disregard, hasCode, isPromise, mayReachCaller,
   refused } from './checks.js'
+import type { ColdReads } from '../../storage/cold-reads.js'
+import { guardedColdReads } from './guarded-cold-reads.js'
 
 const METHODS = ['getMeta', 'setMeta', 'shards', 'readBlock', 'commit', 'close'] as const
 
@@ -20,25 +22,26 @@ const METHODS = ['getMeta', 'setMeta', 'shards', 'readBlock', 'commit', 'close']
 export function openGuardedStore (open: (cache: string) => Store, cache: string): Store {
   const store = calling(cache, 'openStore', () => open(cache))
   try {
-    calling(
-      cache,
-      'openStore',
-      () => assertHas(store, METHODS, 'openStore must return a Store')
-    )
+    return calling(cache, 'openStore', () => {
+      assertHas(store, METHODS, 'openStore must return a Store')
+      return new GuardedStore(store, cache)
+    })
   } catch (error) {
     void closeAnything(store)
     throw error
   }
-  return new GuardedStore(store, cache)
 }
 
 class GuardedStore implements Store {
+  readonly cold: ColdReads | undefined
   readonly #inner: Store
   readonly #cache: string
 
   constructor (inner: Store, cache: string) {
     this.#inner = inner
     this.#cache = cache
+    this.cold = inner.cold &&
+      guardedColdReads(inner.cold, (method, call) => this.#awaited(method, call))
   }
 
   getMeta (name: string): string | undefined {

@@ -31,6 +31,8 @@ import { Readiness } from './readiness.js'
 import { replicatorOf, Serving } from './serving.js'
 import { finish, type Steps } from '../../engine/steps.js'
 import { nodeStatus } from './status.js'
+import { MemoryBudget } from '../../storage/budget/memory-budget.js'
+import { defaultBudgetBytes } from '../replica/default-budget.js'
 
 export interface MillpondNode {
   readonly name: string
@@ -189,6 +191,7 @@ export class LocalNode implements MillpondNode {
     // Replicas answer the question who is there (strangers.ts). They are made first, so that a node
     // that leaves now learns that this one is about to join.
     this.#makeReplicas()
+    for (const replica of this.#replicas.values()) replica.readRows()
     await listen(this.#context, this.#membership)
     this.#assertFits()
     for (const replica of this.#replicas.values()) await replica.load()
@@ -221,6 +224,8 @@ export class LocalNode implements MillpondNode {
   }
 
   #makeReplicas (): void {
+    const shards = [...this.#stores.values()].reduce((sum, { shape }) => sum + shape.shards, 0)
+    const shared = new MemoryBudget(this.#config.memoryBudgetBytes ?? defaultBudgetBytes(), shards)
     for (const [cache, { shape, store, identity }] of this.#stores) {
       const context = {
         ...this.#context,
@@ -239,7 +244,8 @@ export class LocalNode implements MillpondNode {
         membership: this.#membership
       }
       const indexes = this.#config.caches[cache]?.indexes
-      const replica = new CacheReplica(context, { store, clock: this.#clock, indexes })
+      const budget = identity.durable ? shared : undefined
+      const replica = new CacheReplica(context, { store, clock: this.#clock, indexes, budget })
       this.#replicas.set(cache, replica)
       this.#replicators.set(cache, replica.replicator)
     }
@@ -285,6 +291,8 @@ export class LocalNode implements MillpondNode {
   salvage (none?: never): Promise<SalvagedShard[]> {
     assertNoOptions(none, 'salvage')
     return this.whenReady().then(async () => {
+      for (const replica of this.#replicas.values()) await replica.check()
+      await this.whenReady()
       const reports: SalvagedShard[][] = []
       for (const replica of this.#replicas.values()) reports.push(await replica.salvage())
       return reports.flat()

@@ -38,6 +38,11 @@ export const COUNTERS = {
     'tried again',
     ['cache', 'work']
   ],
+  millpond_shard_moves_total: ['shards that were spilled or hydrated', ['cache', 'move']],
+  millpond_shard_move_entries_total: ['live entries of these shards', ['cache', 'move']],
+  millpond_cold_failures_total: ['seconds in which a cold shard could not be read or moved', [
+    'cache'
+  ]],
   millpond_updates_refused_total: ['updates from peers or disk that were not applied', ['cache',
     'reason']],
   millpond_clock_ahead_total: ['merges with stamps too far ahead for the clock to follow', [
@@ -190,6 +195,16 @@ export function countEvent (event: MillpondEvent, count: Count): void {
     case 'compacted':
       count('millpond_compactions_total', { cache: event.cache })
       return count('millpond_compacted_entries_total', { cache: event.cache }, event.dropped)
+    case 'shard-spilled':
+    case 'shard-hydrated':
+      count('millpond_shard_moves_total', { cache: event.cache, move: event.type })
+      return count(
+        'millpond_shard_move_entries_total',
+        { cache: event.cache, move: event.type },
+        event.entries
+      )
+    case 'cold-work-failed':
+      return count('millpond_cold_failures_total', { cache: event.cache })
     case 'shard-damaged':
       return count('millpond_damaged_blobs_total', { cache: event.cache }, event.blobs)
     case 'message-refused':

@@ -1,5 +1,6 @@
 /** A status as gauges: every name with its meaning and labels, and where its value stands. */
-import type { ConsumerStatus, NodeStatus } from '../../pubsub/requests/status-protocol.js'
+import type { ConsumerStatus, NodeStatus,
+  ResidencyStatus } from '../../pubsub/requests/status-protocol.js'
 
 export const GAUGES = {
   millpond_connected: ['1 while this process is connected to NATS', []],
@@ -12,6 +13,17 @@ export const GAUGES = {
   millpond_shards_to_fetch: ['shards that the fetches under way have yet to get', ['cache']],
   millpond_transfer_bytes: ['bytes that have come of shards which are not whole yet', ['cache']],
   millpond_unstored_bytes: ['bytes waiting to be stored', ['cache']],
+  millpond_shards: ['shards that are resident or cold; some cold ones are hydrating', ['cache',
+    'state']],
+  millpond_memory_bytes: ['about what a cache takes of the memory budget', ['cache']],
+  millpond_memory_budget_bytes: ['memoryBudgetBytes', []],
+  millpond_memory_pressure: ['1 while writers are slowed or refused for lack of memory', ['cache']],
+  millpond_shard_uses: ['gets, writes and deltas of this life: hit a resident shard, or miss', [
+    'cache',
+    'outcome'
+  ]],
+  millpond_counts_exact: ['0 while records and live entries are upper bounds', ['cache']],
+  millpond_tail_deltas: ['deltas that no snapshot has, and that a start would read', ['cache']],
   millpond_groups: ['placement groups held here, by phase', ['cache', 'phase']],
   millpond_published_batches: ['batches this life of the node published, over its groups', [
     'cache'
@@ -101,6 +113,7 @@ export function setStatus ({ members, caches = {}, consumers }: Shown, set: SetG
       { cache },
       of.unreadable.length + of.unlistedUnreadable
     )
+    if (of.residency !== undefined) setResidency(cache, of.residency, set)
     const phases = new Map<string, number>()
     for (const { phase } of of.held) phases.set(phase, (phases.get(phase) ?? 0) + 1)
     for (const [phase, groups] of phases) set('millpond_groups', { cache, phase }, groups)
@@ -128,6 +141,19 @@ export function setStatus ({ members, caches = {}, consumers }: Shown, set: SetG
       set('millpond_consumer_commit_age_seconds', labels, Math.max(...committedMs) / 1000)
     }
   }
+}
+
+function setResidency (cache: string, of: ResidencyStatus, set: SetGauge): void {
+  for (const state of ['resident', 'cold', 'hydrating'] as const) {
+    set('millpond_shards', { cache, state }, of[state])
+  }
+  set('millpond_memory_bytes', { cache }, of.bytes)
+  set('millpond_memory_budget_bytes', {}, of.budgetBytes)
+  set('millpond_memory_pressure', { cache }, Number(of.isPressed))
+  set('millpond_shard_uses', { cache, outcome: 'hit' }, of.hits)
+  set('millpond_shard_uses', { cache, outcome: 'miss' }, of.misses)
+  set('millpond_counts_exact', { cache }, Number(of.areCountsExact))
+  set('millpond_tail_deltas', { cache }, of.tailDeltas)
 }
 
 function byGroup (consumers: readonly ConsumerStatus[]) {

@@ -71,6 +71,7 @@ function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'own-incarnation':
     case 'config-conflict':
     case 'shard-damaged':
+    case 'cold-work-failed':
     case 'handler-failed':
     case 'store-commit-failed':
     case 'newer-release':
@@ -123,6 +124,8 @@ function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'confirmation-dropped':
       return 'debug'
     case 'store-committed':
+    case 'shard-spilled':
+    case 'shard-hydrated':
       return 'trace'
   }
 }

@@ -7,7 +7,8 @@
  * the process come with them, as millpond_process_* and millpond_nodejs_*. Labels have few values:
  * a cache, a reason, a phase, a consumer group that runs here; never a key, a shard or a peer.
  */
-import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client'
+import { collectDefaultMetrics, Counter, exponentialBuckets, Gauge, Histogram,
+  Registry } from 'prom-client'
 import type { MillpondEvent } from '../events.js'
 import { countEvent, COUNTERS, type Count } from './counters.js'
 import { GAUGES, setStatus, type SetGauge, type Shown } from './gauges.js'
@@ -37,6 +38,13 @@ export function createMetrics (): Metrics {
       new Gauge({ name, help, labelNames: [...labels], registers: [registry] })]
     )
   )
+  const moves = new Histogram({
+    name: 'millpond_shard_move_seconds',
+    help: 'how long it took to spill or hydrate a shard',
+    labelNames: ['cache', 'move'],
+    buckets: exponentialBuckets(0.001, 4, 8),
+    registers: [registry]
+  })
   const count: Count = (name, labels = {}, by = 1) => counters.get(name)?.inc(labels, by)
   const set: SetGauge = (name, labels, value) => gauges.get(name)?.set(labels, value)
   set('millpond_connected', {}, 1)
@@ -44,6 +52,9 @@ export function createMetrics (): Metrics {
     contentType: registry.contentType,
     onEvent (event) {
       if (event.type === 'connection') set('millpond_connected', {}, event.connected ? 1 : 0)
+      if (event.type === 'shard-spilled' || event.type === 'shard-hydrated') {
+        moves.observe({ cache: event.cache, move: event.type }, event.tookMs / 1000)
+      }
       countEvent(event, count)
     },
     async text (status) {

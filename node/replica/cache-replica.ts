@@ -25,12 +25,20 @@ import { ShardSet } from '../../storage/shard-set.js'
 import { ROSTER, type Store } from '../../storage/store.js'
 import type { OnMillpondEvent } from '../events.js'
 import { drawIncarnation } from '../incarnation.js'
+import type { ColdShards } from '../../storage/spilling/cold-shards.js'
+import type { MemoryBudget } from '../../storage/budget/memory-budget.js'
+import type { ShardSetContext } from '../../storage/shard-set-context.js'
+import { SpillingShardSet } from '../../storage/spilling/spilling-shard-set.js'
+import { readBack } from '../../storage/start/starting.js'
+import { readStartRows, type StartRows } from '../../storage/start/reading-rows.js'
 
 export interface CacheReplicaParts {
   readonly store: Store
   readonly clock: HybridClock
   /** The fields that queries can ask for. Default: none. */
   readonly indexes: IndexDeclaration | undefined
+  /** Of the node. Undefined where its data is in memory only: a spill would free nothing. */
+  readonly budget?: MemoryBudget | undefined
 }
 
 /** The context of replication, whose listener hears the events of storage as well. */
@@ -49,13 +57,15 @@ export class CacheReplica {
   readonly #clock: Ports['clock']
   readonly #timers: Timers
   readonly #turns: Turns
+  #rows: Promise<StartRows | null> | undefined
+  #cold: ColdShards | undefined
   /** By shard, the entries that the store had. */
   #loaded = new Map<number, StateVector>()
   #counted: { readonly counts: ShardCounts, readonly atMs: number } | undefined
 
   constructor (
     context: CacheReplicaContext,
-    { store, clock, indexes }: CacheReplicaParts
+    { store, clock, indexes, budget }: CacheReplicaParts
   ) {
     const { cache, topology, self, limits, ports, timing, onEvent } = context
     const { incarnation } = self
@@ -75,11 +85,11 @@ export class CacheReplica {
       onEvent: event => onEvent({ ...event, cache })
     })
     this.#hints = new HintPublisher(context, onEvent)
-    this.replicator = new Replicator(context, {
+    this.replicator = new Replicator(withinBudget(context, budget), {
       persister,
       saveRoster: text => store.setMeta(ROSTER, text),
-      createShards: listener =>
-        new ShardSet({
+      createShards: given => {
+        const ofShards: ShardSetContext = {
           topology,
           limits,
           clock,
@@ -89,8 +99,28 @@ export class CacheReplica {
           drawIncarnation: () => drawIncarnation(ports),
           ...indexes === undefined ? {} : { indexes },
           onEvent: event => onEvent({ ...event, cache })
-        }, { ...listener, onChange: shard => this.#hints.changed(shard) })
+        }
+        const listener = { ...given, onChange: (shard: number) => this.#hints.changed(shard) }
+        const { cold } = store
+        if (cold === undefined || budget === undefined) return new ShardSet(ofShards, listener)
+        const idleMs = timing.shardIdleMs
+        const shards = new SpillingShardSet(ofShards, listener, {
+          store,
+          cold,
+          budget,
+          ports,
+          idleMs
+        })
+        this.#cold = shards.cold
+        return shards
+      }
     })
+  }
+
+  /** Begins the part of `load` that changes nothing, while the node listens for others. */
+  readRows (): void {
+    this.#rows = this.#cold && readStartRows(this.#cold.context)
+    this.#rows?.catch(() => {}) // `load` throws it
   }
 
   /**
@@ -110,7 +140,21 @@ export class CacheReplica {
         changed: 'no'
       })
     }
-    const reading = shards.loading(this.#store)
+    if (this.#cold === undefined) return await this.#loadWhole(this.#store)
+    const rows = await (this.#rows ?? readStartRows(this.#cold.context))
+    this.#rows = undefined
+    const cold = await readBack(this.#cold, rows, store => this.#loadWhole(store))
+    for (const [shard, known] of this.#loaded) cold.set(shard, known)
+    this.#loaded = cold
+    // They are kept. The first heartbeat would compute all in one turn.
+    for (const group of shards.rows.size > 0 ? topology.allGroups() : []) {
+      await this.#turns.run(() => shards.loggedRoot(group))
+    }
+  }
+
+  async #loadWhole (store: Pick<Store, 'shards'>): Promise<void> {
+    const { shards } = this.replicator
+    const reading = shards.loading(store)
     for (;;) {
       const { done, value: shard } = await this.#turns.run(() => reading.next())
       if (done === true) return
@@ -132,6 +176,12 @@ export class CacheReplica {
   hold (): void {
     this.replicator.restore(this.#loaded)
     this.#loaded = new Map()
+    this.#cold?.start()
+  }
+
+  /** Finds the damage that no read has met yet. Placement groups may be unproven afterwards. */
+  async check (): Promise<void> {
+    await this.#cold?.check()
   }
 
   salvage (): Promise<SalvagedShard[]> {
@@ -164,6 +214,7 @@ export class CacheReplica {
       ...counts,
       ...lack === undefined ? {} : { waitsFor: lack },
       ...away.size === 0 ? {} : { away: [...away].slice(0, maxStatusItems) },
+      ...this.#cold === undefined ? {} : { residency: this.#cold.status },
       lostGroups,
       lag: inbox.lag,
       ...this.replicator.exchange.progress.figures,
@@ -186,7 +237,7 @@ export class CacheReplica {
 
   /** Publishes the last deltas and hints, and takes nothing more. */
   stop (): void {
-    everyStep([() => this.replicator.close(), () => this.#hints.close()])
+    everyStep([() => this.replicator.close(), () => this.#hints.close(), () => this.#cold?.close()])
   }
 
   /**
@@ -200,6 +251,7 @@ export class CacheReplica {
     await everyStepInTurn([
       () => this.replicator.abandon(),
       () => this.#hints.abandon(),
+      () => this.#cold?.close(),
       () => this.#until(endMs, this.#persister.close(), 'write what was left')
     ])
   }
@@ -228,4 +280,16 @@ export class CacheReplica {
     }
     await step
   }
+}
+
+/** Batches that are kept for peers get a sixteenth as much as the budget, and fill one answer. */
+function withinBudget (context: CacheContext, budget: MemoryBudget | undefined): CacheContext {
+  const { limits } = context
+  const maxResendBytes = Math.max(
+    limits.maxDiffReplyBytes,
+    Math.floor((budget?.bytes ?? Infinity) / 16)
+  )
+  return maxResendBytes < limits.maxResendBytes
+    ? { ...context, limits: { ...limits, maxResendBytes } }
+    : context
 }

@@ -61,6 +61,8 @@ export class Cluster {
   readonly slowLinks = new Map<string, SlowLink>()
   /** How long a commit takes that begins from now on, at any store. */
   commitMs = 0
+  /** Is given each store that is opened from now on. */
+  onStore: (store: Store, node: string) => Store = store => store
   readonly #options: ClusterOptions
 
   constructor (t: ExecutionContext, options: ClusterOptions = {}) {
@@ -143,7 +145,7 @@ export class Cluster {
       const path = cache === CACHE ? name : `${name} ${cache}`
       const disk = this.disks.get(path) ?? new MemoryDisk()
       this.disks.set(path, disk)
-      return this.#slowed(disk.open(), wiring.ports.timers)
+      return this.onStore(this.#slowed(disk.open(), wiring.ports.timers), name)
     }
     const opening = openNode({
       cluster: 'test',

@@ -1,11 +1,12 @@
 /**
- * Shards that are in the store only, as no store makes them yet: a row is taken from the shard in
+ * Shards that are cold without a store that could read them: a row is taken from the shard in
  * memory, and then stands in its place.
  */
 import { NO_FLOOR } from '../../engine/garbage/floor.js'
 import { digestOf } from '../../engine/base/state-vector.js'
 import type { ColdShard } from '../../storage/residency/residency.js'
 import type { ShardSet } from '../../storage/shard-set.js'
+import { ShardAccess } from '../../storage/residency/shard-access.js'
 
 /** The row of a shard with nothing in it, and what a test sets of it. */
 export function coldRow (shard: number, parts: Partial<ColdShard> = {}): ColdShard {
@@ -46,4 +47,24 @@ export function cool (
   })
   shards.cool(row)
   return row
+}
+
+/** For answers that come at once, because no shard of the test is spilled. */
+export function withoutWaiting<Args extends unknown[], T> (
+  answer: (...args: Args) => T | Promise<T>
+): (...args: Args) => T {
+  return (...args) => {
+    const given = answer(...args)
+    if (given instanceof Promise) throw new Error('the answer has waited')
+    return given
+  }
+}
+
+/** For doubles of a ShardSet. */
+export const NEVER_SPILLED = {
+  isSpilled: () => false,
+  ...Object.fromEntries(
+    (['takesAtOnce', 'visit', 'visitEach', 'during', 'withCursors', 'assertRoom'] as const)
+      .map(name => [name, ShardAccess.prototype[name].bind(null)])
+  )
 }

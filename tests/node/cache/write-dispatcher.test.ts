@@ -12,6 +12,7 @@ import { WriteDispatcher,
   type WriteDispatcherOptions } from '../../../node/cache/write-dispatcher.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 import { isTakenIn } from '../../../replication/writes/local-writes.js'
+import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
 const SHAPE = { shards: 4, groups: 2, replicas: 2 }
 
@@ -48,7 +49,7 @@ function dispatcherOn (
           return outcome(write)
         }
       },
-      shards: { standingAbove: () => above }
+      shards: { ...NEVER_SPILLED, standingAbove: () => above }
     },
     forwarder: {
       forward: (_: number, write: Write, __: unknown, caller: WriteCall) => {

@@ -141,7 +141,8 @@ test.serial('a node whose clock stands still goes on with its timers (SPEC B4)',
   const warnings = portWarnings(t)
   const time = new VirtualTime(1)
   const ports = portsWith({ clock: { monotonicMs: () => 5 } }, time.ports('a'))
-  const node = await time.wait(openNode(config, { ports }), 'a node without time')
+  const network = createNetwork(time.ports('network')) // it waits for others there
+  const node = await time.wait(openNode(config, { ports, network }), 'a node without time')
   await time.wait(node.whenReady())
   await time.wait(node.cache('offers').put('k', { n: 1 }))
   await t.throwsAsync(time.wait(node.cache('offers').update('k', untyped(later))))
