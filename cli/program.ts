@@ -31,7 +31,8 @@ import { leastRatePerSecond } from '../engine/timing.js'
 import { durability, groupArgument, indexes, keyArgument, positiveNumber, storeArgument,
   wholeNumber, writeConcern } from './flags.js'
 import { atOption, Command, CommanderError, fieldsOption, formatOption, ifForgottenOption,
-  keyOption, logLevelOption, metricsPortOption, withCache, withCluster } from './shared-options.js'
+  keyOption, logLevelOption, metricsPortOption, withCache, withCluster, coldOption,
+  memoryOption } from './shared-options.js'
 
 /**
  * Runs the command the arguments name. @returns the exit status @throws what failureOf knows how to
@@ -71,6 +72,7 @@ function createProgram (end: (status: number) => void): Command {
   program.command('demo').description(
     'three nodes in this process, a stream of events, a fast and a slow consumer, and a report'
   )
+    .addOption(coldOption())
     .option('--events <n>', 'events to generate', wholeNumber('--events', 1, 100_000_000), 200_000)
     .option(
       '--items <n>',
@@ -144,6 +146,7 @@ function createProgram (end: (status: number) => void): Command {
       '--name <id>',
       'name of the node, unique and kept over restarts (default: a random one)'
     )
+    .addOption(memoryOption())
     .option('--zone <zone>', 'replicas are spread over distinct zones first')
     .option(
       '--expect-nodes <n>',
@@ -277,7 +280,7 @@ function createProgram (end: (status: number) => void): Command {
     .option('--replicas <n>', 'of each record (default: 3)', wholeNumber('--replicas', 2, 9))
     .option('--shards <n>', 'as for a node', wholeNumber('--shards', 1, limits.maxShards))
     .option('--groups <n>', 'as for a node', wholeNumber('--groups', 1, limits.maxGroups))
-    .option('--durability <mode>', 'as for a node', durability)
+    .option('--durability <mode>', 'as for a node', durability).addOption(memoryOption())
     .option(
       '--scenario <name>',
       'one scenario of --list instead; a single fault takes the flags above, but for --minutes'

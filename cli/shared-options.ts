@@ -1,8 +1,9 @@
 /** The flags that several commands have. commander is imported here and nowhere else. */
 import { Option, type Command } from 'commander'
-import { IF_FORGOTTEN } from '../node/cache/if-forgotten.js'
+import { IF_FORGOTTEN } from '../node/cache/dating.js'
 import type { LogLevel } from '../node/observe/logger.js'
-import { format, logLevel, names, wholeNumber } from './flags.js'
+import { format, logLevel, names, wholeNumber, positiveNumber } from './flags.js'
+import { limits } from '../engine/limits.js'
 
 export { Command, CommanderError } from 'commander'
 
@@ -58,3 +59,20 @@ export const ifForgottenOption = (): Option =>
 export const fieldsOption = (): Option =>
   new Option('--fields <a,b,c>', 'the columns to take as fields (default: all but the key)')
     .argParser(names)
+
+export function memoryOption (): Option {
+  return new Option(
+    '--memory-mib <n>',
+    "of a node, for shards; the others are on disk only (default: half of the process's)"
+  )
+    .argParser(positiveNumber('--memory-mib', 0.001, 2 ** 30))
+}
+
+export function coldOption (): Option {
+  return new Option(
+    '--cold [shards]',
+    'instead: one node with memory for a tenth, a kill, a restart'
+  )
+    .preset('30000').argParser(wholeNumber('--cold', 100, limits.maxShards))
+    .conflicts(['events', 'items', 'seed', 'slowRate', 'input', 'format', 'key', 'at', 'fields'])
+}

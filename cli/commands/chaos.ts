@@ -30,8 +30,8 @@ const STATUS = {
   'NO VERDICT': EXIT.unusable
 } as const
 const REPORT_KINDS = ['json', 'txt', 'html', 'svg'] as const
-const STORM_FLAGS = ['minutes', 'nodes', 'rate', 'replicas', 'shards', 'groups',
-  'durability'] as const
+const STORM_FLAGS = ['minutes', 'nodes', 'rate', 'replicas', 'shards', 'groups', 'durability',
+  'memoryMib'] as const
 
 export interface ChaosFlags {
   readonly minutes?: number
@@ -41,6 +41,7 @@ export interface ChaosFlags {
   readonly shards?: number
   readonly groups?: number
   readonly durability?: 'sync' | 'async'
+  readonly memoryMib?: number
   readonly seed?: number
   readonly scenario?: string
   readonly report?: string
@@ -96,7 +97,9 @@ function scenarioFor (flags: ChaosFlags): Scenario {
   const [fixed, own] = fault === undefined
     ? [STORM_FLAGS, 'a time, a cluster and a load']
     : [['minutes'] as const, 'a time']
-  const given = fixed.filter(flag => flags[flag] !== undefined).map(flag => `--${flag}`)
+  const given = fixed.filter(flag => flags[flag] !== undefined).map(flag =>
+    `--${flag.replace('Mib', '-mib')}`
+  )
   if (given.length === 0) return scenario
   throw new CommandError(
     EXIT.unusable,
@@ -105,7 +108,7 @@ function scenarioFor (flags: ChaosFlags): Scenario {
 }
 
 function settingsOf (flags: ChaosFlags): ChaosSettings {
-  const { nodes = USUAL_NODES, rate, replicas, shards, groups, durability } = flags
+  const { nodes = USUAL_NODES, rate, replicas, shards, groups, durability, memoryMib } = flags
   if (replicas !== undefined && replicas > nodes) {
     throw new CommandError(
       EXIT.unusable,
@@ -115,7 +118,7 @@ function settingsOf (flags: ChaosFlags): ChaosSettings {
   if (groups !== undefined && groups > (shards ?? usualSettings.shards)) {
     throw new CommandError(EXIT.unusable, `--groups ${groups}: give at least as many --shards`)
   }
-  return { nodes, ratePerSecond: rate, replicas, shards, groups, durability }
+  return { nodes, ratePerSecond: rate, replicas, shards, groups, durability, memoryMib }
 }
 
 /** The terminal was closed: whatever is mounted ends with the process, not with the signal. */

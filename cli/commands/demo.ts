@@ -18,9 +18,11 @@ import { eventGapMs, marketplaceEvents } from '../demo/marketplace.js'
 import { openCluster } from '../demo/nodes.js'
 import { describeReport, type DemoReport } from '../demo/report.js'
 import { readEvents, type EventFlags, type LineEvent } from '../event-source.js'
-import { EXIT, starting } from '../failure.js'
+import { EXIT, starting, CommandError } from '../failure.js'
 import { writeNdjson, writeText } from '../output.js'
 import { onInterrupt } from '../signals.js'
+import { coldDemo, describeColdReport } from '../demo/cold/cold-demo.js'
+import { messageOf } from '../../engine/base/thrown.js'
 
 export interface DemoFlags extends EventFlags {
   readonly events: number
@@ -28,10 +30,13 @@ export interface DemoFlags extends EventFlags {
   readonly seed: number
   readonly slowRate: number
   readonly input?: string
+  /** The shards of the other demo (demo/cold/cold-demo.ts). */
+  readonly cold?: number
   readonly json?: boolean
 }
 
 export async function runDemo (flags: DemoFlags): Promise<number> {
+  if (flags.cold !== undefined) return await runCold(flags.cold, flags.json === true)
   const events = flags.input === undefined
     ? generated(flags)
     : rowsOf(readEvents(flags.input, flags))
@@ -52,6 +57,24 @@ export async function runDemo (flags: DemoFlags): Promise<number> {
   } finally {
     consuming.abort()
     await cluster.close()
+    interrupt.end()
+  }
+}
+
+async function runCold (shards: number, isJson: boolean): Promise<number> {
+  const interrupt = onInterrupt()
+  try {
+    const report = await coldDemo(
+      shards,
+      step => process.stderr.write(`${step}\n`),
+      interrupt.signal
+    )
+    await (isJson ? writeNdjson([report]) : writeText(describeColdReport(report)))
+    return report.check.wrong === 0 ? EXIT.ok : EXIT.no
+  } catch (error) {
+    const why = interrupt.signal.aborted ? '' : `: ${messageOf(error)}`
+    throw new CommandError(EXIT.unusable, `the demo ended before its report${why}`, error)
+  } finally {
     interrupt.end()
   }
 }

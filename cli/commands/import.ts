@@ -5,7 +5,7 @@
 import { readExport } from '../../connectors/files/export-lines.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { ConfigError } from '../../engine/errors.js'
-import type { IfForgotten } from '../../node/cache/if-forgotten.js'
+import type { IfForgotten } from '../../node/cache/dating.js'
 import { withClient, type CacheFlags } from '../cluster.js'
 import { CommandError, EXIT } from '../failure.js'
 import { writeNdjson } from '../output.js'

@@ -21,10 +21,12 @@ import { natsConfig, type CacheFlags } from '../cluster.js'
 import { CommandError, EXIT, starting } from '../failure.js'
 import { observe, type ObservationFlags } from '../observation.js'
 import { aborted, onInterrupt } from '../signals.js'
+import { keepHeapTight } from '../../node/tight-heap.js'
 
 export interface NodeFlags extends CacheFlags, ObservationFlags {
   readonly data?: string
   readonly durability?: NonNullable<NodeConfig['durability']>
+  readonly memoryMib?: number
   readonly salvage?: boolean
   readonly shards: number
   readonly replicas: number
@@ -53,6 +55,7 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
     () => signal.aborted
   )
   const config = nodeConfig(flags)
+  if (flags.memoryMib !== undefined) keepHeapTight()
   let isHandedOver = true
   const node = await starting(openNode(config, {
     onEvent (event) {
@@ -176,9 +179,15 @@ function nodeConfig (flags: NodeFlags): NodeConfig {
   if (flags.salvage === true && data === undefined) {
     throw new ConfigError('--salvage: only a store on disk has something to salvage; give --data')
   }
+  if (flags.memoryMib !== undefined && data === undefined) {
+    throw new ConfigError('--memory-mib: shards beyond it need a disk; give --data too')
+  }
   return {
     cluster,
     expectNodes,
+    ...flags.memoryMib === undefined
+      ? {}
+      : { memoryBudgetBytes: Math.ceil(flags.memoryMib * 2 ** 20) },
     nats: natsConfig(flags),
     caches: {
       [cache]: {

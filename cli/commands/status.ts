@@ -14,7 +14,8 @@ import { CommandError, EXIT } from '../failure.js'
 import { askMembers, type MembersAnswer } from '../members.js'
 import { writeNdjson, writeText } from '../output.js'
 import { table } from '../table.js'
-import { describeConsumerGroups, describeConsumers } from '../status-consumers.js'
+import { describeConsumerGroups, describeConsumers } from '../status/status-consumers.js'
+import { describeResidency } from '../status/status-residency.js'
 
 export interface StatusFlags extends ClusterFlags {
   readonly cache?: string
@@ -115,7 +116,7 @@ function describeCache (cache: string, nodes: readonly Held[]): string {
   const rows = nodes.map(({ node, members, status }) => [
     node,
     String(members.length),
-    String(status.records),
+    `${status.residency?.areCountsExact === false ? 'at most ' : ''}${status.records}`,
     String(status.held.length),
     String(status.held.filter(({ phase }) => phase !== 'ready').length),
     String(status.lag),
@@ -140,6 +141,7 @@ function describeCache (cache: string, nodes: readonly Held[]): string {
         [owners, groups]
       ) => [owners, String(groups)])
     ),
+    describeResidency(nodes),
     ...nodes.flatMap(({ node, status }) => proof(node, status)),
     ...nodes.flatMap(({ node, status }) => fetches(node, status)),
     ...nodes.flatMap(({ node, status }) => unreadable(node, status)),

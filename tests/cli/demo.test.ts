@@ -72,3 +72,10 @@ test('the rows of a file can be the events, and the report is text for people', 
     /\nThe slow consumer's backlog never exceeded \d+ of 20 live records, after 300 events\.\n/
   )
 })
+
+test('the cold demo finds every record after its kill (SPEC S19)', async t => {
+  t.timeout(120_000)
+  const text = await output(t, ['demo', '--cold', '1000'])
+  t.regex(text, /memory +\d+ shards resident and 9\d\d cold/)
+  t.regex(text, /records +all as they were written/)
+})

@@ -41,6 +41,8 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['demo', '--events', 'many'], /--events "many": give a whole number from 1 to/],
   [['demo', '--input', 'x.csv'], /--key is missing/],
   [['demo', '--input', 'x.txt', '--key', 'k'], /cannot tell the format of x\.txt.*--format/],
+  [['demo', '--cold', '--items', '5'], /--cold.*cannot be used with.*--items/],
+  [['node', '--memory-mib', '64'], /--memory-mib: .*give --data too/],
   [['node', '--shards', '0'], /--shards "0": give a whole number from 1 to 65536/],
   [['node', '--durability', 'full'], /--durability "full": give one of async, sync/],
   [['node', '--durability', 'sync'], /--durability "sync": without a directory .*give --data too/],

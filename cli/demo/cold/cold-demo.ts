@@ -1,0 +1,78 @@
+/**
+ * `millpond demo --cold`: one node with memory for a tenth of its records.
+ *
+ *   load --> hot and cold traffic --> SIGKILL --> restart --> every record is read and compared
+ */
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { table } from '../../table.js'
+import type { DemoTasks } from './demo-process.js'
+import { TaskProcess, programBeside } from './task-process.js'
+
+const RECORDS_PER_SHARD = 20
+/** A shard of the demo in memory, as its node counts it. */
+const RESIDENT_SHARD_BYTES = 7500
+const CALLS_PER_SECOND = 2000
+const TRAFFIC_MS = 8000
+
+/** @throws Error where the node fails, or the signal ends it */
+export async function coldDemo (
+  shards: number,
+  onStep: (step: string) => void,
+  signal: AbortSignal
+) {
+  const size = {
+    shards,
+    records: shards * RECORDS_PER_SHARD,
+    budgetBytes: shards * RESIDENT_SHARD_BYTES / 10
+  }
+  const dataDir = await mkdtemp(join(tmpdir(), 'millpond-demo-'))
+  const start = () =>
+    new TaskProcess<DemoTasks>(
+      programBeside(import.meta.url, 'demo-process'),
+      { name: 'the node' },
+      ['--max-semi-space-size=8']
+    )
+  let node = start()
+  signal.addEventListener('abort', () => void node.kill())
+  try {
+    onStep(`writing ${size.records} records into ${shards} shards`)
+    await node.ask('open', { ...size, dataDir })
+    await node.ask('load')
+    onStep('gets and puts: nine of ten go to a twentieth of the shards')
+    const { rounds, ...traffic } = await node.ask('traffic', TRAFFIC_MS, CALLS_PER_SECOND)
+    onStep('SIGKILL, and a restart')
+    await node.kill()
+    signal.throwIfAborted()
+    node = start()
+    const restart = { ...await node.ask('open', { ...size, dataDir }), ...await node.ask('warm') }
+    onStep('reading every record')
+    return { ...size, traffic, restart, check: await node.ask('check', rounds) }
+  } finally {
+    await node.kill()
+    await rm(dataDir, { recursive: true, force: true })
+  }
+}
+
+export function describeColdReport (report: Awaited<ReturnType<typeof coldDemo>>): string {
+  const { shards, records, budgetBytes, traffic, traffic: { residency }, restart, check } = report
+  const mb = (bytes: number): string => `${(bytes / 1e6).toFixed(1)} MB`
+  const seconds = (ms: number): string => `${(ms / 1000).toFixed(2)} s`
+  const calls = Object.entries(traffic.latencies).map((
+    [name, { count, p50Ms, p99Ms }]
+  ) => [name, String(count), p50Ms.toFixed(1), p99Ms.toFixed(1)])
+  return [
+    '',
+    `${records} records in ${shards} shards, with a budget of ${mb(budgetBytes)}: about a tenth`,
+    '',
+    table([`${CALLS_PER_SECOND} calls/s`, 'calls', 'p50 ms', 'p99 ms'], calls),
+    `memory    ${residency.resident} shards resident and ${residency.cold} cold, in ` +
+    `${mb(residency.bytes)}; the whole process had ${mb(traffic.mostRssBytes)} at most`,
+    `restart   first read after ${seconds(restart.readMs)}, in a process of ` +
+    `${mb(restart.rssBytes)}; ${restart.resident} hot shards back after ${seconds(restart.warmMs)}`,
+    `scan      pushed out ${check.pushedOut} of ${check.hot} hot shards`,
+    `records   ${check.wrong === 0 ? 'all as they were written' : `${check.wrong} WRONG`}`,
+    ''
+  ].join('\n')
+}

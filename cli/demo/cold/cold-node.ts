@@ -1,0 +1,166 @@
+/** One node with more records than memory, and the work that the demo and a benchmark give it. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Cache } from '../../../node/cache/cache.js'
+import type { Fields } from '../../../engine/base/values.js'
+import type { Inside } from '../../../node/inside.js'
+import { Latencies, type LatencySummary } from '../latencies.js'
+import type { MillpondNode } from '../../../node/life/local-node.js'
+import type { NodeConfig } from '../../../node/config.js'
+import type { ResidencyStatus } from '../../../pubsub/requests/status-protocol.js'
+import type { SpillingShardSet } from '../../../storage/spilling/spilling-shard-set.js'
+import { openNode } from '../../../node/open-node.js'
+
+const CACHE = 'items'
+const BATCH = 500
+/** Of all calls, so many go to the hot shards; and one of so many shards is hot. */
+const HOT_CALLS = 0.9
+const SHARDS_PER_HOT = 20
+const LOOK_MS = 10
+
+export interface ColdSetup {
+  readonly dataDir: string
+  readonly shards: number
+  readonly records: number
+  readonly budgetBytes: number
+  readonly config?: Partial<NodeConfig>
+}
+
+export interface Traffic {
+  /** From the time at which a call was due, so a long turn counts. */
+  readonly latencies: Record<`${'get' | 'put'} ${'hit' | 'miss'}`, LatencySummary>
+  readonly mostRssBytes: number
+}
+
+export const itemKey = (item: number): string => `item-${item}`
+
+export class ColdNode {
+  /** By item, the number of its last put in `traffic`. */
+  readonly rounds = new Map<number, number>()
+  readonly cache: Cache
+
+  private constructor (
+    readonly node: MillpondNode,
+    readonly shards: SpillingShardSet,
+    readonly setup: ColdSetup
+  ) {
+    this.cache = node.cache(CACHE)
+  }
+
+  /** Resolves once the node is ready. */
+  static async open (setup: ColdSetup): Promise<ColdNode> {
+    const { dataDir, shards, budgetBytes: memoryBudgetBytes, config } = setup
+    const found: { inside?: Inside } = {}
+    const caches = { [CACHE]: { shards, replicas: 1 } }
+    const node = await openNode(
+      { cluster: 'cold', name: 'a', dataDir, memoryBudgetBytes, caches, ...config },
+      { onInside: inside => void (found.inside = inside) }
+    )
+    await node.whenReady()
+    return new ColdNode(
+      node,
+      found.inside?.replicas.get(CACHE)?.replicator.shards as SpillingShardSet,
+      setup
+    )
+  }
+
+  get residency (): ResidencyStatus {
+    return this.shards.cold.status
+  }
+
+  async until (holds: (residency: ResidencyStatus) => boolean): Promise<void> {
+    while (!holds(this.residency)) await sleep(LOOK_MS)
+  }
+
+  /** Writes all records, shard by shard as an import does, and waits until they are stored. */
+  async load (fieldsOf: (item: number) => Fields): Promise<void> {
+    const { records } = this.setup
+    const places = Float64Array.from(
+      { length: records },
+      (_, item) => this.#shardOf(item) * records + item
+    ).sort()
+    for (let at = 0; at < records; at += BATCH) {
+      const items = Array.from(places.subarray(at, at + BATCH), place => place % records)
+      await this.cache.putMany(items.map(item => [itemKey(item), fieldsOf(item)] as const))
+    }
+    await this.stored()
+  }
+
+  /** Resolves once all that was written is durable. */
+  async stored (): Promise<void> {
+    this.shards.flush()
+    await this.shards.cold.context.persister.synced()
+  }
+
+  async hydrateAll (): Promise<void> {
+    const { shards } = this
+    await Promise.all(
+      [...shards.topology.allShards()].map(shard => shards.during(shard, async () => {}))
+    )
+  }
+
+  async spillAll (): Promise<void> {
+    const { account, spills } = this.shards.cold
+    await this.until(({ resident }) => {
+      for (const shard of spills.isIdle ? account.idle(0) : []) spills.leave(shard)
+      return resident === 0
+    })
+  }
+
+  #shardOf (item: number): number {
+    return this.shards.topology.shardOf(itemKey(item))
+  }
+
+  /** Gets and puts in turn, at a fixed rate. A put sets `round`, and the fields of its item. */
+  async traffic (
+    forMs: number,
+    perSecond: number,
+    fieldsOf: (item: number) => Fields
+  ): Promise<Traffic> {
+    const times = {
+      'get hit': new Latencies(),
+      'get miss': new Latencies(),
+      'put hit': new Latencies(),
+      'put miss': new Latencies()
+    }
+    const call = async (round: number, dueMs: number): Promise<void> => {
+      const item = this.#draw()
+      const outcome = this.shards.isSpilled(this.#shardOf(item)) ? 'miss' : 'hit'
+      const kind = round % 2 === 0 ? 'get' : 'put'
+      if (kind === 'put') {
+        this.rounds.set(item, round)
+        await this.cache.put(itemKey(item), { ...fieldsOf(item), round })
+      } else if (await this.cache.get(itemKey(item)) === undefined) {
+        throw new Error(`${itemKey(item)} is missing`)
+      }
+      times[`${kind} ${outcome}`].record(performance.now() - dueMs)
+    }
+    const [fromMs, calls] = [performance.now(), forMs / 1000 * perSecond]
+    const failures: unknown[] = []
+    const done = { calls: 0 }
+    let mostRssBytes = 0
+    for (let round = 0; done.calls < calls; await sleep(1)) {
+      if (failures.length > 0) throw failures[0]
+      const nowMs = performance.now()
+      for (
+        let dueMs;
+        round < calls && (dueMs = fromMs + round * 1000 / perSecond) <= nowMs;
+        round++
+      ) {
+        call(round, dueMs).then(() => done.calls++, (error: unknown) => failures.push(error))
+        if (round % 100 === 0) mostRssBytes = Math.max(mostRssBytes, process.memoryUsage.rss())
+      }
+    }
+    const latencies = Object.fromEntries(
+      Object.entries(times).map(([name, of]) => [name, of.summary()])
+    )
+    return { latencies: latencies as Traffic['latencies'], mostRssBytes }
+  }
+
+  #draw (): number {
+    const isHot = Math.random() < HOT_CALLS
+    for (;;) {
+      const item = Math.floor(Math.random() * this.setup.records)
+      if (!isHot || this.#shardOf(item) % SHARDS_PER_HOT === 0) return item
+    }
+  }
+}

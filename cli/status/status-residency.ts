@@ -1,0 +1,30 @@
+/** The part of `millpond status` that tells which shards are in memory. */
+import { table } from '../table.js'
+import type { CacheStatus, ResidencyStatus } from '../../pubsub/requests/status-protocol.js'
+
+const mib = (bytes: number): string => (bytes / 2 ** 20).toFixed(1)
+
+function describeMoves ({ shards, tookMs }: ResidencyStatus['spilled']): string {
+  return shards === 0 ? '0' : `${shards} (${(tookMs / shards).toFixed(1)} ms each)`
+}
+
+/** Empty where no node has a disk. Hits and moves count from the start of each node. */
+export function describeResidency (
+  nodes: ReadonlyArray<{ readonly node: string, readonly status: CacheStatus }>
+): string {
+  const rows = nodes.flatMap(({ node, status: { residency: of } }) =>
+    of === undefined ? [] : [[
+      node,
+      ...[of.resident, of.cold, of.hydrating].map(String),
+      `${mib(of.bytes)} of ${mib(of.budgetBytes)}${of.isPressed ? ', writers wait' : ''}`,
+      of.hits + of.misses === 0 ? '-' : `${(100 * of.hits / (of.hits + of.misses)).toFixed(1)} %`,
+      describeMoves(of.spilled),
+      describeMoves(of.hydrated)
+    ]]
+  )
+  const heads = ['node', 'resident', 'cold', 'hydrating', 'MiB', 'hit rate', 'spilled', 'hydrated']
+  const unread = nodes.filter(({ status }) => (status.residency?.unreadCursorGroups ?? 0) > 0).map((
+    { node }
+  ) => `${node} is still reading committed cursors: consumer groups may be missing here\n`)
+  return rows.length === 0 ? '' : `\n${table(heads, rows)}${unread.join('')}`
+}
