@@ -15,10 +15,11 @@ import { runMutants } from './many/run-mutants.js'
 import { runMany } from './many/run-many.js'
 import { runOne } from './run/run-one.js'
 import { wholeNumber, UsageError } from './usage.js'
+import { FIRST_COLD_SEED } from './plan/cold-worlds.js'
 
 const USAGE =
   `usage: npm run sim -- [--seeds N] [--from N] [--ms N] [--jobs N] [--keep-going] [--no-shrink]
-                          [--coverage]
+                          [--coverage] [--cold]
        npm run sim -- --seed N [--ms N] [--faults LIST] [--trace]
        npm run sim -- --mutants [--only A,B] [--from N] [--jobs N]`
 
@@ -34,6 +35,7 @@ try {
       faults: { type: 'string' },
       trace: { type: 'boolean' },
       coverage: { type: 'boolean' },
+      cold: { type: 'boolean' },
       jobs: { type: 'string' },
       'keep-going': { type: 'boolean' },
       'no-shrink': { type: 'boolean' },
@@ -71,7 +73,7 @@ try {
   } else {
     process.exitCode = await runMany({
         seeds: wholeNumber('--seeds', values.seeds, 100),
-        from: wholeNumber('--from', values.from, 1),
+        from: wholeNumber('--from', values.from, values.cold === true ? FIRST_COLD_SEED : 1),
         safetyMs,
         keepGoing: values['keep-going'] === true,
         shrinks: values['no-shrink'] !== true,

@@ -47,8 +47,9 @@ export function replicasOf (
     const group = replicator.topology.groupOf(shard)
     const phase = replicator.held.phase(group)
     if (phase === undefined) return []
-    const fields = replicator.shards.record(shard, key)
-    const isKnown = heldShard(replicator.shards, shard)?.index.has(key) === true
+    const found = heldShard(replicator.shards, shard)
+    const fields = found?.get(key)
+    const isKnown = found?.index.has(key) === true
     return [{
       fields,
       isKnown,

@@ -184,7 +184,7 @@ function passOverGaps (): Undo {
     'merge',
     original =>
       function (this: Inbox, node: string, group: number, batch: DeltaBatch): void {
-        original.call(this, node, group, batch)
+        void original.call(this, node, group, batch)
         this.caughtUp(node, batch.incarnation, group, batch.sequence)
       }
   )

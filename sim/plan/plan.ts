@@ -139,6 +139,8 @@ export interface Plan {
   readonly limits: 'usual' | 'small'
   /** Whether takeovers, eras and diffs that are put off come early. Default: no. */
   readonly hasShortVectors?: boolean
+  /** Of nodes with a disk. Default: no shard is ever cold. */
+  readonly spilling?: { readonly budgetBytes: number, readonly idleMs: number }
   readonly maxMessageBytes: number
   readonly clusters: readonly ClusterPlan[]
   readonly writes: ReadonlyArray<WritesPlan & { readonly cluster: string }>
@@ -192,7 +194,7 @@ export type Fault =
     | { readonly kind: 'busy', readonly machine: string, readonly lookMs: number }
     | { readonly kind: 'flap', readonly machine: string }
     | { readonly kind: 'slow-disk', readonly machine: string }
-    | { readonly kind: 'full-disk', readonly machine: string }
+    | { readonly kind: 'full-disk' | 'unreadable-disk' | 'rotting-disk', readonly machine: string }
     | { readonly kind: 'copy-disk', readonly machine: string }
     | { readonly kind: 'clock-jump', readonly machine: string, readonly byMs: number }
     | { readonly kind: 'clock-skew', readonly machine: string, readonly rate: number }

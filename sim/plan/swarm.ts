@@ -14,6 +14,7 @@ import { REGRESSIONS } from '../run/regressions.js'
 import { SimRandom } from '../random.js'
 import type { ConsumerPlan } from '../workloads/consumer.js'
 import type { WritesPlan } from '../workloads/writes.js'
+import { withSpilling } from './cold-worlds.js'
 
 const MAIN = 'alpha'
 const OTHER = 'beta'
@@ -37,7 +38,7 @@ export function planOf (seed: number, safetyMs: number): Plan {
     slowBeats: slowBeats(new SimRandom(seed).fork('slow beats'), clusters[0] as ClusterPlan)
   }
   const mix = mixesOf(seed, clusters[0] as ClusterPlan, safetyMs, timing.pace)
-  return {
+  const plan: Plan = {
     seed,
     safetyMs,
     ...timing,
@@ -62,6 +63,7 @@ export function planOf (seed: number, safetyMs: number): Plan {
     losesHints: true,
     slowStarts: slowStarts(new SimRandom(seed).fork('slow starts'), clusters[0] as ClusterPlan)
   }
+  return withSpilling(plan, mix.isCalm)
 }
 
 /** In one seed of three the processes that stand still do so because their machine is suspended. */

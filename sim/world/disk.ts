@@ -11,22 +11,14 @@
  * store is read.
  */
 import { StoreError } from '../../engine/errors.js'
-import { blobChecksum, blockChecksum, cursorChecksum, inspectShard, snapshotChecksum,
-  type BlobRow } from '../../storage/stores/stored-blobs.js'
+import { blockChecksum, inspectShard, type BlobRow,
+  type Inspection } from '../../storage/stores/stored-blobs.js'
 import type { Store, StoreBatch, StoredShard } from '../../storage/store.js'
 import type { SimProcess } from './process.js'
 import type { SimRandom } from '../random.js'
-
-interface Rows {
-  snapshot: BlobRow | undefined
-  blocks: BlobRow[]
-  /** For the next snapshot. */
-  given: BlobRow[]
-  deltas: Array<BlobRow & { seq: number }>
-  cursors: Map<string, BlobRow>
-}
-
-type Image = Map<number, Rows>
+import { coldReadsBy, type ColdReads } from '../../storage/cold-reads.js'
+import { applyBatch, copyImage, copyOfBatch, type DiskImage } from './disk-image.js'
+import { wholeShardReads, type WholeShards } from '../../storage/stores/cold/whole-shard-reads.js'
 
 interface PendingCommit {
   readonly batch: StoreBatch
@@ -37,11 +29,18 @@ export class SimDisk {
   /** How long a commit takes. */
   latencyMs: readonly [min: number, max: number] = [0.2, 2]
   full = false
+  /** Whether reads of cold shards fail. */
+  isUnreadable = false
+  hasRotted = false
+  /** Each blob with a flipped bit, and its bytes from before. */
+  readonly #rotten = new Map<Uint8Array, Uint8Array>()
+  readonly #notes: WholeShards['notes'] = {}
   readonly #random: SimRandom
   readonly #meta = new Map<string, string>()
-  #image: Image = new Map()
+  #image: DiskImage = new Map()
+  #mayFail = false
   #pending: PendingCommit[] = []
-  #copy: { readonly image: Image, readonly atMs: number } | undefined
+  #copy: { readonly image: DiskImage, readonly atMs: number } | undefined
   #process: SimProcess | undefined
 
   constructor (random: SimRandom) {
@@ -73,14 +72,14 @@ export class SimDisk {
 
   /** Whether the key of a record stands in the rows of its shard. */
   names (shard: number, key: string): boolean {
-    const rows = this.#image.get(shard)
-    return [...rows?.blocks ?? [], ...rows?.deltas ?? []].some(row =>
-      Buffer.from(row.data.buffer, row.data.byteOffset, row.data.length)
-        .includes(key)
+    const { blocks, deltas } = this.written(shard)
+    return [...blocks, ...deltas].some(({ buffer, byteOffset, length }) =>
+      Buffer.from(buffer, byteOffset, length).includes(key)
     )
   }
 
-  open (process: SimProcess): Store {
+  /** @param spills whether the store lets shards be cold */
+  open (process: SimProcess, spills = false): Store {
     if (this.#process?.alive === true) {
       throw new StoreError('this disk is in use by another process')
     }
@@ -92,7 +91,9 @@ export class SimDisk {
         this.#meta.set(name, value)
       },
       shards: () => this.#read(),
-      readBlock: async (shard, index) => this.#blocksOf(shard)[index],
+      readBlock: (shard, index) =>
+        this.#slowly(process, async () => this.#blockAt(shard, index), spills),
+      cold: spills ? this.#coldReads(process) : undefined,
       commit: batch => this.#commit(process, batch),
       close: async () => {
         if (this.#process === process) this.#process = undefined
@@ -100,10 +101,55 @@ export class SimDisk {
     }
   }
 
+  #coldReads (process: SimProcess): ColdReads {
+    const inner = wholeShardReads(() => ({
+      numbers: () => [...this.#image.keys()],
+      peek: shard => this.#inspect(shard, false)?.stored,
+      mend: shard => this.#setAside(shard)?.damaged ?? 0,
+      notes: this.#notes
+    }))
+    let isStarting = true
+    return coldReadsBy((method, argument) => {
+      isStarting &&= method !== 'hotSet' // a supervisor would start the node again
+      this.#mayFail = !isStarting
+      return this.#slowly<unknown>(process, () => inner[method](argument as never), true)
+    })
+  }
+
+  /** A read takes a part of the time of a commit. Commits go on before and after its moment. */
+  async #slowly<T> (process: SimProcess, read: () => Promise<T>, takesTime: boolean): Promise<T> {
+    if (!takesTime) return await read()
+    const wait = () => process.sleep(this.#random.between(...this.latencyMs) / 8)
+    await wait()
+    if (this.isUnreadable && this.#mayFail) {
+      throw new StoreError('the disk cannot be read', undefined, { changed: 'no' })
+    }
+    const found = await read()
+    await wait()
+    return found
+  }
+
+  /** The blobs of a shard as they were written, whatever has rotted since. */
+  written (shard: number): Pick<StoredShard, 'snapshot' | 'blocks' | 'deltas'> {
+    const { snapshot, blocks = [], deltas = [] } = this.#image.get(shard) ?? {}
+    const bytesOf = ({ data }: BlobRow): Uint8Array => this.#rotten.get(data) ?? data
+    return {
+      snapshot: snapshot === undefined ? null : bytesOf(snapshot),
+      blocks: blocks.map(bytesOf),
+      deltas: deltas.map(bytesOf)
+    }
+  }
+
+  /** For a world that has healed: the last checks would find damage that no read has met. */
+  undoRot (): void {
+    for (const [data, before] of this.#rotten) data.set(before)
+    this.#rotten.clear()
+  }
+
   #commit (process: SimProcess, batch: StoreBatch): Promise<void> {
     return new Promise((resolve, reject) => {
       const pending: PendingCommit = {
-        batch: copyOf(batch),
+        batch: copyOfBatch(batch),
         settle: error => error === undefined ? resolve() : reject(error)
       }
       this.#pending.push(pending)
@@ -114,7 +160,7 @@ export class SimDisk {
           if (first === undefined) return
           if (this.full) first.settle(new StoreError('the disk is full'))
           else {
-            apply(this.#image, first.batch)
+            applyBatch(this.#image, first.batch)
             first.settle()
           }
         }
@@ -128,7 +174,7 @@ export class SimDisk {
     const pending = this.#pending.splice(0)
     if (this.full) return
     const made = this.#random.int(0, pending.length)
-    for (const { batch } of pending.slice(0, made)) apply(this.#image, batch)
+    for (const { batch } of pending.slice(0, made)) applyBatch(this.#image, batch)
     const torn = pending[made]
     if (torn !== undefined && this.#random.chance(0.5)) this.#tear(torn.batch)
   }
@@ -137,7 +183,7 @@ export class SimDisk {
   #tear ({ deltas }: StoreBatch): void {
     const last = deltas[deltas.length - 1]
     if (last === undefined) return
-    apply(this.#image, { deltas: [last], blocks: [], snapshots: [], cursors: [], drops: [] })
+    applyBatch(this.#image, { deltas: [last], blocks: [], snapshots: [], cursors: [], drops: [] })
     const rows = this.#image.get(last.shard)
     const row = rows?.deltas.pop()
     if (rows !== undefined && row !== undefined) {
@@ -153,6 +199,8 @@ export class SimDisk {
     ).filter(({ data }) => data.length > 0)
     if (blobs.length === 0) return false
     const { data } = this.#random.pick(blobs)
+    this.hasRotted = true
+    if (!this.#rotten.has(data)) this.#rotten.set(data, data.slice())
     const at = this.#random.int(0, data.length - 1)
     data[at] = (data[at] ?? 0) ^ (1 << this.#random.int(0, 7))
     return true
@@ -160,7 +208,7 @@ export class SimDisk {
 
   /** Remembers the rows as they are now, for restoreCopy. */
   takeCopy (nowMs: number): void {
-    this.#copy = { image: copyImage(this.#image), atMs: nowMs }
+    this.#copy = { image: copyImage(this.#image, this.#rotten), atMs: nowMs }
   }
 
   /** Puts back the rows that takeCopy remembered, or none. @returns the time of the copy */
@@ -175,108 +223,47 @@ export class SimDisk {
     this.#copy = undefined
   }
 
-  /** Undefined for one that is damaged. */
   #blocksOf (shard: number): Array<Uint8Array | undefined> {
-    return (this.#image.get(shard)?.blocks ?? []).map(({ data, checksum }, index) =>
-      checksum === blockChecksum(data, shard, index) ? data.slice() : undefined
-    )
+    return (this.#image.get(shard)?.blocks ?? []).map((_, index) => this.#blockAt(shard, index))
+  }
+
+  /** Undefined for one that is damaged. */
+  #blockAt (shard: number, index: number): Uint8Array | undefined {
+    const { data, checksum } = this.#image.get(shard)?.blocks[index] ?? {}
+    return data !== undefined && checksum === blockChecksum(data, shard, index)
+      ? data.slice()
+      : undefined
   }
 
   *#read (): Iterable<StoredShard> {
     for (const shard of [...this.#image.keys()].sort((a, b) => a - b)) {
-      const rows = this.#image.get(shard)
-      if (rows === undefined) continue
-      const { stored, snapshotLost, deltasKept, consumerGroupsLost } = inspectShard({
-        shard,
-        snapshot: rows.snapshot,
-        blocks: this.#blocksOf(shard),
-        deltas: rows.deltas,
-        cursors: [...rows.cursors].sort(([a], [b]) => a < b ? -1 : 1).map((
-          [consumerGroup, row]
-        ) => ({ consumerGroup, ...row }))
-      })
-      if (snapshotLost) {
-        rows.snapshot = undefined
-        rows.blocks = []
-      }
-      rows.given = []
-      rows.deltas = rows.deltas.slice(0, deltasKept)
-      for (const name of consumerGroupsLost) rows.cursors.delete(name)
-      yield {
-        ...stored,
-        snapshot: stored.snapshot === null ? null : stored.snapshot.slice(),
-        deltas: stored.deltas.map(delta => delta.slice()),
-        cursors: stored.cursors.map(({ consumerGroup, cursor }) => ({
-          consumerGroup,
-          cursor: cursor.slice()
-        }))
-      }
+      const stored = this.#setAside(shard)
+      this.#image.get(shard)?.given.splice(0)
+      if (stored !== undefined) yield structuredClone(stored)
     }
   }
-}
 
-function apply (image: Image, batch: StoreBatch): void {
-  for (const shard of batch.drops) image.delete(shard)
-  const rowsOf = (shard: number): Rows => {
-    let rows = image.get(shard)
-    if (rows === undefined) {
-      image.set(
-        shard,
-        rows = { snapshot: undefined, blocks: [], given: [], deltas: [], cursors: new Map() }
-      )
-    }
-    return rows
-  }
-  for (const { shard, delta } of batch.deltas) {
-    const { deltas } = rowsOf(shard)
-    const seq = (deltas[deltas.length - 1]?.seq ?? 0) + 1
-    deltas.push({ seq, data: delta, checksum: blobChecksum(delta, shard, seq) })
-  }
-  for (const { shard, index, block: data } of batch.blocks) {
-    const checksum = blockChecksum(data, shard, index)
-    rowsOf(shard).given.splice(index, Infinity, { data, checksum })
-  }
-  for (const { shard, snapshot } of batch.snapshots) {
-    const rows = rowsOf(shard)
-    rows.snapshot = { data: snapshot, checksum: snapshotChecksum(snapshot, shard, 0) }
-    rows.blocks = [...rows.given]
-    rows.deltas = []
-  }
-  for (const { shard, consumerGroup, cursor } of batch.cursors) {
-    const { cursors } = rowsOf(shard)
-    if (cursor === null) cursors.delete(consumerGroup)
-    else {
-      const checksum = cursorChecksum(cursor, shard, consumerGroup)
-      cursors.set(consumerGroup, { data: cursor, checksum })
-    }
-  }
-}
-
-/** A disk shares no memory with the process that writes to it. */
-function copyOf ({ deltas, blocks, snapshots, cursors, drops }: StoreBatch): StoreBatch {
-  return {
-    deltas: deltas.map(({ shard, delta }) => ({ shard, delta: new Uint8Array(delta) })),
-    blocks: blocks.map(given => ({ ...given, block: new Uint8Array(given.block) })),
-    snapshots: snapshots.map(({ shard, snapshot }) => ({
+  #inspect (shard: number, withBlocks: boolean): Inspection | undefined {
+    const rows = this.#image.get(shard)
+    return rows && inspectShard({
       shard,
-      snapshot: new Uint8Array(snapshot)
-    })),
-    cursors: cursors.map(({ shard, consumerGroup, cursor }) => ({
-      shard,
-      consumerGroup,
-      cursor: cursor === null ? null : new Uint8Array(cursor)
-    })),
-    drops: [...drops]
+      snapshot: rows.snapshot && { ...rows.snapshot, data: rows.snapshot.data.slice() },
+      blocks: withBlocks ? this.#blocksOf(shard) : rows.blocks.map(({ data }) => data),
+      deltas: rows.deltas,
+      cursors: [...rows.cursors].sort(([a], [b]) => a < b ? -1 : 1)
+        .map(([consumerGroup, row]) => ({ consumerGroup, ...row, data: row.data.slice() }))
+    })
   }
-}
 
-function copyImage (image: Image): Image {
-  const row = ({ data, checksum }: BlobRow): BlobRow => ({ data: new Uint8Array(data), checksum })
-  return new Map([...image].map(([shard, { snapshot, blocks, deltas, cursors }]) => [shard, {
-    snapshot: snapshot === undefined ? undefined : row(snapshot),
-    blocks: blocks.map(row),
-    given: [],
-    deltas: deltas.map(delta => ({ seq: delta.seq, ...row(delta) })),
-    cursors: new Map([...cursors].map(([group, cursor]) => [group, row(cursor)]))
-  }]))
+  #setAside (shard: number): StoredShard | undefined {
+    const [rows, found] = [this.#image.get(shard), this.#inspect(shard, true)]
+    if (rows === undefined || found === undefined) return undefined
+    if (found.snapshotLost) {
+      rows.snapshot = undefined
+      rows.blocks = []
+    }
+    rows.deltas = rows.deltas.slice(0, found.deltasKept)
+    for (const name of found.consumerGroupsLost) rows.cursors.delete(name)
+    return found.stored
+  }
 }

@@ -79,16 +79,20 @@ export function applyFault (
     case 'flap':
       return flap(stage, fault, random)
     case 'slow-disk':
+    case 'unreadable-disk':
+    case 'rotting-disk':
     case 'full-disk': {
       const machine = machineOf(stage, fault.machine)
       const disks = machine instanceof NodeMachine ? [...machine.disks.values()] : []
       for (const disk of disks) {
         if (fault.kind === 'full-disk') disk.full = true
+        else if (fault.kind === 'unreadable-disk') disk.isUnreadable = true
+        else if (fault.kind === 'rotting-disk') disk.flipBit()
         else disk.latencyMs = [20, 600]
       }
       return () => {
         for (const disk of disks) {
-          disk.full = false
+          disk.full = disk.isUnreadable = false
           disk.latencyMs = [0.2, 2]
         }
       }

@@ -2,7 +2,7 @@
  * Looks in on a world while it runs: every event that a node or client reports, every write that is
  * acknowledged, and, four times a second, everything that is too slow to check after each step.
  */
-import { RemoteError } from '../../engine/errors.js'
+import { RemoteError, StoreError } from '../../engine/errors.js'
 import type { MillpondEvent } from '../../node/events.js'
 import { checkEqualDigests } from '../checkers/convergence.js'
 import { CursorWatch } from '../checkers/cursors.js'
@@ -17,6 +17,7 @@ import { stackOf, type Violation } from '../violation.js'
 import type { Machines } from './machines.js'
 import type { NodeMachine } from './node-machine.js'
 import type { Host, Surroundings } from './surroundings.js'
+import { messageOf } from '../../engine/base/thrown.js'
 
 const LOOK_MS = 250
 /** States that were right are looked at again after so long: they may change behind a digest. */
@@ -150,10 +151,23 @@ function idOf ({ name, life }: Host, cache: string, group: number): string {
 
 /** The invariant that an event breaks by being reported at all, or null. */
 function problemOf (event: MillpondEvent): Pick<Violation, 'invariant' | 'detail'> | null {
+  if ('error' in event && messageOf(event.error).includes('its records were not read')) {
+    return {
+      invariant: 'records of a cold shard are asked for in a visit',
+      detail: stackOf(event.error)
+    }
+  }
   switch (event.type) {
     case 'handler-failed':
     case 'connection-problem':
       return { invariant: 'handlers never fail', detail: stackOf(event.error) }
+    case 'cold-work-failed':
+      return event.error instanceof StoreError
+        ? null
+        : {
+          invariant: 'only a disk keeps a cold shard from being read',
+          detail: stackOf(event.error)
+        }
     case 'upkeep-failed':
       return event.error instanceof RemoteError && event.error.code === 'ENVELOPE_REFUSED'
         ? { invariant: 'upkeep asks only what a peer can read', detail: stackOf(event.error) }

@@ -75,6 +75,8 @@ export class Machines {
 
   #node (cluster: ClusterPlan, name: string, nodeName = name): NodeMachine {
     const isInMemory = cluster.inMemory?.includes(nodeName) === true
+    const spilling = isInMemory ? undefined : this.#plan.spilling
+    const timing = timingOf(this.#plan, nodeName, false)
     return new NodeMachine(
       this.#world,
       cluster.name,
@@ -83,7 +85,12 @@ export class Machines {
         cluster: cluster.name,
         caches: cluster.caches,
         expectNodes: cluster.nodes.length,
-        timing: timingOf(this.#plan, nodeName, false)
+        timing,
+        ...spilling &&
+          {
+            memoryBudgetBytes: spilling.budgetBytes,
+            timing: { ...timing, shardIdleMs: spilling.idleMs }
+          }
       },
       isInMemory,
       nodeName

@@ -14,6 +14,7 @@ import type { Loss } from '../model.js'
 import { Machine } from './machine.js'
 import type { SimProcess } from './process.js'
 import type { Host, Surroundings } from './surroundings.js'
+import { noteDisk } from '../checkers/shard-contents.js'
 
 /** Less than the time that a record of a run has, if that does not end within the run. */
 const FAR_AHEAD_MS = 600_000
@@ -72,6 +73,10 @@ export class NodeMachine extends Machine {
     )
   }
 
+  get #spills (): boolean {
+    return this.#config.memoryBudgetBytes !== undefined
+  }
+
   /** Whether it begins with nothing, where nobody runs who began with something. */
   get #isAnew (): boolean {
     return [...this.disks.values()].every(disk => disk.isEmpty) &&
@@ -97,7 +102,9 @@ export class NodeMachine extends Machine {
           network: world.network.of(this.name, process),
           limits: world.limits,
           ports: process.ports,
-          ...this.isInMemory ? {} : { openStore: cache => this.disk(cache).open(process) },
+          ...this.isInMemory
+            ? {}
+            : { openStore: cache => this.disk(cache).open(process, this.#spills) },
           onEvent: event => this.onEvent(event),
           onInside: inside => {
             this.inside = inside
@@ -164,7 +171,18 @@ export class NodeMachine extends Machine {
 
   protected override onEvent (event: MillpondEvent): void {
     if (event.type === 'drain-ended') this.#handedOver = false
+    if (event.type === 'shard-damaged' && this.#spills) this.#damaged(event.cache, event.shard)
     super.onEvent(event)
+  }
+
+  /** All that came behind the damage is lost with it, and only now. A start finds torn deltas. */
+  #damaged (cache: string, shard: number): void {
+    if (this.disk(cache).hasRotted) {
+      this.lose(0, true)
+      this.world.gone(this)
+    } else if (this.node !== undefined) {
+      this.world.fail('a cold shard comes back as its row says', `${this.name}: shard ${shard}`)
+    }
   }
 
   disk (cache: string): SimDisk {
@@ -177,7 +195,9 @@ export class NodeMachine extends Machine {
     checkBounds(this.name, this.inside, this.world.limits)
     this.#lookForOthers()
     let dirty = false
-    for (const replica of this.inside?.replicas.values() ?? []) {
+    for (const [cache, replica] of this.inside?.replicas ?? []) {
+      if (this.#spills) noteDisk(replica.replicator.shards, this.disk(cache))
+      if (this.#spills && this.world.winding) this.disk(cache).undoRot()
       if (replica.unstoredBytes > 0) dirty = true
       else {
         for (const { pendingEntries } of replica.replicator.shards.residents()) {

@@ -49,7 +49,14 @@ const SMALL: Limits = limitsWith({
   maxKeysPerTable: 2,
   maxQueryBytes: 8 * KIB,
   maxKeysPerGet: 3,
-  maxExpiredPerSweep: 4
+  maxExpiredPerSweep: 4,
+  maxExcerptItems: 12,
+  maxBlockLooksPerPage: 8,
+  maxColdDeltas: 8,
+  maxCalmDeltas: 16,
+  maxHydrations: 2,
+  maxCheckedStoreBytes: KIB,
+  minPressureBytes: 64 * KIB
 })
 
 const SHORT_VECTORS = { maxEndedIncarnations: 1, membersPerEra: 2, maxPromptDiffBytes: 8 * KIB }

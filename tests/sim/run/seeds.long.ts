@@ -9,6 +9,7 @@ import { planOf } from '../../../sim/plan/swarm.js'
 import { REGRESSIONS } from '../../../sim/run/regressions.js'
 import { runPlan } from '../../../sim/run/run-seed.js'
 import { holds } from '../holds.js'
+import { FIRST_COLD_SEED } from '../../../sim/plan/cold-worlds.js'
 
 /** Each takes a processor 25 s on a slow day, and CI has an hour. `npm run sim` runs more. */
 const SEEDS = 16
@@ -45,6 +46,12 @@ test('seeds with other fields than registers keep every invariant', async t => {
     []
   )
   t.deepEqual([...paces].sort((a, b) => a < b ? -1 : 1), ['collecting', 'fast', 'forgetting'])
+})
+
+test('seeds whose nodes spill keep every invariant (SPEC S15, S16)', async t => {
+  for (let seed = FIRST_COLD_SEED; seed < FIRST_COLD_SEED + PER_TEST; seed++) {
+    await holds(t, pool, seed, 2 * SHORT_MS)
+  }
 })
 
 test('a seed gives one run, also in another process', async t => {

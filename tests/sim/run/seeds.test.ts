@@ -3,8 +3,9 @@ import { availableParallelism } from 'node:os'
 import test from 'ava'
 import { SeedPool } from '../../../sim/many/seed-pool.js'
 import { holds } from '../holds.js'
+import { FIRST_COLD_SEED } from '../../../sim/plan/cold-worlds.js'
 
-const SEEDS = [1001, 1002]
+const SEEDS = [1001, 1002, FIRST_COLD_SEED + 2]
 /**
  * Shorter than by hand: `npm run sim` takes its time, these take part in every run of the tests.
  */

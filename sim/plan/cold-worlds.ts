@@ -1,0 +1,29 @@
+/**
+ * Worlds in which nodes have memory for a few shards, or for none. They have seeds of their own:
+ * the others are known for the bugs that they find, and have to stay as they are.
+ */
+import type { ClusterPlan, Plan } from './plan.js'
+import { SimRandom } from '../random.js'
+
+export const FIRST_COLD_SEED = 100_001
+
+const KIB = 1024
+const DISK_FAULTS = ['slow-disk', 'full-disk', 'unreadable-disk', 'rotting-disk'] as const
+
+/** @param isCalm whether the checks of the plan rely on a world with few faults */
+export function withSpilling (plan: Plan, isCalm: boolean): Plan {
+  if (plan.seed < FIRST_COLD_SEED) return plan
+  const random = new SimRandom(plan.seed).fork('spilling')
+  const spilling = {
+    budgetBytes: random.pick([1, 32, 64, 128, 512]) * KIB,
+    idleMs: random.pick([30, 300, 600_000])
+  }
+  const { nodes, inMemory = [] } = plan.clusters[0] as ClusterPlan
+  const faults = Array.from({ length: isCalm ? 0 : random.int(0, 3) }, () => ({
+    kind: random.pick(DISK_FAULTS),
+    machine: random.pick(nodes),
+    atMs: random.int(0, Math.floor(plan.safetyMs * 0.8)),
+    forMs: random.int(100, 3000)
+  })).filter(({ machine }) => !inMemory.includes(machine))
+  return { ...plan, spilling, faults: [...plan.faults, ...faults].sort((a, b) => a.atMs - b.atMs) }
+}
