@@ -72,20 +72,28 @@ patch(
 )
 
 /** Turn by turn: a node that looks at all of its shards at once may be taken for gone. */
-async function ofEachShard<T> (look: (set: ShardSet, shard: number) => T[]): Promise<T[]> {
+async function ofEachShard<T> (
+  look: (set: ShardSet, shard: number) => T[] | Promise<T[]>
+): Promise<T[]> {
   const turns = new Turns(systemPorts)
   const found: T[] = []
   for (const set of shardSets) {
     for (const shard of set.topology.allShards()) {
-      found.push(...await turns.runAhead(() => look(set, shard)))
+      found.push(
+        ...await turns.runAhead(() =>
+          set.withCursors([set.topology.groupOf(shard)], () => look(set, shard))
+        )
+      )
     }
   }
   return found
 }
 
-function encodings (set: ShardSet, number: number): ShardEncodings[] {
-  const shard = heldShard(set, number)
-  return shard === undefined ? [] : [encodingsOf(shard)]
+function encodings (set: ShardSet, number: number): Promise<ShardEncodings[]> {
+  return set.during(number, async () => {
+    const shard = heldShard(set, number)
+    return shard === undefined ? [] : [encodingsOf(shard)]
+  })
 }
 
 function cursors (set: ShardSet, shard: number): Array<[name: string, place: number[]]> {

@@ -36,6 +36,7 @@ export interface ClusterOptions {
   /** Of the cache. Default: as `millpond node` has it, and so for the next two. */
   readonly shards?: number | undefined
   readonly groups?: number | undefined
+  readonly memoryMib?: number | undefined
   readonly durability?: 'sync' | 'async' | undefined
   /** Whether nodes keep their data in memory only. */
   readonly inMemory?: boolean
@@ -196,6 +197,7 @@ export class Cluster {
         servers: await this.#linked(name),
         expectNodes,
         data: inMemory ? undefined : this.dataOf(name, folder),
+        'memory-mib': inMemory ? undefined : this.options.memoryMib,
         durability: this.disks.has(name) ? 'sync' : durability
       })
       const modules = [afflictions({ clock, slow: slowMs }), ...imports]

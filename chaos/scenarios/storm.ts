@@ -26,7 +26,9 @@ const NOTED_MS = 2500
 const RESTS = 0.25
 
 /** The cluster and the load, as a user may set them. */
-export interface ChaosSettings extends Pick<ClusterOptions, 'shards' | 'groups' | 'durability'> {
+export interface ChaosSettings
+  extends Pick<ClusterOptions, 'shards' | 'groups' | 'durability' | 'memoryMib'>
+{
   readonly nodes: number
   /** From 2, for faults destroy a disk, to `nodes`. Default: 3, or `nodes` where that is less. */
   readonly replicas?: number | undefined
