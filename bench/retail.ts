@@ -6,7 +6,8 @@ import { readRows } from '../connectors/files/rows.js'
 import type { Fields } from '../engine/base/values.js'
 import { BenchWrites } from './engine/records.js'
 
-const FILE = resolve(import.meta.dirname, '../../shared/data/online-retail-2010-12_2011-06.csv.gz')
+/** Beside the checkout, which npm makes the working directory. This file may be a compiled copy. */
+const FILE = resolve('../shared/data/online-retail-2010-12_2011-06.csv.gz')
 const RECORDS = 50_000
 
 /** @param quick whether a few made-up records will do */

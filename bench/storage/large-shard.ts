@@ -4,7 +4,6 @@
  */
 import type { StateVector } from '../../engine/base/state-vector.js'
 import { foldWhole } from '../../engine/blocks/fold.js'
-import { SnapshotReader } from '../../engine/blocks/snapshot-reader.js'
 import { decodeSnapshot } from '../../engine/blocks/snapshot.js'
 import { limits } from '../../engine/limits.js'
 import type { Row } from '../../engine/row/row.js'
@@ -14,6 +13,7 @@ import { ThreadedStore } from '../../storage/stores/thread/threaded-store.js'
 import { keyOf, seededRandom } from '../engine/records.js'
 import { pause } from '../measure.js'
 import { StoredShards } from './stored-shards.js'
+import { ColdReader } from './cold-reader.js'
 
 const BATCH = 1000
 /** Puts between two turns of the fold. */
@@ -64,7 +64,7 @@ async function readTimes (store: Store, records: number) {
   const stored = [...store.shards()].find(shard => shard !== null)
   const snapshot = decodeSnapshot(stored?.snapshot ?? new Uint8Array(), limits)
   if (snapshot === null) throw new Error('the shard has no snapshot')
-  const reader = await SnapshotReader.open({ snapshot, limits, read: at => store.readBlock(0, at) })
+  const reader = await ColdReader.open(snapshot, at => store.readBlock(0, at))
   const random = seededRandom(1)
   const get: number[] = []
   while (get.length < GETS) {

@@ -1,14 +1,14 @@
-/** The benchmark of storage: appending, write amplification, and one large shard. Linux only. */
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { rowOf, type Row } from '../../engine/row/row.js'
-import { atMost, median, medianRatio, quantile, short, table, targetsTable,
+/** The benchmark of storage: appending, write amplification, large and cold shards. Linux only. */
+import { rowOf } from '../../engine/row/row.js'
+import { atMost, median, medianRatio, quantile, short, table, targetsTable, atLeast,
   type Target } from '../measure.js'
 import { retailRecords } from '../retail.js'
 import { amplificationOf } from './amplification.js'
 import { appendCost, openAsOnThread, openBareRows } from './appending.js'
 import { largeShardTimes } from './large-shard.js'
+import { withFile, type StorageRun } from './storage-run.js'
+import { coldGets, coldRestart, overBudget } from './cold-shards.js'
+import { flushRates } from './flushes.js'
 
 export interface StorageReport {
   readonly suite: 'storage'
@@ -18,37 +18,29 @@ export interface StorageReport {
   readonly pass: boolean
 }
 
-interface StorageRun {
-  /** All amounts are divided by it. */
-  readonly scale: number
-  readonly rows: readonly Row[]
-  readonly figures: Record<string, number>
-  readonly targets: Target[]
-}
-
 const ROUNDS = 15
 /** They are not counted: the compiler works in them. */
 const WARM_UP_ROUNDS = 2
 
-const PARTS = { appending, amplification, 'large shard': largeShard }
+const PARTS = {
+  appending,
+  amplification,
+  'large shard': largeShard,
+  flushes,
+  restart: coldRestart,
+  'cold gets': coldGets,
+  budget: overBudget
+}
 
 /** @param only a part of the name of one of PARTS; '' for all */
 export async function runStorage (quick: boolean, only: string): Promise<StorageReport> {
-  const rows = (await retailRecords(quick)).map(rowOf)
-  const run: StorageRun = { scale: quick ? 200 : 1, rows, figures: {}, targets: [] }
+  const records = await retailRecords(quick)
+  const rows = records.map(rowOf)
+  const run: StorageRun = { scale: quick ? 200 : 1, records, rows, figures: {}, targets: [] }
   for (const [name, part] of Object.entries(PARTS)) if (name.includes(only)) await part(run)
   const { figures, targets } = run
   if (targets.length === 0) throw new Error(`the parts are: ${Object.keys(PARTS).join(', ')}`)
   return { suite: 'storage', figures, targets, pass: quick || targets.every(({ pass }) => pass) }
-}
-
-async function withFile<T> (work: (path: string) => Promise<T>): Promise<T> {
-  const folder = mkdtempSync(join(tmpdir(), 'millpond-bench-'))
-  try {
-    return await work(join(folder, 'bench.sqlite'))
-  } finally {
-    rmSync(folder, { recursive: true, force: true })
-  }
 }
 
 async function appending ({ scale, figures, targets }: StorageRun): Promise<void> {
@@ -70,6 +62,22 @@ async function appending ({ scale, figures, targets }: StorageRun): Promise<void
       figures[name] = median(store)
       targets.push(atMost(`${name} / bare rows`, medianRatio(store, bare), 1.5))
     }
+  }
+}
+
+/** Commits of 400 records, on the thread as a node makes them, beside a row for each record. */
+async function flushes ({ scale, rows, figures, targets }: StorageRun): Promise<void> {
+  for (const durability of ['async', 'sync'] as const) {
+    const [ours, bare]: [number[], number[]] = [[], []]
+    for (let round = 0; round < 5; round++) {
+      const rates = await withFile(path => flushRates(path, rows, durability, 400 / scale))
+      ours.push(rates.store)
+      bare.push(rates.upserts)
+    }
+    figures[`durable flushes, ${durability}: records/s`] = median(ours)
+    targets.push(
+      atLeast(`durable flushes, ${durability} / bare upserts`, medianRatio(ours, bare), 0.5)
+    )
   }
 }
 
