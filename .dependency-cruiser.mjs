@@ -6,15 +6,15 @@ const LAYERS = ['engine', 'storage', 'replication', 'pubsub', 'node', 'connector
 /** The folders of each layer: each may import itself and those before it. */
 const ROOMS = {
   engine: ['bytes', 'checks', 'base', 'calls', 'topology', 'row', 'fields', 'record', 'garbage',
-    'log', 'write', 'collection', 'merge', 'query', 'blocks'],
-  storage: ['stores', 'residency', 'write-behind'],
+    'log', 'write', 'collection', 'merge', 'query', 'blocks', 'cold'],
+  storage: ['stores', 'residency', 'write-behind', 'budget', 'spilling'],
   replication: ['transport', 'messages', 'membership', 'roster', 'groups', 'deltas', 'peers',
     'repair', 'writes', 'moves', 'upkeep'],
   pubsub: ['requests', 'consumer-state', 'hints', 'consumer', 'portable'],
   node: ['observe', 'guards', 'cache', 'replica', 'life'],
   connectors: ['files', 'streams'],
   chaos: ['network', 'machines', 'crew', 'work', 'faults', 'report', 'scenarios'],
-  cli: ['demo', 'commands']
+  cli: ['status', 'demo', 'commands']
 }
 /** The entries of the package: each names what it exports from the layers. */
 const ENTRIES = ['index.ts', 'adapters.ts']
