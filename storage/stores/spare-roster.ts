@@ -16,6 +16,7 @@ import { appendFileSync, closeSync, existsSync, fsyncSync, openSync, readFileSyn
 import { checksum32 } from '../../engine/base/hash.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { StoreError } from '../../engine/errors.js'
+import { privateFile } from './files/modes.js'
 
 const HEAD_BYTES = 8
 
@@ -36,12 +37,12 @@ export class SpareRoster {
 
   /** Takes the room, beside a new database. @throws where there is none */
   begin (): void {
-    writeFileSync(this.#path, new Uint8Array(this.#bytes), { flush: true })
+    writeFileSync(privateFile(this.#path), new Uint8Array(this.#bytes), { flush: true })
   }
 
   /** Reads what the last life of the node left. @throws StoreError */
   load (): void {
-    if (existsSync(this.#path)) this.#text = textIn(this.#read())
+    if (existsSync(this.#path)) this.#text = spareRosterIn(this.#read())
     // The database came without it, as a copy may.
     else if (!attempt(() => this.begin())) rmSync(this.#path, { force: true })
   }
@@ -66,7 +67,7 @@ export class SpareRoster {
     head.writeUInt32LE(bytes.length, 4)
     const all = Buffer.concat([head, bytes])
     const isKept = attempt(() => this.#writeInPlace(all)) ||
-      attempt(() => writeFileSync(this.#path, all, { flush: true }))
+      attempt(() => writeFileSync(privateFile(this.#path), all, { flush: true }))
     this.#text = isKept ? text : ''
     return isKept
   }
@@ -96,7 +97,7 @@ export class SpareRoster {
   }
 }
 
-function textIn (file: Buffer): string | undefined {
+export function spareRosterIn (file: Buffer): string | undefined {
   if (file.length < HEAD_BYTES) return ''
   const [checksum, length] = [file.readUInt32LE(0), file.readUInt32LE(4)]
   if (checksum === 0 && length === 0) return undefined

@@ -2,17 +2,19 @@
  * Opens the file of a SQLite store, and prepares its statements. The only file that imports the
  * driver.
  */
-import { existsSync, lstatSync, mkdirSync, statSync, truncateSync } from 'node:fs'
+import { existsSync, lstatSync, statSync, truncateSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { isBytes } from '../../engine/checks/plain.js'
 import { StoreError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { CommitRow } from './commits/commit-row.js'
+import { makePrivateFolder, privateFile, tightenModes } from './files/modes.js'
+import { removeTrail } from './files/page-trail.js'
 import { otherWriterOf } from './other-writer.js'
 import { pageBytesOf, type SqliteStoreOptions } from './sqlite-options.js'
 import { openingError } from './sqlite-errors.js'
-import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION } from './sqlite-schema.js'
+import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION, MIGRATIONS } from './sqlite-schema.js'
 import { SpareRoster } from './spare-roster.js'
 import { SQL } from './sqlite-statements.js'
 import { blockChecksum, cursorChecksum, placeChecksum, type BlobRow } from './stored-blobs.js'
@@ -34,7 +36,7 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
   const path = resolve(options.path)
   let db: Database.Database | undefined
   try {
-    mkdirSync(dirname(path), { recursive: true })
+    makePrivateFolder(dirname(path))
     assertNoLink(path)
     if (isLogAlone(path)) {
       throw new StoreError(
@@ -45,16 +47,24 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
     }
     assertNoOtherWriter(path)
     padIfEmptied(path)
-    db = new Database(path, { timeout: intervals.storeLockWaitMs })
+    db = new Database(privateFile(path), { timeout: intervals.storeLockWaitMs })
     if (isCutShort) db.unsafeMode().pragma('writable_schema = ON')
     const spare = new SpareRoster(path, options.limits.spareDiskBytes)
     prepareFile(db, path, options, spare)
     addChecks(db)
+    tightenModes(path)
+    removeTrail(path)
     return { path, db, sql: prepareStatements(db), spare }
   } catch (cause) {
     db?.close()
     throw openingError('open the store', path, cause)
   }
+}
+
+/** A bare connection to a file that exists, for tools/tool-file.ts. */
+export function connectTo (path: string): SqliteFile['db'] {
+  assertNoOtherWriter(path)
+  return new Database(path, { fileMustExist: true, timeout: intervals.storeLockWaitMs })
 }
 
 /** Fails as SQLite does where the lock still holds. */
@@ -64,7 +74,7 @@ function assertNoOtherWriter (path: string): void {
 }
 
 /** SQLite keeps the log beside the target of a link, where no check of the log would look. */
-function assertNoLink (path: string): void {
+export function assertNoLink (path: string): void {
   if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return
   throw new StoreError(
     `cannot open the store ${path}: it is a symbolic link. Move its target here, with the -wal ` +
@@ -161,7 +171,7 @@ function assertOurs (db: Database.Database, path: string): boolean {
       `cannot open the store ${path}: it is a SQLite file of another program. Check the path`
     )
   }
-  if (version !== SCHEMA_VERSION) {
+  if (version !== SCHEMA_VERSION && !MIGRATIONS.has(version)) {
     throw new StoreError(
       `cannot open the store ${path}: it has schema version ${version}, this version of ` +
         `Millpond reads ${SCHEMA_VERSION}. Run the version that wrote it, or give the node an ` +
