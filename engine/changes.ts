@@ -21,7 +21,7 @@
 import { entriesBelow, type Cursor } from './cursor.js'
 import { floorOfReader, onFloor, originOf } from './cursor-floors.js'
 import { bringsNothing, isAfterRound, latestIn } from './cursor-rounds.js'
-import { hasSeen } from './garbage/floor.js'
+import { hasSeen, type FloorMarks } from './garbage/floor.js'
 import type { Entry } from './record/entry.js'
 import { currentRow, joinedRow } from './record/reading.js'
 import { isLargerThan } from './record/record-bytes.js'
@@ -97,7 +97,7 @@ export interface LargeRecords {
 const NONE_LARGE: LargeRecords = { bytes: Infinity, isBehindOthers: false }
 
 /** The vectors of a shard, which are known even while its records are not in memory. */
-export type ShardVectors = Pick<Shard, 'stateVector' | 'known' | 'floor'>
+export type ShardVectors = Pick<Shard, 'stateVector' | 'known'> & { readonly floor: FloorMarks }
 
 /**
  * The page that vectors alone decide: the shard is behind the cursor, or has to be read from the

@@ -5,7 +5,7 @@
 import { covers, erasIn, join, meet, type StateVector } from './base/state-vector.js'
 import { isStart, mayLackDeletes, type Cursor } from './cursor.js'
 import { membersOf, spelledOut, withoutMembers } from './garbage/eras.js'
-import { canPatch, type Floor, type SeenAbove } from './garbage/floor.js'
+import { canPatch, type FloorMarks, type SeenAbove } from './garbage/floor.js'
 
 /**
  * The cursor, with the eras of the shard in the place of their members.
@@ -63,7 +63,7 @@ function beyond (vector: StateVector, other: StateVector): StateVector {
 }
 
 /** A join of cursors keeps all that their witnesses ever named. This takes out what eras say. */
-export function withShortWitness (cursor: Cursor, { eras, below }: Floor): Cursor {
+export function withShortWitness (cursor: Cursor, { eras, below }: FloorMarks): Cursor {
   if (eras.length === 0 || !covers(cursor.witness, erasIn(below))) return cursor
   return { ...cursor, witness: withoutMembers(eras, cursor.witness) }
 }

@@ -527,6 +527,13 @@ const usual = Object.freeze({
    * in one turn, at about 3 µs for each. For more the shard is hydrated.
    */
   maxExcerptItems: 1024,
+  /**
+   * A cold shard that takes up to so much in memory, or an eighth of the budget, is read whole for
+   * a scan or for upkeep. A larger one is read in passes, which take longer.
+   */
+  minGuestBytes: 4 * MIB,
+  /** Scans and exports of such larger shards at a time. A further one has its shard hydrated. */
+  maxKeyWindows: 4,
   /** Calls and deltas of a cache that wait for cold shards: twice what a writer has under way. */
   maxColdWaits: 32_768,
   /** Bytes of the deltas of peers among them. Others are left out, and are repaired later. */

@@ -540,6 +540,8 @@ export const intervals = Object.freeze({
   hotSetSaveMs: 2000,
   /** How long a request or delta waits for a cold shard: as replyWaitMs, so that it is answered. */
   coldWaitMs: 2000,
+  /** How long the records for the next pages of a scan wait for their reader. */
+  keyWindowMs: 30_000,
   /** After so long a reply goes to no further cold shard. */
   coldReplyMs: 100,
   /** The first look for ended incarnations. Each wait doubles, up to collectIntervalMs. */

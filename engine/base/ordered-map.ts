@@ -46,6 +46,11 @@ export class OrderedMap<V> {
     this.#tree.delete(key)
   }
 
+  /** Undefined where the map is empty. */
+  get lastKey (): Ordered | undefined {
+    return this.#tree.maxKey()
+  }
+
   /** In ascending order. The map must not change meanwhile. */
   [Symbol.iterator] (): IterableIterator<[Ordered, V]> {
     return this.#tree.entries()

@@ -39,7 +39,7 @@ export interface Block {
 
 /** The runs of the next block: from `from` on, in dot order, and not beyond `until`. */
 export function cutBlock (
-  log: ShardLog,
+  log: Pick<ShardLog, 'eachLive'>,
   from: StateVector,
   until: StateVector,
   { maxBlockBytes }: Pick<Limits, 'maxBlockBytes'>

@@ -1,7 +1,8 @@
 /**
  * The facts of a snapshot: the answers for which no block has to be read. A fold gathers them from
  * the entries that it passes. Some of those are superseded before it ends, so times and fields err
- * towards "look into the blocks". The counts of keys and entries are exact.
+ * towards "look into the blocks". The counts of keys and entries are exact, but for the late
+ * blocks of a cold fold.
  */
 import type { ByteReader } from '../bytes/byte-reader.js'
 import type { ByteWriter } from '../bytes/byte-writer.js'
@@ -51,15 +52,18 @@ export function noFacts (): FoldFacts {
   }
 }
 
+/** When the values of an entry expire; Infinity for never. */
+export function dueTimeOf ({ extra, shape }: Entry): number {
+  return extra !== null && extra.expires > 0 && shape.set > 0 ? extra.expires : Infinity
+}
+
 export function noteEntry (facts: FoldFacts, entry: Entry, { maxClaimedFields }: Limits): void {
   const { version, stamp, extra } = entry
   if (stamp > facts.newestStamp) facts.newestStamp = stamp
   if (version > facts.newestVersion) facts.newestVersion = version
   if (isMute(entry)) noteTombstone(facts, entry)
   if (extra === null) return
-  if (extra.expires > 0 && entry.shape.set > 0) {
-    facts.nextExpiry = Math.min(facts.nextExpiry, extra.expires)
-  }
+  facts.nextExpiry = Math.min(facts.nextExpiry, dueTimeOf(entry))
   for (const { field } of extra.claims) {
     const { claimedFields: known } = facts
     if (known === null || known.includes(field)) continue

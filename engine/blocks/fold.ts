@@ -15,14 +15,13 @@
 import { checksum32 } from '../base/hash.js'
 import { covers, join, type StateVector } from '../base/state-vector.js'
 import { membersOf } from '../garbage/eras.js'
-import { isMute } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import { entriesIn, type Run } from '../log/run.js'
 import type { Entry } from '../record/entry.js'
-import { entriesOf } from '../record/record.js'
 import type { Shard } from '../shard.js'
 import { cutBlock, encodeBlock, LIFE_BYTES, type Block } from './block.js'
-import { noFacts, noteEntry, noteTombstone, noteRecord, withCounts } from './facts.js'
+import { noFacts, noteEntry } from './facts.js'
+import { ResidentSource, type FoldSource } from './fold-source.js'
 import { KeyPages } from './key-pages.js'
 import { encodeSnapshot, type BlockStart } from './snapshot.js'
 import { finish, type Steps } from '../steps.js'
@@ -36,7 +35,7 @@ export interface FoldStep {
 }
 
 export class ShardFold {
-  readonly #shard: Shard
+  readonly #source: FoldSource
   readonly #limits: Limits
   /** Where the indexed blocks end. */
   readonly #began: StateVector
@@ -50,15 +49,15 @@ export class ShardFold {
   #blockBytes = 0
 
   /** @throws LogError */
-  constructor (shard: Shard, limits: Limits) {
-    this.#shard = shard
+  constructor (shard: Shard | FoldSource, limits: Limits) {
+    this.#source = 'vectors' in shard ? shard : new ResidentSource(shard)
     this.#limits = limits
-    this.#began = new Map(shard.stateVector)
+    this.#began = new Map(this.#source.vectors.stateVector)
   }
 
-  /** Not to be called after the last one. @throws LogError: the step can be tried again */
+  /** After the last one, only where more was logged. @throws LogError: it can be tried again */
   step (): FoldStep {
-    const { stateVector } = this.#shard.log
+    const { stateVector } = this.#source.vectors
     const block = this.#directory.length === 0 || !covers(this.#written, this.#began)
       ? this.#indexedBlock()
       : this.#keyPage() ?? this.#lateBlock(stateVector)
@@ -75,16 +74,16 @@ export class ShardFold {
 
   #indexedBlock (): Uint8Array {
     const retired = this.#directory.length === 0 ? this.#retired() : []
-    const { runs, entries } = this.#cut(this.#began, retired.length * LIFE_BYTES)
+    const { runs, entries } = this.#cut(this.#began, false, retired.length * LIFE_BYTES)
     const { incarnation = 0, clock = 0 } = runs[0] ?? {}
     this.#directory.push({ incarnation, clock, entriesBefore: this.#indexedEntries })
     if (!covers(this.#written, this.#began)) {
-      this.#keys ??= new KeyPages(this.#shard.liveEntries, this.#limits)
+      this.#keys ??= new KeyPages(this.#source.vectors.liveEntries, this.#limits)
     }
     const notAlone: number[] = []
     entries.forEach((entry, place) => {
       this.#keys?.add(entry.key, this.#indexedEntries + place)
-      if (!this.#isAlone(entry)) notAlone.push(place)
+      if (!this.#source.isAlone(entry)) notAlone.push(place)
     })
     this.#indexedEntries += entries.length
     return encodeBlock(runs, { retired, notAlone })
@@ -92,7 +91,7 @@ export class ShardFold {
 
   /** As many as half a block holds. */
   #retired (): Block['retired'] {
-    const { eras, below } = this.#shard.floor
+    const { eras, below } = this.#source.vectors.floor
     const lives = [...join(membersOf(eras), below)].filter(([life]) => !this.#began.has(life))
     return lives.slice(-Math.floor(this.#limits.maxBlockBytes / 2 / LIFE_BYTES))
   }
@@ -105,39 +104,29 @@ export class ShardFold {
   }
 
   #lateBlock (until: StateVector): Uint8Array {
-    const { runs, entries } = this.#cut(until)
-    // An entry of an earlier block may have lost its last value to these, and be a tombstone now.
-    for (const key of new Set(entries.filter(each => !this.#isAlone(each)).map(each => each.key))) {
-      for (const entry of entriesOf(this.#shard.index.get(key))) {
-        if (isMute(entry)) noteTombstone(this.#facts, entry)
-      }
-    }
-    return encodeBlock(runs, { retired: [], notAlone: [] })
+    return encodeBlock(this.#cut(until, true).runs, { retired: [], notAlone: [] })
   }
 
-  #cut (until: StateVector, takenBytes = 0): { readonly runs: Run[], readonly entries: Entry[] } {
+  #cut (
+    until: StateVector,
+    isLate: boolean,
+    takenBytes = 0
+  ): { readonly runs: Run[], readonly entries: Entry[] } {
     const maxBlockBytes = this.#limits.maxBlockBytes - takenBytes
-    const runs = cutBlock(this.#shard.log, this.#written, until, { maxBlockBytes })
+    const runs = cutBlock(this.#source.log(), this.#written, until, { maxBlockBytes })
     for (const run of runs) this.#written.set(run.incarnation, run.clock + run.length)
     const entries = entriesIn(runs)
-    for (const entry of entries) {
-      noteEntry(this.#facts, entry, this.#limits)
-      noteRecord(this.#facts, entry, this.#shard)
-    }
+    for (const entry of entries) noteEntry(this.#facts, entry, this.#limits)
+    this.#source.note(this.#facts, entries, isLate)
     return { runs, entries }
   }
 
-  #isAlone (entry: Entry): boolean {
-    const { index, liveEntries } = this.#shard
-    return liveEntries === index.size || (entry.next === null && index.get(entry.key) === entry)
-  }
-
   #snapshot (): Uint8Array {
-    const { stateVector, floor } = this.#shard
+    const { stateVector, floor } = this.#source.vectors
     return encodeSnapshot({
       stateVector,
       floor,
-      facts: withCounts(this.#facts, this.#shard, covers(this.#began, stateVector)),
+      facts: this.#source.counted(this.#facts, covers(this.#began, stateVector)),
       blockBytes: this.#blockBytes,
       directory: this.#directory,
       keyPages: this.#pagesMade,

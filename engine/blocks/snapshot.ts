@@ -85,13 +85,21 @@ export function encodeSnapshot (snapshot: Snapshot): Uint8Array {
   return writer.end()
 }
 
-/** Null when the bytes are no snapshot that this release reads. */
-export function decodeSnapshot (bytes: Uint8Array, limits: Limits): Snapshot | null {
+/**
+ * Null when the bytes are no snapshot that this release reads.
+ * @param onRow is told where the bytes of the row lie
+ */
+export function decodeSnapshot (
+  bytes: Uint8Array,
+  limits: Limits,
+  onRow?: (from: number, to: number) => void
+): Snapshot | null {
   const reader = new ByteReader(bytes)
   try {
     const isOld = reader.byte() === OLD_FORM
     if (!isOld && !isCurrentSnapshot(bytes)) return null
     const { stateVector, floor, facts } = readShardRow(reader, limits, isOld)
+    onRow?.(1, bytes.length - reader.left)
     const blockBytes = isOld ? 0 : reader.count()
     const directory = reader.list(() => ({
       incarnation: reader.count(),

@@ -17,7 +17,7 @@ import { digest64 } from '../base/hash.js'
 import { covers, join, meet, type StateVector } from '../base/state-vector.js'
 import { LimitError, UpdateRefusedError } from '../errors.js'
 import { spelledOut } from '../garbage/eras.js'
-import { canPatch, encodeFloor, type Floor } from '../garbage/floor.js'
+import { canPatch, encodeFloor, type FloorMarks } from '../garbage/floor.js'
 import type { Limits } from '../limits.js'
 import type { ShardLog } from '../log/log.js'
 import { entriesIn, type Run } from '../log/run.js'
@@ -111,21 +111,35 @@ export function asOneUpdate (runs: readonly Run[], { maxUpdateBytes }: Limits): 
   return encodeUpdate(runs.toSorted((a, b) => b.incarnation - a.incarnation))
 }
 
+/** Where the next answer begins, and whether it has to have all that is left. */
+export function startOfBlocks (
+  { stateVector: end, floor }: { readonly stateVector: StateVector, readonly floor: FloorMarks },
+  { since, reached, until, cutsRest = false }: TransferPosition
+) {
+  const from = new Map(canPatch(floor, since) ? join(since, reached) : reached)
+  const isRest = covers(from, meet(until ?? end, end))
+  return { from, isRest, isOneAnswer: isRest && !cutsRest }
+}
+
 /**
  * The next blocks: until they have limits.maxDiffReplyBytes, or maxUpdateBytes for the rest.
+ * @param upTo of an excerpt: how far it has the log. Default: all of it
  * @throws LogError
  */
 export function sendBlocks (
   { log, incarnation, known, floor }: Shard,
-  { since, reached, until, cutsRest = false }: TransferPosition,
-  limits: Limits
+  position: TransferPosition,
+  limits: Limits,
+  upTo?: StateVector
 ): SentBlocks {
-  const end = log.stateVector
-  const from = canPatch(floor, since) ? join(since, reached) : new Map(reached)
-  const endOfPass = meet(until ?? end, end)
-  const isRest = covers(from, endOfPass)
+  const { from, isRest, isOneAnswer } = startOfBlocks(
+    { stateVector: log.stateVector, floor },
+    position
+  )
+  const end = upTo ?? log.stateVector
+  const endOfPass = meet(position.until ?? end, end)
   const blocks: Uint8Array[] = []
-  let room = isRest && !cutsRest ? limits.maxUpdateBytes : limits.maxDiffReplyBytes
+  let room = isOneAnswer ? limits.maxUpdateBytes : limits.maxDiffReplyBytes
   while (room > 0 && !covers(from, end)) {
     const runs = cutBlock(log, from, covers(from, endOfPass) ? end : endOfPass, limits)
     for (const run of runs) from.set(run.incarnation, run.clock + run.length)
@@ -135,7 +149,7 @@ export function sendBlocks (
   }
   const floorDigest = digest64(encodeFloor(floor))
   const sender = { incarnation, known: new Map(known), below: floor.below, floorDigest }
-  return { sender, blocks, isRest, isLast: covers(from, end) }
+  return { sender, blocks, isRest, isLast: covers(from, log.stateVector) }
 }
 
 /** Why a transfer has to begin anew, in words about its sender. */
@@ -254,7 +268,7 @@ export class IncomingDiff implements TransferPosition {
    * would not take that one again.
    * @param known of the sender, with its last blocks
    */
-  mayRevive (known: StateVector, ofReceiver: Floor): boolean {
+  mayRevive (known: StateVector, ofReceiver: FloorMarks): boolean {
     const dropped = spelledOut(ofReceiver.eras, ofReceiver.below)
     return !covers(this.#first?.known ?? known, meet(known, dropped))
   }

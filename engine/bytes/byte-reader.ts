@@ -15,6 +15,11 @@ export interface ByteRange {
   readonly to: number
 }
 
+/** Not a copy. */
+export function bufferOf (bytes: Uint8Array): Buffer {
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+}
+
 /** A character for each byte. */
 export function latin1Of ({ bytes, from, to }: ByteRange): string {
   return (bytes as SlicedBuffer).latin1Slice(from, to)
@@ -38,7 +43,7 @@ export class ByteReader {
   #at = 0
 
   constructor (bytes: Uint8Array) {
-    this.#bytes = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+    this.#bytes = bufferOf(bytes)
     this.#piece = { bytes: this.#bytes, from: 0, to: 0 }
   }
 
@@ -127,7 +132,10 @@ export class ByteReader {
   list<T> (read: () => T): T[] {
     const length = this.count()
     if (length > this.left) throw new RangeError(`${length} items, with ${this.left} bytes left`)
-    return Array.from({ length }, read)
+    // Array.from took a sixth of the time in which a start reads its rows.
+    const items: T[] = []
+    while (items.length < length) items.push(read())
+    return items
   }
 
   /** Goes past a number of bytes and the bytes. @returns where they begin */

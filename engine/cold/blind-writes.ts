@@ -3,22 +3,21 @@
  * S16). Superseding needs no look: it happens whenever the entries meet. A look is needed where a
  * shard would refuse something, date it anew, or write something because of it.
  */
-import type { Floor } from '../garbage/floor.js'
+import type { FloorMarks } from '../garbage/floor.js'
 import type { Limits } from '../limits.js'
 import { MillpondError } from '../errors.js'
 import type { RecentOperations } from '../write/recent-operations.js'
 import { entriesIn, type Run } from '../log/run.js'
-import type { ShardRow } from '../blocks/snapshot.js'
 import { isClearing, type Write } from '../write/write.js'
 import { bytesOfRow } from '../record/entry-size.js'
 import { decodeUpdate, encodeUpdate } from '../log/update.js'
-import { endInRow } from './shard-row.js'
+import { endInRow, type ColdRow } from './shard-row.js'
 import { entryOfWrite } from '../write/buffered-fields.js'
 
 type Recent = Pick<RecentOperations, 'has'>
 
 export function isBlindWrite (
-  { floor, facts: { newestVersion, claimedFields, recordBytes } }: ShardRow,
+  { floor, facts: { newestVersion, claimedFields, recordBytes } }: ColdRow,
   write: Write,
   { recent, limits }: { recent: Recent, limits: Limits }
 ): boolean {
@@ -31,7 +30,7 @@ export function isBlindWrite (
 }
 
 /** The delta that a flush would make of it. */
-export function deltaOfBlind (row: ShardRow, write: Write, incarnation: number): Uint8Array {
+export function deltaOfBlind (row: ColdRow, write: Write, incarnation: number): Uint8Array {
   const clock = endInRow(row, incarnation)
   const entry = entryOfWrite(write, write.row, isClearing(write))
   entry.setDot(incarnation, clock)
@@ -43,7 +42,7 @@ export function deltaOfBlind (row: ShardRow, write: Write, incarnation: number):
  * @returns null for one that takes the whole shard: it changes the floor, has copies that the floor
  *   may trim (merge/late-copies.ts), or is refused there by name
  */
-export function plainRuns (floor: Floor, update: Uint8Array, limits: Limits): Run[] | null {
+export function plainRuns (floor: FloorMarks, update: Uint8Array, limits: Limits): Run[] | null {
   try {
     const runs = decodeUpdate(update, limits)
     return floor.below.size > 0 && entriesIn(runs).some(({ copied }) => copied !== null)
@@ -57,7 +56,7 @@ export function plainRuns (floor: Floor, update: Uint8Array, limits: Limits): Ru
 
 /** @param fresh as freshRuns gives them */
 export function isBlindMerge (
-  { stateVector, floor }: ShardRow,
+  { stateVector, floor }: ColdRow,
   fresh: readonly Run[],
   { recent, limits, incarnation }: { recent: Recent, limits: Limits, incarnation: number }
 ): boolean {

@@ -57,12 +57,16 @@ export class BlockReads {
     return decodeBlock(await this.#once(index))
   }
 
+  wants (key: string): boolean {
+    return this.#keys.has(key)
+  }
+
   /** Finds out where a record lies. @returns false where it has too many entries or blocks */
   async want (key: string): Promise<boolean> {
     const { snapshot, limits } = this.#source
+    this.#keys.add(key)
     if (snapshot === null) return true
     const { directory, keyPages } = snapshot
-    this.#keys.add(key)
     if (keyPages === 0) {
       this.#places.set(0, null)
       return true

@@ -63,7 +63,10 @@ export function heapOfStored (entries: number, storedBytes: number): number {
 }
 
 /** The same for a whole shard. */
-export function heapOfRow ({ stateVector, facts }: ShardRow, storedBytes: number): number {
+export function heapOfRow (
+  { stateVector, facts }: Omit<ShardRow, 'floor'>,
+  storedBytes: number
+): number {
   return SHARD_BYTES + stateVector.size * LIFE_HEAP_BYTES +
     heapOfStored(facts.liveEntries, storedBytes)
 }

@@ -5,7 +5,7 @@
 import { EMPTY_VECTOR, covers, join, type StateVector } from '../base/state-vector.js'
 import type { Entry } from '../record/entry.js'
 import type { Limits } from '../limits.js'
-import { NO_FLOOR, endBelow } from '../garbage/floor.js'
+import { NO_FLOOR, endBelow, marksOf, type Floor, type FloorMarks } from '../garbage/floor.js'
 import { runFrom, type Run } from '../log/run.js'
 import type { Shard } from '../shard.js'
 import type { ShardRow } from '../blocks/snapshot.js'
@@ -20,7 +20,15 @@ export const NO_SHARD_ROW: ShardRow = {
   facts: noFacts()
 }
 
-type RowVectors = Pick<ShardRow, 'stateVector' | 'floor'>
+/** A row as it stays in memory. Its graves may be thousands: only the snapshot has them. */
+export type ColdRow = Omit<ShardRow, 'floor'> & { readonly floor: FloorMarks }
+
+type RowVectors = Pick<ColdRow, 'stateVector' | 'floor'>
+
+/** The whole floor of a cold shard. No update of a tail changes it. */
+export function floorWith ({ floor }: RowVectors, snapshot: ShardRow | null): Floor {
+  return floor === NO_FLOOR ? NO_FLOOR : { ...snapshot?.floor ?? NO_FLOOR, ...marksOf(floor) }
+}
 
 /** The next clock of an incarnation, also of a retired one. */
 export function endInRow ({ stateVector, floor }: RowVectors, incarnation: number): number {
@@ -46,9 +54,10 @@ export function freshRuns (row: RowVectors, runs: readonly Run[]): Run[] | null 
 }
 
 /** The row with an update of its tail. Those of one tail may come in any order. */
-export function rowAfter (row: ShardRow, runs: readonly Run[], limits: Limits): ShardRow {
+export function rowAfter (row: ColdRow, runs: readonly Run[], limits: Limits): ColdRow {
   const stateVector = new Map(row.stateVector)
-  const facts = { ...row.facts, isExact: false }
+  const facts = Object.assign(noFacts(), row.facts) // a spread of it takes several times as long
+  facts.isExact = false
   for (const { incarnation, clock, length, entries } of runs) {
     if (clock + length > endInRow(row, incarnation)) stateVector.set(incarnation, clock + length)
     for (const entry of entries ?? []) {

@@ -10,7 +10,7 @@
  *
  *   invariants   an excerpt is never folded, and is used in the turn in which it was made
  */
-import { BlockReads, checkedBlock, type BlockSource } from './block-reads.js'
+import { BlockReads, type BlockSource } from './block-reads.js'
 import { twinOf, type Entry } from '../record/entry.js'
 import { NO_FLOOR, type Floor } from '../garbage/floor.js'
 import { UNHEARD, admit, entriesOf, type Index } from '../record/record.js'
@@ -18,7 +18,7 @@ import { LargeMap } from '../large-map.js'
 import { LogError } from '../errors.js'
 import type { Shard } from '../shard.js'
 import type { StateVector } from '../base/state-vector.js'
-import { decodeBlock } from '../blocks/block.js'
+import { eachStored, type Gathered } from './passes.js'
 import { decodeEntries, decodeUpdate } from '../log/update.js'
 import { freshRuns } from './shard-row.js'
 import { groupedBy } from '../base/grouped.js'
@@ -38,13 +38,15 @@ export interface Selection {
   readonly records: ReadonlyMap<string, readonly Entry[]>
   /** Of a stretch of the log: how far the records of all its entries are selected. */
   readonly until?: StateVector
+  /** Of a stretch of the keys: its last one, where more follow it. */
+  readonly next?: string | null
 }
 
 /** Entries of one incarnation, ascending. */
 interface EntryStretch {
   readonly entries: readonly Entry[]
-  /** Whether no other entry of the indexed blocks has to be merged with it. */
-  readonly isAlone: (entry: Entry) => boolean
+  /** Those whose records have further entries in the indexed blocks; null for the tail. */
+  readonly others: ReadonlySet<Entry | undefined> | null
 }
 
 /** Each call that reads throws DamageError for a block that is missing, damaged or replaced. */
@@ -66,12 +68,12 @@ export class SnapshotReader {
   /** Reads the late blocks. */
   static async open (source: BlockSource): Promise<SnapshotReader> {
     const reader = new SnapshotReader(source)
-    const { directory = [], keyPages = 0, checksums = [] } = source.snapshot ?? {}
-    for (let index = directory.length + keyPages; index < checksums.length; index++) {
-      const { update } = decodeBlock(await checkedBlock(source, index))
-      await source.inTurn(() => reader.#keep(decodeEntries(update, source.limits)))
-    }
+    await eachStored(source, 'late', entry => reader.#keep(entry))
     return reader
+  }
+
+  get source (): BlockSource {
+    return this.#source
   }
 
   get stateVector (): StateVector {
@@ -88,18 +90,37 @@ export class SnapshotReader {
     const runs = decodeUpdate(update, limitsOfStored(limits))
     for (const { incarnation, clock, length, entries } of freshRuns(seen, runs) ?? []) {
       this.#ends.set(incarnation, clock + length)
-      this.#keep(entries ?? [])
+      for (const entry of entries ?? []) this.#keep(entry)
     }
   }
 
-  #keep (entries: readonly Entry[]): void {
-    for (const entry of entries) {
-      const log = this.#tailLog.get(entry.incarnation)
-      if (log === undefined) this.#tailLog.set(entry.incarnation, [entry])
-      else log.push(entry)
-      this.bytes += heapOfEntry(entry) + heapOfKey(entry.key)
-      admit(this.#tail, entry, UNHEARD)
+  #keep (entry: Entry): void {
+    const log = this.#tailLog.get(entry.incarnation)
+    if (log === undefined) this.#tailLog.set(entry.incarnation, [entry])
+    else log.push(entry)
+    this.bytes += heapOfEntry(entry) + heapOfKey(entry.key)
+    admit(this.#tail, entry, UNHEARD)
+  }
+
+  /** The entries of late blocks and deltas, those that come meanwhile included. */
+  *tailAbove (since: StateVector): Generator<Entry, void> {
+    for (const [life, log] of this.#tailLog) {
+      const from = since.get(life) ?? 0
+      let at = from === 0 ? 0 : log.findLastIndex(({ clock }) => clock < from) + 1
+      while (at < log.length) yield log[at++] as Entry
     }
+  }
+
+  /** Whether they are of its snapshot. */
+  mayUse ({ checksums }: Pick<Gathered, 'checksums'>): boolean {
+    const own = this.#source.snapshot?.checksums ?? []
+    return own.length === checksums.length && own.every((each, i) => each === checksums[i])
+  }
+
+  /** As selectKeys, without a read. */
+  selectGathered (keys: readonly string[], gathered: Gathered): Selection | null {
+    const records = new Map(keys.map(key => [key, gathered.records.get(key) ?? []]))
+    return this.mayUse(gathered) && this.#areSmall(records) ? { records } : null
   }
 
   /** @returns null where the records are too many or too large for an excerpt */
@@ -118,37 +139,55 @@ export class SnapshotReader {
   /**
    * The first records that have an entry above `since`. Each incarnation has its share of them, and
    * one at least. The selection ends early after limits.maxBlockLooksPerPage.
+   * @param isForPeer whether a record may lack entries that take nothing from these
    * @returns null as selectKeys
    */
-  async selectAbove (since: StateVector, most: number): Promise<Selection | null> {
+  async selectAbove (
+    since: StateVector,
+    most: number,
+    isForPeer = false
+  ): Promise<Selection | null> {
     const reads = new BlockReads(this.#source)
     const records = new Map<string, Entry[]>()
     const until = new Map(this.#ends)
     const lives = [...until].filter(([life, end]) => (since.get(life) ?? 0) < end)
     for (const [place, [life]] of lives.entries()) {
-      const [before, share] = [records.size, (place + 1) / lives.length]
+      const [before, share] = [records.size, isForPeer ? 1 : (place + 1) / lives.length]
       const isFull = (): boolean =>
         records.size > before &&
         (records.size >= most * share ||
           reads.looks >= this.#source.limits.maxBlockLooksPerPage * share)
-      walk: for await (const { entries, isAlone } of this.#above(life, since, reads)) {
+      walk: for await (const { entries, others } of this.#above(life, since, reads)) {
         for (const entry of entries) {
-          if (records.has(entry.key)) continue
-          if (isFull()) {
+          if (!records.has(entry.key) && isFull()) {
             until.set(life, entry.clock)
             break walk
           }
-          records.set(entry.key, isAlone(entry) ? [entry] : [])
-          if (!isAlone(entry) && !await reads.want(entry.key)) return null
+          const stored = records.get(entry.key) ?? []
+          records.set(entry.key, stored)
+          if (reads.wants(entry.key)) continue
+          if (this.#needsRecord(entry, others, isForPeer)) {
+            stored.length = 0
+            if (!await reads.want(entry.key)) return null
+          } else if (others !== null) stored.push(entry)
         }
       }
       // A slow reader has to come to the records that change all the time (engine/changes.ts).
       const latest = this.#tailLog.get(life)?.at(-1)?.key
-      if (latest === undefined || records.has(latest)) continue
+      if (isForPeer || latest === undefined || records.has(latest)) continue
       records.set(latest, [])
       if (!await reads.want(latest)) return null
     }
     return await this.#complete(records, reads) ? { records, until } : null
+  }
+
+  /** Whether its key has to be looked up. A peer only needs to know what is left of the entry. */
+  #needsRecord (entry: Entry, others: EntryStretch['others'], isForPeer: boolean): boolean {
+    const { key, version, hasClaims } = entry
+    if (others !== null) {
+      return others.has(entry) && (!isForPeer || (hasClaims && this.#tail.get(key) !== undefined))
+    }
+    return !isForPeer || hasClaims || version <= (this.#source.snapshot?.facts.newestVersion ?? 0)
   }
 
   async *#above (
@@ -167,16 +206,20 @@ export class SnapshotReader {
       const { update, notAlone } = await reads.block(index)
       const entries = await inTurn(() => decodeEntries(update, limits))
       const others = new Set(notAlone.map(place => entries[place]))
-      yield { entries: entries.filter(isAbove), isAlone: entry => !others.has(entry) }
+      yield { entries: entries.filter(isAbove), others }
     }
     const tail = this.#tailLog.get(life) ?? []
     const above = tail.slice(tail.findLastIndex(entry => !isAbove(entry)) + 1)
-    yield { entries: above.filter(({ live }) => live), isAlone: () => false }
+    yield { entries: above.filter(({ live }) => live), others: null }
   }
 
   /** @returns whether each record is small enough */
   async #complete (records: Map<string, Entry[]>, reads: BlockReads): Promise<boolean> {
     for (const entry of await reads.wanted()) records.get(entry.key)?.push(entry)
+    return this.#areSmall(records)
+  }
+
+  #areSmall (records: Selection['records']): boolean {
     return [...records].every(([key, stored]) =>
       this.#entriesOf(key, stored).reduce((sum, entry) => sum + weightOfEntry(entry), 0) <=
         this.#source.limits.maxExcerptItems

@@ -39,7 +39,7 @@ export function* collectTombstones (
       for (let left = state.limits.maxItemsPerStep; left > 0 && at < found.length; at++) {
         const entry = found[at] as Entry
         left -= weightOfEntry(entry)
-        if (!entry.live || !isIdle(entry)) continue
+        if (!entry.live || !isIdle(entry) || options.spared?.has(entry.key) === true) continue
         if (isStable(entry, options) || writtenAt(entry, now) < forcedBefore) some.push(entry)
       }
       if (some.length === 0) continue

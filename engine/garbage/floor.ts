@@ -43,10 +43,17 @@ export interface Floor {
   readonly newest: number
 }
 
+/** A floor without its graves. It tells who has to be reset, and which events are above all. */
+export type FloorMarks = Pick<Floor, 'below' | 'eras' | 'newest'>
+
+export function marksOf ({ below, eras, newest }: FloorMarks): FloorMarks {
+  return { below, eras, newest }
+}
+
 /** All that a shard has seen, and the floor that explains the eras in it. */
 export interface SeenAbove {
   readonly known: StateVector
-  readonly floor: Floor
+  readonly floor: FloorMarks
 }
 
 /** Which graves a shard keeps. */
@@ -80,7 +87,7 @@ export const NO_FLOOR: Floor = {
  * Whether a replica or reader that has seen this much can be told the rest of a shard with this
  * floor. If not, it has to be reset.
  */
-export function canPatch ({ below }: Floor, seen: StateVector): boolean {
+export function canPatch ({ below }: FloorMarks, seen: StateVector): boolean {
   return covers(seen, below)
 }
 
@@ -90,7 +97,7 @@ export function hasSeen ({ known, floor }: SeenAbove, vector: StateVector): bool
 }
 
 /** Up to which clock an incarnation lies below the floor. */
-export function endBelow ({ below, eras }: Floor, incarnation: number): number {
+export function endBelow ({ below, eras }: FloorMarks, incarnation: number): number {
   return below.get(incarnation) ?? endInEras(eras, incarnation)
 }
 

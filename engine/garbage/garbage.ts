@@ -35,6 +35,8 @@ export interface CollectOptions {
   readonly mayWait?: number
   /** As many may wait for each record of the shard, where that is more. Default: 0. */
   readonly mayWaitPerRecord?: number
+  /** The tombstones of these keys stay. */
+  readonly spared?: ReadonlySet<string>
   /**
    * Which graves stay, and which removals of sequenced fields. Default: limits.maxGravesPerShard
    * graves, of whatever age, and all removals.

@@ -6,7 +6,9 @@
  *   invariants   any bytes are their head followed by their rest; the head may be empty
  */
 import { ByteReader } from '../bytes/byte-reader.js'
-import { UPDATE_FORM } from './update.js'
+
+/** Raised with every change of the form. It lies here, so that a store loads none of the engine. */
+export const UPDATE_FORM = 0xe2
 
 /** Of all heads of a container, each with a length of 2 bytes. Others stay in their updates. */
 const MOST_BYTES = 0xffff

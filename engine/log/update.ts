@@ -25,9 +25,9 @@ import { readEntry, skipEntry, writeEntry } from '../record/entry-bytes.js'
 import type { Entry } from '../record/entry.js'
 import { readShapes, ShapeTable } from '../row/shape-table.js'
 import { entriesIn, type Run } from './run.js'
+import { UPDATE_FORM } from './update-heads.js'
 
-/** Raised with every change of the form. */
-export const UPDATE_FORM = 0xe2
+export { UPDATE_FORM }
 /** A clock is below it: entries that one process life adds to one shard. */
 export const MAX_CLOCK = 2 ** 48
 

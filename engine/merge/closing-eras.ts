@@ -6,7 +6,7 @@
 import type { StateVector } from '../base/state-vector.js'
 import { dropTombstones } from '../collection/collecting.js'
 import { eraOf, withoutMembers } from '../garbage/eras.js'
-import { joinFloors, NO_FLOOR, type Floor } from '../garbage/floor.js'
+import { joinFloors, NO_FLOOR, type FloorMarks } from '../garbage/floor.js'
 import { idleCheck, type Ages } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import { withPremise } from '../log/premise.js'
@@ -16,7 +16,7 @@ const ANY_AGE: Ages = { before: Infinity, memory: { since: Infinity, bytes: Infi
 
 /** The delta of the next era; null while too few incarnations are retired. */
 export function nextEra (
-  { below }: Floor,
+  { below }: FloorMarks,
   stateVector: StateVector,
   { membersPerEra }: Limits
 ): Uint8Array | null {

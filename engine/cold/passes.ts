@@ -1,0 +1,107 @@
+/**
+ * Passes over all blocks of a stored shard, with a few of them in memory at a time (ADR 59). They
+ * find the records that no key names: those that are due, or are next in the order of keys.
+ *
+ * Each throws DamageError for a block that is missing, damaged or replaced.
+ */
+import { checkedBlock, type BlockSource } from './block-reads.js'
+import type { Entry } from '../record/entry.js'
+import { OrderedMap } from '../base/ordered-map.js'
+import { decodeBlock, type Block } from '../blocks/block.js'
+import { decodeEntries } from '../log/update.js'
+import { heapOfEntry, heapOfKey } from './heap-bytes.js'
+import { isKeyPage } from '../blocks/snapshot.js'
+
+/** Blocks that the store reads while one is used: each wait takes a turn of a busy node. */
+const BLOCKS_AHEAD = 4
+
+/** Whole records as they lie in the indexed blocks of one snapshot. */
+export interface Gathered {
+  /** Of that snapshot. */
+  readonly checksums: readonly number[]
+  readonly records: { get(key: string): readonly Entry[] | undefined }
+}
+
+/** @param part `all` checks the key pages too */
+export async function* blocksOf (
+  source: BlockSource,
+  part: 'indexed' | 'late' | 'all'
+): AsyncGenerator<Block, void> {
+  const { snapshot } = source
+  if (snapshot === null) return
+  const { directory, keyPages, checksums } = snapshot
+  const from = part === 'late' ? directory.length + keyPages : 0
+  const to = part === 'indexed' ? directory.length : checksums.length
+  const reads: Array<Promise<Uint8Array>> = []
+  for (let index = from; index < to; index++) {
+    while (reads.length <= BLOCKS_AHEAD && index + reads.length < to) {
+      const read = checkedBlock(source, index + reads.length)
+      read.catch(() => {}) // it is awaited in its turn
+      reads.push(read)
+    }
+    const block = await reads.shift() as Uint8Array
+    if (!isKeyPage(snapshot, index)) yield decodeBlock(block)
+  }
+}
+
+/** Goes through the entries of these blocks, superseded ones included. */
+export async function eachStored (
+  source: BlockSource,
+  part: 'indexed' | 'late',
+  visit: (entry: Entry) => void
+): Promise<void> {
+  for await (const { update } of blocksOf(source, part)) {
+    await source.inTurn(() => decodeEntries(update, source.limits).forEach(visit))
+  }
+}
+
+export async function gatherKeys (
+  source: BlockSource,
+  keys: Pick<ReadonlySet<string>, 'has'>
+): Promise<Gathered> {
+  const found = new OrderedMap<Entry[]>()
+  await eachStored(source, 'indexed', entry => {
+    if (keys.has(entry.key)) addTo(found, entry.key).push(entry)
+  })
+  return { checksums: source.snapshot?.checksums ?? [], records: found }
+}
+
+function addTo (records: OrderedMap<Entry[]>, key: string): Entry[] {
+  let entries = records.get(key)
+  if (entries === undefined) records.set(key, entries = [])
+  return entries
+}
+
+/** The records with the first keys above one key, as many as fit. One at least does. */
+export class KeyRange {
+  readonly records = new OrderedMap<Entry[]>()
+  /** The last key, where more follow it. */
+  last: string | null = null
+  #room: number
+
+  constructor (readonly after: string | null, mostBytes: number) {
+    this.#room = mostBytes
+  }
+
+  includes (key: string): boolean {
+    return (this.last === null || key <= this.last) && (this.after === null || key > this.after)
+  }
+
+  /** @param entry of the indexed blocks; left out for a key of the tail */
+  offer (key: string, entry?: Entry): void {
+    if (!this.includes(key)) return
+    const entries = addTo(this.records, key)
+    if (entry === undefined) return
+    this.#room -= heapOfEntry(entry) + (entries.push(entry) === 1 ? heapOfKey(key) : 0)
+    while (this.#room < 0 && this.records.size > 1) this.#dropLast()
+  }
+
+  #dropLast (): void {
+    const key = this.records.lastKey as string
+    const entries = this.records.get(key) ?? []
+    for (const entry of entries) this.#room += heapOfEntry(entry)
+    if (entries.length > 0) this.#room += heapOfKey(key)
+    this.records.delete(key)
+    this.last = this.records.lastKey as string
+  }
+}
