@@ -7,7 +7,7 @@ const LAYERS = ['engine', 'storage', 'replication', 'pubsub', 'node', 'connector
 const ROOMS = {
   engine: ['bytes', 'checks', 'base', 'calls', 'topology', 'row', 'fields', 'record', 'garbage',
     'log', 'write', 'collection', 'merge', 'query', 'blocks', 'cold'],
-  storage: ['stores', 'residency', 'write-behind', 'budget', 'spilling', 'start'],
+  storage: ['stores', 'residency', 'write-behind', 'budget', 'spilling', 'oversize', 'start'],
   replication: ['transport', 'messages', 'membership', 'roster', 'groups', 'deltas', 'peers',
     'repair', 'writes', 'moves', 'upkeep'],
   pubsub: ['requests', 'consumer-state', 'hints', 'consumer', 'portable'],

@@ -9,7 +9,7 @@
  */
 import { decodeCursor, encodeCursor, joinCursors, type Cursor } from '../engine/cursor.js'
 import { withShortWitness } from '../engine/cursor-floors.js'
-import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
+import { NO_FLOOR, type FloorMarks } from '../engine/garbage/floor.js'
 import { LimitError, MillpondError } from '../engine/errors.js'
 import { hexOf } from '../engine/base/hash.js'
 import type { Limits } from '../engine/limits.js'
@@ -24,7 +24,7 @@ export interface CommittedCursorsOptions {
   /** The placement group of a shard. Default: 0. */
   readonly groupOf?: (shard: number) => number
   /** The floor of a shard. Default: none. */
-  readonly floorOf?: (shard: number) => Floor
+  readonly floorOf?: (shard: number) => FloorMarks
   /** A committed cursor moved; `cursor` is its encoding now, or null where nothing is kept. */
   readonly onMoved: (shard: number, consumerGroup: string, cursor: Uint8Array | null) => void
   readonly onEvent: (event: ShardSetEvent) => void

@@ -26,6 +26,11 @@ export class Journals {
     return this.#folds.isHeld(shard)
   }
 
+  /** Whether a journal of the shard may begin. A cold tail takes only updates. */
+  mayBegin (shard: number): boolean {
+    return !this.isOpen(shard) && !this.#table.isSpilled(shard)
+  }
+
   append (shard: number, page: Uint8Array): void {
     this.#open(shard)
     const delta = new Uint8Array(page.length + 1).fill(JOURNAL_FORM, 0, 1)

@@ -9,30 +9,31 @@
  *   invariants   a cold shard buffers nothing. Each of its deltas goes through `store`, which keeps
  *                its row and its readers up to date
  */
-import { visitEach } from './visit-series.js'
-import { BusyError } from '../../engine/errors.js'
-import type { ColdShard, Need, Visitor } from '../residency/residency.js'
-import { ColdShards } from './cold-shards.js'
-import { DecodedRecords } from '../../engine/record/decoded-records.js'
-import type { EmptyShard, SpillingOptions } from './spilling-context.js'
-import type { EngineEvent } from '../../engine/events.js'
-import type { Entry } from '../../engine/record/entry.js'
-import type { Fields } from '../../engine/base/values.js'
-import type { LargeRead } from '../../engine/record/reading.js'
-import type { MergeResult, UpdateOrRuns } from '../../engine/merge/merging.js'
-import { entriesIn, type Run } from '../../engine/log/run.js'
-import { Shard } from '../../engine/shard.js'
-import type { ShardRow } from '../../engine/blocks/snapshot.js'
-import { ShardSet } from '../shard-set.js'
-import type { ShardSetContext, ShardSetListener } from '../shard-set-context.js'
-import type { VisitSeries, VisitTerms } from '../residency/shard-access.js'
-import type { Write } from '../../engine/write/write.js'
-import { decodeUpdate } from '../../engine/log/update.js'
-import { deltaOfBlind, isBlindMerge, isBlindWrite,
-  plainRuns } from '../../engine/cold/blind-writes.js'
-import { freshRuns, rowAfter } from '../../engine/cold/shard-row.js'
-import { turnsOf } from '../../engine/turns.js'
-import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
+import { visitEach } from './spilling/visit-series.js'
+import { BlockWork } from './oversize/block-work.js'
+import { expireCold } from './oversize/cold-expiry.js'
+import { foldCold } from './oversize/cold-fold.js'
+import { BusyError } from '../engine/errors.js'
+import type { ColdShard, Need, Visitor } from './residency/residency.js'
+import { ColdShards } from './spilling/cold-shards.js'
+import { DecodedRecords } from '../engine/record/decoded-records.js'
+import type { EmptyShard, SpillingOptions } from './spilling/spilling-context.js'
+import type { EngineEvent } from '../engine/events.js'
+import type { Entry } from '../engine/record/entry.js'
+import type { Fields } from '../engine/base/values.js'
+import type { LargeRead } from '../engine/record/reading.js'
+import type { MergeResult, UpdateOrRuns } from '../engine/merge/merging.js'
+import { entriesIn, type Run } from '../engine/log/run.js'
+import { Shard } from '../engine/shard.js'
+import { ShardSet } from './shard-set.js'
+import type { ShardSetContext, ShardSetListener } from './shard-set-context.js'
+import type { TidyOrder, VisitSeries, VisitTerms } from './residency/shard-access.js'
+import type { Write } from '../engine/write/write.js'
+import { decodeUpdate } from '../engine/log/update.js'
+import { deltaOfBlind, isBlindMerge, isBlindWrite, plainRuns } from '../engine/cold/blind-writes.js'
+import { freshRuns, rowAfter, type ColdRow } from '../engine/cold/shard-row.js'
+import { turnsOf } from '../engine/turns.js'
+import { VERSION_UNITS_PER_MS } from '../engine/base/hlc.js'
 
 /** Expiry is written down a millisecond later for so many stored bytes: it hydrates. */
 const BYTES_PER_LATE_MS = 2048
@@ -66,6 +67,7 @@ export class SpillingShardSet extends ShardSet {
         this.cursors.restore(shard, consumerGroup, cursor)
         this.digests.cursorMoved(shard)
       },
+      foldCold: shard => this.#foldCold(shard),
       decodedBytes: () => this.decoded.bytes,
       onLoss: shard => {
         this.merged(shard, 0)
@@ -85,14 +87,16 @@ export class SpillingShardSet extends ShardSet {
   override warm (found: Shard): void {
     this.cold.account.add(found, this.cold.guessedBytes(found.shard))
     this.cold.readers.forget(found.shard)
+    this.cold.windows.forget(found.shard)
     super.warm(found)
   }
 
   protected override forget (shard: number, later: number): void {
-    const { account, readers, hydrating, cursors } = this.cold
+    const { account, readers, windows, hydrating, cursors } = this.cold
     super.forget(shard, later)
     account.remove(shard)
     readers.forget(shard)
+    windows.forget(shard)
     hydrating.damaged.delete(shard)
     cursors.groups.delete(this.topology.groupOf(shard))
   }
@@ -119,6 +123,14 @@ export class SpillingShardSet extends ShardSet {
   override mustWait (shard: number): boolean {
     const { visits } = this.cold
     return this.isSpilled(shard) ? visits.current?.shard !== shard : this.#hasChanges(shard)
+  }
+
+  override isOversize (shard: number, isForPeer?: boolean): boolean {
+    return this.cold.isOversize(shard, isForPeer)
+  }
+
+  override isPutOff (shard: number): boolean {
+    return this.isSpilled(shard) && this.context.persister.isFailing
   }
 
   #hasChanges (shard: number): boolean {
@@ -149,7 +161,7 @@ export class SpillingShardSet extends ShardSet {
   }
 
   /** The row of a cold shard whose tail takes what is blind. */
-  #openRow (shard: number): ShardRow | undefined {
+  #openRow (shard: number): ColdRow | undefined {
     const isOpen = this.isSpilled(shard) && this.#excerptOf(shard) === undefined &&
       !this.cold.needsWhole(shard, true)
     return isOpen ? this.rows.get(shard) : undefined
@@ -253,16 +265,39 @@ export class SpillingShardSet extends ShardSet {
     if (this.rows.nextExpiry(shard) === Infinity) return 0
     const { clock, ports, persister, isRunning } = this.cold.context
     const late = persister.bytesOf(shard) / BYTES_PER_LATE_MS * VERSION_UNITS_PER_MS
-    const step = (): boolean =>
-      isRunning() && isInCharge?.(shard) !== false && super.expire(shard) > 0
+    const isWanted = (): boolean => isRunning() && isInCharge?.(shard) !== false
+    const step = (): boolean => {
+      const expired = isWanted() ? super.expire(shard) : 0
+      this.#excerptOf(shard)?.flush()
+      return expired > 0
+    }
     this.cold.chores.add(
       shard,
-      () => this.rows.nextExpiry(shard) + late <= clock.now(),
+      () => !this.isPutOff(shard) && this.rows.nextExpiry(shard) + late <= clock.now(),
+      () => BlockWork.run(this.cold, shard, isWanted, work => expireCold(work, step)),
       async () => {
         while (await turnsOf(ports).run(step));
       }
     )
     return 0
+  }
+
+  override tidyCold (shard: number, order: TidyOrder): Promise<boolean> {
+    return this.#foldCold(shard, order)
+  }
+
+  #foldCold (shard: number, order?: TidyOrder): Promise<boolean> {
+    const parts = {
+      begin: (onEvent: (event: EngineEvent) => void) =>
+        new Shard({ ...this.shared, onEvent, shard, incarnation: this.incarnationOf(shard) }),
+      onFolded: () => this.digests.changed(shard)
+    }
+    return BlockWork.run(
+      this.cold,
+      shard,
+      order?.isWanted ?? (() => true),
+      work => foldCold(work, parts, order)
+    )
   }
 
   override withCursors<T> (groups: readonly number[], work: () => T | Promise<T>): T | Promise<T> {

@@ -1,19 +1,20 @@
 /**
  * The rows of the shards that were spilled (SPEC S15). As objects a row takes a kilobyte, so each
- * rests as one string. A floor with more than a few graves stays an object: to decode it for each
- * put would take too long.
+ * rests as one string. Graves are left out. The marks of a floor with many incarnations stay an
+ * object: to decode them for each put would take too long.
  */
 import { ByteReader } from '../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'
 import type { ColdShard, Residency } from './residency.js'
-import { NO_FLOOR, type Floor } from '../../engine/garbage/floor.js'
+import { NO_FLOOR, marksOf, type FloorMarks } from '../../engine/garbage/floor.js'
 import type { Limits } from '../../engine/limits.js'
-import { readShardRow, writeShardRow, type ShardRow } from '../../engine/blocks/snapshot.js'
-import { digestOf } from '../../engine/base/state-vector.js'
+import { readShardRow, writeShardRow } from '../../engine/blocks/snapshot.js'
+import { digest64 } from '../../engine/base/hash.js'
+import { digestOf, type StateVector } from '../../engine/base/state-vector.js'
 import { heapOfFloor } from '../../engine/cold/heap-bytes.js'
-import { knownInRow } from '../../engine/cold/shard-row.js'
+import { knownInRow, type ColdRow } from '../../engine/cold/shard-row.js'
 
-/** Graves and incarnations of a floor that rests in the string. */
+/** Incarnations of a floor that rests in the string. */
 const SMALL_FLOOR_ITEMS = 8
 /** A string with its place here, and the length of the shard's tail in the persister. */
 const RESTING_BYTES = 160
@@ -23,10 +24,10 @@ export class ColdRows {
   readonly sum = { records: 0, liveEntries: 0, inexact: 0, bytes: 0 }
   readonly #limits: Limits
   readonly #texts = new Map<number, string>()
-  readonly #floors = new Map<number, Floor>()
+  readonly #floors = new Map<number, FloorMarks>()
   /** Of the rows that have one: a sweep asks for it each second. */
   readonly #expiries = new Map<number, number>()
-  #last: { readonly shard: number, readonly row: ShardRow } | undefined
+  #last: { readonly shard: number, readonly row: ColdRow } | undefined
 
   constructor (limits: Limits) {
     this.#limits = limits
@@ -41,22 +42,43 @@ export class ColdRows {
   }
 
   /** @throws TypeError where the shard has no row */
-  get (shard: number): ShardRow {
+  get (shard: number): ColdRow {
     if (this.#last?.shard === shard) return this.#last.row
-    const bytes = Buffer.from(this.#texts.get(shard) as string, 'latin1')
-    const row = readShardRow(new ByteReader(bytes), this.#limits)
-    const floor = this.#floors.get(shard)
-    this.#last = { shard, row: floor === undefined ? row : { ...row, floor } }
+    this.#last = {
+      shard,
+      row: this.#decode(this.#texts.get(shard) as string, this.#floors.get(shard))
+    }
     return this.#last.row
   }
 
-  set (shard: number, row: ShardRow): void {
+  #decode (text: string, floor: FloorMarks | undefined): ColdRow {
+    const row = readShardRow(new ByteReader(Buffer.from(text, 'latin1')), this.#limits)
+    return floor === undefined ? row : { ...row, floor }
+  }
+
+  /** As Shard.digest. Without a floor the bytes of the state vector are at hand. */
+  digest (shard: number): string {
+    const reader = new ByteReader(Buffer.from(this.#texts.get(shard) as string, 'latin1'))
+    const vector = reader.bytes()
+    return reader.count() === 0 && !this.#floors.has(shard)
+      ? digest64(vector)
+      : digestOf(knownInRow(this.get(shard)))
+  }
+
+  /** For each shard, all that it has seen by now. It is decoded when it is asked for. */
+  *known (): Generator<[shard: number, known: () => StateVector], void> {
+    for (const [shard, text] of this.#texts) {
+      const floor = this.#floors.get(shard)
+      yield [shard, () => knownInRow(this.#decode(text, floor))]
+    }
+  }
+
+  /** @param text the bytes of the row, where they are at hand. Those of a floor have its graves */
+  set (shard: number, row: ColdRow, text?: string): void {
     if (this.has(shard)) this.#forget(shard)
     const { floor, facts: { nextExpiry } } = row
-    const writer = ByteWriter.begin()
-    writeShardRow(writer, isSmall(floor) ? row : { ...row, floor: NO_FLOOR })
-    this.#texts.set(shard, writer.endAsText())
-    if (!isSmall(floor)) this.#floors.set(shard, floor)
+    this.#texts.set(shard, text !== undefined && floor === NO_FLOOR ? text : textOf(row))
+    if (!isSmall(floor)) this.#floors.set(shard, marksOf(floor))
     if (nextExpiry < Infinity) this.#expiries.set(shard, nextExpiry)
     this.#last = { shard, row }
     this.#count(shard, 1)
@@ -75,13 +97,13 @@ export class ColdRows {
   }
 
   #count (shard: number, sign: 1 | -1): void {
-    const { sum } = this
+    const [{ sum }, floor] = [this, this.#floors.get(shard)]
     const { records, liveEntries, isExact } = this.get(shard).facts
     sum.records += sign * records
     sum.liveEntries += sign * liveEntries
     if (!isExact) sum.inexact += sign
     sum.bytes += sign * (RESTING_BYTES + (this.#texts.get(shard)?.length ?? 0) +
-      heapOfFloor(this.#floors.get(shard) ?? NO_FLOOR))
+      (floor === undefined ? 0 : heapOfFloor({ ...NO_FLOOR, ...floor })))
   }
 
   /** As FoldFacts.nextExpiry. */
@@ -100,9 +122,15 @@ export class ColdRows {
   }
 }
 
-function isSmall ({ below, graves, sketch, removals, eras }: Floor): boolean {
-  return eras.length === 0 &&
-    below.size + graves.size + sketch.cells.length + removals.size <= SMALL_FLOOR_ITEMS
+function textOf ({ stateVector, floor, facts }: ColdRow): string {
+  const writer = ByteWriter.begin()
+  const slim = floor !== NO_FLOOR && isSmall(floor) ? { ...NO_FLOOR, ...marksOf(floor) } : NO_FLOOR
+  writeShardRow(writer, { stateVector, floor: slim, facts })
+  return writer.endAsText()
+}
+
+function isSmall ({ below, eras }: FloorMarks): boolean {
+  return eras.length === 0 && below.size <= SMALL_FLOOR_ITEMS
 }
 
 class Spilled {

@@ -13,7 +13,8 @@
  * (long-merges.ts).
  */
 import { MillpondError, UnavailableError } from '../../engine/errors.js'
-import type { Floor } from '../../engine/garbage/floor.js'
+import type { FloorMarks } from '../../engine/garbage/floor.js'
+import type { Gathered } from '../../engine/cold/passes.js'
 import type { Shard } from '../../engine/shard.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
 import type { Limits } from '../../engine/limits.js'
@@ -36,8 +37,22 @@ export interface ShardCounts {
 export type Need =
   /** With `isChange`, later reads and deltas wait for it also once the shard is resident. */
   | { readonly kind: 'keys', readonly keys: readonly string[], readonly isChange?: true }
-  /** The first `most` that have an entry above a vector. Default: all of them. */
-  | { readonly kind: 'above', readonly since: StateVector, readonly most?: number }
+  /** The same, for records that a pass has read. */
+  | {
+    readonly kind: 'gathered',
+    readonly keys: readonly string[],
+    readonly gathered: Gathered,
+    readonly isChange: true
+  }
+  /** The first `most` that have an entry above a vector. Default: all. As selectAbove. */
+  | {
+    readonly kind: 'above',
+    readonly since: StateVector,
+    readonly most?: number,
+    readonly isForPeer?: true
+  }
+  /** The first `most` in the order of the keys, deleted ones included. */
+  | { readonly kind: 'page', readonly after: string | null, readonly most: number }
   | { readonly kind: 'whole', readonly isChange?: true }
 
 /** So many keys of a large shard are read at a time: each takes a key page and a block. */
@@ -47,8 +62,8 @@ export function keysPerVisit ({ maxBlockLooksPerPage }: Limits): number {
 
 export const WHOLE_SHARD: Need = { kind: 'whole' }
 
-/** @param until as in Selection; undefined where the whole shard is in memory */
-export type Visitor<T> = (until?: StateVector) => T
+/** Both are as in Selection, and undefined where the whole shard is in memory. */
+export type Visitor<T> = (until?: StateVector, next?: string | null) => T
 
 /** The answers of a cold shard that do not need it read back. */
 export interface ColdShard {
@@ -59,7 +74,7 @@ export interface ColdShard {
   readonly known: StateVector
   /** Of `known`: as Shard.digest. */
   readonly digest: string
-  readonly floor: Floor
+  readonly floor: FloorMarks
   readonly counts: ShardCounts
   /** The greatest version of an entry, as a version-time; 0 when there is none. */
   readonly newestVersion: number

@@ -1,8 +1,9 @@
 /**
  * How work comes to records that may be on disk only (SPEC S5, ADR 57). Callers go through these
  * methods whatever their store is. Here no shard is ever spilled, so nothing waits:
- * spilling/spilling-shard-set.ts overrides each of them.
+ * spilling-shard-set.ts overrides each of them.
  */
+import type { CollectOptions } from '../../engine/garbage/garbage.js'
 import type { MergeResult, UpdateOrRuns } from '../../engine/merge/merging.js'
 import type { Need, Visitor } from './residency.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
@@ -13,6 +14,8 @@ export interface VisitTerms<T> {
   readonly timeoutMs?: number
   /** Is called in the place of the work where the read fails, before any later visit ends. */
   readonly instead?: (() => T) | undefined
+  /** The same where a pass for a page is not over in time: the caller has to ask again. */
+  readonly unfinished?: (() => T) | undefined
 }
 
 /** The visits that make one reply. Each callback is given a place in `shards`. */
@@ -28,11 +31,36 @@ export interface VisitSeries<T> {
   readonly end: (visited: number) => T
 }
 
+export interface TidyOrder {
+  /** As CollectOptions.before. */
+  readonly before: number
+  /** Is asked as late as can be. `retirable` and `inUse` are as for Shard.retire. */
+  readonly terms: () => {
+    readonly options: CollectOptions,
+    readonly retirable: StateVector,
+    readonly inUse: ReadonlySet<number>
+  }
+  readonly isWanted: () => boolean
+}
+
 export abstract class ShardAccess {
   abstract merge (shard: number, update: UpdateOrRuns): MergeResult
 
   /** Whether a read of the shard's records needs a visit. */
   mustWait (_shard: number): boolean {
+    return false
+  }
+
+  /**
+   * Whether a shard is cold, and too large to be read whole for one piece of work (SPEC S24).
+   * @param _isForPeer whether that is a diff: a peer does not wait for a long hydration
+   */
+  isOversize (_shard: number, _isForPeer?: boolean): boolean {
+    return false
+  }
+
+  /** Whether upkeep has to leave a shard alone: a guest could not leave while the store fails. */
+  isPutOff (_shard: number): boolean {
     return false
   }
 
@@ -73,6 +101,14 @@ export abstract class ShardAccess {
    */
   during<T> (_shard: number, work: () => Promise<T>): Promise<T> {
     return work()
+  }
+
+  /**
+   * Collects tombstones and retires incarnations of an oversize shard, from its blocks.
+   * @returns false where that takes the whole shard. @throws StoreError
+   */
+  async tidyCold (_shard: number, _order: TidyOrder): Promise<boolean> {
+    return false
   }
 
   /**

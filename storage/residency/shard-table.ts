@@ -12,7 +12,7 @@
 import { digestOf, EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
 import type { Fields } from '../../engine/base/values.js'
 import type { NewerForm } from '../../engine/errors.js'
-import { hasSeen, NO_FLOOR, type Floor } from '../../engine/garbage/floor.js'
+import { hasSeen, NO_FLOOR, type FloorMarks } from '../../engine/garbage/floor.js'
 import { crowdOf } from '../../engine/record/crowds.js'
 import type { Entry } from '../../engine/record/entry.js'
 import { currentRow, partOfRecord, type LargeRead,
@@ -249,13 +249,13 @@ export abstract class ShardTable extends ShardAccess {
   }
 
   /** Every tombstone of the shard that was dropped here lies below it. */
-  floor (shard: number): Floor {
+  floor (shard: number): FloorMarks {
     return this.#summary(shard).floor
   }
 
   /** The digest of all that one shard has seen. */
   digest (shard: number): string {
-    return this.#summary(shard).digest
+    return this.isSpilled(shard) ? this.rows.digest(shard) : this.#summary(shard).digest
   }
 
   /** The entry of a newer release that a shard cannot get past (ADR 12); null for none. */

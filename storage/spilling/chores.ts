@@ -1,5 +1,6 @@
 /**
- * Work that no caller waits for, and that takes a whole shard: the shard is a guest meanwhile.
+ * Work that no caller waits for, and that goes through a whole shard. The shard is a guest
+ * meanwhile, unless it is oversize and its blocks will do.
  *
  *   a cold tail has grown long   the shard is folded
  *   a field is due               all that has expired in the shard is unset
@@ -19,6 +20,8 @@ const SHORT_TAIL = 1 / 8
 export interface ChoreParts {
   /** As ShardAccess.during, behind callers that wait. */
   readonly during: (shard: number, work: () => Promise<void>) => Promise<void>
+  /** @returns false where it takes the whole shard */
+  readonly foldCold: (shard: number) => Promise<boolean>
 }
 
 type Chore = () => Promise<void>
@@ -42,14 +45,22 @@ export class Chores {
     return this.#shards.size === 0
   }
 
-  /** @param isDue is asked again when the turn of the shard has come */
-  add (shard: number, isDue: () => boolean, chore: Chore): void {
+  /**
+   * @param isDue is asked again when the turn of the shard has come
+   * @param fromBlocks returns false where it takes the whole shard, and so `chore`
+   */
+  add (
+    shard: number,
+    isDue: () => boolean,
+    fromBlocks: () => Promise<boolean>,
+    chore: Chore
+  ): void {
     const { isRunning, onFailed, ports } = this.#context
     if (this.#shards.has(shard) || !isRunning() || !isDue()) return
     this.#shards.add(shard)
     void this.#places.run(async () => {
       await turnsOf(ports).run(() => {}) // not within the call that found it due
-      if (isRunning() && isDue()) await this.#parts.during(shard, chore)
+      if (isRunning() && isDue() && !await fromBlocks()) await this.#parts.during(shard, chore)
     }).catch(onFailed).finally(() => this.#shards.delete(shard))
   }
 
@@ -59,7 +70,7 @@ export class Chores {
     const isDue = (): boolean =>
       !persister.isFailing &&
       (persister.tails.coldLength(shard) >= length || persister.wantsSnapshot(shard))
-    this.add(shard, isDue, async () => folds.soon(shard))
+    this.add(shard, isDue, () => this.#parts.foldCold(shard), async () => folds.soon(shard))
   }
 
   /** For each residency sweep. It also finds folds that have failed, or that a start left. */

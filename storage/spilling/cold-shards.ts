@@ -6,9 +6,10 @@
  *   Readers <-- Visits ----------+      Chores
  */
 import { Account } from '../budget/account.js'
-import { Chores } from './chores.js'
+import { Chores, type ChoreParts } from './chores.js'
 import { Hydrating, type HydratingParts } from './hydrating.js'
 import { HydrationQueue } from './hydration-queue.js'
+import { KeyWindows } from './key-windows.js'
 import { NO_SHARD_ROW } from '../../engine/cold/shard-row.js'
 import { Readers } from './readers.js'
 import { Visits, type VisitParts } from './visits.js'
@@ -28,11 +29,16 @@ import { onlyIfResident } from '../residency/residency.js'
 const STORED_BYTES_PER_LOOKUP = 16 * 1024
 /** At so many times the longest cold tail, a change waits for the hydration: folds are behind. */
 const OVERDUE_TAIL = 4
+/** Of the budget. Two guests are kept. */
+const GUEST_SHARE = 1 / 8
+/** About so many in a scan: with windows of a fixed size its time would grow with the square. */
+const MOST_PASSES = 8
 
 export type ColdShardParts =
   & Pick<HydratingParts, 'begin' | 'discard' | 'onLoss'>
   & Pick<VisitParts, 'beginExcerpt'>
   & Pick<SpillParts, 'log'>
+  & Pick<ChoreParts, 'foldCold'>
   & Pick<UnreadCursorParts, 'restore' | 'unread'>
   & { readonly decodedBytes: () => number }
 
@@ -48,12 +54,17 @@ export class ColdShards {
   readonly account: Account
   readonly stored: StoredShardReads
   readonly readers: Readers
+  readonly windows: KeyWindows
   readonly hydrating: Hydrating
   readonly hydrations: HydrationQueue
   readonly visits: Visits
   readonly spills: Spills
   readonly chores: Chores
   readonly cursors: UnreadCursors
+  /** The most that a cold shard takes in memory which is read whole for one piece of work. */
+  readonly guestBytes: number
+  /** The oversize shards that upkeep works on, each with the end of that work. */
+  readonly inBlockWork = new Map<number, Promise<unknown>>()
   readonly #saved: SavedHotSet
   readonly #otherBytes: () => number
   readonly #moves: Record<'shard-spilled' | 'shard-hydrated', Moves> = {
@@ -84,6 +95,11 @@ export class ColdShards {
     const context = this.context = { ...given, account, isRunning, onFailed: this.#failed }
     const stored = this.stored = new StoredShardReads(context)
     const readers = this.readers = new Readers(context, stored)
+    this.guestBytes = Math.max(limits.minGuestBytes, budget.bytes * GUEST_SHARE)
+    const windows = this.windows = new KeyWindows(
+      context,
+      shard => Math.max(this.guestBytes / 2, this.guessedBytes(shard) / MOST_PASSES)
+    )
     const hydrating = this.hydrating = new Hydrating(context, {
       ...parts,
       stored,
@@ -98,9 +114,10 @@ export class ColdShards {
     this.visits = new Visits(context, {
       ...parts,
       readers,
+      windows,
       hydrations,
       needsWhole: (shard, isChange) => this.needsWhole(shard, isChange),
-      keep: shard => this.spills.keep(shard)
+      keep: (shard, moreMs) => this.spills.keep(shard, moreMs)
     })
     this.spills = new Spills(context, {
       log: parts.log,
@@ -112,7 +129,10 @@ export class ColdShards {
       },
       onRound: () => hydrations.next()
     })
-    this.chores = new Chores(context, { during: (shard, work) => this.during(shard, work, false) })
+    this.chores = new Chores(context, {
+      ...parts,
+      during: (shard, work) => this.during(shard, work, false)
+    })
     this.cursors = new UnreadCursors(context, { ...parts, mend: () => hydrating.mend() })
     this.#saved = new SavedHotSet(context)
   }
@@ -121,6 +141,13 @@ export class ColdShards {
   guessedBytes (shard: number): number {
     const { table: { rows }, persister } = this.context
     return heapOfRow(rows.has(shard) ? rows.get(shard) : NO_SHARD_ROW, persister.bytesOf(shard))
+  }
+
+  /** As ShardAccess.isOversize. */
+  isOversize (shard: number, isForPeer = false): boolean {
+    const { table, limits } = this.context
+    return table.isSpilled(shard) &&
+      this.guessedBytes(shard) > (isForPeer ? limits.minGuestBytes : this.guestBytes)
   }
 
   /** As VisitParts.needsWhole. */
@@ -229,6 +256,7 @@ export class ColdShards {
       this.spills.leave(shard)
     }
     this.readers.trim(shard => this.visits.isPinned(shard))
+    this.windows.trim(intervals.keyWindowMs)
     budget.balance(ports.clock.monotonicMs())
     // A commit may have met a malformed page; a mend may have met a full disk.
     if (persister.isFailing) this.hydrating.mend().catch(this.#failed)

@@ -7,15 +7,14 @@
  *
  *   invariants   a shard that has lost entries writes under a new incarnation: others have its dots
  */
-import { DamageError, checkedBlock, type BlockSource } from '../../engine/cold/block-reads.js'
+import { DamageError } from '../../engine/cold/block-reads.js'
 import type { EmptyShard, SpillingContext } from './spilling-context.js'
 import { NO_FLOOR } from '../../engine/garbage/floor.js'
-import type { Shard } from '../../engine/shard.js'
+import type { Shard, UpdateOrRuns } from '../../engine/shard.js'
 import { eachOfTail, type StoredShardReads } from './stored-shards.js'
-import { decodeBlock } from '../../engine/blocks/block.js'
+import { blocksOf } from '../../engine/cold/passes.js'
 import { inTurns } from '../../engine/steps.js'
-import { isKeyPage } from '../../engine/blocks/snapshot.js'
-import { knownInRow } from '../../engine/cold/shard-row.js'
+import { floorWith, knownInRow } from '../../engine/cold/shard-row.js'
 import { sameVector } from '../../engine/base/state-vector.js'
 import { unreadableShard, whyRefused } from '../loading.js'
 import { Semaphore } from '../../engine/calls/semaphore.js'
@@ -104,12 +103,17 @@ export class Hydrating {
   async #read (shard: number, isWanted: () => boolean, isWhole: boolean): Promise<void> {
     const { table, drawIncarnation } = this.#context
     const { stored, begin, discard } = this.#parts
-    const { floor } = table.rows.get(shard)
+    const row = table.rows.get(shard)
     const empty = begin(shard, isWhole ? table.incarnationOf(shard) : drawIncarnation())
     try {
       await stored.open(shard, async opened => {
-        await mergeBlocks(empty.found, opened.source, isWanted)
-        empty.found.restoreFloor(isWhole ? floor : opened.source.snapshot?.floor ?? NO_FLOOR)
+        // Key pages are read too: excerpts would meet their damage again and again.
+        for await (const { update } of blocksOf(opened.source, 'all')) {
+          if (!isWanted()) return
+          await opened.source.inTurn(() => mergeStored(empty.found, update))
+        }
+        const { snapshot } = opened.source
+        empty.found.restoreFloor(isWhole ? floorWith(row, snapshot) : snapshot?.floor ?? NO_FLOOR)
         const steps = eachOfTail(
           opened,
           delta => mergeStored(empty.found, delta),
@@ -140,34 +144,8 @@ export class Hydrating {
   }
 }
 
-/** Blocks that the store reads while one is merged: each wait takes a turn of a busy node. */
-const BLOCKS_AHEAD = 4
-
-async function mergeBlocks (
-  found: Shard,
-  source: BlockSource,
-  isWanted: () => boolean
-): Promise<void> {
-  const { snapshot, inTurn } = source
-  if (snapshot === null) return
-  const reads: Array<Promise<Uint8Array>> = []
-  const { length } = snapshot.checksums
-  for (let index = 0; index < length && isWanted(); index++) {
-    // Key pages are read too: excerpts would meet their damage again and again.
-    while (reads.length <= BLOCKS_AHEAD && index + reads.length < length) {
-      const read = checkedBlock(source, index + reads.length)
-      read.catch(() => {}) // it is awaited in its turn
-      reads.push(read)
-    }
-    const block = await reads.shift() as Uint8Array
-    if (!isKeyPage(snapshot, index)) {
-      await inTurn(() => mergeStored(found, decodeBlock(block).update))
-    }
-  }
-}
-
 /** @throws StoreError for intact bytes that this release cannot read: they stay as they are */
-function mergeStored (found: Shard, update: Uint8Array): void {
+export function mergeStored (found: Shard, update: UpdateOrRuns): void {
   const result = found.merge(update, true)
   if (result.outcome === 'refused') throw unreadableShard(found.shard, whyRefused(result), 0)
 }

@@ -36,6 +36,10 @@ export class HydrationQueue {
     return this.#all.size
   }
 
+  has (shard: number): boolean {
+    return this.#all.has(shard)
+  }
+
   /** @throws what `hydrate` throws */
   add (shard: number, isUrgent: boolean): Promise<void> {
     let hydration = this.#all.get(shard)

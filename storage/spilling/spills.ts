@@ -67,11 +67,11 @@ export class Spills {
   }
 
   /** The whole shard is in use, or was a moment ago. */
-  keep (shard: number): void {
-    const { ports, account } = this.#context
+  keep (shard: number, moreMs = 0): void {
+    const { ports, account, table } = this.#context
     account.visited(shard)
-    if (account.isHot(shard)) return
-    const stayMs = intervals.minResidenceMs + account.bytesOf(shard) / KEPT_BYTES_PER_MS
+    if (account.isHot(shard) || table.isSpilled(shard)) return
+    const stayMs = moreMs + intervals.minResidenceMs + account.bytesOf(shard) / KEPT_BYTES_PER_MS
     this.#kept.set(shard, ports.clock.monotonicMs() + stayMs)
     const surplus = [...this.#kept].reverse().sort(([, a], [, b]) => b - a).slice(KEPT_GUESTS)
     for (const [each] of surplus) this.#kept.delete(each)

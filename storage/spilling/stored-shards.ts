@@ -2,8 +2,8 @@
  * A cold shard as its store has it, and the end of its tail that is not stored yet. So no read
  * waits for a commit, and reads go on while the disk is full.
  *
- *   invariants   the snapshot of a cold shard is in the store, and does not change. A delta may be
- *                given twice, and none is left out
+ *   invariants   only a cold fold replaces the snapshot of a cold shard, and reads wait for that
+ *                one commit. A delta may be given twice, and none is left out
  */
 import { DamageError, type BlockSource } from '../../engine/cold/block-reads.js'
 import { blobsIn, type PackedBlobs } from '../cold-reads.js'
@@ -34,6 +34,7 @@ export class StoredShardReads {
   /** @throws what `work` throws; DamageError, StoreError */
   async open<T> (shard: number, work: (opened: OpenedShard) => Promise<T>): Promise<T> {
     const { cold, store, persister, limits, ports } = this.#context
+    while (persister.isReplacing(shard)) await persister.synced()
     const later = persister.unstoredDeltas(shard)
     this.#open.set(shard, [...this.#open.get(shard) ?? [], later])
     try {

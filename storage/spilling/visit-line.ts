@@ -1,18 +1,23 @@
 /** The visits that wait for one shard, in the order in which they came (visits.ts). */
+import type { StateVector } from '../../engine/base/state-vector.js'
 import type { Need, Visitor } from '../residency/residency.js'
 
 export interface WaitingVisit {
   readonly need: Need
   /** The id under which the shard wrote when the visit came. */
   readonly incarnation: number
+  /** Of its floor then, for a stretch of the log. */
+  readonly below: StateVector | undefined
   /** False once it has timed out. */
   isWanted: boolean
   readonly run: Visitor<void>
   readonly fail: (error: unknown) => void
+  /** Ends it as VisitTerms.unfinished says. */
+  readonly putOff: (() => void) | undefined
 }
 
 export function keysNeeded (need: Need): readonly string[] {
-  return need.kind === 'keys' ? need.keys : []
+  return 'keys' in need ? need.keys : []
 }
 
 export class VisitLine {

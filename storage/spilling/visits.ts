@@ -7,15 +7,17 @@
  *                   they came: so a program reads what it wrote, and deltas keep their order
  *                2. a visit that has failed, or timed out, is never done
  *                3. a shard is not spilled while a visit waits for it
+ *                4. a stretch of the log is visited under the floor by which it was chosen
  */
 import { BusyError } from '../../engine/errors.js'
 import { DamageError } from '../../engine/cold/block-reads.js'
 import { Deadlines } from '../../engine/calls/deadlines.js'
-import { EMPTY_VECTOR, covers } from '../../engine/base/state-vector.js'
+import { EMPTY_VECTOR, covers, sameVector } from '../../engine/base/state-vector.js'
 import type { EmptyShard, SpillingContext } from './spilling-context.js'
 import type { Entry } from '../../engine/record/entry.js'
 import type { HydrationQueue } from './hydration-queue.js'
 import { UnreadShardError, keysPerVisit, type Need, type Visitor } from '../residency/residency.js'
+import type { KeyWindows } from './key-windows.js'
 import type { Readers } from './readers.js'
 import type { Selection, SnapshotReader } from '../../engine/cold/snapshot-reader.js'
 import { Semaphore } from '../../engine/calls/semaphore.js'
@@ -23,14 +25,16 @@ import type { Shard } from '../../engine/shard.js'
 import { VisitLine, keysNeeded, type WaitingVisit } from './visit-line.js'
 import type { VisitTerms } from '../residency/shard-access.js'
 import { asError, messageOf } from '../../engine/base/thrown.js'
+import { floorWith } from '../../engine/cold/shard-row.js'
 import { intervals } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 
 export interface VisitParts {
   readonly readers: Readers
+  readonly windows: KeyWindows
   readonly hydrations: HydrationQueue
   /** As Spills.keep. */
-  readonly keep: (shard: number) => void
+  readonly keep: (shard: number, moreMs: number) => void
   /** Whether no excerpt will do: the shard is damaged, or its tail takes no more. */
   readonly needsWhole: (shard: number, isChange: boolean) => boolean
   readonly beginExcerpt: (shard: number) => EmptyShard
@@ -92,9 +96,12 @@ export class Visits {
     if (this.waiting >= limits.maxColdWaits) {
       return Promise.reject(new BusyError(`${this.waiting} calls wait for cold shards already`))
     }
-    const { timeoutMs = intervals.coldWaitMs, instead } = terms
+    const { timeoutMs = intervals.coldWaitMs, instead, unfinished } = terms
+    const looked = this.#parts.windows.looked
     return new Promise((resolve, reject) => {
       const forget = this.#deadlines.after(timeoutMs, () => {
+        // A pass that goes on may take longer than any request. One that hangs is a failure.
+        if (this.#parts.windows.looked > looked) visit.putOff?.()
         visit.isWanted = false
         reject(new UnreadShardError(shard, `is still being read after ${timeoutMs} ms; try again`))
       })
@@ -109,8 +116,10 @@ export class Visits {
       const visit: WaitingVisit = {
         need,
         incarnation: table.incarnationOf(shard),
+        below: need.kind === 'above' ? table.floor(shard).below : undefined,
         isWanted: true,
-        run: until => end(() => work(until)),
+        putOff: unfinished && (() => end(unfinished)),
+        run: (until, next) => end(() => work(until, next)),
         fail: cause =>
           end(() => {
             if (instead !== undefined) return instead()
@@ -118,23 +127,49 @@ export class Visits {
           })
       }
       this.waiting++
-      if (need.kind !== 'whole' || 'isChange' in need || !table.isSpilled(shard)) {
-        return this.#enter(shard, visit)
-      }
+      const isLong = need.kind === 'page' || (need.kind === 'whole' && !('isChange' in need))
+      if (!isLong || !table.isSpilled(shard)) return this.#enter(shard, visit)
       // Beside the line: gets and writes go on with excerpts meanwhile.
-      this.pinned(shard, () => this.#hydrate(shard).then(() => this.#enter(shard, visit))).catch(
-        (error: unknown) => {
-          this.waiting--
-          this.#context.onFailed(error)
-          visit.fail(error)
-        }
-      )
+      this.pinned(shard, () => this.#prepare(shard, need).then(() => this.#enter(shard, visit)))
+        .catch(
+          (error: unknown) => {
+            this.waiting--
+            this.#context.onFailed(error)
+            visit.fail(error)
+          }
+        )
     })
   }
 
+  async #prepare (shard: number, need: Need): Promise<void> {
+    const { readers, windows, needsWhole } = this.#parts
+    while (
+      need.kind === 'page' && this.#context.table.isSpilled(shard) && !needsWhole(shard, false)
+    ) {
+      const reader = await readers.of(shard).catch(this.#unlessDamaged(shard))
+      const isReady = reader &&
+        await windows.prepare(shard, reader, need.after).catch(this.#unlessDamaged(shard))
+      if (reader !== null && !readers.isCurrent(shard, reader)) continue // it was folded
+      if (isReady === true) return
+      break
+    }
+    if (this.#context.table.isSpilled(shard)) await this.#hydrate(shard)
+  }
+
+  /** A hydration sees to damage. The store of a shard that is back may have gone on. */
+  #unlessDamaged (shard: number): (error: unknown) => null {
+    return error => {
+      if (error instanceof DamageError || !this.#context.table.isSpilled(shard)) return null
+      throw error
+    }
+  }
+
   async #hydrate (shard: number): Promise<void> {
+    const { clock } = this.#context.ports
+    const lateMs = clock.monotonicMs() + intervals.coldWaitMs
     await this.#parts.hydrations.add(shard, true)
-    this.#parts.keep(shard) // a caller that had no time for this asks again
+    // A caller that had no time for this asks again, and a peer does so after a rest.
+    this.#parts.keep(shard, clock.monotonicMs() < lateMs ? 0 : 2 * intervals.refusedRestMs)
   }
 
   #enter (shard: number, visit: WaitingVisit): void {
@@ -189,23 +224,33 @@ export class Visits {
       need === undefined || need.kind === 'whole' || !table.isSpilled(shard) ||
       this.#parts.needsWhole(shard, 'isChange' in need)
     ) return null
-    try {
-      const reader = await this.#parts.readers.of(shard)
-      const selection = need.kind === 'keys'
-        ? await reader.selectKeys(needs.flatMap(keysNeeded))
-        : await reader.selectAbove(need.since, Math.min(need.most ?? Infinity, maxExcerptItems))
-      return selection && { reader, selection }
-    } catch (error) {
-      // A hydration sees to damage. The store of a shard that is back may have gone on.
-      if (error instanceof DamageError || !table.isSpilled(shard)) return null
-      throw error
+    const { readers, windows } = this.#parts
+    const selectWith = async (reader: SnapshotReader): Promise<Selection | null> => {
+      switch (need.kind) {
+        case 'keys':
+          return await reader.selectKeys(needs.flatMap(keysNeeded))
+        case 'gathered':
+          return reader.selectGathered(need.keys, need.gathered)
+        case 'above':
+          return await reader.selectAbove(
+            need.since,
+            Math.min(need.most ?? Infinity, maxExcerptItems),
+            need.isForPeer
+          )
+        case 'page':
+          return windows.select(shard, reader, need.after, Math.min(need.most, maxExcerptItems))
+      }
     }
+    return await readers.of(shard).then(async reader => {
+      const selection = await selectWith(reader)
+      return selection && { reader, selection }
+    }).catch(this.#unlessDamaged(shard))
   }
 
   /** @returns false where the records are not at hand */
   #do (
     shard: number,
-    { need, incarnation, isWanted, run, fail }: WaitingVisit,
+    { need, incarnation, below, isWanted, run, fail, putOff }: WaitingVisit,
     selected: Selected | null
   ): boolean {
     const { table, isRunning } = this.#context
@@ -214,12 +259,23 @@ export class Visits {
       fail(new Error('it was given up or found damaged meanwhile, or the node closes'))
       return true
     }
+    // Its caller would send a reset out of an excerpt that begins at the old position.
+    if (
+      table.isSpilled(shard) && below !== undefined && !sameVector(below, table.floor(shard).below)
+    ) {
+      fail(new Error('its floor has risen meanwhile'))
+      return true
+    }
     const excerpt = table.isSpilled(shard)
       ? selected && this.#excerpt(shard, need, selected)
       : undefined
-    if (excerpt === null) return false
+    if (excerpt === null) {
+      const isGone = need.kind === 'page' && !this.#parts.windows.has(shard, need.after)
+      if (isGone) putOff?.() // the shard was folded
+      return isGone && putOff !== undefined
+    }
     this.current = { shard, excerpt }
-    run(excerpt && selected?.selection.until)
+    run(excerpt && selected?.selection.until, excerpt && selected?.selection.next)
     this.current = undefined
     return true
   }
@@ -237,7 +293,7 @@ export class Visits {
     reader.makeExcerpt(
       empty.found,
       { ...selection, records },
-      this.#context.table.rows.get(shard).floor
+      floorWith(this.#context.table.rows.get(shard), reader.source.snapshot)
     )
     empty.isFilled = true
     return empty.found

@@ -3,10 +3,10 @@
  * snapshot, brought up to date by the tail. A shard that could not be cold as it is stored was in
  * memory when the last life ended, and is read whole.
  */
-import { NO_SHARD_ROW, endInRow, knownInRow, rowAfter } from '../../engine/cold/shard-row.js'
-import { decodeSnapshot, isCurrentSnapshot, type ShardRow } from '../../engine/blocks/snapshot.js'
+import { NO_SHARD_ROW, endInRow, rowAfter, type ColdRow } from '../../engine/cold/shard-row.js'
+import { decodeSnapshot, isCurrentSnapshot } from '../../engine/blocks/snapshot.js'
 import type { SpillingContext } from '../spilling/spilling-context.js'
-import type { StateVector } from '../../engine/base/state-vector.js'
+import { bufferOf, latin1Of } from '../../engine/bytes/byte-reader.js'
 import type { StoredShard } from '../store.js'
 import { blobsIn } from '../cold-reads.js'
 import { eachInSteps, inTurns } from '../../engine/steps.js'
@@ -16,8 +16,8 @@ import { plainRuns } from '../../engine/cold/blind-writes.js'
 import { TailHoles } from './tail-holes.js'
 
 export interface StartRows {
-  /** The shards that have a row in the table now, each with all that it has seen. */
-  readonly cold: Map<number, StateVector>
+  /** The rows of shards with a tail, until all deltas were read. All others are in the table. */
+  readonly tailed: Map<number, ColdRow>
   /** The shards that have to be read whole. */
   readonly whole: Set<number>
   readonly withCursors: number[]
@@ -33,9 +33,9 @@ const ITEM_BYTES = 128
 
 /** @returns null where the store has to be mended: no row stays then. @throws StoreError */
 export async function readStartRows (context: SpillingContext): Promise<StartRows | null> {
-  const { cold, limits } = context
+  const { cold, table, limits } = context
   const rows: StartRows = {
-    cold: new Map(),
+    tailed: new Map(),
     whole: new Set(),
     withCursors: [],
     holes: new TailHoles(),
@@ -48,16 +48,26 @@ export async function readStartRows (context: SpillingContext): Promise<StartRow
     const [page] = await Promise.all([cold.rows(number), taking])
     if (page === null) {
       await inTurns(rows.holes.finding(limits, shard => needsWhole(context, rows, shard)), context)
+      await inTurns(
+        eachInSteps(
+          rows.tailed,
+          limits,
+          ([shard, row]) => table.rows.set(shard, row),
+          () => ITEMS_PER_BLOB
+        ),
+        context
+      )
+      rows.tailed.clear()
       return rows
     }
     if (page.kind === 'damaged') {
-      forgetRows(context, rows.cold.keys())
+      forgetRows(context, context.topology.allShards())
       return null
     }
     if (page.kind === 'cursors') { for (const shard of page.shards) rows.withCursors.push(shard) }
     else {
       const steps = eachInSteps(
-        blobsIn(page.blobs),
+        blobsIn({ ...page.blobs, bytes: bufferOf(page.blobs.bytes) }),
         limits,
         ({ shard, blob }) => take(context, rows, shard, blob, page.kind === 'snapshots'),
         ({ blob }) => ITEMS_PER_BLOB + blob.length / ITEM_BYTES
@@ -77,7 +87,7 @@ export function forgetRows ({ table, persister }: SpillingContext, shards: Itera
 /** The row of the shard does not count. */
 export function needsWhole (context: SpillingContext, rows: StartRows, shard: number): void {
   rows.whole.add(shard)
-  rows.cold.delete(shard)
+  rows.tailed.delete(shard)
   forgetRows(context, [shard])
 }
 
@@ -88,7 +98,7 @@ function take (
   blob: Uint8Array,
   isSnapshot: boolean
 ): void {
-  const { table, topology, incarnation } = context
+  const { topology, incarnation } = context
   if (rows.whole.has(shard)) return
   const row = isSnapshot
     ? ofSnapshot(context, rows, shard, blob)
@@ -97,19 +107,22 @@ function take (
   if (row === null || !topology.includes(shard) || endInRow(row, incarnation) > 0) {
     return needsWhole(context, rows, shard)
   }
-  table.rows.set(shard, row)
-  rows.cold.set(shard, knownInRow(row))
   rows.newestStamp = Math.max(rows.newestStamp, row.facts.newestStamp)
 }
 
 function ofSnapshot (
-  { persister, limits }: SpillingContext,
+  { table, persister, limits }: SpillingContext,
   rows: StartRows,
   shard: number,
   blob: Uint8Array
-): ShardRow | null {
-  const snapshot = isCurrentSnapshot(blob) ? decodeSnapshot(blob, limits) : null
+): ColdRow | null {
+  let text: string | undefined
+  const onRow = (from: number, to: number): void => {
+    text = latin1Of({ bytes: bufferOf(blob), from, to })
+  }
+  const snapshot = isCurrentSnapshot(blob) ? decodeSnapshot(blob, limits, onRow) : null
   if (snapshot === null) return null
+  table.rows.set(shard, snapshot, text)
   persister.tails.snapshot(shard, blob.length + snapshot.blockBytes)
   const { checksums, directory, keyPages } = snapshot
   persister.tails.hasLateBlocks(shard, checksums.length - directory.length - keyPages)
@@ -122,12 +135,14 @@ function ofDelta (
   rows: StartRows,
   shard: number,
   blob: Uint8Array
-): ShardRow | null {
-  const before = table.isSpilled(shard) ? table.rows.get(shard) : NO_SHARD_ROW
+): ColdRow | null {
+  const before = rows.tailed.get(shard) ??
+    (table.isSpilled(shard) ? table.rows.get(shard) : NO_SHARD_ROW)
   const runs = plainRuns(before.floor, blob, limitsOfStored(limits))
   if (runs === null) return null
   rows.holes.note(shard, before, runs)
   const row = rowAfter(before, runs, limits)
+  rows.tailed.set(shard, row)
   persister.tails.delta(shard, blob.length)
   rows.bytes += heapOfRow(row, blob.length) - (before === NO_SHARD_ROW ? 0 : heapOfRow(before, 0))
   return row

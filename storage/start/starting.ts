@@ -24,8 +24,8 @@ export async function readBack (
   { context, cursors }: ColdShards,
   first: StartRows | null,
   load: (store: Pick<Store, 'shards'>) => Promise<void>
-): Promise<Map<number, StateVector>> {
-  const { cold, store, limits, budget, topology, clock, onEvent } = context
+): Promise<Array<[shard: number, known: () => StateVector]>> {
+  const { cold, store, table, limits, budget, topology, clock, onEvent } = context
   const storeBytes = await cold.bytes()
   let rows = first
   const mostBytes = Math.min(
@@ -33,9 +33,9 @@ export async function readBack (
     limits.maxCheckedStoreBytes * HEAP_PER_FILE_BYTE
   )
   if (storeBytes <= limits.maxCheckedStoreBytes && (rows?.bytes ?? storeBytes) <= mostBytes) {
-    forgetRows(context, rows?.cold.keys() ?? [])
+    forgetRows(context, topology.allShards())
     await load(store)
-    return new Map()
+    return []
   }
   const damaged: number[] = []
   const mend = async (suspect?: number): Promise<void> => {
@@ -51,17 +51,18 @@ export async function readBack (
       await mend(shard).then(() => readWholeShard(context, shard)) ?? stillDamaged()
     await load({ shards: () => [stored] })
     // The row of such a one says more than its store has now.
-    for (const other of damaged.slice(before).filter(each => rows.cold.has(each))) {
+    for (const other of damaged.slice(before).filter(each => table.isSpilled(each))) {
       needsWhole(context, rows, other)
     }
   }
   for (const shard of [...damaged, ...rows.whole]) context.persister.tails.needsFold(shard)
+  const known = [...table.rows.known()]
   for (const shard of [...rows.withCursors, ...damaged].filter(each => topology.includes(each))) {
     cursors.groups.add(topology.groupOf(shard))
-    if (!rows.cold.has(shard) && !rows.whole.has(shard)) rows.cold.set(shard, EMPTY_VECTOR)
+    if (!table.isSpilled(shard) && !rows.whole.has(shard)) known.push([shard, () => EMPTY_VECTOR])
   }
   clock.observe(rows.newestStamp)
-  return rows.cold
+  return known
 }
 
 function stillDamaged (): never {

@@ -5,18 +5,17 @@
  */
 import type { Limits } from '../../engine/limits.js'
 import type { Run } from '../../engine/log/run.js'
-import type { ShardRow } from '../../engine/blocks/snapshot.js'
 import { eachInSteps, type Steps } from '../../engine/steps.js'
-import { endInRow, freshRuns } from '../../engine/cold/shard-row.js'
+import { endInRow, freshRuns, type ColdRow } from '../../engine/cold/shard-row.js'
 
 type Clocks = Pick<Run, 'incarnation' | 'clock' | 'length'>
 
 export class TailHoles {
   /** From the first delta on that came out of order: the row before it, and all clocks since. */
-  readonly #unordered = new Map<number, { readonly row: ShardRow, readonly clocks: Clocks[] }>()
+  readonly #unordered = new Map<number, { readonly row: ColdRow, readonly clocks: Clocks[] }>()
 
   /** @param row of the shard before this delta */
-  note (shard: number, row: ShardRow, runs: readonly Run[]): void {
+  note (shard: number, row: ColdRow, runs: readonly Run[]): void {
     let tail = this.#unordered.get(shard)
     if (tail === undefined && freshRuns(row, runs) !== null) return
     this.#unordered.set(shard, tail ??= { row, clocks: [] })

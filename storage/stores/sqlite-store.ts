@@ -200,7 +200,7 @@ class SqliteStore implements Store {
     return new StoreError(
       `cannot ${doing} the store ${this.#path}: the file was removed or replaced while it was ` +
         'open, or cut short. Restart the node; it fetches what other nodes have. Without a ' +
-        'replica, export the cache first'
+        'replica, read out what it still has first: an export ends at the first shard that is gone'
     )
   }
 

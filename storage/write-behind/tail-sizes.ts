@@ -39,6 +39,9 @@ const COLD_BYTES_PER_DELTA = 1024
 /** A shard leaves with so much of the longest cold tail at most. Else it would soon be back. */
 const LEAVING_TAIL = 0.5
 
+/** With so much of it in late blocks, as after a bulk load, a cold shard is folded again. */
+const LATE_SHARE = 1 / 8
+
 interface Tail {
   snapshotBytes: number
   deltas: number
@@ -51,8 +54,8 @@ export class TailSizes {
   /** Bytes of the blocks that wait for their snapshot. */
   readonly #given = new Map<number, number>()
   readonly #unplain = new Set<number>()
-  /** Shards whose snapshots have many late blocks, which a reader keeps in memory like a tail. */
-  readonly #late = new Set<number>()
+  /** The bytes of late blocks, where these are many: a reader keeps them in memory like a tail. */
+  readonly #late = new Map<number, number>()
   /** Deltas in all tails, and how many were ever added. */
   deltas = 0
   added = 0
@@ -104,9 +107,8 @@ export class TailSizes {
   }
 
   hasLateBlocks (shard: number, blocks: number): void {
-    if (blocks * this.#limits.maxBlockBytes > this.#limits.maxLeavingTailBytes) {
-      this.#late.add(shard)
-    }
+    const bytes = blocks * this.#limits.maxBlockBytes
+    if (bytes > this.#limits.maxLeavingTailBytes) this.#late.set(shard, bytes)
   }
 
   /** Whether a shard that is in memory had better be folded before it leaves. */
@@ -122,7 +124,8 @@ export class TailSizes {
     const { maxColdDeltas, minStoredDeltaBytes } = this.#limits
     return Math.max(
       deltas / Math.max(maxColdDeltas, snapshotBytes / COLD_BYTES_PER_DELTA),
-      deltaBytes / Math.max(minStoredDeltaBytes, snapshotBytes / 2)
+      deltaBytes / Math.max(minStoredDeltaBytes, snapshotBytes / 2),
+      (this.#late.get(shard) ?? 0) > snapshotBytes * LATE_SHARE ? 1 : 0
     )
   }
 

@@ -138,7 +138,13 @@ export function withIds (ids: readonly number[], snapshot: Uint8Array): Uint8Arr
 
 /** @param data whose checksum holds */
 export function splitIds (data: Uint8Array): { ids: number[], snapshot: Uint8Array } {
+  const { ids, snapshot } = viewIds(data)
+  return { ids, snapshot: new Uint8Array(snapshot) }
+}
+
+/** The same without a copy. */
+export function viewIds (data: Uint8Array): ReturnType<typeof splitIds> {
   const reader = new ByteReader(data)
   const ids = reader.list(() => reader.count())
-  return { ids, snapshot: new Uint8Array(data.subarray(data.length - reader.left)) }
+  return { ids, snapshot: data.subarray(data.length - reader.left) }
 }

@@ -2,7 +2,7 @@
  * Reads the snapshots and tails of a file in one pass, for a start that leaves the blocks alone. It
  * sets nothing aside: at the first sign of damage it gives up, and read-shards.ts has to do it.
  */
-import { BlockLists, splitIds } from '../blocks/block-lists.js'
+import { BlockLists, viewIds } from '../blocks/block-lists.js'
 import { wholePlaces, type CommitRow } from '../commits/commit-row.js'
 import { NO_SNAPSHOT, type FileContents } from '../sqlite-contents.js'
 import type { Limits } from '../../../engine/limits.js'
@@ -55,7 +55,7 @@ function* snapshots ({ db, live, lists, limits }: FileContents, named: number[])
     }
     live.folded(last = shard, folded)
     if (data === null) continue
-    const { ids, snapshot } = splitIds(bytes)
+    const { ids, snapshot } = viewIds(bytes)
     lists.named(shard, ids)
     for (const id of ids) named.push(id)
     if (page.isFullWith(shard, snapshot)) yield page.take()
