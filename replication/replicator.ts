@@ -252,11 +252,13 @@ export class Replicator {
    * Takes back the placement groups of which the store had something.
    * @param stored by shard, the entries that it had
    */
-  restore (stored: ReadonlyMap<number, StateVector>): void {
-    for (const [shard, known] of stored) {
-      this.#brought.add(shard, known)
-      this.held.tell(this.topology.groupOf(shard), 'restored')
+  restore (stored: ReadonlyArray<readonly [shard: number, known: () => StateVector]>): void {
+    const groups = new Set<number>()
+    for (const each of stored) {
+      this.#brought.add(each[0], each[1])
+      groups.add(this.topology.groupOf(each[0]))
     }
+    for (const group of groups) this.held.tell(group, 'restored')
     this.exchange.transfers.restore()
   }
 

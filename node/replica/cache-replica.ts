@@ -28,7 +28,7 @@ import { drawIncarnation } from '../incarnation.js'
 import type { ColdShards } from '../../storage/spilling/cold-shards.js'
 import type { MemoryBudget } from '../../storage/budget/memory-budget.js'
 import type { ShardSetContext } from '../../storage/shard-set-context.js'
-import { SpillingShardSet } from '../../storage/spilling/spilling-shard-set.js'
+import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { readBack } from '../../storage/start/starting.js'
 import { readStartRows, type StartRows } from '../../storage/start/reading-rows.js'
 
@@ -60,7 +60,7 @@ export class CacheReplica {
   #rows: Promise<StartRows | null> | undefined
   #cold: ColdShards | undefined
   /** By shard, the entries that the store had. */
-  #loaded = new Map<number, StateVector>()
+  #loaded: Array<[shard: number, known: () => StateVector]> = []
   #counted: { readonly counts: ShardCounts, readonly atMs: number } | undefined
 
   constructor (
@@ -144,8 +144,7 @@ export class CacheReplica {
     const rows = await (this.#rows ?? readStartRows(this.#cold.context))
     this.#rows = undefined
     const cold = await readBack(this.#cold, rows, store => this.#loadWhole(store))
-    for (const [shard, known] of this.#loaded) cold.set(shard, known)
-    this.#loaded = cold
+    this.#loaded = cold.concat(this.#loaded)
     // They are kept. The first heartbeat would compute all in one turn.
     for (const group of shards.rows.size > 0 ? topology.allGroups() : []) {
       await this.#turns.run(() => shards.loggedRoot(group))
@@ -168,14 +167,14 @@ export class CacheReplica {
           { changed: 'no' }
         )
       }
-      this.#loaded.set(shard, known)
+      this.#loaded.push([shard, () => known])
     }
   }
 
   /** Takes its placement groups back, whose shards were loaded. */
   hold (): void {
     this.replicator.restore(this.#loaded)
-    this.#loaded = new Map()
+    this.#loaded = []
     this.#cold?.start()
   }
 

@@ -22,11 +22,11 @@ import type { PeerClient } from '../peers/peer-client.js'
 
 interface BroughtGroup {
   /** By shard, the state vector that the store had. */
-  readonly shards: Map<number, StateVector>
+  readonly shards: Map<number, () => StateVector>
   /** The holder that was asked last ... */
   holder?: NodeLife
   /** ... those of `shards` that it has yet to take ... */
-  lacking: Map<number, StateVector>
+  lacking: Map<number, () => StateVector>
   /** ... for how long it has answered and taken nothing more ... */
   idleMs: number
   /** ... and when it answered last, on the monotonic clock. */
@@ -48,8 +48,8 @@ export class Brought {
     return this.#groups.size === 0
   }
 
-  /** Notes what the store had of a shard. */
-  add (shard: number, known: StateVector): void {
+  /** Notes what the store had of a shard. A node that finds no holder never asks for that. */
+  add (shard: number, known: () => StateVector): void {
     const group = this.#context.topology.groupOf(shard)
     const brought = this.#groups.get(group) ??
       { shards: new Map(), lacking: new Map(), idleMs: 0, answeredMs: 0 }
@@ -85,7 +85,7 @@ export class Brought {
   async #offer (holder: NodeLife, brought: readonly BroughtGroup[]): Promise<boolean> {
     const { limits, self } = this.#context
     const offered = brought.flatMap(({ lacking }) =>
-      [...lacking].map(([shard, known]) => [lacking, shard, encodeStateVector(known)] as const)
+      [...lacking].map(([shard, known]) => [lacking, shard, encodeStateVector(known())] as const)
     )
     let hasTaken = false
     for (const page of questionsOf(offered, limits)) {

@@ -1,13 +1,13 @@
 /**
  * The answer to a peer that asks for the diffs of many shards. Of a cold shard the row tells
- * whether there is something to send. A short diff comes from an excerpt (SPEC S16).
+ * whether there is something to send. A short diff comes from an excerpt (SPEC S16). A long one of
+ * an oversize shard travels in blocks (S24).
  */
 import type { CacheContext } from '../contexts.js'
-import { EMPTY_VECTOR, decodeStateVector, meet,
-  type StateVector } from '../../engine/base/state-vector.js'
+import { decodeStateVector, meet, type StateVector } from '../../engine/base/state-vector.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Limits } from '../../engine/limits.js'
-import { WHOLE_SHARD, type Need, type Residency } from '../../storage/residency/residency.js'
+import { WHOLE_SHARD, type ColdShard, type Need } from '../../storage/residency/residency.js'
 import type { PeerAnswer, ShardDiff } from './peer-protocol.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import { bytesOfDiff } from './answer-bytes.js'
@@ -53,7 +53,7 @@ export function answerDiffs (
   }
   return shards.visitEach({
     shards: asked,
-    needOf: place => needOfDiff(shards.at(asked[place] as number), sinceAt(place), limits),
+    needOf: place => needOfDiff(shards, asked[place] as number, sinceAt(place), limits),
     work: place => {
       const shard = asked[place] as number
       const diff = isThere(shard) ? diffIn(shards, shard, sinceAt(place), limits) : null
@@ -68,19 +68,25 @@ export function answerDiffs (
   })
 }
 
+/** Where the diff of a cold shard begins, and its clocks and live entries at most. */
+function sizeOfDiff ({ floor, stateVector, counts }: ColdShard, seen: StateVector) {
+  const since = canPatch(floor, seen) ? seen : new Map<number, number>()
+  const clocks = entriesBelow(stateVector) - entriesBelow(meet(stateVector, since))
+  return { since, clocks, entries: Math.min(clocks, counts.liveEntries) }
+}
+
 function needOfDiff (
-  residency: Residency,
+  shards: ShardSet,
+  shard: number,
   seen: StateVector,
   { maxExcerptItems }: Limits
 ): Need | null {
+  const residency = shards.at(shard)
   if (residency.state !== 'cold') return null
-  const { floor, stateVector, counts } = residency.facts
-  const since = canPatch(floor, seen) ? seen : EMPTY_VECTOR
-  const clocks = entriesBelow(stateVector) - entriesBelow(meet(stateVector, since))
-  if (clocks === 0) return null
-  return Math.min(clocks, counts.liveEntries) > maxExcerptItems
-    ? WHOLE_SHARD
-    : { kind: 'above', since }
+  const { since, clocks, entries } = sizeOfDiff(residency.facts, seen)
+  if (clocks === 0 && since === seen) return null // a reset has the graves
+  if (entries <= maxExcerptItems) return { kind: 'above', since, isForPeer: true }
+  return shards.isOversize(shard, true) ? null : WHOLE_SHARD
 }
 
 function diffIn (
@@ -93,8 +99,16 @@ function diffIn (
   switch (residency.state) {
     case 'resident':
       return diffOf(residency.shard, since, () => residency.shard, limits)
-    case 'cold':
-      return diffOf(residency.facts, since, () => shards.hydrate(residency.facts), limits)
+    case 'cold': {
+      const { facts } = residency
+      const { entries } = sizeOfDiff(facts, since)
+      if (entries > limits.maxExcerptItems && shards.isOversize(shard, true)) {
+        // No answer is large enough for it: the asker would only ask again.
+        const bytes = shards.storedBytes(shard) * entries / facts.counts.liveEntries
+        return Math.ceil(Math.max(bytes, limits.maxDiffReplyBytes))
+      }
+      return diffOf(facts, since, () => shards.hydrate(facts), limits)
+    }
     case 'absent':
       return null
   }

@@ -7,7 +7,6 @@ import { decodeStateVector, encodeStateVector } from '../../engine/base/state-ve
 import { EnvelopeError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { turnsOf } from '../../engine/turns.js'
-import { WHOLE_SHARD } from '../../storage/residency/residency.js'
 import { asManyAsFit, mayGoOn } from '../messages/shard-lists.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
@@ -21,7 +20,7 @@ import { NO_ANSWER } from '../messages/request-reply.js'
 import { peerQuestionWithin, type HeldDigests, type PeerAnswer, type PeerOp,
   type PeerQuestion } from './peer-protocol.js'
 import { bytesOfBatches } from './answer-bytes.js'
-import { blocksOfDiff, decodePosition } from './shard-diffs.js'
+import { blocksOfDiff, decodePosition, needOfBlocks } from './shard-diffs.js'
 import { answerDiffs } from './diffs-answer.js'
 
 export interface PeerServerParts {
@@ -81,7 +80,7 @@ export class PeerServer {
       case 'diffs':
         return answerDiffs(this.#context, this.#parts, question.shards, this.#limitsFor(question))
       case 'blocks':
-        return shards.visit(question.shard, WHOLE_SHARD, () => this.#blocks(question))
+        return this.#blocks(question)
       case 'covers':
         return shards.withCursors(
           question.cursors.map(([shard]) => shards.topology.groupOf(shard)),
@@ -158,14 +157,21 @@ export class PeerServer {
     })
   }
 
-  #blocks (question: Extract<PeerQuestion, { op: 'blocks' }>): PeerAnswer<'blocks'> {
+  #blocks (
+    question: Extract<PeerQuestion, { op: 'blocks' }>
+  ): PeerAnswer<'blocks'> | Promise<PeerAnswer<'blocks'>> {
     const { shards, held } = this.#parts
     const limits = this.#limitsFor(question)
     const group = this.#context.topology.groupOf(question.shard)
-    const shard = held.has(group) ? shards.withRecords(question.shard) : undefined
-    if (shard === undefined) return null
-    const blocks = blocksOfDiff(shard, decodePosition(question, limits), limits)
-    return { ...blocks, isProven: isProven(held.phase(group)) }
+    const position = decodePosition(question, limits)
+    return shards.visit(question.shard, needOfBlocks(shards, question.shard, position), upTo => {
+      const shard = held.has(group) ? shards.withRecords(question.shard) : undefined
+      if (shard === undefined) return null
+      return {
+        ...blocksOfDiff(shard, position, limits, upTo),
+        isProven: isProven(held.phase(group))
+      }
+    })
   }
 
   async #lacking (

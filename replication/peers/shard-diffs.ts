@@ -1,17 +1,20 @@
 /** The diff of one shard for a peer: in one piece, or in blocks where no answer takes that. */
 import { covers, decodeStateVector, encodeStateVector,
   type StateVector } from '../../engine/base/state-vector.js'
-import { leastDiffBytes, sendBlocks, type TransferPosition } from '../../engine/blocks/transfer.js'
+import { leastDiffBytes, sendBlocks, startOfBlocks,
+  type TransferPosition } from '../../engine/blocks/transfer.js'
 import type { ShardVectors } from '../../engine/changes.js'
 import { canPatch, encodeFloor } from '../../engine/garbage/floor.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Shard } from '../../engine/shard.js'
+import type { ShardSet } from '../../storage/shard-set.js'
+import { WHOLE_SHARD, type Need } from '../../storage/residency/residency.js'
 import type { DiffEnd, ShardBlocks, ShardDiff } from './peer-protocol.js'
 import { encodeUpdate } from '../../engine/log/update.js'
 
 /**
  * The diff for a replica that has seen `since`.
- * @param inMemory the shard itself, asked for only when there are entries to send
+ * @param inMemory the shard itself, asked for only when there are entries or graves to send
  * @returns null when it lacks nothing of the shard; about the bytes of a diff that is too large
  */
 export function diffOf (
@@ -22,11 +25,17 @@ export function diffOf (
 ): ShardDiff | number | null {
   const { maxDiffReplyBytes } = limits
   const { shard, stateVector, known } = vectors
-  const end = endOfDiff(vectors, since)
-  const isWhole = end.floor !== null
-  if (isWhole ? stateVector.size === 0 : covers(since, stateVector)) {
-    if (!isWhole && end.retired.length === 0) return null
-    return { shard, update: encodeUpdate([]), known: encodeStateVector(known), ...end }
+  const isWhole = !canPatch(vectors.floor, since)
+  if (!isWhole && covers(since, stateVector)) {
+    const retired = retiredAt(vectors, since)
+    if (retired.length === 0) return null
+    return {
+      shard,
+      update: encodeUpdate([]),
+      known: encodeStateVector(known),
+      floor: null,
+      retired
+    }
   }
   const found = inMemory()
   // To read it back may have ended a long merge.
@@ -35,7 +44,7 @@ export function diffOf (
   if (leastBytes > maxDiffReplyBytes) return leastBytes
   const update = isWhole ? found.encode() : found.encode(since)
   if (update.length > maxDiffReplyBytes) return update.length
-  return { shard, update, known: encodeStateVector(known), ...end }
+  return { shard, update, known: encodeStateVector(known), ...endOfDiff(found, since) }
 }
 
 export function encodePosition ({ since, reached, until, cutsRest }: TransferPosition) {
@@ -62,13 +71,21 @@ export function decodePosition (
   }
 }
 
+/** The records that the next blocks of a transfer need. */
+export function needOfBlocks (shards: ShardSet, shard: number, position: TransferPosition): Need {
+  if (!shards.isOversize(shard, true)) return WHOLE_SHARD
+  const { from: since, isOneAnswer } = startOfBlocks(shards.rows.get(shard), position)
+  return { kind: 'above', since, isForPeer: true, ...isOneAnswer ? {} : { most: Infinity } }
+}
+
 /** As sendBlocks, in the form of an answer. */
 export function blocksOfDiff (
   shard: Shard,
   position: TransferPosition,
-  limits: Limits
+  limits: Limits,
+  upTo?: StateVector
 ): Omit<ShardBlocks, 'isProven'> {
-  const { sender, blocks, isRest, isLast } = sendBlocks(shard, position, limits)
+  const { sender, blocks, isRest, isLast } = sendBlocks(shard, position, limits, upTo)
   return {
     ...sender,
     known: encodeStateVector(sender.known),
@@ -79,11 +96,19 @@ export function blocksOfDiff (
   }
 }
 
-function endOfDiff ({ stateVector, floor }: ShardVectors, since: StateVector): DiffEnd {
+function endOfDiff (shard: Shard, since: StateVector): DiffEnd {
+  const { floor } = shard
   return {
     floor: canPatch(floor, since) ? null : encodeFloor(floor),
-    retired: [...floor.below].filter(([incarnation, end]) =>
-      !stateVector.has(incarnation) && since.get(incarnation) === end
-    )
+    retired: retiredAt(shard, since)
   }
+}
+
+function retiredAt (
+  { stateVector, floor }: Omit<ShardVectors, 'known'>,
+  since: StateVector
+): DiffEnd['retired'] {
+  return [...floor.below].filter(([incarnation, end]) =>
+    !stateVector.has(incarnation) && since.get(incarnation) === end
+  )
 }

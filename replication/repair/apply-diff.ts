@@ -67,7 +67,10 @@ export function* retireAsSender (shards: ShardSet, diff: FetchedDiff): Steps {
 }
 
 /** A peer names all the lives that it has retired, each time: it cannot tell which are news. */
-export function retiresMore (shards: ShardSet, { shard, retired }: FetchedDiff): boolean {
+export function retiresMore (
+  shards: Pick<ShardSet, 'stateVector'>,
+  { shard, retired }: FetchedDiff
+): boolean {
   if (retired.length === 0) return false
   const listed = shards.stateVector(shard)
   return retired.some(([incarnation]) => listed.has(incarnation))

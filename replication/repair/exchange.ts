@@ -245,12 +245,14 @@ export class Exchange {
         if (pace.isAhead && answer.end === null) await pace.wait()
       }
       const order = { peer, shard, isWanted: () => isWanted(shard), onAnswer, merge }
-      const outcome = await shards.during(shard, () => this.transfers.fetch(order)).catch(
-        (error: unknown) => {
-          if (isOutOfReach(error) || error instanceof TimeoutError) throw error // each would wait
-          failure ??= asError(error)
-        }
-      )
+      const fetch = () => this.transfers.fetch(order)
+      const outcome = await (shards.isOversize(shard) ? fetch() : shards.during(shard, fetch))
+        .catch(
+          (error: unknown) => {
+            if (isOutOfReach(error) || error instanceof TimeoutError) throw error // each would wait
+            failure ??= asError(error)
+          }
+        )
       if (outcome === 'waited') waiting.push(shard)
       else if (outcome !== 'fetched') failed.add(group)
     }

@@ -21,7 +21,7 @@ export class KeptTransfer {
   readonly #context: TransfersContext
   readonly #journals: Journals
   readonly #beganMs: number
-  /** Null where another transfer has the journal of the shard. */
+  /** Null where another transfer has the journal of the shard, or that is cold. */
   #unwritten: ShardBlocks[] | null = []
   #pages = 0
 
@@ -65,7 +65,7 @@ export class KeptTransfer {
     this.#unwritten?.push(answer)
     if (this.#pages === 0) {
       if (ports.clock.monotonicMs() - this.#beganMs < timing.requestTimeoutMs) return
-      if (this.#journals.isOpen(this.shard)) this.#unwritten = null
+      if (!this.#journals.mayBegin(this.shard)) this.#unwritten = null
     }
     const since = encodeStateVector(this.incoming.since)
     for (const each of this.#unwritten?.splice(0) ?? []) {

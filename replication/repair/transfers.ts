@@ -11,7 +11,7 @@
 import { settledWithin } from '../../engine/base/settled-within.js'
 import { covers, decodeStateVector, type StateVector } from '../../engine/base/state-vector.js'
 import { asError } from '../../engine/base/thrown.js'
-import { IncomingDiff, type TransferSetback } from '../../engine/blocks/transfer.js'
+import { IncomingDiff, asOneUpdate, type TransferSetback } from '../../engine/blocks/transfer.js'
 import { LimitError, NewerReleaseError, TimeoutError } from '../../engine/errors.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ShardSet } from '../../storage/shard-set.js'
@@ -19,7 +19,8 @@ import type { NodeLife } from '../membership/heartbeat.js'
 import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
 import type { ShardBlocks } from '../peers/peer-protocol.js'
 import { encodePosition } from '../peers/shard-diffs.js'
-import type { FetchedDiff } from './apply-diff.js'
+import type { Run } from '../../engine/log/run.js'
+import { retiresMore, type FetchedDiff } from './apply-diff.js'
 import { BrokenTransfers } from './broken-transfers.js'
 import { KeptTransfer, type TransfersContext } from './kept-transfer.js'
 import { inTurns, type Steps } from '../../engine/steps.js'
@@ -27,7 +28,10 @@ import type { LongMerges } from '../../storage/residency/long-merges.js'
 
 export interface TransfersParts {
   readonly client: Pick<PeerClient, 'ask' | 'roomAt'>
-  readonly shards: Pick<ShardSet, 'known' | 'floor' | 'journals'>
+  readonly shards: Pick<
+    ShardSet,
+    'known' | 'floor' | 'journals' | 'stateVector' | 'isSpilled' | 'mergesAtOnce' | 'during'
+  >
   /** Default: there are none. */
   readonly longMerges?: Pick<LongMerges, 'settle'>
   /** Whether a fetch of the shard waits for its turn. Default: none does. */
@@ -171,7 +175,10 @@ export class Transfers {
         } catch (error) {
           if (!(error instanceof NewerReleaseError)) throw error
           // The shard refuses it too, and says what blocks it.
-          await this.#inTurns(merge({ ...diff, update: block }))
+          await this.#parts.shards.during(
+            shard,
+            () => this.#inTurns(merge({ ...diff, update: block }))
+          )
           return this.#isOpen() ? 'fetched' : 'given up'
         }
       }
@@ -180,17 +187,20 @@ export class Transfers {
         continue
       }
       const whole = { ...diff, ...end, update: incoming.runs(known) }
-      return await this.#inTurns(this.#merging(order, incoming, known, whole)) ?? 'given up'
+      const merging = () => this.#inTurns(this.#merging(order, incoming, known, whole))
+      let outcome = await merging()
+      while (outcome === 'cold') outcome = await this.#parts.shards.during(shard, merging)
+      return outcome ?? 'given up'
     }
   }
 
-  /** @param known of the sender */
+  /** @param known of the sender. @returns `cold` where it takes the whole shard */
   *#merging (
     { shard, merge }: TransferOrder,
     incoming: IncomingDiff,
     known: StateVector,
-    diff: FetchedDiff
-  ): Steps<TransferOutcome | TransferSetback> {
+    diff: FetchedDiff & { readonly update: Run[] }
+  ): Steps<TransferOutcome | TransferSetback | 'cold'> {
     const { shards, longMerges } = this.#parts
     if (longMerges !== undefined) yield* longMerges.settle(shard)
     // The shard may have been dropped here meanwhile.
@@ -198,8 +208,24 @@ export class Transfers {
     if (incoming.mayRevive(known, shards.floor(shard))) {
       return 'has heard of tombstones that are dropped here'
     }
-    yield* merge(diff)
+    const update = shards.isSpilled(shard) ? this.#forTail(diff, incoming) : diff.update
+    if (update === null) return 'cold'
+    yield* merge({ ...diff, update })
     return 'fetched'
+  }
+
+  /** The diff as one update that a cold shard takes without a read; null where there is none. */
+  #forTail (
+    diff: FetchedDiff & { readonly update: Run[] },
+    { blockBytes }: IncomingDiff
+  ): Uint8Array | null {
+    const { limits } = this.#context
+    const { shards } = this.#parts
+    const isPlain = diff.floor === null && !retiresMore(shards, diff)
+    const update = isPlain && blockBytes <= limits.maxDiffReplyBytes
+      ? asOneUpdate(diff.update, limits)
+      : null
+    return update !== null && shards.mergesAtOnce(diff.shard, update) ? update : null
   }
 
   readonly #isOpen = (): boolean => !this.#closed

@@ -77,6 +77,7 @@ export class EndedLives {
         if (!this.#isInCharge(group)) break
         const seen = await this.#stability.seenByReplicas(group, page).catch(this.#failed)
         for (const shard of page) {
+          if (this.#parts.shards.isPutOff(shard)) continue
           const shorten = () => this.#shorten(shard, seen?.get(shard))
           await this.#parts.shards.during(shard, shorten).catch(this.#failed)
         }

@@ -24,6 +24,7 @@ import { isOutOfReach } from '../peers/peer-client.js'
 import { Stability, type StabilityParts } from './stability.js'
 import type { GraveMemory } from '../../engine/garbage/floor.js'
 import { inTurns, type Steps } from '../../engine/steps.js'
+import type { TidyOrder } from '../../storage/residency/shard-access.js'
 import { ColdLooks } from './cold-looks.js'
 
 /**
@@ -100,26 +101,41 @@ export class TombstoneCollector {
       })
       for (const shard of page) {
         const ages = { before, forcedBefore, memory }
-        const steps = this.#drop(shard, seen.get(shard) ?? EMPTY_VECTOR, ages)
-        await shards.during(shard, () => inTurns(steps, this.#context, { isWanted }))
+        if (shards.isPutOff(shard)) continue
+        const terms = () => this.#terms(shard, seen.get(shard) ?? EMPTY_VECTOR, ages)
+        if (shards.isOversize(shard) && await shards.tidyCold(shard, { before, terms, isWanted })) {
+          continue
+        }
+        await shards.during(
+          shard,
+          () => inTurns(this.#drop(shard, terms), this.#context, { isWanted })
+        )
       }
     }
   }
 
-  *#drop (
+  #terms (
     shard: number,
     byReplicas: StateVector,
     ages: Pick<CollectOptions, 'before' | 'forcedBefore' | 'memory'>
-  ): Steps {
+  ): ReturnType<TidyOrder['terms']> {
+    return {
+      options: {
+        stable: this.#stability.seenByConsumers(shard, byReplicas),
+        ...ages,
+        mayWait: this.#context.limits.maxWaitingTombstones,
+        mayWaitPerRecord: TOMBSTONES_PER_RECORD
+      },
+      retirable: this.#stability.retirable(shard, byReplicas),
+      inUse: this.#stability.inUse(shard)
+    }
+  }
+
+  *#drop (shard: number, terms: TidyOrder['terms']): Steps {
     const { shards } = this.#parts
-    const stable = this.#stability.seenByConsumers(shard, byReplicas)
-    yield* shards.collecting(shard, {
-      stable,
-      ...ages,
-      mayWait: this.#context.limits.maxWaitingTombstones,
-      mayWaitPerRecord: TOMBSTONES_PER_RECORD
-    })
-    shards.retire(shard, this.#stability.retirable(shard, byReplicas), this.#stability.inUse(shard))
+    yield* shards.collecting(shard, terms().options)
+    const { retirable, inUse } = terms()
+    shards.retire(shard, retirable, inUse)
   }
 
   *#isWorthIt (shard: number, before: number, memory: GraveMemory): Steps<boolean> {
@@ -137,7 +153,7 @@ export class TombstoneCollector {
       case 'cold': {
         const { stateVector, oldestTombstone } = residency.facts
         const mayHaveWork = stateVector.size > maxIdleIncarnations || oldestTombstone < before
-        return this.#looks.isDue(shard, mayHaveWork)
+        return !this.#parts.shards.isPutOff(shard) && this.#looks.isDue(shard, mayHaveWork)
       }
       case 'absent':
         return false
