@@ -251,7 +251,9 @@ export const ReadReplies = {
     more: v.boolean(),
     followed: v.optional(v.count),
     /** The key to go on above, perhaps of a deleted record. Default: that of the last record. */
-    next: v.optional(v.nullable(v.string()))
+    next: v.optional(v.nullable(v.string())),
+    /** The page is not there yet, and has to be asked for again (SPEC S24). */
+    isReading: v.optional(v.boolean())
   }),
   /**
    * `next` is where to go on: a shard and a key of it; null when all of the shards were gone

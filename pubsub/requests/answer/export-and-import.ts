@@ -15,13 +15,20 @@ import { assertReadable } from './held-shards.js'
 import { keysAbove } from './ordered-keys.js'
 import { WHOLE_SHARD } from '../../../storage/residency/residency.js'
 
-/** @throws UnavailableError when another holder has to be asked; LogError */
+/**
+ * @param behindExcerpt as Selection.next, where the shard is an excerpt
+ * @throws UnavailableError when another holder has to be asked; LogError
+ */
 export function exportPage (
   replicator: Replicator,
   asked: Asked<'export'>,
-  limits: Limits
+  limits: Limits,
+  behindExcerpt: string | null = null
 ): ReadReply<'export'> | Promise<ReadReply<'export'>> {
-  return replicator.shards.visit(asked.shard, WHOLE_SHARD, () => pageOf(replicator, asked, limits))
+  return replicator.shards.visit(asked.shard, WHOLE_SHARD, () => {
+    const page = pageOf(replicator, asked, limits)
+    return { ...page, more: page.more || behindExcerpt !== null }
+  })
 }
 
 function pageOf (

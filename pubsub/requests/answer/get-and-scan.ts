@@ -28,7 +28,7 @@ export function getRecords (
   for (const shard of new Set(shards)) assertReadable(replicator, shard)
   if (shards.some(shard => replicator.shards.mustWait(shard))) {
     return coldRows(replicator, asked, shards, limits).then(rows =>
-      asManyRows(asked, limits, i => rows[i] as Row)
+      asManyRows({ ...asked, keys: keys.slice(0, rows.length) }, limits, i => rows[i] as Row)
     )
   }
   // A lookup waits for memory. In a short loop the processor waits for several at once.
@@ -40,28 +40,38 @@ export function getRecords (
   )
 }
 
-/** All shards are read side by side. @param shards of each key */
+/**
+ * Some shards are read side by side, and no further one once the reply is full.
+ * @param shards of each key
+ * @returns the rows of the first keys
+ */
 async function coldRows (
   replicator: Replicator,
-  { keys, part }: Asked<'get'>,
+  asked: Asked<'get'>,
   shards: readonly number[],
   limits: Limits
 ): Promise<Row[]> {
+  const { keys, part } = asked
   const table = replicator.shards
   const rows = keys.map(() => NO_ROW)
   const byShard = groupedBy(keys.entries(), ([place]) => shards[place] as number)
-  const visits = [...byShard].flatMap(([shard, all]) =>
-    piecesOf(all, keysPerVisit(limits)).map(some => [shard, some] as const)
-  )
-  await Promise.all(visits.map(async ([shard, some]) => {
-    await table.visit(shard, { kind: 'keys', keys: some.map(([, key]) => key) }, () => {
-      assertReadable(replicator, shard)
-      for (const [place, key] of some) {
-        rows[place] = table.rowAt(shard, table.headOf(shard, key), part)
-      }
-    })
-  }))
-  return rows
+  const visits = [...byShard.values()].flatMap(all => piecesOf(all, keysPerVisit(limits)))
+    .map(some => ({ some, first: some[0]?.[0] as number })).sort((a, b) => b.first - a.first)
+  let room = roomOfReply(asked, limits)
+  const lane = async (): Promise<void> => {
+    for (let next; room > 0 && (next = visits.pop()) !== undefined;) {
+      const { some, first } = next
+      const shard = shards[first] as number
+      await table.visit(shard, { kind: 'keys', keys: some.map(([, key]) => key) }, () => {
+        assertReadable(replicator, shard)
+        for (const [place, key] of some) {
+          room -= sizeOfRow(rows[place] = table.rowAt(shard, table.headOf(shard, key), part))
+        }
+      })
+    }
+  }
+  await Promise.all(Array.from({ length: Math.min(visits.length, limits.maxColdReads) }, lane))
+  return rows.slice(0, visits.at(-1)?.first)
 }
 
 function asManyRows (
@@ -87,17 +97,23 @@ interface ScanPage {
   roomBytes: number
 }
 
-/** A shard is begun only while there is room, and a large one only at the start of a reply. */
+/**
+ * A shard is begun only while there is room, and a large one only at the start of a reply.
+ * @param behindExcerpt as Selection.next, where the first shard is an excerpt
+ */
 export function scanShard (
   replicator: Replicator,
   asked: Asked<'scan'>,
-  limits: Limits
+  limits: Limits,
+  behindExcerpt: string | null = null
 ): ReadReply<'scan'> | Promise<ReadReply<'scan'>> {
   const most = Math.min(asked.limit, limits.maxQueryCandidates)
   const page: ScanPage = { records: [], most, roomBytes: roomOfReply(asked, limits) }
   let [followed, looked] = [-1, 0]
   let next: string | null = null
-  const shards = [asked.shard, ...asked.following ?? []]
+  const { following = [] } = asked
+  const oversize = following.findIndex(shard => replicator.shards.isOversize(shard))
+  const shards = [asked.shard, ...following.slice(0, oversize === -1 ? undefined : oversize)]
   const work = (place: number): boolean => {
     const shard = shards[place] as number
     assertReadable(replicator, shard)
@@ -110,6 +126,7 @@ export function scanShard (
     while (asked.waitMs === undefined && next !== null && page.records.length === 0) {
       next = addAbove(page, found, next)
     }
+    if (followed === 0) next ??= behindExcerpt
     looked += found.index.size
     const isFull = next !== null || page.records.length >= most || page.roomBytes <= 0
     return !isFull && looked < limits.maxQueryRecordsPerTurn

@@ -7,6 +7,10 @@ import { pageOfUnordered, type KeyOrder, type KeyPage } from '../../../engine/qu
 import type { Shard } from '../../../engine/shard.js'
 import { inTurns } from '../../../engine/steps.js'
 import { turnsOf, type TurnPorts } from '../../../engine/turns.js'
+import type { Asked, ReadReply } from '../request-protocol.js'
+import type { ShardAccess, VisitTerms } from '../../../storage/residency/shard-access.js'
+import { WHOLE_SHARD, type Need } from '../../../storage/residency/residency.js'
+import { encodeRecords } from '../record-bytes.js'
 import { intervals } from '../../../engine/timing.js'
 
 export interface PageContext {
@@ -30,6 +34,31 @@ export function onceOrdered<T> (
   const isWanted = (): boolean => clock.monotonicMs() < untilMs
   return inTurns(order.filling(), context, { isWanted, goesAhead: true })
     .then(() => turnsOf(ports).run(answer))
+}
+
+/** The records that a page needs of its first shard. An oversize one may answer "not yet". */
+export function needOfKeys (
+  shards: ShardAccess,
+  shard: number,
+  asked: Asked<'scan'> | Asked<'export'> | Asked<'find'>,
+  limits: Limits
+): { readonly need: Need, readonly terms?: VisitTerms<ReadReply<'scan'> | ReadReply<'export'>> } {
+  const { after, waitMs } = asked
+  // A reader from before `waitMs` cannot go on from a page without records.
+  if ('where' in asked || waitMs === undefined || !shards.isOversize(shard)) {
+    return { need: WHOLE_SHARD }
+  }
+  const unfinished = () =>
+    'limit' in asked
+      ? { records: encodeRecords([]), more: true, isReading: true }
+      : { records: [], resets: [], dropped: 0, more: true }
+  return {
+    need: { kind: 'page', after, most: 'limit' in asked ? asked.limit : limits.maxWritesPerBatch },
+    terms: {
+      timeoutMs: Math.min(Math.max(waitMs, intervals.minOrderWaitMs), intervals.coldWaitMs),
+      unfinished
+    }
+  }
 }
 
 /** As KeyOrder.page. */

@@ -17,9 +17,8 @@ import { poll } from './poll.js'
 import { requestWithin, type ReadReply, type ReadRequest, type Asked } from '../request-protocol.js'
 import type { NodeStatus } from '../status-protocol.js'
 import { inTurns, type Steps } from '../../../engine/steps.js'
-import { onceOrdered, type PageContext } from './ordered-keys.js'
+import { needOfKeys, onceOrdered, type PageContext } from './ordered-keys.js'
 import type { Topology } from '../../../engine/topology/topology.js'
-import { WHOLE_SHARD } from '../../../storage/residency/residency.js'
 
 export interface RequestServerOptions extends PageContext {
   readonly replicatorOf: (cache: string) => Replicator
@@ -110,23 +109,31 @@ export class RequestServer {
   #page<Request extends Asked<'scan'> | Asked<'export'> | Asked<'find'>, Reply> (
     replicator: Replicator,
     request: Request,
-    answer: (replicator: Replicator, request: Request, limits: Limits) => Reply | Promise<Reply>
+    answer: (
+      replicator: Replicator,
+      request: Request,
+      limits: Limits,
+      next?: string | null
+    ) => Reply | Promise<Reply>
   ): Reply | Promise<Reply> {
     const { replicatorOf, limits } = this.#options
     const asked: Asked<'scan'> | Asked<'export'> | Asked<'find'> = request
     const conditions = 'where' in asked ? conditionsOf(asked.where, limits) : null
     const first = 'where' in asked ? asked.shards[0] : asked.shard
-    const page = () => answer(replicatorOf(request.cache), request, limits)
+    const page = (next?: string | null) =>
+      answer(replicatorOf(request.cache), request, limits, next)
     if (first === undefined) return page()
     assertReadable(replicator, first)
     const { shards } = replicator
-    return shards.visit(first, WHOLE_SHARD, () => {
+    const { need, terms } = needOfKeys(shards, first, asked, limits)
+    return shards.visit<unknown>(first, need, (_, next) => {
+      if (next !== undefined) return page(next)
       const found = shards.withRecords(first)
       const order = conditions === null
         ? found?.keyOrder()
         : shards.indexes.of(first)?.orderFor(conditions, request.after)
       return onceOrdered(this.#options, order, request, page)
-    }) as Reply | Promise<Reply>
+    }, terms) as Reply | Promise<Reply>
   }
 }
 

@@ -55,6 +55,7 @@ async function* scanPages (
         : requests.ask(node, 'scan', request, call))
       if (turns.isOver()) await turns.next() // its own node has answered in this turn
       turns.isOver() // a new turn counts from here, and not from the next request
+      if (reply.isReading === true) continue
       const records = decodeRecords(reply.records, limit, limits)
       const { followed = 0, more } = reply
       const next = reply.next ?? records.at(-1)?.key ?? null
