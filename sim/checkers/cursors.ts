@@ -5,7 +5,7 @@
 import { comparePositions, decodeCursor, type Cursor } from '../../engine/cursor.js'
 import { covers } from '../../engine/base/state-vector.js'
 import { spelledOut } from '../../engine/garbage/eras.js'
-import type { Floor } from '../../engine/garbage/floor.js'
+import type { FloorMarks } from '../../engine/garbage/floor.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
 
@@ -55,7 +55,7 @@ export class CursorWatch {
   }
 }
 
-function isNoEarlier (now: Cursor, before: Cursor, { eras }: Floor): boolean {
+function isNoEarlier (now: Cursor, before: Cursor, { eras }: FloorMarks): boolean {
   if (now.generation !== before.generation) return now.generation > before.generation
   return comparePositions(now, before) >= 0 && covers(spelledOut(eras, now.witness), before.witness)
 }

@@ -5,28 +5,53 @@
 import { Shard } from '../../engine/shard.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { ColdShard } from '../../storage/residency/residency.js'
-import { NO_FLOOR } from '../../engine/garbage/floor.js'
+import { digest64 } from '../../engine/base/hash.js'
+import { NO_FLOOR, encodeFloor, marksOf } from '../../engine/garbage/floor.js'
+import { floorWith } from '../../engine/cold/shard-row.js'
+import type { FoldedShard } from '../../engine/blocks/fold.js'
 import type { SimDisk } from '../world/disk.js'
-import { SpillingShardSet } from '../../storage/spilling/spilling-shard-set.js'
+import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { decodeBlock } from '../../engine/blocks/block.js'
 import { decodeSnapshot, isKeyPage } from '../../engine/blocks/snapshot.js'
 import { sameVector } from '../../engine/base/state-vector.js'
 
-/** With the shards that were made of it last. */
-const disks = new WeakMap<ShardSet, { readonly disk: SimDisk, readonly made: Map<number, Shard> }>()
+interface WatchedDisk {
+  readonly disk: SimDisk
+  /** The shards that were made of it last. */
+  readonly made: Map<number, { readonly found: Shard, readonly floorDigest: string }>
+  /** The last fold of each shard: that of a cold one may not be on the disk yet. */
+  readonly folded: Map<number, FoldedShard>
+}
+
+const disks = new WeakMap<ShardSet, WatchedDisk>()
 
 export function noteDisk (shards: ShardSet, disk: SimDisk): void {
-  if (!disks.has(shards)) disks.set(shards, { disk, made: new Map() })
+  if (disks.has(shards)) return
+  const folded = new Map<number, FoldedShard>()
+  disks.set(shards, { disk, made: new Map(), folded })
+  if (!(shards instanceof SpillingShardSet)) return
+  const { persister } = shards.cold.context
+  const [block, snapshot] = [persister.block.bind(persister), persister.snapshot.bind(persister)]
+  const given = new Map<number, Uint8Array[]>()
+  persister.block = (shard, index, bytes) => {
+    given.set(shard, [...given.get(shard)?.slice(0, index) ?? [], bytes])
+    block(shard, index, bytes)
+  }
+  persister.snapshot = (shard, bytes) => {
+    folded.set(shard, { snapshot: bytes, blocks: given.get(shard) ?? [] })
+    snapshot(shard, bytes)
+  }
 }
 
 /** Apart from the node: a look of a checker hydrates nothing. */
 function fromDisk (shards: SpillingShardSet, { shard, floor, stateVector }: ColdShard): Shard {
   const { limits, clock, persister } = shards.cold.context
-  const { disk, made } = disks.get(shards) ?? {}
+  const { disk, made, folded } = disks.get(shards) ?? {}
   if (disk === undefined) throw new Error('the disk of a node is not known')
   const last = made?.get(shard)
-  if (last !== undefined && floor === NO_FLOOR && sameVector(last.stateVector, stateVector)) {
-    return last
+  const floorDigest = digest64(encodeFloor({ ...NO_FLOOR, ...marksOf(floor) }))
+  if (last?.floorDigest === floorDigest && sameVector(last.found.stateVector, stateVector)) {
+    return last.found
   }
   const found = new Shard({
     limits,
@@ -36,14 +61,17 @@ function fromDisk (shards: SpillingShardSet, { shard, floor, stateVector }: Cold
     onDelta: () => {},
     onEvent: () => {}
   })
-  const { snapshot, blocks, deltas } = disk.written(shard)
+  const unstored = persister.isReplacing(shard) ? folded?.get(shard) : undefined
+  const { snapshot, blocks, deltas } = unstored === undefined
+    ? disk.written(shard)
+    : { ...unstored, deltas: [] }
   const head = snapshot && decodeSnapshot(snapshot, limits)
   blocks.forEach((block, index) => {
     if (head !== null && !isKeyPage(head, index)) found.merge(decodeBlock(block).update, true)
   })
-  found.restoreFloor(floor)
+  found.restoreFloor(floorWith({ stateVector, floor }, head))
   for (const delta of [...deltas, ...persister.unstoredDeltas(shard)]) found.merge(delta, true)
-  made?.set(shard, found)
+  made?.set(shard, { found, floorDigest })
   return found
 }
 

@@ -11,6 +11,7 @@ import { decodeSnapshot, isKeyPage } from '../../engine/blocks/snapshot.js'
 import { sameVector } from '../../engine/base/state-vector.js'
 import { onlyIfResident } from '../../storage/residency/residency.js'
 import type { NodeMachine } from '../world/node-machine.js'
+import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { Violation } from '../violation.js'
 
 /** A fold sends no message, so a cluster that is quiet may still be at it. */
@@ -59,7 +60,14 @@ export function checkStores (machines: readonly NodeMachine[], cache: string): v
             `${bytes}; ${most} of ${allowed} are allowed`
         )
       }
-      if (snapshot !== undefined) checkSnapshot(where, { snapshot, blocks }, limits)
+      if (snapshot !== undefined) {
+        checkSnapshot(
+          where,
+          { snapshot, blocks },
+          limits,
+          replicator.shards instanceof SpillingShardSet
+        )
+      }
     }
   }
 }
@@ -68,8 +76,16 @@ function sizeOf ({ snapshot, blocks }: FoldedShard): number {
   return blocks.reduce((sum, { length }) => sum + length, snapshot.length)
 }
 
-/** A new shard with all that the blocks have; null unless they are what their snapshot says. */
-export function unfolded (folded: FoldedShard, limits: Limits, now = 0): Shard | null {
+/**
+ * A new shard with all that the blocks have; null unless they are what their snapshot says.
+ * @param mayBeCold whether it may be of a cold fold, whose late blocks count as new (SPEC S24)
+ */
+export function unfolded (
+  folded: FoldedShard,
+  limits: Limits,
+  now = 0,
+  mayBeCold = false
+): Shard | null {
   const unheard = { onDelta: () => {}, onEvent: () => {} }
   const shard = new Shard({
     limits,
@@ -85,14 +101,22 @@ export function unfolded (folded: FoldedShard, limits: Limits, now = 0): Shard |
     if (shard.merge(decodeBlock(block).update, true).outcome === 'refused') return null
   }
   shard.restoreFloor(snapshot.floor)
+  const { facts, directory, keyPages, checksums } = snapshot
+  const areBounds = mayBeCold && !facts.isExact && checksums.length > directory.length + keyPages
+  const surpluses = [facts.liveEntries - shard.liveEntries, facts.keys - shard.index.size]
   const isSame = sameVector(shard.stateVector, snapshot.stateVector) &&
-    shard.liveEntries === snapshot.facts.liveEntries && shard.index.size === snapshot.facts.keys
+    surpluses.every(surplus => areBounds ? surplus >= 0 : surplus === 0)
   return isSame ? shard : null
 }
 
 /** A snapshot that is read into an empty shard and written again holds live entries only. */
-function checkSnapshot (where: string, folded: FoldedShard, limits: Limits): void {
-  const shard = unfolded(folded, limits)
+function checkSnapshot (
+  where: string,
+  folded: FoldedShard,
+  limits: Limits,
+  mayBeCold: boolean
+): void {
+  const shard = unfolded(folded, limits, 0, mayBeCold)
   if (shard === null) {
     throw new Violation(
       'a store follows the live records',

@@ -2,9 +2,10 @@
 import { patch } from '../patch.js'
 import { all, type Mutant } from './mutant.js'
 import { FIRST_COLD_SEED } from '../plan/cold-worlds.js'
+import { Refold } from '../../engine/cold/refold.js'
 import { ShardTable } from '../../storage/residency/shard-table.js'
 import { SnapshotReader } from '../../engine/cold/snapshot-reader.js'
-import { SpillingShardSet } from '../../storage/spilling/spilling-shard-set.js'
+import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { StoredShardReads } from '../../storage/spilling/stored-shards.js'
 import { finish } from '../../engine/steps.js'
 import { onlyIfResident } from '../../storage/residency/residency.js'
@@ -97,6 +98,15 @@ const PLANTED: ReadonlyArray<Omit<Mutant, 'seeds'>> = [
             )
           }
       )
+  },
+  {
+    name: 'cold-fold-drops-late',
+    breaks: 'a cold fold leaves out the entries of the deltas that come during it',
+    plant: () =>
+      patch(Refold.prototype, 'append', original =>
+        function (this: Refold, fresh) {
+          original.call(this, fresh.map(run => ({ ...run, entries: null })))
+        })
   }
 ]
 

@@ -52,6 +52,7 @@ const SMALL: Limits = limitsWith({
   maxExpiredPerSweep: 4,
   maxExcerptItems: 12,
   maxBlockLooksPerPage: 8,
+  minGuestBytes: 4 * KIB,
   maxColdDeltas: 8,
   maxCalmDeltas: 16,
   maxHydrations: 2,

@@ -22,6 +22,7 @@ import type { Transport } from '../../replication/transport/transport.js'
 import { pause } from '../../engine/base/pause.js'
 import type { Timers } from '../../engine/ports.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
+import type { Inside } from '../../node/inside.js'
 import type { Store } from '../../storage/store.js'
 import { describeSeed, pickSeed } from './ports.js'
 import { narrow, type SlowLink } from './links/slow-link.js'
@@ -53,6 +54,7 @@ export class Cluster {
   readonly network: InProcessNetwork
   readonly nodes = new Map<string, MillpondNode>()
   readonly clients = new Map<string, MillpondClient>()
+  readonly insides = new Map<string, Inside>()
   readonly disks = new Map<string, MemoryDisk>()
   readonly events: Array<{ readonly node: string, readonly event: MillpondEvent }> = []
   /** The transport of each connection, for tests that listen in or interfere. */
@@ -154,7 +156,11 @@ export class Cluster {
       timing,
       expectNodes,
       ...config
-    }, { ...wiring, ...inMemory ? {} : { openStore } })
+    }, {
+      ...wiring,
+      onInside: inside => void this.insides.set(name, inside),
+      ...inMemory ? {} : { openStore }
+    })
     const node = await this.time.wait(opening, `${name} to open`)
     this.nodes.set(name, node)
     return node

@@ -72,8 +72,8 @@ function bringing () {
 test('a group waits until its holder has every shard that was brought (SPEC R25)', async t => {
   const { theirs, fetched, brought } = bringing()
   t.deepEqual(await brought.takenBy('b', [0, 1]), [0, 1], 'nothing was brought')
-  brought.add(0, new Map([[7, 5]]))
-  brought.add(2, new Map([[7, 1], [8, 2]]))
+  brought.add(0, () => new Map([[7, 5]]))
+  brought.add(2, () => new Map([[7, 1], [8, 2]]))
   t.deepEqual(await brought.takenBy('b', [0, 1]), [1])
   t.deepEqual(fetched, ['0 of a', '0 of a'], 'one question for each shard')
   t.regex(brought.lack(0) ?? '', /a waits until b has what the store of a had of placement group 0/)
@@ -87,8 +87,8 @@ test('a group waits until its holder has every shard that was brought (SPEC R25)
 test('a holder that takes nothing more holds nothing up for ever (SPEC R25)', async t => {
   const { time, theirs, events, brought, askFor } = bringing()
   const patienceMs = broughtPatienceMs(PACE)
-  brought.add(0, new Map([[7, 5]]))
-  brought.add(2, new Map([[7, 5]]))
+  brought.add(0, () => new Map([[7, 5]]))
+  brought.add(2, () => new Map([[7, 5]]))
   t.deepEqual(await brought.takenBy('b', [0]), [])
   t.deepEqual(await askFor(patienceMs), [])
   theirs.set(0, new Map([[7, 5]]))
@@ -102,7 +102,7 @@ test('a holder that takes nothing more holds nothing up for ever (SPEC R25)', as
 
 test('the time in which a holder was out of reach does not count (SPEC R25)', async t => {
   const { time, events, brought, setAway } = bringing()
-  brought.add(0, new Map([[7, 5]]))
+  brought.add(0, () => new Map([[7, 5]]))
   t.deepEqual(await brought.takenBy('b', [0]), [])
   setAway(true)
   await time.advance(broughtPatienceMs(PACE) / 2)
@@ -114,7 +114,7 @@ test('the time in which a holder was out of reach does not count (SPEC R25)', as
 
 test('another holder is asked for all of it again (SPEC R25)', async t => {
   const { theirs, members, brought } = bringing()
-  brought.add(0, new Map([[7, 5]]))
+  brought.add(0, () => new Map([[7, 5]]))
   theirs.set(0, new Map([[7, 5]]))
   t.deepEqual(await brought.takenBy('b', [0]), [0])
   theirs.clear()

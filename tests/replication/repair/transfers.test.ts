@@ -23,7 +23,12 @@ function pair (onAsked: (question: number) => unknown = () => {}) {
   }
   const parts = {
     client: { ask, roomAt: () => Infinity },
-    shards: { known: () => ends.to.known, floor: () => ends.to.floor }
+    shards: {
+      known: () => ends.to.known,
+      floor: () => ends.to.floor,
+      isSpilled: () => false,
+      during: (_: number, work: () => unknown) => work()
+    }
   }
   const transfers = new Transfers(
     { limits, ports: time.ports('a'), timing: { requestTimeoutMs: 3000 } as Timing },

@@ -5,7 +5,7 @@ import { SeedPool } from '../../../sim/many/seed-pool.js'
 import { holds } from '../holds.js'
 import { FIRST_COLD_SEED } from '../../../sim/plan/cold-worlds.js'
 
-const SEEDS = [1001, 1002, FIRST_COLD_SEED + 2]
+const SEEDS = [1001, 1002, FIRST_COLD_SEED]
 /**
  * Shorter than by hand: `npm run sim` takes its time, these take part in every run of the tests.
  */

@@ -20,7 +20,7 @@ async function beforeReset () {
   a.shards.collect(0, { stable: a.shards.known(0), before: Infinity, forcedBefore: 0 })
   await b.time.wait(b.persister.synced())
   b.deltas.length = 0
-  const steps = b.shards.longMerges.run(0, a.shards.open(0).encode(), a.shards.floor(0))
+  const steps = b.shards.longMerges.run(0, a.shards.open(0).encode(), a.shards.open(0).floor)
   return { a, b, disk, steps }
 }
 

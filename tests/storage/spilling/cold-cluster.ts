@@ -14,6 +14,8 @@ export class ColdCluster extends Cluster {
   readonly reads: string[] = []
   /** Is awaited before each read, and may throw. */
   beforeRead: (what: string, node: string) => unknown = () => {}
+  /** Hears of each commit that has blocks. */
+  onBlocks: (node: string) => void = () => {}
   isFull = false
 
   constructor (t: ExecutionContext, options: ClusterOptions = {}) {
@@ -31,7 +33,10 @@ export class ColdCluster extends Cluster {
           return store.shards()
         },
         close: () => store.close(),
-        commit: batch => this.isFull ? Promise.reject(new Error('full')) : store.commit(batch),
+        commit: batch => {
+          if (batch.blocks.length > 0) this.onBlocks(node)
+          return this.isFull ? Promise.reject(new Error('full')) : store.commit(batch)
+        },
         readBlock: (shard, index) => read('block').then(() => store.readBlock(shard, index)),
         cold: coldReadsBy(async (method, argument) => {
           if (method !== 'saveHotSet' && method !== 'mend') await read(method)

@@ -14,7 +14,7 @@ import { openNode } from '../../../node/open-node.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
 import { temporaryFolder } from '../stores/temporary-folder.js'
 import { randomBytes } from 'node:crypto'
-import { NO_SHARD_ROW, rowAfter } from '../../../engine/cold/shard-row.js'
+import { NO_SHARD_ROW, rowAfter, type ColdRow } from '../../../engine/cold/shard-row.js'
 import { TailHoles } from '../../../storage/start/tail-holes.js'
 import { finish } from '../../../engine/steps.js'
 
@@ -176,7 +176,7 @@ test('the quarantine keeps all mends of a life, and deltas behind them (SPEC S20
 test('a start tells a tail with a hole from one that is out of order (SPEC S19, S20)', t => {
   const holes = new TailHoles()
   for (const [shard, clocks] of [[0, 1, 2], [2, 0, 1], [1, 2], [3, 0, 1]].entries()) {
-    let row = NO_SHARD_ROW
+    let row: ColdRow = NO_SHARD_ROW
     for (const clock of clocks) {
       const runs = [{ incarnation: 7, clock, length: 1, entries: null }]
       holes.note(shard, row, runs)

@@ -1,6 +1,7 @@
 /** Which shards are in memory, and what a start reads. */
 import test from 'ava'
 import { CACHE } from '../../support/cluster.js'
+import type { Cache } from '../../../node/cache/cache.js'
 import { ColdCluster, keyAt, startCold } from './cold-cluster.js'
 import { ConfigError } from '../../../engine/errors.js'
 import { HydrationQueue } from '../../../storage/spilling/hydration-queue.js'
@@ -134,4 +135,40 @@ test('shards are hydrated once, some at a time, and awaited ones first (SPEC S18
   t.deepEqual(begun, [1, 4])
   await Promise.all(all)
   t.deepEqual(begun, [1, 4, 3, 2])
+})
+
+test('while the store fails, a collection brings no shard into memory (SPEC S16)', async t => {
+  const timing = { tombstoneMinAgeMs: 5000, collectIntervalMs: 1000 }
+  const { cluster, cache, time } = await startCold(t, 100, {
+    shards: 8,
+    timing,
+    expect: ['store-commit-failed']
+  })
+  await time.wait(Promise.all(Array.from({ length: 30 }, (_, i) => cache.delete(keyAt(i)))))
+  cluster.isFull = true
+  await time.advance(20_000)
+  t.is(cluster.residency().resident, 0)
+  cluster.isFull = false
+  await time.until(
+    () => cluster.node('a').status().caches[CACHE]?.liveEntries === 70,
+    'the collections'
+  )
+})
+
+test('graves of a cold shard take no memory, and hold here and at a peer (SPEC S15)', async t => {
+  const timing = { tombstoneMinAgeMs: 1000, collectIntervalMs: 1000 }
+  const { cluster, cache, time } = await startCold(t, 500, { timing, replicas: 2 })
+  await time.wait(Promise.all(Array.from({ length: 500 }, (_, i) => cache.delete(keyAt(i)))))
+  await time.until(() => cluster.eventsOf('tombstones-collected').length > 0, 'a collection')
+  await cluster.cool()
+  t.true(cluster.residency().bytes < 300)
+  await cluster.close('a')
+  const staysDeleted = async (at: Cache, key: string): Promise<void> => {
+    await time.wait(at.put(key, { n: 1 }, { at: 1000 }))
+    t.is(await time.wait(at.get(key)), undefined)
+  }
+  await staysDeleted(await cluster.up(), 'k1')
+  const other = await cluster.up('b')
+  await cluster.close('a')
+  await staysDeleted(other, 'k2')
 })
