@@ -7,7 +7,7 @@ import { Latencies, type LatencySummary } from '../latencies.js'
 import type { MillpondNode } from '../../../node/life/local-node.js'
 import type { NodeConfig } from '../../../node/config.js'
 import type { ResidencyStatus } from '../../../pubsub/requests/status-protocol.js'
-import type { SpillingShardSet } from '../../../storage/spilling/spilling-shard-set.js'
+import type { SpillingShardSet } from '../../../storage/spilling-shard-set.js'
 import { openNode } from '../../../node/open-node.js'
 
 const CACHE = 'items'
