@@ -8,7 +8,8 @@
  * place on disk.
  */
 import { NewerReleaseError, StoreError } from '../engine/errors.js'
-import { NO_FLOOR, joinFloors, type Floor } from '../engine/garbage/floor.js'
+import { DugFloors } from '../engine/collection/burials.js'
+import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
 import { checksum32 } from '../engine/base/hash.js'
 import { decodeBlock } from '../engine/blocks/block.js'
 import type { FoldedShard } from '../engine/blocks/fold.js'
@@ -89,8 +90,7 @@ function* loadShard (
 ): Generator<null, void, undefined> {
   if (snapshot !== null) yield* loadSnapshot(shard, { snapshot, blocks }, context, target)
   let bytes = blocks.at(-1)?.length ?? 0
-  // A join copies all graves, so those of small burials are gathered first.
-  let [dug, gathered] = [NO_FLOOR, NO_FLOOR]
+  const dug = new DugFloors(context.limits)
   for (const delta of deltas) {
     if (bytes >= BYTES_PER_STEP) {
       yield null
@@ -98,15 +98,10 @@ function* loadShard (
     }
     if (delta[0] === JOURNAL_FORM) target.restoreJournal(shard, delta)
     else if (delta[0] !== BURIAL_FORM) merge(shard, delta, target)
-    else gathered = joinFloors(gathered, buried(shard, delta, target), context.limits)
+    else if (dug.add(buried(shard, delta, target))) bytes = BYTES_PER_STEP
     bytes += Math.max(delta.length, LEAST_DELTA_BYTES)
-    if (gathered.graves.size < context.limits.maxItemsPerStep) continue
-    dug = joinFloors(dug, gathered, context.limits)
-    gathered = NO_FLOOR
-    bytes = BYTES_PER_STEP
   }
-  if (gathered !== NO_FLOOR) dug = joinFloors(dug, gathered, context.limits)
-  if (dug !== NO_FLOOR) target.open(shard).restoreFloor(dug)
+  if (dug.all() !== NO_FLOOR) target.open(shard).restoreFloor(dug.all())
   for (const { consumerGroup, cursor } of cursors) {
     target.restoreCursor(shard, consumerGroup, cursor)
   }

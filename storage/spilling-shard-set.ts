@@ -98,6 +98,7 @@ export class SpillingShardSet extends ShardSet {
     readers.forget(shard)
     windows.forget(shard)
     hydrating.damaged.delete(shard)
+    hydrating.withBurials.delete(shard)
     cursors.groups.delete(this.topology.groupOf(shard))
   }
 

@@ -10,6 +10,7 @@ import { ByteReader } from '../bytes/byte-reader.js'
 import { ByteWriter } from '../bytes/byte-writer.js'
 import { BURIAL_FORM } from '../log/premise.js'
 import type { Entry } from '../record/entry.js'
+import type { Limits } from '../limits.js'
 import type { ShardState } from '../shard-state.js'
 import { NO_FLOOR, floorOf, joinFloors, type Floor } from '../garbage/floor.js'
 import { isMute } from '../garbage/garbage.js'
@@ -36,6 +37,15 @@ export function dropBuried (state: ShardState, burial: Burial): Floor {
   return dug
 }
 
+/** @throws RangeError when the bytes end too early */
+export function* buriedIn (
+  bytes: Uint8Array
+): Generator<[incarnation: number, clock: number, buriedAt: number], void> {
+  for (const reader = new ByteReader(bytes.subarray(1)); reader.left > 0;) {
+    yield [reader.count(), reader.count(), reader.count()]
+  }
+}
+
 /**
  * Repeats a burial that was stored.
  * @returns as dropBuried. Each join copies all graves, so only the vector of the floor is raised
@@ -43,8 +53,7 @@ export function dropBuried (state: ShardState, burial: Burial): Floor {
  */
 export function repeatBurial (state: ShardState, bytes: Uint8Array): Floor {
   const burial = new Map<Entry, number>()
-  for (const reader = new ByteReader(bytes.subarray(1)); reader.left > 0;) {
-    const [incarnation, clock, buriedAt] = [reader.count(), reader.count(), reader.count()]
+  for (const [incarnation, clock, buriedAt] of buriedIn(bytes)) {
     state.log.current.eachLive(incarnation, clock, entry => {
       if (entry.clock === clock && isMute(entry)) burial.set(entry, buriedAt)
       return false
@@ -53,4 +62,27 @@ export function repeatBurial (state: ShardState, bytes: Uint8Array): Floor {
   const dug = dropBuried(state, burial)
   state.floor = joinFloors(state.floor, { ...NO_FLOOR, below: dug.below }, state.limits)
   return dug
+}
+
+/** The floors of the burials of one tail. A join copies all graves, so small ones go first. */
+export class DugFloors {
+  #dug = NO_FLOOR
+  #gathered = NO_FLOOR
+
+  constructor (private readonly limits: Limits) {}
+
+  /** @returns whether that has taken a step's time */
+  add (floor: Floor): boolean {
+    this.#gathered = joinFloors(this.#gathered, floor, this.limits)
+    const isFull = this.#gathered.graves.size >= this.limits.maxItemsPerStep
+    if (isFull) this.all()
+    return isFull
+  }
+
+  /** NO_FLOOR where there was none. */
+  all (): Floor {
+    if (this.#gathered !== NO_FLOOR) this.#dug = joinFloors(this.#dug, this.#gathered, this.limits)
+    this.#gathered = NO_FLOOR
+    return this.#dug
+  }
 }

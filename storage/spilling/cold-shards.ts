@@ -153,7 +153,7 @@ export class ColdShards {
   /** As VisitParts.needsWhole. */
   needsWhole (shard: number, isChange: boolean): boolean {
     const { tails, isFailing } = this.context.persister
-    return this.hydrating.damaged.has(shard) ||
+    return this.hydrating.damaged.has(shard) || this.hydrating.withBurials.has(shard) ||
       (isChange && !isFailing && tails.coldLength(shard) >= OVERDUE_TAIL)
   }
 

@@ -9,6 +9,8 @@
  */
 import { DamageError } from '../../engine/cold/block-reads.js'
 import type { EmptyShard, SpillingContext } from './spilling-context.js'
+import { BURIAL_FORM } from '../../engine/log/premise.js'
+import { DugFloors } from '../../engine/collection/burials.js'
 import { NO_FLOOR } from '../../engine/garbage/floor.js'
 import type { Shard, UpdateOrRuns } from '../../engine/shard.js'
 import { eachOfTail, type StoredShardReads } from './stored-shards.js'
@@ -38,6 +40,11 @@ export interface HydratingParts {
 export class Hydrating {
   /** Cold shards that take nothing into their tails: it would lie behind a hole. */
   readonly damaged = new Set<number>()
+  /**
+   * Cold shards that the last life left with a burial in their tails. Only a hydration can repeat
+   * it, so nothing else reads them, and their rows lack the newest version of the floor.
+   */
+  readonly withBurials = new Set<number>()
   readonly #context: SpillingContext
   readonly #parts: HydratingParts
   readonly #mends = new Semaphore(1)
@@ -101,24 +108,28 @@ export class Hydrating {
 
   /** @param isWhole whether the store is taken to have all of it. @throws DamageError if not */
   async #read (shard: number, isWanted: () => boolean, isWhole: boolean): Promise<void> {
-    const { table, drawIncarnation } = this.#context
+    const { table, drawIncarnation, limits } = this.#context
     const { stored, begin, discard } = this.#parts
     const row = table.rows.get(shard)
     const empty = begin(shard, isWhole ? table.incarnationOf(shard) : drawIncarnation())
+    const { found } = empty
     try {
       await stored.open(shard, async opened => {
         // Key pages are read too: excerpts would meet their damage again and again.
         for await (const { update } of blocksOf(opened.source, 'all')) {
           if (!isWanted()) return
-          await opened.source.inTurn(() => mergeStored(empty.found, update))
+          await opened.source.inTurn(() => mergeStored(found, update))
         }
         const { snapshot } = opened.source
-        empty.found.restoreFloor(isWhole ? floorWith(row, snapshot) : snapshot?.floor ?? NO_FLOOR)
-        const steps = eachOfTail(
-          opened,
-          delta => mergeStored(empty.found, delta),
-          () => this.#end(empty, isWhole)
-        )
+        const isAsRow = isWhole && !this.withBurials.has(shard)
+        found.restoreFloor(isAsRow ? floorWith(row, snapshot) : snapshot?.floor ?? NO_FLOOR)
+        const dug = new DugFloors(limits)
+        const take = (delta: Uint8Array) =>
+          delta[0] === BURIAL_FORM ? dug.add(found.repeatBurial(delta)) : mergeStored(found, delta)
+        const steps = eachOfTail(opened, take, () => {
+          found.restoreFloor(dug.all())
+          this.#end(empty, isWhole)
+        })
         await inTurns(steps, this.#context, { goesAhead: true, isWanted })
       })
     } finally {
@@ -137,9 +148,11 @@ export class Hydrating {
     empty.isFilled = true
     table.warm(found)
     if (this.damaged.delete(shard)) folds.soon(shard)
+    const isTold = !persister.tails.isPlain(shard)
+    if (this.withBurials.delete(shard)) persister.tails.needsFold(shard)
     if (hasAll) return
     // No checksum tells of the last deltas of a tail where they are gone.
-    if (persister.tails.isPlain(shard)) onEvent({ type: 'shard-damaged', shard, blobs: 1 })
+    if (!isTold) onEvent({ type: 'shard-damaged', shard, blobs: 1 })
     this.#parts.onLoss(shard)
   }
 }

@@ -35,7 +35,7 @@ export interface VisitParts {
   readonly hydrations: HydrationQueue
   /** As Spills.keep. */
   readonly keep: (shard: number, moreMs: number) => void
-  /** Whether no excerpt will do: the shard is damaged, or its tail takes no more. */
+  /** Whether no excerpt will do: the shard is damaged, or its tail has a burial or is full. */
   readonly needsWhole: (shard: number, isChange: boolean) => boolean
   readonly beginExcerpt: (shard: number) => EmptyShard
 }

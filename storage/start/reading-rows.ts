@@ -1,7 +1,7 @@
 /**
  * A start reads the row of each shard, and none of its blocks (SPEC S19). The row is that of the
- * snapshot, brought up to date by the tail. A shard that could not be cold as it is stored was in
- * memory when the last life ended, and is read whole.
+ * snapshot, brought up to date by the tail. A shard whose tail has more than updates and burials
+ * was in memory when the last life ended, and is read whole.
  */
 import { NO_SHARD_ROW, endInRow, rowAfter, type ColdRow } from '../../engine/cold/shard-row.js'
 import { decodeSnapshot, isCurrentSnapshot } from '../../engine/blocks/snapshot.js'
@@ -13,11 +13,18 @@ import { eachInSteps, inTurns } from '../../engine/steps.js'
 import { heapOfRow } from '../../engine/cold/heap-bytes.js'
 import { limitsOfStored } from '../../engine/merge/merging.js'
 import { plainRuns } from '../../engine/cold/blind-writes.js'
+import { BURIAL_FORM } from '../../engine/log/premise.js'
+import type { Limits } from '../../engine/limits.js'
+import { NO_FLOOR, joinFloors } from '../../engine/garbage/floor.js'
+import type { StateVector } from '../../engine/base/state-vector.js'
+import { buriedIn } from '../../engine/collection/burials.js'
 import { TailHoles } from './tail-holes.js'
 
 export interface StartRows {
   /** The rows of shards with a tail, until all deltas were read. All others are in the table. */
   readonly tailed: Map<number, ColdRow>
+  /** Of shards whose tails have burials: the vector above the tombstones that these drop. */
+  readonly buried: Map<number, Map<number, number>>
   /** The shards that have to be read whole. */
   readonly whole: Set<number>
   readonly withCursors: number[]
@@ -36,6 +43,7 @@ export async function readStartRows (context: SpillingContext): Promise<StartRow
   const { cold, table, limits } = context
   const rows: StartRows = {
     tailed: new Map(),
+    buried: new Map(),
     whole: new Set(),
     withCursors: [],
     holes: new TailHoles(),
@@ -52,7 +60,7 @@ export async function readStartRows (context: SpillingContext): Promise<StartRow
         eachInSteps(
           rows.tailed,
           limits,
-          ([shard, row]) => table.rows.set(shard, row),
+          ([shard, row]) => table.rows.set(shard, above(row, rows.buried.get(shard), limits)),
           () => ITEMS_PER_BLOB
         ),
         context
@@ -138,7 +146,9 @@ function ofDelta (
 ): ColdRow | null {
   const before = rows.tailed.get(shard) ??
     (table.isSpilled(shard) ? table.rows.get(shard) : NO_SHARD_ROW)
-  const runs = plainRuns(before.floor, blob, limitsOfStored(limits))
+  const runs = blob[0] === BURIAL_FORM
+    ? noteBurial(rows, shard, blob)
+    : plainRuns(before.floor, blob, limitsOfStored(limits))
   if (runs === null) return null
   rows.holes.note(shard, before, runs)
   const row = rowAfter(before, runs, limits)
@@ -146,6 +156,29 @@ function ofDelta (
   persister.tails.delta(shard, blob.length)
   rows.bytes += heapOfRow(row, blob.length) - (before === NO_SHARD_ROW ? 0 : heapOfRow(before, 0))
   return row
+}
+
+/** @returns no runs; null where this release cannot read it */
+function noteBurial ({ buried }: StartRows, shard: number, burial: Uint8Array): [] | null {
+  const below = buried.get(shard) ?? new Map<number, number>()
+  buried.set(shard, below)
+  try {
+    for (const [life, clock] of buriedIn(burial)) {
+      below.set(life, Math.max(clock + 1, below.get(life) ?? 0))
+    }
+    return []
+  } catch {
+    return null
+  }
+}
+
+/** Behind all deltas, which come in any order. */
+function above (row: ColdRow, below: StateVector | undefined, limits: Limits): ColdRow {
+  if (below === undefined) return row
+  return {
+    ...row,
+    floor: joinFloors({ ...NO_FLOOR, ...row.floor }, { ...NO_FLOOR, below }, limits)
+  }
 }
 
 /** As Store.shards gives it, without cursors. @returns undefined where something is damaged */

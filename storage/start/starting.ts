@@ -21,7 +21,7 @@ const HEAP_PER_FILE_BYTE = 8
  * @throws StoreError
  */
 export async function readBack (
-  { context, cursors }: ColdShards,
+  { context, cursors, hydrating }: ColdShards,
   first: StartRows | null,
   load: (store: Pick<Store, 'shards'>) => Promise<void>
 ): Promise<Array<[shard: number, known: () => StateVector]>> {
@@ -56,6 +56,9 @@ export async function readBack (
     }
   }
   for (const shard of [...damaged, ...rows.whole]) context.persister.tails.needsFold(shard)
+  for (const shard of rows.buried.keys()) {
+    if (table.isSpilled(shard)) hydrating.withBurials.add(shard)
+  }
   const known = [...table.rows.known()]
   for (const shard of [...rows.withCursors, ...damaged].filter(each => topology.includes(each))) {
     cursors.groups.add(topology.groupOf(shard))
