@@ -7,7 +7,7 @@ import type { ShardSet } from '../../storage/shard-set.js'
 import type { ColdShard } from '../../storage/residency/residency.js'
 import { digest64 } from '../../engine/base/hash.js'
 import { NO_FLOOR, encodeFloor, marksOf } from '../../engine/garbage/floor.js'
-import { floorWith } from '../../engine/cold/shard-row.js'
+import { BURIAL_FORM } from '../../engine/log/premise.js'
 import type { FoldedShard } from '../../engine/blocks/fold.js'
 import type { SimDisk } from '../world/disk.js'
 import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
@@ -69,8 +69,11 @@ function fromDisk (shards: SpillingShardSet, { shard, floor, stateVector }: Cold
   blocks.forEach((block, index) => {
     if (head !== null && !isKeyPage(head, index)) found.merge(decodeBlock(block).update, true)
   })
-  found.restoreFloor(floorWith({ stateVector, floor }, head))
-  for (const delta of [...deltas, ...persister.unstoredDeltas(shard)]) found.merge(delta, true)
+  found.restoreFloor(head?.floor ?? NO_FLOOR)
+  for (const delta of [...deltas, ...persister.unstoredDeltas(shard)]) {
+    if (delta[0] === BURIAL_FORM) found.restoreFloor(found.repeatBurial(delta))
+    else found.merge(delta, true)
+  }
   made?.set(shard, { found, floorDigest })
   return found
 }

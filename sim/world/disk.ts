@@ -32,6 +32,8 @@ export class SimDisk {
   /** Whether reads of cold shards fail. */
   isUnreadable = false
   hasRotted = false
+  /** A shard that a running node has taken for damaged although nothing had rotted. */
+  suspected: number | undefined
   /** Each blob with a flipped bit, and its bytes from before. */
   readonly #rotten = new Map<Uint8Array, Uint8Array>()
   readonly #notes: WholeShards['notes'] = {}
@@ -112,6 +114,8 @@ export class SimDisk {
     return coldReadsBy((method, argument) => {
       isStarting &&= method !== 'hotSet' // a supervisor would start the node again
       this.#mayFail = !isStarting
+      const isSuspicion = method === 'mend' && typeof argument === 'number'
+      if (isSuspicion && !isStarting && !this.hasRotted) this.suspected = argument
       return this.#slowly<unknown>(process, () => inner[method](argument as never), true)
     })
   }

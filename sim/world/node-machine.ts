@@ -197,6 +197,13 @@ export class NodeMachine extends Machine {
     let dirty = false
     for (const [cache, replica] of this.inside?.replicas ?? []) {
       if (this.#spills) noteDisk(replica.replicator.shards, this.disk(cache))
+      const suspected = this.#spills ? this.disk(cache).suspected : undefined
+      if (suspected !== undefined) {
+        this.world.fail(
+          'a cold shard comes back as its row says',
+          `${this.name}: shard ${suspected}`
+        )
+      }
       if (this.#spills && this.world.winding) this.disk(cache).undoRot()
       if (replica.unstoredBytes > 0) dirty = true
       else {

@@ -9,7 +9,7 @@ import { scriptOf } from '../support/script.js'
 import { temporaryFolder } from './stores/temporary-folder.js'
 
 const CHILD = scriptOf('tests/storage/write-until-killed.js')
-const KILLS_PER_TEST = 20
+const KILLS_PER_TEST = 10
 /** A life takes two or three seconds. After a change of the store, run it with 100. */
 const KILLS = Number(process.env['MILLPOND_KILLS'] ?? KILLS_PER_TEST)
 

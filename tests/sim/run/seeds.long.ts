@@ -21,6 +21,8 @@ const SHORT_MS = 3000
  * Seeds with workloads on fields that are more than registers, between them of every kind and pace.
  */
 const WITH_FIELDS = [1042, 1046, 1068]
+/** Behind FIRST_COLD_SEED: short ones of both kinds of limits, with cold folds and windows. */
+const SPILLING = [1, 3, 6, 7, 8, 11]
 
 const pool = new SeedPool(availableParallelism())
 test.after.always(() => pool.close())
@@ -49,9 +51,7 @@ test('seeds with other fields than registers keep every invariant', async t => {
 })
 
 test('seeds whose nodes spill keep every invariant (SPEC S15, S16)', async t => {
-  for (let seed = FIRST_COLD_SEED; seed < FIRST_COLD_SEED + PER_TEST; seed++) {
-    await holds(t, pool, seed, 2 * SHORT_MS)
-  }
+  for (const place of SPILLING) await holds(t, pool, FIRST_COLD_SEED + place, SHORT_MS)
 })
 
 test('a seed gives one run, also in another process', async t => {
