@@ -36,6 +36,7 @@ const tasks = {
     await node.until(({ isWarmingUp }) => !isWarmingUp)
     return performance.now() - beganMs
   },
+  warmUp: () => node.warmUp(),
   residency: () => node.residency,
   async traffic (forMs: number, perSecond: number) {
     const [meter, fromMs] = [new TurnMeter(1), now()]

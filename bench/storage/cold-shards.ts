@@ -67,7 +67,10 @@ function withRecords (
 export function coldRestart (run: StorageRun): Promise<void> {
   const { scale, figures, targets } = run
   return withRecords(run, 30_000, async setup => {
-    await life(setup, node => node.ask('traffic', 10_000 / scale, CALLS_PER_SECOND))
+    await life(setup, async node => {
+      await node.ask('warmUp')
+      await node.ask('traffic', 10_000 / scale, CALLS_PER_SECOND)
+    })
     const starts: Array<Record<StartFigure, number>> = []
     for (let round = 0; round < (scale > 1 ? 1 : 5); round++) {
       starts.push(
@@ -150,7 +153,8 @@ export function overBudget (run: StorageRun): Promise<void> {
     const whole = { ...setup, dataDir: `${setup.dataDir}-whole`, budgetBytes: ANY_BUDGET }
     cpSync(setup.dataDir, whole.dataDir, { recursive: true })
     const traffic = async (node: Life, forMs: number) => {
-      await node.ask('traffic', 10_000 / scale, CALLS_PER_SECOND) // to warm up
+      await node.ask('warmUp')
+      await node.ask('traffic', 10_000 / scale, CALLS_PER_SECOND) // for the compiler
       return await node.ask('traffic', forMs / scale, CALLS_PER_SECOND)
     }
     const resident = await life(whole, async node => {

@@ -16,6 +16,8 @@ const BATCH = 500
 const HOT_CALLS = 0.9
 const SHARDS_PER_HOT = 20
 const LOOK_MS = 10
+const WARM_UP_USES = 6
+const WARM_UP_LANES = 16
 
 export interface ColdSetup {
   readonly dataDir: string
@@ -108,6 +110,18 @@ export class ColdNode {
 
   #shardOf (item: number): number {
     return this.shards.topology.shardOf(itemKey(item))
+  }
+
+  /**
+   * Gets that wait for each other, until the hot shards were asked for several times. A node whose
+   * every call misses does not keep up with the rate of `traffic` on a small machine.
+   */
+  async warmUp (): Promise<void> {
+    let left = this.setup.shards / SHARDS_PER_HOT * WARM_UP_USES
+    await Promise.all(Array.from({ length: WARM_UP_LANES }, async () => {
+      while (left-- > 0) await this.cache.get(itemKey(this.#draw()))
+    }))
+    await this.until(({ hydrating }) => hydrating === 0)
   }
 
   /** Gets and puts in turn, at a fixed rate. A put sets `round`, and the fields of its item. */

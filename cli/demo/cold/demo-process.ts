@@ -27,6 +27,7 @@ const tasks = {
   load: () => node.load(fieldsOf),
   /** All of its puts are durable when it returns. */
   async traffic (forMs: number, perSecond: number) {
+    await node.warmUp()
     const traffic = await node.traffic(forMs, perSecond, fieldsOf)
     await node.stored()
     return { ...traffic, rounds: [...node.rounds], residency: node.residency }
