@@ -6,6 +6,7 @@ import type { Fields } from '../../engine/base/values.js'
 import { heapBytes, quantile } from '../measure.js'
 import { keepHeapTight } from '../../node/tight-heap.js'
 import { seededRandom } from '../engine/records.js'
+import { ANY_BUDGET } from './storage-run.js'
 import { serveTasks } from '../../cli/demo/cold/task-process.js'
 
 let node: ColdNode
@@ -21,7 +22,7 @@ async function secondsOf (work: () => Promise<void>): Promise<number> {
 
 const tasks = {
   async open (setup: ColdSetup) {
-    keepHeapTight()
+    if (setup.budgetBytes < ANY_BUDGET) keepHeapTight()
     beganMs = performance.now()
     node = await ColdNode.open(setup)
     const isFound = await node.cache.get(itemKey(0)) !== undefined

@@ -6,7 +6,7 @@ import { cpSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { itemKey, type ColdSetup } from '../../cli/demo/cold/cold-node.js'
 import type { ColdTasks } from './cold-process.js'
-import { withFile, type StorageRun } from './storage-run.js'
+import { ANY_BUDGET, withFile, type StorageRun } from './storage-run.js'
 import { TaskProcess, programBeside } from '../../cli/demo/cold/task-process.js'
 import { atMost, median, quantile } from '../measure.js'
 import { connect } from '../../node/client.js'
@@ -14,7 +14,6 @@ import { startNatsServer } from '../../chaos/network/nats-server.js'
 
 const MB = 1e6
 const NO_BUDGET = 1024
-const ANY_BUDGET = 2e9
 const CALLS_PER_SECOND = 2000
 /** So many different records: the node's resident set has them too. */
 const SAMPLE = 5000

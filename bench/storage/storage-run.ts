@@ -6,6 +6,9 @@ import type { Fields } from '../../engine/base/values.js'
 import type { Row } from '../../engine/row/row.js'
 import type { Target } from '../measure.js'
 
+/** The budget of a node that has all its shards in memory. */
+export const ANY_BUDGET = 2e9
+
 export interface StorageRun {
   /** All amounts are divided by it. */
   readonly scale: number
