@@ -38,7 +38,8 @@ export function* applyDiff (
   const isDiff = floor === null ||
     (phase === 'stray' && !isBelow && canPatch(floor, shards.known(shard)))
   // A proven holder serves the shard: its next read or write would end a long merge anyway.
-  if (!isProven(phase) && isLong(shards, diff, limits)) {
+  // A diff for a shard that is still cold here goes into its tail.
+  if (!isProven(phase) && !shards.isSpilled(shard) && isLong(shards, diff, limits)) {
     return (yield* shards.longMerges.run(shard, update, isDiff ? null : floor)).outcome
   }
   return (isDiff ? shards.merge(shard, update) : shards.reset(shard, update, floor)).outcome

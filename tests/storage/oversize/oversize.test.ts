@@ -13,6 +13,7 @@ const limits = limitsWith({
   minGuestBytes: 32 * 1024,
   maxBlockBytes: 2048,
   maxExcerptItems: 50,
+  maxMergedAtOnceBytes: 512,
   maxFoldAheadBytes: 2048
 })
 const COLLECTING = { tombstoneMinAgeMs: 1000, collectIntervalMs: 1000 }
