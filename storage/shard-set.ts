@@ -306,11 +306,6 @@ export class ShardSet extends ShardTable {
     return takeOver(this.open(shard), ended, this.context)
   }
 
-  /** As TailSizes.bytesOf. */
-  storedBytes (shard: number): number {
-    return this.context.persister.bytesOf(shard)
-  }
-
   /** Whether a fold waits or is under way. */
   get isFolding (): boolean {
     return !this.folds.isIdle

@@ -130,6 +130,10 @@ export class SpillingShardSet extends ShardSet {
     return this.cold.isOversize(shard, isForPeer)
   }
 
+  override storedBytes (shard: number): number {
+    return this.context.persister.bytesOf(shard)
+  }
+
   override isPutOff (shard: number): boolean {
     return this.isSpilled(shard) && this.context.persister.isFailing
   }

@@ -59,6 +59,11 @@ export abstract class ShardAccess {
     return false
   }
 
+  /** The bytes that the store has of a shard that was spilled. */
+  storedBytes (_shard: number): number {
+    return 0
+  }
+
   /** Whether upkeep has to leave a shard alone: a guest could not leave while the store fails. */
   isPutOff (_shard: number): boolean {
     return false

@@ -63,6 +63,7 @@ export function withoutWaiting<Args extends unknown[], T> (
 /** For doubles of a ShardSet. */
 export const NEVER_SPILLED = {
   isSpilled: () => false,
+  isOversize: () => false,
   ...Object.fromEntries(
     (['takesAtOnce', 'visit', 'visitEach', 'during', 'withCursors', 'assertRoom'] as const)
       .map(name => [name, ShardAccess.prototype[name].bind(null)])
