@@ -116,7 +116,8 @@ export class Outbox {
   }
 
   #send (group: number, { deltas: whole, cursors, ack, store }: WaitingBatch, bytes: number): void {
-    const { cache, self: { id, incarnation }, messenger, subjects, onEvent } = this.#context
+    const { cache, self: { id, incarnation }, messenger, membership, subjects, onEvent } =
+      this.#context
     const sequence = this.sequence(group) + 1
     this.#sequences.set(group, sequence)
     const isUnshared = this.#isUnshared(group)
@@ -132,7 +133,8 @@ export class Outbox {
       // A server that came back with small messages must not end this process (SPEC B4).
       onEvent({ type: 'handler-failed', subject, error })
     }
-    this.#keep(group, batch, bytes)
+    // A node that joins later fetches all of it. Its first heartbeat comes before that fetch.
+    if (!isUnshared || membership.members.size > 0) this.#keep(group, batch, bytes)
   }
 
   #keep (group: number, batch: DeltaBatch, bytes: number): void {

@@ -9,7 +9,7 @@ import type { ReplicationEvent } from '../../../replication/events.js'
 import { subjectsOf } from '../../../replication/messages/subjects.js'
 
 /** An outbox of two placement groups, over a connection that refuses batches of the first. */
-function open () {
+function open (isUnshared = false) {
   const sent: Array<[string, DeltaBatch]> = []
   const subjects = subjectsOf('test')
   const messenger = {
@@ -25,8 +25,19 @@ function open () {
   const topology = new Topology({ shards: 2, groups: 2 })
   const events: ReplicationEvent[] = []
   const onEvent = (event: ReplicationEvent) => events.push(event)
-  const context = { cache: 'prices', self, topology, limits, subjects, messenger, onEvent }
-  return { outbox: new Outbox(context as unknown as CacheContext), sent, events }
+  const membership = { members: new Map<string, unknown>() }
+  const context = {
+    cache: 'prices',
+    self,
+    topology,
+    limits,
+    subjects,
+    messenger,
+    membership,
+    onEvent
+  }
+  const outbox = new Outbox(context as unknown as CacheContext, () => isUnshared)
+  return { outbox, sent, events, members: membership.members }
 }
 
 test('a batch that cannot travel is reported, and others are published (SPEC R2, B4)', t => {
@@ -40,6 +51,17 @@ test('a batch that cannot travel is reported, and others are published (SPEC R2,
   t.true(outbox.isEmpty)
   outbox.publish()
   t.is(outbox.sequence(0), 1, 'and it is not published again')
+})
+
+test('a lone node keeps no batch, and one with a member keeps them (SPEC R2)', t => {
+  const { outbox, members } = open(true)
+  for (const byte of [1, 2]) {
+    outbox.addDelta(1, Uint8Array.of(byte))
+    outbox.publish()
+    members.set('b', {})
+  }
+  t.is(outbox.batchesFrom(1, 1), null)
+  t.like(outbox.batchesFrom(1, 2), [{ sequence: 2 }])
 })
 
 test('cursors travel in batches that a receiver joins in one turn (SPEC B6)', t => {
