@@ -58,6 +58,11 @@ export class ByteReader {
     return this.#bytes.length - this.#at
   }
 
+  /** @param left as it was earlier */
+  backTo (left: number): void {
+    this.#at = this.#bytes.length - left
+  }
+
   /** @throws RangeError at the end of the bytes, as all others */
   byte (): number {
     const byte = this.#bytes[this.#at++]

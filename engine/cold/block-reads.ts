@@ -91,7 +91,8 @@ export class BlockReads {
     const found: Entry[] = []
     for (const [index, places] of this.#places) {
       const { update } = await this.block(index)
-      const wants = (place: number): boolean => places?.has(place) ?? true
+      const wants = (place: number, key: () => string): boolean =>
+        places?.has(place) ?? this.#keys.has(key())
       for (const entry of await inTurn(() => decodeEntries(update, limits, wants))) {
         if (this.#keys.has(entry.key)) found.push(entry)
       }

@@ -21,7 +21,7 @@ import { ByteWriter } from '../bytes/byte-writer.js'
 import { isIncarnation } from '../checks/decoded-values.js'
 import { UpdateRefusedError } from '../errors.js'
 import type { Limits } from '../limits.js'
-import { readEntry, skipEntry, writeEntry } from '../record/entry-bytes.js'
+import { keyAhead, readEntry, skipEntry, writeEntry } from '../record/entry-bytes.js'
 import type { Entry } from '../record/entry.js'
 import { readShapes, ShapeTable } from '../row/shape-table.js'
 import { entriesIn, type Run } from './run.js'
@@ -83,7 +83,7 @@ export function decodeUpdate (bytes: Uint8Array, limits: Limits): Run[] {
 }
 
 /** Is asked of each live entry, by its place among them, from 0. */
-type WantsEntry = (place: number) => boolean
+type WantsEntry = (place: number, key: () => string) => boolean
 
 /** Live entries of an update. Others than the wanted are not looked at. @throws as decodeUpdate */
 export function decodeEntries (bytes: Uint8Array, limits: Limits, wants?: WantsEntry): Entry[] {
@@ -125,6 +125,7 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
   const runs: Run[] = []
   let previous = Infinity
   let place = 0
+  const key = (): string => keyAhead(reader)
   for (let i = 0; i < sections; i++) {
     const incarnation = reader.count()
     let clock = reader.count()
@@ -151,7 +152,7 @@ function readSections (reader: ByteReader, limits: Limits, wants: WantsEntry | u
       const entries = isLive ? new Array<Entry>(Math.min(length, limits.maxPendingEntries)) : null
       let kept = 0
       for (let k = 0; entries !== null && k < length; k++) {
-        if (wants?.(place++) === false) {
+        if (wants?.(place++, key) === false) {
           skipEntry(reader)
           continue
         }

@@ -125,6 +125,15 @@ function readLineage (reader: ByteReader): Lineage {
   throw new RangeError('a copy names no original')
 }
 
+/** The key of the next entry, which stays unread. @throws RangeError */
+export function keyAhead (reader: ByteReader): string {
+  const { left } = reader
+  reader.byte()
+  const key = reader.text()
+  reader.backTo(left)
+  return key
+}
+
 /** Goes past an entry by its lengths. @throws RangeError when the bytes end too early */
 export function skipEntry (reader: ByteReader): void {
   const marks = reader.byte()

@@ -112,7 +112,11 @@ export const decoders: readonly Decoder[] = [
     sample: random => drawFolded(random).blocks[0] as Uint8Array,
     take (bytes) {
       try {
-        decodeEntries(decodeBlock(bytes).update, limits, place => place % 2 === 1)
+        decodeEntries(
+          decodeBlock(bytes).update,
+          limits,
+          (place, key) => (place + key().length) % 2 === 1
+        )
         return 'understood'
       } catch (error) {
         const isRefusal = error instanceof RangeError || error instanceof UpdateRefusedError
