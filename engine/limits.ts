@@ -594,6 +594,11 @@ const usual = Object.freeze({
    */
   maxIdleWalBytes: 16 * MIB,
   /**
+   * Pages that SQLite keeps of each store, beside the memory budget: those of a commit, and the
+   * inner ones of its tables. The system caches the others. The driver's default is 16 MB.
+   */
+  maxStoreCacheBytes: 2 * MIB,
+  /**
    * Bytes on its disk that a store keeps free for the roster: that has to be written down also when
    * nothing else can be. It has hundreds of kilobytes in the largest cluster (maxRosterStores).
    */

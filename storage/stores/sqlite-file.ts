@@ -143,6 +143,7 @@ function prepareFile (
   db.pragma(`synchronous = ${options.durability === 'sync' ? 'FULL' : 'NORMAL'}`)
   // Only where the checkpoints of SqliteStore cannot keep up.
   db.pragma(`wal_autocheckpoint = ${limits.maxWalPages * 8}`)
+  db.pragma(`cache_size = ${-Math.ceil(limits.maxStoreCacheBytes / 1024)}`)
   db.pragma(`journal_size_limit = ${limits.maxIdleWalBytes}`)
   if (options.maxFileBytes !== undefined) {
     const pageBytes = Number(db.pragma('page_size', { simple: true }))

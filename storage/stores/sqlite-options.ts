@@ -32,7 +32,7 @@ export interface SqliteStoreOptions {
   readonly shards?: number
   /**
    * Of these the store keeps maxWalPages, maxIdleWalBytes, maxQuarantinedBlobs, minDeadDeltaBytes,
-   * maxCommitBytes, maxCommitBlobs, maxTrailBytes and spareDiskBytes.
+   * maxCommitBytes, maxCommitBlobs, maxTrailBytes, maxStoreCacheBytes and spareDiskBytes.
    */
   readonly limits: Limits
   /**
@@ -68,7 +68,8 @@ export function checkSqliteOptions (options: SqliteStoreOptions): void {
     throw new TypeError(`${name} of openSqliteStore must be ${must}, got ${describe(value)}`)
   }
   assertBounds(limits, ['maxWalPages', 'maxIdleWalBytes', 'maxQuarantinedBlobs',
-    'minDeadDeltaBytes', 'maxCommitBytes', 'maxCommitBlobs', 'spareDiskBytes', 'maxTrailBytes'])
+    'minDeadDeltaBytes', 'maxCommitBytes', 'maxCommitBlobs', 'spareDiskBytes', 'maxTrailBytes',
+    'maxStoreCacheBytes'])
 }
 
 /** The block of a small shard is less than a page, and its fold writes whole ones (ADR 39). */

@@ -75,7 +75,16 @@ export const SQL = {
       FROM snapshots
       WHERE shard > ? AND is_placed(shard, folded, checksum, row_checksum)
       ORDER BY shard LIMIT ${ROWS_PER_STEP}`,
-  allSnapshots: 'SELECT shard, folded, checksum, data FROM snapshots',
+  countSnapshots: 'SELECT COUNT(*) FROM snapshots',
+  // Many rows as two values: the driver takes 5 µs for a row with a blob (cold/read-rows.ts).
+  someSnapshots: `
+    SELECT GROUP_CONCAT(shard || ',' || folded || ',' || checksum || ',' || IFNULL(bytes, 0)),
+        UNHEX(GROUP_CONCAT(HEX(IIF(bytes <= :mostBytes, data, NULL)), ''))
+      FROM (
+        SELECT shard, folded, checksum, data,
+            IIF(TYPEOF(data) IN ('blob', 'null'), LENGTH(data), -1) AS bytes
+          FROM snapshots WHERE shard > :after LIMIT :most
+      )`,
   allCommits: 'SELECT id, places, data FROM commits',
   blockIdsAbove: 'SELECT id FROM blocks WHERE id > ? ORDER BY id LIMIT ?',
   hotSet: 'SELECT data, checksum FROM notes WHERE id = 1',

@@ -50,7 +50,8 @@ interface Tail {
 
 export class TailSizes {
   readonly #limits: Limits
-  readonly #tails = new Map<number, Tail>()
+  /** Most cold shards have no delta, and rest as the bytes of their snapshots. */
+  readonly #tails = new Map<number, Tail | number>()
   /** Bytes of the blocks that wait for their snapshot. */
   readonly #given = new Map<number, number>()
   readonly #unplain = new Set<number>()
@@ -64,11 +65,14 @@ export class TailSizes {
     this.#limits = limits
   }
 
+  #of (shard: number): Tail {
+    const tail = this.#tails.get(shard) ?? 0
+    return typeof tail === 'number' ? { snapshotBytes: tail, deltas: 0, deltaBytes: 0 } : tail
+  }
+
   delta (shard: number, bytes: number): void {
-    let tail = this.#tails.get(shard)
-    if (tail === undefined) {
-      this.#tails.set(shard, tail = { snapshotBytes: 0, deltas: 0, deltaBytes: 0 })
-    }
+    const tail = this.#of(shard)
+    if (tail.deltas === 0) this.#tails.set(shard, tail)
     this.deltas++
     this.added++
     tail.deltas++
@@ -82,7 +86,7 @@ export class TailSizes {
   snapshot (shard: number, bytes: number): void {
     const snapshotBytes = bytes + (this.#given.get(shard) ?? 0)
     this.#end(shard)
-    this.#tails.set(shard, { snapshotBytes, deltas: 0, deltaBytes: 0 })
+    this.#tails.set(shard, snapshotBytes)
   }
 
   drop (shard: number): void {
@@ -91,7 +95,7 @@ export class TailSizes {
   }
 
   #end (shard: number): void {
-    this.deltas -= this.#tails.get(shard)?.deltas ?? 0
+    this.deltas -= this.#of(shard).deltas
     this.#given.delete(shard)
     this.#unplain.delete(shard)
     this.#late.delete(shard)
@@ -113,14 +117,14 @@ export class TailSizes {
 
   /** Whether a shard that is in memory had better be folded before it leaves. */
   isLongToLeave (shard: number): boolean {
-    const { snapshotBytes = 0, deltaBytes = 0 } = this.#tails.get(shard) ?? {}
+    const { snapshotBytes, deltaBytes } = this.#of(shard)
     return this.coldLength(shard) > LEAVING_TAIL || this.#late.has(shard) ||
       deltaBytes > Math.min(snapshotBytes, this.#limits.maxLeavingTailBytes)
   }
 
   /** The length of a tail, where 1 is as long as that of a cold shard should be. */
   coldLength (shard: number): number {
-    const { snapshotBytes = 0, deltas = 0, deltaBytes = 0 } = this.#tails.get(shard) ?? {}
+    const { snapshotBytes, deltas, deltaBytes } = this.#of(shard)
     const { maxColdDeltas, minStoredDeltaBytes } = this.#limits
     return Math.max(
       deltas / Math.max(maxColdDeltas, snapshotBytes / COLD_BYTES_PER_DELTA),
@@ -131,7 +135,7 @@ export class TailSizes {
 
   /** Of the snapshot with its blocks, and of the deltas behind it. */
   bytesOf (shard: number): number {
-    const { snapshotBytes = 0, deltaBytes = 0 } = this.#tails.get(shard) ?? {}
+    const { snapshotBytes, deltaBytes } = this.#of(shard)
     return snapshotBytes + deltaBytes
   }
 
@@ -151,16 +155,14 @@ export class TailSizes {
 
   /** Whether the fold may wait where nearly all entries of the shard are live. */
   mayGrow (shard: number): boolean {
-    const { snapshotBytes = 0, deltas = 0, deltaBytes = 0 } = this.#tails.get(shard) ?? {}
+    const { snapshotBytes, deltas, deltaBytes } = this.#of(shard)
     const { maxStoredDeltas, minGrowingTailBytes } = this.#limits
     return deltas < maxStoredDeltas && deltaBytes >= deltas * LARGE_DELTA_BYTES &&
       deltaBytes <= Math.max(minGrowingTailBytes, snapshotBytes * GROWING_TAIL_SHARE)
   }
 
   #isLong (shard: number, leastBytes: number): boolean {
-    const tail = this.#tails.get(shard)
-    if (tail === undefined) return false
-    const { snapshotBytes, deltas, deltaBytes } = tail
+    const { snapshotBytes, deltas, deltaBytes } = this.#of(shard)
     const paidDeltas = Math.floor(snapshotBytes / SNAPSHOT_BYTES_PER_DELTA)
     const paidBytes = snapshotBytes * (snapshotBytes < LARGE_SNAPSHOT_BYTES ? 1 : LARGE_TAIL_SHARE)
     return deltas >= Math.max(this.#limits.maxStoredDeltas, paidDeltas) ||

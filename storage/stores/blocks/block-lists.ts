@@ -34,7 +34,8 @@ const NO_IDS: ShardBlockIds = { current: [], given: [] }
 export class BlockLists {
   /** Given blocks for which the file had no room, by id: those of unfinished folds at most. */
   readonly held = new Map<number, Uint8Array>()
-  readonly #shards = new Map<number, ShardBlockIds>()
+  /** A small shard has one block, and rests as its id: lists would take five times the heap. */
+  readonly #shards = new Map<number, ShardBlockIds | number>()
   readonly #dead = new Set<number>()
   /** Dead as well, until the next sweep. */
   readonly #unswept = new Set<number>()
@@ -53,7 +54,7 @@ export class BlockLists {
 
   /** A snapshot in the file has these rows. */
   named (shard: number, ids: readonly number[]): void {
-    this.#shards.set(shard, { current: ids, given: ids })
+    this.#set(shard, { current: ids, given: ids })
     for (const id of ids) {
       this.#dead.delete(id)
       this.#lastId = Math.max(this.#lastId, id)
@@ -61,12 +62,23 @@ export class BlockLists {
   }
 
   currentOf (shard: number): readonly number[] {
-    return this.#shards.get(shard)?.current ?? []
+    return this.#of(shard).current
+  }
+
+  #of (shard: number): ShardBlockIds {
+    const ids = this.#shards.get(shard) ?? NO_IDS
+    return typeof ids === 'number' ? { current: [ids], given: [ids] } : ids
+  }
+
+  #set (shard: number, ids: ShardBlockIds): void {
+    const { current, given } = ids
+    const isOne = current.length === 1 && given.length === 1 && current[0] === given[0]
+    this.#shards.set(shard, isOne ? current[0] as number : ids)
   }
 
   plan ({ drops, blocks, snapshots }: Omit<StoreBatch, 'deltas' | 'cursors'>): BlockPlan {
     const shards = new Map(drops.map(shard => [shard, NO_IDS]))
-    const of = (shard: number) => shards.get(shard) ?? this.#shards.get(shard) ?? NO_IDS
+    const of = (shard: number) => shards.get(shard) ?? this.#of(shard)
     let id = this.#lastId
     const ids = blocks.map(({ shard, index }) => {
       do id++
@@ -78,7 +90,7 @@ export class BlockLists {
     for (const { shard } of snapshots) shards.set(shard, { ...of(shard), current: of(shard).given })
     const dying = new Set(ids)
     for (const [shard, { current, given }] of shards) {
-      const before = this.#shards.get(shard) ?? NO_IDS
+      const before = this.#of(shard)
       // An id never changes its index.
       for (const list of [before.current, before.given]) {
         list.forEach((each, i) => current[i] === each || given[i] === each || dying.add(each))
@@ -90,7 +102,8 @@ export class BlockLists {
 
   /** The given blocks that no snapshot has once a plan is done. */
   *waitingWith ({ shards }: BlockPlan): Generator<[shard: number, id: number], void, undefined> {
-    for (const [shard, { current, given }] of new Map([...this.#shards, ...shards])) {
+    for (const shard of new Set([...this.#shards.keys(), ...shards.keys()])) {
+      const { current, given } = shards.get(shard) ?? this.#of(shard)
       for (const [index, id] of given.entries()) if (current[index] !== id) yield [shard, id]
     }
   }
@@ -115,7 +128,7 @@ export class BlockLists {
   ): void {
     for (const [shard, lists] of shards) {
       if (lists === NO_IDS) this.#shards.delete(shard)
-      else this.#shards.set(shard, lists)
+      else this.#set(shard, lists)
     }
     for (const id of dying) {
       if (!this.held.delete(id)) (small.has(id) ? this.#unswept : this.#dead).add(id)

@@ -11,16 +11,19 @@ import { packBlobs, type RowPage } from '../../cold-reads.js'
 import { SQL } from '../sqlite-statements.js'
 import type { SqliteFile } from '../sqlite-file.js'
 import type { Steps } from '../../../engine/steps.js'
-import { blobChecksum, snapshotChecksum } from '../stored-blobs.js'
+import { blobChecksum, plainBytes, snapshotChecksum } from '../stored-blobs.js'
 import { isBytes } from '../../../engine/checks/plain.js'
 import { isCount } from '../../../engine/checks/decoded-values.js'
 import { wasRebuilt } from '../reading/rebuild.js'
 
 type Pages<T> = Generator<RowPage, T, undefined>
-type SnapshotColumns = [shard: number, folded: number, checksum: number, data: unknown]
+/** Four numbers for each row, and the data of the small ones behind each other. */
+type SnapshotColumns = [numbers: string | null, joined: Uint8Array | null]
 
 /** Blobs in a page: the node decodes one page while the next one is read. */
 const PAGE_BLOBS = 2048
+/** A snapshot of more is read by itself, so that a page of graves is no hundred megabytes. */
+const JOINED_BYTES = 512
 
 export interface ReadRows {
   readonly contents: FileContents
@@ -42,26 +45,36 @@ export function* readRowPages (file: SqliteFile, limits: Limits): Pages<ReadRows
   return { contents, named }
 }
 
-function* snapshots ({ db, live, lists, limits }: FileContents, named: number[]): Pages<boolean> {
+function* snapshots (contents: FileContents, named: number[]): Pages<boolean> {
+  const { db, sql, live, lists, limits } = contents
   const page = new BlobPage('snapshots', limits)
-  let last = -1
-  for (
-    const [shard, folded, checksum, data] of db.prepare<[], SnapshotColumns>(SQL.allSnapshots).raw()
-      .iterate()
-  ) {
-    const bytes = data ?? NO_SNAPSHOT
-    if (shard <= last || !isBytes(bytes) || checksum !== snapshotChecksum(bytes, shard, folded)) {
-      return false
+  const some = db.prepare<[object], SnapshotColumns>(SQL.someSnapshots).raw()
+  let left = db.prepare<[], number>(SQL.countSnapshots).pluck().get() ?? 0
+  for (let after = -1; left > 0;) {
+    const [text, joined] = some.get({ after, most: PAGE_BLOBS, mostBytes: JOINED_BYTES }) ?? []
+    // Rows that are out of order are not found by their numbers.
+    if (typeof text !== 'string') return false
+    const [numbers, small] = [text.split(','), plainBytes(joined ?? NO_SNAPSHOT)]
+    for (let i = 0, at = 0; i < numbers.length; i += 4, left--) {
+      const [shard, folded] = [Number(numbers[i]), Number(numbers[i + 1])]
+      const length = Number(numbers[i + 3])
+      if (!(shard > after && isCount(folded) && isCount(length))) return false
+      const bytes = length <= JOINED_BYTES
+        ? small.subarray(at, at += length)
+        : sql.snapshot.get(shard)?.data
+      if (!isBytes(bytes) || Number(numbers[i + 2]) !== snapshotChecksum(bytes, shard, folded)) {
+        return false
+      }
+      live.folded(after = shard, folded)
+      if (length === 0) continue
+      const { ids, snapshot } = viewIds(bytes)
+      lists.named(shard, ids)
+      for (const id of ids) named.push(id)
+      if (page.isFullWith(shard, snapshot)) yield page.take()
     }
-    live.folded(last = shard, folded)
-    if (data === null) continue
-    const { ids, snapshot } = viewIds(bytes)
-    lists.named(shard, ids)
-    for (const id of ids) named.push(id)
-    if (page.isFullWith(shard, snapshot)) yield page.take()
   }
   yield page.take()
-  return true
+  return left === 0
 }
 
 function* deltas ({ db, live, limits }: FileContents): Pages<boolean> {
