@@ -41,18 +41,20 @@ export interface StepOptions {
   readonly isWanted?: () => boolean
   /** As Turns.runAhead. Default: false. */
   readonly goesAhead?: boolean
+  /** Does each step, in the place of Turns.run. */
+  readonly inTurn?: <T>(piece: () => T) => Promise<T>
 }
 
 /** @returns undefined where the work was wanted no longer. @throws what a step throws */
 export async function inTurns<T> (
   steps: Steps<T | undefined>,
   { ports, limits }: { readonly ports: TurnPorts, readonly limits: Limits },
-  { isWanted, goesAhead = false }: StepOptions = {}
+  { isWanted, goesAhead = false, inTurn }: StepOptions = {}
 ): Promise<T | undefined> {
   const turns = turnsOf(ports)
   const next = () => isWanted?.() === false ? steps.return(undefined) : steps.next()
   for (let count = 1;; count++) {
-    const step = await (goesAhead ? turns.runAhead(next) : turns.run(next))
+    const step = await (inTurn?.(next) ?? (goesAhead ? turns.runAhead(next) : turns.run(next)))
     if (step.done === true) return step.value
     if (count % limits.maxStepsPerTurn === 0) await turns.next()
   }

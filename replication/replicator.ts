@@ -36,7 +36,7 @@ import { Roster } from './roster/roster.js'
 import { RosterWatch } from './moves/roster-watch.js'
 import { MemberWatch } from './moves/member-watch.js'
 import type { CacheShape } from './membership/cache-shape.js'
-import type { StateVector } from '../engine/base/state-vector.js'
+import type { KnownByShard } from '../storage/residency/residency.js'
 import { bytesOfStores, phaseSaid, type CacheState } from './membership/heartbeat.js'
 import { Strangers } from './membership/strangers.js'
 import { Brought } from './moves/brought.js'
@@ -252,12 +252,12 @@ export class Replicator {
    * Takes back the placement groups of which the store had something.
    * @param stored by shard, the entries that it had
    */
-  restore (stored: ReadonlyArray<readonly [shard: number, known: () => StateVector]>): void {
+  restore (stored: KnownByShard): void {
     const groups = new Set<number>()
-    for (const each of stored) {
-      this.#brought.add(each[0], each[1])
-      groups.add(this.topology.groupOf(each[0]))
-    }
+    stored.forEach((known, shard) => {
+      this.#brought.add(shard, known)
+      groups.add(this.topology.groupOf(shard))
+    })
     for (const group of groups) this.held.tell(group, 'restored')
     this.exchange.transfers.restore()
   }

@@ -1,4 +1,7 @@
 /** Everything a ShardSet is given, and the listener that it tells of changes. */
+import { Shard } from '../engine/shard.js'
+import type { ShardOptions } from '../engine/shard-state.js'
+import type { RecentOperations } from '../engine/write/recent-operations.js'
 import type { HybridClock } from '../engine/base/hlc.js'
 import type { EngineEvent } from '../engine/events.js'
 import type { Limits } from '../engine/limits.js'
@@ -51,4 +54,19 @@ export interface ShardSetListener {
   readonly onPending: () => void
   /** A cold shard was damaged, and has less now than this node has said. */
   readonly onLoss?: (shard: number) => void
+}
+
+/** The options that all shards of a cache have in common. */
+export type SharedShardOptions = Omit<ShardOptions, 'shard' | 'incarnation'> & {
+  readonly recent: RecentOperations
+}
+
+/** Without a spread, for which V8 would make hidden classes anew with each excerpt. */
+export function makeShard (
+  shared: SharedShardOptions,
+  shard: number,
+  incarnation: number,
+  own: Partial<SharedShardOptions>
+): Shard {
+  return new Shard(Object.assign({ shard, incarnation }, shared, own))
 }

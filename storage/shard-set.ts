@@ -16,8 +16,7 @@ import { takeOver } from '../engine/blocks/takeover.js'
 import { asOneUpdate } from '../engine/blocks/transfer.js'
 import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
 import type { CollectOptions } from '../engine/garbage/garbage.js'
-import { Shard, type MergeResult, type UpdateOrRuns } from '../engine/shard.js'
-import type { ShardOptions } from '../engine/shard-state.js'
+import type { Shard, MergeResult, UpdateOrRuns } from '../engine/shard.js'
 import type { Topology } from '../engine/topology/topology.js'
 import { DecodedRecords } from '../engine/record/decoded-records.js'
 import { RecentOperations } from '../engine/write/recent-operations.js'
@@ -30,7 +29,8 @@ import { loadShards } from './loading.js'
 import { onlyIfResident, type ColdShard } from './residency/residency.js'
 import { ShardTable } from './residency/shard-table.js'
 import { ShardIndexes } from './shard-indexes.js'
-import type { ShardSetContext, ShardSetListener } from './shard-set-context.js'
+import { makeShard, type SharedShardOptions, type ShardSetContext,
+  type ShardSetListener } from './shard-set-context.js'
 import type { Store } from './store.js'
 import { FlushQueue } from './flush-queue.js'
 import { Folds } from './folds.js'
@@ -50,9 +50,7 @@ export class ShardSet extends ShardTable {
   protected readonly queue: FlushQueue
   protected readonly folds: Folds
   protected readonly decoded: DecodedRecords
-  protected readonly shared: Omit<ShardOptions, 'shard' | 'incarnation'> & {
-    recent: RecentOperations
-  }
+  protected readonly shared: SharedShardOptions
   readonly #clock: ClockFollowing
   /** Shards whose buffered writes the listener knows of: their next delta is no news. */
   readonly #toldEarly = new Set<number>()
@@ -146,9 +144,9 @@ export class ShardSet extends ShardTable {
     }
   }
 
-  protected override begin (shard: number, incarnation: number, shared = this.shared): Shard {
+  protected override begin (shard: number, life: number, onEvent = this.shared.onEvent): Shard {
     const onRecord = this.indexes.begin(shard, () => begun)
-    const begun: Shard = new Shard({ ...shared, shard, incarnation, onRecord })
+    const begun: Shard = makeShard(this.shared, shard, life, { onEvent, onRecord })
     return begun
   }
 

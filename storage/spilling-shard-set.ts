@@ -24,9 +24,9 @@ import type { Fields } from '../engine/base/values.js'
 import type { LargeRead } from '../engine/record/reading.js'
 import type { MergeResult, UpdateOrRuns } from '../engine/merge/merging.js'
 import { entriesIn, type Run } from '../engine/log/run.js'
-import { Shard } from '../engine/shard.js'
+import type { Shard } from '../engine/shard.js'
 import { ShardSet } from './shard-set.js'
-import type { ShardSetContext, ShardSetListener } from './shard-set-context.js'
+import { makeShard, type ShardSetContext, type ShardSetListener } from './shard-set-context.js'
 import type { TidyOrder, VisitSeries, VisitTerms } from './residency/shard-access.js'
 import type { Write } from '../engine/write/write.js'
 import { decodeUpdate } from '../engine/log/update.js'
@@ -55,10 +55,11 @@ export class SpillingShardSet extends ShardSet {
     this.decoded.keepAtMost(Math.ceil(options.budget.bytes / BUDGET_PER_DECODED))
     const decoded = new DecodedRecords({ maxDecodedRecords: 1, maxDecodedBytes: 0 })
     this.cold = new ColdShards({ ...context, ...options, table: this, folds: this.folds }, {
-      begin: (shard, incarnation) => this.#empty(shared => this.begin(shard, incarnation, shared)),
+      begin: (shard, incarnation) =>
+        this.#empty(onEvent => this.begin(shard, incarnation, onEvent)),
       beginExcerpt: shard =>
-        this.#empty(shared =>
-          new Shard({ ...shared, shard, incarnation: this.incarnationOf(shard), decoded })
+        this.#empty(onEvent =>
+          makeShard(this.shared, shard, this.incarnationOf(shard), { onEvent, decoded })
         ),
       discard: shard => this.indexes.drop(shard),
       log: shard => this.queue.log(shard),
@@ -76,11 +77,11 @@ export class SpillingShardSet extends ShardSet {
     })
   }
 
-  #empty (begin: (shared: typeof this.shared) => Shard): EmptyShard {
+  #empty (begin: (onEvent: (event: EngineEvent) => void) => Shard): EmptyShard {
     const onEvent = (event: EngineEvent): void => {
       if (empty.isFilled) this.context.onEvent(event)
     }
-    const empty: EmptyShard = { found: begin({ ...this.shared, onEvent }), isFilled: false }
+    const empty: EmptyShard = { found: begin(onEvent), isFilled: false }
     return empty
   }
 
@@ -294,7 +295,7 @@ export class SpillingShardSet extends ShardSet {
   #foldCold (shard: number, order?: TidyOrder): Promise<boolean> {
     const parts = {
       begin: (onEvent: (event: EngineEvent) => void) =>
-        new Shard({ ...this.shared, onEvent, shard, incarnation: this.incarnationOf(shard) }),
+        makeShard(this.shared, shard, this.incarnationOf(shard), { onEvent }),
       onFolded: () => this.digests.changed(shard)
     }
     return BlockWork.run(

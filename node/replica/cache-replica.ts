@@ -9,7 +9,6 @@ import { everyStep, everyStepInTurn } from '../../engine/base/every-step.js'
 import { StoreError } from '../../engine/errors.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
 import type { Limits } from '../../engine/limits.js'
-import type { StateVector } from '../../engine/base/state-vector.js'
 import type { Ports, Timers } from '../../engine/ports.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
 import { turnsOf, type Turns } from '../../engine/turns.js'
@@ -20,7 +19,7 @@ import type { SalvagedShard } from '../../replication/repair/salvage.js'
 import { Replicator } from '../../replication/replicator.js'
 import { unknownRoster } from '../../replication/roster/roster-text.js'
 import { Persister } from '../../storage/write-behind/persister.js'
-import type { ShardCounts } from '../../storage/residency/residency.js'
+import type { KnownByShard, ShardCounts } from '../../storage/residency/residency.js'
 import { ShardSet } from '../../storage/shard-set.js'
 import { ROSTER, type Store } from '../../storage/store.js'
 import type { OnMillpondEvent } from '../events.js'
@@ -59,8 +58,7 @@ export class CacheReplica {
   readonly #turns: Turns
   #rows: Promise<StartRows | null> | undefined
   #cold: ColdShards | undefined
-  /** By shard, the entries that the store had. */
-  #loaded: Array<[shard: number, known: () => StateVector]> = []
+  #loaded: KnownByShard = new Map()
   #counted: { readonly counts: ShardCounts, readonly atMs: number } | undefined
 
   constructor (
@@ -144,7 +142,8 @@ export class CacheReplica {
     const rows = await (this.#rows ?? readStartRows(this.#cold.context))
     this.#rows = undefined
     const cold = await readBack(this.#cold, rows, store => this.#loadWhole(store))
-    this.#loaded = cold.concat(this.#loaded)
+    for (const [shard, known] of this.#loaded) cold.set(shard, known)
+    this.#loaded = cold
     // They are kept. The first heartbeat would compute all in one turn.
     for (const group of shards.rows.size > 0 ? topology.allGroups() : []) {
       await this.#turns.run(() => shards.loggedRoot(group))
@@ -167,14 +166,14 @@ export class CacheReplica {
           { changed: 'no' }
         )
       }
-      this.#loaded.push([shard, () => known])
+      this.#loaded.set(shard, () => known)
     }
   }
 
   /** Takes its placement groups back, whose shards were loaded. */
   hold (): void {
     this.replicator.restore(this.#loaded)
-    this.#loaded = []
+    this.#loaded = new Map()
     this.#cold?.start()
   }
 

@@ -17,16 +17,17 @@ import { encodeStateVector, type StateVector } from '../../engine/base/state-vec
 import { broughtPatienceMs } from '../../engine/timing.js'
 import { questionsOf } from '../messages/shard-lists.js'
 import type { CacheContext } from '../contexts.js'
+import type { KnownByShard } from '../../storage/residency/residency.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import type { PeerClient } from '../peers/peer-client.js'
 
 interface BroughtGroup {
   /** By shard, the state vector that the store had. */
-  readonly shards: Map<number, () => StateVector>
+  readonly shards: KnownByShard
   /** The holder that was asked last ... */
   holder?: NodeLife
   /** ... those of `shards` that it has yet to take ... */
-  lacking: Map<number, () => StateVector>
+  lacking: KnownByShard
   /** ... for how long it has answered and taken nothing more ... */
   idleMs: number
   /** ... and when it answered last, on the monotonic clock. */
@@ -49,7 +50,7 @@ export class Brought {
   }
 
   /** Notes what the store had of a shard. A node that finds no holder never asks for that. */
-  add (shard: number, known: () => StateVector): void {
+  add (shard: number, known: (shard: number) => StateVector): void {
     const group = this.#context.topology.groupOf(shard)
     const brought = this.#groups.get(group) ??
       { shards: new Map(), lacking: new Map(), idleMs: 0, answeredMs: 0 }
@@ -85,7 +86,9 @@ export class Brought {
   async #offer (holder: NodeLife, brought: readonly BroughtGroup[]): Promise<boolean> {
     const { limits, self } = this.#context
     const offered = brought.flatMap(({ lacking }) =>
-      [...lacking].map(([shard, known]) => [lacking, shard, encodeStateVector(known())] as const)
+      [...lacking].map(([shard, known]) =>
+        [lacking, shard, encodeStateVector(known(shard))] as const
+      )
     )
     let hasTaken = false
     for (const page of questionsOf(offered, limits)) {

@@ -54,6 +54,8 @@ export function answerDiffs (
   return shards.visitEach({
     shards: asked,
     needOf: place => needOfDiff(shards, asked[place] as number, sinceAt(place), limits),
+    shareOf: place =>
+      bytesOfCold(shards, asked[place] as number, sinceAt(place)) / limits.maxDiffReplyBytes,
     work: place => {
       const shard = asked[place] as number
       const diff = isThere(shard) ? diffIn(shards, shard, sinceAt(place), limits) : null
@@ -73,6 +75,15 @@ function sizeOfDiff ({ floor, stateVector, counts }: ColdShard, seen: StateVecto
   const since = canPatch(floor, seen) ? seen : new Map<number, number>()
   const clocks = entriesBelow(stateVector) - entriesBelow(meet(stateVector, since))
   return { since, clocks, entries: Math.min(clocks, counts.liveEntries) }
+}
+
+/** A guess at the diff of a cold shard. */
+function bytesOfCold (shards: ShardSet, shard: number, seen: StateVector): number {
+  const residency = shards.at(shard)
+  if (residency.state !== 'cold') return 0
+  const { facts } = residency
+  return shards.storedBytes(shard) * sizeOfDiff(facts, seen).entries /
+    Math.max(1, facts.counts.liveEntries)
 }
 
 function needOfDiff (
@@ -104,8 +115,7 @@ function diffIn (
       const { entries } = sizeOfDiff(facts, since)
       if (entries > limits.maxExcerptItems && shards.isOversize(shard, true)) {
         // No answer is large enough for it: the asker would only ask again.
-        const bytes = shards.storedBytes(shard) * entries / facts.counts.liveEntries
-        return Math.ceil(Math.max(bytes, limits.maxDiffReplyBytes))
+        return Math.ceil(Math.max(bytesOfCold(shards, shard, since), limits.maxDiffReplyBytes))
       }
       return diffOf(facts, since, () => shards.hydrate(facts), limits)
     }

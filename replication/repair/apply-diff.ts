@@ -108,9 +108,11 @@ export async function applyInPieces (
     if (isAtHand) yield* apply(diff)
     else cold.push(diff)
   }
-  for (const { items } of packed(diffs, roomOf, room)) {
-    await run(oneAfterAnother(items.map(unlessCold)))
-    if (cold.length > 0) {
+  const pieces = packed(diffs, roomOf, room)
+  for (const piece of pieces) {
+    await run(oneAfterAnother(piece.items.map(unlessCold)))
+    // Their reads wait side by side: one after the other, each takes turns of a busy node.
+    if (cold.length >= (piece === pieces.at(-1) ? 1 : limits.maxHydrations)) {
       await Promise.all(
         cold.splice(0).map(diff => shards.during(diff.shard, () => run(apply(diff))))
       )

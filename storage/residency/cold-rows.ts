@@ -5,7 +5,7 @@
  */
 import { ByteReader } from '../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'
-import type { ColdShard, Residency } from './residency.js'
+import type { ColdShard, KnownByShard, Residency } from './residency.js'
 import { NO_FLOOR, marksOf, type FloorMarks } from '../../engine/garbage/floor.js'
 import type { Limits } from '../../engine/limits.js'
 import { readShardRow, writeShardRow } from '../../engine/blocks/snapshot.js'
@@ -66,11 +66,13 @@ export class ColdRows {
   }
 
   /** For each shard, all that it has seen by now. It is decoded when it is asked for. */
-  *known (): Generator<[shard: number, known: () => StateVector], void> {
-    for (const [shard, text] of this.#texts) {
-      const floor = this.#floors.get(shard)
-      yield [shard, () => knownInRow(this.#decode(text, floor))]
-    }
+  known (): KnownByShard {
+    const [texts, floors] = [new Map(this.#texts), new Map(this.#floors)]
+    const knownOf = (shard: number): StateVector =>
+      knownInRow(this.#decode(texts.get(shard) as string, floors.get(shard)))
+    const known: KnownByShard = new Map()
+    for (const shard of texts.keys()) known.set(shard, knownOf)
+    return known
   }
 
   /** @param text the bytes of the row, where they are at hand. Those of a floor have its graves */

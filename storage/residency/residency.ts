@@ -117,3 +117,6 @@ export function onlyIfResident (residency: Residency): Shard | undefined {
       return undefined
   }
 }
+
+/** The entries that a store had of each shard at a start. Thousands of shards share a function. */
+export type KnownByShard = Map<number, (shard: number) => StateVector>

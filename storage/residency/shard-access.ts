@@ -27,6 +27,12 @@ export interface VisitSeries<T> {
   readonly work: (place: number, until?: StateVector) => boolean
   /** Takes the place of `work` for a shard that cannot be read. Default: the series fails. */
   readonly unread?: (place: number) => void
+  /**
+   * Lets shards be visited side by side, as many as their part of the reply leaves room for. `work`
+   * is then called in any order, and also for some after it has returned false.
+   * @returns about how much of the reply a cold shard takes, where 1 is all of it
+   */
+  readonly shareOf?: (place: number) => number
   /** @param visited one at least, where there is a shard */
   readonly end: (visited: number) => T
 }
@@ -88,7 +94,7 @@ export abstract class ShardAccess {
     return work()
   }
 
-  /** Visits shards one after the other. It ends early after intervals.coldReplyMs of waiting. */
+  /** Visits shards in their order. It ends early after intervals.coldReplyMs of waiting. */
   visitEach<T> ({ shards, work, end }: VisitSeries<T>): T | Promise<T> {
     let visited = 0
     while (visited < shards.length && work(visited++));

@@ -66,11 +66,20 @@ export class Chores {
 
   /** Folds a shard whose tail is so long, as TailSizes.coldLength tells it. */
   foldFrom (shard: number, length: number): void {
-    const { persister, folds } = this.#context
-    const isDue = (): boolean =>
-      !persister.isFailing &&
+    if (this.#isLong(shard, length)) this.#fold(shard, length)
+  }
+
+  #isLong (shard: number, length: number): boolean {
+    const { persister } = this.#context
+    return !persister.isFailing &&
       (persister.tails.coldLength(shard) >= length || persister.wantsSnapshot(shard))
-    this.add(shard, isDue, () => this.#parts.foldCold(shard), async () => folds.soon(shard))
+  }
+
+  /** Apart: each delta of a cold shard would make these closures. */
+  #fold (shard: number, length: number): void {
+    const isDue = (): boolean => this.#isLong(shard, length)
+    const fold = async (): Promise<void> => this.#context.folds.soon(shard)
+    this.add(shard, isDue, () => this.#parts.foldCold(shard), fold)
   }
 
   /** For each residency sweep. It also finds folds that have failed, or that a start left. */

@@ -7,6 +7,7 @@
  */
 import { Account } from '../budget/account.js'
 import { Chores, type ChoreParts } from './chores.js'
+import { ColdTurns } from './cold-turns.js'
 import { Hydrating, type HydratingParts } from './hydrating.js'
 import { HydrationQueue } from './hydration-queue.js'
 import { KeyWindows } from './key-windows.js'
@@ -22,6 +23,7 @@ import type { Timer } from '../../engine/ports.js'
 import { UnavailableError } from '../../engine/errors.js'
 import { UnreadCursors, type UnreadCursorParts } from './unread-cursors.js'
 import { heapOfRow } from '../../engine/cold/heap-bytes.js'
+import { turnsOf } from '../../engine/turns.js'
 import { intervals } from '../../engine/timing.js'
 import { onlyIfResident } from '../residency/residency.js'
 
@@ -78,7 +80,7 @@ export class ColdShards {
   #timer: Timer | undefined
 
   constructor (
-    given: Omit<SpillingContext, 'account' | 'isRunning' | 'onFailed'>,
+    given: Omit<SpillingContext, 'account' | 'turns' | 'isRunning' | 'onFailed'>,
     parts: ColdShardParts
   ) {
     const { table, budget, topology, ports, limits } = given
@@ -92,7 +94,8 @@ export class ColdShards {
       onWork: () => this.spills.soon()
     })
     const isRunning = (): boolean => this.#timer !== undefined
-    const context = this.context = { ...given, account, isRunning, onFailed: this.#failed }
+    const turns = new ColdTurns(turnsOf(ports))
+    const context = this.context = { ...given, account, turns, isRunning, onFailed: this.#failed }
     const stored = this.stored = new StoredShardReads(context)
     const readers = this.readers = new Readers(context, stored)
     this.guestBytes = Math.max(limits.minGuestBytes, budget.bytes * GUEST_SHARE)
@@ -117,6 +120,7 @@ export class ColdShards {
       windows,
       hydrations,
       needsWhole: (shard, isChange) => this.needsWhole(shard, isChange),
+      isOversize: shard => this.isOversize(shard, true),
       keep: (shard, moreMs) => this.spills.keep(shard, moreMs)
     })
     this.spills = new Spills(context, {
@@ -201,10 +205,11 @@ export class ColdShards {
 
   /** As ShardAccess.during. */
   during<T> (shard: number, work: () => Promise<T>, isUrgent: boolean): Promise<T> {
-    const { table, isRunning } = this.context
+    const { table, turns, isRunning } = this.context
+    const hydrate = () => this.hydrations.add(shard, isUrgent)
     return this.visits.pinned(shard, async () => {
       while (table.isSpilled(shard)) {
-        await this.hydrations.add(shard, isUrgent)
+        await (isUrgent ? turns.hurrying(shard, hydrate) : hydrate())
         if (!isRunning()) throw new UnavailableError('this node is closing')
       }
       return await work()

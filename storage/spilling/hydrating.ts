@@ -130,7 +130,7 @@ export class Hydrating {
           found.restoreFloor(dug.all())
           this.#end(empty, isWhole)
         })
-        await inTurns(steps, this.#context, { goesAhead: true, isWanted })
+        await inTurns(steps, this.#context, { inTurn: opened.source.inTurn, isWanted })
       })
     } finally {
       if (table.isSpilled(shard)) discard(shard)

@@ -65,7 +65,7 @@ export class Readers {
       this.bytes += kept.bytes = READER_BYTES + reader.bytes + heapOfFloor(floor) +
         (checksums.length === 1 ? blockBytes : checksums.length * LISTED_BLOCK_BYTES)
     })
-    await inTurns(steps, this.#context, { goesAhead: true })
+    await inTurns(steps, this.#context, { inTurn: opened.source.inTurn })
     return reader
   }
 

@@ -1,5 +1,6 @@
 /** All that the parts of spilling share. */
 import type { Account } from '../budget/account.js'
+import type { ColdTurns } from './cold-turns.js'
 import type { ColdReads } from '../cold-reads.js'
 import type { Folds } from '../folds.js'
 import type { MemoryBudget } from '../budget/memory-budget.js'
@@ -22,6 +23,7 @@ export interface SpillingContext extends SpillingOptions, ShardSetContext {
   readonly table: ShardTable
   readonly folds: Folds
   readonly account: Account
+  readonly turns: ColdTurns
   /** Whether the node has joined, and has not closed: only then anything is stored. */
   readonly isRunning: () => boolean
   readonly onFailed: (error: unknown) => void

@@ -10,7 +10,6 @@ import { blobsIn, type PackedBlobs } from '../cold-reads.js'
 import type { SpillingContext } from './spilling-context.js'
 import { eachInSteps, type Steps } from '../../engine/steps.js'
 import { decodeSnapshot } from '../../engine/blocks/snapshot.js'
-import { turnsOf } from '../../engine/turns.js'
 
 export interface OpenedShard {
   readonly source: BlockSource
@@ -33,7 +32,7 @@ export class StoredShardReads {
 
   /** @throws what `work` throws; DamageError, StoreError */
   async open<T> (shard: number, work: (opened: OpenedShard) => Promise<T>): Promise<T> {
-    const { cold, store, persister, limits, ports } = this.#context
+    const { cold, store, persister, limits, turns } = this.#context
     while (persister.isReplacing(shard)) await persister.synced()
     const later = persister.unstoredDeltas(shard)
     this.#open.set(shard, [...this.#open.get(shard) ?? [], later])
@@ -45,7 +44,7 @@ export class StoredShardReads {
         limits,
         snapshot: tail.snapshot && decodeSnapshot(tail.snapshot, limits),
         read: async index => onlyBlock ?? await store.readBlock(shard, index),
-        inTurn: piece => turnsOf(ports).runAhead(piece)
+        inTurn: turns.of(shard)
       }
       return await work({ source, deltas, later })
     } finally {

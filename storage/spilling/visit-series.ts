@@ -1,7 +1,8 @@
 /**
  * The visits of one reply, such as a poll of hundreds of shards. They are done in order. Each wait
  * for the store takes a turn of a busy event loop, so small shards are read ahead: the more, the
- * further the series has come.
+ * further the series has come. A series that needs no order goes in waves: on a busy node one
+ * visit outlasts intervals.coldReplyMs, and a repair would take a trip for each shard.
  */
 import type { ColdShards } from './cold-shards.js'
 import { UnreadShardError, WHOLE_SHARD, type Need } from '../residency/residency.js'
@@ -11,7 +12,9 @@ import { intervals } from '../../engine/timing.js'
 /** As ShardAccess.visitEach. */
 export function visitEach<T> (cold: ColdShards, series: VisitSeries<T>): T | Promise<T> {
   for (let place = 0; place < series.shards.length; place++) {
-    if (needAt(cold, series, place) !== null) return waiting(cold, series, place)
+    if (needAt(cold, series, place) !== null) {
+      return (series.shareOf === undefined ? inOrder : inWaves)(cold, series, place)
+    }
     if (!atOnce(cold, series, place)) return series.end(place + 1)
   }
   return series.end(series.shards.length)
@@ -36,18 +39,64 @@ function atOnce (
   return work(place)
 }
 
-async function waiting<T> (cold: ColdShards, series: VisitSeries<T>, from: number): Promise<T> {
-  const { table, limits, ports: { clock } } = cold.context
-  const { shards, work, unread, end } = series
+async function inWaves<T> (cold: ColdShards, series: VisitSeries<T>, from: number): Promise<T> {
+  const { limits, ports: { clock } } = cold.context
+  const { shards, shareOf = () => 1, unread, end } = series
+  const endMs = clock.monotonicMs() + intervals.coldReplyMs
+  const state = { goesOn: true, isSlow: false }
+  let [place, share] = [from, 0]
+  const isOpen = (): boolean => state.goesOn && share < 1 && place < shards.length
+  do {
+    const wave: Array<Promise<void>> = []
+    try {
+      for (; isOpen() && wave.length < limits.maxColdReads; place++) {
+        const need = needAt(cold, series, place)
+        if (need === null) state.goesOn = atOnce(cold, series, place)
+        else if (state.isSlow) unread?.(place)
+        else {
+          share += shareOf(place)
+          wave.push(visitAt(cold, series, place, need, state))
+        }
+      }
+    } finally {
+      await Promise.all(wave)
+    }
+    share = 0
+  } while (isOpen() && (state.isSlow || clock.monotonicMs() < endMs))
+  return end(place)
+}
+
+async function visitAt (
+  { context: { table } }: ColdShards,
+  { shards, work, unread }: VisitSeries<unknown>,
+  place: number,
+  need: Need,
+  state: { goesOn: boolean, isSlow: boolean }
+): Promise<void> {
+  try {
+    if (!await table.visit(shards[place] as number, need, until => work(place, until))) {
+      state.goesOn = false
+    }
+  } catch (error) {
+    if (unread === undefined || !(error instanceof UnreadShardError)) throw error
+    unread(place)
+    // Each of the others would take as long, before the caller asks another holder.
+    state.isSlow ||= error.cause === undefined
+  }
+}
+
+async function inOrder<T> (cold: ColdShards, series: VisitSeries<T>, from: number): Promise<T> {
+  const { limits, ports: { clock } } = cold.context
+  const { shards, unread, end } = series
   const endMs = clock.monotonicMs() + intervals.coldReplyMs
   const releases = new Map<number, () => void>()
-  let [place, ahead, visits, goesOn] = [from, from, 0, true]
-  let isSlow = false
+  const state = { goesOn: true, isSlow: false }
+  let [place, ahead, visits] = [from, from, 0]
   try {
-    for (; goesOn && place < shards.length; place++) {
+    for (; state.goesOn && place < shards.length; place++) {
       const [at, need] = [place, needAt(cold, series, place)]
-      if (need === null) goesOn = atOnce(cold, series, at)
-      else if (isSlow) unread?.(at)
+      if (need === null) state.goesOn = atOnce(cold, series, at)
+      else if (state.isSlow) unread?.(at)
       else if (at > from && clock.monotonicMs() >= endMs) break
       else {
         const most = Math.min(2 * ++visits, limits.maxColdReads)
@@ -59,14 +108,7 @@ async function waiting<T> (cold: ColdShards, series: VisitSeries<T>, from: numbe
           const later = needAt(cold, series, ahead)
           if (later !== null) releases.set(ahead, readAhead(cold, shards[ahead] as number, later))
         }
-        try {
-          goesOn = await table.visit(shards[at] as number, need, until => work(at, until))
-        } catch (error) {
-          if (unread === undefined || !(error instanceof UnreadShardError)) throw error
-          unread(at)
-          // Each of the others would take as long, before the caller asks another holder.
-          isSlow = error.cause === undefined
-        }
+        await visitAt(cold, series, at, need, state)
       }
       releases.get(at)?.()
       releases.delete(at)

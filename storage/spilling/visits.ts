@@ -4,7 +4,8 @@
  * excerpt will do, the shard is hydrated.
  *
  *   invariants   1. the visits of a shard are done, or fail for their read, in the order in which
- *                   they came: so a program reads what it wrote, and deltas keep their order
+ *                   they came: so a program reads what it wrote, and deltas keep their order. A
+ *                   peer's read of a small shard has a line of its own: it needs nothing that waits
  *                2. a visit that has failed, or timed out, is never done
  *                3. a shard is not spilled while a visit waits for it
  *                4. a stretch of the log is visited under the floor by which it was chosen
@@ -37,6 +38,8 @@ export interface VisitParts {
   readonly keep: (shard: number, moreMs: number) => void
   /** Whether no excerpt will do: the shard is damaged, or its tail has a burial or is full. */
   readonly needsWhole: (shard: number, isChange: boolean) => boolean
+  /** As ShardAccess.isOversize for a peer. */
+  readonly isOversize: (shard: number) => boolean
   readonly beginExcerpt: (shard: number) => EmptyShard
 }
 
@@ -173,6 +176,14 @@ export class Visits {
   }
 
   #enter (shard: number, visit: WaitingVisit): void {
+    const { need } = visit
+    // The end of a cold fold waits in the line for the reads of the old blocks.
+    if (need.kind === 'above' && need.isForPeer === true && !this.#parts.isOversize(shard)) {
+      const own = new VisitLine()
+      own.push(visit)
+      const serve = () => this.#context.turns.hurrying(shard, () => this.#serve(shard, own))
+      return void this.pinned(shard, serve)
+    }
     const line = this.#lines.get(shard) ?? new VisitLine()
     line.push(visit)
     if (this.#lines.has(shard)) return
@@ -187,7 +198,7 @@ export class Visits {
   /** Ends the first visits of a line. It never rejects. */
   async #serve (shard: number, line: VisitLine): Promise<void> {
     const { table, ports, persister, limits, onFailed } = this.#context
-    const turns = turnsOf(ports)
+    const [turns, inTurn] = [turnsOf(ports), this.#context.turns.of(shard)]
     const isLarge = persister.bytesOf(shard) > limits.maxBlockLooksPerPage * limits.maxBlockBytes
     const left = { visits: 0 }
     const select = (): Promise<Selected | null> => {
@@ -201,7 +212,8 @@ export class Visits {
       left.visits--
     }
     try {
-      const selected = await (table.isSpilled(shard) ? this.#reads.run(select) : select())
+      const isBounded = table.isSpilled(shard) && line === this.#lines.get(shard)
+      const selected = await (isBounded ? this.#reads.run(select) : select())
       const doSome = (): boolean => {
         do {
           if (!this.#do(shard, line.first as WaitingVisit, selected)) return false
@@ -209,7 +221,7 @@ export class Visits {
         } while (left.visits > 0 && !turns.isOver())
         return true
       }
-      while (left.visits > 0) if (!await turns.runAhead(doSome)) await this.#hydrate(shard)
+      while (left.visits > 0) if (!await inTurn(doSome)) await this.#hydrate(shard)
     } catch (error) {
       onFailed(error)
       for (; left.visits > 0; pass()) line.first?.fail(error)

@@ -6,7 +6,8 @@
  */
 import type { ColdShards } from '../spilling/cold-shards.js'
 import { DamageError } from '../../engine/cold/block-reads.js'
-import { EMPTY_VECTOR, type StateVector } from '../../engine/base/state-vector.js'
+import { EMPTY_VECTOR } from '../../engine/base/state-vector.js'
+import type { KnownByShard } from '../residency/residency.js'
 import type { Store } from '../store.js'
 import { forgetRows, readStartRows, readWholeShard, needsWhole,
   type StartRows } from './reading-rows.js'
@@ -24,7 +25,7 @@ export async function readBack (
   { context, cursors, hydrating }: ColdShards,
   first: StartRows | null,
   load: (store: Pick<Store, 'shards'>) => Promise<void>
-): Promise<Array<[shard: number, known: () => StateVector]>> {
+): Promise<KnownByShard> {
   const { cold, store, table, limits, budget, topology, clock, onEvent } = context
   const storeBytes = await cold.bytes()
   let rows = first
@@ -35,7 +36,7 @@ export async function readBack (
   if (storeBytes <= limits.maxCheckedStoreBytes && (rows?.bytes ?? storeBytes) <= mostBytes) {
     forgetRows(context, topology.allShards())
     await load(store)
-    return []
+    return new Map()
   }
   const damaged: number[] = []
   const mend = async (suspect?: number): Promise<void> => {
@@ -59,10 +60,10 @@ export async function readBack (
   for (const shard of rows.buried.keys()) {
     if (table.isSpilled(shard)) hydrating.withBurials.add(shard)
   }
-  const known = [...table.rows.known()]
+  const known = table.rows.known()
   for (const shard of [...rows.withCursors, ...damaged].filter(each => topology.includes(each))) {
     cursors.groups.add(topology.groupOf(shard))
-    if (!table.isSpilled(shard) && !rows.whole.has(shard)) known.push([shard, () => EMPTY_VECTOR])
+    if (!table.isSpilled(shard) && !rows.whole.has(shard)) known.set(shard, () => EMPTY_VECTOR)
   }
   clock.observe(rows.newestStamp)
   return known

@@ -3,6 +3,7 @@ import test from 'ava'
 import { CACHE } from '../../support/cluster.js'
 import { ColdCluster, startCold, keyAt } from './cold-cluster.js'
 import { KindError } from '../../../engine/errors.js'
+import type { ShardSet } from '../../../storage/shard-set.js'
 import { pause } from '../../../engine/base/pause.js'
 import { limitsOf } from '../../../sim/world/small-limits.js'
 
@@ -197,4 +198,50 @@ test('puts that read nothing cannot make a record too large (SPEC B7, S16)', asy
       if (i > 240) await cluster.cool()
     }
   }, { message: /would have more than/ })
+})
+
+test('peers read and take the diffs of cold shards side by side (SPEC S16)', async t => {
+  const [shards, readMs] = [48, 200]
+  const { cluster, cache, time } = await startCold(t, 2000, { shards, replicas: 2 })
+  await cluster.up('b')
+  await time.wait(cluster.node('b').close())
+  await time.wait(
+    Promise.all(Array.from({ length: 500 }, (_, i) => cache.increment(keyAt(i), 'sold', 1)))
+  )
+  await cluster.cool()
+  const waits = { now: 0, inRow: 0 }
+  cluster.beforeRead = async what => {
+    if (what !== 'tail') return
+    if (waits.now++ === 0) waits.inRow++
+    await pause(time.ports('disk').timers, readMs)
+    waits.now--
+  }
+  const again = await cluster.up('b')
+  t.true(waits.inRow < shards / 3, `${waits.inRow} waits in a row`)
+  t.deepEqual(await time.wait(again.get('k499')), { n: 499, sold: 1 })
+})
+
+test('a peer does not wait behind the calls of a cold shard (SPEC S16)', async t => {
+  const { cluster, time } = await startCold(t, 500)
+  const shards = cluster.insides.get('a')?.replicas.get(CACHE)?.replicator.shards as ShardSet
+  const served: string[] = []
+  const since = new Map<number, number>()
+  const visits = [1, 2, 3].map(most =>
+    shards.visit(0, { kind: 'above', since, most }, () => served.push('poll'))
+  )
+  visits.push(shards.visit(0, { kind: 'above', since, isForPeer: true }, () => served.push('peer')))
+  await time.wait(Promise.all(visits.map(visit => Promise.resolve(visit))))
+  t.true(served.indexOf('peer') < 2, served.join())
+})
+
+test('a getMany reads no further shard once its reply is full (SPEC S16)', async t => {
+  const { cluster, cache, time } = await startCold(t, 0, { shards: 256 })
+  const keys = Array.from({ length: 512 }, (_, i) => keyAt(i))
+  const text = 'x'.repeat(16 * 1024)
+  await time.wait(cache.putMany(keys.map(key => [key, { text }] as const)))
+  await cluster.cool()
+  const records = await time.wait(cache.getMany(keys))
+  t.is(records.filter(record => record?.['text'] === text).length, keys.length)
+  const tails = cluster.reads.filter(what => what === 'tail').length
+  t.true(tails < 2 * keys.length, `${tails} reads`)
 })
