@@ -1,15 +1,24 @@
 /**
- * Has V8 collect its old generation sooner (ADR 57). By itself it lets that grow to four times its
- * live bytes, and shards that were spilled are all old garbage.
+ * Has V8 collect its old generation sooner, and compact it (ADR 57). By itself it lets that grow to
+ * four times its live bytes, and shards that were spilled are all old garbage. New entries lie
+ * scattered among it, so that no page becomes free.
  *
- * The setting holds for the whole process. So commands call this, and the library never does.
+ * The settings hold for the whole process. So commands call this, and the library never does.
  */
 import { setFlagsFromString } from 'node:v8'
 
-const GROWTH_PERCENT = 25
+/** Below it there is little to compact, and a storm took twice as long for its collections. */
+const COMPACTED_BUDGET_BYTES = 16 * 2 ** 20
 
-/** Does nothing where the user has set the flag. */
-export function keepHeapTight (): void {
-  if (process.execArgv.some(flag => /^--heap[-_]growing[-_]percent=/.test(flag))) return
-  setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`)
+/**
+ * Leaves out each flag that the user has set or switched off. Call it once the node is open: a
+ * start makes little garbage, and would take longer.
+ */
+export function keepHeapTight (budgetBytes: number): void {
+  const given = process.execArgv.join(' ').replaceAll('_', '-')
+  const set = (flag: string, value = ''): void => {
+    if (!given.includes(flag)) setFlagsFromString(`--${flag}${value}`)
+  }
+  set('heap-growing-percent', '=25')
+  if (budgetBytes >= COMPACTED_BUDGET_BYTES) set('optimize-for-size')
 }

@@ -9,7 +9,10 @@ import { seededRandom } from '../engine/records.js'
 import { ANY_BUDGET } from './storage-run.js'
 import { serveTasks } from '../../cli/demo/cold/task-process.js'
 
+const LONG_TURN_MS = 10
+
 let node: ColdNode
+let meter: TurnMeter | undefined
 let records: readonly Fields[] = []
 let beganMs = 0
 const fieldsOf = (item: number): Fields => records[item % records.length] as Fields
@@ -22,9 +25,9 @@ async function secondsOf (work: () => Promise<void>): Promise<number> {
 
 const tasks = {
   async open (setup: ColdSetup) {
-    if (setup.budgetBytes < ANY_BUDGET) keepHeapTight()
     beganMs = performance.now()
     node = await ColdNode.open(setup)
+    if (setup.budgetBytes < ANY_BUDGET) keepHeapTight(setup.budgetBytes)
     const isFound = await node.cache.get(itemKey(0)) !== undefined
     return { isFound, readMs: performance.now() - beganMs, rssBytes: process.memoryUsage.rss() }
   },
@@ -40,16 +43,17 @@ const tasks = {
   warmUp: () => node.warmUp(),
   residency: () => node.residency,
   async traffic (forMs: number, perSecond: number) {
-    const [meter, fromMs] = [new TurnMeter(1), now()]
+    node.findHotItems()
+    meter ??= new TurnMeter(1, LONG_TURN_MS)
+    const fromMs = now()
     const traffic = await node.traffic(forMs, perSecond, fieldsOf)
-    node.rounds.clear()
     const turnsMs = meter.turnsIn({ fromMs, toMs: now() }).map(turn =>
       lengthMs(turn) - turn.queuedMs
     )
     await node.stored()
     return {
       ...traffic,
-      longTurns: turnsMs.filter(ms => ms > 10).length,
+      longTurns: turnsMs.filter(ms => ms > LONG_TURN_MS).length,
       longestMs: quantile([0, ...turnsMs], 1)
     }
   },

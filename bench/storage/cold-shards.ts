@@ -16,7 +16,7 @@ const MB = 1e6
 const NO_BUDGET = 1024
 const CALLS_PER_SECOND = 2000
 /** So many different records: the node's resident set has them too. */
-const SAMPLE = 5000
+const SAMPLE = 2000
 
 type StartFigure = 'readMs' | 'rssBytes' | 'tailDeltas' | 'warmMs' | 'resident'
 type Life = TaskProcess<ColdTasks>
@@ -28,7 +28,7 @@ async function life<T> (
 ): Promise<T> {
   const node: Life = new TaskProcess(programBeside(import.meta.url, 'cold-process'), {
     name: 'node'
-  }, ['--expose-gc', '--max-semi-space-size=8'])
+  }, ['--expose-gc', '--max-semi-space-size=4'])
   try {
     const start = await node.ask('open', setup)
     await node.ask('records', join(dirname(setup.dataDir), 'records.json'))
@@ -96,10 +96,16 @@ export function coldRestart (run: StorageRun): Promise<void> {
       atMost('restart: resident set then, MB', usual('rssBytes') / MB, 150),
       atMost('restart: hot set back, ms', usual('warmMs'), 3000)
     )
+    // No work on rows can get below these.
+    const empty = { ...setup, dataDir: `${setup.dataDir}-empty` }
+    figures['restart of an empty store: a client reads, ms'] = await seenByClientMs(empty)
+    figures['restart of an empty store: first read, ms'] = await life(
+      empty,
+      async (_, { readMs }) => readMs
+    )
     const heapOf = (of: ColdSetup) =>
       life({ ...of, budgetBytes: NO_BUDGET }, node => node.ask('heapBytes'))
-    const bytes = await heapOf(setup) -
-      await heapOf({ ...setup, dataDir: `${setup.dataDir}-empty` })
+    const bytes = await heapOf(setup) - await heapOf({ ...empty, dataDir: `${empty.dataDir}-anew` })
     targets.push(
       atMost('heap of a cold shard over an absent one, bytes', bytes / setup.shards, 300)
     )

@@ -33,8 +33,9 @@ export class TurnMeter {
   /**
    * @param everyMs how often to look; 0 is at every turn, and takes a whole processor. Default: its
    *   caller looks
+   * @param leastMs of the turns that are kept
    */
-  constructor (everyMs?: number) {
+  constructor (everyMs?: number, private readonly leastMs = LEAST_GAP_MS) {
     const again = (): void => {
       this.look(everyMs)
       if (everyMs === 0) setImmediate(again)
@@ -47,7 +48,7 @@ export class TurnMeter {
   look (waitedMs = 0): void {
     const [fromMs, toMs] = [this.#lastMs + waitedMs, now()]
     const times = this.#timesSoFar()
-    if (toMs - fromMs >= LEAST_GAP_MS) {
+    if (toMs - fromMs >= this.leastMs) {
       const queuedMs = times.queuedMs - this.#last.queuedMs
       const asleepMs = Math.max(0, times.asleepMs - this.#last.asleepMs)
       this.#turns.push({ fromMs, toMs, queuedMs, asleepMs })

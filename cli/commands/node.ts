@@ -55,7 +55,6 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
     () => signal.aborted
   )
   const config = nodeConfig(flags)
-  if (flags.memoryMib !== undefined) keepHeapTight()
   let isHandedOver = true
   const node = await starting(openNode(config, {
     onEvent (event) {
@@ -63,6 +62,7 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
       return onEvent(event)
     }
   }))
+  if (config.memoryBudgetBytes !== undefined) keepHeapTight(config.memoryBudgetBytes)
   let server: MetricsServer | undefined
   try {
     // That counts the records in steps. A node that closes answers no request.

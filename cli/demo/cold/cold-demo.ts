@@ -1,7 +1,7 @@
 /**
  * `millpond demo --cold`: one node with memory for a tenth of its records.
  *
- *   load --> hot and cold traffic --> SIGKILL --> restart --> every record is read and compared
+ *   load --> start --> hot and cold traffic --> SIGKILL --> restart --> every record is compared
  */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -15,6 +15,9 @@ const RECORDS_PER_SHARD = 20
 const RESIDENT_SHARD_BYTES = 7500
 const CALLS_PER_SECOND = 2000
 const TRAFFIC_MS = 8000
+/** V8's young generation: small where memory is shown, and larger where all records go by. */
+const TIGHT_YOUNG_MIB = 4
+const BULK_YOUNG_MIB = 16
 
 /** @throws Error where the node fails, or the signal ends it */
 export async function coldDemo (
@@ -28,24 +31,29 @@ export async function coldDemo (
     budgetBytes: shards * RESIDENT_SHARD_BYTES / 10
   }
   const dataDir = await mkdtemp(join(tmpdir(), 'millpond-demo-'))
-  const start = () =>
+  const start = (youngMib: number) =>
     new TaskProcess<DemoTasks>(
       programBeside(import.meta.url, 'demo-process'),
       { name: 'the node' },
-      ['--max-semi-space-size=8']
+      [`--max-semi-space-size=${youngMib}`]
     )
-  let node = start()
+  let node = start(BULK_YOUNG_MIB)
   signal.addEventListener('abort', () => void node.kill())
+  const replace = async (youngMib: number): Promise<void> => {
+    await node.kill()
+    signal.throwIfAborted()
+    node = start(youngMib)
+  }
   try {
     onStep(`writing ${size.records} records into ${shards} shards`)
     await node.ask('open', { ...size, dataDir })
     await node.ask('load')
     onStep('gets and puts: nine of ten go to a twentieth of the shards')
+    await replace(TIGHT_YOUNG_MIB)
+    await node.ask('open', { ...size, dataDir })
     const { rounds, ...traffic } = await node.ask('traffic', TRAFFIC_MS, CALLS_PER_SECOND)
     onStep('SIGKILL, and a restart')
-    await node.kill()
-    signal.throwIfAborted()
-    node = start()
+    await replace(BULK_YOUNG_MIB)
     const restart = { ...await node.ask('open', { ...size, dataDir }), ...await node.ask('warm') }
     onStep('reading every record')
     return { ...size, traffic, restart, check: await node.ask('check', rounds) }

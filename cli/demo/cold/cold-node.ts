@@ -36,9 +36,8 @@ export interface Traffic {
 export const itemKey = (item: number): string => `item-${item}`
 
 export class ColdNode {
-  /** By item, the number of its last put in `traffic`. */
-  readonly rounds = new Map<number, number>()
   readonly cache: Cache
+  #hotItems: Int32Array | undefined
 
   private constructor (
     readonly node: MillpondNode,
@@ -124,12 +123,17 @@ export class ColdNode {
     await this.until(({ hydrating }) => hydrating === 0)
   }
 
-  /** Gets and puts in turn, at a fixed rate. A put sets `round`, and the fields of its item. */
+  /**
+   * Gets and puts in turn, at a fixed rate. A put sets `round`, and the fields of its item.
+   * @param rounds is given the round of the last put of each item
+   */
   async traffic (
     forMs: number,
     perSecond: number,
-    fieldsOf: (item: number) => Fields
+    fieldsOf: (item: number) => Fields,
+    rounds?: Map<number, number>
   ): Promise<Traffic> {
+    this.findHotItems()
     const times = {
       'get hit': new Latencies(),
       'get miss': new Latencies(),
@@ -141,8 +145,8 @@ export class ColdNode {
       const outcome = this.shards.isSpilled(this.#shardOf(item)) ? 'miss' : 'hit'
       const kind = round % 2 === 0 ? 'get' : 'put'
       if (kind === 'put') {
-        this.rounds.set(item, round)
-        await this.cache.put(itemKey(item), { ...fieldsOf(item), round })
+        rounds?.set(item, round)
+        await this.cache.put(itemKey(item), Object.assign({ round }, fieldsOf(item)))
       } else if (await this.cache.get(itemKey(item)) === undefined) {
         throw new Error(`${itemKey(item)} is missing`)
       }
@@ -170,11 +174,20 @@ export class ColdNode {
     return { latencies: latencies as Traffic['latencies'], mostRssBytes }
   }
 
-  #draw (): number {
-    const isHot = Math.random() < HOT_CALLS
-    for (;;) {
-      const item = Math.floor(Math.random() * this.setup.records)
-      if (!isHot || this.#shardOf(item) % SHARDS_PER_HOT === 0) return item
+  /** Once, and before any call is timed: to search with each call would cost more than a get. */
+  findHotItems (): Int32Array {
+    if (this.#hotItems !== undefined) return this.#hotItems
+    const items: number[] = []
+    for (let item = 0; item < this.setup.records; item++) {
+      if (this.#shardOf(item) % SHARDS_PER_HOT === 0) items.push(item)
     }
+    return this.#hotItems = Int32Array.from(items)
+  }
+
+  #draw (): number {
+    const hot = this.findHotItems()
+    return Math.random() < HOT_CALLS
+      ? hot[Math.floor(Math.random() * hot.length)] as number
+      : Math.floor(Math.random() * this.setup.records)
   }
 }

@@ -18,19 +18,23 @@ function fieldsOf (item: number): Fields {
 
 const tasks = {
   async open (setup: ColdSetup) {
-    keepHeapTight()
     beganMs = performance.now()
     node = await ColdNode.open(setup)
     await node.cache.get(itemKey(0))
     return { readMs: performance.now() - beganMs, rssBytes: process.memoryUsage.rss() }
   },
-  load: () => node.load(fieldsOf),
+  async load () {
+    await node.load(fieldsOf)
+    await node.node.close()
+  },
   /** All of its puts are durable when it returns. */
   async traffic (forMs: number, perSecond: number) {
+    keepHeapTight(node.setup.budgetBytes) // not for the load and the scan, which it would slow down
     await node.warmUp()
-    const traffic = await node.traffic(forMs, perSecond, fieldsOf)
+    const rounds = new Map<number, number>()
+    const traffic = await node.traffic(forMs, perSecond, fieldsOf, rounds)
     await node.stored()
-    return { ...traffic, rounds: [...node.rounds], residency: node.residency }
+    return { ...traffic, rounds: [...rounds], residency: node.residency }
   },
   async warm () {
     await node.until(({ isWarmingUp }) => !isWarmingUp)
