@@ -77,6 +77,7 @@ export const SQL = {
       ORDER BY shard LIMIT ${ROWS_PER_STEP}`,
   countSnapshots: 'SELECT COUNT(*) FROM snapshots',
   // Many rows as two values: the driver takes 5 µs for a row with a blob (cold/read-rows.ts).
+  // The reader checks their order, and the checksums show that both values have the same.
   someSnapshots: `
     SELECT GROUP_CONCAT(shard || ',' || folded || ',' || checksum || ',' || IFNULL(bytes, 0)),
         UNHEX(GROUP_CONCAT(HEX(IIF(bytes <= :mostBytes, data, NULL)), ''))

@@ -34,7 +34,7 @@ const NO_IDS: ShardBlockIds = { current: [], given: [] }
 export class BlockLists {
   /** Given blocks for which the file had no room, by id: those of unfinished folds at most. */
   readonly held = new Map<number, Uint8Array>()
-  /** A small shard has one block, and rests as its id: lists would take five times the heap. */
+  /** Of a shard with one block only that id is kept: lists would take five times the heap. */
   readonly #shards = new Map<number, ShardBlockIds | number>()
   readonly #dead = new Set<number>()
   /** Dead as well, until the next sweep. */

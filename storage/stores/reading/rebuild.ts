@@ -27,6 +27,11 @@ const TABLES = {
   cursors: 'shard',
   quarantine: 'id'
 }
+/**
+ * A start believes that these have all their rows. A page that counts too few hides some from
+ * every query, and their blocks would pass for dead. A block that is hidden is missed when read.
+ */
+const START_TABLES = ['meta', 'snapshots', 'commits']
 /** The write-ahead log grows by so many rows between two checkpoints. */
 const ROWS_PER_COMMIT = 256
 
@@ -39,15 +44,16 @@ const ORPHANS_KEPT = ', orphans kept'
 const KEYS_ONE_BY_ONE = 256
 
 /**
- * The pages of a large file are not checked: that reads all of it.
+ * Of a large file only the pages of START_TABLES are checked: a whole check reads all of it.
  * @throws StoreError; no row of the file has changed then
  */
 export function openSoundFile (options: SqliteStoreOptions): SqliteFile {
   const wasKilled = existsSync(`${options.path}-wal`)
   const { file, isCutShort } = openEvenIfCutShort(options)
   try {
-    const isTrusted = !isCheckedAtOpen(file, options.limits)
-    const looksWhole = !isCutShort && !endsWithinPage(file) && (isTrusted || isSound(file))
+    const tables = isCheckedAtOpen(file, options.limits) ? [undefined] : START_TABLES
+    const looksWhole = !isCutShort && !endsWithinPage(file) &&
+      tables.every(table => isSound(file, table))
     if (looksWhole && (!wasKilled || fillsUp(file))) return file
     rebuild(file, options)
   } catch (cause) {
@@ -122,9 +128,13 @@ function fillsUp ({ db, path }: SqliteFile): boolean {
   }
 }
 
-/** Rows that are out of order are mended in place (row-order.ts). */
-export function isSound ({ db }: SqliteFile): boolean {
-  const findings = unlessCorrupt(() => db.prepare<[], string>('PRAGMA quick_check').pluck().all())
+/**
+ * Rows that are out of order are mended in place (row-order.ts).
+ * @param table default: all of the file
+ */
+export function isSound ({ db }: SqliteFile, table?: string): boolean {
+  const check = `PRAGMA quick_check${table === undefined ? '' : `(${table})`}`
+  const findings = unlessCorrupt(() => db.prepare<[], string>(check).pluck().all())
   const isHarmless = (line: string): boolean => /^ok$|^\*\*\* in database|out of order$/.test(line)
   return findings?.every(finding => finding.split('\n').every(isHarmless)) === true
 }

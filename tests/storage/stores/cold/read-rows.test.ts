@@ -1,10 +1,11 @@
 /** A start reads many snapshots as two values. */
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import Database from 'better-sqlite3'
-import { batch } from '../../../../testing/store-batches.js'
+import { batch, bytesOf } from '../../../../testing/store-batches.js'
 import { blobsIn } from '../../../../storage/cold-reads.js'
-import { limits } from '../../../../engine/limits.js'
+import { limits, limitsWith } from '../../../../engine/limits.js'
 import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
 import { temporaryFolder } from '../temporary-folder.js'
 
@@ -53,5 +54,29 @@ const DAMAGES = {
 for (const [name, change] of Object.entries(DAMAGES)) {
   test(`a start finds the damage to ${name} (SPEC S19, S20)`, async t => {
     t.is(await readAfter(t, `UPDATE snapshots SET ${change}`), null)
+  })
+}
+
+for (const table of ['snapshots', 'commits']) {
+  test(`rows of ${table} that their page does not count are damage (SPEC S19)`, async t => {
+    const path = join(temporaryFolder(t), 'c.sqlite')
+    const options = { path, limits: limitsWith({ maxCheckedStoreBytes: 1 }) }
+    const first = openSqliteStore(options)
+    await first.commit(batch({ snapshots: SNAPSHOTS.slice(0, 3) }))
+    for (const shard of [0, 1]) {
+      await first.commit(batch({ deltas: [{ shard, delta: bytesOf(1) }] }))
+    }
+    await first.close()
+    const db = new Database(path)
+    const page = db.prepare('SELECT pgoffset FROM dbstat WHERE name = ?').pluck().get(table)
+    db.close()
+    const bytes = readFileSync(path)
+    const cells = Number(page) + 3 // sqlite.org/fileformat2.html, "B-tree Pages"
+    bytes.writeUInt16BE(bytes.readUInt16BE(cells) - 1, cells)
+    writeFileSync(path, bytes)
+    const store = openSqliteStore(options)
+    t.teardown(() => store.close())
+    t.is((await store.cold?.rows(0))?.kind, 'damaged')
+    t.not((await store.cold?.mend())?.length, 0)
   })
 }
