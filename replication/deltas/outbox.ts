@@ -133,15 +133,15 @@ export class Outbox {
       // A server that came back with small messages must not end this process (SPEC B4).
       onEvent({ type: 'handler-failed', subject, error })
     }
+    this.#forget(`${group}/${sequence - this.#context.limits.maxResendBatches}`)
     // A node that joins later fetches all of it. Its first heartbeat comes before that fetch.
     if (!isUnshared || membership.members.size > 0) this.#keep(group, batch, bytes)
   }
 
   #keep (group: number, batch: DeltaBatch, bytes: number): void {
-    const { maxResendBatches, maxResendBytes } = this.#context.limits
+    const { maxResendBytes } = this.#context.limits
     this.#kept.set(`${group}/${batch.sequence}`, { batch, bytes })
     this.#keptBytes += bytes
-    this.#forget(`${group}/${batch.sequence - maxResendBatches}`)
     if (this.#keptBytes <= maxResendBytes) return // an iterator would pass all that was deleted
     for (const name of this.#kept.keys()) {
       if (this.#keptBytes <= maxResendBytes) break

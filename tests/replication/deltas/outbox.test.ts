@@ -62,6 +62,12 @@ test('a lone node keeps no batch, and one with a member keeps them (SPEC R2)', t
   }
   t.is(outbox.batchesFrom(1, 1), null)
   t.like(outbox.batchesFrom(1, 2), [{ sequence: 2 }])
+  members.clear()
+  for (let i = 0; i < limits.maxResendBatches; i++) {
+    outbox.addDelta(1, Uint8Array.of(3))
+    outbox.publish()
+  }
+  t.is(outbox.kept.batches, 0, 'those of before grow old as ever')
 })
 
 test('cursors travel in batches that a receiver joins in one turn (SPEC B6)', t => {
