@@ -63,7 +63,8 @@ export const fieldsOption = (): Option =>
 export function memoryOption (): Option {
   return new Option(
     '--memory-mib <n>',
-    "of a node, for shards; the others are on disk only (default: half of the process's)"
+    'memory for the shards of a node with a disk; the others are cold (default: half of what the ' +
+      'process may have)'
   )
     .argParser(positiveNumber('--memory-mib', 0.001, 2 ** 30))
 }

@@ -538,7 +538,10 @@ const usual = Object.freeze({
   maxColdWaits: 32_768,
   /** Bytes of the deltas of peers among them. Others are left out, and are repaired later. */
   maxColdWaitBytes: 16 * MIB,
-  /** Excerpts that a cache reads at once. A commit waits behind one read of each. */
+  /**
+   * Excerpts that a cache reads at once for calls, and as many for each answer to a peer. A commit
+   * waits behind one read of each.
+   */
   maxColdReads: 16,
   /** Shards that a cache hydrates at once. Half of the places are kept for callers that wait ... */
   maxHydrations: 16,

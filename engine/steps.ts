@@ -41,7 +41,7 @@ export interface StepOptions {
   readonly isWanted?: () => boolean
   /** As Turns.runAhead. Default: false. */
   readonly goesAhead?: boolean
-  /** Does each step, in the place of Turns.run. */
+  /** Does each step, in the place of Turns.run. `goesAhead` does not count then. */
   readonly inTurn?: <T>(piece: () => T) => Promise<T>
 }
 

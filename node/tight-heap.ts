@@ -7,7 +7,7 @@
  */
 import { setFlagsFromString } from 'node:v8'
 
-/** Below it there is little to compact, and a storm took twice as long for its collections. */
+/** A smaller budget leaves little to compact, and compacting doubles the time of collections. */
 const COMPACTED_BUDGET_BYTES = 16 * 2 ** 20
 
 /**

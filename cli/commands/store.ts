@@ -41,8 +41,9 @@ export async function runStore (verb: StoreVerb, dir: string, flags: StoreFlags)
   if (damaged.length === 0) return EXIT.ok
   throw new CommandError(
     EXIT.no,
-    `the store of ${damaged.map(({ cache }) => cache).join(', ')} is damaged. A node that starts ` +
-      'on it sets damage aside and fetches from other replicas; without any, see docs/store.md'
+    `the store of ${damaged.map(({ cache }) => cache).join(', ')} is damaged. A node sets damage ` +
+      'aside and fetches from other replicas once it reads it, which for cold shards is not at ' +
+      'its start: see docs/store.md'
   )
 }
 

@@ -94,7 +94,10 @@ export abstract class ShardAccess {
     return work()
   }
 
-  /** Visits shards in their order. It ends early after intervals.coldReplyMs of waiting. */
+  /**
+   * Visits shards in their order, unless the series has `shareOf`. It ends early after
+   * intervals.coldReplyMs of waiting.
+   */
   visitEach<T> ({ shards, work, end }: VisitSeries<T>): T | Promise<T> {
     let visited = 0
     while (visited < shards.length && work(visited++));

@@ -75,7 +75,7 @@ export class Chores {
       (persister.tails.coldLength(shard) >= length || persister.wantsSnapshot(shard))
   }
 
-  /** Apart: each delta of a cold shard would make these closures. */
+  /** A method of its own, so that a delta which makes no fold due makes no closure either. */
   #fold (shard: number, length: number): void {
     const isDue = (): boolean => this.#isLong(shard, length)
     const fold = async (): Promise<void> => this.#context.folds.soon(shard)

@@ -120,7 +120,7 @@ export class ColdShards {
       windows,
       hydrations,
       needsWhole: (shard, isChange) => this.needsWhole(shard, isChange),
-      isOversize: shard => this.isOversize(shard, true),
+      isSmall: shard => !this.isOversize(shard, true),
       keep: (shard, moreMs) => this.spills.keep(shard, moreMs)
     })
     this.spills = new Spills(context, {

@@ -41,7 +41,7 @@ function atOnce (
 
 async function inWaves<T> (cold: ColdShards, series: VisitSeries<T>, from: number): Promise<T> {
   const { limits, ports: { clock } } = cold.context
-  const { shards, shareOf = () => 1, unread, end } = series
+  const { shards, shareOf, unread, end } = series
   const endMs = clock.monotonicMs() + intervals.coldReplyMs
   const state = { goesOn: true, isSlow: false }
   let [place, share] = [from, 0]
@@ -54,7 +54,7 @@ async function inWaves<T> (cold: ColdShards, series: VisitSeries<T>, from: numbe
         if (need === null) state.goesOn = atOnce(cold, series, place)
         else if (state.isSlow) unread?.(place)
         else {
-          share += shareOf(place)
+          share += shareOf?.(place) ?? 1
           wave.push(visitAt(cold, series, place, need, state))
         }
       }

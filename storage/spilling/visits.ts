@@ -38,8 +38,8 @@ export interface VisitParts {
   readonly keep: (shard: number, moreMs: number) => void
   /** Whether no excerpt will do: the shard is damaged, or its tail has a burial or is full. */
   readonly needsWhole: (shard: number, isChange: boolean) => boolean
-  /** As ShardAccess.isOversize for a peer. */
-  readonly isOversize: (shard: number) => boolean
+  /** Whether no budget makes it oversize. */
+  readonly isSmall: (shard: number) => boolean
   readonly beginExcerpt: (shard: number) => EmptyShard
 }
 
@@ -177,11 +177,11 @@ export class Visits {
 
   #enter (shard: number, visit: WaitingVisit): void {
     const { need } = visit
-    // The end of a cold fold waits in the line for the reads of the old blocks.
-    if (need.kind === 'above' && need.isForPeer === true && !this.#parts.isOversize(shard)) {
+    // Not of a large shard: the end of its cold fold waits in the line for all reads of old blocks.
+    if (need.kind === 'above' && need.isForPeer === true && this.#parts.isSmall(shard)) {
       const own = new VisitLine()
       own.push(visit)
-      const serve = () => this.#context.turns.hurrying(shard, () => this.#serve(shard, own))
+      const serve = () => this.#context.turns.hurrying(shard, () => this.#serve(shard, own, true))
       return void this.pinned(shard, serve)
     }
     const line = this.#lines.get(shard) ?? new VisitLine()
@@ -196,7 +196,7 @@ export class Visits {
   }
 
   /** Ends the first visits of a line. It never rejects. */
-  async #serve (shard: number, line: VisitLine): Promise<void> {
+  async #serve (shard: number, line: VisitLine, isForPeer = false): Promise<void> {
     const { table, ports, persister, limits, onFailed } = this.#context
     const [turns, inTurn] = [turnsOf(ports), this.#context.turns.of(shard)]
     const isLarge = persister.bytesOf(shard) > limits.maxBlockLooksPerPage * limits.maxBlockBytes
@@ -212,7 +212,7 @@ export class Visits {
       left.visits--
     }
     try {
-      const isBounded = table.isSpilled(shard) && line === this.#lines.get(shard)
+      const isBounded = table.isSpilled(shard) && !isForPeer
       const selected = await (isBounded ? this.#reads.run(select) : select())
       const doSome = (): boolean => {
         do {
@@ -268,7 +268,9 @@ export class Visits {
     const { table, isRunning } = this.#context
     if (!isWanted) return true
     if (!isRunning() || table.incarnationOf(shard) !== incarnation) {
-      fail(new Error('it was given up or found damaged meanwhile, or the node closes'))
+      const isGone = table.at(shard).state === 'absent'
+      const why = isGone ? 'it was given up meanwhile' : 'it was found damaged, or fetched anew'
+      fail(new Error(isRunning() ? `${why}; try again` : 'the node closes'))
       return true
     }
     // Its caller would send a reset out of an excerpt that begins at the old position.

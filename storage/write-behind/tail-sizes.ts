@@ -50,7 +50,7 @@ interface Tail {
 
 export class TailSizes {
   readonly #limits: Limits
-  /** Most cold shards have no delta, and rest as the bytes of their snapshots. */
+  /** Of a shard without deltas only the bytes of its snapshot are kept, as a number. */
   readonly #tails = new Map<number, Tail | number>()
   /** Bytes of the blocks that wait for their snapshot. */
   readonly #given = new Map<number, number>()
