@@ -74,18 +74,21 @@ export function lackAfterFetch (
 /**
  * The same by the messages of a world in which each arrives and is answered: nothing is missing
  * that another holder was heard to have published.
+ * @param wasLeaving whether the group was proven all along: batches may wait for a cold shard then
  */
 export function checkHeard (
   world: Surroundings,
   { inside, cluster, name }: Host,
   cache: string,
-  group: number
+  group: number,
+  wasLeaving = false
 ): void {
   const replicator = inside?.replicas.get(cache)?.replicator
   for (const { id, incarnation, caches } of inside?.membership.members.values() ?? []) {
     if (replicator === undefined || caches[cache]?.held.has(group) !== true) continue
     const { state } = replicator.inbox.missing(id, incarnation, group)
     if (state === 'none') continue
+    if (wasLeaving && replicator.inbox.judged(id, incarnation, group) !== undefined) continue
     world.fail(
       'a placement group is ready once it has all',
       `${name} may lack what ${id} published of group ${group} of ${cluster}/${cache}`

@@ -46,6 +46,7 @@ export class Lookout {
   readonly #cursors = new CursorWatch()
   readonly #losses: LossWatch
   readonly #syncingSinceMs = new Map<string, number>()
+  readonly #leaving = new Set<string>()
   /** Placement groups that became ready in this very step, and lack something. */
   readonly #lacking = new Set<string>()
   /** By their digests. */
@@ -124,12 +125,14 @@ export class Lookout {
       this.gone(host)
       this.#cursors.dropped(host.process?.label, event.cache, event.group)
     }
+    const wasLeaving = this.#leaving.delete(id)
+    if (event.phase === 'leaving') this.#leaving.add(id)
     if (event.phase === 'syncing') this.#syncingSinceMs.set(id, scheduler.nowMs)
     // Ready in the same moment would mean that there was no holder to fetch from.
     if (event.phase === 'ready' && scheduler.nowMs > (this.#syncingSinceMs.get(id) ?? Infinity)) {
       coverage.hit('bootstrap')
       this.#unlessLossIsTold(id, lackAfterFetch(this.#world, host, event.cache, event.group))
-      if (this.#world.isCalm) checkHeard(this.#world, host, event.cache, event.group)
+      if (this.#world.isCalm) checkHeard(this.#world, host, event.cache, event.group, wasLeaving)
     }
   }
 
