@@ -17,6 +17,7 @@ const NO_BUDGET = 1024
 const CALLS_PER_SECOND = 2000
 /** So many different records: the node's resident set has them too. */
 const SAMPLE = 2000
+const FEW_RECORDS = 200
 
 type StartFigure = 'readMs' | 'rssBytes' | 'tailDeltas' | 'warmMs' | 'resident'
 type Life = TaskProcess<ColdTasks>
@@ -97,15 +98,14 @@ export function coldRestart (run: StorageRun): Promise<void> {
       atMost('restart: hot set back, ms', usual('warmMs'), 3000)
     )
     // No work on rows can get below these.
-    const empty = { ...setup, dataDir: `${setup.dataDir}-empty` }
-    figures['restart of an empty store: a client reads, ms'] = await seenByClientMs(empty)
-    figures['restart of an empty store: first read, ms'] = await life(
-      empty,
-      async (_, { readMs }) => readMs
-    )
+    const small = { ...setup, dataDir: `${setup.dataDir}-small`, records: FEW_RECORDS }
+    await life(small, node => node.ask('load'))
+    figures['restart, few records: first read, ms'] = await life(small, async (_, s) => s.readMs)
+    figures['restart, few records: a client reads, ms'] = await seenByClientMs(small)
     const heapOf = (of: ColdSetup) =>
       life({ ...of, budgetBytes: NO_BUDGET }, node => node.ask('heapBytes'))
-    const bytes = await heapOf(setup) - await heapOf({ ...empty, dataDir: `${empty.dataDir}-anew` })
+    const bytes = await heapOf(setup) -
+      await heapOf({ ...setup, dataDir: `${setup.dataDir}-empty` })
     targets.push(
       atMost('heap of a cold shard over an absent one, bytes', bytes / setup.shards, 300)
     )
