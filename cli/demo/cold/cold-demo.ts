@@ -14,7 +14,7 @@ const RECORDS_PER_SHARD = 20
 /** A shard of the demo in memory, as its node counts it. */
 const RESIDENT_SHARD_BYTES = 7500
 const CALLS_PER_SECOND = 2000
-const TRAFFIC_MS = 8000
+const TRAFFIC_MS = 6000
 /** V8's young generation: small where memory is shown, and larger where all records go by. */
 const TIGHT_YOUNG_MIB = 4
 const BULK_YOUNG_MIB = 16
