@@ -17,7 +17,8 @@ const NO_BUDGET = 1024
 const CALLS_PER_SECOND = 2000
 /** So many different records: the node's resident set has them too. */
 const SAMPLE = 2000
-const FEW_RECORDS = 200
+/** Some in each placement group: one without any waits as in a new node. */
+const FEW_RECORDS = 1000
 
 type StartFigure = 'readMs' | 'rssBytes' | 'tailDeltas' | 'warmMs' | 'resident'
 type Life = TaskProcess<ColdTasks>
