@@ -274,8 +274,8 @@ function createProgram (end: (status: number) => void): Command {
     .option('--nodes <n>', 'nodes of that cluster (default: 4)', wholeNumber('--nodes', 2, 9))
     .option(
       '--rate <n>',
-      `writes per second at most, from 100 (default: ${USUAL_RATE}; hundreds for one fault)`,
-      wholeNumber('--rate', 100, 1_000_000)
+      `writes per second at most, from 1000 (default: ${USUAL_RATE}; hundreds for one fault)`,
+      wholeNumber('--rate', 1000, 1_000_000)
     )
     .option('--replicas <n>', 'of each record (default: 3)', wholeNumber('--replicas', 2, 9))
     .option('--shards <n>', 'as for a node', wholeNumber('--shards', 1, limits.maxShards))
