@@ -144,13 +144,9 @@ export class ShardSet extends ShardTable {
     }
   }
 
-  protected override begin (
-    shard: number,
-    incarnation: number,
-    onEvent = this.shared.onEvent
-  ): Shard {
+  protected override begin (shard: number, life: number, onEvent = this.shared.onEvent): Shard {
     const onRecord = this.indexes.begin(shard, () => begun)
-    const begun: Shard = makeShard(this.shared, shard, incarnation, { onEvent, onRecord })
+    const begun: Shard = makeShard(this.shared, shard, life, { onEvent, onRecord })
     return begun
   }
 
