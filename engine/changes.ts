@@ -122,7 +122,7 @@ export function pageOrCursor (
 }
 
 /** At the end, what was seen is exactly what is there, so that its digest is the shard's. */
-function atEnd (vectors: ShardVectors, cursor: Cursor): Cursor {
+export function atEnd (vectors: ShardVectors, cursor: Cursor): Cursor {
   const { stateVector, known, floor } = vectors
   const { shard, generation } = cursor
   const seen = new Map(stateVector)

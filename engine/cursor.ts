@@ -123,6 +123,12 @@ export function followStart (reader: Cursor, generation: number): Cursor {
   return { ...startOf(shard, generation), witness, floor: join(join(seen, retired), floor) }
 }
 
+/** The same position in another generation. Later ones keep an origin only to be reset by it. */
+export function inGeneration (cursor: Cursor, generation: number): Cursor {
+  const { origin: _, ...rest } = cursor
+  return { ...generation === 0 || mayLackDeletes(cursor) ? cursor : rest, generation }
+}
+
 /** Whether nothing was read with the cursor yet. */
 export function isStart ({ seen, witness, retired }: Cursor): boolean {
   return seen.size === 0 && witness.size === 0 && retired.size === 0
