@@ -10,7 +10,7 @@ const ROOMS = {
   storage: ['stores', 'residency', 'write-behind', 'budget', 'spilling', 'oversize', 'start'],
   replication: ['transport', 'messages', 'membership', 'roster', 'groups', 'deltas', 'peers',
     'repair', 'writes', 'moves', 'upkeep'],
-  pubsub: ['requests', 'consumer-state', 'hints', 'consumer', 'portable'],
+  pubsub: ['requests', 'consumer-state', 'hints', 'cursors', 'consumer', 'portable'],
   node: ['observe', 'guards', 'cache', 'replica', 'life'],
   connectors: ['files', 'streams'],
   chaos: ['network', 'machines', 'crew', 'work', 'faults', 'report', 'scenarios'],

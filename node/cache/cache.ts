@@ -287,12 +287,18 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
    *
    * Delivers at least once, and per key never older than before. Leaving the loop ends the
    * consumer, and so does closing the node or client.
-   * @throws TypeError, ConfigError at once, on options that cannot work; while reading errors that
-   *   trying again does not mend
+   * @throws TypeError, ConfigError at once, on options that cannot work, and FutureVersionError on
+   *   a `from` in the future; while reading CursorError on a `from` that is damaged or of another
+   *   cache, and other errors that trying again does not mend
    */
   consume (options: ConsumeOptions): AsyncGenerator<ConsumedBatch, void, undefined> {
     this.assertOpen()
-    return consume(this.#options.readers, options, this.closing.signal)
+    return consume(
+      this.#options.readers,
+      options,
+      this.closing.signal,
+      at => this.dispatcher.versionAt(at)
+    )
   }
 
   /**

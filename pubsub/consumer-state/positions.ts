@@ -12,11 +12,13 @@
  * a byte array of its own would take 200 bytes.
  */
 import type { Limits } from '../../engine/limits.js'
-import { decodeCursor, encodeCursor, isStart, followStart, startOf } from '../../engine/cursor.js'
+import { decodeCursor, encodeCursor, isStart, followStart, inGeneration,
+  startOf } from '../../engine/cursor.js'
 import { digestOf, join } from '../../engine/base/state-vector.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { rootOf } from '../../storage/group-digests.js'
 import { LazySet } from '../../engine/lazy-collections.js'
+import { PositionHistory } from './position-history.js'
 
 /** A busy shard moves often between two looks at its digest. A look computes so many at most. */
 const MOST_LACKING_DIGESTS = 256
@@ -43,6 +45,7 @@ function bytesOfCursor (text: CursorText): Uint8Array {
 const lastTexts = new WeakMap<Topology, Map<number, CursorText | null>>()
 
 export class Positions {
+  readonly history: PositionHistory<CursorText | null>
   readonly #topology: Topology
   readonly #limits: Limits
   /** Both by shard. */
@@ -66,6 +69,7 @@ export class Positions {
     this.#limits = limits
     const { shards, groups } = topology.shape
     this.#cursors = new Array<CursorText | null>(shards).fill(null)
+    this.history = new PositionHistory(this.#cursors)
     this.#digests = Buffer.alloc(shards * DIGEST_BYTES)
     this.#roots = new Array<string | undefined>(groups)
   }
@@ -77,6 +81,12 @@ export class Positions {
 
   text (shard: number): CursorText | null {
     return this.#cursors[shard] ?? null
+  }
+
+  /** Of those of these shards that have a cursor. */
+  at (shards: readonly number[]): ShardPosition[] {
+    return shards.map(shard => [shard, this.text(shard)] as const)
+      .filter((pair): pair is ShardPosition => pair[1] !== null)
   }
 
   /** How often a cursor has changed. */
@@ -101,6 +111,7 @@ export class Positions {
     if (text === this.#cursors[shard]) return
     const shared = lastTexts.get(this.#topology)
     if (shared?.get(shard) !== text) shared?.set(shard, text)
+    this.history.moving(shard)
     this.#cursors[shard] = shared?.get(shard) ?? text
     this.#moves++
     this.#roots[this.#topology.groupOf(shard)] = undefined
@@ -133,12 +144,15 @@ export class Positions {
     return !isForgotten
   }
 
-  /** Puts a shard back to the start of a generation that another consumer of the group began. */
-  followStart (shard: number, generation: number): void {
+  /**
+   * Goes to a generation that another consumer of the group began.
+   * @param staysThere whether the position stays. Else the shard is read from its start
+   */
+  followStart (shard: number, generation: number, staysThere = false): void {
     const cursor = this.cursor(shard)
     if (cursor === null) return
     const reader = decodeCursor(cursor, shard, this.#limits)
-    this.moveTo(shard, encodeCursor(followStart(reader, generation)))
+    this.moveTo(shard, encodeCursor((staysThere ? inGeneration : followStart)(reader, generation)))
   }
 
   /** That of its cursor; -1 where it has none. */

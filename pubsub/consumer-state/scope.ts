@@ -15,6 +15,8 @@ export class ConsumerScope {
   readonly report: ConsumerReport
   /** Aborted when the consumer ends: it waits for no answer any more. */
   readonly ending: AbortSignal
+  /** Whether its program keeps its cursors. Those of the group only follow them (SPEC C22). */
+  hasOwnCursors = false
   #positions: Positions | undefined
 
   constructor (context: ConsumerContext, consumerGroup: string, ending: AbortSignal) {
@@ -25,6 +27,12 @@ export class ConsumerScope {
     this.holders = new HolderChoice(context.router)
     this.unheld = new UnheldGroups(context.router, this.report)
     this.behindShards = new BehindShards(context, this.report)
+  }
+
+  /** The cache that its cursors are valid for. @throws as `positions` */
+  get home (): { readonly cache: string, readonly shards: number } {
+    const { cache, topology } = this.context.router
+    return { cache, shards: topology.shape.shards }
   }
 
   /** @throws UnavailableError before a node was heard of that runs the cache */

@@ -19,6 +19,18 @@ export class ShardBits {
     if (this.has(shard)) this.#flip(shard, -1)
   }
 
+  /** In ascending order. None is left. */
+  takeAll (): number[] {
+    const shards: number[] = []
+    this.#words.forEach((word, i) => {
+      for (let left = word; left !== 0; left &= left - 1) {
+        shards.push(i * 32 + 31 - Math.clz32(left & -left))
+      }
+    })
+    this.#words.length = this.#size = 0
+    return shards
+  }
+
   #flip (shard: number, change: number): void {
     this.#words[shard >>> 5] = (this.#words[shard >>> 5] ?? 0) ^ 1 << shard % 32
     this.#size += change

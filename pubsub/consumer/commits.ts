@@ -9,10 +9,10 @@ import { mayGoOn, questionsOf } from '../../replication/messages/shard-lists.js'
 import { BEFORE_OTHERS, mayBeAnswered } from '../requests/ask/request-client.js'
 import type { Asked, ReadReply } from '../requests/request-protocol.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
+import type { ShardCursor } from '../cursors/cursor-text.js'
 
 const OTHERS = 'cursors of other shards may have been committed'
 
-export type ShardCursor = readonly [shard: number, cursor: Uint8Array]
 /**
  * A shard whose cursor did not count, the generation of the one that stands, whether anything was
  * committed since the start of that generation, and whether the group may lack deletes.

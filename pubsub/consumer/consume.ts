@@ -5,6 +5,7 @@
 import { endable } from '../../engine/calls/endable.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ConsumerContext } from '../context.js'
+import type { VersionAt } from '../cursors/from.js'
 import type { EndReason } from '../events.js'
 import { Consumer } from './consumer.js'
 import { checkOptions, type CheckedOptions, type ConsumedBatch,
@@ -18,9 +19,10 @@ import { checkOptions, type CheckedOptions, type ConsumedBatch,
 export function consume (
   context: ConsumerContext,
   options: ConsumeOptions,
-  closing: AbortSignal
+  closing: AbortSignal,
+  versionAt: VersionAt
 ): AsyncGenerator<ConsumedBatch, void, undefined> {
-  const checked = checkOptions(options, context.limits)
+  const checked = checkOptions(options, context.limits, versionAt)
   return endable(returned => batchesOf(context, checked, closing, returned))
 }
 

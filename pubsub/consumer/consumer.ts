@@ -18,6 +18,8 @@ import type { ConsumerContext } from '../context.js'
 import type { EndReason } from '../events.js'
 import { ChangeWatch } from '../hints/change-watch.js'
 import type { ConsumerStatus } from '../requests/status-protocol.js'
+import { BatchCursors } from '../cursors/batch-cursors.js'
+import { Beginning } from './beginning.js'
 import { Commits, type Standing } from './commits.js'
 import { CursorSearch } from './cursor-search.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
@@ -26,7 +28,7 @@ import { RateLimit } from './rate-limit.js'
 import { CaughtUp } from '../consumer-state/caught-up.js'
 import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
 import { ConsumerScope } from '../consumer-state/scope.js'
-import { NOTHING_READ, ShardReader, type Reading } from './shard-reader.js'
+import { ShardReader, type Reading } from './shard-reader.js'
 import { ToldResets, type Starts } from './told-resets.js'
 import { Wake } from './wake.js'
 import { checkCallOptions, type CallOptions } from '../../engine/calls/call.js'
@@ -35,7 +37,6 @@ import { LazySet } from '../../engine/lazy-collections.js'
 
 /** An abort without a reason makes one, with a stack: thousands of consumers may end at once. */
 const ENDED = 'the consumer has ended'
-const NOTHING: Reading = { ...NOTHING_READ, isStalled: false }
 /** The figures of a consumer before a node was heard of that runs its cache. */
 const NOTHING_KNOWN = {
   shards: 0,
@@ -54,6 +55,7 @@ export class Consumer implements LiveConsumer {
   readonly #wake: Wake
   readonly #reader: ShardReader
   readonly #commits: Commits
+  readonly #beginning: Beginning
   readonly #search: CursorSearch
   readonly #resets: ToldResets
   /** Shards that the next batch names in `resets`. */
@@ -71,6 +73,7 @@ export class Consumer implements LiveConsumer {
   constructor (context: ConsumerContext, options: CheckedOptions, closing: AbortSignal) {
     const { clock, timers } = context.ports
     this.#scope = new ConsumerScope(context, options.group, this.#ending.signal)
+    this.#scope.hasOwnCursors = options.from.kind === 'own'
     this.#options = options
     this.#closing = closing
     this.#commits = new Commits(this.#scope)
@@ -81,7 +84,9 @@ export class Consumer implements LiveConsumer {
       this.#reader.committed([], [...starts]) // as if another consumer had begun them
       this.#wake.now()
     })
+    this.#beginning = new Beginning(this.#scope, this.#commits)
     this.#search = new CursorSearch(this.#scope, {
+      beginning: this.#beginning,
       commits: this.#commits,
       reader: this.#reader,
       onNews: () => {
@@ -105,6 +110,7 @@ export class Consumer implements LiveConsumer {
     for (const signal of shared) this.#closers = this.#closers.concat(onAbort(signal, end))
     if (returned.aborted || shared.some(({ aborted }) => aborted)) end()
     await this.#heard()
+    if (!this.#closed) await this.#beginning.take(this.#options.from)
     if (this.#closed) return
     const { context: { keepAlive, watch }, consumerGroup } = this.#scope
     this.#endKeepAlive = keepAlive.begin(consumerGroup)
@@ -189,9 +195,10 @@ export class Consumer implements LiveConsumer {
         this.#rate.allowed >= batchSize * 2
       )
     const reading = await slots.run(ending, read).catch((error: unknown) => {
-      if (this.#closed) return NOTHING // nobody waits for it
+      if (this.#closed) return null // positions may be ahead of what the program was given
       throw error
     })
+    if (reading === null) return null
     const { changes, resets: named, ends, isStalled } = reading
     this.#stalledSinceMs = isStalled ? this.#stalledSinceMs ?? clock.monotonicMs() : undefined
     this.#rate.take(changes.length)
@@ -211,7 +218,20 @@ export class Consumer implements LiveConsumer {
     const commit = (options?: CallOptions): Promise<void> =>
       turnsOf(this.#scope.context.ports).atEnd(this.#commit(cursors(), told, delivered, options))
     const isCaughtUp = this.#caughtUp.size === router.shape.shards
-    return { changes, resets, caughtUp: this.#caughtUp.tell(), isCaughtUp, commit }
+    const texts = new BatchCursors(positions, this.#scope.home)
+    return {
+      changes,
+      resets,
+      caughtUp: this.#caughtUp.tell(),
+      isCaughtUp,
+      get cursor () {
+        return texts.whole
+      },
+      get shardCursors () {
+        return texts.byShard
+      },
+      commit
+    }
   }
 
   async #commit (

@@ -9,6 +9,7 @@
  */
 import { turnsOf } from '../../engine/turns.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
+import type { Beginning } from './beginning.js'
 import type { Commits } from './commits.js'
 import type { ShardReader } from './shard-reader.js'
 import { Wake } from './wake.js'
@@ -16,6 +17,7 @@ import { onAbort } from '../../engine/calls/on-abort.js'
 
 export interface CursorSearchParts {
   readonly commits: Pick<Commits, 'read'>
+  readonly beginning: Pick<Beginning, 'settle'>
   readonly reader: Pick<ShardReader, 'resume'>
   /** Is called when more placement groups can be read, and when the search has failed. */
   readonly onNews: () => void
@@ -62,15 +64,19 @@ export class CursorSearch {
 
   async #askOnce (): Promise<void> {
     const { context: { ports }, positions, unheld, ending } = this.#scope
-    const { commits, reader, onNews } = this.#parts
+    const { commits, beginning, reader, onNews } = this.#parts
     const turns = turnsOf(ports)
     unheld.look()
     const asked = [...positions.unknownGroups]
-    const { cursors, left } = await commits.read(asked, undefined, { isStart: true })
-    for (const [shard, cursor] of cursors) {
+    const found = await commits.read(asked, undefined, { isStart: true })
+    const unasked = new Set(found.left)
+    const begun = await beginning.settle(asked.filter(group => !unasked.has(group)), found.cursors)
+    const committed = new Map(found.cursors)
+    for (const [shard, cursor] of begun.cursors) {
       if (turns.isOverAtLast()) await turns.next()
-      if (reader.resume(shard, cursor)) this.#committedShards++
+      if (reader.resume(shard, cursor) && committed.get(shard) === cursor) this.#committedShards++
     }
+    const left = [...found.left, ...begun.left]
     if (left.length === asked.length || ending.aborted) return
     positions.knowAllBut(left)
     onNews()

@@ -6,7 +6,8 @@ import type { CallOptions } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, forgottenAt } from '../../engine/cursor.js'
 import { ConsumerScope } from '../consumer-state/scope.js'
 import type { ConsumerContext } from '../context.js'
-import { Commits, type ShardCursor } from './commits.js'
+import type { ShardCursor } from '../cursors/cursor-text.js'
+import { Commits } from './commits.js'
 
 /**
  * @param version the date of the call: cursors that are committed after it stay

@@ -7,6 +7,7 @@ import { describe } from '../../engine/checks/plain.js'
 import { checkText } from '../../engine/base/values.js'
 import type { Limits } from '../../engine/limits.js'
 import { leastRatePerSecond } from '../../engine/timing.js'
+import { checkFrom, type CheckedFrom, type From, type VersionAt } from '../cursors/from.js'
 
 export interface ConsumeOptions {
   /**
@@ -18,6 +19,20 @@ export interface ConsumeOptions {
    * limits.maxConsumerGroups of them (4,096), a consumer of a new one fails as it starts.
    */
   readonly group: string
+  /**
+   * Where to begin. The words and the time count only in shards where the group
+   * has no cursor, so a service that starts again misses nothing; `forgetGroup` makes them count.
+   *
+   * - `'earliest'`, the default: all records.
+   * - `'latest'`: records that are written after this call.
+   * - A Date or milliseconds since 1970: records that were written since, as they are now. Values
+   *   in between are gone, and so are deletes whose tombstones were dropped. Some older records may
+   *   come too. It is the time of the write that counts, not its `at`.
+   * - A `cursor` of a batch, or a list of cursors and `shardCursors` in any order: exactly there,
+   *   wherever the group is. In each shard the cursor that is furthest on counts, and a shard
+   *   without one is read from its start: give `[]` before the first cursor is stored.
+   */
+  readonly from?: From
   /**
    * Most records per second on average, from 0.001 up. A smaller rate spares the program and its
    * targets, a larger one is up to date sooner; records that wait are given out once, as they are
@@ -66,6 +81,17 @@ export interface ConsumedBatch {
   /** Whether every shard has been named in `caughtUp`, and in no `resets` since. */
   readonly isCaughtUp: boolean
   /**
+   * The position behind this batch in all shards, for `from`. Store it in the transaction that has
+   * the effects of the batch. It has about 40 characters for each shard, and 8 more for each node
+   * process that has written there. With thousands of shards, store `shardCursors`.
+   */
+  readonly cursor: string
+  /**
+   * The same for each shard that has moved since the batch before; in the first batch, for all that
+   * have a position. Store each in the place of the last one of its shard, and leave out no batch.
+   */
+  readonly shardCursors: ReadonlyMap<number, string>
+  /**
    * Commits everything up to this batch for the group; resolves when a holder of each shard has it.
    * Committing twice does no harm. Where another consumer of the group has started a shard over,
    * the commit does not count there. Once that one has committed something of the shard, this
@@ -83,17 +109,23 @@ export const USUAL_BATCH_SIZE = 500
 
 /** Options that were checked, with every default in its place. */
 export type CheckedOptions =
-  & Required<Omit<ConsumeOptions, 'signal'>>
+  & Required<Omit<ConsumeOptions, 'signal' | 'from'>>
   & Pick<ConsumeOptions, 'signal'>
+  & { readonly from: CheckedFrom }
 
-const KNOWN: ReadonlySet<string> = new Set<keyof ConsumeOptions>(['group', 'ratePerSecond',
+const KNOWN: ReadonlySet<string> = new Set<keyof ConsumeOptions>(['group', 'from', 'ratePerSecond',
   'batchSize', 'stopWhenIdleMs', 'tellsCaughtUp', 'signal'])
 
 /**
  * @throws TypeError on options there are not, and on values of another type; ConfigError on values
- *   that cannot work; LimitError, ValueError on a group that cannot be stored
+ *   that cannot work; LimitError, ValueError on a group that cannot be stored;
+ *   FutureVersionError
  */
-export function checkOptions (options: ConsumeOptions, limits: Limits): CheckedOptions {
+export function checkOptions (
+  options: ConsumeOptions,
+  limits: Limits,
+  versionAt: VersionAt
+): CheckedOptions {
   assertKnown(options, KNOWN, 'consume')
   const {
     group,
@@ -126,7 +158,8 @@ export function checkOptions (options: ConsumeOptions, limits: Limits): CheckedO
     throw new TypeError(`tellsCaughtUp must be true or false, got ${describe(tellsCaughtUp)}`)
   }
   if (signal !== undefined) assertSignal(signal)
-  return { ...options, ratePerSecond, batchSize, stopWhenIdleMs, tellsCaughtUp }
+  const from = checkFrom(options.from, versionAt)
+  return { ...options, from, ratePerSecond, batchSize, stopWhenIdleMs, tellsCaughtUp }
 }
 
 /** @throws ConfigError, LimitError, ValueError when it cannot be the name of a consumer group */

@@ -18,11 +18,11 @@
  */
 import type { Change } from '../../engine/changes.js'
 import { noHolder } from '../../replication/membership/router.js'
-import { intervals } from '../../engine/timing.js'
 import { decodeChanges } from '../requests/change-bytes.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { PollPage } from '../requests/request-protocol.js'
 import type { Commits, Standing } from './commits.js'
+import { OtherStarts } from './other-starts.js'
 import { Polls } from './polls.js'
 import { endsOf, type ShardEnds } from '../consumer-state/caught-up.js'
 import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
@@ -59,16 +59,12 @@ export class ShardReader {
   readonly #unreportedResets = new LazySet<number>()
   /** Shards of which the group's cursor was forgotten, and of which nothing was read since. */
   readonly #forgotten = new LazySet<number>()
-  /** Shards that another consumer has started over and not committed yet, and since when. */
-  readonly #awaitedSinceMs = new LazyMap<number, number>()
-  /** Shards that another consumer of the group has started over, with the generation it began. */
-  readonly #startedByOthers = new LazyMap<number, number>()
-  /** Shards of which the group may lack deletes, with the generation that does (SPEC C15). */
-  readonly #lacking = new LazyMap<number, number>()
+  readonly #others: OtherStarts
 
   constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>) {
     this.#scope = scope
     this.#polls = new Polls(scope)
+    this.#others = new OtherStarts(scope)
     this.#commits = commits
   }
 
@@ -79,7 +75,6 @@ export class ShardReader {
    */
   async read (limit: number, isEager = false): Promise<Reading> {
     const { context: { router, limits }, positions, behindShards, report, ending } = this.#scope
-    this.#startLackingOver()
     this.#followOthers()
     const [holder, shards] = this.#polls.due()
     if (holder === undefined) {
@@ -171,27 +166,18 @@ export class ShardReader {
     }
   }
 
-  /** Not at the commit itself: the page of a poll that is on its way would undo the start. */
-  #startLackingOver (): void {
-    const { positions, report } = this.#scope
-    const shards = [...this.#lacking.keys()].filter(shard =>
-      this.#lacking.get(shard) === positions.generation(shard)
-    )
-    this.#lacking.clear()
-    this.#startOver(shards)
-    report.reset(shards, 'floor')
-  }
-
   /** Goes back to the starts of others: before that, no commit of this consumer counts there. */
   #followOthers (): void {
-    const { positions } = this.#scope
-    for (const [shard, generation] of this.#startedByOthers) {
-      const isLater = generation > positions.generation(shard)
-      if (!isLater || this.#unsavedResets.has(shard)) continue
-      positions.followStart(shard, generation)
-      this.#uncommitted.delete(shard) // nothing was read from there yet
+    const { positions, report, hasOwnCursors } = this.#scope
+    const lacking = this.#others.takeLacking()
+    this.#startOver(lacking)
+    report.reset(lacking, 'floor')
+    for (const [shard, generation] of this.#others.takeStarted()) {
+      if (this.#unsavedResets.has(shard)) continue
+      positions.followStart(shard, generation, hasOwnCursors)
+      if (hasOwnCursors) this.#uncommitted.add(shard)
+      else this.#uncommitted.delete(shard) // nothing was read from there yet
     }
-    this.#startedByOthers.clear()
   }
 
   /** Commits the starts of shards that start over. @returns whether none is left */
@@ -202,7 +188,7 @@ export class ShardReader {
     let others: readonly Standing[]
     try {
       const call = requests.begin({ signal: ending })
-      others = await this.#commits.write(cursorsAt(this.#cursorsOf(shards)), call)
+      others = await this.#commits.write(cursorsAt(positions.at(shards)), call)
     } catch (error) {
       if (ending.aborted || !mayBeAnswered(error)) throw error
       report.goesOnAfter(error, shards)
@@ -268,20 +254,9 @@ export class ShardReader {
     positions.markDirty(shard)
   }
 
-  /**
-   * Whether the consumer that started a shard over has committed something since, or has had enough
-   * time for it: it may have ended.
-   */
-  #isBegun ([shard, , isBegun = true]: Standing): boolean {
-    const nowMs = this.#scope.context.ports.clock.monotonicMs()
-    const sinceMs = this.#awaitedSinceMs.get(shard) ?? nowMs
-    this.#awaitedSinceMs.set(shard, sinceMs)
-    return isBegun || nowMs - sinceMs >= intervals.forgettingPatienceMs
-  }
-
   /** The cursors that moved since they were last committed. */
   uncommitted (): ShardPosition[] {
-    return this.#cursorsOf([...this.#uncommitted])
+    return this.#scope.positions.at([...this.#uncommitted])
   }
 
   /** As they are now, for later: a copy for each batch is quadratic where commits are rare. */
@@ -296,14 +271,8 @@ export class ShardReader {
     const { size } = this.#uncommitted.add(shard)
     const trail = this.#trail
     if (trail === undefined || trail.cursors.length > size * 2) return
-    trail.cursors.push(...this.#cursorsOf([shard]))
+    trail.cursors.push(...this.#scope.positions.at([shard]))
     trail.moves++
-  }
-
-  #cursorsOf (shards: readonly number[]): ShardPosition[] {
-    const { positions } = this.#scope
-    return shards.map(shard => [shard, positions.text(shard)] as const)
-      .filter((pair): pair is ShardPosition => pair[1] !== null)
   }
 
   /**
@@ -311,27 +280,11 @@ export class ShardReader {
    * @param others shards where the commit did not count
    */
   committed (cursors: readonly ShardPosition[], others: readonly Standing[]): void {
-    const { positions, report } = this.#scope
+    const { positions } = this.#scope
     this.#trail = undefined
-    for (const [shard, generation, , mayLack = false] of others) {
-      if (!mayLack) continue
-      this.#lacking.set(shard, generation)
-      positions.markDirty(shard)
-    }
-    const begun = others.filter(other => this.#isBegun(other))
-    const waiting = new Set(others.filter(other => !begun.includes(other)).map(([shard]) => shard))
+    const waiting = this.#others.note(cursors.map(([shard]) => shard), others)
     for (const [shard, cursor] of cursors) {
-      if (!waiting.has(shard)) this.#awaitedSinceMs.delete(shard)
-      if (positions.text(shard) !== cursor || waiting.has(shard)) continue
-      this.#uncommitted.delete(shard)
+      if (positions.text(shard) === cursor && !waiting.has(shard)) this.#uncommitted.delete(shard)
     }
-    const news = begun.filter(([shard, generation]) =>
-      generation > (this.#startedByOthers.get(shard) ?? positions.generation(shard))
-    )
-    for (const [shard, generation] of news) {
-      this.#startedByOthers.set(shard, generation)
-      positions.markDirty(shard)
-    }
-    report.reset(news.map(([shard]) => shard), 'group')
   }
 }

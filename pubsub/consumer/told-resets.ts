@@ -12,7 +12,8 @@
 import type { Call } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, followStart, startOf } from '../../engine/cursor.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
-import type { Commits, ShardCursor } from './commits.js'
+import type { ShardCursor } from '../cursors/cursor-text.js'
+import type { Commits } from './commits.js'
 import { LazyMap } from '../../engine/lazy-collections.js'
 
 /** By shard, the generation of a start. */

@@ -63,6 +63,14 @@ export function requestWithin (limits: Limits) {
       maxBytes,
       shards: few(v.tuple([shard, v.nullable(v.bytes)]))
     }),
+    /** The cursors of a version-time. Each shard comes with what an earlier reply said of it. */
+    v.object({
+      op: v.literal('seek'),
+      cache,
+      shape,
+      since: v.count,
+      shards: few(v.tuple([shard, v.nullable(v.bytes), v.array(v.count)]))
+    }),
     /** The digests of the shards of placement groups, for a consumer that missed hints. */
     v.object({ op: v.literal('digests'), cache, groups: few(group) }),
     /** The committed cursors of a consumer group, as many as one answer has. */
@@ -155,6 +163,7 @@ export type ReadRequest = v.InferOutput<ReturnType<typeof requestWithin>>
 export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   get: false,
   poll: false,
+  seek: false,
   digests: false,
   cursors: false,
   commit: true,
@@ -201,6 +210,8 @@ export const ReadReplies = {
   get: v.bytes,
   /** A page per shard that was looked at. Shards left out did not fit and are as they were. */
   poll: v.array(PollPage),
+  /** For the first of the shards. With a list, as Seek.found, the search has to go on. */
+  seek: v.array(v.tuple([shard, v.bytes, v.nullable(v.array(v.count))])),
   digests: v.array(v.tuple([group, v.array(v.string())])),
   cursors: v.array(v.tuple([shard, v.bytes])),
   /**

@@ -14,6 +14,7 @@ import { exportPage, importUpdates, standingRecords } from './export-and-import.
 import { digests } from './digests.js'
 import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
 import { poll } from './poll.js'
+import { seekShards } from './seek.js'
 import { requestWithin, type ReadReply, type ReadRequest, type Asked } from '../request-protocol.js'
 import type { NodeStatus } from '../status-protocol.js'
 import { inTurns, type Steps } from '../../../engine/steps.js'
@@ -76,6 +77,8 @@ export class RequestServer {
         return getRecords(replicator, request, limits)
       case 'poll':
         return poll(replicator, request, limits, isLocal)
+      case 'seek':
+        return seekShards(replicator, request, limits)
       case 'digests':
         return digests(replicator, request)
       case 'cursors':

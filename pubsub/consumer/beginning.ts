@@ -1,0 +1,135 @@
+/**
+ * Where a consumer begins in each shard, once its group's committed cursors are known (ADR 61).
+ *
+ *   from          the group has a cursor                        it has none
+ *   earliest      that one                                      the start
+ *   a time        that one                                      the cursor of the time
+ *   own cursors   the program's, or the start; the group's only gives it a generation
+ *
+ *   invariants   a beginning is committed before it is read from. Else the next consumer with
+ *                `latest` would pass over what was written between the two
+ */
+import { comparePositions, decodeCursor, encodeCursor, inGeneration, mayLackDeletes, startOf,
+  type Cursor } from '../../engine/cursor.js'
+import { eachInSteps, inTurns } from '../../engine/steps.js'
+import type { ConsumerScope } from '../consumer-state/scope.js'
+import { joinTexts, type ShardCursor } from '../cursors/cursor-text.js'
+import type { CheckedFrom } from '../cursors/from.js'
+import { cursorsSince } from '../cursors/time-search.js'
+import { mayBeAnswered } from '../requests/ask/request-client.js'
+import type { Commits } from './commits.js'
+
+/** To decode and encode cursors takes as long as to visit so many entries. */
+const ITEMS_PER_SHARD = 8
+
+type ByShard = ReadonlyMap<number, Uint8Array>
+
+export class Beginning {
+  readonly #scope: ConsumerScope
+  readonly #commits: Pick<Commits, 'write'>
+  #from: Exclude<CheckedFrom, { kind: 'own' }> | { readonly kind: 'taken' } = { kind: 'earliest' }
+
+  constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>) {
+    this.#scope = scope
+    this.#commits = commits
+  }
+
+  /**
+   * Own cursors become positions at once: the cursor of a batch has to have them all, also those of
+   * placement groups that cannot be read yet.
+   * @throws CursorError; nothing was committed then
+   */
+  async take (from: CheckedFrom): Promise<void> {
+    if (from.kind !== 'own') return void (this.#from = from)
+    const { context, positions, home } = this.#scope
+    const own = await inTurns(joinTexts(from.texts, home, context.limits), context)
+    await this.#each(own ?? [], ([shard, cursor]) => positions.moveTo(shard, cursor))
+    this.#from = { kind: 'taken' }
+  }
+
+  /**
+   * @param committed the group's cursors in these placement groups
+   * @returns the cursors to go on at, and the placement groups to try again
+   */
+  async settle (
+    groups: readonly number[],
+    committed: readonly ShardCursor[]
+  ): Promise<{ readonly cursors: readonly ShardCursor[], readonly left: readonly number[] }> {
+    const { context: { requests, router: { topology }, limits }, holders, report, ending } =
+      this.#scope
+    const from = this.#from
+    if (from.kind === 'earliest') return { cursors: committed, left: [] }
+    const cursors = new Map(committed)
+    const left = groups.filter(group => holders.of(group) === undefined)
+    for (const [holder, some] of holders.byHolder(groups, group => group)) {
+      const shards = some.flatMap(group => topology.shardsOf(group))
+      try {
+        const news = from.kind === 'time'
+          ? await this.#atTime(holder, shards, cursors, from.version)
+          : await this.#ofProgram(shards, cursors)
+        const pieces = news.length / limits.maxCursorsInFlight
+        await this.#commits.write(news, requests.begin({ signal: ending }, pieces))
+        for (const [shard, cursor] of news) cursors.set(shard, cursor)
+      } catch (error) {
+        if (ending.aborted || !mayBeAnswered(error)) throw error
+        report.goesOnAfter(error, shards)
+        left.push(...some)
+        for (const group of some) holders.moveOn(group, holder)
+      }
+    }
+    const isLeft = new Set(left)
+    return { cursors: [...cursors].filter(([shard]) => !isLeft.has(topology.groupOf(shard))), left }
+  }
+
+  async #atTime (
+    holder: string,
+    shards: readonly number[],
+    committed: ByShard,
+    version: number
+  ): Promise<ShardCursor[]> {
+    const generations = new Map<number, number>()
+    await this.#each(shards, shard => {
+      const standing = this.#decoded(shard, committed.get(shard))
+      if (standing === undefined || standing.isForgotten === true) {
+        generations.set(shard, standing?.generation ?? 0)
+      }
+    })
+    const found = await cursorsSince(this.#scope, holder, [...generations.keys()], version)
+    const news: ShardCursor[] = []
+    await this.#each(found, ([shard, bytes]) => {
+      const cursor = this.#decoded(shard, bytes) as Cursor
+      news.push([shard, encodeCursor(inGeneration(cursor, generations.get(shard) ?? 0))])
+    })
+    return news
+  }
+
+  async #ofProgram (shards: readonly number[], committed: ByShard): Promise<ShardCursor[]> {
+    const news: ShardCursor[] = []
+    await this.#each(shards, shard => {
+      const own = this.#decoded(shard, this.#scope.positions.cursor(shard) ?? undefined)
+      const standing = this.#decoded(shard, committed.get(shard))
+      // The mark of a forgotten group is a start already.
+      if (own === undefined && (standing === undefined || standing.isForgotten === true)) return
+      const bytes = encodeCursor(inPlaceOf(own ?? startOf(shard), standing))
+      const before = committed.get(shard)
+      if (before === undefined || Buffer.compare(before, bytes) !== 0) news.push([shard, bytes])
+    })
+    return news
+  }
+
+  #decoded (shard: number, bytes: Uint8Array | undefined): Cursor | undefined {
+    return bytes && decodeCursor(bytes, shard, this.#scope.context.limits)
+  }
+
+  async #each<T> (items: Iterable<T>, visit: (item: T) => unknown): Promise<void> {
+    const { context } = this.#scope
+    await inTurns(eachInSteps(items, context.limits, visit, () => ITEMS_PER_SHARD), context)
+  }
+}
+
+/** The cursor of a program, in a generation in which its commit takes the place of the group's. */
+function inPlaceOf (own: Cursor, standing: Cursor | undefined): Cursor {
+  if (standing === undefined || standing.generation < own.generation) return own
+  const wouldStay = comparePositions(standing, own) > 0 || mayLackDeletes(standing)
+  return inGeneration(own, standing.generation + Number(wouldStay))
+}

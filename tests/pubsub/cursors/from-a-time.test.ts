@@ -1,0 +1,86 @@
+/** Consumers that begin at `latest`, or at a time. */
+import test from 'ava'
+import { pause } from '../../../engine/base/pause.js'
+import { limitsWith } from '../../../engine/limits.js'
+import { startCold } from '../../storage/spilling/cold-cluster.js'
+import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
+import { fill, keysOf, read } from './reading.js'
+
+/** A time that lies between the writes before and after it. */
+async function moment ({ time }: Cluster): Promise<number> {
+  const { clock, timers } = time.ports('test')
+  await time.wait(pause(timers, 50))
+  const atMs = clock.wallMs()
+  await time.wait(pause(timers, 50))
+  return atMs
+}
+
+test('`latest` gives what is written after the call, however soon (SPEC C23)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'])
+  const cache = await cluster.client('w')
+  await fill(cluster, cache, 'old', 100)
+  const batches = cache.consume({ group: 'g', from: 'latest', stopWhenIdleMs: 1000 })
+  await cluster.time.wait(cache.put('new', { n: 1 }))
+  t.like((await cluster.time.wait(batches.next())).value, { changes: [{ key: 'new' }] })
+  t.true((await cluster.time.wait(batches.next())).done)
+})
+
+test('a second start with `latest` misses nothing, also without a commit (SPEC C23)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'])
+  const cache = await cluster.client('w')
+  await fill(cluster, cache, 'old', 5) // most shards are empty
+  t.deepEqual(await read(cluster, cache, { from: 'latest' }), [])
+  const keys = await fill(cluster, cache, 'new', 100)
+  t.deepEqual(keysOf(await read(cluster, cache, { from: 'latest' })), keys)
+  t.like(cluster.eventsOf('consumer-started'), [{ committedShards: 0 }, { committedShards: 16 }])
+  await cluster.time.wait(cache.forgetGroup('g'))
+  t.deepEqual(keysOf(await read(cluster, cache, { from: 'latest' })), [])
+})
+
+test('a time gives every kind of write since, whatever its event time (SPEC C23)', async t => {
+  const limits = limitsWith({ maxPassedPerPoll: 7 })
+  const cluster = await startCluster(t, ['a', 'b'], { shards: 2, groups: 2, limits })
+  const [cache, { time }] = [await cluster.client('w'), cluster]
+  await fill(cluster, cluster.cache('a'), 'k', 50)
+  await fill(cluster, cluster.cache('b'), 'k', 80)
+  await time.wait(cache.increment('count', 'n'))
+  await time.wait(cache.addToSet('set', 'tags', ['x', 'y']))
+  const from = new Date(await moment(cluster))
+  await time.wait(Promise.all([
+    cache.put('k1', { m: 2 }),
+    cache.delete('k2'),
+    cache.put('dated', { n: 1 }, { at: 1 }),
+    cache.increment('count', 'n'),
+    cache.removeFromSet('set', 'tags', ['x'])
+  ]))
+  const batches = await read(cluster, cache, { from })
+  t.deepEqual(keysOf(batches), ['count', 'dated', 'k1', 'k2', 'set'])
+  const changes = batches.flatMap(batch => batch.changes)
+  t.deepEqual(changes.find(({ key }) => key === 'k1')?.fields, { n: 1, m: 2 })
+  t.throws(() => cache.consume({ group: 'h', from: Number(from) + 1e7 }), { message: /future/ })
+})
+
+test('deletes that were dropped reset no consumer of a time (SPEC C23)', async t => {
+  const timing = { tombstoneMinAgeMs: 100, collectIntervalMs: 100 }
+  const cluster = await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1, timing })
+  const [cache, { time }] = [cluster.cache('a'), cluster]
+  await fill(cluster, cache, 'old', 10)
+  const from = await moment(cluster)
+  const keys = await fill(cluster, cache, 'new', 10)
+  await time.wait(cache.delete('old0'))
+  await time.until(() => cluster.node('a').status().caches[CACHE]?.liveEntries === 19, 'the drop')
+  const batches = await read(cluster, cache, { from, batchSize: 3 })
+  t.deepEqual([keysOf(batches), batches.flatMap(({ resets }) => resets)], [keys, []])
+})
+
+test('a cold shard is not read for `latest`, and stays cold for a time (SPEC C23)', async t => {
+  const { cluster, cache } = await startCold(t, 10_000)
+  t.deepEqual(await read(cluster, cache, { from: 'latest' }), [])
+  t.deepEqual(cluster.reads, [])
+  const from = await moment(cluster)
+  const keys = await fill(cluster, cache, 'new', 10)
+  await cluster.cool()
+  const { hydrated } = cluster.residency()
+  t.deepEqual(keysOf(await read(cluster, cache, { group: 'h', from })), keys)
+  t.deepEqual(cluster.residency().hydrated, hydrated)
+})
