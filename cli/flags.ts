@@ -12,6 +12,7 @@ import type { NodeConfig } from '../node/config.js'
 import { LOG_LEVELS, type LogLevel } from '../node/observe/logger.js'
 import { checkGroup } from '../pubsub/consumer/options.js'
 import type { WriteConcern } from '../replication/deltas/write-concern.js'
+import { parseEventTime } from '../connectors/files/event-time.js'
 import type { RowFormat } from '../connectors/files/rows.js'
 
 type Parse<T> = (text: string) => T
@@ -53,6 +54,14 @@ export function positiveNumber (flag: string, least = 0, most = Infinity): Parse
     }
     return value
   }
+}
+
+export function beginningOf (text: string): 'earliest' | 'latest' | number {
+  const from = text === 'earliest' || text === 'latest' ? text : parseEventTime(text)
+  if (from !== undefined) return from
+  throw new ConfigError(
+    `--from ${describe(text)}: give earliest, latest, or a time such as 2027-01-04T09:00Z`
+  )
 }
 
 export function oneOf<T extends string> (flag: string, choices: readonly T[]): Parse<T> {

@@ -28,8 +28,8 @@ import { usualSettings } from '../node/config.js'
 import type { CacheFlags, ClusterFlags } from './cluster.js'
 import { EXIT } from './failure.js'
 import { leastRatePerSecond } from '../engine/timing.js'
-import { durability, groupArgument, indexes, keyArgument, positiveNumber, storeArgument,
-  wholeNumber, writeConcern } from './flags.js'
+import { beginningOf, durability, groupArgument, indexes, keyArgument, positiveNumber,
+  storeArgument, wholeNumber, writeConcern } from './flags.js'
 import { atOption, Command, CommanderError, fieldsOption, formatOption, ifForgottenOption,
   keyOption, logLevelOption, metricsPortOption, withCache, withCluster, coldOption,
   memoryOption } from './shared-options.js'
@@ -185,6 +185,11 @@ function createProgram (end: (status: number) => void): Command {
     .requiredOption(
       '--group <group>',
       'the consumer group whose position is kept; lines that a pipe has taken count as read'
+    )
+    .option(
+      '--from <where>',
+      'where a new group begins: earliest (default), latest, or a time such as 2027-01-04T09:00Z',
+      beginningOf
     )
     .option(
       '--rate <n>',

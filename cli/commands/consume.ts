@@ -18,6 +18,7 @@ import { aborted, onInterrupt } from '../signals.js'
 
 export interface ConsumeFlags extends CacheFlags, ObservationFlags {
   readonly group: string
+  readonly from?: 'earliest' | 'latest' | number
   readonly rate?: number
   readonly untilIdle?: number
 }
@@ -60,7 +61,7 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
 
 async function printAll (
   client: MillpondClient,
-  { cache, group, rate, untilIdle }: ConsumeFlags,
+  { cache, group, from = 'earliest', rate, untilIdle }: ConsumeFlags,
   signal: AbortSignal
 ): Promise<void> {
   const lines = new LineWriter()
@@ -68,6 +69,7 @@ async function printAll (
   void aborted(signal).then(() => sleep(intervals.slowReaderMs)).then(() => lines.abandon())
   const batches = client.cache(cache).consume({
     group,
+    from,
     signal,
     ...atRate(rate),
     ...untilIdle === undefined ? {} : { stopWhenIdleMs: untilIdle }
