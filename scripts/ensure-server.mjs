@@ -3,22 +3,29 @@
  * nothing is skipped when there is none. `node scripts/ensure-server.mjs <name>` prints its path.
  */
 import { spawnSync } from 'node:child_process'
-import { accessSync, constants } from 'node:fs'
+import { accessSync, constants, existsSync, readdirSync } from 'node:fs'
 import { delimiter, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 /** Debian puts it into /usr/sbin, which an ordinary user's PATH does not contain. */
 const EXTRA_DIRECTORIES = ['/usr/sbin', '/usr/local/sbin', '/usr/local/bin', '/opt/homebrew/bin']
 const EXTENSION = process.platform === 'win32' ? '.exe' : ''
-/** By the name of the program, which is that of Debian's package too. */
+/** Debian's package of a program, where it has another name. */
+const PACKAGES = { postgres: 'postgresql' }
+/** Debian has a folder there for each version, and puts none of them on the PATH. */
+const POSTGRES = '/usr/lib/postgresql'
+/** By the name of the program. */
 const ELSEWHERE = {
   'nats-server':
     'macOS: brew install nats-server; others: https://github.com/nats-io/nats-server/releases',
-  'redis-server': 'macOS: brew install redis'
+  'redis-server': 'macOS: brew install redis',
+  postgres: 'macOS: brew install postgresql'
 }
 
 function find (name) {
-  for (const directory of [...(process.env.PATH ?? '').split(delimiter), ...EXTRA_DIRECTORIES]) {
+  const versions = existsSync(POSTGRES) ? readdirSync(POSTGRES) : []
+  const extra = [...EXTRA_DIRECTORIES, ...versions.map(version => join(POSTGRES, version, 'bin'))]
+  for (const directory of [...(process.env.PATH ?? '').split(delimiter), ...extra]) {
     if (directory === '') continue
     try {
       const path = join(directory, name)
@@ -55,12 +62,13 @@ function install (name) {
 function ensureServer (name) {
   let path = find(name + EXTENSION)
   if (path === undefined) {
-    const problem = install(name)
+    const debian = PACKAGES[name] ?? name
+    const problem = install(debian)
     path = find(name + EXTENSION)
     if (path === undefined) {
       throw new Error(
         `${problem}: tests and benchmarks start servers of their own. Install it (Debian, ` +
-          `Ubuntu: apt-get install ${name}; ${ELSEWHERE[name]}) and put it on the PATH.`
+          `Ubuntu: apt-get install ${debian}; ${ELSEWHERE[name]}) and put it on the PATH.`
       )
     }
   }
