@@ -168,6 +168,8 @@ const usual = Object.freeze({
    * (timing.consumerGroupIdleMs), so only a program that makes up names comes to so many.
    */
   maxConsumerGroups: 4096,
+  /** Members of one consumer group. Each beats four times a second, and a quarter may have work. */
+  maxGroupMembers: 1024,
   /**
    * Consumer groups that were forgotten or have expired, and of which one shard knows that: no
    * replica that was away brings them back, and one that returns is told. 50 bytes each, and a row

@@ -273,6 +273,19 @@ export function sweepIntervalMs ({ heartbeatMs }: Pace): number {
   return heartbeatMs
 }
 
+/** How often a member of a consumer group beats: more often while it waits for slices. */
+export function memberBeatMs ({ heartbeatMs }: Pace, isStable: boolean): number {
+  return heartbeatMs / (isStable ? 2 : 10)
+}
+
+/**
+ * How long a member waits for its coordinator, and the next one then for the other members. Both
+ * together are the time in which a member that died with its coordinator has to be replaced.
+ */
+export function coordinatorPatienceMs ({ failureTimeoutMs }: Pace): number {
+  return failureTimeoutMs / 2
+}
+
 /** How long a node that joins listens: longer than it was set to where the pace is slower. */
 export function joinWaitMs (timing: Timing, { heartbeatMs }: Pace): number {
   return heartbeatMs <= timing.heartbeatMs
@@ -697,6 +710,9 @@ export const intervals = Object.freeze({
    * for the cursors that its consumer group committed.
    */
   consumerRetryMs: 20,
+  /** How long the shards of a static member wait for it: a pod is started anew by then. */
+  memberAwayMs: 30_000,
+  maxMemberAwayMs: 3_600_000,
   /** The same among thousands of consumers of one process, which would retry all the time. */
   maxConsumerRetryMs: 2000,
   /** A consumer lets others ask once a holder has answered nothing for so long. */

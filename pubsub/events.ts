@@ -56,6 +56,16 @@ export type ConsumerEvent =
   | ShardList & { readonly type: 'consumer-reset', readonly why: ResetReason }
   /** The group's cursors of these shards were not all committed. The program gets the error too. */
   | ShardList & { readonly type: 'commit-failed', readonly error: unknown }
+  /** A member of a group reads other shards from now on, and so many in all. */
+  | {
+    readonly type: 'consumer-assigned',
+    readonly member: string,
+    readonly gained: ShardList,
+    readonly lost: ShardList,
+    readonly shards: number
+  }
+  /** A commit came too late for these shards: the member that has them now is given the records. */
+  | ShardList & { readonly type: 'commit-fenced' }
   /** A consumer will give out nothing more. `error` is there when that is why. */
   | { readonly type: 'consumer-ended', readonly why: EndReason, readonly error?: unknown }
 

@@ -15,6 +15,9 @@
  */
 import { groupOf, shardOf, shardsOfGroup } from './routing.js'
 
+/** A cache has so many slices at least, or one for each shard: so many members can have work. */
+const LEAST_SLICES = 256
+
 /** The settings that decide where keys live: every node of a cache has the same. */
 export interface TopologyShape {
   /** From 1 up. */
@@ -31,12 +34,14 @@ export function isSameTopology (a: TopologyShape, b: TopologyShape): boolean {
 export class Topology {
   readonly #shards: number
   readonly #groups: number
+  readonly #slices: number
   /** Lists of shards by placement group, made when they are first asked for. */
   readonly #members = new Map<number, readonly number[]>()
 
   constructor ({ shards, groups }: TopologyShape) {
     this.#shards = shards
     this.#groups = groups
+    this.#slices = Math.min(shards, Math.ceil(LEAST_SLICES / groups) * groups)
   }
 
   /** The settings that this topology was made from. */
@@ -72,6 +77,23 @@ export class Topology {
   /** The index of a shard among those of its placement group. */
   placeInGroup (shard: number): number {
     return Math.floor(shard / this.#groups)
+  }
+
+  /** The slice of a shard: the least part of a placement group that a member is assigned. */
+  sliceOf (shard: number): number {
+    return groupOf(shard, this.#slices)
+  }
+
+  slicesOf (group: number): number[] {
+    return shardsOfGroup(group, this.#slices, this.#groups)
+  }
+
+  shardsOfSlice (slice: number): number[] {
+    return shardsOfGroup(slice, this.#shards, this.#slices)
+  }
+
+  includesSlice (slice: number): boolean {
+    return this.includes(slice) && slice < this.#slices
   }
 
   /** How many placement groups have about so many shards; 1 at least. */

@@ -109,6 +109,14 @@ export const COUNTERS = {
     'consumer of its group had begun it again)',
     ['cache', 'why']
   ],
+  millpond_consumer_assignments_total: [
+    'changes of the shards that members of this process read',
+    ['cache']
+  ],
+  millpond_commits_fenced_total: [
+    'commits that came after a member of this process had lost some of their shards',
+    ['cache']
+  ],
   millpond_commit_failures_total: [
     'commits of consumers of this process that failed',
     ['cache']
@@ -259,6 +267,10 @@ export function countEvent (event: MillpondEvent, count: Count): void {
         { cache: event.cache, why: event.why },
         event.shards.length + event.unlistedShards
       )
+    case 'consumer-assigned':
+      return count('millpond_consumer_assignments_total', { cache: event.cache })
+    case 'commit-fenced':
+      return count('millpond_commits_fenced_total', { cache: event.cache })
     case 'commit-failed':
       return count('millpond_commit_failures_total', { cache: event.cache })
     case 'connection':

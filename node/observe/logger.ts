@@ -94,6 +94,7 @@ function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'consumer-unheld':
     case 'consumer-retrying':
     case 'commit-failed':
+    case 'commit-fenced':
     // the ends of troubles: a log of this level that shows a loss shows the recovery
     case 'connection':
     case 'subscription-allowed':
@@ -110,6 +111,7 @@ function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
       return event.why === 'error' ? 'warn' : 'info'
     case 'member-joined':
     case 'consumer-started':
+    case 'consumer-assigned':
     case 'consumer-group-expired':
       return 'info'
     case 'group-phase':

@@ -55,6 +55,11 @@ export class CaughtUp {
     for (const shard of unproven) if (!this.#done.has(shard)) this.#unsure.add(shard)
   }
 
+  /** Another member reads the shard from now on. */
+  forget (shard: number): void {
+    for (const shards of [this.#done, this.#untold, this.#unsure]) shards.delete(shard)
+  }
+
   tell (): number[] {
     return taken(this.#untold)
   }

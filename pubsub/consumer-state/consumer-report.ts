@@ -74,6 +74,21 @@ export class ConsumerReport {
     this.#committedMs = this.#clock.monotonicMs()
   }
 
+  assigned (
+    member: string,
+    gained: readonly number[],
+    lost: readonly number[],
+    shards: number
+  ): void {
+    this.#phase = 'reading'
+    const moved = { gained: this.#list(gained), lost: this.#list(lost) }
+    this.#report({ type: 'consumer-assigned', member, ...moved, shards })
+  }
+
+  commitFenced (shards: readonly number[]): void {
+    if (shards.length > 0) this.#report({ type: 'commit-fenced', ...this.#list(shards) })
+  }
+
   commitFailed (shards: readonly number[], error: unknown): void {
     this.#keep(error)
     this.#report({ type: 'commit-failed', ...this.#list(shards), error })

@@ -19,6 +19,7 @@ import type { Topology } from '../../engine/topology/topology.js'
 import { rootOf } from '../../storage/group-digests.js'
 import { LazySet } from '../../engine/lazy-collections.js'
 import { PositionHistory } from './position-history.js'
+import type { Share } from './share.js'
 
 /** A busy shard moves often between two looks at its digest. A look computes so many at most. */
 const MOST_LACKING_DIGESTS = 256
@@ -60,6 +61,7 @@ export class Positions {
   readonly #asked = new LazySet<number>()
   #marks: Set<number> | undefined
   #unknownGroups = NO_GROUPS
+  #share: Pick<Share, 'has'> | undefined
   #moves = 0
 
   /** @param isOneOfMany whether it shares equal cursors with the other consumers of its process */
@@ -177,7 +179,13 @@ export class Positions {
     return this.#dirty.size - this.#asked.size
   }
 
+  /** No other shard becomes dirty from now on. */
+  readOnly (share: Pick<Share, 'has'>): void {
+    this.#share = share
+  }
+
   markDirty (shard: number): void {
+    if (this.#share?.has(shard) === false) return
     const topology = this.#topology
     if (!topology.includes(shard) || this.#unknownGroups.has(topology.groupOf(shard))) return
     this.#dirty.add(shard)
@@ -197,14 +205,14 @@ export class Positions {
     return marks
   }
 
-  /** Placement groups whose committed cursors are looked for. None of their shards is dirty. */
+  /** Placement groups whose committed cursors are looked for. No shard of theirs becomes dirty. */
   get unknownGroups (): ReadonlySet<number> {
     return this.#unknownGroups
   }
 
-  /** Makes every placement group unknown. Call it before any shard is dirty. */
-  awaitCursors (): void {
-    this.#unknownGroups = new Set(this.#topology.allGroups())
+  /** Makes these placement groups unknown. Default: all. */
+  awaitCursors (groups: Iterable<number> = this.#topology.allGroups()): void {
+    this.#unknownGroups = new Set([...this.#unknownGroups, ...groups])
   }
 
   /** Only these placement groups stay unknown. The shards of the others that were become dirty. */

@@ -4,6 +4,7 @@ import { BehindShards } from './behind-shards.js'
 import { ConsumerReport } from './consumer-report.js'
 import { HolderChoice } from './holder-choice.js'
 import { Positions } from './positions.js'
+import type { Share } from './share.js'
 import { UnheldGroups } from './unheld-groups.js'
 
 export class ConsumerScope {
@@ -17,6 +18,8 @@ export class ConsumerScope {
   readonly ending: AbortSignal
   /** Whether its program keeps its cursors. Those of the group only follow them (SPEC C22). */
   hasOwnCursors = false
+  /** Undefined where it is no member, and reads all shards. */
+  share: Share | undefined
   #positions: Positions | undefined
 
   constructor (context: ConsumerContext, consumerGroup: string, ending: AbortSignal) {

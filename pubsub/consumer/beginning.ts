@@ -27,46 +27,58 @@ type ByShard = ReadonlyMap<number, Uint8Array>
 export class Beginning {
   readonly #scope: ConsumerScope
   readonly #commits: Pick<Commits, 'write'>
-  #from: Exclude<CheckedFrom, { kind: 'own' }> | { readonly kind: 'taken' } = { kind: 'earliest' }
+  readonly #from: CheckedFrom
 
-  constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>) {
+  constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>, from: CheckedFrom) {
     this.#scope = scope
     this.#commits = commits
+    this.#from = from
   }
 
   /**
-   * Own cursors become positions at once: the cursor of a batch has to have them all, also those of
-   * placement groups that cannot be read yet.
-   * @throws CursorError; nothing was committed then
+   * For a consumer of all shards, own cursors become positions at once: the cursor of a batch has
+   * to have them all, also those of placement groups that cannot be read yet.
+   * @throws CursorError, and what the program's function throws; nothing was committed then
    */
-  async take (from: CheckedFrom): Promise<void> {
-    if (from.kind !== 'own') return void (this.#from = from)
-    const { context, positions, home } = this.#scope
-    const own = await inTurns(joinTexts(from.texts, home, context.limits), context)
-    await this.#each(own ?? [], ([shard, cursor]) => positions.moveTo(shard, cursor))
-    this.#from = { kind: 'taken' }
+  async take (): Promise<void> {
+    const { context: { router: { topology } }, positions, hasOwnCursors } = this.#scope
+    if (!hasOwnCursors) return
+    const own = await this.#load([...topology.allShards()])
+    await this.#each(own, ([shard, cursor]) => positions.moveTo(shard, cursor))
+  }
+
+  async #load (shards: readonly number[]): Promise<ByShard> {
+    const [{ context, home }, from] = [this.#scope, this.#from]
+    const texts = from.kind === 'own' && shards.length > 0 ? await from.textsOf(shards) : []
+    return await inTurns(joinTexts(texts, home, context.limits), context) ?? new Map()
   }
 
   /**
    * @param committed the group's cursors in these placement groups
+   * @param isAwaited which of their shards are about to be read
    * @returns the cursors to go on at, and the placement groups to try again
+   * @throws as `take`
    */
   async settle (
     groups: readonly number[],
-    committed: readonly ShardCursor[]
+    committed: readonly ShardCursor[],
+    isAwaited: (shard: number) => boolean
   ): Promise<{ readonly cursors: readonly ShardCursor[], readonly left: readonly number[] }> {
     const { context: { requests, router: { topology }, limits }, holders, report, ending } =
       this.#scope
     const from = this.#from
     if (from.kind === 'earliest') return { cursors: committed, left: [] }
     const cursors = new Map(committed)
+    const shardsOf = (some: readonly number[]): number[] =>
+      some.flatMap(group => topology.shardsOf(group)).filter(isAwaited)
+    const loaded = this.#scope.share && await this.#load(shardsOf(groups))
     const left = groups.filter(group => holders.of(group) === undefined)
     for (const [holder, some] of holders.byHolder(groups, group => group)) {
-      const shards = some.flatMap(group => topology.shardsOf(group))
+      const shards = shardsOf(some)
       try {
         const news = from.kind === 'time'
           ? await this.#atTime(holder, shards, cursors, from.version)
-          : await this.#ofProgram(shards, cursors)
+          : await this.#ofProgram(shards, cursors, loaded)
         const pieces = news.length / limits.maxCursorsInFlight
         await this.#commits.write(news, requests.begin({ signal: ending }, pieces))
         for (const [shard, cursor] of news) cursors.set(shard, cursor)
@@ -103,10 +115,15 @@ export class Beginning {
     return news
   }
 
-  async #ofProgram (shards: readonly number[], committed: ByShard): Promise<ShardCursor[]> {
+  async #ofProgram (
+    shards: readonly number[],
+    committed: ByShard,
+    loaded?: ByShard
+  ): Promise<ShardCursor[]> {
     const news: ShardCursor[] = []
     await this.#each(shards, shard => {
-      const own = this.#decoded(shard, this.#scope.positions.cursor(shard) ?? undefined)
+      const given = loaded ? loaded.get(shard) : this.#scope.positions.cursor(shard)
+      const own = this.#decoded(shard, given ?? undefined)
       const standing = this.#decoded(shard, committed.get(shard))
       // The mark of a forgotten group is a start already.
       if (own === undefined && (standing === undefined || standing.isForgotten === true)) return

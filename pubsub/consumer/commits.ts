@@ -117,7 +117,15 @@ export class Commits {
         })
       )
     }
-    return answers.flat()
+    return this.#withoutFenced(answers.flat())
+  }
+
+  #withoutFenced (others: Standing[]): Standing[] {
+    const { share, report } = this.#scope
+    const fenced = others.filter(([, , , , isFenced]) => isFenced === true)
+    for (const [shard, term] of fenced) share?.refused(shard, term)
+    report.commitFenced(fenced.map(([shard]) => shard))
+    return others.filter(([, , , , isFenced]) => isFenced !== true)
   }
 
   async #writeAtOnce (cursors: readonly ShardCursor[], call: Call): Promise<Standing[]> {
@@ -180,11 +188,12 @@ export class Commits {
   }
 
   #commitOf (cursors: readonly ShardCursor[]): Asked<'commit'> {
-    const { context: { router: { cache, topology } }, consumerGroup } = this.#scope
+    const { context: { router: { cache, topology } }, consumerGroup, share } = this.#scope
     return {
       cache,
       shape: topology.shape,
       consumerGroup,
+      ...share && { terms: share.termsOf(cursors.map(([shard]) => shard)) },
       cursors: cursors.map(([shard, cursor]): [number, Uint8Array] => [shard, cursor])
     }
   }

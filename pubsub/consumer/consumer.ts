@@ -19,6 +19,8 @@ import type { EndReason } from '../events.js'
 import { ChangeWatch } from '../hints/change-watch.js'
 import type { ConsumerStatus } from '../requests/status-protocol.js'
 import { BatchCursors } from '../cursors/batch-cursors.js'
+import { GroupMember } from '../member/group-member.js'
+import type { CheckedMember } from '../member/member-options.js'
 import { Beginning } from './beginning.js'
 import { Commits, type Standing } from './commits.js'
 import { CursorSearch } from './cursor-search.js'
@@ -64,6 +66,7 @@ export class Consumer implements LiveConsumer {
   readonly #watch: ChangeWatch
   /** A push would make room for 17. */
   #closers: ReadonlyArray<() => void> = []
+  #member: GroupMember | undefined
   #endKeepAlive: (() => void) | undefined
   #idleSinceMs: number
   /** Since when all polls came to nothing because no replica could answer. */
@@ -84,7 +87,7 @@ export class Consumer implements LiveConsumer {
       this.#reader.committed([], [...starts]) // as if another consumer had begun them
       this.#wake.now()
     })
-    this.#beginning = new Beginning(this.#scope, this.#commits)
+    this.#beginning = new Beginning(this.#scope, this.#commits, options.from)
     this.#search = new CursorSearch(this.#scope, {
       beginning: this.#beginning,
       commits: this.#commits,
@@ -110,12 +113,28 @@ export class Consumer implements LiveConsumer {
     for (const signal of shared) this.#closers = this.#closers.concat(onAbort(signal, end))
     if (returned.aborted || shared.some(({ aborted }) => aborted)) end()
     await this.#heard()
-    if (!this.#closed) await this.#beginning.take(this.#options.from)
+    const { member } = this.#options
+    if (!this.#closed && member === undefined) await this.#beginning.take()
     if (this.#closed) return
     const { context: { keepAlive, watch }, consumerGroup } = this.#scope
     this.#endKeepAlive = keepAlive.begin(consumerGroup)
+    this.#member = member && this.#join(member)
     watch.add(this.#watch) // first: a listener may end the consumer at an event of the search
-    this.#search.begin()
+    if (this.#member === undefined) this.#search.begin()
+    else this.#member.beats.beat()
+  }
+
+  #join (options: CheckedMember): GroupMember {
+    return new GroupMember(this.#scope, options, {
+      onNews: () => this.#wake.now(),
+      onGained: shards => this.#search.begin(shards),
+      onLost: shards => {
+        for (const shard of shards) {
+          for (const part of [this.#reader, this.#search, this.#caughtUp]) part.forget(shard)
+          this.#untold.delete(shard)
+        }
+      }
+    })
   }
 
   /** Its program may never ask for another batch. */
@@ -124,6 +143,9 @@ export class Consumer implements LiveConsumer {
     this.#ending.abort(ENDED)
     this.#wake.end()
     this.#endKeepAlive?.()
+    this.#member?.beats.stop()
+    // Else its program may still commit a batch, and it leaves with the end of the loop.
+    if (this.#closing.aborted) this.#member?.beats.leave()
     this.#scope.context.watch.remove(this.#watch)
   }
 
@@ -148,6 +170,11 @@ export class Consumer implements LiveConsumer {
       const { context: { pace, slots }, positions, behindShards } = this.#scope
       this.#assertSameShards()
       this.#search.assertGoing()
+      this.#member?.beats.assertGoing()
+      if (this.#member?.share.isDue === true) {
+        await this.#member.follow()
+        continue
+      }
       if (positions.isClean) {
         const leftMs = this.#watch.isHeldUp ? slots.retryMs : this.#idleLeftMs
         if (leftMs <= 0) return 'idle'
@@ -157,7 +184,7 @@ export class Consumer implements LiveConsumer {
         continue
       }
       if (this.#rate.allowed === 0) {
-        await this.#wake.sleep(this.#rate.waitMs)
+        await this.#wake[this.#member === undefined ? 'sleep' : 'wait'](this.#rate.waitMs)
         continue
       }
       const batch = await this.#read()
@@ -181,13 +208,13 @@ export class Consumer implements LiveConsumer {
   get #idleLeftMs (): number {
     const { context: { ports: { clock } }, positions } = this.#scope
     // To wait for a holder is not to see nothing new.
-    if (positions.unknownGroups.size > 0) return Infinity
+    if (positions.unknownGroups.size > 0 || this.#scope.share?.isStable === false) return Infinity
     return this.#idleSinceMs + this.#options.stopWhenIdleMs - clock.monotonicMs()
   }
 
   async #read (): Promise<ConsumedBatch | null> {
     const { context, positions, behindShards, report, ending } = this.#scope
-    const { router, slots, ports: { clock } } = context
+    const { slots, ports: { clock } } = context
     const { batchSize } = this.#options
     const read = (): Promise<Reading> =>
       this.#reader.read(
@@ -215,9 +242,14 @@ export class Consumer implements LiveConsumer {
     const cursors = this.#reader.uncommittedNow()
     const told = this.#resets.tell(resets)
     const delivered = report.handOut(changes.length)
-    const commit = (options?: CallOptions): Promise<void> =>
-      turnsOf(this.#scope.context.ports).atEnd(this.#commit(cursors(), told, delivered, options))
-    const isCaughtUp = this.#caughtUp.size === router.shape.shards
+    const [member, terms] = [this.#member, this.#member?.share.held]
+    const commit = (options?: CallOptions): Promise<void> => {
+      const reached = member?.stillHeld(cursors(), terms) ?? cursors()
+      const committing = this.#commit(reached, told, delivered, options)
+      member?.committing(committing)
+      return turnsOf(context.ports).atEnd(committing)
+    }
+    const isCaughtUp = this.#caughtUp.size === this.#shardCount && member?.share.isStable !== false
     const texts = new BatchCursors(positions, this.#scope.home)
     return {
       changes,
@@ -232,6 +264,10 @@ export class Consumer implements LiveConsumer {
       },
       commit
     }
+  }
+
+  get #shardCount (): number {
+    return this.#scope.share?.shardCount ?? this.#scope.context.router.shape.shards
   }
 
   async #commit (
@@ -263,7 +299,7 @@ export class Consumer implements LiveConsumer {
     const { positions } = this.#scope
     return {
       ...report.status(),
-      shards: router.shape.shards,
+      shards: this.#shardCount,
       cursors: positions.cursorCount,
       dirtyShards: positions.dirtyCount,
       behindShards: behindShards.size,
@@ -275,6 +311,7 @@ export class Consumer implements LiveConsumer {
   close (why: EndReason, error?: unknown): void {
     this.#end()
     everyStep([
+      () => this.#member?.beats.leave(),
       () => this.#scope.context.watch.release(),
       ...this.#closers,
       () => this.#scope.report.ended(why, error)

@@ -1,5 +1,6 @@
 /**
- * Looks for the cursors that a consumer's group has committed, when the consumer starts (SPEC C8).
+ * Looks for the cursors that a consumer's group has committed, when the consumer starts (SPEC C8),
+ * and when a member gains shards.
  *
  *   a placement group:   unknown --a proven holder tells its cursors--> read from there
  *
@@ -13,6 +14,7 @@ import type { Beginning } from './beginning.js'
 import type { Commits } from './commits.js'
 import type { ShardReader } from './shard-reader.js'
 import { Wake } from './wake.js'
+import { LazySet } from '../../engine/lazy-collections.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
 
 export interface CursorSearchParts {
@@ -26,6 +28,9 @@ export interface CursorSearchParts {
 export class CursorSearch {
   readonly #scope: ConsumerScope
   readonly #parts: CursorSearchParts
+  /** Of a member: the shards whose cursors it waits for. */
+  readonly #gained = new LazySet<number>()
+  #isSearching = false
   #committedShards = 0
   #failure: { readonly error: unknown } | undefined
 
@@ -34,15 +39,26 @@ export class CursorSearch {
     this.#parts = parts
   }
 
-  /** Searches until all cursors are known, or the consumer ends. */
-  begin (): void {
-    this.#scope.positions.awaitCursors()
+  /**
+   * Searches until all cursors are known, or the consumer ends.
+   * @param gained default: all shards
+   */
+  begin (gained?: readonly number[]): void {
+    const { positions, context: { router: { topology } } } = this.#scope
+    for (const shard of gained ?? []) this.#gained.add(shard)
+    positions.awaitCursors(gained?.map(shard => topology.groupOf(shard)))
+    if (this.#isSearching) return
+    this.#isSearching = true
     const pauses = new Wake(this.#scope.context.ports.timers)
     const stop = onAbort(this.#scope.ending, () => pauses.end())
     this.#search(pauses).finally(stop).catch((error: unknown) => {
       this.#failure = { error }
       this.#parts.onNews()
     })
+  }
+
+  forget (shard: number): void {
+    this.#gained.delete(shard)
   }
 
   /** @throws the error that ended the search: trying again does not mend it */
@@ -55,7 +71,9 @@ export class CursorSearch {
     while (!ending.aborted) {
       await slots.run(ending, () => this.#askOnce())
       if (positions.unknownGroups.size === 0) {
-        report.started(router.topology.shape.shards, this.#committedShards)
+        this.#isSearching = false
+        const isMember = this.#scope.share !== undefined
+        if (!isMember) report.started(router.topology.shape.shards, this.#committedShards)
         return
       }
       await pauses.sleep(slots.retryMs)
@@ -63,22 +81,33 @@ export class CursorSearch {
   }
 
   async #askOnce (): Promise<void> {
-    const { context: { ports }, positions, unheld, ending } = this.#scope
+    const { context: { ports, router: { topology } }, positions, unheld, share, ending } =
+      this.#scope
     const { commits, beginning, reader, onNews } = this.#parts
     const turns = turnsOf(ports)
     unheld.look()
-    const asked = [...positions.unknownGroups]
+    const [asked, then] = [[...positions.unknownGroups], share?.held]
+    // A shard that a member has lost and gained meanwhile may have a later cursor.
+    const isAwaited = (shard: number): boolean =>
+      share === undefined || (this.#gained.has(shard) && share.has(shard, then))
     const found = await commits.read(asked, undefined, { isStart: true })
     const unasked = new Set(found.left)
-    const begun = await beginning.settle(asked.filter(group => !unasked.has(group)), found.cursors)
+    const answered = asked.filter(group => !unasked.has(group))
+    const begun = await beginning.settle(answered, found.cursors, isAwaited)
     const committed = new Map(found.cursors)
     for (const [shard, cursor] of begun.cursors) {
       if (turns.isOverAtLast()) await turns.next()
+      if (!isAwaited(shard)) continue
       if (reader.resume(shard, cursor) && committed.get(shard) === cursor) this.#committedShards++
     }
-    const left = [...found.left, ...begun.left]
-    if (left.length === asked.length || ending.aborted) return
-    positions.knowAllBut(left)
+    const left = new Set([...found.left, ...begun.left])
+    if (left.size === asked.length || ending.aborted) return
+    const known = new Set(asked.filter(group => !left.has(group)))
+    for (const shard of [...this.#gained]) {
+      if (known.has(topology.groupOf(shard)) && isAwaited(shard)) this.#gained.delete(shard)
+    }
+    for (const shard of this.#gained) known.delete(topology.groupOf(shard))
+    positions.knowAllBut([...positions.unknownGroups].filter(group => !known.has(group)))
     onNews()
   }
 }

@@ -8,19 +8,21 @@ import { checkText } from '../../engine/base/values.js'
 import type { Limits } from '../../engine/limits.js'
 import { leastRatePerSecond } from '../../engine/timing.js'
 import { checkFrom, type CheckedFrom, type From, type VersionAt } from '../cursors/from.js'
+import { checkMember, type CheckedMember, type MemberOptions } from '../member/member-options.js'
 
 export interface ConsumeOptions {
   /**
    * The consumer group whose cursors are read and committed: a text that is not empty, of at most
-   * limits.maxConsumerGroupBytes (256). Consumers of one group continue from each other's commits,
-   * and each is given every change. A group of which no consumer has run for 30 days expires
+   * limits.maxConsumerGroupBytes (256). Consumers of one group continue from each other's commits.
+   * Each is given every change, unless they are `member`s.
+   * A group of which no consumer has run for 30 days expires
    * (timing.consumerGroupIdleMs), and `forgetGroup` ends one sooner. After 3 days deletes stop
    * waiting for it (timing.consumerGroupAbandonedMs), and it may have to read shards again. Beyond
    * limits.maxConsumerGroups of them (4,096), a consumer of a new one fails as it starts.
    */
   readonly group: string
   /**
-   * Where to begin. The words and the time count only in shards where the group
+   * Where to begin (docs/consumers.md). The words and the time count only in shards where the group
    * has no cursor, so a service that starts again misses nothing; `forgetGroup` makes them count.
    *
    * - `'earliest'`, the default: all records.
@@ -31,8 +33,15 @@ export interface ConsumeOptions {
    * - A `cursor` of a batch, or a list of cursors and `shardCursors` in any order: exactly there,
    *   wherever the group is. In each shard the cursor that is furthest on counts, and a shard
    *   without one is read from its start: give `[]` before the first cursor is stored.
+   * - A function that gives such cursors for some shards. A `member` calls it whenever it gains
+   *   shards, and takes its own cursors in no other way.
    */
   readonly from?: From
+  /**
+   * Makes it one of the members that share the shards of the group, each of which is read by one
+   * of them (docs/consumers.md). Members join and leave at any time. Default false: it reads all.
+   */
+  readonly member?: boolean | MemberOptions
   /**
    * Most records per second on average, from 0.001 up. A smaller rate spares the program and its
    * targets, a larger one is up to date sooner; records that wait are given out once, as they are
@@ -78,7 +87,7 @@ export interface ConsumedBatch {
    * is slower than the writers of a shard does not get there. See `tellsCaughtUp`.
    */
   readonly caughtUp: readonly number[]
-  /** Whether every shard has been named in `caughtUp`, and in no `resets` since. */
+  /** Whether each of its shards has been named in `caughtUp`, and in no `resets` since. */
   readonly isCaughtUp: boolean
   /**
    * The position behind this batch in all shards, for `from`. Store it in the transaction that has
@@ -96,7 +105,7 @@ export interface ConsumedBatch {
    * Committing twice does no harm. Where another consumer of the group has started a shard over,
    * the commit does not count there. Once that one has committed something of the shard, this
    * consumer reads it again as well (event `consumer-reset` with why `group`), and its next commits
-   * count.
+   * count. A member commits nothing of shards that it has lost meanwhile (event `commit-fenced`).
    * @throws TypeError; UnavailableError, TimeoutError when a shard has no holder that answers;
    *   AbortedError; LimitError (or
    *   a RemoteError of its code) when a shard remembers too many consumer groups
@@ -109,12 +118,12 @@ export const USUAL_BATCH_SIZE = 500
 
 /** Options that were checked, with every default in its place. */
 export type CheckedOptions =
-  & Required<Omit<ConsumeOptions, 'signal' | 'from'>>
+  & Required<Omit<ConsumeOptions, 'signal' | 'from' | 'member'>>
   & Pick<ConsumeOptions, 'signal'>
-  & { readonly from: CheckedFrom }
+  & { readonly from: CheckedFrom, readonly member: CheckedMember | undefined }
 
-const KNOWN: ReadonlySet<string> = new Set<keyof ConsumeOptions>(['group', 'from', 'ratePerSecond',
-  'batchSize', 'stopWhenIdleMs', 'tellsCaughtUp', 'signal'])
+const KNOWN: ReadonlySet<string> = new Set<keyof ConsumeOptions>(['group', 'from', 'member',
+  'ratePerSecond', 'batchSize', 'stopWhenIdleMs', 'tellsCaughtUp', 'signal'])
 
 /**
  * @throws TypeError on options there are not, and on values of another type; ConfigError on values
@@ -158,8 +167,9 @@ export function checkOptions (
     throw new TypeError(`tellsCaughtUp must be true or false, got ${describe(tellsCaughtUp)}`)
   }
   if (signal !== undefined) assertSignal(signal)
-  const from = checkFrom(options.from, versionAt)
-  return { ...options, from, ratePerSecond, batchSize, stopWhenIdleMs, tellsCaughtUp }
+  const member = checkMember(options.member, limits)
+  const from = checkFrom(options.from, member !== undefined, versionAt)
+  return { ...options, from, member, ratePerSecond, batchSize, stopWhenIdleMs, tellsCaughtUp }
 }
 
 /** @throws ConfigError, LimitError, ValueError when it cannot be the name of a consumer group */

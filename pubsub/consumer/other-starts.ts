@@ -58,6 +58,12 @@ export class OtherStarts {
     return isBegun || nowMs - sinceMs >= intervals.forgettingPatienceMs
   }
 
+  forget (shard: number): void {
+    for (const byShard of [this.#awaitedSinceMs, this.#started, this.#lacking]) {
+      byShard.delete(shard)
+    }
+  }
+
   /** The shards that this consumer has to start over. */
   takeLacking (): number[] {
     const { positions } = this.#scope

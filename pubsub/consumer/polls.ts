@@ -86,9 +86,19 @@ export class Polls {
 
   #send (holder: string, asked: readonly number[], limit: number): SentPoll {
     const { context: { router: { cache, topology }, requests }, positions, ending } = this.#scope
+    const { share, consumerGroup } = this.#scope
     const shards: Asked<'poll'>['shards'] = asked.map(shard => [shard, positions.cursor(shard)])
-    const request = { cache, shape: topology.shape, limit, shards }
-    const pages = requests.ask(holder, 'poll', request, requests.begin({ signal: ending }))
+    const fence = share && { consumerGroup, terms: share.termsOf(asked) }
+    const request = { cache, shape: topology.shape, limit, shards, ...fence }
+    const reply = requests.ask(holder, 'poll', request, requests.begin({ signal: ending }))
+    const pages = share === undefined ?
+      reply :
+      reply.then(all =>
+        all.filter(({ shard, fencedBy }) => {
+          if (fencedBy !== undefined) share.refused(shard, fencedBy)
+          return fencedBy === undefined
+        })
+      )
     return { holder, limit, shards: asked.map(shard => [shard, positions.text(shard)]), pages }
   }
 }

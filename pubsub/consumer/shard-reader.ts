@@ -220,6 +220,17 @@ export class ShardReader {
     return true
   }
 
+  /** Another member reads the shard from now on, from the committed cursor. */
+  forget (shard: number): void {
+    const { positions, behindShards } = this.#scope
+    positions.moveTo(shard, null)
+    positions.markClean(shard)
+    this.#others.forget(shard)
+    this.#trail = undefined
+    const resets = [this.#unsavedResets, this.#unreportedResets, this.#forgotten]
+    for (const shards of [behindShards, this.#uncommitted, ...resets]) shards.delete(shard)
+  }
+
   #noteAnswer ({ shard, behind }: PollPage): void {
     const group = this.#scope.context.router.topology.groupOf(shard)
     const answered = this.#answered.get(group)

@@ -6,43 +6,65 @@ import { looksLikeCursor } from './cursor-text.js'
 /** Any text, without swallowing the words beside it in an editor's list. */
 type AnyText = string & Record<never, never>
 
-export type From = 'earliest' | 'latest' | Date | number | AnyText | readonly string[]
+type Stored = AnyText | readonly string[]
+
+export type From =
+  | 'earliest'
+  | 'latest'
+  | Date
+  | number
+  | Stored
+  | ((shards: readonly number[]) => Stored | Promise<Stored>)
 
 export type CheckedFrom =
   | { readonly kind: 'earliest' }
   | { readonly kind: 'time', readonly version: number }
-  | { readonly kind: 'own', readonly texts: readonly string[] }
+  | { readonly kind: 'own', readonly textsOf: (shards: readonly number[]) => Promise<string[]> }
 
 /** The version of a time, or of a write that is made now. @throws FutureVersionError */
 export type VersionAt = (atMs?: number) => number
 
 const EARLIEST: CheckedFrom = { kind: 'earliest' }
-const WHAT = "'earliest', 'latest', a Date, milliseconds since 1970, a cursor of a batch, or a " +
-  'list of such cursors'
+const WHAT = "'earliest', 'latest', a Date, milliseconds since 1970, a cursor of a batch, a " +
+  'list of such cursors, or a function that gives them'
 /** Less is before 1973, and more probably a number of seconds. */
 const LEAST_MS = 1e11
 
 /** @throws TypeError, ConfigError, FutureVersionError */
-export function checkFrom (from: unknown, versionAt: VersionAt): CheckedFrom {
+export function checkFrom (from: unknown, isMember: boolean, versionAt: VersionAt): CheckedFrom {
   if (from === undefined || from === 'earliest') return EARLIEST
   if (from === 'latest') return { kind: 'time', version: versionAt() }
   if (typeof from === 'number' || from instanceof Date) {
     return { kind: 'time', version: versionAt(timeOf(from)) }
   }
-  if (typeof from === 'string') {
-    if (looksLikeCursor(from)) return { kind: 'own', texts: [from] }
-    throw new ConfigError(`from must be ${WHAT}, got ${describe(from)}`)
+  if (typeof from === 'function') {
+    const load = from as (shards: readonly number[]) => unknown
+    const textsOf = async (shards: readonly number[]): Promise<string[]> =>
+      checkTexts(await load(shards), 'the result of from', 'a cursor or a list of cursors')
+    return { kind: 'own', textsOf }
   }
-  if (!Array.isArray(from)) {
-    const advice = from === null ? '; before the first cursor is stored, give []' : ''
-    throw new TypeError(`from must be ${WHAT}, got ${describe(from)}${advice}`)
+  const texts = checkTexts(from, 'from', WHAT)
+  if (!isMember) return { kind: 'own', textsOf: async () => texts }
+  throw new ConfigError(
+    'from of a member must be a function of the shards that it gains: cursors of its start are ' +
+      'old once another member has read there'
+  )
+}
+
+function checkTexts (given: unknown, name: string, what: string): string[] {
+  if (typeof given === 'string' && looksLikeCursor(given)) return [given]
+  if (!Array.isArray(given)) {
+    const advice = (given ?? null) === null ? '; before the first cursor is stored, give []' : ''
+    throw refusal(given, `${name} must be ${what}, got ${describe(given)}${advice}`)
   }
-  const texts = Array.from(from as unknown[], (text, i) => {
+  return Array.from(given as unknown[], (text, i) => {
     if (typeof text === 'string' && looksLikeCursor(text)) return text
-    const Refusal = typeof text === 'string' ? ConfigError : TypeError
-    throw new Refusal(`from[${i}] must be a cursor of a batch, got ${describe(text)}`)
+    throw refusal(text, `${name}[${i}] must be a cursor of a batch, got ${describe(text)}`)
   })
-  return { kind: 'own', texts }
+}
+
+function refusal (given: unknown, message: string): Error {
+  return typeof given === 'string' ? new ConfigError(message) : new TypeError(message)
 }
 
 function timeOf (from: Date | number): number {

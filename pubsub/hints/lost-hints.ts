@@ -42,7 +42,9 @@ export class LostHints {
   async look (): Promise<void> {
     const { context: { router, limits, slots }, holders, positions, ending } = this.#scope
     const suspects = [...router.topology.allGroups()].filter(group => {
-      if (positions.unknownGroups.has(group)) return false
+      const isOfOthers = this.#scope.share?.hasSomeOf(group) === false
+      if (isOfOthers) this.#suspects.delete(group)
+      if (isOfOthers || positions.unknownGroups.has(group)) return false
       const holder = holders.of(group)
       return holder !== undefined && !this.#asked.has(holder) &&
         this.#isSuspectAgain(group, router.rootAt(holder, group))

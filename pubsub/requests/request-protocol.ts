@@ -1,7 +1,7 @@
 /**
  * The requests of readers to a node, and its replies. Every request is harmless to repeat. Some
- * leave something behind on the node: `commit` and `import` only join, `alive` renews a date, and
- * `forget` gives stores up.
+ * leave something behind on the node: `commit` and `import` only join, `alive` renews a date,
+ * `beat` keeps a member in its group, and `forget` gives stores up.
  */
 import type { Change } from '../../engine/changes.js'
 import * as v from '../../engine/checks/schema.js'
@@ -9,6 +9,7 @@ import type { Element } from '../../engine/fields/set.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Where } from '../../engine/query/query.js'
 import { intervals } from '../../engine/timing.js'
+import { Assignment, beatWithin, termsWithin } from '../groups/member-protocol.js'
 import { NodeStatus } from './status-protocol.js'
 
 const cache = v.string()
@@ -48,6 +49,8 @@ export function requestWithin (limits: Limits) {
     all.every(key => typeof key === 'string')
   )
   const upTo = (most: number) => v.pipe(v.count, v.minValue(1), v.maxValue(most))
+  /** Of a member of a consumer group, for the slices that the request is about. */
+  const terms = v.optional(termsWithin(limits))
   return v.variant('op', [
     /** Of a large record only `part` has to come (engine/record/reading.ts). */
     v.object({ op: v.literal('get'), cache, maxBytes, keys, part }),
@@ -61,6 +64,8 @@ export function requestWithin (limits: Limits) {
       shape,
       limit: upTo(limits.maxPollLimit),
       maxBytes,
+      consumerGroup: v.optional(v.string()),
+      terms,
       shards: few(v.tuple([shard, v.nullable(v.bytes)]))
     }),
     /** The cursors of a version-time. Each shard comes with what an earlier reply said of it. */
@@ -88,7 +93,14 @@ export function requestWithin (limits: Limits) {
       isStart: v.optional(v.boolean())
     }),
     /** A consumer of the group runs, however little it commits. */
-    v.object({ op: v.literal('alive'), cache, consumerGroup: v.string() }),
+    v.object({ op: v.literal('alive'), cache, consumerGroup: v.string(), terms }),
+    v.object({
+      op: v.literal('beat'),
+      cache,
+      shape,
+      consumerGroup: v.string(),
+      beat: beatWithin(limits)
+    }),
     /** The consumer groups that have cursors in a placement group. */
     v.object({ op: v.literal('groups'), cache, shape, group }),
     v.object({
@@ -96,6 +108,7 @@ export function requestWithin (limits: Limits) {
       cache,
       shape,
       consumerGroup: v.string(),
+      terms,
       cursors: few(v.tuple([shard, v.bytes]))
     }),
     /** Live records of one shard in key order, after a key. */
@@ -168,6 +181,7 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   cursors: false,
   commit: true,
   alive: true,
+  beat: true,
   groups: false,
   export: false,
   standing: false,
@@ -188,6 +202,8 @@ const PollPage = v.object({
   behind: v.boolean(),
   /** This node may lack something: it says nothing but changes until it has heard the others. */
   unproven: v.optional(v.boolean()),
+  /** The member that asks is refused: another one has the shard under this term. */
+  fencedBy: v.optional(v.count),
   reset: v.boolean(),
   /** As change-bytes.ts has them. */
   changes: v.bytes,
@@ -218,11 +234,13 @@ export const ReadReplies = {
    * Shards where the commit did not count, each with the generation of the cursor that stands:
    * another consumer of the group had started over. Then whether anything was committed since that
    * start: until then, the program of that consumer may still be forgetting what it had. A start
-   * counts only where it takes the place of the group's cursor. Last, whether the group may
-   * lack deletes: this consumer has to start over then (SPEC C15).
+   * counts only where it takes the place of the group's cursor. Then whether the group may
+   * lack deletes: this consumer has to start over then (SPEC C15). Last, whether the member that
+   * commits is refused: the number is the later term then (SPEC C25).
    */
   commit: v.array(v.tupleWithRest([shard, v.count], v.boolean())),
   alive: v.null(),
+  beat: Assignment,
   /** Each with its number of shards, and the version-time of its last use or 0. */
   groups: v.array(v.tuple([v.string(), v.count, v.count])),
   /**

@@ -14,7 +14,7 @@ const ConsumerStatus = v.object({
   /** `starting` while it looks for the cursors its group has committed. */
   phase: v.picklist(['starting', 'reading']),
   ageMs: v.count,
-  /** Shards of the cache. */
+  /** Shards of the cache; of a member, those that it is assigned. */
   shards: v.count,
   /** Shards with a cursor: read at least once, or begun at a committed cursor. */
   cursors: v.count,

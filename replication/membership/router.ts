@@ -229,6 +229,23 @@ export class Router {
     return this.#options.self?.id
   }
 
+  /** The nodes in view that run the cache, this one included. */
+  get nodes (): string[] {
+    const { membership: { members }, self } = this.#options
+    const others = [...members.values()].filter(({ caches: { [this.cache]: theirs } }) =>
+      theirs !== undefined && this.#isOurs(theirs)
+    )
+    return [...self === undefined ? [] : [self], ...others].map(({ id }) => id)
+  }
+
+  /** The placement groups that have a holder in a zone; without one, on this node. */
+  groupsNear (zone: string | undefined): number[] {
+    const { membership: { members }, self } = this.#options
+    const isNear = (id: string): boolean =>
+      id === self?.id || (zone !== undefined && members.get(id)?.zone === zone)
+    return [...this.topology.allGroups()].filter(group => this.holders(group).some(isNear))
+  }
+
   /** The process life that runs under this name, as last heard. */
   incarnationOf (node: string): number | undefined {
     const { membership, self } = this.#options

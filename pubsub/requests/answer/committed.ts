@@ -4,6 +4,7 @@ import { decodeCursor, encodeCursor, isStart, mayLackDeletes, undated,
 import type { Limits } from '../../../engine/limits.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { asManyAsFit } from '../../../replication/messages/shard-lists.js'
+import type { FencedBy } from '../../groups/served-groups.js'
 import { assertHeld, assertReadable } from './held-shards.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
 
@@ -49,16 +50,26 @@ export function consumerGroupsIn (
   return uses.map(([name, { shards, usedAt }]) => [name, shards, usedAt])
 }
 
+/**
+ * A new start is taken from any member. Its program may have forgotten records that another member
+ * has written, and only that start has them read again (SPEC C16).
+ */
 export function commitCursors (
   replicator: Replicator,
   { consumerGroup, cursors }: Asked<'commit'>,
-  limits: Limits
+  limits: Limits,
+  laterTerm?: FencedBy
 ): ReadReply<'commit'> | Promise<ReadReply<'commit'>> {
   const { cursors: committed } = replicator.shards
   const others: ReadReply<'commit'> = []
   for (const [shard, bytes] of cursors) {
     assertHeld(replicator, shard)
     const cursor = undated(decodeCursor(bytes, shard, limits))
+    const fencedBy = isStart(cursor) ? undefined : laterTerm?.(shard)
+    if (fencedBy !== undefined) {
+      others.push([shard, fencedBy, false, false, true])
+      continue
+    }
     replicator.writes.commitCursor(shard, consumerGroup, cursor)
     const standing = committed.standing(shard, consumerGroup)
     if (standing === undefined) continue

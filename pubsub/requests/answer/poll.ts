@@ -9,6 +9,7 @@ import { decodeCursor, encodeCursor, isStart, startOf,
 import type { Limits } from '../../../engine/limits.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
 import type { Replicator } from '../../../replication/replicator.js'
+import type { FencedBy } from '../../groups/served-groups.js'
 import { assertHeld, assertReadable, isProvenHere, isTimelyHere } from './held-shards.js'
 import { decodedChange, encodeChanges } from '../change-bytes.js'
 import { roomOfReply, type Asked, type PollPage } from '../request-protocol.js'
@@ -84,6 +85,19 @@ export function poll (
     unread: place => pages.push(behindPage(cursorAt(place).shard, true)),
     end: () => pages
   })
+}
+
+/** The reply to a member that has lost some of the shards; undefined where it has them all. */
+export function fencedPages (
+  { shards }: Asked<'poll'>,
+  laterTerm?: FencedBy
+): PollPage[] | undefined {
+  if (laterTerm === undefined) return undefined
+  const pages = shards.flatMap(([shard]) => {
+    const fencedBy = laterTerm(shard)
+    return fencedBy === undefined ? [] : [{ ...behindPage(shard, true), fencedBy }]
+  })
+  return pages.length > 0 ? pages : undefined
 }
 
 /** @param unproven whether that tells nothing of what other holders have, or this one later */

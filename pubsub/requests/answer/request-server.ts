@@ -1,7 +1,7 @@
 /**
  * Answers readers on one node: checks a request (see request-protocol.ts) and hands it to the
- * replica it is for. A node keeps nothing for a reader, so ten thousand idle consumers cost nothing
- * here.
+ * replica it is for. A node keeps nothing for a reader that is no member of a group, so ten
+ * thousand idle consumers cost nothing here.
  */
 import { EnvelopeError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
@@ -13,7 +13,8 @@ import { commitCursors, committedCursors, consumerGroupsIn } from './committed.j
 import { exportPage, importUpdates, standingRecords } from './export-and-import.js'
 import { digests } from './digests.js'
 import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
-import { poll } from './poll.js'
+import { ServedGroups, type Fence, type FencedBy } from '../../groups/served-groups.js'
+import { fencedPages, poll } from './poll.js'
 import { seekShards } from './seek.js'
 import { requestWithin, type ReadReply, type ReadRequest, type Asked } from '../request-protocol.js'
 import type { NodeStatus } from '../status-protocol.js'
@@ -32,6 +33,7 @@ type AnyReply = ReadReply<ReadRequest['op']>
 export class RequestServer {
   readonly #options: RequestServerOptions
   readonly #request: ReturnType<typeof requestWithin>
+  readonly #groups = new WeakMap<Replicator, ServedGroups>()
 
   constructor (options: RequestServerOptions) {
     this.#options = options
@@ -76,7 +78,8 @@ export class RequestServer {
       case 'get':
         return getRecords(replicator, request, limits)
       case 'poll':
-        return poll(replicator, request, limits, isLocal)
+        return fencedPages(request, this.#admit(replicator, request)) ??
+          poll(replicator, request, limits, isLocal)
       case 'seek':
         return seekShards(replicator, request, limits)
       case 'digests':
@@ -86,10 +89,13 @@ export class RequestServer {
         return committedCursors(replicator, request, limits)
       case 'commit':
         replicator.upkeep.idleGroups.heard(request.consumerGroup)
-        return commitCursors(replicator, request, limits)
+        return commitCursors(replicator, request, limits, this.#admit(replicator, request))
       case 'alive':
         replicator.upkeep.idleGroups.heard(request.consumerGroup)
+        this.#admit(replicator, request)
         return null
+      case 'beat':
+        return this.#groupsOf(replicator).answer(request.consumerGroup, request.beat)
       case 'groups':
         return consumerGroupsIn(replicator, request)
       case 'export':
@@ -107,6 +113,23 @@ export class RequestServer {
       case 'forget':
         return replicator.giveUpStore(request.store)
     }
+  }
+
+  #groupsOf (replicator: Replicator): ServedGroups {
+    const { ports: { clock }, limits } = this.#options
+    const groups = this.#groups.get(replicator) ??
+      new ServedGroups(replicator.topology, clock, limits)
+    this.#groups.set(replicator, groups)
+    return groups
+  }
+
+  /** @returns undefined for a consumer that is no member */
+  #admit (
+    replicator: Replicator,
+    { consumerGroup, terms }: { readonly [Part in keyof Fence]?: Fence[Part] | undefined }
+  ): FencedBy | undefined {
+    if (consumerGroup === undefined || terms === undefined) return undefined
+    return this.#groupsOf(replicator).admit({ consumerGroup, terms })
   }
 
   #page<Request extends Asked<'scan'> | Asked<'export'> | Asked<'find'>, Reply> (

@@ -177,6 +177,19 @@ const EVENTS: {
     unlistedShards: 5,
     why: 'floor'
   }, 'millpond_consumer_reset_shards_total{cache="c",why="floor"} 7'],
+  'consumer-assigned': [{
+    type: 'consumer-assigned',
+    cache: 'c',
+    consumerGroup: 'g',
+    member: 'm',
+    gained: { shards: [1], unlistedShards: 0 },
+    lost: { shards: [], unlistedShards: 0 },
+    shards: 1
+  }, 'millpond_consumer_assignments_total{cache="c"} 1'],
+  'commit-fenced': [
+    { type: 'commit-fenced', cache: 'c', consumerGroup: 'g', shards: [1], unlistedShards: 0 },
+    'millpond_commits_fenced_total{cache="c"} 1'
+  ],
   'commit-failed': [{
     type: 'commit-failed',
     cache: 'c',

@@ -1,0 +1,96 @@
+/**
+ * The slices that one member of a consumer group reads (SPEC C24). An assignment takes effect
+ * between two batches only, so a program can commit its batch before another member goes on.
+ *
+ *   wanted   as the coordinator has said last, without those that a holder has refused since
+ *   held     as the consumer reads them, and as the beats claim them
+ */
+import type { Topology } from '../../engine/topology/topology.js'
+import type { SliceTerm } from '../groups/member-protocol.js'
+
+/** By slice. A map that was given out never changes. */
+export type Terms = ReadonlyMap<number, number>
+
+export class Share {
+  held: Terms = new Map()
+  /** Whether the coordinator has said that it has no more for this member at present. */
+  isStable = false
+  #wanted = new Map<number, number>()
+  readonly #fenced = new Map<number, number>()
+  #isDue = false
+  #shardCount = 0
+
+  /** @param onNews is called when `apply` has something to do */
+  constructor (private readonly topology: Topology, private readonly onNews: () => void) {}
+
+  /** Whether `apply` has something to do. */
+  get isDue (): boolean {
+    return this.#isDue
+  }
+
+  /** The later terms that the coordinator has yet to learn of. */
+  get fenced (): SliceTerm[] {
+    return [...this.#fenced]
+  }
+
+  get shardCount (): number {
+    return this.#shardCount
+  }
+
+  /** @param then whether it has the shard under the same term as then. Default: now */
+  has (shard: number, then = this.held): boolean {
+    const slice = this.topology.sliceOf(shard)
+    return then.has(slice) && then.get(slice) === this.held.get(slice)
+  }
+
+  hasSomeOf (group: number): boolean {
+    return this.topology.slicesOf(group).some(slice => this.held.has(slice))
+  }
+
+  shardsOf (slices: readonly number[]): number[] {
+    return slices.flatMap(slice => this.topology.shardsOfSlice(slice))
+  }
+
+  /** For a request about these shards. The term of a slice that is not held is 0. */
+  termsOf (shards: readonly number[]): SliceTerm[] {
+    const slices = new Set(shards.map(shard => this.topology.sliceOf(shard)))
+    return [...slices].map(slice => [slice, this.held.get(slice) ?? 0])
+  }
+
+  assigned (slices: readonly SliceTerm[]): void {
+    const given = new Map(slices.filter(([slice]) => this.topology.includesSlice(slice)))
+    for (const [slice, later] of this.#fenced) {
+      if ((given.get(slice) ?? later) < later) given.delete(slice)
+      else this.#fenced.delete(slice)
+    }
+    this.#want(given)
+  }
+
+  /** A holder has seen a later term. The refusal may be of a request under an earlier one. */
+  refused (shard: number, later: number): void {
+    const slice = this.topology.sliceOf(shard)
+    if ((this.#wanted.get(slice) ?? later) >= later) return
+    this.#fenced.set(slice, later)
+    this.isStable = false
+    this.#want(new Map([...this.#wanted].filter(([each]) => each !== slice)))
+  }
+
+  #want (wanted: Map<number, number>): void {
+    this.#wanted = wanted
+    this.#isDue = beyond(wanted, this.held).length + beyond(this.held, wanted).length > 0
+    if (this.#isDue) this.onNews()
+  }
+
+  /** @returns slices. One under a new term is in both: another member may have had it meanwhile */
+  apply (): { readonly lost: number[], readonly gained: number[] } {
+    const before = this.held
+    this.held = this.#wanted
+    this.#isDue = false
+    this.#shardCount = this.shardsOf([...this.held.keys()]).length
+    return { lost: beyond(before, this.held), gained: beyond(this.held, before) }
+  }
+}
+
+function beyond (terms: Terms, others: Terms): number[] {
+  return [...terms.keys()].filter(slice => others.get(slice) !== terms.get(slice))
+}

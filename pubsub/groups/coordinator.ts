@@ -1,0 +1,172 @@
+/**
+ * Coordinates the members of one consumer group (ADR 62). It has no timer and no store: all happens
+ * at a beat, and the beats tell a new coordinator what the last one had decided.
+ *
+ *   the group   gathering --all have told what they hold, or time is up--> assigning
+ *                   ^------------------ no beat came for a while -------------'
+ *   a slice     free --> granted --its target is another--> revoked --given up, or late--> free
+ *
+ *   invariants   a slice is granted to one life at a time, each time under a greater term
+ *                nothing is granted or revoked while gathering
+ */
+import { LimitError } from '../../engine/errors.js'
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
+import type { Limits } from '../../engine/limits.js'
+import type { Clock } from '../../engine/ports.js'
+import { coordinatorPatienceMs } from '../../engine/timing.js'
+import type { Topology } from '../../engine/topology/topology.js'
+import { balance } from './balance.js'
+import type { Assignment, MemberBeat, SliceTerm } from './member-protocol.js'
+
+interface Seat {
+  readonly name: string
+  beat: MemberBeat
+  heardMs: number
+}
+
+interface Grant {
+  readonly life: string
+  readonly term: number
+  revokedMs?: number | undefined
+}
+
+export class Coordinator {
+  readonly #seats = new Map<string, Seat>()
+  /** Lives that have left or were replaced, the latest last. Their beats may still come. */
+  readonly #ended = new Set<string>()
+  /** By slice: the name of the member that is to have it, and the life that has it. */
+  #targets = new Map<number, string>()
+  readonly #grants = new Map<number, Grant>()
+  #isBalanced = false
+  #term = 0
+  #heardMs = -Infinity
+  #gathering: { readonly sinceMs: number, expected: number } | undefined
+
+  constructor (
+    private readonly topology: Topology,
+    private readonly clock: Clock,
+    private readonly limits: Limits
+  ) {}
+
+  /** Whether it waits for no member any more. */
+  get isDeserted (): boolean {
+    const nowMs = this.clock.monotonicMs()
+    return [...this.#seats.values()].every(seat => isGone(seat, nowMs))
+  }
+
+  /** @throws LimitError where the group has as many members as it may */
+  answer (beat: MemberBeat): Assignment {
+    const nowMs = this.clock.monotonicMs()
+    if (this.#ended.has(beat.life)) return { slices: [], members: 0, state: 'replaced' }
+    if (nowMs - this.#heardMs > coordinatorPatienceMs(beat)) {
+      this.#gathering = { sinceMs: nowMs, expected: 0 } // another node may have had the task
+    }
+    this.#heardMs = nowMs
+    const { name, life, sequence } = beat
+    const known = this.#seats.get(name)?.beat
+    if (known?.life !== life || known.sequence < sequence) this.#hear(beat, nowMs)
+    const isGathering = this.#isGathering(beat, nowMs)
+    if (!isGathering) this.#assign(nowMs, beat.failureTimeoutMs)
+    const slices = [...this.#grants]
+      .filter(([, grant]) => grant.life === life && grant.revokedMs === undefined)
+      .map(([slice, { term }]): SliceTerm => [slice, term])
+    if (isGathering) return { slices, members: beat.members, state: 'moving' }
+    const share = [...this.#targets.values()].filter(target => target === name).length
+    const members = [...this.#seats.values()].filter(seat => isThere(seat, nowMs)).length
+    return { slices, members, state: slices.length < share ? 'moving' : 'stable' }
+  }
+
+  #hear (beat: MemberBeat, nowMs: number): void {
+    const { name, life, isLast, awayMs } = beat
+    const before = this.#seats.get(name)
+    if (before === undefined && this.#seats.size >= this.limits.maxGroupMembers) {
+      throw new LimitError(
+        `the consumer group has ${this.#seats.size} members, as many as it may: run fewer`
+      )
+    }
+    if (before === undefined) this.#isBalanced = false
+    else if (before.beat.life !== life) this.#end(before.beat.life)
+    this.#seats.set(name, { name, beat, heardMs: nowMs })
+    if (isLast) this.#end(life)
+    else this.#noteClaims(beat)
+    if (isLast && awayMs === 0) this.#unseat(name)
+  }
+
+  #noteClaims ({ name, life, holds, fenced }: MemberBeat): void {
+    const isGathering = this.#gathering !== undefined
+    for (const [slice, term] of holds) {
+      const isLatest = term > (this.#grants.get(slice)?.term ?? 0)
+      if (!isLatest || !this.topology.includesSlice(slice)) continue
+      this.#term = Math.max(this.#term, term)
+      this.#grants.set(slice, { life, term })
+      if (isGathering) this.#targets.set(slice, name)
+      this.#isBalanced &&= !isGathering
+    }
+    const [held, refused] = [new Map(holds), new Map(fenced)]
+    for (const [slice, grant] of this.#grants) {
+      if (grant.life !== life) continue
+      const later = refused.get(slice) ?? 0
+      this.#term = Math.max(this.#term, later)
+      const isGivenUp = grant.revokedMs !== undefined && !held.has(slice)
+      if (isGivenUp || later > grant.term) this.#grants.delete(slice)
+    }
+  }
+
+  #isGathering (beat: MemberBeat, nowMs: number): boolean {
+    const gathering = this.#gathering
+    if (gathering === undefined) return false
+    const expected = gathering.expected = Math.max(gathering.expected, beat.members)
+    const heard = [...this.#seats.values()]
+      .filter(seat => seat.heardMs >= gathering.sinceMs && seat.beat.members > 0).length
+    const mostMs = expected === 0 ? beat.heartbeatMs : coordinatorPatienceMs(beat)
+    if (nowMs - gathering.sinceMs < mostMs && (expected === 0 || heard < expected)) return true
+    this.#gathering = undefined
+    return false
+  }
+
+  #assign (nowMs: number, patienceMs: number): void {
+    for (const seat of this.#seats.values()) if (isGone(seat, nowMs)) this.#unseat(seat.name)
+    if (!this.#isBalanced) {
+      const takers = [...this.#seats].map(([name, { beat }]) => ({
+        name,
+        near: new Set(beat.near)
+      }))
+      this.#targets = balance(this.topology, takers, this.#targets)
+      this.#isBalanced = true
+    }
+    // A later coordinator begins above this one's terms, as far as the clocks agree.
+    const term = Math.max(this.#term + 1, Math.floor(this.clock.wallMs()) * VERSION_UNITS_PER_MS)
+    for (const [slice, name] of this.#targets) {
+      const [{ life, isLast }, grant] = [(this.#seats.get(name) as Seat).beat,
+        this.#grants.get(slice)]
+      if (grant?.life === life) grant.revokedMs = undefined
+      else if (grant === undefined || nowMs - (grant.revokedMs ??= nowMs) >= patienceMs) {
+        if (!isLast) this.#grants.set(slice, { life, term: this.#term = term })
+      }
+    }
+  }
+
+  #unseat (name: string): void {
+    this.#free((this.#seats.get(name) as Seat).beat.life)
+    this.#seats.delete(name)
+    this.#isBalanced = false
+  }
+
+  #end (life: string): void {
+    this.#free(life)
+    const [oldest = ''] = this.#ended.add(life)
+    if (this.#ended.size > this.limits.maxGroupMembers) this.#ended.delete(oldest)
+  }
+
+  #free (life: string): void {
+    for (const [slice, grant] of this.#grants) if (grant.life === life) this.#grants.delete(slice)
+  }
+}
+
+function isThere ({ beat, heardMs }: Seat, nowMs: number): boolean {
+  return !beat.isLast && nowMs - heardMs < beat.failureTimeoutMs
+}
+
+function isGone (seat: Seat, nowMs: number): boolean {
+  return !isThere(seat, nowMs) && nowMs - seat.heardMs >= seat.beat.awayMs
+}

@@ -1,0 +1,49 @@
+/**
+ * The beat of a member of a consumer group, and the answer of its coordinator (ADR 62). A beat says
+ * all that a coordinator needs, so any node can take that task over without a word from the last.
+ */
+import * as v from '../../engine/checks/schema.js'
+import type { Limits } from '../../engine/limits.js'
+import { intervals } from '../../engine/timing.js'
+
+/** A slice of shards (Topology.sliceOf), and the term under which a member was given it. */
+export type SliceTerm = [slice: number, term: number]
+
+export function termsWithin ({ maxItemsPerRequest }: Limits) {
+  return v.pipe(v.array(v.tuple([v.count, v.count])), v.maxLength(maxItemsPerRequest))
+}
+
+export function beatWithin (limits: Limits) {
+  const ms = v.pipe(v.count, v.maxValue(intervals.maxMemberAwayMs))
+  const name = v.pipe(v.string(), v.maxLength(limits.maxConsumerGroupBytes))
+  return v.object({
+    name,
+    /** Tells two processes of one name apart. */
+    life: name,
+    /** Grows with each beat of a life: they may overtake each other. */
+    sequence: v.count,
+    heartbeatMs: v.number(),
+    failureTimeoutMs: v.number(),
+    /** How long its slices wait for a later life of its name; 0 where it has no static name. */
+    awayMs: ms,
+    /** The placement groups that have a replica in its process or zone. */
+    near: v.pipe(v.array(v.count), v.maxLength(limits.maxItemsPerRequest)),
+    /** Its program may still be at work on these. */
+    holds: termsWithin(limits),
+    /** Later terms, for which holders have refused it. */
+    fenced: termsWithin(limits),
+    /** Members that were there by the last answer; 0 before the first. */
+    members: v.count,
+    isLast: v.boolean()
+  })
+}
+export type MemberBeat = v.InferOutput<ReturnType<typeof beatWithin>>
+
+export const Assignment = v.object({
+  /** It has to give up all others. */
+  slices: v.array(v.tuple([v.count, v.count])),
+  members: v.count,
+  /** `moving`: it is to get more soon. `replaced`: a later process has its name. */
+  state: v.picklist(['stable', 'moving', 'replaced'])
+})
+export type Assignment = v.InferOutput<typeof Assignment>

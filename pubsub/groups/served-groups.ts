@@ -1,0 +1,63 @@
+/**
+ * All that a node keeps in memory of the consumer groups of one cache that have members: the
+ * coordinators of some, and the latest terms that it has seen (SPEC C25). Neither is stored.
+ * Members tell both again.
+ */
+import { LimitError } from '../../engine/errors.js'
+import type { Limits } from '../../engine/limits.js'
+import type { Clock } from '../../engine/ports.js'
+import type { Topology } from '../../engine/topology/topology.js'
+import { Coordinator } from './coordinator.js'
+import type { Assignment, MemberBeat, SliceTerm } from './member-protocol.js'
+
+export interface Fence {
+  readonly consumerGroup: string
+  readonly terms: readonly SliceTerm[]
+}
+
+/** By shard, the later term for which it is refused; undefined where it is not. */
+export type FencedBy = (shard: number) => number | undefined
+
+export class ServedGroups {
+  readonly #coordinators = new Map<string, Coordinator>()
+  /** By consumer group and slice. The group that was heard of last is the last. */
+  readonly #terms = new Map<string, Map<number, number>>()
+
+  constructor (
+    private readonly topology: Topology,
+    private readonly clock: Clock,
+    private readonly limits: Limits
+  ) {}
+
+  /** @throws LimitError */
+  answer (consumerGroup: string, beat: MemberBeat): Assignment {
+    return (this.#coordinators.get(consumerGroup) ?? this.#begin(consumerGroup)).answer(beat)
+  }
+
+  #begin (consumerGroup: string): Coordinator {
+    const [coordinators, { topology, clock, limits }] = [this.#coordinators, this]
+    for (const [name, { isDeserted }] of coordinators) if (isDeserted) coordinators.delete(name)
+    if (coordinators.size >= limits.maxConsumerGroups) {
+      throw new LimitError(`${coordinators.size} consumer groups have members, as many as may`)
+    }
+    const coordinator = new Coordinator(topology, clock, limits)
+    coordinators.set(consumerGroup, coordinator)
+    return coordinator
+  }
+
+  /** Notes the terms of a request, and tells which of its shards have a later one. */
+  admit ({ consumerGroup, terms }: Fence): FencedBy {
+    const { topology, limits } = this
+    const latest = this.#terms.get(consumerGroup) ?? new Map<number, number>()
+    this.#terms.delete(consumerGroup)
+    const [oldest = ''] = this.#terms.set(consumerGroup, latest).keys()
+    if (this.#terms.size > limits.maxConsumerGroups) this.#terms.delete(oldest)
+    const later = new Map<number, number>()
+    for (const [slice, term] of terms) {
+      const standing = latest.get(slice) ?? 0
+      if (standing > term) later.set(slice, standing)
+      else if (topology.includesSlice(slice)) latest.set(slice, term)
+    }
+    return shard => later.get(topology.sliceOf(shard))
+  }
+}

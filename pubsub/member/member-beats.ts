@@ -1,0 +1,144 @@
+/**
+ * The beats of a member to its coordinator (ADR 62). That is the first node by rendezvous hashing
+ * on the name of the group, or the next one while that does not answer.
+ *
+ *   invariants   a beat waits for no earlier one, and only the answer to a later one counts
+ *                a member without a coordinator reads on: two readers are better than none
+ */
+import { NameTakenError, UnavailableError } from '../../engine/errors.js'
+import type { Timer } from '../../engine/ports.js'
+import { coordinatorPatienceMs, memberBeatMs } from '../../engine/timing.js'
+import { rank } from '../../replication/membership/placement.js'
+import type { ConsumerScope } from '../consumer-state/scope.js'
+import type { Share } from '../consumer-state/share.js'
+import type { Assignment } from '../groups/member-protocol.js'
+import { mayBeAnswered } from '../requests/ask/request-client.js'
+import type { CheckedMember } from './member-options.js'
+
+export class MemberBeats {
+  readonly #life: string
+  #sequence = 0
+  #answered = 0
+  #members = 0
+  #timer: Timer | undefined
+  /** The node that is asked, and since when it has not answered. */
+  #coordinator: { readonly node: string, silentSinceMs: number | undefined } | undefined
+  /** By node, until when it is passed over. */
+  readonly #avoided = new Map<string, number>()
+  #hasLeft = false
+  #failure: { readonly error: unknown } | undefined
+
+  /** @param onNews is called when the share has become stable, and when the member has failed */
+  constructor (
+    private readonly scope: ConsumerScope,
+    private readonly share: Share,
+    private readonly options: CheckedMember,
+    private readonly onNews: () => void
+  ) {
+    const { random } = scope.context.ports
+    this.#life = [random.uint32(), random.uint32()].map(word => word.toString(36)).join('-')
+  }
+
+  get name (): string {
+    return this.options.name ?? this.#life
+  }
+
+  /** @throws the error that ended the beats: trying again does not mend it */
+  assertGoing (): void {
+    if (this.#failure !== undefined) throw this.#failure.error
+  }
+
+  /** Beats now, and goes on until `stop`. */
+  beat (): void {
+    this.#beatAfter(memberBeatMs(this.scope.context.pace(), true))
+    if (this.#timer !== undefined) void this.#send(false)
+  }
+
+  #beatAfter (waitMs: number): void {
+    const { context: { ports: { timers } }, ending } = this.scope
+    this.stop()
+    if (ending.aborted || this.#failure !== undefined) return
+    this.#timer = timers.after(waitMs, () => this.beat())
+  }
+
+  stop (): void {
+    this.#timer?.cancel()
+    this.#timer = undefined
+  }
+
+  /** Nothing waits for the answer: where the beat is lost, the member is missed a little later. */
+  leave (): void {
+    if (!this.#hasLeft && this.#sequence > 0) void this.#send(true)
+    this.#hasLeft = true
+  }
+
+  async #send (isLast: boolean): Promise<void> {
+    const { context: { router, requests, pace }, consumerGroup, report, ending } = this.scope
+    const sequence = ++this.#sequence
+    try {
+      const { heartbeatMs, failureTimeoutMs } = pace()
+      const node = this.#choose()
+      const beat = {
+        name: this.name,
+        life: this.#life,
+        sequence,
+        heartbeatMs,
+        failureTimeoutMs,
+        awayMs: this.options.awayMs,
+        near: router.groupsNear(this.options.zone),
+        holds: [...this.share.held],
+        fenced: this.share.fenced,
+        members: this.#members,
+        isLast
+      }
+      const request = { cache: router.cache, shape: router.topology.shape, consumerGroup, beat }
+      const call = requests.begin({ timeoutMs: Math.ceil(failureTimeoutMs) })
+      const answer = await requests.ask(node, 'beat', request, call)
+      if (sequence < this.#answered || node !== this.#coordinator?.node || ending.aborted) return
+      this.#answered = sequence
+      this.#coordinator.silentSinceMs = undefined
+      this.#take(answer)
+    } catch (error) {
+      if (ending.aborted) return
+      if (mayBeAnswered(error)) return report.goesOnAfter(error, [])
+      this.#failure ??= { error }
+      this.onNews()
+    }
+  }
+
+  #take ({ slices, members, state }: Assignment): void {
+    const { share, scope: { consumerGroup, context } } = this
+    if (state === 'replaced') {
+      throw new NameTakenError(
+        `another member of consumer group ${JSON.stringify(consumerGroup)} has begun under the ` +
+          `name ${JSON.stringify(this.name)}: give each process a name of its own`
+      )
+    }
+    this.#members = members
+    share.assigned(slices)
+    const wasStable = share.isStable
+    share.isStable = state === 'stable' && share.fenced.length === 0
+    if (!share.isStable) this.#beatAfter(memberBeatMs(context.pace(), false))
+    else if (!wasStable) this.onNews()
+  }
+
+  /** @throws UnavailableError where no node is in view */
+  #choose (): string {
+    const { context: { router, pace, ports: { clock } }, consumerGroup } = this.scope
+    const nowMs = clock.monotonicMs()
+    for (const [node, untilMs] of this.#avoided) if (untilMs <= nowMs) this.#avoided.delete(node)
+    const { node: last = '', silentSinceMs = nowMs } = this.#coordinator ?? {}
+    // By beats too: a process that stood still has not waited for anything.
+    const isSilent = nowMs - silentSinceMs >= coordinatorPatienceMs(pace()) &&
+      this.#sequence - this.#answered > 2
+    if (isSilent) this.#avoided.set(last, nowMs + pace().failureTimeoutMs * 2)
+    const nodes = rank(`${router.cache}/${consumerGroup}`, 0, router.nodes.map(id => ({ id })))
+    if (nodes.every(node => this.#avoided.has(node))) this.#avoided.clear()
+    const node = nodes.find(each => !this.#avoided.has(each))
+    if (node === undefined) {
+      throw new UnavailableError(`no node that runs ${router.cache} is there to assign its shards`)
+    }
+    this.#coordinator = { node, silentSinceMs: node === last && !isSilent ? silentSinceMs : nowMs }
+    return node
+  }
+}

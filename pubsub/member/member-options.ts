@@ -1,0 +1,60 @@
+/** The option `member` of a consumer: it shares the work of its group (SPEC C24). */
+import { checkText } from '../../engine/base/values.js'
+import { assertKnown } from '../../engine/checks/known.js'
+import { describe, isPlainObject } from '../../engine/checks/plain.js'
+import { ConfigError } from '../../engine/errors.js'
+import type { Limits } from '../../engine/limits.js'
+import { intervals } from '../../engine/timing.js'
+
+export interface MemberOptions {
+  /**
+   * A static name, such as that of a pod. The shards of a member that ends wait for the next one of
+   * its name, so a restart moves nothing. Of two that run under one name, the earlier one fails
+   * with NameTakenError. Default: none; the others take its shards at once.
+   */
+  readonly name?: string
+  /**
+   * How long the shards of a static name wait, and are read by nobody: 0 to 3,600,000. A member
+   * that is removed for good leaves them unread as long. Default 30,000.
+   */
+  readonly awayMs?: number
+  /** It is given shards with a replica in this zone first. Default: those of its own node. */
+  readonly zone?: string
+}
+
+export interface CheckedMember {
+  readonly name: string | undefined
+  readonly awayMs: number
+  readonly zone: string | undefined
+}
+
+const KNOWN: ReadonlySet<string> = new Set<keyof MemberOptions>(['name', 'awayMs', 'zone'])
+
+/** @throws TypeError, ConfigError, LimitError, ValueError */
+export function checkMember (member: unknown, limits: Limits): CheckedMember | undefined {
+  if (member === undefined || member === false) return undefined
+  if (member === true) return checkMember({}, limits)
+  if (!isPlainObject(member)) {
+    throw new TypeError(`member must be true, false or { name }, got ${describe(member)}`)
+  }
+  assertKnown(member, KNOWN, 'member')
+  const { name, zone, awayMs = name === undefined ? 0 : intervals.memberAwayMs } =
+    member as MemberOptions
+  for (const [option, text] of [['member.name', name], ['member.zone', zone]] as const) {
+    if (text === undefined) continue
+    if (typeof text !== 'string' || text === '') {
+      throw new TypeError(`${option} must be a text that is not empty, got ${describe(text)}`)
+    }
+    checkText(text, option, limits.maxConsumerGroupBytes)
+  }
+  if (!Number.isInteger(awayMs) || awayMs < 0 || awayMs > intervals.maxMemberAwayMs) {
+    throw new ConfigError(
+      `member.awayMs must be an integer from 0 to ${intervals.maxMemberAwayMs}, got ` +
+        describe(awayMs)
+    )
+  }
+  if (name === undefined && awayMs > 0) {
+    throw new ConfigError('member.awayMs is for a member that comes back: give it a name')
+  }
+  return { name, awayMs, zone }
+}

@@ -1,0 +1,174 @@
+/** Members share the shards of their group. All times are virtual. */
+import test from 'ava'
+import { CACHE } from '../../support/cluster.js'
+import { Members } from './members.js'
+
+/** The failure timeout and one heartbeat. */
+const UNREAD_MS = 3500
+
+test('each record goes to one member, also while members come and go (SPEC C24)', async t => {
+  const group = await Members.start(t)
+  const keys = await group.write('first')
+  const slow = await group.join('m1', { batchSize: 5 })
+  slow.work = () => group.sleep(100)
+  await group.rest(1000)
+  await group.join('m2')
+  await group.untilShares(['m1', 'm2'], [8, 8])
+  await group.join('a')
+  keys.push(...await group.write('second'))
+  await group.untilShares(['m1', 'm2', 'a'], [6, 6, 4])
+  slow.stop()
+  t.true(await group.untilShares(['m2', 'a'], [8, 8]) <= 500)
+  keys.push(...await group.write('third'))
+  await group.rest()
+  t.deepEqual(group.delivered, keys.sort())
+  t.deepEqual(group.eventsOf('commit-fenced'), [])
+})
+
+test('an eleventh member has its share in a second, and no more moves (SPEC C24)', async t => {
+  const group = await Members.start(t, { shards: 640, groups: 64 })
+  const names = Array.from({ length: 10 }, (_, i) => `m${i}`)
+  for (const name of names) await group.connect(name)
+  for (const name of names) await group.join(name)
+  await group.untilShares(names, [60, 60, 60, 60, 60, 60, 70, 70, 70, 70])
+  const { length } = group.events
+  await group.join('new')
+  const shares = [50, 50, ...Array<number>(9).fill(60)]
+  t.true(await group.untilShares([...names, 'new'], shares) <= 1000)
+  t.is(group.lostSince(length), 50)
+})
+
+test('more members than placement groups share these, and go back (SPEC C24)', async t => {
+  const group = await Members.start(t, { shards: 12, groups: 2 })
+  const keys = await group.write('first')
+  for (const name of ['m1', 'm2', 'm3']) await group.join(name)
+  await group.untilShares(['m1', 'm2', 'm3'], [4, 4, 4])
+  keys.push(...await group.write('second'))
+  await group.rest()
+  await group.close('m1')
+  t.true(await group.untilShares(['m2', 'm3'], [6, 6]) <= 1000)
+  keys.push(...await group.write('third'))
+  await group.rest()
+  t.deepEqual(group.delivered, keys.sort())
+})
+
+for (const victim of ['a member', 'a member and its coordinator']) {
+  test(`the shards are read again in time after the death of ${victim} (SPEC C24)`, async t => {
+    const group = await Members.start(t, { replicas: 3 })
+    const first = victim === 'a member' ? 'm1' : group.coordinator
+    for (const name of [first, 'm2']) await group.join(name)
+    await group.untilShares([first, 'm2'], [8, 8])
+    await group.rest(1000)
+    group.kill(first)
+    t.true(await group.untilShares(['m2'], [16]) <= UNREAD_MS)
+  })
+}
+
+test('the death of a coordinator moves nothing, nor does its return (SPEC C24)', async t => {
+  const group = await Members.start(t)
+  for (const name of ['m1', 'm2']) await group.join(name)
+  await group.untilShares(['m1', 'm2'], [8, 8])
+  const [{ length }, { coordinator }] = [group.events, group]
+  await group.rest(500)
+  group.kill(coordinator)
+  await group.rest(10_000)
+  await group.startNode(coordinator)
+  await group.rest(10_000)
+  t.is(group.lostSince(length), 0)
+})
+
+test('a rolling restart of static members moves nothing (SPEC C24)', async t => {
+  const group = await Members.start(t)
+  const join = (name: string, process: string) =>
+    group.join(process, { member: { name, awayMs: 10_000 } })
+  for (const name of ['x', 'y']) await join(name, `${name}1`)
+  await group.untilShares(['x1', 'y1'], [8, 8])
+  const { length } = group.events
+  await group.close('x1')
+  const keys = await group.write('k')
+  await group.rest(5000)
+  await join('x', 'x2')
+  await group.rest()
+  group.kill('y1')
+  await group.rest(5000)
+  await join('y', 'y2')
+  await group.untilShares(['x2', 'y2'], [8, 8])
+  t.deepEqual([group.lostSince(length), group.delivered], [0, keys])
+  await join('y', 'y3')
+  t.like(await group.time.wait(Promise.all([group.running.get('y2')?.ended])), [{
+    code: 'NAME_TAKEN'
+  }])
+  await group.close('y3')
+  t.true(await group.untilShares(['x2'], [16]) >= 9000)
+})
+
+test('the commit of a member that was too slow to hand over is refused (SPEC C25)', async t => {
+  const group = await Members.start(t)
+  const keys = await group.write('k')
+  const slow = await group.join('m1')
+  slow.work = () => group.sleep(6000)
+  await group.rest(1500)
+  const other = await group.join('m2')
+  const seen: string[] = []
+  other.work = ({ changes }) => {
+    seen.push(...changes.map(({ key }) => key))
+    return new Promise(() => {}) // it commits nothing
+  }
+  await group.time.until(() => slow.keys.length > 0, 'the commit')
+  await group.rest(500)
+  t.true(group.eventsOf('commit-fenced').length > 0)
+  const isCommitted = (key: string): boolean =>
+    [...group.insides.values()].some(({ replicas }) =>
+      replicas.get(CACHE)?.replicator.shards.cursors.get(group.cache('a').shardOf(key), 'g')
+    )
+  t.true(seen.length > 0 && seen.length < keys.length)
+  t.deepEqual(seen.filter(isCommitted), [])
+})
+
+test('a member that holders refuse gets a later term, and goes on (SPEC C25)', async t => {
+  const group = await Members.start(t)
+  await group.join('m1')
+  await group.untilShares(['m1'], [16])
+  // As from a coordinator on the other side of a cut, whose clock is far ahead.
+  const terms = Array.from({ length: 16 }, (_, slice): [number, number] => [slice, 8e15])
+  for (const [node, { caches }] of group.insides) {
+    const told = caches.requests.ask(node, 'alive', { cache: CACHE, consumerGroup: 'g', terms })
+    await group.time.wait(told)
+  }
+  const { length } = group.events
+  const keys = await group.write('k')
+  await group.rest()
+  t.deepEqual([group.lostSince(length), group.delivered], [16, keys])
+})
+
+test('the checkpoints of two members restore into three (SPEC C22, C24)', async t => {
+  const group = await Members.start(t)
+  const keys = await group.write('first')
+  const checkpoints: string[] = []
+  const join = async (name: string, options = {}) => {
+    const member = await group.join(name, { from: () => checkpoints, ...options })
+    member.work = ({ cursor }) => checkpoints.push(cursor)
+  }
+  for (const name of ['m1', 'm2']) await join(name)
+  await group.rest(3000)
+  for (const name of ['m1', 'm2']) await group.close(name)
+  keys.push(...await group.write('second'))
+  for (const name of ['n1', 'n2', 'n3']) await join(name, { group: 'restored' })
+  await group.untilShares(['n1', 'n2', 'n3'], [6, 6, 4])
+  await group.rest()
+  t.deepEqual(group.delivered, keys.sort())
+})
+
+test('options of a member that cannot work are refused at once', async t => {
+  const cache = (await Members.start(t)).cache('a')
+  for (
+    const [options, message] of [
+      [{ member: 'x' }, /member must be true, false or/],
+      [{ member: { name: '' } }, /member.name must be a text/],
+      [{ member: { awayMs: 5 } }, /give it a name/],
+      [{ member: { name: 'x', awayMs: -1 } }, /from 0 to 3600000/],
+      [{ member: { id: 'x' } }, /id/],
+      [{ member: true, from: [] }, /must be a function/]
+    ] as const
+  ) t.throws(() => cache.consume({ group: 'g', ...options as object }), { message })
+})
