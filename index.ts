@@ -32,7 +32,7 @@ export type { WriteConcern } from './replication/deltas/write-concern.js'
 export type { ConsumedBatch as Batch, ConsumeOptions } from './pubsub/consumer/options.js'
 export type { From } from './pubsub/cursors/from.js'
 export type { MemberOptions } from './pubsub/member/member-options.js'
-export type { ListedGroup } from './pubsub/consumer/list-groups.js'
+export type { ListedGroup } from './pubsub/admin/list-groups.js'
 export type { ExportOptions } from './pubsub/portable/export.js'
 export type { Exported, ExportedClaim, ExportedEntry, ExportEnd,
   ExportHead } from './pubsub/portable/exported.js'

@@ -7,7 +7,7 @@ import { decodeCursor, encodeCursor, forgottenAt } from '../../engine/cursor.js'
 import { ConsumerScope } from '../consumer-state/scope.js'
 import type { ConsumerContext } from '../context.js'
 import type { ShardCursor } from '../cursors/cursor-text.js'
-import { Commits } from './commits.js'
+import { Commits } from '../consumer/commits.js'
 
 /**
  * @param version the date of the call: cursors that are committed after it stay
