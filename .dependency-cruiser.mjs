@@ -6,12 +6,12 @@ const LAYERS = ['engine', 'storage', 'replication', 'pubsub', 'node', 'connector
 /** The folders of each layer: each may import itself and those before it. */
 const ROOMS = {
   engine: ['bytes', 'checks', 'base', 'calls', 'topology', 'row', 'fields', 'record', 'garbage',
-    'log', 'write', 'collection', 'merge', 'query', 'blocks', 'cold'],
+    'log', 'write', 'collection', 'merge', 'query', 'blocks', 'cold', 'walks'],
   storage: ['stores', 'residency', 'write-behind', 'budget', 'spilling', 'oversize', 'start'],
   replication: ['transport', 'messages', 'membership', 'roster', 'groups', 'deltas', 'peers',
     'repair', 'writes', 'moves', 'upkeep'],
   pubsub: ['groups', 'requests', 'consumer-state', 'hints', 'cursors', 'member', 'consumer',
-    'portable'],
+    'handling', 'admin', 'portable'],
   node: ['observe', 'guards', 'cache', 'replica', 'life'],
   connectors: ['files', 'streams'],
   chaos: ['network', 'machines', 'crew', 'work', 'faults', 'report', 'scenarios'],

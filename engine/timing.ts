@@ -273,6 +273,11 @@ export function sweepIntervalMs ({ heartbeatMs }: Pace): number {
   return heartbeatMs
 }
 
+/** The pause of a key whose handler has thrown so often in a row. */
+export function handlerBackoffMs (firstMs: number, failures: number): number {
+  return Math.min(firstMs * 2 ** (failures - 1), intervals.maxHandlerBackoffMs)
+}
+
 /** How often a member of a consumer group beats: more often while it waits for slices. */
 export function memberBeatMs ({ heartbeatMs }: Pace, isStable: boolean): number {
   return heartbeatMs / (isStable ? 2 : 10)
@@ -713,6 +718,10 @@ export const intervals = Object.freeze({
   /** How long the shards of a static member wait for it: a pod is started anew by then. */
   memberAwayMs: 30_000,
   maxMemberAwayMs: 3_600_000,
+  /** A consumer whose filter lets nothing through is given a batch to commit so often. */
+  emptyBatchMs: 1000,
+  /** The longest pause of a key whose handler throws. Its group commits nothing meanwhile. */
+  maxHandlerBackoffMs: 30_000,
   /** The same among thousands of consumers of one process, which would retry all the time. */
   maxConsumerRetryMs: 2000,
   /** A consumer lets others ask once a holder has answered nothing for so long. */

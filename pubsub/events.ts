@@ -66,6 +66,14 @@ export type ConsumerEvent =
   }
   /** A commit came too late for these shards: the member that has them now is given the records. */
   | ShardList & { readonly type: 'commit-fenced' }
+  /** The function of `handle` has thrown for a key, for the `attempt`th time in a row. */
+  | {
+    readonly type: 'handler-threw',
+    readonly key: string,
+    readonly attempt: number,
+    readonly outcome: 'retry' | 'dead-letter' | 'stop',
+    readonly error: unknown
+  }
   /** A consumer will give out nothing more. `error` is there when that is why. */
   | { readonly type: 'consumer-ended', readonly why: EndReason, readonly error?: unknown }
 

@@ -26,7 +26,7 @@ if ((only && given.length === 0) || (!only && !real && mode !== undefined)) {
 // A cluster of real processes has the machine for itself, and takes longer than other tests may.
 const ALONE = ['tests/**/*.long.js', '--concurrency=1', '--timeout=5m']
 /** The nodes of these tests share one process, which leaves a processor for a second file. */
-const PAIRED = 'tests/{engine,node,replication}/**/*.long.js'
+const PAIRED = 'tests/{engine,node,pubsub,replication}/**/*.long.js'
 /** These have virtual time, so they do not mind how many processes run beside them. */
 const VIRTUAL = 'tests/{sim,fuzz}/**/*.long.js'
 /** For all runs of long tests together. They take 27 minutes, or twice that on a slow day. */

@@ -18,7 +18,8 @@ export class OpenModel extends Model {
 
 /** The calls of a cache that change no record. */
 const READS: ReadonlySet<PropertyKey> = new Set<keyof Cache>(['get', 'getMany', 'has', 'hasElement',
-  'scan', 'query', 'consume', 'forgetGroup', 'flush', 'close'])
+  'scan', 'query', 'consume', 'handle', 'describeGroup', 'resetGroup', 'forgetGroup', 'flush',
+  'close'])
 /** Calls that end at once take no virtual time, so a loop of them would keep the thread. */
 const MOST_CALLS_AT_ONCE = 100_000
 

@@ -22,10 +22,9 @@ import { checkRecords } from './many-records.js'
 import { cutPatch, type Patch } from './patch.js'
 import { putPartsOf } from './put-parts.js'
 import { RecentAdds } from './recent-adds.js'
-import { ACK, type AckOptions } from './ack-options.js'
 import { WriteDispatcher, type WriteDispatcherOptions } from './write-dispatcher.js'
-import { assertOptions, PUT, readPutOptions, refuse, REPEATABLE, WRITE, type PutOptions,
-  type RepeatableOptions, type WriteOptions } from './write-options.js'
+import { ACK, type AckOptions, assertOptions, PUT, readPutOptions, refuse, REPEATABLE, WRITE,
+  type PutOptions, type RepeatableOptions, type WriteOptions } from './write-options.js'
 
 export interface WritesOptions extends WriteDispatcherOptions {
   readonly limits: Limits

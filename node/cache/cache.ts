@@ -14,15 +14,14 @@ import { checkBody } from '../../engine/write/write.js'
 import { abortedBy, assertNoOptions, CALL_OPTIONS, checkCall, checkCallOptions, NONE, unlessAborted,
   type Call, type CallOptions } from '../../engine/calls/call.js'
 import { intervals } from '../../engine/timing.js'
-import { consume } from '../../pubsub/consumer/consume.js'
-import type { ConsumedBatch, ConsumeOptions } from '../../pubsub/consumer/options.js'
 import { checkLimit, queryRecords } from '../../pubsub/requests/ask/query-records.js'
 import { assertNodeName } from '../../pubsub/requests/ask/request-client.js'
 import { scanRecords } from '../../pubsub/requests/ask/scan-records.js'
 import { decodeRows } from '../../pubsub/requests/record-bytes.js'
 import type { NameOf, RecordOf, RegistersOf, Schema } from './cache-schema.js'
 import { isPromise, whenRejected } from '../guards/checks.js'
-import { CacheAdmin, type CacheOptions } from './cache-admin.js'
+import type { CacheOptions } from './cache-admin.js'
+import { CacheGroups } from './cache-groups.js'
 import { readPutOptions, type PutOptions } from './write-options.js'
 import { checkKeys, getMany } from '../../pubsub/requests/ask/get-many.js'
 import { HERE, placeToRead } from '../../pubsub/requests/ask/place-to-read.js'
@@ -56,7 +55,7 @@ const READ_OPTIONS = [...CALL_OPTIONS, 'node'] as const satisfies ReadonlyArray<
 const READ: ReadonlySet<string> = new Set(READ_OPTIONS)
 const QUERY: ReadonlySet<string> = new Set<keyof QueryOptions>([...READ_OPTIONS, 'limit'])
 
-export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
+export class Cache<S extends Schema = Schema> extends CacheGroups<S> {
   readonly #options: CacheOptions
   readonly #turns: Turns
 
@@ -275,30 +274,6 @@ export class Cache<S extends Schema = Schema> extends CacheAdmin<S> {
     parseWhere(asked, this.#options.readers.limits)
     const records = queryRecords(this.#options.readers, asked, readOptions(options, QUERY))
     return records as AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined>
-  }
-
-  /**
-   * Reads what changes, from the consumer group's committed position on, as batches:
-   *
-   *   for await (const batch of cache.consume({ group: 'repricer', ratePerSecond: 1000 })) {
-   *     ...
-   *     await batch.commit()
-   *   }
-   *
-   * Delivers at least once, and per key never older than before. Leaving the loop ends the
-   * consumer, and so does closing the node or client.
-   * @throws TypeError, ConfigError at once, on options that cannot work, and FutureVersionError on
-   *   a `from` in the future; while reading CursorError on a `from` that is damaged or of another
-   *   cache, and other errors that trying again does not mend
-   */
-  consume (options: ConsumeOptions): AsyncGenerator<ConsumedBatch, void, undefined> {
-    this.assertOpen()
-    return consume(
-      this.#options.readers,
-      options,
-      this.closing.signal,
-      at => this.dispatcher.versionAt(at)
-    )
   }
 
   /**

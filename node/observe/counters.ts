@@ -113,6 +113,10 @@ export const COUNTERS = {
     'changes of the shards that members of this process read',
     ['cache']
   ],
+  millpond_change_failures_total: [
+    'calls of the function of handle that threw, by what followed',
+    ['cache', 'outcome']
+  ],
   millpond_commits_fenced_total: [
     'commits that came after a member of this process had lost some of their shards',
     ['cache']
@@ -269,6 +273,8 @@ export function countEvent (event: MillpondEvent, count: Count): void {
       )
     case 'consumer-assigned':
       return count('millpond_consumer_assignments_total', { cache: event.cache })
+    case 'handler-threw':
+      return count('millpond_change_failures_total', { cache: event.cache, outcome: event.outcome })
     case 'commit-fenced':
       return count('millpond_commits_fenced_total', { cache: event.cache })
     case 'commit-failed':

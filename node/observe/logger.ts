@@ -105,6 +105,8 @@ function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
       return 'warn'
     case 'member-left':
       return event.why === 'silent' ? 'warn' : 'info'
+    case 'handler-threw':
+      return event.outcome === 'retry' ? 'info' : 'warn'
     case 'consumer-reset':
       return event.why === 'patience' ? 'warn' : 'info'
     case 'consumer-ended':

@@ -19,7 +19,7 @@ import type { Topology } from '../../engine/topology/topology.js'
 import { rootOf } from '../../storage/group-digests.js'
 import { LazySet } from '../../engine/lazy-collections.js'
 import { PositionHistory } from './position-history.js'
-import type { Share } from './share.js'
+import type { MemberShare } from './share.js'
 
 /** A busy shard moves often between two looks at its digest. A look computes so many at most. */
 const MOST_LACKING_DIGESTS = 256
@@ -61,7 +61,7 @@ export class Positions {
   readonly #asked = new LazySet<number>()
   #marks: Set<number> | undefined
   #unknownGroups = NO_GROUPS
-  #share: Pick<Share, 'has'> | undefined
+  #share: Pick<MemberShare, 'has'> | undefined
   #moves = 0
 
   /** @param isOneOfMany whether it shares equal cursors with the other consumers of its process */
@@ -180,7 +180,7 @@ export class Positions {
   }
 
   /** No other shard becomes dirty from now on. */
-  readOnly (share: Pick<Share, 'has'>): void {
+  readOnly (share: Pick<MemberShare, 'has'>): void {
     this.#share = share
   }
 

@@ -4,7 +4,7 @@ import { BehindShards } from './behind-shards.js'
 import { ConsumerReport } from './consumer-report.js'
 import { HolderChoice } from './holder-choice.js'
 import { Positions } from './positions.js'
-import type { Share } from './share.js'
+import type { MemberShare } from './share.js'
 import { UnheldGroups } from './unheld-groups.js'
 
 export class ConsumerScope {
@@ -19,7 +19,7 @@ export class ConsumerScope {
   /** Whether its program keeps its cursors. Those of the group only follow them (SPEC C22). */
   hasOwnCursors = false
   /** Undefined where it is no member, and reads all shards. */
-  share: Share | undefined
+  share: MemberShare | undefined
   #positions: Positions | undefined
 
   constructor (context: ConsumerContext, consumerGroup: string, ending: AbortSignal) {

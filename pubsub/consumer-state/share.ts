@@ -11,11 +11,12 @@ import type { SliceTerm } from '../groups/member-protocol.js'
 /** By slice. A map that was given out never changes. */
 export type Terms = ReadonlyMap<number, number>
 
-export class Share {
+export class MemberShare {
   held: Terms = new Map()
   /** Whether the coordinator has said that it has no more for this member at present. */
   isStable = false
   #wanted = new Map<number, number>()
+  /** By slice, the least term under which it may be read again. */
   readonly #fenced = new Map<number, number>()
   #isDue = false
   #shardCount = 0
@@ -28,9 +29,9 @@ export class Share {
     return this.#isDue
   }
 
-  /** The later terms that the coordinator has yet to learn of. */
+  /** For the coordinator, which takes a slice back as soon as it learns of its later term. */
   get fenced (): SliceTerm[] {
-    return [...this.#fenced]
+    return [...this.#fenced].filter(([slice]) => !this.held.has(slice))
   }
 
   get shardCount (): number {
@@ -41,6 +42,29 @@ export class Share {
   has (shard: number, then = this.held): boolean {
     const slice = this.topology.sliceOf(shard)
     return then.has(slice) && then.get(slice) === this.held.get(slice)
+  }
+
+  /** Whether a commit of the shard may count, which was read under these terms. */
+  mayCommit (shard: number, then = this.held): boolean {
+    const slice = this.topology.sliceOf(shard)
+    return this.has(shard, then) && (this.#fenced.get(slice) ?? 0) <= (then.get(slice) as number)
+  }
+
+  /**
+   * Whether the member is to lose the shard, or has. Its program leaves work undone then, so
+   * nothing of the slice is committed or read under that term any more.
+   */
+  givesUp (shard: number, then = this.held): boolean {
+    const slice = this.topology.sliceOf(shard)
+    const [term = 0, wanted = 0] = [then.get(slice), this.#wanted.get(slice)]
+    if (wanted === term && this.has(shard, then)) return false
+    this.#fenced.set(slice, Math.max(term + 1, this.#fenced.get(slice) ?? 0))
+    this.refused(shard, term + 1)
+    return true
+  }
+
+  get isLosing (): boolean {
+    return beyond(this.held, this.#wanted).length > 0
   }
 
   hasSomeOf (group: number): boolean {
@@ -57,13 +81,12 @@ export class Share {
     return [...slices].map(slice => [slice, this.held.get(slice) ?? 0])
   }
 
-  assigned (slices: readonly SliceTerm[]): void {
-    const given = new Map(slices.filter(([slice]) => this.topology.includesSlice(slice)))
-    for (const [slice, later] of this.#fenced) {
-      if ((given.get(slice) ?? later) < later) given.delete(slice)
-      else this.#fenced.delete(slice)
-    }
-    this.#want(given)
+  /** @returns whether all were taken */
+  assigned (slices: readonly SliceTerm[]): boolean {
+    const given = slices.filter(([slice]) => this.topology.includesSlice(slice))
+    const usable = given.filter(([slice, term]) => term >= (this.#fenced.get(slice) ?? 0))
+    this.#want(new Map(usable))
+    return usable.length === given.length
   }
 
   /** A holder has seen a later term. The refusal may be of a request under an earlier one. */

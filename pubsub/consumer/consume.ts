@@ -5,25 +5,20 @@
 import { endable } from '../../engine/calls/endable.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ConsumerContext } from '../context.js'
-import type { VersionAt } from '../cursors/from.js'
 import type { EndReason } from '../events.js'
 import { Consumer } from './consumer.js'
-import { checkOptions, type CheckedOptions, type ConsumedBatch,
-  type ConsumeOptions } from './options.js'
+import type { CheckedOptions, ConsumedBatch } from './options.js'
 
 /**
  * The consumer begins with the first step of the loop.
  * @param closing aborted when the node or client closes: the iteration ends
- * @throws TypeError, ConfigError at once, on options that cannot work
  */
-export function consume (
+export function consumeChecked (
   context: ConsumerContext,
-  options: ConsumeOptions,
-  closing: AbortSignal,
-  versionAt: VersionAt
+  options: CheckedOptions,
+  closing: AbortSignal
 ): AsyncGenerator<ConsumedBatch, void, undefined> {
-  const checked = checkOptions(options, context.limits, versionAt)
-  return endable(returned => batchesOf(context, checked, closing, returned))
+  return endable(returned => batchesOf(context, options, closing, returned))
 }
 
 async function* batchesOf (

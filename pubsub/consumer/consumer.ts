@@ -11,7 +11,7 @@
  * shard-reader.ts.
  */
 import { everyStep } from '../../engine/base/every-step.js'
-import { hintCheckIntervalMs, stalledPatienceMs } from '../../engine/timing.js'
+import { hintCheckIntervalMs, intervals, stalledPatienceMs } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import { begunAnew } from '../../replication/membership/router.js'
 import type { ConsumerContext } from '../context.js'
@@ -21,7 +21,7 @@ import type { ConsumerStatus } from '../requests/status-protocol.js'
 import { BatchCursors } from '../cursors/batch-cursors.js'
 import { GroupMember } from '../member/group-member.js'
 import type { CheckedMember } from '../member/member-options.js'
-import { Beginning } from './beginning.js'
+import { StartCursors } from './start-cursors.js'
 import { Commits, type Standing } from './commits.js'
 import { CursorSearch } from './cursor-search.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
@@ -57,7 +57,7 @@ export class Consumer implements LiveConsumer {
   readonly #wake: Wake
   readonly #reader: ShardReader
   readonly #commits: Commits
-  readonly #beginning: Beginning
+  readonly #beginning: StartCursors
   readonly #search: CursorSearch
   readonly #resets: ToldResets
   /** Shards that the next batch names in `resets`. */
@@ -69,6 +69,9 @@ export class Consumer implements LiveConsumer {
   #member: GroupMember | undefined
   #endKeepAlive: (() => void) | undefined
   #idleSinceMs: number
+  /** When the last batch was given out, and whether a filter has left out changes since. */
+  #batchMs = -Infinity
+  #hasPassed = false
   /** Since when all polls came to nothing because no replica could answer. */
   #stalledSinceMs: number | undefined
   readonly #ending = new AbortController()
@@ -80,14 +83,14 @@ export class Consumer implements LiveConsumer {
     this.#options = options
     this.#closing = closing
     this.#commits = new Commits(this.#scope)
-    this.#reader = new ShardReader(this.#scope, this.#commits)
-    this.#rate = new RateLimit(clock, options.ratePerSecond)
+    this.#reader = new ShardReader(this.#scope, this.#commits, options)
+    this.#rate = new RateLimit(clock, Math.min(options.ratePerSecond, options.groupRatePerSecond))
     this.#wake = new Wake(timers)
     this.#resets = new ToldResets(this.#scope, this.#commits, starts => {
       this.#reader.committed([], [...starts]) // as if another consumer had begun them
       this.#wake.now()
     })
-    this.#beginning = new Beginning(this.#scope, this.#commits, options.from)
+    this.#beginning = new StartCursors(this.#scope, this.#commits, options.from)
     this.#search = new CursorSearch(this.#scope, {
       beginning: this.#beginning,
       commits: this.#commits,
@@ -119,6 +122,7 @@ export class Consumer implements LiveConsumer {
     const { context: { keepAlive, watch }, consumerGroup } = this.#scope
     this.#endKeepAlive = keepAlive.begin(consumerGroup)
     this.#member = member && this.#join(member)
+    if (this.#member !== undefined) this.#options.onMember?.(this.#member)
     watch.add(this.#watch) // first: a listener may end the consumer at an event of the search
     if (this.#member === undefined) this.#search.begin()
     else this.#member.beats.beat()
@@ -173,13 +177,18 @@ export class Consumer implements LiveConsumer {
       this.#member?.beats.assertGoing()
       if (this.#member?.share.isDue === true) {
         await this.#member.follow()
+        const { ratePerSecond, groupRatePerSecond } = this.#options
+        const part = Math.max(1, this.#shardCount) / this.#scope.home.shards
+        this.#rate.changeTo(Math.min(ratePerSecond, groupRatePerSecond * part))
         continue
       }
       if (positions.isClean) {
         const leftMs = this.#watch.isHeldUp ? slots.retryMs : this.#idleLeftMs
+        if (this.#hasPassed && Math.min(leftMs, this.#passedLeftMs) <= 0) return this.#batchOf([])
         if (leftMs <= 0) return 'idle'
         const isTimed = this.#caughtUp.isUnsure || this.#options.stopWhenIdleMs < Infinity
-        await this.#wake.wait(isTimed ? Math.min(leftMs, hintCheckIntervalMs(pace())) : Infinity)
+        const lookMs = isTimed ? Math.min(leftMs, hintCheckIntervalMs(pace())) : Infinity
+        await this.#wake.wait(Math.min(lookMs, this.#passedLeftMs))
         for (const shard of this.#caughtUp.takeUnsure()) positions.markDirty(shard)
         continue
       }
@@ -213,7 +222,7 @@ export class Consumer implements LiveConsumer {
   }
 
   async #read (): Promise<ConsumedBatch | null> {
-    const { context, positions, behindShards, report, ending } = this.#scope
+    const { context, positions, behindShards, ending } = this.#scope
     const { slots, ports: { clock } } = context
     const { batchSize } = this.#options
     const read = (): Promise<Reading> =>
@@ -235,8 +244,24 @@ export class Consumer implements LiveConsumer {
     this.#caughtUp.note(named, ends)
     // An empty shard is named to each new consumer: those of one batch would get nothing else.
     const isMoreToRead = !positions.isClean && (!isStalled || behindShards.isRunningOut)
-    const isMarked = this.#options.tellsCaughtUp && this.#caughtUp.hasNews
+    this.#hasPassed ||= reading.hasPassed
+    // Without a commit, a filter that lets nothing through would hold back tombstones for ever.
+    const isMarked = (this.#options.tellsCaughtUp && this.#caughtUp.hasNews) ||
+      this.#passedLeftMs <= 0
     if (changes.length === 0 && !isMarked && (this.#untold.size === 0 || isMoreToRead)) return null
+    return this.#batchOf(changes)
+  }
+
+  /** How long the batch may wait that commits what a filter has left out. */
+  get #passedLeftMs (): number {
+    const nowMs = this.#scope.context.ports.clock.monotonicMs()
+    return this.#hasPassed ? this.#batchMs + intervals.emptyBatchMs - nowMs : Infinity
+  }
+
+  #batchOf (changes: ConsumedBatch['changes']): ConsumedBatch {
+    const { context, positions, report } = this.#scope
+    this.#hasPassed = false
+    this.#batchMs = context.ports.clock.monotonicMs()
     const resets = [...this.#untold]
     this.#untold.clear()
     const cursors = this.#reader.uncommittedNow()

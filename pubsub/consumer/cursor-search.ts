@@ -10,7 +10,7 @@
  */
 import { turnsOf } from '../../engine/turns.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
-import type { Beginning } from './beginning.js'
+import type { StartCursors } from './start-cursors.js'
 import type { Commits } from './commits.js'
 import type { ShardReader } from './shard-reader.js'
 import { Wake } from './wake.js'
@@ -19,7 +19,7 @@ import { onAbort } from '../../engine/calls/on-abort.js'
 
 export interface CursorSearchParts {
   readonly commits: Pick<Commits, 'read'>
-  readonly beginning: Pick<Beginning, 'settle'>
+  readonly beginning: Pick<StartCursors, 'settle'>
   readonly reader: Pick<ShardReader, 'resume'>
   /** Is called when more placement groups can be read, and when the search has failed. */
   readonly onNews: () => void

@@ -9,6 +9,8 @@ import type { Limits } from '../../engine/limits.js'
 import { leastRatePerSecond } from '../../engine/timing.js'
 import { checkFrom, type CheckedFrom, type From, type VersionAt } from '../cursors/from.js'
 import { checkMember, type CheckedMember, type MemberOptions } from '../member/member-options.js'
+import type { GroupMember } from '../member/group-member.js'
+import { checkFilter, type Filter } from '../requests/filter.js'
 
 export interface ConsumeOptions {
   /**
@@ -48,6 +50,18 @@ export interface ConsumeOptions {
    * then. Default: no limit.
    */
   readonly ratePerSecond?: number
+  /**
+   * The same for all members of the group together. Each takes the part that it has of the shards,
+   * and lends none of it to a busier one. Default: no limit.
+   */
+  readonly groupRatePerSecond?: number
+  /**
+   * Which changes are wanted; the holder leaves out the others. The group passes these for good, so
+   * give all its consumers the same. A batch without changes comes now and then: commit it too.
+   */
+  readonly filter?: Filter
+  /** A batch ends once its records have about so many bytes. Default: that of a message. */
+  readonly batchBytes?: number
   /**
    * Most records in one batch, 1 to limits.maxPollLimit (10,000). Larger batches cost fewer
    * messages per record; smaller ones come again less when the program ends before it commits.
@@ -118,12 +132,19 @@ export const USUAL_BATCH_SIZE = 500
 
 /** Options that were checked, with every default in its place. */
 export type CheckedOptions =
-  & Required<Omit<ConsumeOptions, 'signal' | 'from' | 'member'>>
+  & Required<Omit<ConsumeOptions, 'signal' | 'from' | 'member' | 'filter'>>
   & Pick<ConsumeOptions, 'signal'>
-  & { readonly from: CheckedFrom, readonly member: CheckedMember | undefined }
+  & {
+    readonly from: CheckedFrom,
+    readonly member: CheckedMember | undefined,
+    readonly filter: Filter | undefined,
+    /** For a handling, which has work of several batches at a time. */
+    readonly onMember?: (member: GroupMember) => void
+  }
 
 const KNOWN: ReadonlySet<string> = new Set<keyof ConsumeOptions>(['group', 'from', 'member',
-  'ratePerSecond', 'batchSize', 'stopWhenIdleMs', 'tellsCaughtUp', 'signal'])
+  'filter', 'groupRatePerSecond', 'batchBytes', 'ratePerSecond', 'batchSize', 'stopWhenIdleMs',
+  'tellsCaughtUp', 'signal'])
 
 /**
  * @throws TypeError on options there are not, and on values of another type; ConfigError on values
@@ -139,18 +160,22 @@ export function checkOptions (
   const {
     group,
     ratePerSecond = Infinity,
+    groupRatePerSecond = Infinity,
+    batchBytes = Infinity,
     batchSize = USUAL_BATCH_SIZE,
     stopWhenIdleMs = Infinity,
     tellsCaughtUp = false,
     signal
   } = options
   checkGroup(group, limits)
-  assertNumber('ratePerSecond', ratePerSecond)
   const least = leastRatePerSecond()
-  if (!(ratePerSecond >= least)) {
-    throw new ConfigError(
-      `ratePerSecond must be a positive number, from ${least} up, got ${ratePerSecond}`
-    )
+  for (const [name, rate] of Object.entries({ ratePerSecond, groupRatePerSecond })) {
+    assertNumber(name, rate)
+    if (rate >= least) continue
+    throw new ConfigError(`${name} must be a positive number, from ${least} up, got ${rate}`)
+  }
+  if (batchBytes !== Infinity && !(Number.isSafeInteger(batchBytes) && batchBytes >= 1)) {
+    throw new ConfigError(`batchBytes must be an integer from 1 up, got ${describe(batchBytes)}`)
   }
   if (!Number.isInteger(batchSize) || batchSize < 1 || batchSize > limits.maxPollLimit) {
     throw new ConfigError(
@@ -168,8 +193,26 @@ export function checkOptions (
   }
   if (signal !== undefined) assertSignal(signal)
   const member = checkMember(options.member, limits)
-  const from = checkFrom(options.from, member !== undefined, versionAt)
-  return { ...options, from, member, ratePerSecond, batchSize, stopWhenIdleMs, tellsCaughtUp }
+  const from = checkFrom(options.from === undefined ? 'earliest' : options.from, versionAt)
+  if (member !== undefined && from.kind === 'own' && typeof options.from !== 'function') {
+    throw new ConfigError(
+      'from of a member must be a function of the shards that it gains: cursors of its start are ' +
+        'old once another member has read there'
+    )
+  }
+  const filter = options.filter === undefined ? undefined : checkFilter(options.filter, limits)
+  return {
+    ...options,
+    from,
+    member,
+    filter,
+    groupRatePerSecond,
+    batchBytes,
+    ratePerSecond,
+    batchSize,
+    stopWhenIdleMs,
+    tellsCaughtUp
+  }
 }
 
 /** @throws ConfigError, LimitError, ValueError when it cannot be the name of a consumer group */

@@ -6,10 +6,12 @@
  *                a shard that was hinted meanwhile stays dirty
  *                holders are asked in turns: the backlog of one does not hold up the others
  */
+import { ConfigConflictError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { CursorText } from '../consumer-state/positions.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { Asked, PollPage } from '../requests/request-protocol.js'
+import type { CheckedOptions } from './options.js'
 
 interface SentPoll extends Pick<Asked<'poll'>, 'limit'> {
   readonly shards: ReadonlyArray<readonly [shard: number, at: CursorText | null]>
@@ -20,7 +22,10 @@ interface SentPoll extends Pick<Asked<'poll'>, 'limit'> {
 /** Dirty shards that share a holder, the longest waiting first. */
 type DueShards = [holder: string | undefined, shards: number[]]
 
+export type PollWishes = Pick<CheckedOptions, 'filter' | 'batchBytes'>
+
 export class Polls {
+  readonly #wishes: PollWishes | undefined
   readonly #scope: ConsumerScope
   #ahead: SentPoll | undefined
   /** When the last full page was handed over, on the monotonic clock. */
@@ -30,7 +35,8 @@ export class Polls {
   /** The holders that have had their turn in this round. */
   #hadTurn: readonly string[] = []
 
-  constructor (scope: ConsumerScope) {
+  constructor (scope: ConsumerScope, wishes?: PollWishes) {
+    this.#wishes = wishes
     this.#scope = scope
   }
 
@@ -89,16 +95,22 @@ export class Polls {
     const { share, consumerGroup } = this.#scope
     const shards: Asked<'poll'>['shards'] = asked.map(shard => [shard, positions.cursor(shard)])
     const fence = share && { consumerGroup, terms: share.termsOf(asked) }
-    const request = { cache, shape: topology.shape, limit, shards, ...fence }
+    const { filter, batchBytes = Infinity } = this.#wishes ?? {}
+    const wishes = { ...filter && { filter }, ...batchBytes < Infinity && { maxBytes: batchBytes } }
+    const request = { cache, shape: topology.shape, limit, shards, ...fence, ...wishes }
     const reply = requests.ask(holder, 'poll', request, requests.begin({ signal: ending }))
-    const pages = share === undefined ?
-      reply :
-      reply.then(all =>
-        all.filter(({ shard, fencedBy }) => {
-          if (fencedBy !== undefined) share.refused(shard, fencedBy)
-          return fencedBy === undefined
-        })
-      )
+    const pages = share ?? filter ? reply.then(all => this.#usable(all, holder)) : reply
     return { holder, limit, shards: asked.map(shard => [shard, positions.text(shard)]), pages }
+  }
+
+  /** @throws ConfigConflictError where the holder knows no filters */
+  #usable (pages: readonly PollPage[], holder: string): PollPage[] {
+    return pages.filter(({ shard, fencedBy, behind, reset, passed }) => {
+      if (this.#wishes?.filter !== undefined && passed === undefined && !behind && !reset) {
+        throw new ConfigConflictError(`node ${holder} knows no filters: upgrade the nodes first`)
+      }
+      if (fencedBy !== undefined) this.#scope.share?.refused(shard, fencedBy)
+      return fencedBy === undefined
+    })
   }
 }

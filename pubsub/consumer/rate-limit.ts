@@ -8,8 +8,7 @@ import { intervals } from '../../engine/timing.js'
 
 export class RateLimit {
   readonly #clock: Clock
-  readonly #perSecond: number
-  readonly #capacity: number
+  #perSecond: number
   #tokens: number
   #filledMs: number
 
@@ -17,9 +16,17 @@ export class RateLimit {
   constructor (clock: Clock, perSecond: number) {
     this.#clock = clock
     this.#perSecond = perSecond
-    this.#capacity = Math.max(1, perSecond * intervals.rateBurstMs / 1000)
     this.#tokens = this.#capacity
     this.#filledMs = clock.monotonicMs()
+  }
+
+  /** Both rates have to be finite, or both not. */
+  changeTo (perSecond: number): void {
+    this.#perSecond = perSecond
+  }
+
+  get #capacity (): number {
+    return Math.max(1, this.#perSecond * intervals.rateBurstMs / 1000)
   }
 
   /** The number of records that may be read now: 0 while less than half a burst is saved up. */

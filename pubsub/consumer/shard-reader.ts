@@ -23,7 +23,7 @@ import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { PollPage } from '../requests/request-protocol.js'
 import type { Commits, Standing } from './commits.js'
 import { OtherStarts } from './other-starts.js'
-import { Polls } from './polls.js'
+import { Polls, type PollWishes } from './polls.js'
 import { endsOf, type ShardEnds } from '../consumer-state/caught-up.js'
 import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
@@ -34,11 +34,19 @@ export interface Reading {
   /** Shards that are being read again from the start, each named once. */
   readonly resets: readonly number[]
   readonly ends: ShardEnds
+  /** Whether a filter has left out changes. */
+  readonly hasPassed: boolean
   /** Nothing new came, and something is left that no replica could answer: try again in a while. */
   readonly isStalled: boolean
 }
 
-export const NOTHING_READ: Reading = { changes: [], resets: [], ends: endsOf([]), isStalled: true }
+export const NOTHING_READ: Reading = {
+  changes: [],
+  resets: [],
+  ends: endsOf([]),
+  hasPassed: false,
+  isStalled: true
+}
 
 export class ShardReader {
   readonly #scope: ConsumerScope
@@ -61,9 +69,9 @@ export class ShardReader {
   readonly #forgotten = new LazySet<number>()
   readonly #others: OtherStarts
 
-  constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>) {
+  constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>, wishes?: PollWishes) {
     this.#scope = scope
-    this.#polls = new Polls(scope)
+    this.#polls = new Polls(scope, wishes)
     this.#others = new OtherStarts(scope)
     this.#commits = commits
   }
@@ -106,6 +114,7 @@ export class ShardReader {
     const resets = pages.filter(({ behind, reset }) => !behind && !reset).map(({ shard }) => shard)
       .filter(shard => this.#unreportedResets.delete(shard))
     await this.#saveResets()
+    const hasPassed = pages.some(({ passed = 0 }) => passed > 0)
     if (isEager && changes.length >= limit) this.#polls.prefetch(limit)
     // Two holders that both lack something of one shard would have us go from one to the other, and
     // read its whole group there each time, for as long as patience lasts. So an answer
@@ -114,7 +123,9 @@ export class ShardReader {
       changes,
       resets,
       ends: endsOf(pages),
-      isStalled: changes.length === 0 && (pages.length === 0 || pages.some(page => page.behind))
+      hasPassed,
+      isStalled: changes.length === 0 && !hasPassed &&
+        (pages.length === 0 || pages.some(page => page.behind))
     }
   }
 

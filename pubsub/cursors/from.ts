@@ -31,30 +31,28 @@ const WHAT = "'earliest', 'latest', a Date, milliseconds since 1970, a cursor of
 const LEAST_MS = 1e11
 
 /** @throws TypeError, ConfigError, FutureVersionError */
-export function checkFrom (from: unknown, isMember: boolean, versionAt: VersionAt): CheckedFrom {
-  if (from === undefined || from === 'earliest') return EARLIEST
+export function checkFrom (from: unknown, versionAt: VersionAt, name = 'from'): CheckedFrom {
+  if (from === 'earliest') return EARLIEST
   if (from === 'latest') return { kind: 'time', version: versionAt() }
   if (typeof from === 'number' || from instanceof Date) {
-    return { kind: 'time', version: versionAt(timeOf(from)) }
+    return { kind: 'time', version: versionAt(timeOf(from, name)) }
   }
   if (typeof from === 'function') {
     const load = from as (shards: readonly number[]) => unknown
     const textsOf = async (shards: readonly number[]): Promise<string[]> =>
-      checkTexts(await load(shards), 'the result of from', 'a cursor or a list of cursors')
+      checkTexts(await load([...shards]), `the result of ${name}`, 'a cursor or a list of cursors')
     return { kind: 'own', textsOf }
   }
-  const texts = checkTexts(from, 'from', WHAT)
-  if (!isMember) return { kind: 'own', textsOf: async () => texts }
-  throw new ConfigError(
-    'from of a member must be a function of the shards that it gains: cursors of its start are ' +
-      'old once another member has read there'
-  )
+  const texts = checkTexts(from, name, WHAT)
+  return { kind: 'own', textsOf: async () => texts }
 }
 
 function checkTexts (given: unknown, name: string, what: string): string[] {
   if (typeof given === 'string' && looksLikeCursor(given)) return [given]
   if (!Array.isArray(given)) {
-    const advice = (given ?? null) === null ? '; before the first cursor is stored, give []' : ''
+    const advice = (given ?? null) === null && name !== 'to'
+      ? '; before the first cursor is stored, give []'
+      : ''
     throw refusal(given, `${name} must be ${what}, got ${describe(given)}${advice}`)
   }
   return Array.from(given as unknown[], (text, i) => {
@@ -67,10 +65,10 @@ function refusal (given: unknown, message: string): Error {
   return typeof given === 'string' ? new ConfigError(message) : new TypeError(message)
 }
 
-function timeOf (from: Date | number): number {
+function timeOf (from: Date | number, name: string): number {
   const ms = Number(from)
   if (ms === 0 || (ms >= LEAST_MS && ms < Infinity)) return ms
   throw new ConfigError(
-    `from must be a time since 1973, in milliseconds and not in seconds, got ${describe(from)}`
+    `${name} must be a time since 1973, in milliseconds and not in seconds, got ${describe(from)}`
   )
 }

@@ -1,29 +1,27 @@
-/** Asks holders for the cursors of a time (engine/seek.ts), page by page. */
+/** Asks for the cursors of a time (engine/walks/seek.ts), page by page. */
 import { EnvelopeError } from '../../engine/errors.js'
 import { piecesOf } from '../../engine/base/pieces.js'
-import type { ConsumerScope } from '../consumer-state/scope.js'
-import type { Asked } from '../requests/request-protocol.js'
+import type { ReadContext } from '../context.js'
+import type { Asked, ReadReply } from '../requests/request-protocol.js'
 import type { ShardCursor } from './cursor-text.js'
 
 /**
- * All pages are of one holder, since a search goes by its log.
  * @param since a version-time
- * @throws as RequestClient.ask
+ * @throws what `ask` throws; EnvelopeError
  */
 export async function cursorsSince (
-  { context: { router: { cache, topology: { shape } }, requests, limits }, ending }: ConsumerScope,
-  holder: string,
+  { router: { cache, topology: { shape } }, limits }: ReadContext,
   shards: readonly number[],
-  since: number
+  since: number,
+  ask: (request: Asked<'seek'>) => Promise<ReadReply<'seek'>>
 ): Promise<ShardCursor[]> {
   const cursors: ShardCursor[] = []
   for (const some of piecesOf(shards, limits.maxShardsPerPoll)) {
     let open: Asked<'seek'>['shards'] = some.map(shard => [shard, null, []])
     while (open.length > 0) {
-      const call = requests.begin({ signal: ending })
-      const reply = await requests.ask(holder, 'seek', { cache, shape, since, shards: open }, call)
+      const reply = await ask({ cache, shape, since, shards: open })
       if (reply.length === 0 || reply.some(([shard], i) => shard !== open[i]?.[0])) {
-        throw new EnvelopeError('shape', `${holder} answered seek with other shards`)
+        throw new EnvelopeError('shape', 'seek was answered with other shards')
       }
       open = open.slice(reply.length)
       for (const [shard, cursor, found] of reply) {

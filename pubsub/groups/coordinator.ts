@@ -16,7 +16,7 @@ import type { Clock } from '../../engine/ports.js'
 import { coordinatorPatienceMs } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { balance } from './balance.js'
-import type { Assignment, MemberBeat, SliceTerm } from './member-protocol.js'
+import type { Assignment, MemberBeat, SeatedMember, SliceTerm } from './member-protocol.js'
 
 interface Seat {
   readonly name: string
@@ -52,6 +52,22 @@ export class Coordinator {
   get isDeserted (): boolean {
     const nowMs = this.clock.monotonicMs()
     return [...this.#seats.values()].every(seat => isGone(seat, nowMs))
+  }
+
+  /** By name. */
+  get members (): SeatedMember[] {
+    const nowMs = this.clock.monotonicMs()
+    const shards = new Map<string, number>()
+    for (const [slice, name] of this.#targets) {
+      shards.set(name, (shards.get(name) ?? 0) + this.topology.shardsOfSlice(slice).length)
+    }
+    return [...this.#seats].filter(([, seat]) => !isGone(seat, nowMs))
+      .map(([name, seat]) => ({
+        name,
+        shards: shards.get(name) ?? 0,
+        isAway: !isThere(seat, nowMs)
+      }))
+      .sort((a, b) => a.name < b.name ? -1 : 1)
   }
 
   /** @throws LimitError where the group has as many members as it may */

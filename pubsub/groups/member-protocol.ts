@@ -47,3 +47,13 @@ export const Assignment = v.object({
   state: v.picklist(['stable', 'moving', 'replaced'])
 })
 export type Assignment = v.InferOutput<typeof Assignment>
+
+export const SeatedMember = v.object({
+  /** Its static name, or one that was drawn for it. */
+  name: v.string(),
+  /** How many it is to have. */
+  shards: v.count,
+  /** A static member whose shards wait for it. */
+  isAway: v.boolean()
+})
+export type SeatedMember = v.InferOutput<typeof SeatedMember>

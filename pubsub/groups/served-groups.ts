@@ -8,7 +8,7 @@ import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { Coordinator } from './coordinator.js'
-import type { Assignment, MemberBeat, SliceTerm } from './member-protocol.js'
+import type { Assignment, MemberBeat, SeatedMember, SliceTerm } from './member-protocol.js'
 
 export interface Fence {
   readonly consumerGroup: string
@@ -32,6 +32,10 @@ export class ServedGroups {
   /** @throws LimitError */
   answer (consumerGroup: string, beat: MemberBeat): Assignment {
     return (this.#coordinators.get(consumerGroup) ?? this.#begin(consumerGroup)).answer(beat)
+  }
+
+  members (consumerGroup: string): SeatedMember[] {
+    return this.#coordinators.get(consumerGroup)?.members ?? []
   }
 
   #begin (consumerGroup: string): Coordinator {

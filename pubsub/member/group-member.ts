@@ -4,9 +4,11 @@
  *   gained   tell the holders the new term --> look for the cursors --> read
  *   lost     the program asks for its next batch --> its commits end --> forget --> tell at once
  */
+import { settledWithin } from '../../engine/base/settled-within.js'
+import { coordinatorPatienceMs } from '../../engine/timing.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { ShardPosition } from '../consumer-state/positions.js'
-import { Share, type Terms } from '../consumer-state/share.js'
+import { MemberShare, type Terms } from '../consumer-state/share.js'
 import { MemberBeats } from './member-beats.js'
 import type { CheckedMember } from './member-options.js'
 
@@ -17,8 +19,10 @@ export interface GroupMemberParts {
 }
 
 export class GroupMember {
-  readonly share: Share
+  readonly share: MemberShare
   readonly beats: MemberBeats
+  /** Resolves once work that goes on beside the reading is committed. */
+  finishing: (() => Promise<void>) | undefined
   /** As many as the program has begun. */
   readonly #commits = new Set<Promise<unknown>>()
 
@@ -27,19 +31,19 @@ export class GroupMember {
     options: CheckedMember,
     private readonly parts: GroupMemberParts
   ) {
-    this.share = scope.share = new Share(scope.context.router.topology, parts.onNews)
+    this.share = scope.share = new MemberShare(scope.context.router.topology, parts.onNews)
     this.beats = new MemberBeats(scope, this.share, options, parts.onNews)
     scope.positions.readOnly(this.share)
   }
 
   /** Those positions of a batch that may be committed. @param then its terms */
   stillHeld (reached: readonly ShardPosition[], then: Terms | undefined): ShardPosition[] {
-    const isHeld = (shard: number): boolean => this.share.has(shard, then)
+    const isHeld = (shard: number): boolean => this.share.mayCommit(shard, then)
     this.scope.report.commitFenced(reached.map(([shard]) => shard).filter(it => !isHeld(it)))
     return reached.filter(([shard]) => isHeld(shard))
   }
 
-  /** No slice is given up before it ends. */
+  /** A slice that is to be given up waits for it. */
   committing (commit: Promise<void>): void {
     const ended: Promise<unknown> = commit.catch(() => {}).then(() => this.#commits.delete(ended))
     this.#commits.add(ended)
@@ -47,8 +51,11 @@ export class GroupMember {
 
   /** Call it while no batch is with the program, and no poll is waited for. */
   async follow (): Promise<void> {
-    const { share, scope: { report, ending }, parts } = this
-    await Promise.all(this.#commits)
+    const { share, scope: { report, ending, context: { ports, pace } }, parts } = this
+    if (share.isLosing) {
+      const work = Promise.all([this.finishing?.(), ...this.#commits])
+      await settledWithin(work, ports.timers, coordinatorPatienceMs(pace()))
+    }
     if (!share.isDue || ending.aborted) return
     const slices = share.apply()
     const [lost, gained] = [share.shardsOf(slices.lost), share.shardsOf(slices.gained)]

@@ -9,11 +9,17 @@ import { NameTakenError, UnavailableError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import { coordinatorPatienceMs, memberBeatMs } from '../../engine/timing.js'
 import { rank } from '../../replication/membership/placement.js'
+import type { Router } from '../../replication/membership/router.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
-import type { Share } from '../consumer-state/share.js'
+import type { MemberShare } from '../consumer-state/share.js'
 import type { Assignment } from '../groups/member-protocol.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { CheckedMember } from './member-options.js'
+
+/** The nodes in view, in the order in which they coordinate a group. */
+export function coordinatorsOf ({ cache, nodes }: Router, consumerGroup: string): string[] {
+  return rank(`${cache}/${consumerGroup}`, 0, nodes.map(id => ({ id })))
+}
 
 export class MemberBeats {
   readonly #life: string
@@ -31,7 +37,7 @@ export class MemberBeats {
   /** @param onNews is called when the share has become stable, and when the member has failed */
   constructor (
     private readonly scope: ConsumerScope,
-    private readonly share: Share,
+    private readonly share: MemberShare,
     private readonly options: CheckedMember,
     private readonly onNews: () => void
   ) {
@@ -115,9 +121,9 @@ export class MemberBeats {
       )
     }
     this.#members = members
-    share.assigned(slices)
+    const isTaken = share.assigned(slices)
     const wasStable = share.isStable
-    share.isStable = state === 'stable' && share.fenced.length === 0
+    share.isStable = state === 'stable' && isTaken
     if (!share.isStable) this.#beatAfter(memberBeatMs(context.pace(), false))
     else if (!wasStable) this.onNews()
   }
@@ -132,7 +138,7 @@ export class MemberBeats {
     const isSilent = nowMs - silentSinceMs >= coordinatorPatienceMs(pace()) &&
       this.#sequence - this.#answered > 2
     if (isSilent) this.#avoided.set(last, nowMs + pace().failureTimeoutMs * 2)
-    const nodes = rank(`${router.cache}/${consumerGroup}`, 0, router.nodes.map(id => ({ id })))
+    const nodes = coordinatorsOf(router, consumerGroup)
     if (nodes.every(node => this.#avoided.has(node))) this.#avoided.clear()
     const node = nodes.find(each => !this.#avoided.has(each))
     if (node === undefined) {

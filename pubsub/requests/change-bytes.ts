@@ -12,7 +12,7 @@ import { isCount, isName } from '../../engine/checks/decoded-values.js'
 import type { Limits } from '../../engine/limits.js'
 import type { ByteReader } from '../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'
-import { fieldsIn, NO_ROW } from '../../engine/row/row.js'
+import { fieldsIn, NO_ROW, type Row } from '../../engine/row/row.js'
 import type { Shape } from '../../engine/row/shape.js'
 import { readRecordRow, readShapes, ShapeTable } from '../../engine/row/shape-table.js'
 import type { Fields } from '../../engine/base/values.js'
@@ -21,7 +21,12 @@ import { decoding } from './decoding.js'
 
 const HAS_ROW = 1
 const NAMES_CHANGED = 2
-const ALL_MARKS = 3
+/** The record exists, and a filter has left out all its fields. */
+const IS_EMPTY = 4
+const ALL_MARKS = 7
+
+/** NO_ROW itself says that a record is deleted. */
+export const EMPTY_ROW: Row = Object.freeze({ ...NO_ROW })
 
 export function encodeChanges (changes: readonly ChangedRecord[]): Uint8Array {
   const shapes = new ShapeTable()
@@ -33,10 +38,11 @@ export function encodeChanges (changes: readonly ChangedRecord[]): Uint8Array {
   writer.count(first)
   for (const { key, version, row, changed } of changes) {
     const allChanged = changed === row.shape.names
-    writer.byte((row === NO_ROW ? 0 : HAS_ROW) | (allChanged ? 0 : NAMES_CHANGED))
+    const ofRow = row === NO_ROW ? 0 : row === EMPTY_ROW ? IS_EMPTY : HAS_ROW
+    writer.byte(ofRow | (allChanged ? 0 : NAMES_CHANGED))
     writer.text(key)
     writer.difference(version - first)
-    if (row !== NO_ROW) shapes.writeRow(writer, row)
+    if (ofRow === HAS_ROW) shapes.writeRow(writer, row)
     if (allChanged) continue
     writer.count(changed.length)
     for (const name of changed) writer.text(name)
@@ -65,8 +71,11 @@ function read (
   const marks = reader.byte()
   const key = reader.text()
   const version = first + reader.difference()
-  const row = (marks & HAS_ROW) === 0 ? NO_ROW : readRecordRow(reader, shapes, limits)
-  if (marks > ALL_MARKS || row === null || !isCount(version)) {
+  const none = (marks & IS_EMPTY) === 0 ? NO_ROW : EMPTY_ROW
+  const row = (marks & HAS_ROW) === 0 ? none : readRecordRow(reader, shapes, limits)
+  if (
+    marks > ALL_MARKS || (none === EMPTY_ROW && row !== none) || row === null || !isCount(version)
+  ) {
     throw new RangeError(`that of ${JSON.stringify(key)}`)
   }
   const changed = (marks & NAMES_CHANGED) === 0 ? row.shape.names : readNames(reader, limits)

@@ -9,7 +9,7 @@ import type { Element } from '../../engine/fields/set.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Where } from '../../engine/query/query.js'
 import { intervals } from '../../engine/timing.js'
-import { Assignment, beatWithin, termsWithin } from '../groups/member-protocol.js'
+import { Assignment, SeatedMember, beatWithin, termsWithin } from '../groups/member-protocol.js'
 import { NodeStatus } from './status-protocol.js'
 
 const cache = v.string()
@@ -64,6 +64,8 @@ export function requestWithin (limits: Limits) {
       shape,
       limit: upTo(limits.maxPollLimit),
       maxBytes,
+      /** Checked where it is answered. */
+      filter: v.optional(v.unknown()),
       consumerGroup: v.optional(v.string()),
       terms,
       shards: few(v.tuple([shard, v.nullable(v.bytes)]))
@@ -76,6 +78,14 @@ export function requestWithin (limits: Limits) {
       since: v.count,
       shards: few(v.tuple([shard, v.nullable(v.bytes), v.array(v.count)]))
     }),
+    /** How much waits above cursors. Each shard comes with where an earlier reply has ended. */
+    v.object({
+      op: v.literal('lag'),
+      cache,
+      shape,
+      shards: few(v.tuple([shard, v.nullable(v.bytes), v.nullable(v.bytes)]))
+    }),
+    v.object({ op: v.literal('members'), cache, consumerGroup: v.string() }),
     /** The digests of the shards of placement groups, for a consumer that missed hints. */
     v.object({ op: v.literal('digests'), cache, groups: few(group) }),
     /** The committed cursors of a consumer group, as many as one answer has. */
@@ -177,6 +187,8 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   get: false,
   poll: false,
   seek: false,
+  lag: false,
+  members: false,
   digests: false,
   cursors: false,
   commit: true,
@@ -205,6 +217,8 @@ const PollPage = v.object({
   /** The member that asks is refused: another one has the shard under this term. */
   fencedBy: v.optional(v.count),
   reset: v.boolean(),
+  /** How many changes the filter has left out. Absent where none was applied. */
+  passed: v.optional(v.count),
   /** As change-bytes.ts has them. */
   changes: v.bytes,
   cursor: v.nullable(v.bytes),
@@ -241,6 +255,9 @@ export const ReadReplies = {
   commit: v.array(v.tupleWithRest([shard, v.count], v.boolean())),
   alive: v.null(),
   beat: Assignment,
+  members: v.array(SeatedMember),
+  /** For the first of the shards: where to go on, the number of keys, and the oldest stamp. */
+  lag: v.array(v.tuple([shard, v.nullable(v.bytes), v.count, v.nullable(v.count)])),
   /** Each with its number of shards, and the version-time of its last use or 0. */
   groups: v.array(v.tuple([v.string(), v.count, v.count])),
   /**

@@ -12,7 +12,7 @@ import { fileOf } from '../../chaos/machines/millpond.js'
 import { openNode } from '../../index.js'
 import { waitFor } from '../../testing/wait-for.js'
 import { startNatsServer } from '../support/nats-server.js'
-import { startPostgres } from '../support/postgres-server.js'
+import { startPostgres } from './postgres-server.js'
 
 const RECORDS = 3000
 const KILLS = 5
@@ -55,7 +55,10 @@ function startExample (t: ExecutionContext, name: string, args: readonly string[
   let said = ''
   child.stderr.setEncoding('utf8').on('data', (text: string) => said += text)
   const ended = once(child, 'close').then(() => said)
-  const kill = () => Promise.all([child.kill('SIGKILL'), ended])
+  const kill = async () => {
+    child.kill('SIGKILL')
+    await ended
+  }
   t.teardown(kill)
   return { ended, kill }
 }

@@ -1,6 +1,6 @@
 /** Programs with `from` under simulated faults, and the same with planted bugs. */
 import test from 'ava'
-import { Beginning } from '../../pubsub/consumer/beginning.js'
+import { StartCursors } from '../../pubsub/consumer/start-cursors.js'
 import { simulate, SimulationError, type SimulatedProcess } from '../../sim/index.js'
 import { patch } from '../../sim/patch.js'
 
@@ -55,6 +55,6 @@ test.serial('a copy with its own cursors is right under faults (SPEC C22)', asyn
 })
 
 test.serial('a consumer that goes by its group instead is found', async t => {
-  t.teardown(patch(Beginning.prototype, 'take', () => async () => {}))
+  t.teardown(patch(StartCursors.prototype, 'take', () => async () => {}))
   await t.throwsAsync(copyUnderFaults(), { instanceOf: SimulationError })
 })

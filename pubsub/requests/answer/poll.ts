@@ -12,6 +12,9 @@ import type { Replicator } from '../../../replication/replicator.js'
 import type { FencedBy } from '../../groups/served-groups.js'
 import { assertHeld, assertReadable, isProvenHere, isTimelyHere } from './held-shards.js'
 import { decodedChange, encodeChanges } from '../change-bytes.js'
+import { checkFilter, filtering } from '../filter.js'
+import { messageOf } from '../../../engine/base/thrown.js'
+import { EnvelopeError } from '../../../engine/errors.js'
 import { roomOfReply, type Asked, type PollPage } from '../request-protocol.js'
 import type { Need } from '../../../storage/residency/residency.js'
 import type { StateVector } from '../../../engine/base/state-vector.js'
@@ -31,13 +34,14 @@ const BEHIND = { outcome: 'behind' } as const
  */
 export function poll (
   replicator: Replicator,
-  { shards, limit, ...asked }: Asked<'poll'>,
+  { shards, limit, filter, ...asked }: Asked<'poll'>,
   limits: Limits,
   isLocal = false
 ): PollPage[] | Promise<PollPage[]> {
   if (!shards.some(([shard]) => isTimelyHere(replicator, shard))) {
     for (const [shard] of shards) assertReadable(replicator, shard)
   }
+  const wanted = filter === undefined ? undefined : filterOf(filter, limits)
   const pages: PollPage[] = []
   let left = limit
   let bytesLeft = roomOfReply(asked, limits)
@@ -68,13 +72,15 @@ export function poll (
     // A shard without a page is the first of the next poll.
     if (page.large === 'next' && page.changes.length === 0) return false
     left -= page.changes.length
-    const changes = isLocal ? NOTHING : encodeChanges(page.changes)
+    const shown = wanted?.(page.changes) ?? page.changes
+    const changes = isLocal ? NOTHING : encodeChanges(shown)
     const next = encodeCursor(page.cursor)
-    bytesLeft -= next.length + (isLocal ? bytesOf(page.changes) : changes.length)
+    bytesLeft -= next.length + (isLocal ? bytesOf(shown) : changes.length)
     const { more } = page
     const told: PollPage = { shard, behind: false, reset: false, changes, cursor: next, more }
     if (unproven) told.unproven = true
-    if (isLocal) told.decoded = page.changes.map(change => decodedChange(change, shard))
+    if (wanted !== undefined) told.passed = page.changes.length - shown.length
+    if (isLocal) told.decoded = shown.map(change => decodedChange(change, shard))
     pages.push(told)
     return page.large !== 'given' && left > 0 && bytesLeft > 0
   }
@@ -85,6 +91,15 @@ export function poll (
     unread: place => pages.push(behindPage(cursorAt(place).shard, true)),
     end: () => pages
   })
+}
+
+/** A program's mistake is refused where it was made, so one here stood in a broken message. */
+function filterOf (filter: unknown, limits: Limits): ReturnType<typeof filtering> {
+  try {
+    return filtering(checkFilter(filter, limits), limits)
+  } catch (error) {
+    throw new EnvelopeError('shape', messageOf(error))
+  }
 }
 
 /** The reply to a member that has lost some of the shards; undefined where it has them all. */

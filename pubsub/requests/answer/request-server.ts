@@ -15,6 +15,7 @@ import { digests } from './digests.js'
 import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
 import { ServedGroups, type Fence, type FencedBy } from '../../groups/served-groups.js'
 import { fencedPages, poll } from './poll.js'
+import { lagOfShards } from './lag.js'
 import { seekShards } from './seek.js'
 import { requestWithin, type ReadReply, type ReadRequest, type Asked } from '../request-protocol.js'
 import type { NodeStatus } from '../status-protocol.js'
@@ -82,6 +83,10 @@ export class RequestServer {
           poll(replicator, request, limits, isLocal)
       case 'seek':
         return seekShards(replicator, request, limits)
+      case 'lag':
+        return lagOfShards(replicator, request, limits)
+      case 'members':
+        return this.#groupsOf(replicator).members(request.consumerGroup)
       case 'digests':
         return digests(replicator, request)
       case 'cursors':

@@ -1,9 +1,9 @@
-/** Answers a consumer that begins at a time: the search of engine/seek.ts, a page at a time. */
+/** Answers a consumer that begins at a time: the search of engine/walks/seek.ts, a page at a time. */
 import { EMPTY_VECTOR, covers } from '../../../engine/base/state-vector.js'
 import type { ShardVectors } from '../../../engine/changes.js'
 import { decodeCursor, encodeCursor, startOf } from '../../../engine/cursor.js'
 import type { Limits } from '../../../engine/limits.js'
-import { cursorOfSeek, passedBy, seekOn, type Seek } from '../../../engine/seek.js'
+import { cursorOfSeek, passedBy, seekOn, type Seek } from '../../../engine/walks/seek.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import type { Need } from '../../../storage/residency/residency.js'
 import type { ShardSet } from '../../../storage/shard-set.js'

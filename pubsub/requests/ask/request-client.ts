@@ -121,11 +121,17 @@ export class RequestClient {
     const kind = { what, changes, node, isPatient: op === 'poll' } // a consumer has no time to keep
     // A get has one time for all its replies, so smaller ones would only cost it trips.
     const isSized = op === 'poll' || IN_KEY_ORDER.has(op)
+    const { maxBytes: wished = Infinity } = request as { readonly maxBytes?: number }
     const answer = isSized
       ? this.#sizes.ask(
         node,
         maxBytes =>
-          this.#request(node, { op, ...request, maxBytes, ...patienceOf(op, waitMs) }, waitMs, kind)
+          this.#request(
+            node,
+            { op, ...request, maxBytes: Math.min(maxBytes, wished), ...patienceOf(op, waitMs) },
+            waitMs,
+            kind
+          )
       )
       : this.#request(node, { op, ...answeredWithin(request, waitMs) }, waitMs, kind)
     let reply: unknown

@@ -186,6 +186,15 @@ const EVENTS: {
     lost: { shards: [], unlistedShards: 0 },
     shards: 1
   }, 'millpond_consumer_assignments_total{cache="c"} 1'],
+  'handler-threw': [{
+    type: 'handler-threw',
+    cache: 'c',
+    consumerGroup: 'g',
+    key: 'k',
+    attempt: 1,
+    outcome: 'retry',
+    error: new Error('no')
+  }, 'millpond_change_failures_total{cache="c",outcome="retry"} 1'],
   'commit-fenced': [
     { type: 'commit-fenced', cache: 'c', consumerGroup: 'g', shards: [1], unlistedShards: 0 },
     'millpond_commits_fenced_total{cache="c"} 1'

@@ -1,6 +1,7 @@
 /** Members of the group `g` in virtual time, each in a process of its own, and what they read. */
 import type { ExecutionContext } from 'ava'
 import { pause } from '../../../engine/base/pause.js'
+import type { Cache } from '../../../node/cache/cache.js'
 import type { ConsumedBatch, ConsumeOptions } from '../../../pubsub/consumer/options.js'
 import { rank } from '../../../replication/membership/placement.js'
 import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
@@ -15,12 +16,13 @@ export interface Running {
 
 export class Members extends Cluster {
   readonly running = new Map<string, Running>()
+  #writer!: Cache
 
   static async start (t: ExecutionContext, options: ClusterOptions = {}): Promise<Members> {
     const cluster = new Members(t, options)
     await cluster.start('a', 'b', 'c')
     await cluster.untilSettled()
-    await cluster.connect('w')
+    cluster.#writer = await cluster.client('w')
     return cluster
   }
 
@@ -64,8 +66,7 @@ export class Members extends Cluster {
   /** @returns the keys, sorted */
   async write (prefix: string, count = 200): Promise<string[]> {
     const keys = Array.from({ length: count }, (_, i) => `${prefix}${i}`)
-    const cache = this.clients.get('w')?.cache(CACHE)
-    await this.time.wait(Promise.all([cache?.putMany(keys.map(key => [key, { n: 1 }]))]))
+    await this.time.wait(this.#writer.putMany(keys.map(key => [key, { n: 1 }])))
     return keys.sort()
   }
 

@@ -9,12 +9,13 @@
  *   invariants   a beginning is committed before it is read from. Else the next consumer with
  *                `latest` would pass over what was written between the two
  */
-import { comparePositions, decodeCursor, encodeCursor, inGeneration, mayLackDeletes, startOf,
+import { decodeCursor, encodeCursor, inGeneration, startOf,
   type Cursor } from '../../engine/cursor.js'
 import { eachInSteps, inTurns } from '../../engine/steps.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import { joinTexts, type ShardCursor } from '../cursors/cursor-text.js'
 import type { CheckedFrom } from '../cursors/from.js'
+import { inPlaceOf } from '../cursors/in-place.js'
 import { cursorsSince } from '../cursors/time-search.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { Commits } from './commits.js'
@@ -24,7 +25,7 @@ const ITEMS_PER_SHARD = 8
 
 type ByShard = ReadonlyMap<number, Uint8Array>
 
-export class Beginning {
+export class StartCursors {
   readonly #scope: ConsumerScope
   readonly #commits: Pick<Commits, 'write'>
   readonly #from: CheckedFrom
@@ -106,7 +107,13 @@ export class Beginning {
         generations.set(shard, standing?.generation ?? 0)
       }
     })
-    const found = await cursorsSince(this.#scope, holder, [...generations.keys()], version)
+    const { context, context: { requests }, ending } = this.#scope
+    const found = await cursorsSince(
+      context,
+      [...generations.keys()],
+      version,
+      request => requests.ask(holder, 'seek', request, requests.begin({ signal: ending }))
+    )
     const news: ShardCursor[] = []
     await this.#each(found, ([shard, bytes]) => {
       const cursor = this.#decoded(shard, bytes) as Cursor
@@ -142,11 +149,4 @@ export class Beginning {
     const { context } = this.#scope
     await inTurns(eachInSteps(items, context.limits, visit, () => ITEMS_PER_SHARD), context)
   }
-}
-
-/** The cursor of a program, in a generation in which its commit takes the place of the group's. */
-function inPlaceOf (own: Cursor, standing: Cursor | undefined): Cursor {
-  if (standing === undefined || standing.generation < own.generation) return own
-  const wouldStay = comparePositions(standing, own) > 0 || mayLackDeletes(standing)
-  return inGeneration(own, standing.generation + Number(wouldStay))
 }

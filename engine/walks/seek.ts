@@ -5,10 +5,10 @@
  *
  *   invariants   no live entry below `seen` has a stamp of that time or later
  */
-import type { StateVector } from './base/state-vector.js'
-import { atEnd, type ShardVectors } from './changes.js'
-import { startOf, type Cursor } from './cursor.js'
-import type { Shard } from './shard.js'
+import type { StateVector } from '../base/state-vector.js'
+import { atEnd, type ShardVectors } from '../changes.js'
+import { startOf, type Cursor } from '../cursor.js'
+import type { Shard } from '../shard.js'
 
 /** How far a search has come at one replica. */
 export interface Seek {

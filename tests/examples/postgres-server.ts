@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { removeInTheEnd, type Scope } from '../../chaos/scope.js'
 import { waitFor } from '../../testing/wait-for.js'
-import { freePort } from './nats-server.js'
+import { freePort } from '../support/nats-server.js'
 
 /** The server refuses to run as root. */
 const NOBODY = 65_534
@@ -31,7 +31,10 @@ export async function startPostgres (scope: Scope): Promise<string> {
   )
   const [ended, stop] = [once(server, 'close'), (): boolean => server.kill('SIGQUIT')]
   process.prependOnceListener('exit', stop)
-  scope.teardown(() => Promise.all([stop(), ended]))
+  scope.teardown(() => {
+    stop()
+    return ended
+  })
   let log = ''
   server.stderr.setEncoding('utf8').on('data', (text: string) => log += text)
   await waitFor(

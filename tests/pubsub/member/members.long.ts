@@ -91,13 +91,11 @@ test('a rolling restart of static members moves nothing (SPEC C24)', async t => 
   await group.rest()
   group.kill('y1')
   await group.rest(5000)
-  await join('y', 'y2')
+  const earlier = await join('y', 'y2')
   await group.untilShares(['x2', 'y2'], [8, 8])
   t.deepEqual([group.lostSince(length), group.delivered], [0, keys])
   await join('y', 'y3')
-  t.like(await group.time.wait(Promise.all([group.running.get('y2')?.ended])), [{
-    code: 'NAME_TAKEN'
-  }])
+  t.like(await group.time.wait(earlier.ended), { code: 'NAME_TAKEN' })
   await group.close('y3')
   t.true(await group.untilShares(['x2'], [16]) >= 9000)
 })
@@ -171,4 +169,35 @@ test('options of a member that cannot work are refused at once', async t => {
       [{ member: true, from: [] }, /must be a function/]
     ] as const
   ) t.throws(() => cache.consume({ group: 'g', ...options as object }), { message })
+})
+
+test('members share the rate of their group, and are described (SPEC C24, C27)', async t => {
+  const group = await Members.start(t)
+  for (const name of ['x', 'y']) {
+    await group.join(name, { member: { name }, groupRatePerSecond: 100 })
+  }
+  await group.untilShares(['x', 'y'], [8, 8])
+  await group.write('k', 2000)
+  await group.rest(5000)
+  t.true(Math.abs(group.delivered.length - 500) < 50, `${group.delivered.length} records`)
+  await group.close('y')
+  await group.rest(100)
+  t.like(await group.time.wait(group.cache('a').describeGroup('g')), {
+    members: [{ name: 'x', shards: 8, isAway: false }, { name: 'y', shards: 8, isAway: true }]
+  })
+})
+
+test('a key that is tried again when its shard moves is not lost (SPEC C25, C29)', async t => {
+  const group = await Members.start(t)
+  const keys = await group.write('k')
+  const done = new Set<string>()
+  const options = { group: 'g', member: true, attempts: 100, concurrency: 8 }
+  const first = (await group.client('m1')).handle(options, () => Promise.reject(new Error('no')))
+  await group.rest()
+  const second = (await group.client('m2')).handle(options, ({ key }) => done.add(key))
+  await group.rest(20_000)
+  await group.close('m1')
+  await group.rest()
+  await group.time.wait(Promise.all([first.ended, second.drain()]))
+  t.deepEqual([...done].sort(), keys)
 })

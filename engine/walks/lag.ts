@@ -1,0 +1,54 @@
+/**
+ * Counts the records that wait above a cursor, a page at a time (SPEC C27). A record counts at one
+ * of its entries, so pages need no memory of each other.
+ */
+import type { StateVector } from '../base/state-vector.js'
+import type { Entry } from '../record/entry.js'
+import type { Shard } from '../shard.js'
+
+export interface LagPage {
+  readonly keys: number
+  /** Of the live entries that were counted; Infinity for none. */
+  readonly oldestStamp: number
+  readonly entries: number
+  /** Where the next page begins. */
+  readonly passed: StateVector
+}
+
+/**
+ * @param seen that of the cursor
+ * @param from where this page begins: at `seen`, or above
+ * @param until as in changesSince
+ */
+export function countLag (
+  { log, index, stateVector }: Shard,
+  { seen, from }: Record<'seen' | 'from', StateVector>,
+  most: number,
+  until = stateVector
+): LagPage {
+  const page = { keys: 0, oldestStamp: Infinity, entries: 0, passed: new Map(from) }
+  for (const [life, end] of until) {
+    const clock = from.get(life) ?? 0
+    if (clock >= end) continue
+    page.passed.set(life, end)
+    log.eachLive(life, clock, entry => {
+      if (entry.clock >= end) return false
+      if (page.entries >= most) {
+        page.passed.set(life, entry.clock)
+        return false
+      }
+      const first = firstAbove(index.get(entry.key) as Entry, seen)
+      if (first?.incarnation === life && first.clock === entry.clock) page.keys++
+      page.oldestStamp = Math.min(page.oldestStamp, entry.stamp)
+      page.entries++
+      return true
+    })
+  }
+  return page
+}
+
+function firstAbove (head: Entry, seen: StateVector): Entry | null {
+  let entry: Entry | null = head
+  while (entry !== null && entry.clock < (seen.get(entry.incarnation) ?? 0)) entry = entry.next
+  return entry
+}

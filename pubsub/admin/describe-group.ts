@@ -1,0 +1,75 @@
+/** A consumer group as an operator wants to see it: its members, and its lag (SPEC C27). */
+import type { CallOptions } from '../../engine/calls/call.js'
+import { decodeCursor } from '../../engine/cursor.js'
+import type { ConsumerContext } from '../context.js'
+import type { SeatedMember } from '../groups/member-protocol.js'
+import { coordinatorsOf } from '../member/member-beats.js'
+import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { commitsOf } from './forget-group.js'
+import { lagAt, type GroupLag } from './group-lag.js'
+
+export interface DescribedGroup {
+  readonly name: string
+  /** In how many shards it has a committed cursor. */
+  readonly committedShards: number
+  /**
+   * By name. Consumers without the option `member` are known to no node. Null where the coordinator
+   * does not answer.
+   */
+  readonly members: readonly SeatedMember[] | null
+  /** Above its committed cursors. */
+  readonly lag: GroupLag
+}
+
+/**
+ * By shard, from a proven holder of each; marks of a forgotten group too.
+ * @param options the time is for each placement group
+ * @throws as RequestClient.askHolder
+ */
+export async function cursorsOfGroup (
+  context: ConsumerContext,
+  name: string,
+  options: CallOptions
+): Promise<Map<number, Uint8Array>> {
+  const { router, requests } = context
+  if (router.isUnheard) await requests.heard(router, requests.begin(options))
+  const [commits, cursors] = [commitsOf(context, name, options), new Map<number, Uint8Array>()]
+  for (const group of router.topology.allGroups()) {
+    const found = await commits.readProven(group, requests.begin(options))
+    for (const [shard, cursor] of found) cursors.set(shard, cursor)
+  }
+  return cursors
+}
+
+/** @returns undefined where it has neither cursors nor members. @throws as cursorsOfGroup */
+export async function describeGroup (
+  context: ConsumerContext,
+  name: string,
+  options: CallOptions
+): Promise<DescribedGroup | undefined> {
+  const cursors = await cursorsOfGroup(context, name, options)
+  const members = await membersOf(context, name, options)
+  const count = (): number =>
+    [...cursors].filter(([shard, bytes]) =>
+      decodeCursor(bytes, shard, context.limits).isForgotten !== true
+    ).length
+  const committedShards = count()
+  if (committedShards === 0 && (members?.length ?? 0) === 0) return undefined
+  return { name, committedShards, members, lag: await lagAt(context, cursors, options) }
+}
+
+async function membersOf (
+  { router, requests }: ConsumerContext,
+  consumerGroup: string,
+  options: CallOptions
+): Promise<SeatedMember[] | null> {
+  const [node] = coordinatorsOf(router, consumerGroup)
+  if (node === undefined) return null
+  try {
+    const request = { cache: router.cache, consumerGroup }
+    return await requests.ask(node, 'members', request, requests.begin(options))
+  } catch (error) {
+    if (mayBeAnswered(error)) return null
+    throw error
+  }
+}

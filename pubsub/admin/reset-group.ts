@@ -1,0 +1,72 @@
+/** Moves a consumer group to other cursors, or says what would wait there (SPEC C28). */
+import type { CallOptions } from '../../engine/calls/call.js'
+import { decodeCursor, encodeCursor, startOf } from '../../engine/cursor.js'
+import { eachInSteps, inTurns } from '../../engine/steps.js'
+import type { ConsumerContext } from '../context.js'
+import { joinTexts, type ShardCursor } from '../cursors/cursor-text.js'
+import type { CheckedFrom } from '../cursors/from.js'
+import { inPlaceOf } from '../cursors/in-place.js'
+import { cursorsSince } from '../cursors/time-search.js'
+import { cursorsOfGroup } from './describe-group.js'
+import { commitsOf } from './forget-group.js'
+import { lagAt, type GroupLag } from './group-lag.js'
+
+export interface ResetOptions extends CallOptions {
+  /** Changes nothing, and only says what would wait. Default false. */
+  readonly preview?: boolean
+}
+
+/**
+ * @returns what waits for the group at these cursors
+ * @throws as RequestClient.askHolder and Commits.write, CursorError: the call may be repeated
+ */
+export async function resetGroup (
+  context: ConsumerContext,
+  name: string,
+  to: CheckedFrom,
+  { preview = false, ...options }: ResetOptions
+): Promise<GroupLag> {
+  const { router, requests, limits } = context
+  if (router.isUnheard) await requests.heard(router, requests.begin(options))
+  const targets = await cursorsOf(context, to, options)
+  const lag = await lagAt(context, targets, options)
+  if (preview) return lag
+  const committed = await cursorsOfGroup(context, name, options)
+  const cursors: ShardCursor[] = []
+  await inTurns(
+    eachInSteps(router.topology.allShards(), limits, shard => {
+      const [target = startOf(shard), standing] = [targets.get(shard), committed.get(shard)]
+        .map(bytes => bytes && decodeCursor(bytes, shard, limits))
+      cursors.push([shard, encodeCursor(inPlaceOf(target, standing))])
+    }),
+    context
+  )
+  const call = requests.begin(options, cursors.length / limits.maxCursorsInFlight)
+  await commitsOf(context, name, options).write(cursors, call)
+  return lag
+}
+
+async function cursorsOf (
+  context: ConsumerContext,
+  to: CheckedFrom,
+  options: CallOptions
+): Promise<ReadonlyMap<number, Uint8Array>> {
+  const { router, router: { cache, topology }, requests, limits } = context
+  const cursors = new Map<number, Uint8Array>()
+  if (to.kind === 'earliest') return cursors
+  if (to.kind === 'own') {
+    const texts = await to.textsOf([...topology.allShards()])
+    const home = { cache, shards: topology.shape.shards }
+    return await inTurns(joinTexts(texts, home, limits), context) ?? cursors
+  }
+  for (const group of topology.allGroups()) {
+    const found = await cursorsSince(
+      context,
+      topology.shardsOf(group),
+      to.version,
+      request => requests.askHolder(router, group, 'seek', request, requests.begin(options))
+    )
+    for (const [shard, cursor] of found) cursors.set(shard, cursor)
+  }
+  return cursors
+}

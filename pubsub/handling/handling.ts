@@ -1,0 +1,176 @@
+/**
+ * Calls a handler for each change of a consumer, and commits what is done (SPEC C29).
+ *
+ *   going <--> paused --> draining --> ended        any of them --> stopped --> ended
+ *
+ *   batches --> keyed-work.ts --> the handler --fails too often--> dead letters, or the stop
+ *                    '--> open-batches.ts --> commits
+ */
+import { messageOf } from '../../engine/base/thrown.js'
+import { onAbort } from '../../engine/calls/on-abort.js'
+import { handlerBackoffMs } from '../../engine/timing.js'
+import { turnsOf } from '../../engine/turns.js'
+import { consumeChecked } from '../consumer/consume.js'
+import type { CheckedOptions, ConsumedBatch } from '../consumer/options.js'
+import type { ConsumerContext } from '../context.js'
+import type { GroupMember } from '../member/group-member.js'
+import type { CheckedHandling, Handler, Handling } from './handle-options.js'
+import { KeyedWork, type KeyedJob } from './keyed-work.js'
+import { OpenBatches, type OpenBatch } from './open-batches.js'
+
+/** Of a reason in a dead letter. */
+const REASON_CHARACTERS = 1000
+
+export interface HandlingParts extends CheckedHandling {
+  readonly context: ConsumerContext
+  readonly consuming: CheckedOptions
+  readonly closing: AbortSignal
+  readonly handler: Handler
+}
+
+export class HandlerLoop implements Handling {
+  readonly ended: Promise<void>
+  readonly #parts: HandlingParts
+  readonly #work: KeyedWork<OpenBatch>
+  readonly #batches: OpenBatches
+  readonly #stopping = new AbortController()
+  /** The loop, and a hand-over of its member. */
+  readonly #waits = new Map<() => boolean, () => void>()
+  #member: GroupMember | undefined
+  #isDraining = false
+  #failure: { readonly error: unknown } | undefined
+
+  constructor (parts: HandlingParts) {
+    this.#parts = parts
+    this.#batches = new OpenBatches(failure => failure ? this.#stop(failure) : this.#look())
+    this.#work = new KeyedWork({
+      concurrency: parts.concurrency,
+      timers: parts.context.ports.timers,
+      run: (job, attempt) => this.#attempt(job, attempt),
+      onDone: batch => this.#batches.done(batch),
+      onProgress: () => this.#look()
+    })
+    this.ended = this.#run()
+  }
+
+  pause (): void {
+    if (!this.#isDraining) this.#work.become('paused')
+  }
+
+  resume (): void {
+    this.#work.become('going')
+  }
+
+  drain (): Promise<void> {
+    this.#isDraining = true
+    this.resume()
+    this.#look()
+    return this.ended
+  }
+
+  get #isStopped (): boolean {
+    return this.#stopping.signal.aborted
+  }
+
+  #stop (failure?: { readonly error: unknown }): void {
+    if (!this.#isStopped) this.#failure = failure
+    this.#work.become('stopped')
+    this.#stopping.abort()
+    this.#look()
+  }
+
+  #look (): void {
+    for (const [holds, resolve] of this.#waits) if (holds() && this.#waits.delete(holds)) resolve()
+  }
+
+  #until (holds: () => boolean): Promise<void> {
+    return new Promise(resolve => holds() ? resolve() : this.#waits.set(holds, resolve))
+  }
+
+  async #run (): Promise<void> {
+    const { context, consuming: { signal, ...consuming }, closing } = this.#parts
+    const signals = [closing, signal].filter(each => each !== undefined)
+    const listeners = signals.map(each => onAbort(each, () => this.#stop()))
+    if (signals.some(({ aborted }) => aborted)) this.#stop()
+    const isHandedOver = (): boolean => this.#batches.isSettled || this.#isStopped
+    const onMember = (member: GroupMember): void => {
+      this.#member = member
+      member.finishing = () => this.#until(() => isHandedOver())
+    }
+    // A member leaves only behind its last commit, so the consumer gets no signal.
+    const batches = consumeChecked(context, { ...consuming, onMember }, closing)
+    await this.#read(batches).catch((error: unknown) => this.#stop({ error }))
+    await this.#until(() => this.#isStopped ? this.#work.running === 0 : this.#work.size === 0)
+    await this.#batches.finish().catch((error: unknown) => {
+      if (!closing.aborted) this.#failure ??= { error }
+    })
+    for (const remove of listeners) remove()
+    await batches.return()
+    if (this.#failure !== undefined) throw this.#failure.error
+  }
+
+  async #read (batches: AsyncIterator<ConsumedBatch, void>): Promise<void> {
+    const { consuming: { batchSize }, concurrency, onReset } = this.#parts
+    const isOver = (): boolean => this.#isDraining || this.#isStopped
+    const work = this.#work
+    while (!isOver()) {
+      const asked = { isAnswered: false }
+      const next = batches.next()
+      next.catch(() => {}).finally(() => {
+        asked.isAnswered = true
+        this.#look()
+      })
+      await this.#until(() => asked.isAnswered || isOver())
+      const { value: batch } = isOver() ? { value: undefined } : await next
+      if (batch === undefined) return
+      if (batch.resets.length > 0) {
+        await this.#until(() => work.size === 0 || this.#isStopped)
+        if (this.#isStopped) return
+        await onReset(batch.resets)
+      }
+      this.#take(batch)
+      // Changes that wait in the cache stay current. So as few as can be wait here.
+      await this.#until(() => isOver() || (work.ready === 0 && work.size < batchSize + concurrency))
+    }
+  }
+
+  #take (batch: ConsumedBatch): void {
+    const { changes } = batch
+    const commit = batch.commit.bind(undefined) // the batch itself would keep its changes
+    const ticket = { commit, terms: this.#member?.share.held, left: changes.length + 1 }
+    this.#batches.add(ticket)
+    this.#work.add(changes.map(change => ({ change, ticket })))
+    this.#batches.done(ticket)
+  }
+
+  async #attempt (job: KeyedJob<OpenBatch>, attempt: number): Promise<number | undefined> {
+    const { context: { ports, onEvent, router }, consuming: { group }, ...parts } = this.#parts
+    const { change, change: { key, shard, deleted, fields } } = job
+    const turns = turnsOf(ports)
+    if (turns.isOver()) await turns.next()
+    if (this.#isStopped) return 0
+    // The next member may have handled a later state by now.
+    if (this.#member?.share.givesUp(shard, job.ticket.terms) === true) return undefined
+    try {
+      await parts.handler(change, { attempt, signal: this.#stopping.signal })
+      return undefined
+    } catch (error) {
+      if (this.#stopping.signal.aborted) return 0
+      const isLast = attempt >= parts.attempts
+      const outcome = !isLast ? 'retry' : parts.deadLetters ? 'dead-letter' : 'stop'
+      const of = { cache: router.cache, consumerGroup: group }
+      onEvent({ type: 'handler-threw', ...of, key, attempt, outcome, error })
+      if (!isLast) return handlerBackoffMs(parts.backoffMs, attempt)
+      try {
+        if (parts.deadLetters === undefined) throw error
+        const reason = messageOf(error).slice(0, REASON_CHARACTERS).toWellFormed()
+        const letter = { reason, attempts: attempt, group, deleted, record: fields }
+        await parts.deadLetters.replace(key, letter, { ack: 'durable' })
+        return undefined
+      } catch (last) {
+        this.#stop({ error: last })
+        return 0
+      }
+    }
+  }
+}

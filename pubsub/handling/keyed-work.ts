@@ -1,0 +1,116 @@
+/**
+ * Runs the changes of many keys side by side, and those of one key in their order (SPEC C29).
+ *
+ *   a key   ready --> running --done--> gone, or ready with its later change
+ *             ^          '--failed--> resting --'
+ *
+ *   invariants   a key has one change that waits: a later one takes its place, as in the cache
+ *                a change that was replaced is done when the later one is
+ */
+import type { Change } from '../../engine/changes.js'
+import type { Timer, Timers } from '../../engine/ports.js'
+
+export interface KeyedJob<Ticket> {
+  readonly change: Change
+  /** That of the earliest change that it stands for. */
+  readonly ticket: Ticket
+}
+
+interface KeyState<Ticket> {
+  waiting: KeyedJob<Ticket> | undefined
+  failures: number
+  rest: Timer | undefined
+}
+
+export interface KeyedWorkOptions<Ticket> {
+  readonly concurrency: number
+  readonly timers: Timers
+  /** It never rejects. @returns the pause before the next attempt; undefined where it is done */
+  readonly run: (job: KeyedJob<Ticket>, attempt: number) => Promise<number | undefined>
+  /** Is called once for each job that was added, unless the work stops. */
+  readonly onDone: (ticket: Ticket) => void
+  /** Is called when a run has ended. */
+  readonly onProgress: () => void
+}
+
+export class KeyedWork<Ticket> {
+  running = 0
+  readonly #options: KeyedWorkOptions<Ticket>
+  readonly #keys = new Map<string, KeyState<Ticket>>()
+  /** The longest waiting first. */
+  readonly #ready = new Set<string>()
+  #state: 'going' | 'paused' | 'stopped' = 'going'
+
+  constructor (options: KeyedWorkOptions<Ticket>) {
+    this.#options = options
+  }
+
+  /** Keys that are not done. */
+  get size (): number {
+    return this.#keys.size
+  }
+
+  /** Keys that wait for nothing but their turn. */
+  get ready (): number {
+    return this.#ready.size
+  }
+
+  add (jobs: readonly KeyedJob<Ticket>[]): void {
+    for (const job of jobs) {
+      const { key } = job.change
+      const state = this.#keys.get(key)
+      if (state === undefined) {
+        this.#keys.set(key, { waiting: job, failures: 0, rest: undefined })
+        this.#ready.add(key)
+      } else state.waiting = state.waiting === undefined ? job : this.#joined(state.waiting, job)
+    }
+    this.#start()
+  }
+
+  #joined (earlier: KeyedJob<Ticket>, later: KeyedJob<Ticket>): KeyedJob<Ticket> {
+    this.#options.onDone(later.ticket) // no commit passes the earlier one
+    const changed = [...new Set([...earlier.change.changed, ...later.change.changed])]
+    return { change: { ...later.change, changed }, ticket: earlier.ticket }
+  }
+
+  /** A stop is for good. */
+  become (state: 'going' | 'paused' | 'stopped'): void {
+    if (this.#state === 'stopped') return
+    this.#state = state
+    if (state === 'stopped') { for (const { rest } of this.#keys.values()) rest?.cancel() }
+    this.#start()
+  }
+
+  #start (): void {
+    for (const key of this.#ready) {
+      if (this.#state !== 'going' || this.running >= this.#options.concurrency) return
+      this.#ready.delete(key)
+      void this.#run(key, this.#keys.get(key) as KeyState<Ticket>)
+    }
+  }
+
+  async #run (key: string, state: KeyState<Ticket>): Promise<void> {
+    const { run, onDone, onProgress, timers } = this.#options
+    const job = state.waiting as KeyedJob<Ticket>
+    state.waiting = undefined as KeyedJob<Ticket> | undefined
+    this.running++
+    const restMs = await run(job, state.failures + 1)
+    this.running--
+    const later = state.waiting
+    if (restMs === undefined) {
+      state.failures = 0
+      if (later === undefined) this.#keys.delete(key)
+      else this.#ready.add(key)
+      onDone(job.ticket)
+    } else if (this.#state !== 'stopped') {
+      state.failures++
+      state.waiting = later === undefined ? job : this.#joined(job, later)
+      state.rest = timers.after(restMs, () => {
+        this.#ready.add(key)
+        this.#start()
+      })
+    }
+    this.#start()
+    onProgress()
+  }
+}

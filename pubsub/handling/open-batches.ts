@@ -1,0 +1,65 @@
+/**
+ * The batches of a handling that are not committed yet. A commit covers all batches before its own,
+ * so only a batch behind which nothing is open may be committed.
+ *
+ *   invariants   one commit at a time
+ *                of two batches in a row that are done, the earlier one is let go
+ */
+import type { Terms } from '../consumer-state/share.js'
+import type { ConsumedBatch } from '../consumer/options.js'
+import { mayBeAnswered } from '../requests/ask/request-client.js'
+
+export interface OpenBatch {
+  readonly commit: ConsumedBatch['commit']
+  /** Of a member, as they were when the batch was given out. */
+  readonly terms: Terms | undefined
+  /** Changes that are not done. */
+  left: number
+}
+
+export class OpenBatches {
+  #open: OpenBatch[] = []
+  /** The latest batch that may be committed, until that has succeeded. */
+  #due: OpenBatch | undefined
+  #committing: Promise<void> | undefined
+
+  /** @param onEnd hears of the end of commits, and of an error that trying again does not mend */
+  constructor (private readonly onEnd: (failure?: { readonly error: unknown }) => void) {}
+
+  get isSettled (): boolean {
+    return this.#open.length === 0 && this.#committing === undefined
+  }
+
+  /** Its `left` counts one more than its changes, until `done` is called for that too. */
+  add (batch: OpenBatch): void {
+    this.#open.push(batch)
+  }
+
+  done (batch: OpenBatch): void {
+    if (--batch.left > 0) return
+    this.#open = this.#open.filter(({ left }, i, all) => left > 0 || all[i + 1]?.left !== 0)
+    if (this.#open[0]?.left !== 0) return
+    this.#due = this.#open.shift()
+    this.#committing ??= this.#commitAll()
+  }
+
+  /** A commit that fails is told as an event, and the next one makes up for it. */
+  async #commitAll (): Promise<void> {
+    for (let tried: OpenBatch | undefined; this.#due !== undefined && this.#due !== tried;) {
+      try {
+        await (tried = this.#due).commit()
+        if (this.#due === tried) this.#due = undefined
+      } catch (error) {
+        if (!mayBeAnswered(error)) this.onEnd({ error })
+      }
+    }
+    this.#committing = undefined
+    this.onEnd()
+  }
+
+  /** The last attempt. @throws as the commit of a batch */
+  async finish (): Promise<void> {
+    await this.#committing
+    await this.#due?.commit()
+  }
+}

@@ -1,0 +1,52 @@
+/** Answers how much waits above cursors: the count of engine/walks/lag.ts, a page at a time. */
+import { EMPTY_VECTOR, covers, decodeStateVector, encodeStateVector,
+  type StateVector } from '../../../engine/base/state-vector.js'
+import { onFloor } from '../../../engine/cursor-floors.js'
+import { decodeCursor, startOf } from '../../../engine/cursor.js'
+import { countLag } from '../../../engine/walks/lag.js'
+import type { Limits } from '../../../engine/limits.js'
+import type { Replicator } from '../../../replication/replicator.js'
+import type { Asked, ReadReply } from '../request-protocol.js'
+import { assertReadable } from './held-shards.js'
+
+type Walk = Record<'seen' | 'from', StateVector>
+
+/** @throws UnavailableError, CursorError */
+export function lagOfShards (
+  replicator: Replicator,
+  { shards: asked }: Asked<'lag'>,
+  limits: Limits
+): ReadReply<'lag'> | Promise<ReadReply<'lag'>> {
+  const { shards } = replicator
+  const reply: ReadReply<'lag'> = []
+  let left = limits.maxPassedPerPoll
+  /** Null where nothing is left to count. */
+  const walkAt = (place: number): Walk | null => {
+    const [shard, bytes, passed] = asked[place] as typeof asked[number]
+    assertReadable(replicator, shard)
+    const at = shards.at(shard)
+    if (at.state === 'absent') return null
+    const vectors = at.state === 'cold' ? at.facts : at.shard
+    const cursor = bytes === null ? startOf(shard) : decodeCursor(bytes, shard, limits)
+    const seen = onFloor(vectors, cursor)?.seen ?? EMPTY_VECTOR // all waits for one that is reset
+    const from = passed === null ? seen : decodeStateVector(passed, limits)
+    return covers(from, vectors.stateVector) ? null : { seen, from }
+  }
+  return shards.visitEach({
+    shards: asked.map(([shard]) => shard),
+    needOf: place => {
+      const walk = walkAt(place)
+      return walk && { kind: 'above', since: walk.from, most: limits.maxItemsPerRequest }
+    },
+    work: (place, until) => {
+      const [[shard], walk] = [asked[place] as typeof asked[number], walkAt(place)]
+      const found = walk && shards.withRecords(shard)
+      if (!found) return reply.push([shard, null, 0, null]) > 0
+      const { keys, oldestStamp, entries, passed } = countLag(found, walk, left, until)
+      const next = covers(passed, found.stateVector) ? null : encodeStateVector(passed)
+      reply.push([shard, next, keys, entries === 0 ? null : oldestStamp])
+      return (left -= entries) > 0
+    },
+    end: () => reply
+  })
+}

@@ -1,0 +1,81 @@
+/**
+ * Which changes a consumer wants, and which fields of them (SPEC C26). The holder leaves the others
+ * out, so they never travel. The cursor passes them all the same.
+ */
+import { hash32 } from '../../engine/base/hash.js'
+import type { ChangedRecord } from '../../engine/changes.js'
+import { assertKnown } from '../../engine/checks/known.js'
+import { describe, isPlainObject } from '../../engine/checks/plain.js'
+import { ConfigError } from '../../engine/errors.js'
+import type { Limits } from '../../engine/limits.js'
+import { matches, parseWhere, type Where } from '../../engine/query/query.js'
+import { keepOf, NO_ROW, someFieldsIn } from '../../engine/row/row.js'
+import { EMPTY_ROW } from './change-bytes.js'
+
+export interface Filter {
+  /** Only keys that begin so. */
+  readonly prefix?: string
+  /** Only this share of all keys, above 0 and up to 1. It is the same keys in every process. */
+  readonly sample?: number
+  /** Only records that meet these conditions, as of `query` but without indexes; all deletes. */
+  readonly where?: Where
+  /**
+   * A changed record that does not meet `where` is left out (`'skip'`, the default), or comes as
+   * deleted. A program that keeps a copy needs the latter: the record may have met it before.
+   */
+  readonly unmatched?: 'skip' | 'deleted'
+  /** Only these fields of each record. A record comes also where none of them has changed. */
+  readonly fields?: readonly string[]
+}
+
+/** Sampling must not go by the hash that places keys, or it would take whole shards. */
+const SAMPLE_SEED = 0x73616d70
+const KNOWN: ReadonlySet<string> = new Set<keyof Filter>(['prefix', 'sample', 'where', 'unmatched',
+  'fields'])
+
+/** @returns a copy. @throws TypeError, ConfigError, QueryError, LimitError */
+export function checkFilter (filter: unknown, limits: Limits): Filter {
+  if (!isPlainObject(filter)) {
+    throw new TypeError(`filter must be an object such as { prefix }, got ${describe(filter)}`)
+  }
+  assertKnown(filter, KNOWN, 'filter')
+  const { prefix = '', sample = 1, where, unmatched = 'skip', fields } = filter
+  const refuse = (name: string, what: string): never => {
+    throw new ConfigError(`filter.${name} must be ${what}, got ${describe(filter[name])}`)
+  }
+  if (typeof prefix !== 'string' || prefix.length > limits.maxKeyBytes) {
+    refuse('prefix', 'the beginning of a key')
+  }
+  if (typeof sample !== 'number' || !(sample > 0 && sample <= 1)) {
+    refuse('sample', 'above 0 and at most 1')
+  }
+  if (unmatched !== 'skip' && unmatched !== 'deleted') refuse('unmatched', "'skip' or 'deleted'")
+  const areNames = Array.isArray(fields) && fields.length <= limits.maxItemsPerRequest &&
+    [...fields as unknown[]].every(name => typeof name === 'string')
+  if (fields !== undefined && !areNames) refuse('fields', 'a list of names')
+  if (where !== undefined) parseWhere(where, limits)
+  const given = Object.entries(filter).filter(([, value]) => value !== undefined)
+  return structuredClone(Object.fromEntries(given))
+}
+
+/** @param filter one that was checked */
+export function filtering (
+  { prefix = '', sample = 1, where, unmatched, fields }: Filter,
+  limits: Limits
+): (changes: readonly ChangedRecord[]) => ChangedRecord[] {
+  const conditions = where === undefined ? [] : parseWhere(where, limits)
+  const [tested, kept] = [new Set(conditions.map(({ field }) => field)), fields && new Set(fields)]
+  const isWanted = (key: string): boolean =>
+    key.startsWith(prefix) && (sample === 1 || hash32(key, SAMPLE_SEED) < sample * 2 ** 32)
+  const shown = (change: ChangedRecord): ChangedRecord | [] => {
+    const { row, changed, deleted } = change
+    if (!deleted && tested.size > 0 && !matches(someFieldsIn(row, tested), conditions)) {
+      return unmatched === 'deleted' ? { ...change, deleted: true, row: NO_ROW, changed: [] } : []
+    }
+    if (kept === undefined) return change
+    const part = deleted ? row : keepOf(row, name => kept.has(name))
+    const own = !deleted && part === NO_ROW ? EMPTY_ROW : part
+    return { ...change, row: own, changed: changed.filter(name => kept.has(name)) }
+  }
+  return changes => changes.filter(({ key }) => isWanted(key)).flatMap(shown)
+}

@@ -1,0 +1,57 @@
+import test from 'ava'
+import { pause } from '../../../engine/base/pause.js'
+import { limitsWith } from '../../../engine/limits.js'
+import { startCold } from '../../storage/spilling/cold-cluster.js'
+import { startCluster } from '../../support/cluster.js'
+import { fill, keysOf, lastCursor, read } from '../cursors/reading.js'
+
+const SMALL = { shards: 2, groups: 2, limits: limitsWith({ maxPassedPerPoll: 7 }) }
+
+test('the lag counts each record that waits once, and has its age (SPEC C27)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], SMALL)
+  const [cache, { time }] = [await cluster.client('w'), cluster]
+  t.is(await time.wait(cache.describeGroup('g')), undefined)
+  await fill(cluster, cache, 'k', 100)
+  await read(cluster, cache, {})
+  t.deepEqual(await time.wait(cache.describeGroup('g')), {
+    name: 'g',
+    committedShards: 2,
+    members: [],
+    lag: { keys: 0, shards: 0, ageMs: 0 }
+  })
+  await time.wait(cache.delete('k99'))
+  await time.wait(pause(time.ports('test').timers, 5000))
+  for (const node of 'abab') {
+    const fields = { [node]: time.nowMs }
+    const puts = Array.from({ length: 30 }, (_, i) => [`k${i}`, fields] as const)
+    await time.wait(cluster.cache(node).putMany(puts, { ack: 'all' }))
+  }
+  const { keys, shards, ageMs = 0 } = (await time.wait(cache.describeGroup('g')))?.lag ?? {}
+  t.deepEqual([keys, shards, Math.floor(ageMs / 1000)], [31, 2, 5])
+})
+
+test('the lag of a cold shard is counted without its hydration (SPEC C27)', async t => {
+  const { cluster, cache, time } = await startCold(t, 10_000)
+  const { hydrated } = cluster.residency()
+  t.like(await time.wait(cache.resetGroup('g', 'earliest', { preview: true })), { keys: 10_000 })
+  t.deepEqual(cluster.residency().hydrated, hydrated)
+})
+
+test('a reset gives what its preview said, and a preview changes nothing (SPEC C28)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], SMALL)
+  const [cache, { time }] = [await cluster.client('w'), cluster]
+  await fill(cluster, cache, 'first', 50)
+  const cursor = lastCursor(await read(cluster, cache, {}))
+  await fill(cluster, cache, 'second', 30)
+  await time.wait(pause(time.ports('test').timers, 100))
+  const since = time.ports('test').clock.wallMs() - 50
+  await fill(cluster, cache, 'third', 10)
+  const waiting = async () => keysOf(await read(cluster, cache, { commits: false })).length
+  let before = 40
+  for (const [to, keys] of [['latest', 0], [since, 10], ['earliest', 90], [cursor, 40]] as const) {
+    t.like(await time.wait(cache.resetGroup('g', to, { preview: true })), { keys })
+    t.is(await waiting(), before)
+    t.like(await time.wait(cache.resetGroup('g', to)), { keys })
+    t.is(before = await waiting(), keys)
+  }
+})

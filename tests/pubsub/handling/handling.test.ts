@@ -1,0 +1,115 @@
+/** A function for each change: order, retries, dead letters, and the ways to end. */
+import test, { type ExecutionContext } from 'ava'
+import { pause } from '../../../engine/base/pause.js'
+import { CACHE, startCluster } from '../../support/cluster.js'
+import { fill, keysOf, read } from '../cursors/reading.js'
+
+async function filled (t: ExecutionContext, records = 100) {
+  const cluster = await startCluster(t, [], { replicas: 1, groups: 0 })
+  const shape = { shards: 4, replicas: 1 }
+  const node = await cluster.startNode('a', { caches: { [CACHE]: shape, dead: shape } })
+  const [cache, { time }] = [node.cache(CACHE), cluster]
+  const sleep = (ms: number) => pause(time.ports('test').timers, ms)
+  const keys = await fill(cluster, cache, 'k', records)
+  return { cluster, cache, dead: node.cache('dead'), time, sleep, keys }
+}
+
+test('keys run side by side, and each in its order, also on a retry (SPEC C29)', async t => {
+  const { cluster, cache, time, sleep } = await filled(t, 20)
+  const [running, last] = [new Set<string>(), new Map<string, number>()]
+  let [calls, most] = [0, 0]
+  const options = { group: 'g', concurrency: 4, attempts: 1000, backoffMs: 10, batchSize: 5 }
+  const handling = cache.handle({ ...options, stopWhenIdleMs: 2000 }, async ({ key, fields }) => {
+    const [n, fails] = [Number(fields['n']), ++calls % 3 === 0]
+    if (running.has(key) || n < (last.get(key) ?? 0)) t.fail(`${key} is out of order`)
+    most = Math.max(most, running.add(key).size)
+    await sleep(calls % 17)
+    running.delete(key)
+    if (fails) throw new Error('not now')
+    last.set(key, n)
+  })
+  for (let n = 2; n <= 30; n++) {
+    for (let i = 0; i < 20; i++) void cache.put(`k${i}`, { n })
+    await time.wait(sleep(15))
+  }
+  await time.wait(handling.ended)
+  t.deepEqual([most, last.size, new Set(last.values())], [4, 20, new Set([30])])
+  t.deepEqual(await read(cluster, cache, {}), [])
+})
+
+test('a key that fails holds up no other, and no commit passes it (SPEC C29)', async t => {
+  const { cluster, cache, time, keys } = await filled(t)
+  const [done, attempts, error] = [[] as string[], [] as number[], new Error('never')]
+  const handling = cache.handle({ group: 'g', batchSize: 10 }, ({ key }, { attempt }) => {
+    if (key !== 'k50') return done.push(key)
+    attempts.push(attempt)
+    throw error
+  })
+  await t.throwsAsync(time.wait(handling.ended), { is: error })
+  t.deepEqual([done.sort(), attempts], [keys.filter(key => key !== 'k50'), [1, 2, 3, 4, 5]])
+  t.true(keysOf(await read(cluster, cache, {})).includes('k50'))
+})
+
+test('a key whose attempts are used up becomes a dead letter (SPEC C29)', async t => {
+  const { cluster, cache, dead, time } = await filled(t)
+  const handle = (group: string, deadLetters: Pick<typeof dead, 'replace'>) =>
+    cache.handle({ group, attempts: 2, deadLetters, stopWhenIdleMs: 1000 }, ({ key }) => {
+      if (key === 'k7') throw new Error('no price')
+    }).ended
+  await time.wait(handle('g', dead))
+  t.deepEqual([...await cluster.scan(dead)], [['k7', {
+    reason: 'no price',
+    attempts: 2,
+    group: 'g',
+    deleted: false,
+    record: { n: 1 }
+  }]])
+  t.deepEqual(await read(cluster, cache, {}), [])
+  const full = { replace: () => Promise.reject(new Error('full')) }
+  await t.throwsAsync(time.wait(handle('h', full)), { message: 'full' })
+  t.true(keysOf(await read(cluster, cache, { group: 'h' })).includes('k7'))
+})
+
+test('a pause begins nothing, and a drain finishes and commits (SPEC C29)', async t => {
+  const { cluster, cache, time, sleep, keys } = await filled(t)
+  const done: string[] = []
+  const handling = cache.handle({ group: 'g', batchSize: 10 }, async ({ key }) => {
+    if (done.push(key) === 15) handling.pause()
+    await sleep(10)
+  })
+  await time.wait(sleep(5000))
+  t.is(done.length, 15)
+  handling.resume()
+  await time.until(() => done.length > 25, 'more')
+  await time.wait(handling.drain())
+  t.true(done.length < 100)
+  t.deepEqual([...done, ...keysOf(await read(cluster, cache, {}))].sort(), keys)
+})
+
+test('a signal ends it without a pause being waited for, and so does a close', async t => {
+  const { cluster, cache, time, sleep, keys } = await filled(t)
+  const stop = new AbortController()
+  const fail = (): never => {
+    throw new Error('down')
+  }
+  const options = { group: 'g', backoffMs: 30_000 }
+  const stopped = cache.handle({ ...options, signal: stop.signal }, fail)
+  const closed = cache.handle(options, fail)
+  await time.wait(sleep(1000))
+  stop.abort()
+  await time.wait(stopped.ended)
+  t.deepEqual(keysOf(await read(cluster, cache, { commits: false })), keys)
+  await cluster.close('a')
+  await time.wait(closed.ended)
+  t.is(cluster.eventsOf('handler-threw').length, 200)
+})
+
+test('options of a handling that cannot work are refused at once', async t => {
+  const { cache } = await filled(t, 1)
+  for (
+    const [options, message] of [[{ concurrency: 0 }, /concurrency must/], [{ from: [] },
+      /no cursors/], [{ deadLetters: cache }, /another cache/], [{ deadLetters: 'dead' },
+      /must be a cache/], [{ retries: 3 }, /retries/]] as const
+  ) t.throws(() => cache.handle({ group: 'g', ...options as object }, () => {}), { message })
+  t.throws(() => cache.handle({ group: 'g' }, undefined as never), { instanceOf: TypeError })
+})
