@@ -56,12 +56,14 @@ export function positiveNumber (flag: string, least = 0, most = Infinity): Parse
   }
 }
 
-export function beginningOf (text: string): 'earliest' | 'latest' | number {
-  const from = text === 'earliest' || text === 'latest' ? text : parseEventTime(text)
-  if (from !== undefined) return from
-  throw new ConfigError(
-    `--from ${describe(text)}: give earliest, latest, or a time such as 2027-01-04T09:00Z`
-  )
+export function beginningOf (flag: string): Parse<'earliest' | 'latest' | number> {
+  return text => {
+    const from = text === 'earliest' || text === 'latest' ? text : parseEventTime(text)
+    if (from !== undefined) return from
+    throw new ConfigError(
+      `${flag} ${describe(text)}: give earliest, latest, or a time such as 2027-01-04T09:00Z`
+    )
+  }
 }
 
 export function oneOf<T extends string> (flag: string, choices: readonly T[]): Parse<T> {

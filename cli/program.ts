@@ -18,7 +18,7 @@ import { runExport, type ExportFlags } from './commands/export.js'
 import { runForget } from './commands/forget.js'
 import { runForgetGroup } from './commands/forget-group.js'
 import { runGet } from './commands/get.js'
-import { runGroups } from './commands/groups.js'
+import { withGroupVerbs } from './commands/group-verbs.js'
 import { runImport, type ImportFlags } from './commands/import.js'
 import type { IngestFlags } from './commands/ingest.js'
 import type { NodeFlags } from './commands/node.js'
@@ -189,8 +189,10 @@ function createProgram (end: (status: number) => void): Command {
     .option(
       '--from <where>',
       'where a new group begins: earliest (default), latest, or a time such as 2027-01-04T09:00Z',
-      beginningOf
+      beginningOf('--from')
     )
+    .option('--member [name]', 'share the shards with the other members, perhaps by a static name')
+    .option('--prefix <text>', 'only keys that begin so')
     .option(
       '--rate <n>',
       'changes per second at most (default: no limit)',
@@ -240,8 +242,7 @@ function createProgram (end: (status: number) => void): Command {
     .addOption(ifForgottenOption())
     .action(async (file: string, flags: ImportFlags) => end(await runImport(file, flags)))
 
-  withCache(program.command('groups').description('print the consumer groups as NDJSON'))
-    .action(async (flags: CacheFlags) => end(await runGroups(flags)))
+  withGroupVerbs(program.command('groups'), end)
 
   withCluster(
     program.command('forget')

@@ -19,6 +19,8 @@ import { aborted, onInterrupt } from '../signals.js'
 export interface ConsumeFlags extends CacheFlags, ObservationFlags {
   readonly group: string
   readonly from?: 'earliest' | 'latest' | number
+  readonly member?: string | true
+  readonly prefix?: string
   readonly rate?: number
   readonly untilIdle?: number
 }
@@ -61,7 +63,7 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
 
 async function printAll (
   client: MillpondClient,
-  { cache, group, from = 'earliest', rate, untilIdle }: ConsumeFlags,
+  { cache, group, from = 'earliest', member, prefix, rate, untilIdle }: ConsumeFlags,
   signal: AbortSignal
 ): Promise<void> {
   const lines = new LineWriter()
@@ -70,6 +72,8 @@ async function printAll (
   const batches = client.cache(cache).consume({
     group,
     from,
+    member: typeof member === 'string' ? { name: member } : member === true,
+    ...prefix === undefined ? {} : { filter: { prefix } },
     signal,
     ...atRate(rate),
     ...untilIdle === undefined ? {} : { stopWhenIdleMs: untilIdle }

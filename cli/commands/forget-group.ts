@@ -3,8 +3,9 @@
  * that there is no such group.
  */
 import { withClient, type CacheFlags } from '../cluster.js'
-import { CommandError, EXIT, starting } from '../failure.js'
+import { EXIT, starting } from '../failure.js'
 import { writeNdjson } from '../output.js'
+import { noSuchGroup } from './groups.js'
 
 export async function runForgetGroup (group: string, flags: CacheFlags): Promise<number> {
   const { cache } = flags
@@ -12,9 +13,7 @@ export async function runForgetGroup (group: string, flags: CacheFlags): Promise
     flags,
     client => starting(client.cache(cache).forgetGroup(group))
   )
-  if (!wasThere) {
-    throw new CommandError(EXIT.no, `no consumer group ${JSON.stringify(group)} in cache ${cache}`)
-  }
+  if (!wasThere) throw noSuchGroup(group, cache)
   await writeNdjson([{ cache, group }])
   return EXIT.ok
 }

@@ -86,6 +86,22 @@ test.serial('an export is imported into another cluster, with its group (SPEC I6
   t.is(await output(t, [...consume, ...to.cache]), '')
 })
 
+test.serial('a consumer group is described and reset, and read by a member', async t => {
+  const where = place()
+  await oneNode(t, where)
+  const lines = async (...args: string[]) => parseLines(await output(t, [...args, ...where.cache]))
+  const consume = ['consume', '--group', 'g', '--until-idle', '300']
+  await output(t, [...INGEST, ...where.cache], NDJSON)
+  t.like(await millpond(t, ['groups', 'describe', 'g', ...where.cache]), { status: 1 })
+  t.deepEqual(await lines(...consume, '--from', 'latest'), [])
+  const [reset] = await lines('groups', 'reset', 'g', '--to', 'earliest')
+  const [described] = await lines('groups', 'describe', 'g')
+  const { length: keys } = await lines(...consume, '--member')
+  t.true(keys > 0)
+  t.like(reset, { isReset: true, lag: { keys } })
+  t.like(described, { members: [], lag: { keys, keysPerSecond: 0, catchUpMs: null } })
+})
+
 test.serial('an ingested record is printed by get, dump and consume', async t => {
   const where = place()
   const node = await oneNode(t, where)

@@ -1,0 +1,24 @@
+/** The commands below `millpond groups`, and their flags. */
+import { beginningOf, groupArgument } from '../flags.js'
+import { withCache, type Command } from '../shared-options.js'
+import { runDescribeGroup, runGroups, runResetGroup, type ResetFlags } from './groups.js'
+import type { CacheFlags } from '../cluster.js'
+
+export function withGroupVerbs (groups: Command, end: (status: number) => void): void {
+  const about = (verb: string, description: string): Command =>
+    withCache(groups.command(verb).description(description))
+      .argument('<group>', 'its name', groupArgument)
+  groups.description('list, describe or reset consumer groups')
+  withCache(groups.command('list', { isDefault: true }).description('print them as NDJSON'))
+    .action(async (flags: CacheFlags) => end(await runGroups(flags)))
+  about('describe', 'print its members, its lag and the trend of that; exit status 1 for no group')
+    .action(async (name: string, flags: CacheFlags) => end(await runDescribeGroup(name, flags)))
+  about('reset', 'move it, and print what waits there; stop its consumers first')
+    .requiredOption(
+      '--to <where>',
+      'earliest, latest, or a time such as 2027-01-04T09:00Z',
+      beginningOf('--to')
+    )
+    .option('--preview', 'change nothing')
+    .action(async (name: string, flags: ResetFlags) => end(await runResetGroup(name, flags)))
+}
