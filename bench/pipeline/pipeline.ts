@@ -10,6 +10,7 @@ import { fileURLToPath } from 'node:url'
 import { startNatsServer } from '../../chaos/network/nats-server.js'
 import { atLeast, atMost, median, medianRatio, quantile, short, table, targetsTable,
   type Target } from '../measure.js'
+import { GROUP_SCENES } from './group-scenes.js'
 import { startRedis } from './redis-system.js'
 import { ROWS, type PipelineRow } from './rows.js'
 import { playSides, VARIED, type Servers, type SidesOptions } from './sides.js'
@@ -37,8 +38,10 @@ export interface PipelineReport {
 
 export async function runPipeline (options: PipelineOptions): Promise<PipelineReport> {
   const rows = ROWS.filter(({ name }) => name.includes(options.only))
-  if (rows.length === 0) {
-    throw new Error(`no row is named so; there are: ${ROWS.map(({ name }) => name).join('; ')}`)
+  const scenes = GROUP_SCENES.filter(({ name }) => name.includes(options.only))
+  if (rows.length + scenes.length === 0) {
+    const names = [...ROWS, ...GROUP_SCENES].map(({ name }) => name)
+    throw new Error(`no row is named so; there are: ${names.join('; ')}`)
   }
   ensureServer('nats-server')
   const needsRedis = rows.some(({ peer }) => peer?.startsWith('redis'))
@@ -49,6 +52,7 @@ export async function runPipeline (options: PipelineOptions): Promise<PipelineRe
     const servers = { natsUrl: nats.url, redisPort: redis?.port ?? 0 }
     const all = []
     for (const row of rows) all.push(await measure(row, servers, options))
+    for (const { play } of scenes) all.push(await play(nats.url, options.quick))
     const figures = all.flatMap(row => row.figures)
     const targets = options.quick ? [] : all.flatMap(row => row.targets)
     return { suite: 'pipeline', figures, targets, pass: targets.every(({ pass }) => pass) }

@@ -1,6 +1,6 @@
 /**
  * The starts of other consumers of the group, from the answer to a commit until the next reading
- * acts on them (SPEC C11, C15). At the commit itself, the page of a poll on its way would undo that.
+ * acts on them (SPEC C11, C15). At the commit itself, a poll on its way would undo that.
  */
 import { LazyMap } from '../../engine/lazy-collections.js'
 import { intervals } from '../../engine/timing.js'

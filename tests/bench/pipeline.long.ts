@@ -19,3 +19,8 @@ test('the first load is measured beside JetStream', async t => {
   const { figures } = await runPipeline({ quick: true, only: 'first load', plain: true })
   t.deepEqual(figures.map(({ perSecond = 0 }) => perSecond > 0), [true, true])
 })
+
+test.serial('a rebalance of real members is measured', async t => {
+  const { figures } = await runPipeline({ quick: true, only: 'rebalance, 64 ', plain: true })
+  t.deepEqual(figures.map(({ p50Ms = 0 }) => p50Ms > 0), [true])
+})

@@ -1,4 +1,4 @@
-/** Answers a consumer that begins at a time: the search of engine/walks/seek.ts, a page at a time. */
+/** Answers a consumer that begins at a time: engine/walks/seek.ts, a page at a time. */
 import { EMPTY_VECTOR, covers } from '../../../engine/base/state-vector.js'
 import type { ShardVectors } from '../../../engine/changes.js'
 import { decodeCursor, encodeCursor, startOf } from '../../../engine/cursor.js'

@@ -1,0 +1,110 @@
+/** Members whose handlers fail now and then, under simulated faults and with planted bugs. */
+import test from 'ava'
+import { Coordinator } from '../../pubsub/groups/coordinator.js'
+import { ServedGroups } from '../../pubsub/groups/served-groups.js'
+import { KeyedWork } from '../../pubsub/handling/keyed-work.js'
+import { OpenBatches } from '../../pubsub/handling/open-batches.js'
+import { simulate, SimulationError, type SimulatedProcess } from '../../sim/index.js'
+import { patch, type Undo } from '../../sim/patch.js'
+
+const SEEDS = Number(process.env['MILLPOND_SEEDS'] ?? 4)
+const FROM = Number(process.env['MILLPOND_FIRST_SEED'] ?? 1)
+/** After the faults, by when views and assignments have settled. */
+const CALM_MS = 8000
+const LAST_KEYS = 40
+
+function underFaults (): Promise<void> {
+  const fresh = () => ({
+    /** By key, all numbers that a handler has taken. */
+    handled: new Map<string, number[]>(),
+    disorder: undefined as string | undefined
+  })
+  let world = fresh()
+  const member = async ({ cache, random, sleep }: SimulatedProcess): Promise<void> => {
+    const running = new Set<string>()
+    const options = { group: 'g', member: true, concurrency: 4, batchSize: 20, backoffMs: 50 }
+    await cache.handle({ ...options, attempts: 1000 }, async change => {
+      const key = `${change.key}`
+      if (running.has(key)) world.disorder ??= `${key} was handled twice at once`
+      running.add(key)
+      await sleep(random.int(1, 40))
+      running.delete(key)
+      if (random.chance(0.3)) throw new Error('not now')
+      world.handled.set(key, [...world.handled.get(key) ?? [], Number(change.fields['n'])])
+    }).ended
+  }
+  return simulate({
+    seeds: SEEDS,
+    from: FROM,
+    begin: () => world = fresh(),
+    programs: { writer, one: member, two: member, three: member },
+    check: records => {
+      const last = [...records.keys()].filter(key => key.startsWith('last'))
+      const lost = [...records].find(([key, { n }]) => !world.handled.get(key)?.includes(Number(n)))
+      const twice = last.find(key => world.handled.get(key)?.length !== 1)
+      if (last.length < LAST_KEYS) return 'the writer did not come to its end'
+      return world.disorder ?? (lost && `${lost[0]} is lost`) ?? (twice && `${twice} came twice`)
+    }
+  })
+}
+
+async function writer ({ cache, random, sleep, isOver }: SimulatedProcess): Promise<void> {
+  while (!isOver()) {
+    const key = random.chance(0.5) ? `hot${random.int(1, 3)}` : `once${random.uint32()}`
+    await cache.put(key, { n: random.uint32() })
+    await sleep(15)
+  }
+  // It writes on, or the run would end.
+  for (let leftMs = CALM_MS; leftMs > 0; leftMs -= 1000) {
+    await cache.put('hot1', { n: leftMs })
+    await sleep(1000)
+  }
+  await cache.putMany(Array.from({ length: LAST_KEYS }, (_, n) => [`last${n}`, { n }]))
+}
+
+test.serial('members handle all, and share it once the faults end (SPEC C24, C29)', async t => {
+  await t.notThrowsAsync(underFaults())
+})
+
+const BUGS: Record<string, readonly [found: RegExp, plant: () => Undo]> = {
+  'a shard that nobody reads': [/is lost/,
+    () =>
+      patch(Coordinator.prototype, 'answer', original =>
+        function (this: Coordinator, beat) {
+          const answer = original.call(this, beat)
+          return { ...answer, slices: answer.slices.filter(([slice]) => slice !== 3) }
+        })],
+  'a commit past a handler that has failed': [/is lost/,
+    () =>
+      patch(OpenBatches.prototype, 'add', original =>
+        function (this: OpenBatches, batch) {
+          original.call(this, Object.assign(batch, { left: 1 }))
+        })],
+  'the order of a key lost': [/twice at once/,
+    () =>
+      patch(KeyedWork.prototype, 'add', original =>
+        function (this: KeyedWork<unknown>, jobs) {
+          const apart = (key: string): string => Object(key) as string // no two are the same
+          original.call(
+            this,
+            jobs.map(job => ({ ...job, change: { ...job.change, key: apart(job.change.key) } }))
+          )
+        })],
+  'a coordinator for each member': [/came twice/,
+    () =>
+      patch(
+        ServedGroups.prototype,
+        'answer',
+        original =>
+          function (this: ServedGroups, group, beat) {
+            return original.call(this, `${group} ${beat.name}`, beat)
+          }
+      )]
+}
+
+for (const [name, [message, plant]] of Object.entries(BUGS)) {
+  test.serial(`${name} is found`, async t => {
+    t.teardown(plant())
+    await t.throwsAsync(underFaults(), { instanceOf: SimulationError, message })
+  })
+}
