@@ -29,7 +29,7 @@ export class MemberShare {
     return this.#isDue
   }
 
-  /** For the coordinator, which takes a slice back as soon as it learns of its later term. */
+  /** For the coordinator, which takes back a slice that has a later term. */
   get fenced (): SliceTerm[] {
     return [...this.#fenced].filter(([slice]) => !this.held.has(slice))
   }

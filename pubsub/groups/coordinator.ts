@@ -13,7 +13,7 @@ import { LimitError } from '../../engine/errors.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
-import { coordinatorPatienceMs } from '../../engine/timing.js'
+import { coordinatorPatienceMs, heardLatelyMs } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { balance } from './balance.js'
 import type { Assignment, MemberBeat, SeatedMember, SliceTerm } from './member-protocol.js'
@@ -28,6 +28,8 @@ interface Grant {
   readonly life: string
   readonly term: number
   revokedMs?: number | undefined
+  /** Since when holders refuse it. */
+  fencedMs?: number
 }
 
 export class Coordinator {
@@ -104,11 +106,12 @@ export class Coordinator {
     else if (before.beat.life !== life) this.#end(before.beat.life)
     this.#seats.set(name, { name, beat, heardMs: nowMs })
     if (isLast) this.#end(life)
-    else this.#noteClaims(beat)
+    else this.#noteClaims(beat, nowMs)
     if (isLast && awayMs === 0) this.#unseat(name)
   }
 
-  #noteClaims ({ name, life, holds, fenced }: MemberBeat): void {
+  #noteClaims (beat: MemberBeat, nowMs: number): void {
+    const { name, life, holds, fenced } = beat
     const isGathering = this.#gathering !== undefined
     for (const [slice, term] of holds) {
       const isLatest = term > (this.#grants.get(slice)?.term ?? 0)
@@ -124,7 +127,10 @@ export class Coordinator {
       const later = refused.get(slice) ?? 0
       this.#term = Math.max(this.#term, later)
       const isGivenUp = grant.revokedMs !== undefined && !held.has(slice)
-      if (isGivenUp || later > grant.term) this.#grants.delete(slice)
+      // Two coordinators that answered each other at once would let neither member finish a batch.
+      const isFenced = later > grant.term &&
+        nowMs - (grant.fencedMs ??= nowMs) >= heardLatelyMs(beat)
+      if (isGivenUp || isFenced) this.#grants.delete(slice)
     }
   }
 

@@ -137,9 +137,9 @@ export class HandlerLoop implements Handling {
   #take (batch: ConsumedBatch): void {
     const { changes } = batch
     const commit = batch.commit.bind(undefined) // the batch itself would keep its changes
-    const ticket = { commit, terms: this.#member?.share.held, left: changes.length + 1 }
+    const [ticket, terms] = [{ commit, left: changes.length + 1 }, this.#member?.share.held]
     this.#batches.add(ticket)
-    this.#work.add(changes.map(change => ({ change, ticket })))
+    this.#work.add(changes.map(change => ({ change, terms, ticket })))
     this.#batches.done(ticket)
   }
 
@@ -150,7 +150,7 @@ export class HandlerLoop implements Handling {
     if (turns.isOver()) await turns.next()
     if (this.#isStopped) return 0
     // The next member may have handled a later state by now.
-    if (this.#member?.share.givesUp(shard, job.ticket.terms) === true) return undefined
+    if (this.#member?.share.givesUp(shard, job.terms) === true) return undefined
     try {
       await parts.handler(change, { attempt, signal: this.#stopping.signal })
       return undefined

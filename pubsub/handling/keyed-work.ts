@@ -9,9 +9,12 @@
  */
 import type { Change } from '../../engine/changes.js'
 import type { Timer, Timers } from '../../engine/ports.js'
+import type { Terms } from '../consumer-state/share.js'
 
 export interface KeyedJob<Ticket> {
   readonly change: Change
+  /** Of a member, as they were when the change was read. */
+  readonly terms: Terms | undefined
   /** That of the earliest change that it stands for. */
   readonly ticket: Ticket
 }
@@ -70,7 +73,7 @@ export class KeyedWork<Ticket> {
   #joined (earlier: KeyedJob<Ticket>, later: KeyedJob<Ticket>): KeyedJob<Ticket> {
     this.#options.onDone(later.ticket) // no commit passes the earlier one
     const changed = [...new Set([...earlier.change.changed, ...later.change.changed])]
-    return { change: { ...later.change, changed }, ticket: earlier.ticket }
+    return { ...later, change: { ...later.change, changed }, ticket: earlier.ticket }
   }
 
   /** A stop is for good. */

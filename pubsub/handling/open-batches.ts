@@ -5,14 +5,11 @@
  *   invariants   one commit at a time
  *                of two batches in a row that are done, the earlier one is let go
  */
-import type { Terms } from '../consumer-state/share.js'
 import type { ConsumedBatch } from '../consumer/options.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 
 export interface OpenBatch {
   readonly commit: ConsumedBatch['commit']
-  /** Of a member, as they were when the batch was given out. */
-  readonly terms: Terms | undefined
   /** Changes that are not done. */
   left: number
 }

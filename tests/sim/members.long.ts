@@ -23,13 +23,14 @@ function underFaults (): Promise<void> {
   const member = async ({ cache, random, sleep }: SimulatedProcess): Promise<void> => {
     const running = new Set<string>()
     const options = { group: 'g', member: true, concurrency: 4, batchSize: 20, backoffMs: 50 }
-    await cache.handle({ ...options, attempts: 1000 }, async change => {
+    await cache.handle({ ...options, attempts: 1000 }, async (change, { attempt }) => {
       const key = `${change.key}`
       if (running.has(key)) world.disorder ??= `${key} was handled twice at once`
       running.add(key)
       await sleep(random.int(1, 40))
       running.delete(key)
-      if (random.chance(0.3)) throw new Error('not now')
+      // A longer run of failures would outlast the wait for rest.
+      if (random.chance(0.3) && attempt < 5) throw new Error('not now')
       world.handled.set(key, [...world.handled.get(key) ?? [], Number(change.fields['n'])])
     }).ended
   }
@@ -90,16 +91,15 @@ const BUGS: Record<string, readonly [found: RegExp, plant: () => Undo]> = {
             jobs.map(job => ({ ...job, change: { ...job.change, key: apart(job.change.key) } }))
           )
         })],
-  'a coordinator for each member': [/came twice/,
-    () =>
-      patch(
-        ServedGroups.prototype,
-        'answer',
-        original =>
-          function (this: ServedGroups, group, beat) {
-            return original.call(this, `${group} ${beat.name}`, beat)
-          }
-      )]
+  'a coordinator for each member': [/came twice/, () =>
+    patch(
+      ServedGroups.prototype,
+      'answer',
+      original =>
+        function (this: ServedGroups, group, beat) {
+          return original.call(this, `${group} ${beat.name}`, beat)
+        }
+    )]
 }
 
 for (const [name, [message, plant]] of Object.entries(BUGS)) {

@@ -201,3 +201,22 @@ test('a key that is tried again when its shard moves is not lost (SPEC C25, C29)
   await group.time.wait(Promise.all([first.ended, second.drain()]))
   t.deepEqual([...done].sort(), keys)
 })
+
+test('a key that rests while its shard is lost and gained is handled (SPEC C29)', async t => {
+  const group = await Members.start(t)
+  const keys = await group.write('k', 20)
+  const done: string[] = []
+  const options = { group: 'g', member: true, backoffMs: 15_000 }
+  const handling = (await group.client('m1')).handle(options, ({ key }, { attempt }) => {
+    if (attempt === 1) throw new Error('not now')
+    done.push(key)
+  })
+  await group.rest()
+  const other = await group.join('m2')
+  other.work = () => new Promise(() => {})
+  await group.untilShares(['m1', 'm2'], [8, 8])
+  await group.close('m2')
+  await group.rest(20_000)
+  await group.time.wait(handling.drain())
+  t.deepEqual(done.sort(), keys)
+})
