@@ -57,7 +57,7 @@ export { AbortedError, BusyError, ClosedError, ConfigConflictError, ConfigError,
   LimitError, LogError, MillpondError, NotIndexedError, OutcomeUnknownError, OvertakenError,
   QueryError, RemoteError, ShadowedError, StoreError, TimeoutError, UnavailableError,
   UpdateRefusedError, ValueError, WriteConcernError, WritesFailedError, NameTakenError,
-  type Changed, type ErrorFacts, type FailedWrite } from './engine/errors.js'
+  GroupInUseError, type Changed, type ErrorFacts, type FailedWrite } from './engine/errors.js'
 
 // Bounds, and the ports that Wiring takes.
 export { limits, limitsWith, type Limits } from './engine/limits.js'

@@ -60,6 +60,13 @@ export class NameTakenError extends MillpondError {
   }
 }
 
+/** A consumer group has members that run, and the call is for one at rest. */
+export class GroupInUseError extends MillpondError {
+  constructor (message: string) {
+    super('GROUP_IN_USE', message, { changed: 'no', retryable: true })
+  }
+}
+
 /** A key or value crosses a bound of limits.ts. */
 export class LimitError extends MillpondError {
   constructor (message: string) {

@@ -86,11 +86,12 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   }
 
   /**
-   * Moves a consumer group, or makes one there. End its consumers first: one that runs goes on
-   * where it is, and after its next commit reads a shard that was moved back from the start.
+   * Moves a consumer group, or makes one there. End its consumers first. One that is no `member`
+   * is not noticed: it goes on where it is, and its commits do not count for a while.
    * @param to as `from` of a consumer
    * @returns what waits for the group there
-   * @throws as `forgetGroup`, and CursorError. Some shards may have been moved: repeat the call
+   * @throws as `forgetGroup`, CursorError, and GroupInUseError while members run. After an error
+   *   whose `changed` is not `no`, some shards may have been moved: repeat the call
    */
   resetGroup (group: string, to: From, options: ResetOptions = NONE): Promise<GroupLag> {
     this.assertOpen()

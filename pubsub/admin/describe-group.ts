@@ -58,7 +58,8 @@ export async function describeGroup (
   return { name, committedShards, members, lag: await lagAt(context, cursors, options) }
 }
 
-async function membersOf (
+/** @returns null where the coordinator does not answer */
+export async function membersOf (
   { router, requests }: ConsumerContext,
   consumerGroup: string,
   options: CallOptions

@@ -1,13 +1,14 @@
 /** Moves a consumer group to other cursors, or says what would wait there (SPEC C28). */
 import type { CallOptions } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, startOf } from '../../engine/cursor.js'
+import { GroupInUseError } from '../../engine/errors.js'
 import { eachInSteps, inTurns } from '../../engine/steps.js'
 import type { ConsumerContext } from '../context.js'
 import { joinTexts, type ShardCursor } from '../cursors/cursor-text.js'
 import type { CheckedFrom } from '../cursors/from.js'
 import { inPlaceOf } from '../cursors/in-place.js'
 import { cursorsSince } from '../cursors/time-search.js'
-import { cursorsOfGroup } from './describe-group.js'
+import { cursorsOfGroup, membersOf } from './describe-group.js'
 import { commitsOf } from './forget-group.js'
 import { lagAt, type GroupLag } from './group-lag.js'
 
@@ -18,7 +19,7 @@ export interface ResetOptions extends CallOptions {
 
 /**
  * @returns what waits for the group at these cursors
- * @throws as RequestClient.askHolder and Commits.write, CursorError: the call may be repeated
+ * @throws as RequestClient.askHolder and Commits.write, CursorError, GroupInUseError
  */
 export async function resetGroup (
   context: ConsumerContext,
@@ -31,6 +32,15 @@ export async function resetGroup (
   const targets = await cursorsOf(context, to, options)
   const lag = await lagAt(context, targets, options)
   if (preview) return lag
+  const [first] = (await membersOf(context, name, options) ?? []).filter(({ isAway }) => !isAway)
+  if (first !== undefined) {
+    throw new GroupInUseError(
+      `consumer group ${JSON.stringify(name)} has members, such as ${
+        JSON.stringify(first.name)
+      }: ` +
+        'end them before the reset'
+    )
+  }
   const committed = await cursorsOfGroup(context, name, options)
   const cursors: ShardCursor[] = []
   await inTurns(

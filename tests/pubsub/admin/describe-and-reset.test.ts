@@ -2,7 +2,7 @@ import test from 'ava'
 import { pause } from '../../../engine/base/pause.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { startCold } from '../../storage/spilling/cold-cluster.js'
-import { startCluster } from '../../support/cluster.js'
+import { CACHE, startCluster } from '../../support/cluster.js'
 import { fill, keysOf, lastCursor, read } from '../cursors/reading.js'
 
 const SMALL = { shards: 2, groups: 2, limits: limitsWith({ maxPassedPerPoll: 7 }) }
@@ -54,4 +54,20 @@ test('a reset gives what its preview said, and a preview changes nothing (SPEC C
     t.like(await time.wait(cache.resetGroup('g', to)), { keys })
     t.is(before = await waiting(), keys)
   }
+})
+
+test('a group is moved on past deletes that it has missed (SPEC C28)', async t => {
+  const timing = { tombstoneMinAgeMs: 100, tombstoneMaxAgeMs: 200, collectIntervalMs: 100 }
+  const cluster = await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1, timing })
+  const [cache, { time }] = [cluster.cache('a'), cluster]
+  await fill(cluster, cache, 'old', 10)
+  await read(cluster, cache, {})
+  await time.advance(100)
+  const since = time.ports('test').clock.wallMs()
+  await time.advance(100)
+  const keys = await fill(cluster, cache, 'new', 10)
+  await time.wait(cache.delete('old0'))
+  await time.until(() => cluster.node('a').status().caches[CACHE]?.liveEntries === 19, 'the drop')
+  await time.wait(cache.resetGroup('g', since))
+  t.deepEqual(keysOf(await read(cluster, cache, {})), keys)
 })
