@@ -136,6 +136,11 @@ export const groupArgument: Parse<string> = text => {
   }
 }
 
+export const memberName: Parse<string> = text => {
+  if (text !== '') return text
+  throw new ConfigError('--member "": give a name, or leave it out')
+}
+
 export const storeArgument: Parse<string> = text => {
   if (text !== '') return text
   throw new ConfigError('store "": give the id of a store, or the name of its node')

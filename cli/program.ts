@@ -28,7 +28,7 @@ import { usualSettings } from '../node/config.js'
 import type { CacheFlags, ClusterFlags } from './cluster.js'
 import { EXIT } from './failure.js'
 import { leastRatePerSecond } from '../engine/timing.js'
-import { beginningOf, durability, groupArgument, indexes, keyArgument, positiveNumber,
+import { beginningOf, durability, groupArgument, indexes, keyArgument, memberName, positiveNumber,
   storeArgument, wholeNumber, writeConcern } from './flags.js'
 import { atOption, Command, CommanderError, fieldsOption, formatOption, ifForgottenOption,
   keyOption, logLevelOption, metricsPortOption, withCache, withCluster, coldOption,
@@ -191,7 +191,11 @@ function createProgram (end: (status: number) => void): Command {
       'where a new group begins: earliest (default), latest, or a time such as 2027-01-04T09:00Z',
       beginningOf('--from')
     )
-    .option('--member [name]', 'share the shards with the other members, perhaps by a static name')
+    .option(
+      '--member [name]',
+      'share the shards with the other members, perhaps by a static name',
+      memberName
+    )
     .option('--prefix <text>', 'only keys that begin so')
     .option(
       '--rate <n>',

@@ -50,10 +50,13 @@ export async function runDescribeGroup (group: string, flags: CacheFlags): Promi
 
 export async function runResetGroup (group: string, flags: ResetFlags): Promise<number> {
   const { to, preview = false } = flags
-  const lag = await withClient(
-    flags,
-    client => starting(client.cache(flags.cache).resetGroup(group, to, { preview }))
-  )
+  const lag = await withClient(flags, async client => {
+    const cache = client.cache(flags.cache)
+    // A mistyped name would make a group, which holds back deletes for days.
+    const all = await starting(cache.consumerGroups())
+    if (!all.some(({ name }) => name === group)) throw noSuchGroup(group, flags.cache)
+    return await starting(cache.resetGroup(group, to, { preview }))
+  })
   await writeNdjson([{ group, isReset: !preview, lag }])
   return EXIT.ok
 }

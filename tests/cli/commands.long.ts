@@ -92,7 +92,9 @@ test.serial('a consumer group is described and reset, and read by a member', asy
   const lines = async (...args: string[]) => parseLines(await output(t, [...args, ...where.cache]))
   const consume = ['consume', '--group', 'g', '--until-idle', '300']
   await output(t, [...INGEST, ...where.cache], NDJSON)
-  t.like(await millpond(t, ['groups', 'describe', 'g', ...where.cache]), { status: 1 })
+  for (const verb of [['describe', 'g'], ['reset', 'g', '--to', 'latest']]) {
+    t.like(await millpond(t, ['groups', ...verb, ...where.cache]), { status: 1 })
+  }
   t.deepEqual(await lines(...consume, '--from', 'latest'), [])
   const [reset] = await lines('groups', 'reset', 'g', '--to', 'earliest')
   const [described] = await lines('groups', 'describe', 'g')

@@ -58,6 +58,7 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
     /--ack "most": give buffered, durable, majority, all or a number/],
   [['ingest', 'x.csv', '--key', 'k', '--fields', 'a,,b'], /--fields "a,,b"/],
   [['consume'], /'--group <group>' not specified/],
+  [['consume', '--group', 'g', '--member', ''], /--member "": give a name/],
   [['groups', 'reset', 'g', '--to', 'now'], /--to "now": give earliest/],
   [['consume', '--group', 'g', '--from', 'now'], /--from "now": give earliest, latest, or a time/],
   [['consume', '--group', 'g', '--rate', '-1'], /--rate "-1": give a number above 0/],
