@@ -50,17 +50,18 @@ export class MemberShare {
     return this.has(shard, then) && (this.#fenced.get(slice) ?? 0) <= (then.get(slice) as number)
   }
 
-  /**
-   * Whether the member is to lose the shard, or has. Its program leaves work undone then, so
-   * nothing of the slice is committed or read under that term any more.
-   */
-  givesUp (shard: number, then = this.held): boolean {
+  /** Whether the member has the shard under the same term as then, and is not to lose it. */
+  keeps (shard: number, then = this.held): boolean {
     const slice = this.topology.sliceOf(shard)
-    const [term = 0, wanted = 0] = [then.get(slice), this.#wanted.get(slice)]
-    if (wanted === term && this.has(shard, then)) return false
-    this.#fenced.set(slice, Math.max(term + 1, this.#fenced.get(slice) ?? 0))
-    this.refused(shard, term + 1)
-    return true
+    return this.has(shard, then) && this.#wanted.get(slice) === then.get(slice)
+  }
+
+  /** Work is left undone, so nothing of the slice is committed or read under that term any more. */
+  abandon (shard: number, then = this.held): void {
+    const slice = this.topology.sliceOf(shard)
+    const later = (then.get(slice) ?? 0) + 1
+    this.#fenced.set(slice, Math.max(later, this.#fenced.get(slice) ?? 0))
+    this.refused(shard, later)
   }
 
   get isLosing (): boolean {

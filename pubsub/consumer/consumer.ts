@@ -117,7 +117,7 @@ export class Consumer implements LiveConsumer {
     if (returned.aborted || shared.some(({ aborted }) => aborted)) end()
     await this.#heard()
     const { member } = this.#options
-    if (!this.#closed && member === undefined) await this.#beginning.take()
+    if (!this.#closed) await this.#beginning.prepare(member !== undefined)
     if (this.#closed) return
     const { context: { keepAlive, watch }, consumerGroup } = this.#scope
     this.#endKeepAlive = keepAlive.begin(consumerGroup)
@@ -218,6 +218,7 @@ export class Consumer implements LiveConsumer {
     const { context: { ports: { clock } }, positions } = this.#scope
     // To wait for a holder is not to see nothing new.
     if (positions.unknownGroups.size > 0 || this.#scope.share?.isStable === false) return Infinity
+    if (this.#options.isBusy?.() === true) return Infinity
     return this.#idleSinceMs + this.#options.stopWhenIdleMs - clock.monotonicMs()
   }
 
@@ -336,7 +337,7 @@ export class Consumer implements LiveConsumer {
   close (why: EndReason, error?: unknown): void {
     this.#end()
     everyStep([
-      () => this.#member?.beats.leave(),
+      () => this.#member?.leave(),
       () => this.#scope.context.watch.release(),
       ...this.#closers,
       () => this.#scope.report.ended(why, error)

@@ -139,7 +139,9 @@ export type CheckedOptions =
     readonly member: CheckedMember | undefined,
     readonly filter: Filter | undefined,
     /** For a handling, which has work of several batches at a time. */
-    readonly onMember?: (member: GroupMember) => void
+    readonly onMember?: (member: GroupMember) => void,
+    /** A handling with open work is not idle: its member would leave in the middle of that. */
+    readonly isBusy?: () => boolean
   }
 
 const KNOWN: ReadonlySet<string> = new Set<keyof ConsumeOptions>(['group', 'from', 'member',

@@ -9,6 +9,8 @@
  *   invariants   a beginning is committed before it is read from. Else the next consumer with
  *                `latest` would pass over what was written between the two
  */
+import { pause } from '../../engine/base/pause.js'
+import { unlessAborted } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, inGeneration, startOf,
   type Cursor } from '../../engine/cursor.js'
 import { eachInSteps, inTurns } from '../../engine/steps.js'
@@ -27,30 +29,58 @@ type ByShard = ReadonlyMap<number, Uint8Array>
 
 export class StartCursors {
   readonly #scope: ConsumerScope
-  readonly #commits: Pick<Commits, 'write'>
+  readonly #commits: Pick<Commits, 'read' | 'write'>
   readonly #from: CheckedFrom
 
-  constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>, from: CheckedFrom) {
+  constructor (scope: ConsumerScope, commits: Pick<Commits, 'read' | 'write'>, from: CheckedFrom) {
     this.#scope = scope
     this.#commits = commits
     this.#from = from
   }
 
   /**
-   * For a consumer of all shards, own cursors become positions at once: the cursor of a batch has
-   * to have them all, also those of placement groups that cannot be read yet.
+   * Call it once, before a member joins.
    * @throws CursorError, and what the program's function throws; nothing was committed then
    */
-  async take (): Promise<void> {
-    const { context: { router: { topology } }, positions, hasOwnCursors } = this.#scope
-    if (!hasOwnCursors) return
+  async prepare (isMember: boolean): Promise<void> {
+    try {
+      if (isMember && this.#from.kind === 'time') await this.#beginAll()
+      if (!isMember && this.#from.kind === 'own') await this.#takeOwn()
+    } catch (error) {
+      if (!this.#scope.ending.aborted) throw error
+    }
+  }
+
+  /**
+   * Else a shard would begin at the `latest` of whichever member reads it first. A placement group
+   * without a proven holder does so: the others are not kept waiting for it.
+   */
+  async #beginAll (): Promise<void> {
+    const { context: { router, slots, pace, ports }, ending } = this.#scope
+    const untilMs = ports.clock.monotonicMs() + pace().failureTimeoutMs
+    for (let groups = [...router.topology.allGroups()];;) {
+      const { cursors, left } = await this.#commits.read(groups, undefined, { isStart: true })
+      const begun = await this.settle(groups.filter(it => !left.includes(it)), cursors, () => true)
+      groups = [...left, ...begun.left]
+      if (groups.length === 0 || ports.clock.monotonicMs() >= untilMs) return
+      await unlessAborted(pause(ports.timers, slots.retryMs), ending, 'maybe')
+    }
+  }
+
+  /**
+   * Own cursors become positions at once: the cursor of a batch has to have them all, also those of
+   * placement groups that cannot be read yet.
+   */
+  async #takeOwn (): Promise<void> {
+    const { context: { router: { topology } }, positions } = this.#scope
     const own = await this.#load([...topology.allShards()])
     await this.#each(own, ([shard, cursor]) => positions.moveTo(shard, cursor))
   }
 
   async #load (shards: readonly number[]): Promise<ByShard> {
-    const [{ context, home }, from] = [this.#scope, this.#from]
-    const texts = from.kind === 'own' && shards.length > 0 ? await from.textsOf(shards) : []
+    const [{ context, home, ending }, from] = [this.#scope, this.#from]
+    if (from.kind !== 'own' || shards.length === 0) return new Map()
+    const texts = await unlessAborted(from.textsOf(shards), ending, 'no')
     return await inTurns(joinTexts(texts, home, context.limits), context) ?? new Map()
   }
 
@@ -58,7 +88,7 @@ export class StartCursors {
    * @param committed the group's cursors in these placement groups
    * @param isAwaited which of their shards are about to be read
    * @returns the cursors to go on at, and the placement groups to try again
-   * @throws as `take`
+   * @throws as `prepare`
    */
   async settle (
     groups: readonly number[],

@@ -4,6 +4,7 @@
  *
  *   even     the shares differ by one bundle at most
  *   sticky   a member loses only what it has above its share
+ *   away     a member that is away neither gets nor loses any
  *   near     of the bundles that move, a member gets those with a replica near it first
  */
 import type { Topology } from '../../engine/topology/topology.js'
@@ -12,6 +13,7 @@ export interface Taker {
   readonly name: string
   /** Placement groups. */
   readonly near: ReadonlySet<number>
+  readonly isAway?: boolean
 }
 
 /** Slices that go together. */
@@ -35,7 +37,7 @@ export function balance (
   takers: readonly Taker[],
   before: ReadonlyMap<number, string>
 ): Map<number, string> {
-  const sharers = new Map(takers.map(({ name, near }) => [name, { name, near, room: 0 }]))
+  const sharers = new Map(takers.map(taker => [taker.name, { ...taker, room: 0 }]))
   const bundles = [...topology.allGroups()].flatMap(group => {
     const all = topology.slicesOf(group)
     const pieces = takers.length > topology.shape.groups ? all.map(slice => [slice]) : [all]
@@ -45,14 +47,16 @@ export function balance (
       owner: slices.map(slice => sharers.get(before.get(slice) ?? '')).find(Boolean)
     }))
   })
-  for (const { owner } of bundles) if (owner !== undefined) owner.room--
+  const open = bundles.filter(({ owner }) => owner?.isAway !== true)
+  for (const { owner } of open) if (owner !== undefined) owner.room--
   // Those that have most get the larger shares.
-  const all = [...sharers.values()].sort((a, b) => a.room - b.room || (a.name < b.name ? -1 : 1))
+  const all = [...sharers.values()].filter(({ isAway }) => isAway !== true)
+    .sort((a, b) => a.room - b.room || (a.name < b.name ? -1 : 1))
   for (const [i, sharer] of all.entries()) {
-    sharer.room += Math.floor(bundles.length / all.length) + Number(i < bundles.length % all.length)
+    sharer.room += Math.floor(open.length / all.length) + Number(i < open.length % all.length)
   }
   const move = (fits: (taker: Sharer, bundle: Bundle) => boolean): void => {
-    for (const bundle of bundles) {
+    for (const bundle of open) {
       const { owner } = bundle
       if (owner !== undefined && owner.room >= 0) continue
       let taker: Sharer | undefined

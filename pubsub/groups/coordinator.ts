@@ -22,6 +22,8 @@ interface Seat {
   readonly name: string
   beat: MemberBeat
   heardMs: number
+  /** At the last balance. */
+  wasAway?: boolean
 }
 
 interface Grant {
@@ -75,6 +77,7 @@ export class Coordinator {
   /** @throws LimitError where the group has as many members as it may */
   answer (beat: MemberBeat): Assignment {
     const nowMs = this.clock.monotonicMs()
+    if (isReplaced(beat, this.#seats.get(beat.name), nowMs)) this.#end(beat.life)
     if (this.#ended.has(beat.life)) return { slices: [], members: 0, state: 'replaced' }
     if (nowMs - this.#heardMs > coordinatorPatienceMs(beat)) {
       this.#gathering = { sinceMs: nowMs, expected: 0 } // another node may have had the task
@@ -104,7 +107,7 @@ export class Coordinator {
     }
     if (before === undefined) this.#isBalanced = false
     else if (before.beat.life !== life) this.#end(before.beat.life)
-    this.#seats.set(name, { name, beat, heardMs: nowMs })
+    this.#seats.set(name, { ...before, name, beat, heardMs: nowMs })
     if (isLast) this.#end(life)
     else this.#noteClaims(beat, nowMs)
     if (isLast && awayMs === 0) this.#unseat(name)
@@ -148,11 +151,13 @@ export class Coordinator {
 
   #assign (nowMs: number, patienceMs: number): void {
     for (const seat of this.#seats.values()) if (isGone(seat, nowMs)) this.#unseat(seat.name)
-    if (!this.#isBalanced) {
-      const takers = [...this.#seats].map(([name, { beat }]) => ({
-        name,
-        near: new Set(beat.near)
-      }))
+    const seats = [...this.#seats.values()]
+    // The last balance may have passed over a member that is back now.
+    if (!this.#isBalanced || seats.some(seat => seat.wasAway === true && isThere(seat, nowMs))) {
+      for (const seat of seats) seat.wasAway = !isThere(seat, nowMs)
+      const takers = seats.map(({ name, beat, wasAway = false }) => (
+        { name, near: new Set(beat.near), isAway: wasAway }
+      ))
       this.#targets = balance(this.topology, takers, this.#targets)
       this.#isBalanced = true
     }
@@ -187,6 +192,12 @@ export class Coordinator {
 
 function isThere ({ beat, heardMs }: Seat, nowMs: number): boolean {
   return !beat.isLast && nowMs - heardMs < beat.failureTimeoutMs
+}
+
+/** Whether a later life has the name of this beat. */
+function isReplaced ({ life, ageMs }: MemberBeat, seat: Seat | undefined, nowMs: number): boolean {
+  if (seat === undefined || seat.beat.life === life || !isThere(seat, nowMs)) return false
+  return seat.heardMs - seat.beat.ageMs > nowMs - ageMs
 }
 
 function isGone (seat: Seat, nowMs: number): boolean {

@@ -20,6 +20,8 @@ export function beatWithin (limits: Limits) {
     name,
     /** Tells two processes of one name apart. */
     life: name,
+    /** Of that life. It tells the later of two, whatever their clocks say. */
+    ageMs: v.count,
     /** Grows with each beat of a life: they may overtake each other. */
     sequence: v.count,
     heartbeatMs: v.number(),

@@ -18,7 +18,9 @@ export interface DeadLetters {
   replace(key: string, fields: Fields, options: { readonly ack: 'durable' }): Promise<unknown>
 }
 
-export interface HandleOptions extends Omit<ConsumeOptions, 'tellsCaughtUp'> {
+export interface HandleOptions extends Omit<ConsumeOptions, 'tellsCaughtUp' | 'from'> {
+  /** As of `consume`, but no cursors: a handling has none to give. */
+  readonly from?: 'earliest' | 'latest' | Date | number
   /** Calls of the handler at a time, 1 to 10,000. Never two for one key. Default 1. */
   readonly concurrency?: number
   /** Calls for a key that fails each time, 1 to 10,000. Default 5. */
@@ -26,9 +28,9 @@ export interface HandleOptions extends Omit<ConsumeOptions, 'tellsCaughtUp'> {
   /** The pause after the first failure of a key. It doubles, up to 30 s. Default 100. */
   readonly backoffMs?: number
   /**
-   * Takes a key whose attempts are used up: `{ reason, attempts, group, deleted, record }`. Give
-   * each group another cache than the one it reads. Default: the handling stops, and `ended`
-   * rejects with the handler's error.
+   * Takes a key whose attempts are used up: `{ reason, attempts, group, deleted, record }`, without
+   * a record that is too large or deep for a field. Give each group another cache than the one it
+   * reads. Default: the handling stops, and `ended` rejects with the handler's error.
    */
   readonly deadLetters?: DeadLetters
   /** As `resets` of a batch. It is awaited after all earlier changes, and before all later ones. */
@@ -39,7 +41,11 @@ export interface Handling {
   /** No further call of the handler begins. A member keeps its shards. */
   pause(): void
   resume(): void
-  /** Reads no more, finishes what was read, commits that, and ends. @returns `ended` */
+  /**
+   * Reads no more, finishes what was read, retries included, commits that, and ends. A handler may
+   * call it, but must not await it.
+   * @returns `ended`
+   */
   drain(): Promise<void>
   /**
    * Resolves after a drain, `stopWhenIdleMs`, the `signal`, or the close of the node or client,

@@ -6,20 +6,18 @@
  *   batches --> keyed-work.ts --> the handler --fails too often--> dead letters, or the stop
  *                    '--> open-batches.ts --> commits
  */
-import { messageOf } from '../../engine/base/thrown.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
 import { handlerBackoffMs } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import { consumeChecked } from '../consumer/consume.js'
 import type { CheckedOptions, ConsumedBatch } from '../consumer/options.js'
 import type { ConsumerContext } from '../context.js'
+import type { Terms } from '../consumer-state/share.js'
 import type { GroupMember } from '../member/group-member.js'
+import { storeDeadLetter } from './dead-letters.js'
 import type { CheckedHandling, Handler, Handling } from './handle-options.js'
-import { KeyedWork, type KeyedJob } from './keyed-work.js'
+import { KeyedWork, type JobOutcome, type KeyedJob } from './keyed-work.js'
 import { OpenBatches, type OpenBatch } from './open-batches.js'
-
-/** Of a reason in a dead letter. */
-const REASON_CHARACTERS = 1000
 
 export interface HandlingParts extends CheckedHandling {
   readonly context: ConsumerContext
@@ -35,7 +33,7 @@ export class HandlerLoop implements Handling {
   readonly #batches: OpenBatches
   readonly #stopping = new AbortController()
   /** The loop, and a hand-over of its member. */
-  readonly #waits = new Map<() => boolean, () => void>()
+  readonly #waits = new Map<() => void, () => boolean>()
   #member: GroupMember | undefined
   #isDraining = false
   #failure: { readonly error: unknown } | undefined
@@ -80,11 +78,11 @@ export class HandlerLoop implements Handling {
   }
 
   #look (): void {
-    for (const [holds, resolve] of this.#waits) if (holds() && this.#waits.delete(holds)) resolve()
+    for (const [end, holds] of this.#waits) if (holds() && this.#waits.delete(end)) end()
   }
 
   #until (holds: () => boolean): Promise<void> {
-    return new Promise(resolve => holds() ? resolve() : this.#waits.set(holds, resolve))
+    return new Promise(resolve => holds() ? resolve() : this.#waits.set(resolve, holds))
   }
 
   async #run (): Promise<void> {
@@ -92,13 +90,15 @@ export class HandlerLoop implements Handling {
     const signals = [closing, signal].filter(each => each !== undefined)
     const listeners = signals.map(each => onAbort(each, () => this.#stop()))
     if (signals.some(({ aborted }) => aborted)) this.#stop()
-    const isHandedOver = (): boolean => this.#batches.isSettled || this.#isStopped
+    // A key that rests is not waited for: all other shards would pause with it.
+    const isQuiet = (): boolean => this.#work.running === 0 && !this.#batches.isCommitting
+    const isBusy = (): boolean => this.#work.size > 0
     const onMember = (member: GroupMember): void => {
       this.#member = member
-      member.finishing = () => this.#until(() => isHandedOver())
+      member.finishing = () => this.#until(isQuiet)
     }
     // A member leaves only behind its last commit, so the consumer gets no signal.
-    const batches = consumeChecked(context, { ...consuming, onMember }, closing)
+    const batches = consumeChecked(context, { ...consuming, onMember, isBusy }, closing)
     await this.#read(batches).catch((error: unknown) => this.#stop({ error }))
     await this.#until(() => this.#isStopped ? this.#work.running === 0 : this.#work.size === 0)
     await this.#batches.finish().catch((error: unknown) => {
@@ -126,7 +126,8 @@ export class HandlerLoop implements Handling {
       if (batch.resets.length > 0) {
         await this.#until(() => work.size === 0 || this.#isStopped)
         if (this.#isStopped) return
-        await onReset(batch.resets)
+        const resets = batch.resets.filter(shard => this.#keepsOrAbandons(shard))
+        if (resets.length > 0) await onReset(resets)
       }
       this.#take(batch)
       // Changes that wait in the cache stay current. So as few as can be wait here.
@@ -143,33 +144,37 @@ export class HandlerLoop implements Handling {
     this.#batches.done(ticket)
   }
 
-  async #attempt (job: KeyedJob<OpenBatch>, attempt: number): Promise<number | undefined> {
+  /** The next member of a shard may have handled a later state by now. */
+  #keepsOrAbandons (shard: number, then?: Terms): boolean {
+    const share = this.#member?.share
+    if (share === undefined || share.keeps(shard, then)) return true
+    share.abandon(shard, then)
+    return false
+  }
+
+  async #attempt ({ change, terms }: KeyedJob<OpenBatch>, attempt: number): Promise<JobOutcome> {
     const { context: { ports, onEvent, router }, consuming: { group }, ...parts } = this.#parts
-    const { change, change: { key, shard, deleted, fields } } = job
     const turns = turnsOf(ports)
     if (turns.isOver()) await turns.next()
-    if (this.#isStopped) return 0
-    // The next member may have handled a later state by now.
-    if (this.#member?.share.givesUp(shard, job.terms) === true) return undefined
+    if (!this.#work.isGoing) return 'put-off'
+    if (!this.#keepsOrAbandons(change.shard, terms)) return 'done'
     try {
       await parts.handler(change, { attempt, signal: this.#stopping.signal })
-      return undefined
+      return 'done'
     } catch (error) {
-      if (this.#stopping.signal.aborted) return 0
+      if (this.#isStopped) return 'put-off'
       const isLast = attempt >= parts.attempts
       const outcome = !isLast ? 'retry' : parts.deadLetters ? 'dead-letter' : 'stop'
       const of = { cache: router.cache, consumerGroup: group }
-      onEvent({ type: 'handler-threw', ...of, key, attempt, outcome, error })
+      onEvent({ type: 'handler-threw', ...of, key: change.key, attempt, outcome, error })
       if (!isLast) return handlerBackoffMs(parts.backoffMs, attempt)
       try {
         if (parts.deadLetters === undefined) throw error
-        const reason = messageOf(error).slice(0, REASON_CHARACTERS).toWellFormed()
-        const letter = { reason, attempts: attempt, group, deleted, record: fields }
-        await parts.deadLetters.replace(key, letter, { ack: 'durable' })
-        return undefined
+        await storeDeadLetter(parts.deadLetters, change, { error, attempts: attempt, group })
+        return 'done'
       } catch (last) {
         this.#stop({ error: last })
-        return 0
+        return 'put-off'
       }
     }
   }

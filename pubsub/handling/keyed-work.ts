@@ -25,11 +25,14 @@ interface KeyState<Ticket> {
   rest: Timer | undefined
 }
 
+/** A number is the pause before the next attempt. One that is `put-off` does not count. */
+export type JobOutcome = 'done' | 'put-off' | number
+
 export interface KeyedWorkOptions<Ticket> {
   readonly concurrency: number
   readonly timers: Timers
-  /** It never rejects. @returns the pause before the next attempt; undefined where it is done */
-  readonly run: (job: KeyedJob<Ticket>, attempt: number) => Promise<number | undefined>
+  /** It never rejects. It puts a job off only while the work is not going. */
+  readonly run: (job: KeyedJob<Ticket>, attempt: number) => Promise<JobOutcome>
   /** Is called once for each job that was added, unless the work stops. */
   readonly onDone: (ticket: Ticket) => void
   /** Is called when a run has ended. */
@@ -56,6 +59,10 @@ export class KeyedWork<Ticket> {
   /** Keys that wait for nothing but their turn. */
   get ready (): number {
     return this.#ready.size
+  }
+
+  get isGoing (): boolean {
+    return this.#state === 'going'
   }
 
   add (jobs: readonly KeyedJob<Ticket>[]): void {
@@ -97,21 +104,24 @@ export class KeyedWork<Ticket> {
     const job = state.waiting as KeyedJob<Ticket>
     state.waiting = undefined as KeyedJob<Ticket> | undefined
     this.running++
-    const restMs = await run(job, state.failures + 1)
+    const outcome = await run(job, state.failures + 1)
     this.running--
     const later = state.waiting
-    if (restMs === undefined) {
+    if (outcome === 'done') {
       state.failures = 0
       if (later === undefined) this.#keys.delete(key)
       else this.#ready.add(key)
       onDone(job.ticket)
     } else if (this.#state !== 'stopped') {
-      state.failures++
       state.waiting = later === undefined ? job : this.#joined(job, later)
-      state.rest = timers.after(restMs, () => {
-        this.#ready.add(key)
-        this.#start()
-      })
+      if (outcome === 'put-off') this.#ready.add(key)
+      else {
+        state.failures++
+        state.rest = timers.after(outcome, () => {
+          this.#ready.add(key)
+          this.#start()
+        })
+      }
     }
     this.#start()
     onProgress()

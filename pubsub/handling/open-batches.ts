@@ -23,8 +23,8 @@ export class OpenBatches {
   /** @param onEnd hears of the end of commits, and of an error that trying again does not mend */
   constructor (private readonly onEnd: (failure?: { readonly error: unknown }) => void) {}
 
-  get isSettled (): boolean {
-    return this.#open.length === 0 && this.#committing === undefined
+  get isCommitting (): boolean {
+    return this.#committing !== undefined
   }
 
   /** Its `left` counts one more than its changes, until `done` is called for that too. */

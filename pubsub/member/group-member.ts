@@ -5,7 +5,6 @@
  *   lost     the program asks for its next batch --> its commits end --> forget --> tell at once
  */
 import { settledWithin } from '../../engine/base/settled-within.js'
-import { coordinatorPatienceMs } from '../../engine/timing.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { ShardPosition } from '../consumer-state/positions.js'
 import { MemberShare, type Terms } from '../consumer-state/share.js'
@@ -21,7 +20,7 @@ export interface GroupMemberParts {
 export class GroupMember {
   readonly share: MemberShare
   readonly beats: MemberBeats
-  /** Resolves once work that goes on beside the reading is committed. */
+  /** Resolves once no work goes on beside the reading. It never rejects. */
   finishing: (() => Promise<void>) | undefined
   /** As many as the program has begun. */
   readonly #commits = new Set<Promise<unknown>>()
@@ -54,7 +53,7 @@ export class GroupMember {
     const { share, scope: { report, ending, context: { ports, pace } }, parts } = this
     if (share.isLosing) {
       const work = Promise.all([this.finishing?.(), ...this.#commits])
-      await settledWithin(work, ports.timers, coordinatorPatienceMs(pace()))
+      await settledWithin(work, ports.timers, pace().failureTimeoutMs)
     }
     if (!share.isDue || ending.aborted) return
     const slices = share.apply()
@@ -66,6 +65,11 @@ export class GroupMember {
       parts.onGained(gained)
     }
     report.assigned(this.beats.name, gained, lost, share.shardCount)
+  }
+
+  leave (): void {
+    if (this.finishing === undefined) this.beats.leave()
+    else void this.finishing().then(() => this.beats.leave())
   }
 
   /** A holder that misses it refuses the last member only once this one has asked there. */

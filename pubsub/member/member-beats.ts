@@ -23,14 +23,15 @@ export function coordinatorsOf ({ cache, nodes }: Router, consumerGroup: string)
 
 export class MemberBeats {
   readonly #life: string
+  readonly #beganMs: number
   #sequence = 0
   #answered = 0
   #members = 0
   #timer: Timer | undefined
   /** The node that is asked, and since when it has not answered. */
   #coordinator: { readonly node: string, silentSinceMs: number | undefined } | undefined
-  /** By node, until when it is passed over. */
-  readonly #avoided = new Map<string, number>()
+  /** Nodes that are passed over until they answer, and whether one is being asked. */
+  readonly #avoided = new Map<string, boolean>()
   #hasLeft = false
   #failure: { readonly error: unknown } | undefined
 
@@ -41,7 +42,8 @@ export class MemberBeats {
     private readonly options: CheckedMember,
     private readonly onNews: () => void
   ) {
-    const { random } = scope.context.ports
+    const { random, clock } = scope.context.ports
+    this.#beganMs = clock.monotonicMs()
     this.#life = [random.uint32(), random.uint32()].map(word => word.toString(36)).join('-')
   }
 
@@ -79,7 +81,7 @@ export class MemberBeats {
   }
 
   async #send (isLast: boolean): Promise<void> {
-    const { context: { router, requests, pace }, consumerGroup, report, ending } = this.scope
+    const { context: { router, requests, pace, ports }, consumerGroup, report, ending } = this.scope
     const sequence = ++this.#sequence
     try {
       const { heartbeatMs, failureTimeoutMs } = pace()
@@ -87,6 +89,7 @@ export class MemberBeats {
       const beat = {
         name: this.name,
         life: this.#life,
+        ageMs: Math.floor(ports.clock.monotonicMs() - this.#beganMs),
         sequence,
         heartbeatMs,
         failureTimeoutMs,
@@ -132,19 +135,33 @@ export class MemberBeats {
   #choose (): string {
     const { context: { router, pace, ports: { clock } }, consumerGroup } = this.scope
     const nowMs = clock.monotonicMs()
-    for (const [node, untilMs] of this.#avoided) if (untilMs <= nowMs) this.#avoided.delete(node)
     const { node: last = '', silentSinceMs = nowMs } = this.#coordinator ?? {}
     // By beats too: a process that stood still has not waited for anything.
     const isSilent = nowMs - silentSinceMs >= coordinatorPatienceMs(pace()) &&
       this.#sequence - this.#answered > 2
-    if (isSilent) this.#avoided.set(last, nowMs + pace().failureTimeoutMs * 2)
+    if (isSilent) this.#avoided.set(last, false)
     const nodes = coordinatorsOf(router, consumerGroup)
     if (nodes.every(node => this.#avoided.has(node))) this.#avoided.clear()
+    for (const [node, isAsked] of this.#avoided) {
+      if (!nodes.includes(node)) this.#avoided.delete(node)
+      else if (!isAsked) this.#probe(node)
+    }
     const node = nodes.find(each => !this.#avoided.has(each))
     if (node === undefined) {
       throw new UnavailableError(`no node that runs ${router.cache} is there to assign its shards`)
     }
     this.#coordinator = { node, silentSinceMs: node === last && !isSilent ? silentSinceMs : nowMs }
     return node
+  }
+
+  /** The other members may never have left that node. */
+  #probe (node: string): void {
+    const { context: { router: { cache }, requests, pace }, consumerGroup, ending } = this.scope
+    const call = requests.begin({ timeoutMs: Math.ceil(pace().heartbeatMs), signal: ending })
+    this.#avoided.set(node, true)
+    requests.ask(node, 'members', { cache, consumerGroup }, call).then(
+      () => this.#avoided.delete(node),
+      () => this.#avoided.has(node) && this.#avoided.set(node, false)
+    )
   }
 }

@@ -24,7 +24,7 @@ function underFaults (): Promise<void> {
     const running = new Set<string>()
     const options = { group: 'g', member: true, concurrency: 4, batchSize: 20, backoffMs: 50 }
     await cache.handle({ ...options, attempts: 1000 }, async (change, { attempt }) => {
-      const key = `${change.key}`
+      const key = change.key.valueOf() // a planted bug boxes it
       if (running.has(key)) world.disorder ??= `${key} was handled twice at once`
       running.add(key)
       await sleep(random.int(1, 40))

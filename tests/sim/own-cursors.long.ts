@@ -55,6 +55,6 @@ test.serial('a copy with its own cursors is right under faults (SPEC C22)', asyn
 })
 
 test.serial('a consumer that goes by its group instead is found', async t => {
-  t.teardown(patch(StartCursors.prototype, 'take', () => async () => {}))
+  t.teardown(patch(StartCursors.prototype, 'prepare', () => async () => {}))
   await t.throwsAsync(copyUnderFaults(), { instanceOf: SimulationError })
 })

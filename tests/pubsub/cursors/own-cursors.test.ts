@@ -120,3 +120,12 @@ test('a cursor that cannot be is refused by name, and nothing is committed', asy
       /from\[1\]/], [1.7e9, /not in seconds/], [new Date(NaN), /a time/], [{}, /a Date/]] as const
   ) t.throws(() => cache.consume({ group: 'g', from: from as never }), { message })
 })
+
+test('a signal ends a consumer whose function gives no cursors', async t => {
+  const cluster = await startCluster(t, ['a'])
+  for (const member of [false, true]) {
+    const stop = new AbortController()
+    const from = (): Promise<never> => new Promise(() => stop.abort())
+    t.deepEqual(await read(cluster, cluster.cache('a'), { from, member, signal: stop.signal }), [])
+  }
+})

@@ -1,6 +1,10 @@
 /** A function for each change: order, retries, dead letters, and the ways to end. */
 import test, { type ExecutionContext } from 'ava'
 import { pause } from '../../../engine/base/pause.js'
+import type { Value } from '../../../engine/base/values.js'
+import { limits } from '../../../engine/limits.js'
+import { Turns } from '../../../engine/turns.js'
+import { patch } from '../../../sim/patch.js'
 import { CACHE, startCluster } from '../../support/cluster.js'
 import { fill, keysOf, read } from '../cursors/reading.js'
 
@@ -68,6 +72,35 @@ test('a key whose attempts are used up becomes a dead letter (SPEC C29)', async 
   const full = { replace: () => Promise.reject(new Error('full')) }
   await t.throwsAsync(time.wait(handle('h', full)), { message: 'full' })
   t.true(keysOf(await read(cluster, cache, { group: 'h' })).includes('k7'))
+})
+
+test('a record that no dead letter can hold is left out of it (SPEC C29)', async t => {
+  const { cache, dead, time } = await filled(t, 1)
+  let deep: Value = 1
+  for (let depth = 0; depth < limits.maxValueDepth; depth++) deep = [deep]
+  await time.wait(cache.put('k0', { deep }))
+  const options = { group: 'g', attempts: 1, deadLetters: dead, stopWhenIdleMs: 1000 }
+  await time.wait(cache.handle(options, () => Promise.reject(new Error('no'))).ended)
+  t.deepEqual(await time.wait(dead.get('k0')), {
+    reason: 'no',
+    attempts: 1,
+    group: 'g',
+    deleted: false
+  })
+})
+
+test.serial('a call that waits for its turn does not begin in a pause (SPEC C29)', async t => {
+  const { cache, time, sleep } = await filled(t)
+  let calls = 0
+  const handling = cache.handle({ group: 'g', concurrency: 50 }, () => {
+    if (++calls > 1) return
+    const undo = patch(Turns.prototype, 'isOver', () => () => true)
+    void Promise.resolve().then(undo).then(() => handling.pause())
+  })
+  await time.wait(sleep(1000))
+  t.is(calls, 1)
+  await time.wait(handling.drain())
+  t.is(calls, 100)
 })
 
 test('a pause begins nothing, and a drain finishes and commits (SPEC C29)', async t => {

@@ -187,36 +187,65 @@ test('members share the rate of their group, and are described (SPEC C24, C27)',
   })
 })
 
-test('a key that is tried again when its shard moves is not lost (SPEC C25, C29)', async t => {
+test('members with `latest` all begin at the call of the first (SPEC C23, C24)', async t => {
   const group = await Members.start(t)
-  const keys = await group.write('k')
-  const done = new Set<string>()
-  const options = { group: 'g', member: true, attempts: 100, concurrency: 8 }
-  const first = (await group.client('m1')).handle(options, () => Promise.reject(new Error('no')))
-  await group.rest()
-  const second = (await group.client('m2')).handle(options, ({ key }) => done.add(key))
-  await group.rest(20_000)
-  await group.close('m1')
-  await group.rest()
-  await group.time.wait(Promise.all([first.ended, second.drain()]))
-  t.deepEqual([...done].sort(), keys)
+  await group.write('old')
+  const first = await group.join('m1', { from: 'latest' })
+  await group.rest(300) // it has no shard yet
+  first.stop()
+  const keys = await group.write('new')
+  for (const name of ['m2', 'm3']) await group.join(name, { from: 'latest' })
+  await group.rest(3000)
+  t.deepEqual(group.delivered, keys)
 })
 
-test('a key that rests while its shard is lost and gained is handled (SPEC C29)', async t => {
+test('a member goes back to its coordinator as soon as that answers (SPEC C24)', async t => {
   const group = await Members.start(t)
-  const keys = await group.write('k', 20)
-  const done: string[] = []
-  const options = { group: 'g', member: true, backoffMs: 15_000 }
-  const handling = (await group.client('m1')).handle(options, ({ key }, { attempt }) => {
-    if (attempt === 1) throw new Error('not now')
-    done.push(key)
-  })
-  await group.rest()
-  const other = await group.join('m2')
-  other.work = () => new Promise(() => {})
+  for (const name of ['m1', 'm2']) await group.join(name)
   await group.untilShares(['m1', 'm2'], [8, 8])
-  await group.close('m2')
-  await group.rest(20_000)
-  await group.time.wait(handling.drain())
-  t.deepEqual(done.sort(), keys)
+  await group.rest(1000)
+  const { length } = group.events
+  group.network.partition('m1', group.coordinator)
+  await group.rest(2000)
+  group.network.heal()
+  await group.rest(10_000)
+  t.is(group.lostSince(length), 0)
+})
+
+test('a new coordinator keeps the later of two processes of one name (SPEC C24)', async t => {
+  const group = await Members.start(t)
+  const earlier = await group.join('x1', { member: { name: 'x' } })
+  await group.untilShares(['x1'], [16])
+  group.network.disconnect('x1')
+  await group.join('x2', { member: { name: 'x' } })
+  await group.untilShares(['x2'], [16])
+  group.kill(group.coordinator)
+  await group.rest(10_000)
+  group.network.reconnect('x1')
+  t.like(await group.time.wait(earlier.ended), { code: 'NAME_TAKEN' })
+  await group.rest()
+  t.is(group.shardsOf('x2'), 16)
+})
+
+test('a static member is given no more shards while it is away (SPEC C24)', async t => {
+  const group = await Members.start(t)
+  for (const name of 'xyz') await group.join(name, { member: name === 'z' ? true : { name } })
+  await group.untilShares(['x', 'y', 'z'], [6, 6, 4])
+  const kept = group.shardsOf('x')
+  for (const name of 'xz') await group.close(name)
+  t.true(await group.untilShares(['y'], [16 - kept]) <= 1000)
+  await group.join('x2', { member: { name: 'x' } })
+  await group.untilShares(['x2', 'y'], [8, 8])
+})
+
+test('a group with members is not reset (SPEC C28)', async t => {
+  const group = await Members.start(t)
+  const reset = (preview: boolean) =>
+    group.time.wait(group.cache('a').resetGroup('g', 'earliest', { preview }))
+  await group.join('m1', { member: { name: 'x' } })
+  await group.untilShares(['m1'], [16])
+  await t.throwsAsync(reset(false), { code: 'GROUP_IN_USE', message: /"x"/ })
+  await reset(true)
+  await group.close('m1')
+  await reset(false)
 })

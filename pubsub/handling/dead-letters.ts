@@ -1,0 +1,30 @@
+/** Stores a key whose attempts are used up, so that a commit may pass it (SPEC C29). */
+import { messageOf } from '../../engine/base/thrown.js'
+import type { Change } from '../../engine/changes.js'
+import { MillpondError } from '../../engine/errors.js'
+import type { DeadLetters } from './handle-options.js'
+
+const REASON_CHARACTERS = 1000
+/** Codes of a write that can never be taken as it is. */
+const UNFIT: ReadonlySet<string> = new Set(['LIMIT_EXCEEDED', 'VALUE_REFUSED'])
+
+/** @throws as the `replace` of a cache */
+export async function storeDeadLetter (
+  letters: DeadLetters,
+  { key, deleted, fields }: Change,
+  { error, ...facts }: {
+    readonly error: unknown,
+    readonly attempts: number,
+    readonly group: string
+  }
+): Promise<void> {
+  const reason = messageOf(error).slice(0, REASON_CHARACTERS).toWellFormed()
+  const letter = { reason, ...facts, deleted }
+  try {
+    await letters.replace(key, { ...letter, record: fields }, { ack: 'durable' })
+  } catch (refusal) {
+    if (!(refusal instanceof MillpondError && UNFIT.has(refusal.code))) throw refusal
+    // A record may be larger or deeper than one field. It would stop its group for good.
+    await letters.replace(key, letter, { ack: 'durable' })
+  }
+}

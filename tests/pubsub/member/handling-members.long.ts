@@ -1,0 +1,90 @@
+/** Members that call a function for each change, while their shards move. All times are virtual. */
+import test from 'ava'
+import type { HandleOptions } from '../../../pubsub/handling/handle-options.js'
+import { Members } from './members.js'
+
+test('a key that is tried again when its shard moves is not lost (SPEC C25, C29)', async t => {
+  const group = await Members.start(t)
+  const keys = await group.write('k')
+  const done = new Set<string>()
+  const options = { group: 'g', member: true, attempts: 100, concurrency: 8 }
+  const first = (await group.client('m1')).handle(options, () => Promise.reject(new Error('no')))
+  await group.rest()
+  const second = (await group.client('m2')).handle(options, ({ key }) => done.add(key))
+  await group.rest(20_000)
+  await group.close('m1')
+  await group.rest()
+  await group.time.wait(Promise.all([first.ended, second.drain()]))
+  t.deepEqual([...done].sort(), keys)
+})
+
+test('a key that rests while its shard is lost and gained is handled (SPEC C29)', async t => {
+  const group = await Members.start(t)
+  const keys = await group.write('k', 20)
+  const done: string[] = []
+  const options = { group: 'g', member: true, backoffMs: 15_000 }
+  const handling = (await group.client('m1')).handle(options, ({ key }, { attempt }) => {
+    if (attempt === 1) throw new Error('not now')
+    done.push(key)
+  })
+  await group.rest()
+  const other = await group.join('m2')
+  other.work = () => new Promise(() => {})
+  await group.untilShares(['m1', 'm2'], [8, 8])
+  await group.close('m2')
+  await group.rest(20_000)
+  await group.time.wait(handling.drain())
+  t.deepEqual(done.sort(), keys)
+})
+
+const ENDS: Record<string, Partial<HandleOptions>> = {
+  'another member joins': {},
+  'nothing new comes': { stopWhenIdleMs: 100 }
+}
+
+for (const [name, options] of Object.entries(ENDS)) {
+  test(`a member keeps a shard while its calls run, though ${name} (SPEC C29)`, async t => {
+    const group = await Members.start(t)
+    const keys = await group.write('k', 20)
+    const begun: string[] = []
+    const handle = async (member: string, more = {}) =>
+      (await group.client(member)).handle(
+        { group: 'g', member: true, concurrency: 100, ...more },
+        async ({ key }) => {
+          begun.push(key)
+          await group.sleep(2800)
+        }
+      )
+    const first = await handle('m1', options)
+    await group.time.until(() => begun.length === keys.length, 'all calls')
+    const second = await handle('m2')
+    await group.rest(10_000)
+    await group.time.wait(Promise.all([first.drain(), second.drain()]))
+    t.deepEqual(begun.sort(), keys)
+  })
+}
+
+test('a member forgets no shard that it has lost meanwhile (SPEC C29)', async t => {
+  const group = await Members.start(t)
+  const cache = await group.client('m1')
+  await group.write('k')
+  await group.rest(100)
+  for (const to of ['latest', 'earliest']) await group.time.wait(cache.resetGroup('g', to))
+  let release = (): void => {}
+  const held = new Promise<void>(resolve => release = resolve)
+  const forgotten: number[] = []
+  const onReset = (shards: readonly number[]) => forgotten.push(...shards)
+  const options = { group: 'g', member: true, concurrency: 100, batchSize: 4, onReset }
+  const handling = cache.handle(options, () => held)
+  await group.rest()
+  const other = await group.join('m2')
+  await group.untilShares(['m2'], [8])
+  await group.rest()
+  const { length } = forgotten
+  release()
+  await group.rest()
+  const [late, moved] = [forgotten.slice(length), other.keys.map(key => cache.shardOf(key))]
+  t.true(late.length > 0)
+  t.deepEqual(late.filter(shard => moved.includes(shard)), [])
+  await group.time.wait(handling.drain())
+})
