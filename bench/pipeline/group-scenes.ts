@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { TaskProcess, programBeside } from '../../cli/demo/cold/task-process.js'
 import { atMost, median, type Target } from '../measure.js'
 import type { GroupPlace, GroupTasks } from './group-process.js'
+import { slowDay } from './slow-day.js'
 import type { Figures } from './trials.js'
 
 const RECORDS = 400_000
@@ -103,5 +104,9 @@ function rebalance (shards: number): GroupScene {
 
 export const GROUP_SCENES: readonly GroupScene[] = [
   { name: 'group speed', play: speed },
-  ...[64, 10_000, 30_000].map(rebalance)
+  ...[64, 10_000, 30_000].map(rebalance),
+  {
+    name: 'slow day',
+    play: async (_, quick) => ({ figures: [], targets: await slowDay('slow day', quick) })
+  }
 ]
