@@ -4,6 +4,8 @@ import { Coordinator } from '../../pubsub/groups/coordinator.js'
 import { ServedGroups } from '../../pubsub/groups/served-groups.js'
 import { KeyedWork } from '../../pubsub/handling/keyed-work.js'
 import { OpenBatches } from '../../pubsub/handling/open-batches.js'
+import { RequestServer } from '../../pubsub/requests/answer/request-server.js'
+import type { Asked } from '../../pubsub/requests/request-protocol.js'
 import { simulate, SimulationError, type SimulatedProcess } from '../../sim/index.js'
 import { patch, type Undo } from '../../sim/patch.js'
 
@@ -20,6 +22,7 @@ function underFaults (): Promise<void> {
     disorder: undefined as string | undefined
   })
   let world = fresh()
+  const undo = watchTerms(problem => world.disorder ??= problem)
   const member = async ({ cache, random, sleep }: SimulatedProcess): Promise<void> => {
     const running = new Set<string>()
     const options = { group: 'g', member: true, concurrency: 4, batchSize: 20, backoffMs: 50 }
@@ -46,7 +49,29 @@ function underFaults (): Promise<void> {
       if (last.length < LAST_KEYS) return 'the writer did not come to its end'
       return world.disorder ?? (lost && `${lost[0]} is lost`) ?? (twice && `${twice} came twice`)
     }
-  })
+  }).finally(undo)
+}
+
+/** Tells of a commit that a node takes, though a request has shown it a later term. */
+function watchTerms (tell: (problem: string) => void): Undo {
+  const latest = new WeakMap<RequestServer, Map<number, number>>()
+  return patch(
+    RequestServer.prototype,
+    'answer',
+    original =>
+      function (this: RequestServer, value, isLocal) {
+        const answer = original.call(this, value, isLocal)
+        const { op, terms = [] } = value as Partial<Asked<'commit'>> & { readonly op: string }
+        const seen = latest.get(this) ?? new Map<number, number>()
+        latest.set(this, seen)
+        const isStale = terms.some(([slice, term]) => term < (seen.get(slice) ?? 0))
+        if (op === 'commit' && isStale && Array.isArray(answer) && answer.length === 0) {
+          tell('a commit of a stale term was taken')
+        }
+        for (const [slice, term] of terms) seen.set(slice, Math.max(term, seen.get(slice) ?? 0))
+        return answer
+      }
+  )
 }
 
 async function writer ({ cache, random, sleep, isOver }: SimulatedProcess): Promise<void> {
@@ -91,6 +116,8 @@ const BUGS: Record<string, readonly [found: RegExp, plant: () => Undo]> = {
             jobs.map(job => ({ ...job, change: { ...job.change, key: apart(job.change.key) } }))
           )
         })],
+  'a holder that takes any term': [/stale term/,
+    () => patch(ServedGroups.prototype, 'admit', () => () => () => undefined)],
   'a coordinator for each member': [/came twice/, () =>
     patch(
       ServedGroups.prototype,
