@@ -21,8 +21,9 @@ export type { Pace } from './engine/timing.js'
 
 // Caches: writing, reading, consuming.
 export type { CallOptions } from './engine/calls/call.js'
-export type { Cache, CacheRecord, QueryOptions, ReadOptions } from './node/cache/cache.js'
-export type { NameOf, RecordOf, RegistersOf, Schema } from './node/cache/cache-schema.js'
+export type { Cache, QueryOptions, ReadOptions } from './node/cache/cache.js'
+export type { CacheRecord, NameOf, RecordOf, RegistersOf,
+  Schema } from './node/cache/cache-schema.js'
 export type { AckOptions, PutOptions, RepeatableOptions,
   WriteOptions } from './node/cache/write-options.js'
 export type { StatusOptions } from './node/caches.js'
@@ -38,6 +39,10 @@ export type { DeadLetters, HandleOptions, Handler,
 export type { DescribedGroup } from './pubsub/admin/describe-group.js'
 export type { GroupLag } from './pubsub/admin/group-lag.js'
 export type { ResetOptions } from './pubsub/admin/reset-group.js'
+export type { MonitoredGroup, MonitorOptions } from './pubsub/admin/monitor-groups.js'
+export type { NearCache, NearOptions } from './pubsub/views/near-cache.js'
+export type { QueryResult, QueryWithinOptions } from './pubsub/views/query-within.js'
+export type { WatchedBatch, WatchOptions } from './pubsub/views/watch.js'
 export type { ListedGroup } from './pubsub/admin/list-groups.js'
 export type { ExportOptions } from './pubsub/portable/export.js'
 export type { Exported, ExportedClaim, ExportedEntry, ExportEnd,
@@ -57,7 +62,8 @@ export { AbortedError, BusyError, ClosedError, ConfigConflictError, ConfigError,
   LimitError, LogError, MillpondError, NotIndexedError, OutcomeUnknownError, OvertakenError,
   QueryError, RemoteError, ShadowedError, StoreError, TimeoutError, UnavailableError,
   UpdateRefusedError, ValueError, WriteConcernError, WritesFailedError, NameTakenError,
-  GroupInUseError, type Changed, type ErrorFacts, type FailedWrite } from './engine/errors.js'
+  GroupInUseError, GroupPausedError, type Changed, type ErrorFacts,
+  type FailedWrite } from './engine/errors.js'
 
 // Bounds, and the ports that Wiring takes.
 export { limits, limitsWith, type Limits } from './engine/limits.js'

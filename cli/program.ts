@@ -16,9 +16,9 @@ import type { DemoFlags } from './commands/demo.js'
 import { runDump, type DumpFlags } from './commands/dump.js'
 import { runExport, type ExportFlags } from './commands/export.js'
 import { runForget } from './commands/forget.js'
-import { runForgetGroup } from './commands/forget-group.js'
+import { runForgetGroup } from './commands/groups/forget-group.js'
 import { runGet } from './commands/get.js'
-import { withGroupVerbs } from './commands/group-verbs.js'
+import { withGroupVerbs } from './commands/groups/group-verbs.js'
 import { runImport, type ImportFlags } from './commands/import.js'
 import type { IngestFlags } from './commands/ingest.js'
 import type { NodeFlags } from './commands/node.js'
@@ -268,6 +268,7 @@ function createProgram (end: (status: number) => void): Command {
     )
   )
     .option('--cache <name>', 'only this cache (default: all)')
+    .option('--lag', 'with the lag of each consumer group: it walks through all that waits, twice')
     .option('--json', 'print all there is as one JSON object')
     .action(async (flags: StatusFlags) => end(await runStatus(flags)))
 

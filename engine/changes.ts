@@ -56,6 +56,8 @@ export interface ChangedRecord {
   readonly row: Row
   /** Names of the fields written since the cursor. */
   readonly changed: readonly string[]
+  /** Its other fields are as before, and left out. Only under `filter.changedOnly`. */
+  readonly isPartial?: true
   /**
    * The greatest version in the record, tombstones that were dropped included: microseconds since
    * 1970. The version of a record that has only registers never goes back. With counters, sets,
@@ -284,6 +286,14 @@ export function changeOf (
     changed: [...new Set(changed)],
     version: shard.versionOf(head)
   }
+}
+
+/** Whether a delete or a replacement of a record lies above a vector. */
+export function isClearedAbove (head: Entry | undefined, seen: StateVector): boolean {
+  for (let entry = head ?? null; entry !== null; entry = entry.next) {
+    if (entry.clears && entry.clock >= (seen.get(entry.incarnation) ?? 0)) return true
+  }
+  return false
 }
 
 function isAbove (head: Entry, seen: StateVector): boolean {

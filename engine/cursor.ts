@@ -84,6 +84,11 @@ export interface Cursor {
    * cursors, and tell it to no consumer (replication/upkeep/idle-groups.ts).
    */
   readonly usedAt?: number
+  /**
+   * The version-time at which its consumer group was last paused (odd) or resumed (even). Holders
+   * put it on one cursor of each placement group, and tell it to no consumer (ADR 63).
+   */
+  readonly switchedAt?: number
 }
 
 type Position = Pick<Cursor, 'seen' | 'retired'>
@@ -94,8 +99,9 @@ const FORGOTTEN = 4
 const WITH_ORIGIN = 5
 const WITH_BOTH = 6
 const FORMATS: readonly number[] = [WITHOUT_ROUND, WITH_ROUND, FORGOTTEN, WITH_ORIGIN, WITH_BOTH]
-/** Is added to any format but FORGOTTEN. */
+/** Are added to any format but FORGOTTEN. */
 const DATED = 8
+const SWITCHED = 16
 const NOTHING = new Uint8Array(0)
 
 /** A cursor that has read nothing. */
@@ -147,6 +153,13 @@ export function joinCursors (a: Cursor, b: Cursor): Cursor {
   if (a.shard !== b.shard) {
     throw new CursorError(`cursors of shards ${a.shard} and ${b.shard} cannot be joined`)
   }
+  const [joined, switchedAt] = [joinPositions(a, b), Math.max(a.switchedAt ?? 0, b.switchedAt ?? 0)]
+  // A switch outlasts new starts. Only to forget the group ends it: that is a later generation.
+  const isSwitched = switchedAt > joined.generation && joined.isForgotten !== true
+  return isSwitched ? { ...joined, switchedAt } : joined
+}
+
+function joinPositions (a: Cursor, b: Cursor): Cursor {
   if (a.generation !== b.generation) return a.generation > b.generation ? a : b
   if (a.isForgotten !== b.isForgotten) return a.isForgotten === true ? b : a
   const usedAt = Math.max(a.usedAt ?? 0, b.usedAt ?? 0)
@@ -154,8 +167,8 @@ export function joinCursors (a: Cursor, b: Cursor): Cursor {
 }
 
 export function undated (cursor: Cursor): Cursor {
-  const { usedAt, ...rest } = cursor
-  return usedAt === undefined ? cursor : rest
+  const { usedAt, switchedAt, ...rest } = cursor
+  return usedAt === undefined && switchedAt === undefined ? cursor : rest
 }
 
 function joinReaders (a: Cursor, b: Cursor): Cursor {
@@ -217,15 +230,16 @@ export function entriesBelow (sv: StateVector): number {
 
 /**
  * [format, shard, generation, seen, witness or empty when equal to seen, floor or empty, retired or
- * empty, the round, the origin, the date, checksum of the parts before]. A round is [since, until
+ * empty, the round, the origin, the dates, checksum of the parts before]. A round is [since, until
  * or empty when equal to the witness, looked], an origin [began, skipped]. The format says whether
  * they are there. Of a forgotten group there is nothing between the generation and the checksum.
  * One cursor has one encoding.
  */
 export function encodeCursor (cursor: Cursor): Uint8Array {
-  const { origin, isForgotten, usedAt } = cursor
+  const { origin, isForgotten, usedAt, switchedAt } = cursor
   const body = ByteWriter.begin()
-  body.byte(formatOf(cursor) + (usedAt === undefined ? 0 : DATED))
+  const flags = (usedAt === undefined ? 0 : DATED) + (switchedAt === undefined ? 0 : SWITCHED)
+  body.byte(formatOf(cursor) + flags)
   body.count(cursor.shard)
   body.count(cursor.generation)
   if (isForgotten !== true) writeVectors(body, cursor)
@@ -234,6 +248,7 @@ export function encodeCursor (cursor: Cursor): Uint8Array {
     body.bytes(encodeStateVector(origin.skipped))
   }
   if (usedAt !== undefined) body.count(usedAt)
+  if (switchedAt !== undefined) body.count(switchedAt)
   const parts = body.end()
   const writer = ByteWriter.begin()
   writer.bare(parts)
@@ -266,8 +281,8 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
   let cursor: Cursor
   try {
     const first = reader.byte()
-    const isDated = first !== FORGOTTEN + DATED && FORMATS.includes(first - DATED)
-    const format = isDated ? first - DATED : first
+    const plain = first & ~(DATED | SWITCHED)
+    const format = plain !== FORGOTTEN && FORMATS.includes(plain) ? plain : first
     if (!FORMATS.includes(format)) {
       throw new CursorError(
         `cursor format ${format} is not known here (${FORMATS.join()} are); was it written by a ` +
@@ -285,7 +300,8 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
     if (format === WITH_ORIGIN || format === WITH_BOTH) {
       cursor = { ...cursor, origin: readOrigin(reader, limits) }
     }
-    if (isDated) cursor = { ...cursor, usedAt: reader.count() }
+    if ((first & DATED) !== 0) cursor = { ...cursor, usedAt: reader.count() }
+    if ((first & SWITCHED) !== 0) cursor = { ...cursor, switchedAt: reader.count() }
     const body = bytes.subarray(0, bytes.length - reader.left)
     if (reader.count() !== checksum32(body) || reader.left > 0) {
       throw new CursorError('cursor is damaged: its checksum does not match')

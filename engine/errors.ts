@@ -67,6 +67,14 @@ export class GroupInUseError extends MillpondError {
   }
 }
 
+/** A holder refuses the poll of a paused consumer group. The consumer goes on asking. */
+export class GroupPausedError extends MillpondError {
+  constructor (consumerGroup: string) {
+    const message = `consumer group ${JSON.stringify(consumerGroup)} is paused: resume it to go on`
+    super('GROUP_PAUSED', message, { changed: 'no', retryable: true })
+  }
+}
+
 /** A key or value crosses a bound of limits.ts. */
 export class LimitError extends MillpondError {
   constructor (message: string) {

@@ -720,6 +720,10 @@ export const intervals = Object.freeze({
   maxMemberAwayMs: 3_600_000,
   /** A consumer whose filter lets nothing through is given a batch to commit so often. */
   emptyBatchMs: 1000,
+  /** Between two looks at the lag of groups. Each walks through all that waits. */
+  monitorMs: 10_000,
+  /** How old a record of a near cache gets at most, where no change reaches the process. */
+  nearAgeMs: 60_000,
   /** The longest pause of a key whose handler throws. Its group commits nothing meanwhile. */
   maxHandlerBackoffMs: 30_000,
   /** The same among thousands of consumers of one process, which would retry all the time. */

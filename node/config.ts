@@ -135,6 +135,8 @@ const nodeConfig = (limits: Limits) =>
      * none.
      */
     zone: v.optional(v.string()),
+    /** Its machine, bounded as `zone`: members there are given its shards first. Default: none. */
+    host: v.optional(v.string()),
     /**
      * This node's share of the data, relative to the others', 0.001 to 1,000. A change moves data.
      * Default 1.
@@ -198,8 +200,9 @@ export function checkNodeConfig (config: unknown, limits: Limits): CheckedNodeCo
   const checked = parseSettings(nodeConfig(limits), config)
   checkToken('cluster name', checked.cluster)
   if (checked.name !== undefined) checkToken('node name', checked.name)
-  const { zone } = checked
-  if (zone !== undefined) asSetting('zone', () => checkText(zone, 'zone', limits.maxZoneBytes))
+  for (const [name, text] of Object.entries({ zone: checked.zone, host: checked.host })) {
+    if (text !== undefined) asSetting(name, () => checkText(text, name, limits.maxZoneBytes))
+  }
   for (const [name, { shards, groups, indexes = {} }] of Object.entries(checked.caches)) {
     checkToken('cache name', name)
     checkIndexes(name, Object.keys(indexes), limits)

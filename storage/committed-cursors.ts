@@ -49,7 +49,7 @@ export class CommittedCursors {
     return !this.unread.has(group)
   }
 
-  /** Grows whenever a cursor comes to a later generation, in whichever way. */
+  /** Grows whenever a cursor comes to a later generation, or is switched, in whichever way. */
   get starts (): number {
     return this.#starts
   }
@@ -85,7 +85,8 @@ export class CommittedCursors {
     const bytes = encodeCursor(joined)
     if (before !== undefined && Buffer.compare(before.bytes, bytes) === 0) return null
     ofShard.set(consumerGroup, { cursor: joined, bytes })
-    if (joined.generation > (before?.cursor.generation ?? 0)) this.#starts++
+    const { generation = 0, switchedAt } = before?.cursor ?? {}
+    if (joined.generation > generation || joined.switchedAt !== switchedAt) this.#starts++
     const { usedAt = 0 } = before?.cursor ?? {}
     if (usedAt > (joined.usedAt ?? 0)) {
       this.#uses.undate(this.#groupOf(joined), consumerGroup, usedAt)

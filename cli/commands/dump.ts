@@ -6,7 +6,7 @@
  * with the cache.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { CacheRecord } from '../../node/cache/cache.js'
+import type { CacheRecord } from '../../node/cache/cache-schema.js'
 import type { MillpondClient } from '../../node/client.js'
 import { ConfigError, UnavailableError } from '../../engine/errors.js'
 import { intervals, namedNodePatienceMs } from '../../engine/timing.js'

@@ -9,21 +9,27 @@ import type { MillpondClient } from '../../node/client.js'
 import { cachesRunBy } from '../../replication/membership/heartbeat.js'
 import { groupsThatDiffer, type CacheStatus,
   type NodeStatus } from '../../pubsub/requests/status-protocol.js'
+import type { MonitoredGroup } from '../../pubsub/admin/monitor-groups.js'
+import { withTrend } from './groups/groups.js'
 import { withClient, type ClusterFlags } from '../cluster.js'
 import { CommandError, EXIT } from '../failure.js'
 import { askMembers, type MembersAnswer } from '../members.js'
 import { writeNdjson, writeText } from '../output.js'
 import { table } from '../table.js'
-import { describeConsumerGroups, describeConsumers } from '../status/status-consumers.js'
+import { describeConsumerGroups, describeConsumers,
+  describeLags } from '../status/status-consumers.js'
 import { describeResidency } from '../status/status-residency.js'
 
 export interface StatusFlags extends ClusterFlags {
   readonly cache?: string
   readonly json?: boolean
+  readonly lag?: boolean
 }
 
 interface ClusterStatus extends MembersAnswer {
   readonly cluster: string
+  /** By cache. Only with --lag. */
+  readonly consumerGroups?: Record<string, MonitoredGroup[]>
 }
 
 export async function runStatus (flags: StatusFlags): Promise<number> {
@@ -40,11 +46,16 @@ export async function runStatus (flags: StatusFlags): Promise<number> {
 
 async function ask (
   client: MillpondClient,
-  { cluster, cache }: StatusFlags
+  { cluster, cache, lag = false }: StatusFlags
 ): Promise<ClusterStatus> {
   const { nodes, unanswered } = await askMembers(client)
+  const consumerGroups: Record<string, MonitoredGroup[]> = {}
+  for (const name of lag ? cachesRunBy(nodes) : []) {
+    if (name === (cache ?? name)) consumerGroups[name] = await withTrend(client.cache(name))
+  }
   return {
     cluster,
+    ...lag && { consumerGroups },
     nodes: cache === undefined
       ? nodes
       : nodes.map(node => ({
@@ -75,7 +86,8 @@ function pick (caches: NodeStatus['caches'], cache: string): NodeStatus['caches'
   return found === undefined ? {} : { [cache]: found }
 }
 
-export function describeStatus ({ cluster, nodes, unanswered }: ClusterStatus): string {
+export function describeStatus (all: ClusterStatus): string {
+  const { cluster, nodes, unanswered, consumerGroups = {} } = all
   const names = cachesRunBy(nodes)
   const parts = [`cluster ${cluster}: ${nodes.map(({ node }) => node).join(', ')}\n`]
   for (const { node, problem } of unanswered) parts.push(`${node} does not answer: ${problem}\n`)
@@ -88,7 +100,7 @@ export function describeStatus ({ cluster, nodes, unanswered }: ClusterStatus): 
       )
     ))
   }
-  parts.push(describeConsumers(nodes))
+  parts.push(describeConsumers(nodes), describeLags(consumerGroups))
   return parts.filter(part => part !== '').join('\n')
 }
 

@@ -1,5 +1,6 @@
 /** The part of `millpond status` about consumers and their groups; empty where there are none. */
 import type { CacheStatus, ConsumerStatus } from '../../pubsub/requests/status-protocol.js'
+import type { MonitoredGroup } from '../../pubsub/admin/monitor-groups.js'
 import { table } from '../table.js'
 
 /** The consumers that run in the processes of nodes. */
@@ -66,6 +67,26 @@ export function describeConsumerGroups (
     ),
     ...nodes.map(({ node, status }) => more(status.unlistedConsumerGroups, `on ${node}`))
   ].join('')
+}
+
+/** @param byCache the consumer groups of each */
+export function describeLags (byCache: Record<string, readonly MonitoredGroup[]>): string {
+  const rows = Object.entries(byCache).flatMap(([cache, groups]) =>
+    groups.map(({ name, members, pausedShards, lag, keysPerSecond, catchUpMs }) => [
+      cache,
+      name,
+      String(members?.filter(({ isAway }) => !isAway).length ?? '?'),
+      String(pausedShards),
+      String(lag.keys),
+      age(lag.ageMs),
+      keysPerSecond?.toFixed(0) ?? '?',
+      catchUpMs === null ? '-' : age(catchUpMs),
+      String(lag.deletes)
+    ])
+  )
+  const heads = ['cache', 'consumer group', 'members', 'paused shards', 'keys waiting', 'oldest',
+    'growth/s', 'caught up in', 'tombstones held']
+  return rows.length === 0 ? '' : table(heads, rows)
 }
 
 function more (count: number, where: string): string {

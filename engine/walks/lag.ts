@@ -4,10 +4,13 @@
  */
 import type { StateVector } from '../base/state-vector.js'
 import type { Entry } from '../record/entry.js'
+import { isDeleted } from '../record/reading.js'
 import type { Shard } from '../shard.js'
 
 export interface LagPage {
   readonly keys: number
+  /** Those of them that are deleted. */
+  readonly deletes: number
   /** Of the live entries that were counted; Infinity for none. */
   readonly oldestStamp: number
   readonly entries: number
@@ -26,7 +29,7 @@ export function countLag (
   most: number,
   until = stateVector
 ): LagPage {
-  const page = { keys: 0, oldestStamp: Infinity, entries: 0, passed: new Map(from) }
+  const page = { keys: 0, deletes: 0, oldestStamp: Infinity, entries: 0, passed: new Map(from) }
   for (const [life, end] of until) {
     const clock = from.get(life) ?? 0
     if (clock >= end) continue
@@ -37,8 +40,12 @@ export function countLag (
         page.passed.set(life, entry.clock)
         return false
       }
-      const first = firstAbove(index.get(entry.key) as Entry, seen)
-      if (first?.incarnation === life && first.clock === entry.clock) page.keys++
+      const head = index.get(entry.key) as Entry
+      const first = firstAbove(head, seen)
+      if (first?.incarnation === life && first.clock === entry.clock) {
+        page.keys++
+        if (isDeleted(head)) page.deletes++
+      }
       page.oldestStamp = Math.min(page.oldestStamp, entry.stamp)
       page.entries++
       return true

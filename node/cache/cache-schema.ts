@@ -112,3 +112,10 @@ export class FieldKinds {
     for (const field of fields) this.assert(field, 'register')
   }
 }
+
+export interface CacheRecord<F = Fields> {
+  readonly key: string
+  readonly fields: F
+  /** The greatest version in the record. */
+  readonly version: number
+}

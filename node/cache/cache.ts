@@ -1,7 +1,7 @@
 /**
  * The cache as its users see it: the same on a node, which may hold the record itself, and on a
- * client, which holds nothing. Writes are in cache-writes.ts, and calls about the whole cache in
- * cache-admin.ts.
+ * client, which holds nothing. Writes are in cache-writes.ts, calls about the whole cache in
+ * cache-admin.ts, and consumers and further reads in reading/.
  */
 import type { Element } from '../../engine/fields/set.js'
 import { KindError } from '../../engine/errors.js'
@@ -18,21 +18,14 @@ import { checkLimit, queryRecords } from '../../pubsub/requests/ask/query-record
 import { assertNodeName } from '../../pubsub/requests/ask/request-client.js'
 import { scanRecords } from '../../pubsub/requests/ask/scan-records.js'
 import { decodeRows } from '../../pubsub/requests/record-bytes.js'
-import type { NameOf, RecordOf, RegistersOf, Schema } from './cache-schema.js'
+import type { CacheRecord, NameOf, RecordOf, RegistersOf, Schema } from './cache-schema.js'
 import { isPromise, whenRejected } from '../guards/checks.js'
 import type { CacheOptions } from './cache-admin.js'
-import { CacheGroups } from './cache-groups.js'
+import { CacheViews } from './reading/cache-views.js'
 import { readPutOptions, type PutOptions } from './write-options.js'
 import { checkKeys, getMany } from '../../pubsub/requests/ask/get-many.js'
 import { HERE, placeToRead } from '../../pubsub/requests/ask/place-to-read.js'
 import { partOfRecord, type LargeRead, type RecordPart } from '../../engine/record/reading.js'
-
-export interface CacheRecord<F = Fields> {
-  readonly key: string
-  readonly fields: F
-  /** The greatest version in the record. */
-  readonly version: number
-}
 
 /**
  * `timeoutMs` is for each page: a scan takes as long as there are records, and its reader needs.
@@ -55,7 +48,7 @@ const READ_OPTIONS = [...CALL_OPTIONS, 'node'] as const satisfies ReadonlyArray<
 const READ: ReadonlySet<string> = new Set(READ_OPTIONS)
 const QUERY: ReadonlySet<string> = new Set<keyof QueryOptions>([...READ_OPTIONS, 'limit'])
 
-export class Cache<S extends Schema = Schema> extends CacheGroups<S> {
+export class Cache<S extends Schema = Schema> extends CacheViews<S> {
   readonly #options: CacheOptions
   readonly #turns: Turns
 

@@ -126,7 +126,7 @@ export class LocalNode implements MillpondNode {
     context: NodeContext
   ) {
     const { limits, ports } = context
-    const { zone, shelved } = config
+    const { zone, host, shelved } = config
     this.name = name
     this.#config = config
     this.#stores = stores
@@ -144,6 +144,7 @@ export class LocalNode implements MillpondNode {
       describe: () => ({
         weight: self.weight,
         ...zone === undefined ? {} : { zone },
+        ...host === undefined ? {} : { host },
         ...shelved === undefined ? {} : { shelved },
         caches: Object.fromEntries(
           [...replicators].map(([cache, replicator]) => [cache, replicator.describe()])

@@ -1,6 +1,9 @@
 /** A status as gauges: every name with its meaning and labels, and where its value stands. */
+import type { MonitoredGroup } from '../../pubsub/admin/monitor-groups.js'
 import type { ConsumerStatus, NodeStatus,
   ResidencyStatus } from '../../pubsub/requests/status-protocol.js'
+
+const OF_GROUP = ['cache', 'consumer_group'] as const
 
 export const GAUGES = {
   millpond_connected: ['1 while this process is connected to NATS', []],
@@ -75,18 +78,27 @@ export const GAUGES = {
   millpond_consumer_commit_age_seconds: [
     'seconds since a consumer of this process that has committed did so last: the longest of them',
     ['cache', 'consumer_group']
-  ]
+  ],
+  millpond_group_lag_keys: ['records that wait for a monitored consumer group', OF_GROUP],
+  millpond_group_lag_seconds: ['the age of the oldest write among them', OF_GROUP],
+  millpond_group_lag_deletes: ['the deleted ones, whose tombstones it holds back', OF_GROUP],
+  millpond_group_catch_up_seconds: ['by the trend; +Inf where the lag does not shrink', OF_GROUP],
+  millpond_group_members: ['its members that are not away', OF_GROUP],
+  millpond_group_paused_shards: ['shards in which it is paused', OF_GROUP]
 } as const satisfies Readonly<Record<string, readonly [help: string, labels: readonly string[]]>>
 export type GaugeName = keyof typeof GAUGES
 
 /** A node's status. A client has no more of it than its consumers. */
 export type Shown =
   & { readonly consumers: readonly ConsumerStatus[] }
+  & { readonly monitored?: { readonly cache: string, readonly groups: readonly MonitoredGroup[] } }
   & Partial<Omit<NodeStatus, 'consumers'>>
 
 export type SetGauge = (name: GaugeName, labels: Record<string, string>, value: number) => void
 
-export function setStatus ({ members, caches = {}, consumers }: Shown, set: SetGauge): void {
+export function setStatus (shown: Shown, set: SetGauge): void {
+  const { members, caches = {}, consumers, monitored } = shown
+  monitored?.groups.forEach(group => setGroup(monitored.cache, group, set))
   if (members !== undefined) set('millpond_members', {}, members.length)
   for (const [cache, of] of Object.entries(caches)) {
     set('millpond_records', { cache }, of.records)
@@ -141,6 +153,18 @@ export function setStatus ({ members, caches = {}, consumers }: Shown, set: SetG
       set('millpond_consumer_commit_age_seconds', labels, Math.max(...committedMs) / 1000)
     }
   }
+}
+
+function setGroup (cache: string, group: MonitoredGroup, set: SetGauge): void {
+  const { name, lag, members, keysPerSecond, catchUpMs } = group
+  const labels = { cache, consumer_group: name }
+  set('millpond_group_lag_keys', labels, lag.keys)
+  set('millpond_group_lag_seconds', labels, lag.ageMs / 1000)
+  set('millpond_group_lag_deletes', labels, lag.deletes)
+  set('millpond_group_paused_shards', labels, group.pausedShards)
+  if (members) set('millpond_group_members', labels, members.filter(it => !it.isAway).length)
+  if (keysPerSecond === null) return
+  set('millpond_group_catch_up_seconds', labels, (catchUpMs ?? Infinity) / 1000)
 }
 
 function setResidency (cache: string, of: ResidencyStatus, set: SetGauge): void {

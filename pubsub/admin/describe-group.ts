@@ -7,11 +7,14 @@ import { coordinatorsOf } from '../member/member-beats.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import { commitsOf } from './forget-group.js'
 import { lagAt, type GroupLag } from './group-lag.js'
+import { pausedShardsOf } from './pause-group.js'
 
 export interface DescribedGroup {
   readonly name: string
   /** In how many shards it has a committed cursor. */
   readonly committedShards: number
+  /** All while it is paused, and some where a pause or a resume has failed half way. */
+  readonly pausedShards: number
   /**
    * By name. Consumers without the option `member` are known to no node. Null where the coordinator
    * does not answer.
@@ -55,7 +58,9 @@ export async function describeGroup (
     ).length
   const committedShards = count()
   if (committedShards === 0 && (members?.length ?? 0) === 0) return undefined
-  return { name, committedShards, members, lag: await lagAt(context, cursors, options) }
+  const pausedShards = await pausedShardsOf(context, name, options)
+  const lag = await lagAt(context, cursors, options)
+  return { name, committedShards, pausedShards, members, lag }
 }
 
 /** @returns null where the coordinator does not answer */

@@ -9,6 +9,8 @@ import type { Asked } from '../requests/request-protocol.js'
 export interface GroupLag {
   /** Records that wait, deleted ones included. Beside writers, some count twice or not at all. */
   readonly keys: number
+  /** The deleted ones. The group holds their tombstones back (SPEC C21). */
+  readonly deletes: number
   /** Shards in which some wait. */
   readonly shards: number
   /**
@@ -30,7 +32,7 @@ export async function lagAt (
 ): Promise<GroupLag> {
   const { cache, topology, topology: { shape } } = router
   const behind = new Set<number>()
-  let [keys, oldestMs] = [0, Infinity]
+  let [keys, deletes, oldestMs] = [0, 0, Infinity]
   for (const group of topology.allGroups()) {
     for (const some of piecesOf(topology.shardsOf(group), limits.maxShardsPerPoll)) {
       let open: Asked<'lag'>['shards'] = some.map(
@@ -47,16 +49,17 @@ export async function lagAt (
         )
         if (reply.length === 0) throw new EnvelopeError('shape', 'lag was answered with no shard')
         open = open.slice(reply.length)
-        for (const [shard, passed, more, stamp] of reply) {
+        for (const [shard, passed, more, stamp, deleted] of reply) {
           if (passed !== null) open.unshift([shard, cursors.get(shard) ?? null, passed])
           if (stamp === null) continue
           behind.add(shard)
           keys += more
+          deletes += deleted
           oldestMs = Math.min(oldestMs, stamp / VERSION_UNITS_PER_MS)
         }
       }
     }
   }
   const ageMs = Math.max(0, Math.floor(ports.clock.wallMs() - oldestMs))
-  return { keys, shards: behind.size, ageMs }
+  return { keys, deletes, shards: behind.size, ageMs }
 }

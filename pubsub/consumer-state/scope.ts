@@ -7,6 +7,9 @@ import { Positions } from './positions.js'
 import type { MemberShare } from './share.js'
 import { UnheldGroups } from './unheld-groups.js'
 
+/** In the place of the name of a group, for a consumer that has none. No group is named so. */
+export const WATCHING = ''
+
 export class ConsumerScope {
   readonly context: ConsumerContext
   readonly consumerGroup: string
@@ -30,6 +33,16 @@ export class ConsumerScope {
     this.holders = new HolderChoice(context.router)
     this.unheld = new UnheldGroups(context.router, this.report)
     this.behindShards = new BehindShards(context, this.report)
+  }
+
+  /** Whether it has no group: it finds no cursors, and its commits go nowhere (SPEC C31). */
+  get isWatch (): boolean {
+    return this.consumerGroup === WATCHING
+  }
+
+  /** How many it reads. */
+  get shardCount (): number {
+    return this.share?.shardCount ?? this.context.router.shape.shards
   }
 
   /** The cache that its cursors are valid for. @throws as `positions` */

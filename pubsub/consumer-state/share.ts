@@ -115,6 +115,15 @@ export class MemberShare {
   }
 }
 
+/** For good. It has the whole placement group, whose digest tells that no hint was lost. */
+export function shareOfKey (topology: Topology, key: string): MemberShare {
+  const share = new MemberShare(topology, () => {})
+  const group = topology.groupOf(topology.shardOf(key))
+  share.isStable = share.assigned(topology.slicesOf(group).map(slice => [slice, 0]))
+  share.apply()
+  return share
+}
+
 function beyond (terms: Terms, others: Terms): number[] {
   return [...terms.keys()].filter(slice => others.get(slice) !== terms.get(slice))
 }

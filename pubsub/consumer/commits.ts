@@ -38,6 +38,7 @@ export class Commits {
   ): Promise<{ readonly cursors: ShardCursor[], readonly left: number[] }> {
     const { context: { router, requests, limits }, holders, report, ending } = this.#scope
     const cursors: ShardCursor[] = []
+    if (this.#scope.isWatch) return { cursors, left: [] }
     const shardsOf = (some: readonly number[]) =>
       some.flatMap(group => router.topology.shardsOf(group))
     // Each page of an answer has its holder go through all shards of the question.
@@ -106,6 +107,7 @@ export class Commits {
    *   AbortedError. Each says that nothing changed only if no cursor may have been committed
    */
   async write (cursors: readonly ShardCursor[], call: Call): Promise<Standing[]> {
+    if (this.#scope.isWatch) return []
     const answers: Standing[][] = []
     // All at once, the last ones would wait at their holder until they are given up.
     for (const some of piecesOf(cursors, this.#scope.context.limits.maxCursorsInFlight)) {

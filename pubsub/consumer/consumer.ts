@@ -27,6 +27,8 @@ import { CursorSearch } from './cursor-search.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
 import type { LiveConsumer } from './live-consumers.js'
 import { RateLimit } from './rate-limit.js'
+import { statusOfConsumer } from '../consumer-state/consumer-status.js'
+import { shareOfKey } from '../consumer-state/share.js'
 import { CaughtUp } from '../consumer-state/caught-up.js'
 import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
 import { ConsumerScope } from '../consumer-state/scope.js'
@@ -39,15 +41,6 @@ import { LazySet } from '../../engine/lazy-collections.js'
 
 /** An abort without a reason makes one, with a stack: thousands of consumers may end at once. */
 const ENDED = 'the consumer has ended'
-/** The figures of a consumer before a node was heard of that runs its cache. */
-const NOTHING_KNOWN = {
-  shards: 0,
-  cursors: 0,
-  dirtyShards: 0,
-  behindShards: 0,
-  groupsWithoutHolder: 0,
-  uncommittedShards: 0
-} as const
 
 export class Consumer implements LiveConsumer {
   readonly #scope: ConsumerScope
@@ -116,16 +109,23 @@ export class Consumer implements LiveConsumer {
     for (const signal of shared) this.#closers = this.#closers.concat(onAbort(signal, end))
     if (returned.aborted || shared.some(({ aborted }) => aborted)) end()
     await this.#heard()
-    const { member } = this.#options
+    const { member, onlyKey } = this.#options
     if (!this.#closed) await this.#beginning.prepare(member !== undefined)
     if (this.#closed) return
     const { context: { keepAlive, watch }, consumerGroup } = this.#scope
-    this.#endKeepAlive = keepAlive.begin(consumerGroup)
+    if (!this.#scope.isWatch) this.#endKeepAlive = keepAlive.begin(consumerGroup)
     this.#member = member && this.#join(member)
     if (this.#member !== undefined) this.#options.onMember?.(this.#member)
     watch.add(this.#watch) // first: a listener may end the consumer at an event of the search
-    if (this.#member === undefined) this.#search.begin()
-    else this.#member.beats.beat()
+    if (this.#member !== undefined) this.#member.beats.beat()
+    else this.#search.begin(onlyKey === undefined ? undefined : this.#narrowTo(onlyKey))
+  }
+
+  /** @returns the shards that are read */
+  #narrowTo (key: string): number[] {
+    const share = this.#scope.share = shareOfKey(this.#scope.context.router.topology, key)
+    this.#scope.positions.readOnly(share)
+    return share.shardsOf([...share.held.keys()])
   }
 
   #join (options: CheckedMember): GroupMember {
@@ -178,7 +178,7 @@ export class Consumer implements LiveConsumer {
       if (this.#member?.share.isDue === true) {
         await this.#member.follow()
         const { ratePerSecond, groupRatePerSecond } = this.#options
-        const part = Math.max(1, this.#shardCount) / this.#scope.home.shards
+        const part = Math.max(1, this.#scope.shardCount) / this.#scope.home.shards
         this.#rate.changeTo(Math.min(ratePerSecond, groupRatePerSecond * part))
         continue
       }
@@ -275,7 +275,8 @@ export class Consumer implements LiveConsumer {
       member?.committing(committing)
       return turnsOf(context.ports).atEnd(committing)
     }
-    const isCaughtUp = this.#caughtUp.size === this.#shardCount && member?.share.isStable !== false
+    const isCaughtUp = this.#caughtUp.size === this.#scope.shardCount &&
+      member?.share.isStable !== false
     const texts = new BatchCursors(positions, this.#scope.home)
     return {
       changes,
@@ -290,10 +291,6 @@ export class Consumer implements LiveConsumer {
       },
       commit
     }
-  }
-
-  get #shardCount (): number {
-    return this.#scope.share?.shardCount ?? this.#scope.context.router.shape.shards
   }
 
   async #commit (
@@ -320,18 +317,7 @@ export class Consumer implements LiveConsumer {
   }
 
   status (): ConsumerStatus {
-    const { context: { router }, unheld, behindShards, report } = this.#scope
-    if (router.isUnheard) return { ...report.status(), ...NOTHING_KNOWN }
-    const { positions } = this.#scope
-    return {
-      ...report.status(),
-      shards: this.#shardCount,
-      cursors: positions.cursorCount,
-      dirtyShards: positions.dirtyCount,
-      behindShards: behindShards.size,
-      groupsWithoutHolder: unheld.count,
-      uncommittedShards: this.#reader.uncommitted().length
-    }
+    return statusOfConsumer(this.#scope, () => this.#reader.uncommitted().length)
   }
 
   close (why: EndReason, error?: unknown): void {

@@ -67,13 +67,13 @@ export class CursorSearch {
   }
 
   async #search (pauses: Wake): Promise<void> {
-    const { context: { router, slots }, positions, report, ending } = this.#scope
+    const { context: { slots }, positions, report, ending } = this.#scope
     while (!ending.aborted) {
       await slots.run(ending, () => this.#askOnce())
       if (positions.unknownGroups.size === 0) {
         this.#isSearching = false
-        const isMember = this.#scope.share !== undefined
-        if (!isMember) report.started(router.topology.shape.shards, this.#committedShards)
+        const isMember = this.#scope.share !== undefined && !this.#scope.isWatch
+        if (!isMember) report.started(this.#scope.shardCount, this.#committedShards)
         return
       }
       await pauses.sleep(slots.retryMs)

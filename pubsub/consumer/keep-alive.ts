@@ -1,6 +1,6 @@
 /**
  * Tells the nodes that a consumer runs, so that its group does not expire (SPEC C18). Commits would
- * not do: a consumer of a quiet cache has nothing to commit, and polls do not name their group.
+ * not do: a consumer of a quiet cache has nothing to commit, and nothing to poll.
  * All holders are told, as often as their heartbeats ask for it: twice an hour, as a rule.
  */
 import { intervals } from '../../engine/timing.js'

@@ -83,6 +83,11 @@ export interface ConsumeOptions {
    * named with the next change, which in a quiet cache may never come.
    */
   readonly tellsCaughtUp?: boolean
+  /**
+   * Whether the next batch is fetched while a quick program works through a backlog (SPEC C19).
+   * False spares the memory of one batch. Default true.
+   */
+  readonly prefetch?: boolean
   /** Ends the iteration when aborted. Default: leaving the loop or closing the node ends it. */
   readonly signal?: AbortSignal
 }
@@ -138,6 +143,8 @@ export type CheckedOptions =
     readonly from: CheckedFrom,
     readonly member: CheckedMember | undefined,
     readonly filter: Filter | undefined,
+    /** For the watch of a key: no other placement group is read. */
+    readonly onlyKey?: string,
     /** For a handling, which has work of several batches at a time. */
     readonly onMember?: (member: GroupMember) => void,
     /** A handling with open work is not idle: its member would leave in the middle of that. */
@@ -146,7 +153,7 @@ export type CheckedOptions =
 
 const KNOWN: ReadonlySet<string> = new Set<keyof ConsumeOptions>(['group', 'from', 'member',
   'filter', 'groupRatePerSecond', 'batchBytes', 'ratePerSecond', 'batchSize', 'stopWhenIdleMs',
-  'tellsCaughtUp', 'signal'])
+  'tellsCaughtUp', 'prefetch', 'signal'])
 
 /**
  * @throws TypeError on options there are not, and on values of another type; ConfigError on values
@@ -167,6 +174,7 @@ export function checkOptions (
     batchSize = USUAL_BATCH_SIZE,
     stopWhenIdleMs = Infinity,
     tellsCaughtUp = false,
+    prefetch = true,
     signal
   } = options
   checkGroup(group, limits)
@@ -190,8 +198,9 @@ export function checkOptions (
       `stopWhenIdleMs must be a number of milliseconds from 0 up, got ${stopWhenIdleMs}`
     )
   }
-  if (typeof tellsCaughtUp !== 'boolean') {
-    throw new TypeError(`tellsCaughtUp must be true or false, got ${describe(tellsCaughtUp)}`)
+  for (const [name, given] of Object.entries({ tellsCaughtUp, prefetch })) {
+    if (typeof given === 'boolean') continue
+    throw new TypeError(`${name} must be true or false, got ${describe(given)}`)
   }
   if (signal !== undefined) assertSignal(signal)
   const member = checkMember(options.member, limits)
@@ -213,7 +222,8 @@ export function checkOptions (
     ratePerSecond,
     batchSize,
     stopWhenIdleMs,
-    tellsCaughtUp
+    tellsCaughtUp,
+    prefetch
   }
 }
 

@@ -22,7 +22,7 @@ interface SentPoll extends Pick<Asked<'poll'>, 'limit'> {
 /** Dirty shards that share a holder, the longest waiting first. */
 type DueShards = [holder: string | undefined, shards: number[]]
 
-export type PollWishes = Pick<CheckedOptions, 'filter' | 'batchBytes'>
+export type PollWishes = Pick<CheckedOptions, 'filter' | 'batchBytes' | 'prefetch'>
 
 export class Polls {
   readonly #wishes: PollWishes | undefined
@@ -82,7 +82,7 @@ export class Polls {
   prefetch (limit: number): void {
     const { positions, ending, context: { router, ports: { clock } } } = this.#scope
     this.#fullMs = clock.monotonicMs()
-    if (!this.#isQuick || ending.aborted) return
+    if (!this.#isQuick || ending.aborted || this.#wishes?.prefetch === false) return
     const [holder, shards] = this.due()
     if (holder === undefined || holder === router.here) return
     positions.noteMarks()
@@ -94,7 +94,8 @@ export class Polls {
     const { context: { router: { cache, topology }, requests }, positions, ending } = this.#scope
     const { share, consumerGroup } = this.#scope
     const shards: Asked<'poll'>['shards'] = asked.map(shard => [shard, positions.cursor(shard)])
-    const fence = share && { consumerGroup, terms: share.termsOf(asked) }
+    const terms = share && { terms: share.termsOf(asked) }
+    const fence = this.#scope.isWatch ? undefined : { consumerGroup, ...terms }
     const { filter, batchBytes = Infinity } = this.#wishes ?? {}
     const wishes = { ...filter && { filter }, ...batchBytes < Infinity && { maxBytes: batchBytes } }
     const request = { cache, shape: topology.shape, limit, shards, ...fence, ...wishes }

@@ -47,10 +47,11 @@ export function checkFrom (from: unknown, versionAt: VersionAt, name = 'from'): 
   return { kind: 'own', textsOf: async () => texts }
 }
 
-function checkTexts (given: unknown, name: string, what: string): string[] {
+/** @throws TypeError, ConfigError */
+export function checkTexts (given: unknown, name: string, what: string): string[] {
   if (typeof given === 'string' && looksLikeCursor(given)) return [given]
   if (!Array.isArray(given)) {
-    const advice = (given ?? null) === null && name !== 'to'
+    const advice = (given ?? null) === null && name.endsWith('from')
       ? '; before the first cursor is stored, give []'
       : ''
     throw refusal(given, `${name} must be ${what}, got ${describe(given)}${advice}`)

@@ -28,7 +28,7 @@ export function beatWithin (limits: Limits) {
     failureTimeoutMs: v.number(),
     /** How long its slices wait for a later life of its name; 0 where it has no static name. */
     awayMs: ms,
-    /** The placement groups that have a replica in its process or zone. */
+    /** The placement groups that have a replica in its process, host or zone. */
     near: v.pipe(v.array(v.count), v.maxLength(limits.maxItemsPerRequest)),
     /** Its program may still be at work on these. */
     holds: termsWithin(limits),

@@ -79,8 +79,7 @@ export class KeyedWork<Ticket> {
 
   #joined (earlier: KeyedJob<Ticket>, later: KeyedJob<Ticket>): KeyedJob<Ticket> {
     this.#options.onDone(later.ticket) // no commit passes the earlier one
-    const changed = [...new Set([...earlier.change.changed, ...later.change.changed])]
-    return { ...later, change: { ...later.change, changed }, ticket: earlier.ticket }
+    return { ...later, change: joinChanges(earlier.change, later.change), ticket: earlier.ticket }
   }
 
   /** A stop is for good. */
@@ -126,4 +125,11 @@ export class KeyedWork<Ticket> {
     this.#start()
     onProgress()
   }
+}
+
+function joinChanges (earlier: Change, { isPartial, ...later }: Change): Change {
+  const changed = [...new Set([...earlier.changed, ...later.changed])]
+  if (isPartial === undefined) return { ...later, changed }
+  const fields = { ...earlier.fields, ...later.fields }
+  return { ...later, changed, fields, ...earlier.isPartial && { isPartial } }
 }

@@ -94,7 +94,7 @@ export class MemberBeats {
         heartbeatMs,
         failureTimeoutMs,
         awayMs: this.options.awayMs,
-        near: router.groupsNear(this.options.zone),
+        near: router.groupsNear(this.options),
         holds: [...this.share.held],
         fenced: this.share.fenced,
         members: this.#members,

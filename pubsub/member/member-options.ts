@@ -18,17 +18,20 @@ export interface MemberOptions {
    * that is removed for good leaves them unread as long. Default 30,000.
    */
   readonly awayMs?: number
-  /** It is given shards with a replica in this zone first. Default: those of its own node. */
+  /** It is given shards with a replica in its process first; else on this `host` of nodes ... */
+  readonly host?: string
+  /** ... else in this zone. Default: neither. */
   readonly zone?: string
 }
 
 export interface CheckedMember {
   readonly name: string | undefined
   readonly awayMs: number
+  readonly host: string | undefined
   readonly zone: string | undefined
 }
 
-const KNOWN: ReadonlySet<string> = new Set<keyof MemberOptions>(['name', 'awayMs', 'zone'])
+const KNOWN: ReadonlySet<string> = new Set<keyof MemberOptions>(['name', 'awayMs', 'host', 'zone'])
 
 /** @throws TypeError, ConfigError, LimitError, ValueError */
 export function checkMember (member: unknown, limits: Limits): CheckedMember | undefined {
@@ -38,14 +41,16 @@ export function checkMember (member: unknown, limits: Limits): CheckedMember | u
     throw new TypeError(`member must be true, false or { name }, got ${describe(member)}`)
   }
   assertKnown(member, KNOWN, 'member')
-  const { name, zone, awayMs = name === undefined ? 0 : intervals.memberAwayMs } =
+  const { name, host, zone, awayMs = name === undefined ? 0 : intervals.memberAwayMs } =
     member as MemberOptions
-  for (const [option, text] of [['member.name', name], ['member.zone', zone]] as const) {
+  for (const [option, text] of Object.entries({ name, host, zone })) {
     if (text === undefined) continue
     if (typeof text !== 'string' || text === '') {
-      throw new TypeError(`${option} must be a text that is not empty, got ${describe(text)}`)
+      throw new TypeError(
+        `member.${option} must be a text that is not empty, got ${describe(text)}`
+      )
     }
-    checkText(text, option, limits.maxConsumerGroupBytes)
+    checkText(text, `member.${option}`, limits.maxConsumerGroupBytes)
   }
   if (!Number.isInteger(awayMs) || awayMs < 0 || awayMs > intervals.maxMemberAwayMs) {
     throw new ConfigError(
@@ -56,5 +61,5 @@ export function checkMember (member: unknown, limits: Limits): CheckedMember | u
   if (name === undefined && awayMs > 0) {
     throw new ConfigError('member.awayMs is for a member that comes back: give it a name')
   }
-  return { name, awayMs, zone }
+  return { name, awayMs, host, zone }
 }

@@ -23,7 +23,8 @@ const HAS_ROW = 1
 const NAMES_CHANGED = 2
 /** The record exists, and a filter has left out all its fields. */
 const IS_EMPTY = 4
-const ALL_MARKS = 7
+const IS_PARTIAL = 8
+const ALL_MARKS = 15
 
 /** NO_ROW itself says that a record is deleted. */
 export const EMPTY_ROW: Row = Object.freeze({ ...NO_ROW })
@@ -36,10 +37,10 @@ export function encodeChanges (changes: readonly ChangedRecord[]): Uint8Array {
   writer.count(changes.length)
   const first = changes[0]?.version ?? 0
   writer.count(first)
-  for (const { key, version, row, changed } of changes) {
+  for (const { key, version, row, changed, isPartial } of changes) {
     const allChanged = changed === row.shape.names
     const ofRow = row === NO_ROW ? 0 : row === EMPTY_ROW ? IS_EMPTY : HAS_ROW
-    writer.byte(ofRow | (allChanged ? 0 : NAMES_CHANGED))
+    writer.byte(ofRow | (allChanged ? 0 : NAMES_CHANGED) | (isPartial ? IS_PARTIAL : 0))
     writer.text(key)
     writer.difference(version - first)
     if (ofRow === HAS_ROW) shapes.writeRow(writer, row)
@@ -79,17 +80,19 @@ function read (
     throw new RangeError(`that of ${JSON.stringify(key)}`)
   }
   const changed = (marks & NAMES_CHANGED) === 0 ? row.shape.names : readNames(reader, limits)
-  return decodedChange({ key, row, changed, version }, shard)
+  const change = decodedChange({ key, row, changed, version }, shard)
+  return (marks & IS_PARTIAL) === 0 ? change : { ...change, isPartial: true }
 }
 
 /** The change as a program gets it. */
 export function decodedChange (
-  { key, row, changed, version }: Pick<ChangedRecord, 'key' | 'row' | 'changed' | 'version'>,
+  { key, row, changed, version, isPartial }: Omit<ChangedRecord, 'deleted'>,
   shard: number
 ): Change {
   const fields = fieldsIn(row) as Fields
   // The names may be those of a shape: sorted, they would swap the values of all its records.
-  return { key, shard, deleted: row === NO_ROW, fields, changed: changed.slice(), version }
+  const change = { key, shard, deleted: row === NO_ROW, fields, changed: changed.slice(), version }
+  return isPartial ? { ...change, isPartial } : change
 }
 
 function readNames (reader: ByteReader, limits: Limits): readonly string[] {

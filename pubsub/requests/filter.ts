@@ -26,12 +26,17 @@ export interface Filter {
   readonly unmatched?: 'skip' | 'deleted'
   /** Only these fields of each record. A record comes also where none of them has changed. */
   readonly fields?: readonly string[]
+  /**
+   * Leaves out fields that have not changed: such a change has `isPartial`. A record that may have
+   * lost fields comes whole. Not with `where`. Default false.
+   */
+  readonly changedOnly?: boolean
 }
 
 /** Sampling must not go by the hash that places keys, or it would take whole shards. */
 const SAMPLE_SEED = 0x73616d70
 const KNOWN: ReadonlySet<string> = new Set<keyof Filter>(['prefix', 'sample', 'where', 'unmatched',
-  'fields'])
+  'fields', 'changedOnly'])
 
 /** @returns a copy. @throws TypeError, ConfigError, QueryError, LimitError */
 export function checkFilter (filter: unknown, limits: Limits): Filter {
@@ -39,7 +44,7 @@ export function checkFilter (filter: unknown, limits: Limits): Filter {
     throw new TypeError(`filter must be an object such as { prefix }, got ${describe(filter)}`)
   }
   assertKnown(filter, KNOWN, 'filter')
-  const { prefix = '', sample = 1, where, unmatched = 'skip', fields } = filter
+  const { prefix = '', sample = 1, where, unmatched = 'skip', fields, changedOnly = false } = filter
   const refuse = (name: string, what: string): never => {
     throw new ConfigError(`filter.${name} must be ${what}, got ${describe(filter[name])}`)
   }
@@ -53,16 +58,29 @@ export function checkFilter (filter: unknown, limits: Limits): Filter {
   const areNames = Array.isArray(fields) && fields.length <= limits.maxItemsPerRequest &&
     [...fields as unknown[]].every(name => typeof name === 'string')
   if (fields !== undefined && !areNames) refuse('fields', 'a list of names')
+  if (typeof changedOnly !== 'boolean') refuse('changedOnly', 'true or false')
+  if (changedOnly === true && where !== undefined) {
+    refuse(
+      'changedOnly',
+      'false beside `where`: a record that begins to meet that is new as a whole'
+    )
+  }
   if (where !== undefined) parseWhere(where, limits)
   const given = Object.entries(filter).filter(([, value]) => value !== undefined)
   return structuredClone(Object.fromEntries(given))
 }
 
+/** @param isCleared whether a delete or a replacement is among the changes of a key */
+export type Filtering = (
+  changes: readonly ChangedRecord[],
+  isCleared: (key: string) => boolean
+) => ChangedRecord[]
+
 /** @param filter one that was checked */
 export function filtering (
-  { prefix = '', sample = 1, where, unmatched, fields }: Filter,
+  { prefix = '', sample = 1, where, unmatched, fields, changedOnly }: Filter,
   limits: Limits
-): (changes: readonly ChangedRecord[]) => ChangedRecord[] {
+): Filtering {
   const conditions = where === undefined ? [] : parseWhere(where, limits)
   const [tested, kept] = [new Set(conditions.map(({ field }) => field)), fields && new Set(fields)]
   const isWanted = (key: string): boolean =>
@@ -77,5 +95,20 @@ export function filtering (
     const own = !deleted && part === NO_ROW ? EMPTY_ROW : part
     return { ...change, row: own, changed: changed.filter(name => kept.has(name)) }
   }
-  return changes => changes.filter(({ key }) => isWanted(key)).flatMap(shown)
+  return (changes, isCleared) => {
+    const all = changes.filter(({ key }) => isWanted(key)).flatMap(shown)
+    return changedOnly === true ? all.map(change => withoutUnchanged(change, isCleared)) : all
+  }
+}
+
+function withoutUnchanged (
+  change: ChangedRecord,
+  isCleared: (key: string) => boolean
+): ChangedRecord {
+  const { key, row, changed, deleted } = change
+  const [names, news] = [new Set(row.shape.names.slice(0, row.shape.set)), new Set(changed)]
+  const isSmaller = !deleted && news.size < names.size && changed.every(name => names.has(name))
+  if (!isSmaller || isCleared(key)) return change
+  const part = keepOf(row, name => news.has(name))
+  return { ...change, row: part === NO_ROW ? EMPTY_ROW : part, isPartial: true }
 }

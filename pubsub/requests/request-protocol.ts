@@ -1,7 +1,7 @@
 /**
  * The requests of readers to a node, and its replies. Every request is harmless to repeat. Some
- * leave something behind on the node: `commit` and `import` only join, `alive` renews a date,
- * `beat` keeps a member in its group, and `forget` gives stores up.
+ * leave something behind on the node: `commit`, `pause` and `import` only join, `alive` renews a
+ * date, `beat` keeps a member in its group, and `forget` gives stores up.
  */
 import type { Change } from '../../engine/changes.js'
 import * as v from '../../engine/checks/schema.js'
@@ -51,6 +51,8 @@ export function requestWithin (limits: Limits) {
   const upTo = (most: number) => v.pipe(v.count, v.minValue(1), v.maxValue(most))
   /** Of a member of a consumer group, for the slices that the request is about. */
   const terms = v.optional(termsWithin(limits))
+  const cursors = few(v.tuple([shard, v.bytes]))
+  const ofGroup = { cache, shape, consumerGroup: v.string(), group }
   return v.variant('op', [
     /** Of a large record only `part` has to come (engine/record/reading.ts). */
     v.object({ op: v.literal('get'), cache, maxBytes, keys, part }),
@@ -85,6 +87,13 @@ export function requestWithin (limits: Limits) {
       shape,
       shards: few(v.tuple([shard, v.nullable(v.bytes), v.nullable(v.bytes)]))
     }),
+    /** Pauses or resumes a consumer group in one placement group. */
+    v.object({ op: v.literal('pause'), ...ofGroup, isPaused: v.boolean(), version: v.count }),
+    v.object({ op: v.literal('paused'), ...ofGroup }),
+    /** Cursors at the ends of shards. */
+    v.object({ op: v.literal('ends'), cache, shape, shards: few(shard) }),
+    /** As `get`, from a holder that has seen as much as these cursors. */
+    v.object({ op: v.literal('getAfter'), cache, shape, keys, cursors }),
     v.object({ op: v.literal('members'), cache, consumerGroup: v.string() }),
     /** The digests of the shards of placement groups, for a consumer that missed hints. */
     v.object({ op: v.literal('digests'), cache, groups: few(group) }),
@@ -119,7 +128,7 @@ export function requestWithin (limits: Limits) {
       shape,
       consumerGroup: v.string(),
       terms,
-      cursors: few(v.tuple([shard, v.bytes]))
+      cursors
     }),
     /** Live records of one shard in key order, after a key. */
     v.object({
@@ -189,6 +198,10 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   seek: false,
   lag: false,
   members: false,
+  pause: true,
+  paused: false,
+  ends: false,
+  getAfter: false,
   digests: false,
   cursors: false,
   commit: true,
@@ -256,8 +269,12 @@ export const ReadReplies = {
   alive: v.null(),
   beat: Assignment,
   members: v.array(SeatedMember),
-  /** For the first of the shards: where to go on, the number of keys, and the oldest stamp. */
-  lag: v.array(v.tuple([shard, v.nullable(v.bytes), v.count, v.nullable(v.count)])),
+  pause: v.null(),
+  paused: v.boolean(),
+  ends: v.array(v.tuple([shard, v.bytes])),
+  getAfter: v.bytes,
+  /** For the first of the shards: where to go on, how many keys, the oldest stamp, and deletes. */
+  lag: v.array(v.tuple([shard, v.nullable(v.bytes), v.count, v.nullable(v.count), v.count])),
   /** Each with its number of shards, and the version-time of its last use or 0. */
   groups: v.array(v.tuple([v.string(), v.count, v.count])),
   /**

@@ -103,6 +103,7 @@ export function heartbeatSchema (limits: Limits) {
      */
     hears: v.optional(v.pipe(v.bytes, v.maxLength(LIFE_BYTES * limits.maxMembers))),
     zone: v.optional(v.string()),
+    host: v.optional(v.string()),
     weight: v.number(),
     /** Nodes of an older version leave it out. Values out of range are brought into it. */
     timing: v.optional(
@@ -174,6 +175,7 @@ export function beganLater (a: NodeStart, b: NodeStart): boolean {
 /** A node as its last heartbeat described it. */
 export interface Member extends NodeLife, NodeStart {
   readonly zone?: string | undefined
+  readonly host?: string | undefined
   readonly weight: number
   /** By the time that has gone by here (goneByMs). */
   readonly lastHeardMs: number
@@ -210,6 +212,7 @@ export function memberOf (id: string, beat: Heartbeat, nowMs: number): Member {
     incarnation: beat.incarnation,
     beganMs: beat.beganMs,
     zone: beat.zone,
+    host: beat.host,
     weight: beat.weight,
     lastHeardMs: nowMs,
     count: beat.count,

@@ -238,12 +238,16 @@ export class Router {
     return [...self === undefined ? [] : [self], ...others].map(({ id }) => id)
   }
 
-  /** The placement groups that have a holder in a zone; without one, on this node. */
-  groupsNear (zone: string | undefined): number[] {
+  /** The placement groups that have a holder in this process; else on a host; else in a zone. */
+  groupsNear (place: Partial<Record<'host' | 'zone', string | undefined>>): number[] {
     const { membership: { members }, self } = this.#options
-    const isNear = (id: string): boolean =>
-      id === self?.id || (zone !== undefined && members.get(id)?.zone === zone)
-    return [...this.topology.allGroups()].filter(group => this.holders(group).some(isNear))
+    const isOn = (part: 'host' | 'zone') => (id: string): boolean =>
+      place[part] !== undefined && members.get(id)?.[part] === place[part]
+    for (const isNear of [(id: string) => id === self?.id, isOn('host'), isOn('zone')]) {
+      const near = [...this.topology.allGroups()].filter(group => this.holders(group).some(isNear))
+      if (near.length > 0) return near
+    }
+    return []
   }
 
   /** The process life that runs under this name, as last heard. */

@@ -2,9 +2,9 @@
  * `millpond forget-group GROUP`: removes the committed cursors of a consumer group. Status 1 says
  * that there is no such group.
  */
-import { withClient, type CacheFlags } from '../cluster.js'
-import { EXIT, starting } from '../failure.js'
-import { writeNdjson } from '../output.js'
+import { withClient, type CacheFlags } from '../../cluster.js'
+import { EXIT, starting } from '../../failure.js'
+import { writeNdjson } from '../../output.js'
 import { noSuchGroup } from './groups.js'
 
 export async function runForgetGroup (group: string, flags: CacheFlags): Promise<number> {

@@ -1,8 +1,9 @@
 /** `millpond groups`: the consumer groups of a cache, a line of JSON each. */
-import { setTimeout as sleep } from 'node:timers/promises'
-import { withClient, type CacheFlags } from '../cluster.js'
-import { CommandError, EXIT, starting } from '../failure.js'
-import { writeNdjson } from '../output.js'
+import type { Cache } from '../../../node/cache/cache.js'
+import type { MonitoredGroup } from '../../../pubsub/admin/monitor-groups.js'
+import { withClient, type CacheFlags } from '../../cluster.js'
+import { CommandError, EXIT, starting } from '../../failure.js'
+import { writeNdjson } from '../../output.js'
 
 /** Between the two looks at a lag. */
 const TREND_MS = 1000
@@ -25,26 +26,43 @@ export async function runGroups (flags: CacheFlags): Promise<number> {
 
 /** It looks twice, for the trend. */
 export async function runDescribeGroup (group: string, flags: CacheFlags): Promise<number> {
-  const line = await withClient(flags, async client => {
-    const look = async () => {
-      const found = await starting(client.cache(flags.cache).describeGroup(group))
-      if (found !== undefined) return { ...found, atMs: performance.now() }
-      throw noSuchGroup(group, flags.cache)
-    }
-    const first = await look()
-    await sleep(TREND_MS)
-    const { committedShards, members, lag, atMs } = await look()
-    const keysPerSecond = (lag.keys - first.lag.keys) / (atMs - first.atMs) * 1000
-    const leftMs = lag.keys === 0 ? 0 : keysPerSecond < 0 ? lag.keys / -keysPerSecond * 1000 : null
-    const catchUpMs = leftMs && Math.ceil(leftMs)
-    return {
-      group,
-      committedShards,
-      members,
-      lag: { ...lag, keysPerSecond: Math.round(keysPerSecond), catchUpMs }
-    }
-  })
-  await writeNdjson([line])
+  const [found] = await withClient(
+    flags,
+    client => starting(withTrend(client.cache(flags.cache), [group]))
+  )
+  if (found === undefined) throw noSuchGroup(group, flags.cache)
+  await writeNdjson([lineOfGroup(found)])
+  return EXIT.ok
+}
+
+/** @param groups default: all */
+export async function withTrend (cache: Cache, groups?: string[]): Promise<MonitoredGroup[]> {
+  const looks = cache.monitorGroups({ everyMs: TREND_MS, ...groups && { groups } })
+  try {
+    const { value: first = [] } = await looks.next()
+    return first.length === 0 ? first : (await looks.next()).value ?? []
+  } finally {
+    await looks.return()
+  }
+}
+
+export function lineOfGroup (found: MonitoredGroup): object {
+  const { name, lag, keysPerSecond: growth, catchUpMs, ...rest } = found
+  const keysPerSecond = growth && Math.round(growth)
+  return { group: name, ...rest, lag: { ...lag, keysPerSecond, catchUpMs } }
+}
+
+export async function runPauseGroup (
+  group: string,
+  isPaused: boolean,
+  flags: CacheFlags
+): Promise<number> {
+  const isThere = await withClient(
+    flags,
+    client => starting(client.cache(flags.cache)[isPaused ? 'pauseGroup' : 'resumeGroup'](group))
+  )
+  if (!isThere) throw noSuchGroup(group, flags.cache)
+  await writeNdjson([{ group, isPaused }])
   return EXIT.ok
 }
 

@@ -1,25 +1,32 @@
 /** The calls of a cache that consume its changes, and those that are about its consumer groups. */
 import { CALL_OPTIONS, checkCall, checkCallOptions, NONE,
-  type CallOptions } from '../../engine/calls/call.js'
-import { assertKnown } from '../../engine/checks/known.js'
-import { describe } from '../../engine/checks/plain.js'
-import { ConfigError } from '../../engine/errors.js'
-import { turnsOf } from '../../engine/turns.js'
-import { describeGroup, type DescribedGroup } from '../../pubsub/admin/describe-group.js'
-import type { GroupLag } from '../../pubsub/admin/group-lag.js'
-import { resetGroup, type ResetOptions } from '../../pubsub/admin/reset-group.js'
-import { consumeChecked } from '../../pubsub/consumer/consume.js'
+  type CallOptions } from '../../../engine/calls/call.js'
+import { endable } from '../../../engine/calls/endable.js'
+import { assertKnown } from '../../../engine/checks/known.js'
+import { describe } from '../../../engine/checks/plain.js'
+import { ConfigError } from '../../../engine/errors.js'
+import { intervals } from '../../../engine/timing.js'
+import { turnsOf } from '../../../engine/turns.js'
+import { describeGroup, type DescribedGroup } from '../../../pubsub/admin/describe-group.js'
+import type { GroupLag } from '../../../pubsub/admin/group-lag.js'
+import { monitorGroups, type MonitoredGroup,
+  type MonitorOptions } from '../../../pubsub/admin/monitor-groups.js'
+import { pauseGroup } from '../../../pubsub/admin/pause-group.js'
+import { resetGroup, type ResetOptions } from '../../../pubsub/admin/reset-group.js'
+import { consumeChecked } from '../../../pubsub/consumer/consume.js'
 import { checkGroup, checkOptions, type ConsumedBatch,
-  type ConsumeOptions } from '../../pubsub/consumer/options.js'
-import type { ConsumerContext } from '../../pubsub/context.js'
-import { checkFrom, type From } from '../../pubsub/cursors/from.js'
+  type ConsumeOptions } from '../../../pubsub/consumer/options.js'
+import type { ConsumerContext } from '../../../pubsub/context.js'
+import { checkFrom, type From } from '../../../pubsub/cursors/from.js'
 import { checkHandling, type HandleOptions, type Handler,
-  type Handling } from '../../pubsub/handling/handle-options.js'
-import { HandlerLoop } from '../../pubsub/handling/handling.js'
-import { CacheAdmin, type CacheOptions } from './cache-admin.js'
-import type { Schema } from './cache-schema.js'
+  type Handling } from '../../../pubsub/handling/handle-options.js'
+import { HandlerLoop } from '../../../pubsub/handling/handling.js'
+import { CacheAdmin, type CacheOptions } from '../cache-admin.js'
+import type { Schema } from '../cache-schema.js'
 
 const RESET: ReadonlySet<string> = new Set<keyof ResetOptions>([...CALL_OPTIONS, 'preview'])
+const MONITOR: ReadonlySet<string> = new Set<keyof MonitorOptions>([...CALL_OPTIONS, 'groups',
+  'everyMs'])
 
 export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   readonly #readers: ConsumerContext
@@ -104,5 +111,50 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
     }
     const checked = checkFrom(to, this.#versionAt, 'to')
     return turnsOf(this.#readers.ports).atEnd(resetGroup(this.#readers, group, checked, options))
+  }
+
+  /**
+   * Holders give the consumers of the group nothing more, until `resumeGroup`. Batches that were
+   * read go on, and so do commits. The pause is stored and replicated; `forgetGroup` ends it.
+   * @returns whether there is such a group
+   * @throws as `forgetGroup`
+   */
+  pauseGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
+    return this.#switch(group, true, options)
+  }
+
+  /** @returns and throws as `pauseGroup` */
+  resumeGroup (group: string, options: CallOptions = NONE): Promise<boolean> {
+    return this.#switch(group, false, options)
+  }
+
+  #switch (consumerGroup: string, isPaused: boolean, options: CallOptions): Promise<boolean> {
+    this.assertOpen()
+    checkGroup(consumerGroup, this.#readers.limits)
+    checkCallOptions(options, isPaused ? 'pauseGroup' : 'resumeGroup')
+    const wish = { consumerGroup, isPaused, version: this.#versionAt() }
+    return turnsOf(this.#readers.ports).atEnd(pauseGroup(this.#readers, wish, options))
+  }
+
+  /**
+   * Describes consumer groups now and then again and again, with the trend of their lag. The
+   * signal and a close end the loop.
+   * @throws TypeError, ConfigError at once; while reading as `describeGroup`
+   */
+  monitorGroups (options: MonitorOptions = {}): AsyncGenerator<MonitoredGroup[], void, undefined> {
+    this.assertOpen()
+    assertKnown(options, MONITOR, 'monitorGroups')
+    checkCall(options)
+    const { groups, everyMs = intervals.monitorMs, signal } = options
+    if (groups !== undefined && !Array.isArray(groups)) {
+      throw new TypeError(`groups must be an array of names, got ${describe(groups)}`)
+    }
+    for (const group of groups ?? []) checkGroup(group, this.#readers.limits)
+    if (!Number.isSafeInteger(everyMs) || everyMs < 1) {
+      throw new ConfigError(`everyMs must be an integer from 1 up, got ${describe(everyMs)}`)
+    }
+    const checked = { ...options, everyMs, ...groups && { groups: [...new Set<string>(groups)] } }
+    const ends = [this.closing.signal, ...signal ? [signal] : []]
+    return endable(returned => monitorGroups(this.#readers, checked, [...ends, returned]))
   }
 }

@@ -41,10 +41,10 @@ export function lagOfShards (
     work: (place, until) => {
       const [[shard], walk] = [asked[place] as typeof asked[number], walkAt(place)]
       const found = walk && shards.withRecords(shard)
-      if (!found) return reply.push([shard, null, 0, null]) > 0
-      const { keys, oldestStamp, entries, passed } = countLag(found, walk, left, until)
+      if (!found) return reply.push([shard, null, 0, null, 0]) > 0
+      const { keys, deletes, oldestStamp, entries, passed } = countLag(found, walk, left, until)
       const next = covers(passed, found.stateVector) ? null : encodeStateVector(passed)
-      reply.push([shard, next, keys, entries === 0 ? null : oldestStamp])
+      reply.push([shard, next, keys, entries === 0 ? null : oldestStamp, deletes])
       return (left -= entries) > 0
     },
     end: () => reply

@@ -2,8 +2,8 @@
  * Answers consumers with the changes since their cursors. All that a poll needs is in its cursor,
  * so nothing stays here for a consumer that has gone or waits.
  */
-import { changesSince, pageWithoutLog, pageOrCursor, type ChangedRecord, type ChangePage,
-  type LargeRecords } from '../../../engine/changes.js'
+import { changesSince, isClearedAbove, pageWithoutLog, pageOrCursor, type ChangedRecord,
+  type ChangePage, type LargeRecords } from '../../../engine/changes.js'
 import { decodeCursor, encodeCursor, isStart, startOf,
   type Cursor } from '../../../engine/cursor.js'
 import type { Limits } from '../../../engine/limits.js'
@@ -12,7 +12,7 @@ import type { Replicator } from '../../../replication/replicator.js'
 import type { FencedBy } from '../../groups/served-groups.js'
 import { assertHeld, assertReadable, isProvenHere, isTimelyHere } from './held-shards.js'
 import { decodedChange, encodeChanges } from '../change-bytes.js'
-import { checkFilter, filtering } from '../filter.js'
+import { checkFilter, filtering, type Filtering } from '../filter.js'
 import { messageOf } from '../../../engine/base/thrown.js'
 import { EnvelopeError } from '../../../engine/errors.js'
 import { roomOfReply, type Asked, type PollPage } from '../request-protocol.js'
@@ -72,7 +72,9 @@ export function poll (
     // A shard without a page is the first of the next poll.
     if (page.large === 'next' && page.changes.length === 0) return false
     left -= page.changes.length
-    const shown = wanted?.(page.changes) ?? page.changes
+    const isCleared = (key: string): boolean =>
+      isClearedAbove(replicator.shards.headOf(shard, key), cursor.seen)
+    const shown = wanted?.(page.changes, isCleared) ?? page.changes
     const changes = isLocal ? NOTHING : encodeChanges(shown)
     const next = encodeCursor(page.cursor)
     bytesLeft -= next.length + (isLocal ? bytesOf(shown) : changes.length)
@@ -94,7 +96,7 @@ export function poll (
 }
 
 /** A program's mistake is refused where it was made, so one here stood in a broken message. */
-function filterOf (filter: unknown, limits: Limits): ReturnType<typeof filtering> {
+function filterOf (filter: unknown, limits: Limits): Filtering {
   try {
     return filtering(checkFilter(filter, limits), limits)
   } catch (error) {

@@ -15,6 +15,8 @@ import { digests } from './digests.js'
 import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
 import { ServedGroups, type Fence, type FencedBy } from '../../groups/served-groups.js'
 import { fencedPages, poll } from './poll.js'
+import { assertUnpaused, switchGroup, tellPause } from './pauses.js'
+import { assertSeen, endsOfShards } from './seen.js'
 import { lagOfShards } from './lag.js'
 import { seekShards } from './seek.js'
 import { requestWithin, type ReadReply, type ReadRequest, type Asked } from '../request-protocol.js'
@@ -78,7 +80,17 @@ export class RequestServer {
     switch (request.op) {
       case 'get':
         return getRecords(replicator, request, limits)
+      case 'getAfter':
+        assertSeen(replicator, request, limits)
+        return getRecords(replicator, request, limits)
+      case 'ends':
+        return endsOfShards(replicator, request)
+      case 'pause':
+        return switchGroup(replicator, request)
+      case 'paused':
+        return tellPause(replicator, request)
       case 'poll':
+        assertUnpaused(replicator, request)
         return fencedPages(request, this.#admit(replicator, request)) ??
           poll(replicator, request, limits, isLocal)
       case 'seek':
@@ -171,7 +183,11 @@ export class RequestServer {
 /** The placement groups whose committed cursors an answer reads or changes. */
 function cursorGroupsOf (request: CacheRequest, topology: Topology): readonly number[] {
   if (request.op === 'cursors') return request.groups
-  if (request.op === 'groups') return [request.group]
+  if ('group' in request) return [request.group]
+  if (request.op === 'poll' && request.consumerGroup !== undefined) {
+    return request.shards.map(([shard]) => topology.groupOf(shard))
+  }
+  if (request.op === 'getAfter') return []
   if (request.op === 'export') return [topology.groupOf(request.shard)]
   return 'cursors' in request ? request.cursors.map(([shard]) => topology.groupOf(shard)) : []
 }

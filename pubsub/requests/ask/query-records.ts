@@ -8,9 +8,10 @@
  * limits.maxQueryPage records or about limits.maxPollReplyBytes.
  */
 import { EnvelopeError, LimitError } from '../../../engine/errors.js'
+import type { Limits } from '../../../engine/limits.js'
 import { parseWhere, type Where } from '../../../engine/query/query.js'
 import type { Topology } from '../../../engine/topology/topology.js'
-import type { CallOptions } from '../../../engine/calls/call.js'
+import type { Call, CallOptions } from '../../../engine/calls/call.js'
 import { describe } from '../../../engine/checks/plain.js'
 import { turnsOf } from '../../../engine/turns.js'
 import type { ReadContext } from '../../context.js'
@@ -35,6 +36,8 @@ export interface FindPageOptions extends CallOptions {
   readonly after?: QueryPosition | null
   /** The same for all pages of a query. Default: any holder of each shard is read. */
   readonly replica?: NamedReplica
+  /** The page ends with this placement group, and has the time of this call. */
+  readonly part?: { readonly group: number, readonly call: Call }
 }
 
 export interface QueryRecordsOptions extends CallOptions {
@@ -61,17 +64,11 @@ export interface FoundRecords {
 export async function readQueryPage (
   { router, requests, ports, limits }: ReadContext,
   where: Where,
-  { limit = limits.maxQueryPage, after = null, replica, ...bounds }: FindPageOptions = {}
+  { limit = limits.maxQueryPage, after = null, replica, part, ...bounds }: FindPageOptions = {}
 ): Promise<FoundRecords> {
   parseWhere(where, limits)
-  checkLimit(limit)
-  if (limit > limits.maxQueryPage) {
-    throw new LimitError(
-      `limit ${limit} is more than the ${limits.maxQueryPage} records a page may have; read ` +
-        'several pages'
-    )
-  }
-  const call = requests.begin(bounds)
+  checkPageLimit(limit, limits)
+  const call = part?.call ?? requests.begin(bounds)
   if (router.isUnheard) await requests.heard(router, call)
   const { topology } = router
   checkPosition(after, topology)
@@ -112,6 +109,7 @@ export async function readQueryPage (
     position = reply.next === null
       ? following(left[shards.length], group, topology)
       : checkProgress(reply.next, shards, above)
+    if (part && position && topology.groupOf(position.shard) !== part.group) position = null
     // A page that looks through a whole cache for little ends in time, and the next one goes on.
     if (ports.clock.monotonicMs() >= call.deadlineMs - call.timeoutMs / 2) break
   }
@@ -190,6 +188,17 @@ function checkProgress (
 export function checkLimit (limit: number): void {
   if (!Number.isSafeInteger(limit) || limit < 1) {
     throw new TypeError(`limit must be a whole number from 1 up, got ${describe(limit)}`)
+  }
+}
+
+/** @throws TypeError, LimitError */
+export function checkPageLimit (limit: number, limits: Limits): void {
+  checkLimit(limit)
+  if (limit > limits.maxQueryPage) {
+    throw new LimitError(
+      `limit ${limit} is more than the ${limits.maxQueryPage} records a page may have; read ` +
+        'several pages'
+    )
   }
 }
 

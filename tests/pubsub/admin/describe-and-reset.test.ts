@@ -16,8 +16,9 @@ test('the lag counts each record that waits once, and has its age (SPEC C27)', a
   t.deepEqual(await time.wait(cache.describeGroup('g')), {
     name: 'g',
     committedShards: 2,
+    pausedShards: 0,
     members: [],
-    lag: { keys: 0, shards: 0, ageMs: 0 }
+    lag: { keys: 0, deletes: 0, shards: 0, ageMs: 0 }
   })
   await time.wait(cache.delete('k99'))
   await time.wait(pause(time.ports('test').timers, 5000))
@@ -26,8 +27,9 @@ test('the lag counts each record that waits once, and has its age (SPEC C27)', a
     const puts = Array.from({ length: 30 }, (_, i) => [`k${i}`, fields] as const)
     await time.wait(cluster.cache(node).putMany(puts, { ack: 'all' }))
   }
-  const { keys, shards, ageMs = 0 } = (await time.wait(cache.describeGroup('g')))?.lag ?? {}
-  t.deepEqual([keys, shards, Math.floor(ageMs / 1000)], [31, 2, 5])
+  const { lag } = await time.wait(cache.describeGroup('g')) ?? {}
+  const { keys, deletes, shards, ageMs = 0 } = lag ?? {}
+  t.deepEqual([keys, deletes, shards, Math.floor(ageMs / 1000)], [31, 1, 2, 5])
 })
 
 test('the lag of a cold shard is counted without its hydration (SPEC C27)', async t => {
@@ -70,4 +72,23 @@ test('a group is moved on past deletes that it has missed (SPEC C28)', async t =
   await time.until(() => cluster.node('a').status().caches[CACHE]?.liveEntries === 19, 'the drop')
   await time.wait(cache.resetGroup('g', since))
   t.deepEqual(keysOf(await read(cluster, cache, {})), keys)
+})
+
+test('a monitor tells the trend of each lag, and a return ends its pause (SPEC C27)', async t => {
+  const cluster = await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1 })
+  const [cache, { time }] = [cluster.cache('a'), cluster]
+  await read(cluster, cache, { from: 'latest' })
+  const looks = cache.monitorGroups({ everyMs: 2000 })
+  const look = async () => (await time.wait(looks.next())).value
+  await fill(cluster, cache, 'k', 100)
+  t.like(await look(), [{ name: 'g', lag: { keys: 100 }, keysPerSecond: null, catchUpMs: null }])
+  await fill(cluster, cache, 'k', 120)
+  const [grown] = await look() ?? []
+  t.deepEqual([Math.round(grown?.keysPerSecond ?? 0), grown?.catchUpMs], [10, null])
+  await read(cluster, cache, { batchSize: 40, mostBatches: 1 })
+  const [shrunk] = await look() ?? []
+  t.deepEqual([shrunk?.lag.keys, Math.round((shrunk?.catchUpMs ?? 0) / 1000)], [80, 4])
+  const [waiting, { nowMs }] = [looks.next(), time]
+  await time.wait(looks.return())
+  t.deepEqual([(await waiting).done, time.nowMs], [true, nowMs])
 })

@@ -4,13 +4,13 @@ import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
 import { startCluster } from '../../support/cluster.js'
 
 /** A consumer that has had two of three records, one by one. */
-async function beforeLastPage (t: ExecutionContext) {
+async function beforeLastPage (t: ExecutionContext, prefetch = true) {
   const cluster = await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1 })
   const { time } = cluster
   const cache = await cluster.client('r')
   await time.wait(cache.putMany([['k', { n: 1 }], ['l', { n: 2 }], ['m', { n: 3 }]]))
   await time.advance(100)
-  const batches = cache.consume({ group: 'g', batchSize: 1, stopWhenIdleMs: 100 })
+  const batches = cache.consume({ group: 'g', batchSize: 1, stopWhenIdleMs: 100, prefetch })
   const next = async () => (await time.wait(batches.next())).value as ConsumedBatch
   await next()
   await next()
@@ -22,6 +22,12 @@ test('a change behind a page that was fetched ahead follows it at once (SPEC C19
   const { time, next } = await beforeLastPage(t)
   await time.advance(15)
   t.like((await next()).changes, [{ fields: { n: 3 } }])
+  t.like((await next()).changes, [{ fields: { n: 4 } }])
+})
+
+test('without prefetch, a quick program gets the record as it is now (SPEC C19)', async t => {
+  const { time, next } = await beforeLastPage(t, false)
+  await time.advance(15)
   t.like((await next()).changes, [{ fields: { n: 4 } }])
 })
 

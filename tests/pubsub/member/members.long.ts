@@ -1,6 +1,7 @@
 /** Members share the shards of their group. All times are virtual. */
 import test from 'ava'
 import { CACHE } from '../../support/cluster.js'
+import { fill } from '../cursors/reading.js'
 import { Members } from './members.js'
 
 /** The failure timeout and one heartbeat. */
@@ -248,4 +249,21 @@ test('a group with members is not reset (SPEC C28)', async t => {
   await reset(true)
   await group.close('m1')
   await reset(false)
+})
+
+test('a member is given the shards that lie on its host (SPEC C24)', async t => {
+  const group = new Members(t, { replicas: 1, shards: 64, groups: 64 })
+  for (const host of ['a', 'b']) await group.startNode(host, { host, zone: 'one' })
+  await group.untilSettled()
+  const [onA] = await Promise.all(
+    ['a', 'b'].map(host => group.join(`on-${host}`, { member: { host, zone: 'one' } }))
+  )
+  await group.untilShares(['on-a', 'on-b'], [32, 32])
+  const keys = await fill(group, group.cache('a'), 'k', 1000)
+  await group.rest()
+  const shardsOf = (some: readonly string[]) =>
+    new Set(some.map(it => group.cache('a').shardOf(it)))
+  const isOnA = (shard: number): boolean => group.holders(shard).includes('a')
+  const [held, near] = [keys, onA?.keys ?? []].map(some => [...shardsOf(some)].filter(isOnA).length)
+  t.is(near, Math.min(32, held ?? 0))
 })

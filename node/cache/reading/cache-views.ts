@@ -1,0 +1,102 @@
+/** The reads that a service without replicas needs beyond `get` and `query` (docs/reading.md). */
+import { CALL_OPTIONS, checkCall, checkCallOptions, NONE,
+  type CallOptions } from '../../../engine/calls/call.js'
+import { assertKnown, readOptions } from '../../../engine/checks/known.js'
+import { parseWhere, type Where } from '../../../engine/query/query.js'
+import { turnsOf } from '../../../engine/turns.js'
+import type { ConsumerContext } from '../../../pubsub/context.js'
+import { checkTexts } from '../../../pubsub/cursors/from.js'
+import { checkKeys } from '../../../pubsub/requests/ask/get-many.js'
+import { checkPageLimit } from '../../../pubsub/requests/ask/query-records.js'
+import { NearCache, type NearOptions } from '../../../pubsub/views/near-cache.js'
+import { queryWithin, type QueryResult,
+  type QueryWithinOptions } from '../../../pubsub/views/query-within.js'
+import { cursorOfKeys, getAfter } from '../../../pubsub/views/read-after.js'
+import { checkWatch, watchChanges, type WatchedBatch,
+  type WatchOptions } from '../../../pubsub/views/watch.js'
+import type { CacheOptions } from '../cache-admin.js'
+import type { CacheRecord, RecordOf, Schema } from '../cache-schema.js'
+import { CacheGroups } from './cache-groups.js'
+
+const WITHIN: ReadonlySet<string> = new Set<keyof QueryWithinOptions>([...CALL_OPTIONS, 'limit'])
+
+export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
+  readonly #readers: ConsumerContext
+  readonly #local: CacheOptions['local']
+  readonly #versionAt = (atMs?: number): number => this.dispatcher.versionAt(atMs)
+
+  constructor (options: CacheOptions) {
+    super(options)
+    this.#readers = options.readers
+    this.#local = options.local
+  }
+
+  /**
+   * The changes of a key, or of the keys with a prefix, for as long as the loop runs. It has no
+   * group: nothing is remembered of it. Records come as they are now, as to a consumer.
+   * @throws as `consume`
+   */
+  watch (options: WatchOptions = {}): AsyncGenerator<WatchedBatch, void, undefined> {
+    this.assertOpen()
+    const checked = checkWatch(options, this.#readers.limits, this.#versionAt)
+    return watchChanges(this.#readers, checked, this.closing.signal)
+  }
+
+  /**
+   * Keeps the records that are asked for in this process, until they change. Close it after use.
+   * @throws TypeError, ConfigError
+   */
+  near (options: NearOptions = {}): NearCache<RecordOf<S>> {
+    this.assertOpen()
+    return new NearCache(this.#readers, options, this.#versionAt, this.closing.signal)
+  }
+
+  /**
+   * A cursor for `getAfter`, behind the writes to these keys that this process has awaited.
+   * @throws as `getMany`; it needs the holder that took a write
+   */
+  cursorOf (keys: readonly string[], options: CallOptions = NONE): Promise<string> {
+    this.assertOpen()
+    checkCallOptions(options, 'cursorOf')
+    const readers = this.#readers
+    const cursor = cursorOfKeys(readers, this.#local, checkKeys(keys, readers.limits), options)
+    return turnsOf(readers.ports).atEnd(cursor)
+  }
+
+  /**
+   * As `getMany`, from holders that have seen all that a cursor has. It waits for one.
+   * @param cursor of `cursorOf` or of a batch, in any process; or a list of such
+   * @throws as `getMany`, and CursorError; UnavailableError where no holder has seen as much
+   */
+  getAfter (
+    cursor: string | readonly string[],
+    keys: readonly string[],
+    options: CallOptions = NONE
+  ): Promise<Array<RecordOf<S> | undefined>> {
+    this.assertOpen()
+    checkCallOptions(options, 'getAfter')
+    const readers = this.#readers
+    const texts = checkTexts(cursor, 'cursor', 'a cursor or a list of cursors')
+    const records = getAfter(readers, texts, checkKeys(keys, readers.limits), options)
+    return turnsOf(readers.ports).atEnd(records) as Promise<Array<RecordOf<S> | undefined>>
+  }
+
+  /**
+   * As `query`, but it asks all holders at once, and `timeoutMs` is for the whole. Shards that are
+   * not searched by then are named in the result, and are no error.
+   * @throws as `query` at once; rejects with NotIndexedError, AbortedError
+   */
+  queryWithin (
+    where: Where,
+    options: QueryWithinOptions = {}
+  ): Promise<QueryResult<CacheRecord<RecordOf<S>>>> {
+    this.assertOpen()
+    assertKnown(options, WITHIN, 'queryWithin')
+    checkCall(options)
+    const [readers, asked] = [this.#readers, structuredClone(where)]
+    if (options.limit !== undefined) checkPageLimit(options.limit, readers.limits)
+    parseWhere(asked, readers.limits)
+    const result = queryWithin(readers, asked, readOptions(options, WITHIN))
+    return turnsOf(readers.ports).atEnd(result) as Promise<QueryResult<CacheRecord<RecordOf<S>>>>
+  }
+}

@@ -1,0 +1,59 @@
+/** Describes consumer groups again and again, with the trend of their lag (SPEC C27). */
+import type { CallOptions } from '../../engine/calls/call.js'
+import { onAbort } from '../../engine/calls/on-abort.js'
+import { Wake } from '../consumer/wake.js'
+import type { ConsumerContext } from '../context.js'
+import { describeGroup, type DescribedGroup } from './describe-group.js'
+import { listGroups } from './list-groups.js'
+
+export interface MonitorOptions extends CallOptions {
+  /** Default: all that there are at each look. */
+  readonly groups?: readonly string[]
+  /** The pause between two looks, from 1 up. Default 10,000. */
+  readonly everyMs?: number
+}
+
+export interface MonitoredGroup extends DescribedGroup {
+  /** The growth of the lag since the look before; null at the first. */
+  readonly keysPerSecond: number | null
+  /** By that trend. Null where there is none, and where the lag does not shrink. */
+  readonly catchUpMs: number | null
+}
+
+/** @param ends each of these ends it. @throws as describeGroup */
+export async function* monitorGroups (
+  context: ConsumerContext,
+  { groups, everyMs, ...bounds }: MonitorOptions & { readonly everyMs: number },
+  ends: readonly AbortSignal[]
+): AsyncGenerator<MonitoredGroup[], void, undefined> {
+  const { clock, timers } = context.ports
+  const ending = new AbortController()
+  const listeners = ends.map(each => onAbort(each, () => ending.abort()))
+  const pauses = new Wake(timers)
+  onAbort(ending.signal, () => pauses.end())
+  const options = { ...bounds, signal: ending.signal }
+  const isOver = (): boolean => ends.some(({ aborted }) => aborted)
+  let last = new Map<string, { keys: number, atMs: number }>()
+  try {
+    while (!isOver()) {
+      const [before, all] = [last, [] as MonitoredGroup[]]
+      last = new Map()
+      for (const name of groups ?? (await listGroups(context, options)).map(it => it.name)) {
+        const found = await describeGroup(context, name, options)
+        if (found === undefined) continue
+        const [{ keys }, atMs, then] = [found.lag, clock.monotonicMs(), before.get(name)]
+        last.set(name, { keys, atMs })
+        const growth = then && (keys - then.keys) / (atMs - then.atMs) * 1000
+        const shrinks = growth !== undefined && growth < 0
+        const catchUpMs = keys === 0 ? 0 : shrinks ? Math.ceil(keys / -growth * 1000) : null
+        all.push({ ...found, keysPerSecond: growth ?? null, catchUpMs })
+      }
+      yield all
+      await pauses.sleep(everyMs)
+    }
+  } catch (error) {
+    if (!isOver()) throw error
+  } finally {
+    for (const remove of listeners) remove()
+  }
+}

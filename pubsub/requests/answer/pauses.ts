@@ -1,0 +1,55 @@
+/**
+ * The pause of a consumer group, at a holder (SPEC C30). It is a switch on the group's cursor in
+ * the first shard of each placement group, so it replicates and rests as that does (ADR 63).
+ */
+import { startOf } from '../../../engine/cursor.js'
+import { GroupPausedError } from '../../../engine/errors.js'
+import type { Replicator } from '../../../replication/replicator.js'
+import type { Asked } from '../request-protocol.js'
+import { assertReadable } from './held-shards.js'
+
+function shardOfSwitch ({ topology }: Replicator, group: number): number {
+  return topology.shardsOf(group)[0] ?? -1
+}
+
+function isPausedIn (replicator: Replicator, group: number, consumerGroup: string): boolean {
+  const cursor = replicator.shards.cursors.standing(shardOfSwitch(replicator, group), consumerGroup)
+  return (cursor?.switchedAt ?? 0) % 2 === 1
+}
+
+/** @throws GroupPausedError */
+export function assertUnpaused (
+  replicator: Replicator,
+  { consumerGroup, shards }: Asked<'poll'>
+): void {
+  if (consumerGroup === undefined) return
+  for (const [shard] of shards) {
+    const group = replicator.topology.groupOf(shard)
+    if (isPausedIn(replicator, group, consumerGroup)) throw new GroupPausedError(consumerGroup)
+  }
+}
+
+/** @throws UnavailableError when another holder has to be asked, or this one later */
+export function tellPause (
+  replicator: Replicator,
+  { group, consumerGroup }: Asked<'paused'>
+): boolean {
+  assertReadable(replicator, shardOfSwitch(replicator, group))
+  return isPausedIn(replicator, group, consumerGroup)
+}
+
+/** It waits for the store, as a new start does. @throws UnavailableError, LimitError */
+export async function switchGroup (
+  replicator: Replicator,
+  { group, consumerGroup, isPaused, version }: Asked<'pause'>
+): Promise<null> {
+  const shard = shardOfSwitch(replicator, group)
+  assertReadable(replicator, shard)
+  const standing = replicator.shards.cursors.standing(shard, consumerGroup) ?? startOf(shard)
+  const { isForgotten: _, ...cursor } = standing
+  const least = Math.max(version, (cursor.switchedAt ?? 0) + 1, cursor.generation + 1)
+  const switchedAt = least + Number(least % 2 !== Number(isPaused))
+  replicator.writes.commitCursor(shard, consumerGroup, { ...cursor, switchedAt })
+  await replicator.writes.startsStored()
+  return null
+}

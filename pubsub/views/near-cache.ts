@@ -1,0 +1,130 @@
+/**
+ * Keeps records in this process, and drops each when a watch tells of its change (SPEC C34).
+ *
+ *   a key   unknown --get--> loading --its record--> kept
+ *              ^----------------'----a change, a reset, its age, or room for others
+ *
+ *   invariants   a record is read after the cursor of the watch. Else a replica that is behind
+ *                could give a state whose change the watch has passed, and that would stay
+ */
+import type { Fields } from '../../engine/base/values.js'
+import { checkKey } from '../../engine/base/values.js'
+import { checkCallOptions, NONE, type CallOptions } from '../../engine/calls/call.js'
+import { assertKnown } from '../../engine/checks/known.js'
+import { describe } from '../../engine/checks/plain.js'
+import { ClosedError, ConfigError } from '../../engine/errors.js'
+import { goneByMs } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
+import { turnsOf } from '../../engine/turns.js'
+import { consumeChecked } from '../consumer/consume.js'
+import type { ConsumedBatch } from '../consumer/options.js'
+import type { ConsumerContext } from '../context.js'
+import type { VersionAt } from '../cursors/from.js'
+import { getAfter } from './read-after.js'
+import { checkWatch } from './watch.js'
+
+export interface NearOptions {
+  /** Only such keys are kept, and only their changes travel here. Default: all. */
+  readonly prefix?: string
+  /** The one that was not asked for longest gives way. Absent ones count. Default 10,000. */
+  readonly maxRecords?: number
+  /** How old a record can be where this process is cut off from the nodes. Default 60,000. */
+  readonly maxAgeMs?: number
+}
+
+interface KeptRecord {
+  readonly askedMs: number
+  /** Undefined while it is loading. */
+  found?: { readonly fields: Fields | undefined }
+}
+
+const KNOWN: ReadonlySet<string> = new Set<keyof NearOptions>(['prefix', 'maxRecords', 'maxAgeMs'])
+
+export class NearCache<R = Fields> {
+  /** Gets that were answered from this process, and all others. */
+  readonly counts = { hits: 0, misses: 0 }
+  readonly #context: ConsumerContext
+  readonly #options: Required<NearOptions>
+  /** The one that was asked for last is the last. */
+  readonly #kept = new Map<string, KeptRecord>()
+  /** By shard, how far the watch is. */
+  readonly #cursors = new Map<number, string>()
+  readonly #batches: AsyncGenerator<ConsumedBatch, void, undefined>
+  readonly #closing: AbortSignal
+  #end: { readonly error: unknown } | undefined
+
+  /** Programs call `cache.near`. @throws TypeError, ConfigError */
+  constructor (context: ConsumerContext, given: NearOptions, at: VersionAt, closing: AbortSignal) {
+    assertKnown(given, KNOWN, 'near')
+    const { prefix = '', maxRecords = context.limits.maxKeysPerRead } = given
+    const { maxAgeMs = intervals.nearAgeMs } = given
+    for (const [name, most] of Object.entries({ maxRecords, maxAgeMs })) {
+      if (Number.isSafeInteger(most) && most >= 1) continue
+      throw new ConfigError(`${name} must be an integer from 1 up, got ${describe(most)}`)
+    }
+    const watch = checkWatch({ prefix }, context.limits, at)
+    const keysOnly = { ...watch, filter: { prefix, fields: [] }, tellsCaughtUp: true }
+    this.#context = context
+    this.#closing = closing
+    this.#options = { prefix, maxRecords, maxAgeMs }
+    this.#batches = consumeChecked(context, keysOnly, closing)
+    this.#watch().catch((error: unknown) => this.#endWith(error))
+  }
+
+  /**
+   * As `cache.get`, but a change shows only once the watch has told it: within milliseconds, as a
+   * rule. That is so for writes of this process too.
+   * @throws as `cache.getAfter`; the error that has ended the watch; ClosedError
+   */
+  async get (key: string, options: CallOptions = NONE): Promise<R | undefined> {
+    const { ports, limits, router } = this.#context
+    checkKey(key, limits)
+    checkCallOptions(options, 'get')
+    const turns = turnsOf(ports)
+    if (turns.isOverAtLast()) await turns.next() // a loop of hits would starve the watch
+    if (this.#closing.aborted) await this.close()
+    if (this.#end !== undefined) throw this.#end.error
+    const [kept, askedMs] = [this.#kept.get(key), goneByMs(ports.clock)]
+    if (kept?.found !== undefined && askedMs - kept.askedMs < this.#options.maxAgeMs) {
+      this.counts.hits++
+      return this.#keep(key, kept).found?.fields as R | undefined
+    }
+    this.counts.misses++
+    const isWatched = !router.isUnheard && key.startsWith(this.#options.prefix)
+    const cursor = isWatched ? this.#cursors.get(router.topology.shardOf(key)) : undefined
+    // A change during the read drops it, and the record is then put on something that is gone.
+    const loading = cursor === undefined ? { askedMs } : this.#keep(key, { askedMs })
+    const [fields] = await getAfter(this.#context, cursor ? [cursor] : [], [key], options)
+    Object.assign(loading, { found: { fields } })
+    return fields as R | undefined
+  }
+
+  /** Ends the watch. The close of the node or client does so too. */
+  async close (): Promise<void> {
+    this.#endWith(new ClosedError('near cache'))
+    await this.#batches.return()
+  }
+
+  #keep (key: string, record: KeptRecord): KeptRecord {
+    this.#kept.delete(key)
+    this.#kept.set(key, record)
+    if (this.#kept.size > this.#options.maxRecords) {
+      this.#kept.delete(this.#kept.keys().next().value as string)
+    }
+    return record
+  }
+
+  async #watch (): Promise<void> {
+    for await (const batch of this.#batches) {
+      if (batch.resets.length > 0) this.#kept.clear()
+      for (const { key } of batch.changes) this.#kept.delete(key)
+      for (const [shard, cursor] of batch.shardCursors) this.#cursors.set(shard, cursor)
+      await batch.commit()
+    }
+  }
+
+  #endWith (error: unknown): void {
+    this.#end ??= { error }
+    this.#kept.clear()
+  }
+}

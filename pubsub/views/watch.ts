@@ -1,0 +1,68 @@
+/**
+ * A watch is a consumer without a group (SPEC C31). It commits nothing, so it leaves nothing behind
+ * on a node, and no tombstone waits for it.
+ */
+import { checkKey } from '../../engine/base/values.js'
+import { endable } from '../../engine/calls/endable.js'
+import { assertKnown } from '../../engine/checks/known.js'
+import { describe } from '../../engine/checks/plain.js'
+import { ConfigError } from '../../engine/errors.js'
+import type { Limits } from '../../engine/limits.js'
+import { WATCHING } from '../consumer-state/scope.js'
+import { consumeChecked } from '../consumer/consume.js'
+import { checkOptions, type CheckedOptions, type ConsumedBatch,
+  type ConsumeOptions } from '../consumer/options.js'
+import type { ConsumerContext } from '../context.js'
+import type { VersionAt } from '../cursors/from.js'
+
+export interface WatchOptions extends Pick<ConsumeOptions, 'signal' | 'ratePerSecond'> {
+  /** Only this record. It costs the holder a look at each change in its placement group. */
+  readonly key?: string
+  /** Only keys that begin so. Default: all. */
+  readonly prefix?: string
+  /** `'earliest'` gives the records as they are first. Default `'latest'`. */
+  readonly from?: 'earliest' | 'latest'
+}
+
+/** One of the two is not empty. */
+export type WatchedBatch = Pick<ConsumedBatch, 'changes' | 'resets'>
+
+const KNOWN: ReadonlySet<string> = new Set<keyof WatchOptions>(['key', 'prefix', 'from', 'signal',
+  'ratePerSecond'])
+
+/** @throws as checkOptions */
+export function checkWatch (options: WatchOptions, limits: Limits, at: VersionAt): CheckedOptions {
+  assertKnown(options, KNOWN, 'watch')
+  const { key, prefix, from = 'latest', ...rest } = options
+  if (!['earliest', 'latest'].includes(from)) {
+    throw new ConfigError(`from of a watch must be 'earliest' or 'latest', got ${describe(from)}`)
+  }
+  if (key !== undefined && prefix !== undefined) {
+    throw new ConfigError('watch takes a key or a prefix, and was given both')
+  }
+  const start = key === undefined ? prefix : checkKey(key, limits)
+  const filter = start === undefined ? {} : { filter: { prefix: start } }
+  const checked = checkOptions({ ...rest, ...filter, from, group: 'any' }, limits, at)
+  return { ...checked, group: WATCHING, ...key !== undefined && { onlyKey: key } }
+}
+
+/** @param closing as of consumeChecked */
+export function watchChanges (
+  context: ConsumerContext,
+  options: CheckedOptions,
+  closing: AbortSignal
+): AsyncGenerator<WatchedBatch, void, undefined> {
+  return endable(async function* (returned) {
+    const batches = consumeChecked(context, options, closing)
+    returned.addEventListener('abort', () => void batches.return().catch(() => {}))
+    for await (const batch of batches) {
+      await batch.commit() // it reaches no node, and keeps the figures of the consumer true
+      const { onlyKey } = options
+      const changes = batch.changes.filter(({ key }) => key === (onlyKey ?? key))
+      const resets = batch.resets.filter(shard =>
+        onlyKey === undefined || shard === context.router.topology.shardOf(onlyKey)
+      )
+      if (changes.length + resets.length > 0) yield { changes, resets }
+    }
+  })
+}
