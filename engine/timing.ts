@@ -720,6 +720,8 @@ export const intervals = Object.freeze({
   maxMemberAwayMs: 3_600_000,
   /** A consumer whose filter lets nothing through is given a batch to commit so often. */
   emptyBatchMs: 1000,
+  /** Members of a new group that start within so long share the earliest of their times. */
+  sharedBeginningMs: 30_000,
   /** Between two looks at the lag of groups. Each walks through all that waits. */
   monitorMs: 10_000,
   /** How old a record of a near cache gets at most, where no change reaches the process. */

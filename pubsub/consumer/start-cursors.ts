@@ -19,6 +19,7 @@ import { joinTexts, type ShardCursor } from '../cursors/cursor-text.js'
 import type { CheckedFrom } from '../cursors/from.js'
 import { inPlaceOf } from '../cursors/in-place.js'
 import { cursorsSince } from '../cursors/time-search.js'
+import { sharedBeginning } from '../member/shared-beginning.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { Commits } from './commits.js'
 
@@ -31,6 +32,8 @@ export class StartCursors {
   readonly #scope: ConsumerScope
   readonly #commits: Pick<Commits, 'read' | 'write'>
   readonly #from: CheckedFrom
+  /** Of a member: the earliest version-time among the members of its group. */
+  #shared = Infinity
 
   constructor (scope: ConsumerScope, commits: Pick<Commits, 'read' | 'write'>, from: CheckedFrom) {
     this.#scope = scope
@@ -44,7 +47,7 @@ export class StartCursors {
    */
   async prepare (isMember: boolean): Promise<void> {
     try {
-      if (isMember && this.#from.kind === 'time') await this.#beginAll()
+      if (isMember && this.#from.kind === 'time') await this.#beginAll(this.#from.version)
       if (!isMember && this.#from.kind === 'own') await this.#takeOwn()
     } catch (error) {
       if (!this.#scope.ending.aborted) throw error
@@ -55,7 +58,8 @@ export class StartCursors {
    * Else a shard would begin at the `latest` of whichever member reads it first. A placement group
    * without a proven holder does so: the others are not kept waiting for it.
    */
-  async #beginAll (): Promise<void> {
+  async #beginAll (version: number): Promise<void> {
+    this.#shared = await sharedBeginning(this.#scope, version)
     const { context: { router, slots, pace, ports }, ending } = this.#scope
     const untilMs = ports.clock.monotonicMs() + pace().failureTimeoutMs
     for (let groups = [...router.topology.allGroups()];;) {
@@ -138,10 +142,12 @@ export class StartCursors {
       }
     })
     const { context, context: { requests }, ending } = this.#scope
+    // The time of an earlier member may be from before the group was forgotten.
+    const forgottenAt = [...generations.values()].reduce((a, b) => Math.max(a, b), 0)
     const found = await cursorsSince(
       context,
       [...generations.keys()],
-      version,
+      Math.min(version, Math.max(this.#shared, forgottenAt)),
       request => requests.ask(holder, 'seek', request, requests.begin({ signal: ending }))
     )
     const news: ShardCursor[] = []

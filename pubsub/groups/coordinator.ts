@@ -21,6 +21,7 @@ import type { Assignment, MemberBeat, SeatedMember, SliceTerm } from './member-p
 interface Seat {
   readonly name: string
   beat: MemberBeat
+  /** When that beat was sent. */
   heardMs: number
   /** At the last balance. */
   wasAway?: boolean
@@ -44,7 +45,7 @@ export class Coordinator {
   #isBalanced = false
   #term = 0
   #heardMs = -Infinity
-  #gathering: { readonly sinceMs: number, expected: number } | undefined
+  #gathering: { readonly sinceMs: number, expected: number, heard: Set<string> } | undefined
 
   constructor (
     private readonly topology: Topology,
@@ -75,29 +76,34 @@ export class Coordinator {
   }
 
   /** @throws LimitError where the group has as many members as it may */
-  answer (beat: MemberBeat): Assignment {
+  answer (beat: MemberBeat, sentMs: number): Omit<Assignment, 'now'> {
     const nowMs = this.clock.monotonicMs()
-    if (isReplaced(beat, this.#seats.get(beat.name), nowMs)) this.#end(beat.life)
+    if (isReplaced(beat, this.#seats.get(beat.name), sentMs)) this.#end(beat.life)
     if (this.#ended.has(beat.life)) return { slices: [], members: 0, state: 'replaced' }
     if (nowMs - this.#heardMs > coordinatorPatienceMs(beat)) {
-      this.#gathering = { sinceMs: nowMs, expected: 0 } // another node may have had the task
+      // Another node may have had the task.
+      this.#gathering = { sinceMs: nowMs, expected: 0, heard: new Set() }
     }
     this.#heardMs = nowMs
     const { name, life, sequence } = beat
     const known = this.#seats.get(name)?.beat
-    if (known?.life !== life || known.sequence < sequence) this.#hear(beat, nowMs)
+    if (known?.life !== life || known.sequence < sequence) this.#hear(beat, sentMs)
     const isGathering = this.#isGathering(beat, nowMs)
     if (!isGathering) this.#assign(nowMs, beat.failureTimeoutMs)
     const slices = [...this.#grants]
       .filter(([, grant]) => grant.life === life && grant.revokedMs === undefined)
       .map(([slice, { term }]): SliceTerm => [slice, term])
-    if (isGathering) return { slices, members: beat.members, state: 'moving' }
+    if (isGathering) {
+      const held = new Map(beat.holds) // other grants are from an earlier turn of this node
+      const kept = slices.filter(([slice, term]) => held.get(slice) === term)
+      return { slices: kept, members: beat.members, state: 'moving' }
+    }
     const share = [...this.#targets.values()].filter(target => target === name).length
     const members = [...this.#seats.values()].filter(seat => isThere(seat, nowMs)).length
     return { slices, members, state: slices.length < share ? 'moving' : 'stable' }
   }
 
-  #hear (beat: MemberBeat, nowMs: number): void {
+  #hear (beat: MemberBeat, sentMs: number): void {
     const { name, life, isLast, awayMs } = beat
     const before = this.#seats.get(name)
     if (before === undefined && this.#seats.size >= this.limits.maxGroupMembers) {
@@ -107,9 +113,9 @@ export class Coordinator {
     }
     if (before === undefined) this.#isBalanced = false
     else if (before.beat.life !== life) this.#end(before.beat.life)
-    this.#seats.set(name, { ...before, name, beat, heardMs: nowMs })
+    this.#seats.set(name, { ...before, name, beat, heardMs: sentMs })
     if (isLast) this.#end(life)
-    else this.#noteClaims(beat, nowMs)
+    else this.#noteClaims(beat, sentMs)
     if (isLast && awayMs === 0) this.#unseat(name)
   }
 
@@ -141,8 +147,8 @@ export class Coordinator {
     const gathering = this.#gathering
     if (gathering === undefined) return false
     const expected = gathering.expected = Math.max(gathering.expected, beat.members)
-    const heard = [...this.#seats.values()]
-      .filter(seat => seat.heardMs >= gathering.sinceMs && seat.beat.members > 0).length
+    if (beat.members > 0) gathering.heard.add(beat.name)
+    const heard = [...gathering.heard].filter(name => this.#seats.has(name)).length
     const mostMs = expected === 0 ? beat.heartbeatMs : coordinatorPatienceMs(beat)
     if (nowMs - gathering.sinceMs < mostMs && (expected === 0 || heard < expected)) return true
     this.#gathering = undefined
@@ -195,9 +201,9 @@ function isThere ({ beat, heardMs }: Seat, nowMs: number): boolean {
 }
 
 /** Whether a later life has the name of this beat. */
-function isReplaced ({ life, ageMs }: MemberBeat, seat: Seat | undefined, nowMs: number): boolean {
-  if (seat === undefined || seat.beat.life === life || !isThere(seat, nowMs)) return false
-  return seat.heardMs - seat.beat.ageMs > nowMs - ageMs
+function isReplaced ({ life, ageMs }: MemberBeat, seat: Seat | undefined, sentMs: number): boolean {
+  if (seat === undefined || seat.beat.life === life || !isThere(seat, sentMs)) return false
+  return seat.heardMs - seat.beat.ageMs > sentMs - ageMs
 }
 
 function isGone (seat: Seat, nowMs: number): boolean {

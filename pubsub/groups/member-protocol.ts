@@ -9,6 +9,13 @@ import { intervals } from '../../engine/timing.js'
 /** A slice of shards (Topology.sliceOf), and the term under which a member was given it. */
 export type SliceTerm = [slice: number, term: number]
 
+/**
+ * When a node began to serve a cache, by its wall clock, and a time on its monotonic clock. A beat
+ * may wait in the socket of a node that stands still, and would else pass for a sign of life.
+ */
+const NodeTime = v.tuple([v.number(), v.number()])
+export type NodeTime = v.InferOutput<typeof NodeTime>
+
 export function termsWithin ({ maxItemsPerRequest }: Limits) {
   return v.pipe(v.array(v.tuple([v.count, v.count])), v.maxLength(maxItemsPerRequest))
 }
@@ -22,6 +29,8 @@ export function beatWithin (limits: Limits) {
     life: name,
     /** Of that life. It tells the later of two, whatever their clocks say. */
     ageMs: v.count,
+    /** By the clock of the node that is asked. Null until that has told it. */
+    sentAt: v.nullable(NodeTime),
     /** Grows with each beat of a life: they may overtake each other. */
     sequence: v.count,
     heartbeatMs: v.number(),
@@ -45,8 +54,12 @@ export const Assignment = v.object({
   /** It has to give up all others. */
   slices: v.array(v.tuple([v.count, v.count])),
   members: v.count,
-  /** `moving`: it is to get more soon. `replaced`: a later process has its name. */
-  state: v.picklist(['stable', 'moving', 'replaced'])
+  /**
+   * `moving`: it is to get more soon. `replaced`: a later process has its name. `undated`: the beat
+   * was too old, or did not tell its time, and nothing else of this answer counts but `now`.
+   */
+  state: v.picklist(['stable', 'moving', 'replaced', 'undated']),
+  now: NodeTime
 })
 export type Assignment = v.InferOutput<typeof Assignment>
 

@@ -6,9 +6,11 @@
 import { LimitError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { Coordinator } from './coordinator.js'
-import type { Assignment, MemberBeat, SeatedMember, SliceTerm } from './member-protocol.js'
+import type { Assignment, MemberBeat, NodeTime, SeatedMember,
+  SliceTerm } from './member-protocol.js'
 
 export interface Fence {
   readonly consumerGroup: string
@@ -22,16 +24,42 @@ export class ServedGroups {
   readonly #coordinators = new Map<string, Coordinator>()
   /** By consumer group and slice. The group that was heard of last is the last. */
   readonly #terms = new Map<string, Map<number, number>>()
+  /** By consumer group: the earliest time from which a member has lately asked to begin. */
+  readonly #beginnings = new Map<string, { readonly since: number, readonly toldMs: number }>()
+  readonly #beganMs: number
 
   constructor (
     private readonly topology: Topology,
     private readonly clock: Clock,
     private readonly limits: Limits
-  ) {}
+  ) {
+    this.#beganMs = clock.wallMs()
+  }
 
   /** @throws LimitError */
   answer (consumerGroup: string, beat: MemberBeat): Assignment {
-    return (this.#coordinators.get(consumerGroup) ?? this.#begin(consumerGroup)).answer(beat)
+    const nowMs = this.clock.monotonicMs()
+    const now: NodeTime = [this.#beganMs, nowMs]
+    const sentMs = beat.sentAt?.[0] === this.#beganMs ? Math.min(beat.sentAt[1], nowMs) : -Infinity
+    if (nowMs - sentMs >= beat.failureTimeoutMs) {
+      return { slices: [], members: 0, state: 'undated', now }
+    }
+    const coordinator = this.#coordinators.get(consumerGroup) ?? this.#begin(consumerGroup)
+    return { ...coordinator.answer(beat, sentMs), now }
+  }
+
+  /** @returns the version-time from which the members of a new group begin (SPEC C23) */
+  beginning (consumerGroup: string, since: number): number {
+    const [all, nowMs] = [this.#beginnings, this.clock.monotonicMs()]
+    for (const [name, { toldMs }] of all) {
+      const isOld = nowMs - toldMs > intervals.sharedBeginningMs
+      if (!isOld && all.size < this.limits.maxConsumerGroups) break
+      all.delete(name)
+    }
+    const known = all.get(consumerGroup) ?? { since, toldMs: nowMs }
+    const earliest = Math.min(known.since, since)
+    all.set(consumerGroup, { ...known, since: earliest })
+    return earliest
   }
 
   members (consumerGroup: string): SeatedMember[] {

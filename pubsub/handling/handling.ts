@@ -40,7 +40,10 @@ export class HandlerLoop implements Handling {
 
   constructor (parts: HandlingParts) {
     this.#parts = parts
-    this.#batches = new OpenBatches(failure => failure ? this.#stop(failure) : this.#look())
+    this.#batches = new OpenBatches(
+      parts.context.ports.timers,
+      failure => failure ? this.#stop(failure) : this.#look()
+    )
     this.#work = new KeyedWork({
       concurrency: parts.concurrency,
       timers: parts.context.ports.timers,
@@ -95,6 +98,7 @@ export class HandlerLoop implements Handling {
     const isBusy = (): boolean => this.#work.size > 0
     const onMember = (member: GroupMember): void => {
       this.#member = member
+      member.beats.onFailure = error => this.#stop({ error })
       member.finishing = () => this.#until(isQuiet)
     }
     // A member leaves only behind its last commit, so the consumer gets no signal.

@@ -5,6 +5,8 @@
  *   invariants   one commit at a time
  *                of two batches in a row that are done, the earlier one is let go
  */
+import type { Timer, Timers } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
 import type { ConsumedBatch } from '../consumer/options.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 
@@ -19,9 +21,13 @@ export class OpenBatches {
   /** The latest batch that may be committed, until that has succeeded. */
   #due: OpenBatch | undefined
   #committing: Promise<void> | undefined
+  #retry: Timer | undefined
 
   /** @param onEnd hears of the end of commits, and of an error that trying again does not mend */
-  constructor (private readonly onEnd: (failure?: { readonly error: unknown }) => void) {}
+  constructor (
+    private readonly timers: Timers,
+    private readonly onEnd: (failure?: { readonly error: unknown }) => void
+  ) {}
 
   get isCommitting (): boolean {
     return this.#committing !== undefined
@@ -40,8 +46,9 @@ export class OpenBatches {
     this.#committing ??= this.#commitAll()
   }
 
-  /** A commit that fails is told as an event, and the next one makes up for it. */
+  /** A commit that fails is told as an event, and tried again: no further batch may come. */
   async #commitAll (): Promise<void> {
+    this.#retry?.cancel()
     for (let tried: OpenBatch | undefined; this.#due !== undefined && this.#due !== tried;) {
       try {
         await (tried = this.#due).commit()
@@ -51,12 +58,18 @@ export class OpenBatches {
       }
     }
     this.#committing = undefined
+    if (this.#due !== undefined) {
+      this.#retry = this.timers.after(intervals.commitRetryMs, () => {
+        this.#committing ??= this.#commitAll()
+      })
+    }
     this.onEnd()
   }
 
   /** The last attempt. @throws as the commit of a batch */
   async finish (): Promise<void> {
     await this.#committing
+    this.#retry?.cancel()
     await this.#due?.commit()
   }
 }

@@ -12,7 +12,7 @@ import { rank } from '../../replication/membership/placement.js'
 import type { Router } from '../../replication/membership/router.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { MemberShare } from '../consumer-state/share.js'
-import type { Assignment } from '../groups/member-protocol.js'
+import type { Assignment, NodeTime } from '../groups/member-protocol.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { CheckedMember } from './member-options.js'
 
@@ -22,6 +22,8 @@ export function coordinatorsOf ({ cache, nodes }: Router, consumerGroup: string)
 }
 
 export class MemberBeats {
+  /** Hears of the error that ends the beats, also while the program asks for no batch. */
+  onFailure: ((error: unknown) => void) | undefined
   readonly #life: string
   readonly #beganMs: number
   #sequence = 0
@@ -32,6 +34,8 @@ export class MemberBeats {
   #coordinator: { readonly node: string, silentSinceMs: number | undefined } | undefined
   /** Nodes that are passed over until they answer, and whether one is being asked. */
   readonly #avoided = new Map<string, boolean>()
+  /** By node: when it began, and by how much its monotonic clock is ahead, at least. */
+  readonly #clocks = new Map<string, NodeTime>()
   #hasLeft = false
   #failure: { readonly error: unknown } | undefined
 
@@ -86,10 +90,13 @@ export class MemberBeats {
     try {
       const { heartbeatMs, failureTimeoutMs } = pace()
       const node = this.#choose()
+      const [sentMs, clock] = [ports.clock.monotonicMs(), this.#clocks.get(node)]
+      const sentAt: NodeTime | null = clock === undefined ? null : [clock[0], clock[1] + sentMs]
       const beat = {
         name: this.name,
         life: this.#life,
-        ageMs: Math.floor(ports.clock.monotonicMs() - this.#beganMs),
+        ageMs: Math.floor(sentMs - this.#beganMs),
+        sentAt,
         sequence,
         heartbeatMs,
         failureTimeoutMs,
@@ -103,16 +110,32 @@ export class MemberBeats {
       const request = { cache: router.cache, shape: router.topology.shape, consumerGroup, beat }
       const call = requests.begin({ timeoutMs: Math.ceil(failureTimeoutMs) })
       const answer = await requests.ask(node, 'beat', request, call)
+      const isNewClock = this.#noteClock(node, answer.now, sentMs)
       if (sequence < this.#answered || node !== this.#coordinator?.node || ending.aborted) return
       this.#answered = sequence
       this.#coordinator.silentSinceMs = undefined
-      this.#take(answer)
+      if (answer.state !== 'undated') this.#take(answer)
+      else if (isNewClock) this.beat()
     } catch (error) {
       if (ending.aborted) return
       if (mayBeAnswered(error)) return report.goesOnAfter(error, [])
       this.#failure ??= { error }
+      this.onFailure?.(error)
       this.onNews()
     }
+  }
+
+  /** An answer that was slow tells too little, so it only moves a known clock on. */
+  #noteClock (node: string, [beganMs, theirMs]: NodeTime, askedMs: number): boolean {
+    const { ports: { clock }, pace, router } = this.scope.context
+    const [nowMs, [knownMs, aheadMs] = []] = [clock.monotonicMs(), this.#clocks.get(node)]
+    const isNew = knownMs !== beganMs
+    const leastMs = isNew || nowMs - askedMs < pace().heartbeatMs ? -Infinity : aheadMs as number
+    for (const id of isNew ? this.#clocks.keys() : []) {
+      if (!router.nodes.includes(id)) this.#clocks.delete(id)
+    }
+    this.#clocks.set(node, [beganMs, Math.max(leastMs, theirMs - nowMs)])
+    return isNew
   }
 
   #take ({ slices, members, state }: Assignment): void {

@@ -94,6 +94,8 @@ export function requestWithin (limits: Limits) {
     v.object({ op: v.literal('ends'), cache, shape, shards: few(shard) }),
     /** As `get`, from a holder that has seen as much as these cursors. */
     v.object({ op: v.literal('getAfter'), cache, shape, keys, cursors }),
+    /** A member of a group is to begin at this version-time, unless another one has an earlier. */
+    v.object({ op: v.literal('beginning'), cache, consumerGroup: v.string(), since: v.count }),
     v.object({ op: v.literal('members'), cache, consumerGroup: v.string() }),
     /** The digests of the shards of placement groups, for a consumer that missed hints. */
     v.object({ op: v.literal('digests'), cache, groups: few(group) }),
@@ -198,6 +200,7 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   seek: false,
   lag: false,
   members: false,
+  beginning: true,
   pause: true,
   paused: false,
   ends: false,
@@ -269,6 +272,7 @@ export const ReadReplies = {
   alive: v.null(),
   beat: Assignment,
   members: v.array(SeatedMember),
+  beginning: v.count,
   pause: v.null(),
   paused: v.boolean(),
   ends: v.array(v.tuple([shard, v.bytes])),

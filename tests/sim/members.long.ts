@@ -93,13 +93,16 @@ test.serial('members handle all, and share it once the faults end (SPEC C24, C29
 })
 
 const BUGS: Record<string, readonly [found: RegExp, plant: () => Undo]> = {
-  'a shard that nobody reads': [/is lost/,
-    () =>
-      patch(Coordinator.prototype, 'answer', original =>
-        function (this: Coordinator, beat) {
-          const answer = original.call(this, beat)
+  'a shard that nobody reads': [/is lost/, () =>
+    patch(
+      Coordinator.prototype,
+      'answer',
+      original =>
+        function (this: Coordinator, beat, sentMs) {
+          const answer = original.call(this, beat, sentMs)
           return { ...answer, slices: answer.slices.filter(([slice]) => slice !== 3) }
-        })],
+        }
+    )],
   'a commit past a handler that has failed': [/is lost/,
     () =>
       patch(OpenBatches.prototype, 'add', original =>

@@ -97,6 +97,8 @@ export class RequestServer {
         return seekShards(replicator, request, limits)
       case 'lag':
         return lagOfShards(replicator, request, limits)
+      case 'beginning':
+        return this.#groupsOf(replicator).beginning(request.consumerGroup, request.since)
       case 'members':
         return this.#groupsOf(replicator).members(request.consumerGroup)
       case 'digests':

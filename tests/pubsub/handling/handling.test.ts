@@ -146,3 +146,15 @@ test('options of a handling that cannot work are refused at once', async t => {
   ) t.throws(() => cache.handle({ group: 'g', ...options as object }, () => {}), { message })
   t.throws(() => cache.handle({ group: 'g' }, undefined as never), { instanceOf: TypeError })
 })
+
+test('a commit that failed is repeated without a further change (SPEC C29)', async t => {
+  const { cluster, cache, time, sleep } = await filled(t, 1)
+  const handling = (await cluster.client('c')).handle({ group: 'g' }, () => {
+    cluster.network.partition('a', 'c')
+  })
+  await time.wait(sleep(15_000))
+  cluster.network.heal()
+  await time.wait(sleep(5000))
+  t.like(await time.wait(cache.describeGroup('g')), { lag: { keys: 0 } })
+  await time.wait(handling.drain())
+})

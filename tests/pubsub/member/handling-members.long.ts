@@ -88,3 +88,20 @@ test('a member forgets no shard that it has lost meanwhile (SPEC C29)', async t 
   t.deepEqual(late.filter(shard => moved.includes(shard)), [])
   await group.time.wait(handling.drain())
 })
+
+test('a member that is replaced begins no more calls, and ends (SPEC C24, C29)', async t => {
+  const group = await Members.start(t)
+  await group.write('k')
+  let calls = 0
+  const member = { name: 'x' }
+  const { ended } = (await group.client('x1')).handle({ group: 'g', member }, async () => {
+    calls++
+    await group.sleep(100)
+  })
+  const outcome = ended.catch((error: unknown) => error)
+  await group.client('x2')
+  await group.time.until(() => calls > 0, 'the first call')
+  await group.join('x2', { member })
+  t.like(await group.time.wait(outcome), { code: 'NAME_TAKEN' })
+  t.true(calls <= 5, `${calls} calls`)
+})

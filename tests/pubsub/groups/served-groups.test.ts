@@ -1,0 +1,59 @@
+/** A coordinator that hears beats late, as after its process stood still. */
+import test from 'ava'
+import { limits } from '../../../engine/limits.js'
+import { Topology } from '../../../engine/topology/topology.js'
+import type { MemberBeat } from '../../../pubsub/groups/member-protocol.js'
+import { ServedGroups } from '../../../pubsub/groups/served-groups.js'
+
+function served () {
+  const time = { nowMs: 0, sequence: 0 }
+  const clock = { wallMs: () => time.nowMs, monotonicMs: () => time.nowMs }
+  const groups = new ServedGroups(new Topology({ shards: 2, groups: 2 }), clock, limits)
+  const beat = (life: string, more: Partial<MemberBeat> = {}, sentMs = time.nowMs) =>
+    groups.answer('g', {
+      name: life,
+      life,
+      ageMs: sentMs,
+      sentAt: [0, sentMs],
+      sequence: ++time.sequence,
+      heartbeatMs: 500,
+      failureTimeoutMs: 3000,
+      awayMs: 0,
+      near: [],
+      holds: [],
+      fenced: [],
+      members: 0,
+      isLast: false,
+      ...more
+    })
+  return { time, groups, beat }
+}
+
+test('a beat that comes late gives a dead member no seat (SPEC C24)', t => {
+  const { time, groups, beat } = served()
+  time.nowMs = 10_000
+  beat('dead', {}, 1000)
+  beat('unknown', { sentAt: null })
+  beat('living')
+  t.deepEqual(groups.members('g').map(({ name }) => name), ['living'])
+})
+
+test('a beat that comes late does not end the later process of a name (SPEC C24)', t => {
+  const { time, beat } = served()
+  time.nowMs = 2500
+  const later = () => beat('later', { name: 'x', ageMs: 1500 }).state
+  later()
+  t.is(beat('earlier', { name: 'x' }, 500).state, 'replaced')
+  t.not(later(), 'replaced')
+})
+
+test('a node that coordinates again hands out nothing of its last turn (SPEC C24)', t => {
+  const { time, beat } = served()
+  beat('m')
+  time.nowMs = 600
+  const { slices } = beat('m')
+  t.is(slices.length, 2)
+  time.nowMs = 60_000
+  const holds = slices.slice(1)
+  t.deepEqual(beat('m', { holds, members: 2 }).slices, holds)
+})
