@@ -37,12 +37,12 @@ function committing (
       ask: async (holder: string, _op: string, request: Asked<'commit'>) => {
         asked.push([holder, shardsIn(request)])
         if (refusing.has(holder)) throw new UnavailableError('not here')
-        return null
+        return []
       },
       askHolder: async (_: unknown, group: number, _op: string, request: Asked<'commit'>) => {
         anywhere.push([group, shardsIn(request)])
         if (holders[group]?.length === 0) throw new UnavailableError('no holder')
-        return null
+        return []
       }
     },
     ports: { clock: { wallMs: () => 0, monotonicMs: () => 0 } },

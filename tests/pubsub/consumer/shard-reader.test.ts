@@ -112,7 +112,13 @@ test('a shard with dropped tombstones is read anew in a new generation (SPEC C11
   t.false(isStalled)
   t.deepEqual([...positions.dirty()], [1])
   t.is(decodeCursor(positions.cursor(1) as Uint8Array, 1, limits).generation, 0)
-  t.deepEqual(await reader.read(10), { changes: [], resets: [1], ends: ends(1), isStalled: false })
+  t.deepEqual(await reader.read(10), {
+    changes: [],
+    resets: [1],
+    ends: ends(1),
+    hasPassed: false,
+    isStalled: false
+  })
   t.true(positions.isClean)
 })
 
@@ -122,7 +128,13 @@ test('a start is committed before the consumer is told to forget (SPEC C11, C1)'
   const away = new UnavailableError('no holder')
   failures.push(away, away)
   t.deepEqual((await reader.read(10)).resets, [])
-  t.deepEqual(await reader.read(10), { changes: [], resets: [], ends: ends(), isStalled: true })
+  t.deepEqual(await reader.read(10), {
+    changes: [],
+    resets: [],
+    ends: ends(),
+    hasPassed: false,
+    isStalled: true
+  })
   t.is(asked.length, 1, 'nothing of it is read before')
   t.deepEqual((await reader.read(10)).resets, [1])
   t.deepEqual(saved, [[1]])
@@ -163,7 +175,13 @@ test('an error that trying again does not mend is thrown', async t => {
 test('a shard no replica can continue starts over in the end, named once (SPEC C12)', async t => {
   const behind = whole({ behind: true, cursor: null })
   const { reader, wait, saved } = reading([behind, behind, behind, whole(), whole()])
-  t.deepEqual(await reader.read(10), { changes: [], resets: [], ends: ends(), isStalled: true })
+  t.deepEqual(await reader.read(10), {
+    changes: [],
+    resets: [],
+    ends: ends(),
+    hasPassed: false,
+    isStalled: true
+  })
   wait(1199)
   t.deepEqual((await reader.read(10)).resets, [])
   wait(1)
@@ -207,6 +225,7 @@ test('two holders that are behind in one shard mean a pause every time (SPEC C12
       changes: [],
       resets: [],
       ends: ends(1, 2, 3),
+      hasPassed: false,
       isStalled: true
     })
   }
