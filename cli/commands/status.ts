@@ -10,6 +10,7 @@ import { cachesRunBy } from '../../replication/membership/heartbeat.js'
 import { groupsThatDiffer, type CacheStatus,
   type NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import type { MonitoredGroup } from '../../pubsub/admin/monitor-groups.js'
+import { mayBeAnswered } from '../../pubsub/requests/ask/request-client.js'
 import { withTrend } from './groups/groups.js'
 import { withClient, type ClusterFlags } from '../cluster.js'
 import { CommandError, EXIT } from '../failure.js'
@@ -30,6 +31,7 @@ interface ClusterStatus extends MembersAnswer {
   readonly cluster: string
   /** By cache. Only with --lag. */
   readonly consumerGroups?: Record<string, MonitoredGroup[]>
+  readonly lagProblems?: readonly string[]
 }
 
 export async function runStatus (flags: StatusFlags): Promise<number> {
@@ -39,9 +41,11 @@ export async function runStatus (flags: StatusFlags): Promise<number> {
   } else {
     await writeText(describeStatus(status))
   }
-  if (status.unanswered.length === 0) return EXIT.ok
   const silent = status.unanswered.map(({ node }) => node).join(', ')
-  throw new CommandError(EXIT.no, `no answer from ${silent}`)
+  const problems = [...silent === '' ? [] : [`no answer from ${silent}`],
+    ...status.lagProblems ?? []]
+  if (problems.length === 0) return EXIT.ok
+  throw new CommandError(EXIT.no, problems.join('; '))
 }
 
 async function ask (
@@ -50,12 +54,19 @@ async function ask (
 ): Promise<ClusterStatus> {
   const { nodes, unanswered } = await askMembers(client)
   const consumerGroups: Record<string, MonitoredGroup[]> = {}
+  const lagProblems: string[] = []
   for (const name of lag ? cachesRunBy(nodes) : []) {
-    if (name === (cache ?? name)) consumerGroups[name] = await withTrend(client.cache(name))
+    if (name !== (cache ?? name)) continue
+    try {
+      consumerGroups[name] = await withTrend(client.cache(name))
+    } catch (error) {
+      if (!mayBeAnswered(error)) throw error
+      lagProblems.push(`the lag in ${name} is not known: ${error.message}`)
+    }
   }
   return {
     cluster,
-    ...lag && { consumerGroups },
+    ...lag && { consumerGroups, lagProblems },
     nodes: cache === undefined
       ? nodes
       : nodes.map(node => ({

@@ -92,7 +92,6 @@ function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'clock-differs':
     case 'consumer-behind':
     case 'consumer-unheld':
-    case 'consumer-retrying':
     case 'commit-failed':
     case 'commit-fenced':
     // the ends of troubles: a log of this level that shows a loss shows the recovery
@@ -105,6 +104,8 @@ function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
       return 'warn'
     case 'member-left':
       return event.why === 'silent' ? 'warn' : 'info'
+    case 'consumer-retrying':
+      return event.code === 'GROUP_PAUSED' ? 'info' : 'warn'
     case 'handler-threw':
       return event.outcome === 'retry' ? 'info' : 'warn'
     case 'consumer-reset':

@@ -39,7 +39,7 @@ export async function runDescribeGroup (group: string, flags: CacheFlags): Promi
 export async function withTrend (cache: Cache, groups?: string[]): Promise<MonitoredGroup[]> {
   const looks = cache.monitorGroups({ everyMs: TREND_MS, ...groups && { groups } })
   try {
-    const { value: first = [] } = await looks.next()
+    const first = (await looks.next()).value ?? []
     return first.length === 0 ? first : (await looks.next()).value ?? []
   } finally {
     await looks.return()

@@ -21,9 +21,14 @@ export async function runMonitor (flags: MonitorFlags): Promise<number> {
   const [{ cache, cluster, every: everyMs }, interrupt] = [flags, onInterrupt()]
   const [{ signal }, lines] = [interrupt, new LineWriter()]
   let [groups, isEnding] = [[] as MonitoredGroup[], false]
+  let problem: string | undefined = 'the first look has not ended'
   const { onEvent, serve } = observe(flags, { cluster }, () => isEnding)
   await withClient(flags, async client => {
-    const metrics = await serve(() => ({ consumers: [], monitored: { cache, groups } }))
+    const metrics = await serve(
+      () => ({ consumers: [], monitored: { cache, groups } }),
+      undefined,
+      () => problem
+    )
     if (metrics !== undefined) {
       process.stderr.write(`millpond: metrics at http://127.0.0.1:${metrics.port}/metrics\n`)
     }
@@ -31,13 +36,15 @@ export async function runMonitor (flags: MonitorFlags): Promise<number> {
       while (!signal.aborted) {
         try {
           for await (groups of client.cache(cache).monitorGroups({ everyMs, signal })) {
+            problem = undefined
             for (const group of groups) await lines.write(lineOfGroup(group))
             if (!await lines.flush()) return
           }
         } catch (error) {
           if (!mayBeAnswered(error)) throw error
           groups = [] // old figures would silence an alert
-          process.stderr.write(`millpond: no figures: ${error.message}\n`)
+          problem = `no figures: ${error.message}`
+          process.stderr.write(`millpond: ${problem}\n`)
           await sleep(everyMs, undefined, { signal }).catch(() => {})
         }
       }
