@@ -11,7 +11,7 @@ const ROOMS = {
   replication: ['transport', 'messages', 'membership', 'roster', 'groups', 'deltas', 'peers',
     'repair', 'writes', 'moves', 'upkeep'],
   pubsub: ['groups', 'requests', 'consumer-state', 'hints', 'cursors', 'member', 'consumer',
-    'handling', 'admin', 'portable'],
+    'handling', 'views', 'admin', 'portable'],
   node: ['observe', 'guards', 'cache', 'replica', 'life'],
   connectors: ['files', 'streams'],
   chaos: ['network', 'machines', 'crew', 'work', 'faults', 'report', 'scenarios'],

@@ -51,7 +51,7 @@ export async function describeGroup (
   options: CallOptions
 ): Promise<DescribedGroup | undefined> {
   const cursors = await cursorsOfGroup(context, name, options)
-  const members = await membersOf(context, name, options)
+  const members = await seatedMembersOf(context, name, options)
   const count = (): number =>
     [...cursors].filter(([shard, bytes]) =>
       decodeCursor(bytes, shard, context.limits).isForgotten !== true
@@ -64,7 +64,7 @@ export async function describeGroup (
 }
 
 /** @returns null where the coordinator does not answer */
-export async function membersOf (
+export async function seatedMembersOf (
   { router, requests }: ConsumerContext,
   consumerGroup: string,
   options: CallOptions

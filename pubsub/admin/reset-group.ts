@@ -8,7 +8,7 @@ import { joinTexts, type ShardCursor } from '../cursors/cursor-text.js'
 import type { CheckedFrom } from '../cursors/from.js'
 import { inPlaceOf } from '../cursors/in-place.js'
 import { cursorsSince } from '../cursors/time-search.js'
-import { cursorsOfGroup, membersOf } from './describe-group.js'
+import { cursorsOfGroup, seatedMembersOf } from './describe-group.js'
 import { commitsOf } from './forget-group.js'
 import { lagAt, type GroupLag } from './group-lag.js'
 
@@ -32,7 +32,9 @@ export async function resetGroup (
   const targets = await cursorsOf(context, to, options)
   const lag = await lagAt(context, targets, options)
   if (preview) return lag
-  const [first] = (await membersOf(context, name, options) ?? []).filter(({ isAway }) => !isAway)
+  const [first] = (await seatedMembersOf(context, name, options) ?? []).filter(({ isAway }) =>
+    !isAway
+  )
   if (first !== undefined) {
     throw new GroupInUseError(
       `consumer group ${JSON.stringify(name)} has members, such as ${

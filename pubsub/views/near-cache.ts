@@ -7,8 +7,7 @@
  *   invariants   a record is read after the cursor of the watch. Else a replica that is behind
  *                could give a state whose change the watch has passed, and that would stay
  */
-import type { Fields } from '../../engine/base/values.js'
-import { checkKey } from '../../engine/base/values.js'
+import { checkKey, type Fields } from '../../engine/base/values.js'
 import { checkCallOptions, NONE, type CallOptions } from '../../engine/calls/call.js'
 import { assertKnown } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
@@ -20,6 +19,7 @@ import { consumeChecked } from '../consumer/consume.js'
 import type { ConsumedBatch } from '../consumer/options.js'
 import type { ConsumerContext } from '../context.js'
 import type { VersionAt } from '../cursors/from.js'
+import { mayBeAnswered } from '../requests/ask/request-client.js'
 import { getAfter } from './read-after.js'
 import { checkWatch } from './watch.js'
 
@@ -74,7 +74,7 @@ export class NearCache<R = Fields> {
   /**
    * As `cache.get`, but a change shows only once the watch has told it: within milliseconds, as a
    * rule. That is so for writes of this process too.
-   * @throws as `cache.getAfter`; the error that has ended the watch; ClosedError
+   * @throws as `cache.get`; the error that has ended the watch; ClosedError
    */
   async get (key: string, options: CallOptions = NONE): Promise<R | undefined> {
     const { ports, limits, router } = this.#context
@@ -92,11 +92,36 @@ export class NearCache<R = Fields> {
     this.counts.misses++
     const isWatched = !router.isUnheard && key.startsWith(this.#options.prefix)
     const cursor = isWatched ? this.#cursors.get(router.topology.shardOf(key)) : undefined
-    // A change during the read drops it, and the record is then put on something that is gone.
-    const loading = cursor === undefined ? { askedMs } : this.#keep(key, { askedMs })
-    const [fields] = await getAfter(this.#context, cursor ? [cursor] : [], [key], options)
-    Object.assign(loading, { found: { fields } })
-    return fields as R | undefined
+    // A second load would take the place of the first, and a hot key would never be kept.
+    const isLoading = kept !== undefined && kept.found === undefined
+    const found = cursor === undefined || isLoading
+      ? await getAfter(this.#context, [], [key], options)
+      : await this.#load(key, cursor, this.#keep(key, { askedMs }), options)
+    return found[0] as R | undefined
+  }
+
+  /** @param loading a change during the read drops it, so the record is then not kept */
+  async #load (
+    key: string,
+    cursor: string,
+    loading: KeptRecord,
+    options: CallOptions
+  ): Promise<Array<Fields | undefined>> {
+    const half = {
+      ...options,
+      timeoutMs: Math.ceil(this.#context.requests.begin(options).timeoutMs / 2)
+    }
+    try {
+      const found = await getAfter(this.#context, [cursor], [key], half)
+      loading.found = { fields: found[0] }
+      return found
+    } catch (error) {
+      if (!mayBeAnswered(error)) throw error
+      // The watch may have seen a write that was lost since. Then no holder is as far.
+      return await getAfter(this.#context, [], [key], half)
+    } finally {
+      if (loading.found === undefined && this.#kept.get(key) === loading) this.#kept.delete(key)
+    }
   }
 
   /** Ends the watch. The close of the node or client does so too. */

@@ -33,7 +33,7 @@ export async function queryWithin (
   where: Where,
   { limit = context.limits.maxQueryPage, ...bounds }: QueryWithinOptions
 ): Promise<QueryResult> {
-  const { router, requests, limits } = context
+  const { router, requests, limits, ports } = context
   const call = requests.begin(bounds)
   if (router.isUnheard) await requests.heard(router, call)
   const { topology } = router
@@ -43,6 +43,8 @@ export async function queryWithin (
     let after: QueryPosition | null = { shard: shards[0] as number, after: null }
     while (after !== null && records.length < limit) {
       const from: number = after.shard
+      const miss = (): void => void missed.push(...shards.filter(shard => shard >= from))
+      if (ports.clock.monotonicMs() > call.deadlineMs) return miss()
       try {
         const part = { call, group }
         const page = await readQueryPage(context, where, {
@@ -54,7 +56,7 @@ export async function queryWithin (
         after = page.next
       } catch (error) {
         if (!mayBeAnswered(error)) throw error
-        return void missed.push(...shards.filter(shard => shard >= from))
+        return miss()
       }
     }
   }

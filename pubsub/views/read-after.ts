@@ -8,7 +8,6 @@ import type { Fields } from '../../engine/base/values.js'
 import type { Call, CallOptions } from '../../engine/calls/call.js'
 import { inLanes } from '../../engine/calls/lanes.js'
 import { inTurns } from '../../engine/steps.js'
-import { noHolder } from '../../replication/membership/router.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { ReadContext } from '../context.js'
 import { joinTexts, textOfCursors, type ShardCursor } from '../cursors/cursor-text.js'
@@ -16,9 +15,9 @@ import { HERE, placeToRead } from '../requests/ask/place-to-read.js'
 import { decodeRows } from '../requests/record-bytes.js'
 
 /**
- * It asks the holder at which this process would read a key (place-to-read.ts). Where any would do
- * it asks all, and the cursor has what any of them has seen.
- * @throws as RequestClient.ask: another holder may lack the write, so none stands in
+ * It asks the holder at which this process would read a key (place-to-read.ts), and as a read does
+ * the next one where that fails.
+ * @throws as RequestClient.askHolder
  */
 export async function cursorOfKeys (
   context: ReadContext,
@@ -30,21 +29,19 @@ export async function cursorOfKeys (
   const call = requests.begin(options)
   if (router.isUnheard) await requests.heard(router, call)
   const { cache, topology, topology: { shape } } = router
-  const places = keys.flatMap(key => {
+  const places = keys.map(key => {
     const shard = topology.shardOf(key)
-    const place = placeToRead(context, local, key, topology.groupOf(shard))
-    const last = place === HERE ? router.here : place
-    const nodes = last === undefined ? router.holders(topology.groupOf(shard)) : [last]
-    if (nodes.length === 0) throw noHolder(router, [topology.groupOf(shard)])
-    return nodes.map(node => ({ node, shard }))
+    const group = topology.groupOf(shard)
+    const place = placeToRead(context, local, key, group)
+    return { shard, group, first: place === HERE ? router.here : place }
   })
-  const questions = [...groupedBy(places, ({ node }) => node)].flatMap(([node, all]) =>
-    piecesOf([...new Set(all.map(({ shard }) => shard))], limits.maxShardsPerPoll)
-      .map(shards => ({ node, shards }))
-  )
+  const questions = [...groupedBy(places, ({ group, first }) => `${group} ${first}`).values()]
+    .flatMap(alike => piecesOf(alike, limits.maxKeysPerGet))
   const cursors: ShardCursor[] = []
-  await inLanes(questions, limits.maxGetsInFlight, async ({ node, shards }) => {
-    cursors.push(...await requests.ask(node, 'ends', { cache, shape, shards }, call))
+  await inLanes(questions, limits.maxGetsInFlight, async some => {
+    const { group, first } = some[0] as typeof places[number]
+    const request = { cache, shape, shards: [...new Set(some.map(({ shard }) => shard))] }
+    cursors.push(...await requests.askHolder(router, group, 'ends', request, call, first))
   })
   return textOfCursors({ cache, shards: shape.shards }, cursors)
 }

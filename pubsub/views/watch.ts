@@ -40,29 +40,44 @@ export function checkWatch (options: WatchOptions, limits: Limits, at: VersionAt
   if (key !== undefined && prefix !== undefined) {
     throw new ConfigError('watch takes a key or a prefix, and was given both')
   }
+  if (prefix !== undefined && typeof prefix !== 'string') {
+    throw new TypeError(`prefix must be a text, got ${describe(prefix)}`)
+  }
   const start = key === undefined ? prefix : checkKey(key, limits)
   const filter = start === undefined ? {} : { filter: { prefix: start } }
   const checked = checkOptions({ ...rest, ...filter, from, group: 'any' }, limits, at)
   return { ...checked, group: WATCHING, ...key !== undefined && { onlyKey: key } }
 }
 
-/** @param closing as of consumeChecked */
+/**
+ * It begins at once, not with the loop: a program may take its snapshot between the two.
+ * @param closing as of consumeChecked
+ */
 export function watchChanges (
   context: ConsumerContext,
   options: CheckedOptions,
   closing: AbortSignal
 ): AsyncGenerator<WatchedBatch, void, undefined> {
-  return endable(async function* (returned) {
-    const batches = consumeChecked(context, options, closing)
-    returned.addEventListener('abort', () => void batches.return().catch(() => {}))
-    for await (const batch of batches) {
-      await batch.commit() // it reaches no node, and keeps the figures of the consumer true
-      const { onlyKey } = options
-      const changes = batch.changes.filter(({ key }) => key === (onlyKey ?? key))
-      const resets = batch.resets.filter(shard =>
-        onlyKey === undefined || shard === context.router.topology.shardOf(onlyKey)
-      )
-      if (changes.length + resets.length > 0) yield { changes, resets }
+  const { onlyKey } = options
+  const batches = consumeChecked(context, options, closing)
+  const first = batches.next()
+  first.catch(() => {}) // the loop is told
+  async function* watched (): AsyncGenerator<WatchedBatch, void, undefined> {
+    try {
+      for (let next = await first; next.done !== true; next = await batches.next()) {
+        await next.value.commit() // it reaches no node, and keeps the figures of the consumer true
+        const changes = next.value.changes.filter(({ key }) => key === (onlyKey ?? key))
+        const resets = next.value.resets.filter(shard =>
+          onlyKey === undefined || shard === context.router.topology.shardOf(onlyKey)
+        )
+        if (changes.length + resets.length > 0) yield { changes, resets }
+      }
+    } finally {
+      await batches.return()
     }
+  }
+  return endable(returned => {
+    returned.addEventListener('abort', () => void batches.return().catch(() => {}))
+    return watched()
   })
 }

@@ -116,7 +116,7 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   /**
    * Holders give the consumers of the group nothing more, until `resumeGroup`. Batches that were
    * read go on, and so do commits. The pause is stored and replicated; `forgetGroup` ends it.
-   * @returns whether there is such a group
+   * @returns whether it has committed cursors; else nothing is paused. `resetGroup` gives it some
    * @throws as `forgetGroup`
    */
   pauseGroup (group: string, options: CallOptions = NONE): Promise<boolean> {

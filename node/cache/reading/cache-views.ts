@@ -32,8 +32,9 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
   }
 
   /**
-   * The changes of a key, or of the keys with a prefix, for as long as the loop runs. It has no
-   * group: nothing is remembered of it. Records come as they are now, as to a consumer.
+   * The changes of a key, or of the keys with a prefix, from this call until the loop is left,
+   * its `return()`, the signal or a close. It has no group: nothing is remembered of it. Records
+   * come as they are now, as to a consumer.
    * @throws as `consume`
    */
   watch (options: WatchOptions = {}): AsyncGenerator<WatchedBatch, void, undefined> {
@@ -52,8 +53,8 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
   }
 
   /**
-   * A cursor for `getAfter`, behind the writes to these keys that this process has awaited.
-   * @throws as `getMany`; it needs the holder that took a write
+   * A cursor for `getAfter`, behind all that a get of these keys would show in this process now.
+   * @throws as `getMany`
    */
   cursorOf (keys: readonly string[], options: CallOptions = NONE): Promise<string> {
     this.assertOpen()

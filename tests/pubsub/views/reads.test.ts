@@ -54,3 +54,12 @@ test('a query with a deadline names the shards that did not answer (SPEC C33)', 
   )
   await t.throwsAsync(time.wait(cache.queryWithin({ other: 1 })), { code: 'NOT_INDEXED' })
 })
+
+test('a cursor is given while a holder is dead (SPEC C32)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'])
+  const [cache, { time }] = [await cluster.client('w'), cluster]
+  const keys = await fill(cluster, cache, 'k', 50)
+  cluster.kill('a')
+  const cursor = await time.wait(cache.cursorOf(keys))
+  t.deepEqual(await time.wait(cache.getAfter(cursor, keys)), keys.map(() => ({ n: 1 })))
+})

@@ -81,3 +81,42 @@ test('a near cache keeps no state whose change it was told (SPEC C34)', async t 
     t.deepEqual(await time.wait(all()), keys.map(() => ({ n })))
   }
 })
+
+test('a watch begins with its call, whatever the clock of a writer says (SPEC C31)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  const [cache, { time }] = [await cluster.client('w'), cluster]
+  const [batches, unused] = [cache.watch({ key: 'k' }), cache.watch()]
+  await time.advance(50)
+  time.setWrong('slow', -2000)
+  await time.wait((await cluster.client('slow')).put('k', { n: 1 }))
+  t.like((await time.wait(batches.next())).value, { changes: [{ key: 'k' }] })
+  await time.wait(Promise.all([batches.return(), unused.return()]))
+  await time.advance(10)
+  t.deepEqual(cluster.clients.get('w')?.consumers, [])
+})
+
+test('a near cache keeps a key whose gets overlap (SPEC C34)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1, faults: { delayMs: [5, 5] } })
+  const [near, { time }] = [(await cluster.client('w')).near(), cluster]
+  await time.advance(1000)
+  for (let ms = 0; ms < 100; ms++) {
+    void near.get('k')
+    await time.advance(1)
+  }
+  t.true(near.counts.misses <= 12, `${near.counts.misses} misses`)
+})
+
+test('a near cache answers after the loss of a write that it was told (SPEC C34)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { shards: 8, groups: 8 })
+  const [near, { time }] = [(await cluster.client('w')).near(), cluster]
+  await time.advance(1000)
+  cluster.network.partition('a', 'b')
+  const keys = Array.from({ length: 40 }, (_, i) => `k${i}`)
+  await time.wait(cluster.cache('a').putMany(keys.map(key => [key, { n: 1 }]), { ack: 'buffered' }))
+  await time.advance(200)
+  cluster.kill('a')
+  t.deepEqual(
+    await time.wait(Promise.all(keys.map(key => near.get(key)))),
+    keys.map(() => undefined)
+  )
+})
