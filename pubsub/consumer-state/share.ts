@@ -18,6 +18,8 @@ export class MemberShare {
   #wanted = new Map<number, number>()
   /** By slice, the least term under which it may be read again. */
   readonly #fenced = new Map<number, number>()
+  /** The same for a slice that was to be given up: another member may have had it meanwhile. */
+  readonly #spent = new Map<number, number>()
   #isDue = false
   #shardCount = 0
 
@@ -31,7 +33,12 @@ export class MemberShare {
 
   /** For the coordinator, which takes back a slice that has a later term. */
   get fenced (): SliceTerm[] {
-    return [...this.#fenced].filter(([slice]) => !this.held.has(slice))
+    return [...new Set([...this.#fenced.keys(), ...this.#spent.keys()])]
+      .filter(slice => !this.held.has(slice)).map(slice => [slice, this.#leastTerm(slice)])
+  }
+
+  #leastTerm (slice: number): number {
+    return Math.max(this.#fenced.get(slice) ?? 0, this.#spent.get(slice) ?? 0)
   }
 
   get shardCount (): number {
@@ -85,7 +92,7 @@ export class MemberShare {
   /** @returns whether all were taken */
   assigned (slices: readonly SliceTerm[]): boolean {
     const given = slices.filter(([slice]) => this.topology.includesSlice(slice))
-    const usable = given.filter(([slice, term]) => term >= (this.#fenced.get(slice) ?? 0))
+    const usable = given.filter(([slice, term]) => term >= this.#leastTerm(slice))
     this.#want(new Map(usable))
     return usable.length === given.length
   }
@@ -101,6 +108,9 @@ export class MemberShare {
 
   #want (wanted: Map<number, number>): void {
     this.#wanted = wanted
+    for (const [slice, term] of this.held) {
+      if (wanted.get(slice) !== term) this.#spent.set(slice, term + 1)
+    }
     this.#isDue = beyond(wanted, this.held).length + beyond(this.held, wanted).length > 0
     if (this.#isDue) this.onNews()
   }

@@ -81,6 +81,7 @@ export class Consumer implements LiveConsumer {
     this.#wake = new Wake(timers)
     this.#resets = new ToldResets(this.#scope, this.#commits, starts => {
       this.#reader.committed([], [...starts]) // as if another consumer had begun them
+      this.#member?.beats.restarted(starts.keys())
       this.#wake.now()
     })
     this.#beginning = new StartCursors(this.#scope, this.#commits, options.from)

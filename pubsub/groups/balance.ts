@@ -37,9 +37,14 @@ export function balance (
   takers: readonly Taker[],
   before: ReadonlyMap<number, string>
 ): Map<number, string> {
-  const sharers = new Map(takers.map(taker => [taker.name, { ...taker, room: 0 }]))
+  const away = new Set(takers.filter(({ isAway }) => isAway === true).map(({ name }) => name))
+  const waiting = new Map([...before].filter(([, name]) => away.has(name)))
+  const sharers = new Map(
+    takers.filter(({ name }) => !away.has(name)).map(taker => [taker.name, { ...taker, room: 0 }])
+  )
   const bundles = [...topology.allGroups()].flatMap(group => {
-    const all = topology.slicesOf(group)
+    const all = topology.slicesOf(group).filter(slice => !waiting.has(slice))
+    if (all.length === 0) return []
     const pieces = takers.length > topology.shape.groups ? all.map(slice => [slice]) : [all]
     return pieces.map((slices): Bundle => ({
       group,
@@ -47,16 +52,14 @@ export function balance (
       owner: slices.map(slice => sharers.get(before.get(slice) ?? '')).find(Boolean)
     }))
   })
-  const open = bundles.filter(({ owner }) => owner?.isAway !== true)
-  for (const { owner } of open) if (owner !== undefined) owner.room--
+  for (const { owner } of bundles) if (owner !== undefined) owner.room--
   // Those that have most get the larger shares.
-  const all = [...sharers.values()].filter(({ isAway }) => isAway !== true)
-    .sort((a, b) => a.room - b.room || (a.name < b.name ? -1 : 1))
+  const all = [...sharers.values()].sort((a, b) => a.room - b.room || (a.name < b.name ? -1 : 1))
   for (const [i, sharer] of all.entries()) {
-    sharer.room += Math.floor(open.length / all.length) + Number(i < open.length % all.length)
+    sharer.room += Math.floor(bundles.length / all.length) + Number(i < bundles.length % all.length)
   }
   const move = (fits: (taker: Sharer, bundle: Bundle) => boolean): void => {
-    for (const bundle of open) {
+    for (const bundle of bundles) {
       const { owner } = bundle
       if (owner !== undefined && owner.room >= 0) continue
       let taker: Sharer | undefined
@@ -70,7 +73,8 @@ export function balance (
   move(({ near }, { group, owner }) => near.has(group) && owner?.near.has(group) !== true)
   move(({ near }, { group, owner }) => near.has(group) || owner?.near.has(group) === false)
   move(() => true)
-  return new Map(
-    bundles.flatMap(({ slices, owner }) => owner ? slices.map(slice => [slice, owner.name]) : [])
+  const shared = bundles.flatMap(({ slices, owner }) =>
+    owner ? slices.map(slice => [slice, owner.name] as const) : []
   )
+  return new Map([...waiting, ...shared])
 }

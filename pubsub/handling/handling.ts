@@ -14,6 +14,7 @@ import type { CheckedOptions, ConsumedBatch } from '../consumer/options.js'
 import type { ConsumerContext } from '../context.js'
 import type { Terms } from '../consumer-state/share.js'
 import type { GroupMember } from '../member/group-member.js'
+import { mayBeAnswered } from '../requests/ask/request-client.js'
 import { storeDeadLetter } from './dead-letters.js'
 import type { CheckedHandling, Handler, Handling } from './handle-options.js'
 import { KeyedWork, type JobOutcome, type KeyedJob } from './keyed-work.js'
@@ -177,6 +178,7 @@ export class HandlerLoop implements Handling {
         await storeDeadLetter(parts.deadLetters, change, { error, attempts: attempt, group })
         return 'done'
       } catch (last) {
+        if (last !== error && mayBeAnswered(last)) return handlerBackoffMs(parts.backoffMs, attempt)
         this.#stop({ error: last })
         return 'put-off'
       }

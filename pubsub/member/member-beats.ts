@@ -32,10 +32,12 @@ export class MemberBeats {
   #timer: Timer | undefined
   /** The node that is asked, and since when it has not answered. */
   #coordinator: { readonly node: string, silentSinceMs: number | undefined } | undefined
-  /** Nodes that are passed over until they answer, and whether one is being asked. */
-  readonly #avoided = new Map<string, boolean>()
+  /** Nodes that are passed over until they answer, and when each was last asked. */
+  readonly #avoided = new Map<string, number>()
   /** By node: when it began, and by how much its monotonic clock is ahead, at least. */
   readonly #clocks = new Map<string, NodeTime>()
+  /** By slice, the last beat that did not tell of it. */
+  readonly #restarted = new Map<number, number>()
   #hasLeft = false
   #failure: { readonly error: unknown } | undefined
 
@@ -58,6 +60,15 @@ export class MemberBeats {
   /** @throws the error that ended the beats: trying again does not mend it */
   assertGoing (): void {
     if (this.#failure !== undefined) throw this.#failure.error
+  }
+
+  /**
+   * The program has forgotten these shards, perhaps after their next member had written them. That
+   * one would learn of the new start only with a commit, and a quiet shard has none (SPEC C16).
+   */
+  restarted (shards: Iterable<number>): void {
+    const { topology } = this.scope.context.router
+    for (const shard of shards) this.#restarted.set(topology.sliceOf(shard), this.#sequence)
   }
 
   /** Beats now, and goes on until `stop`. */
@@ -104,17 +115,19 @@ export class MemberBeats {
         near: router.groupsNear(this.options),
         holds: [...this.share.held],
         fenced: this.share.fenced,
+        restarted: [...this.#restarted.keys()],
         members: this.#members,
         isLast
       }
       const request = { cache: router.cache, shape: router.topology.shape, consumerGroup, beat }
       const call = requests.begin({ timeoutMs: Math.ceil(failureTimeoutMs) })
       const answer = await requests.ask(node, 'beat', request, call)
+      this.#avoided.delete(node)
       const isNewClock = this.#noteClock(node, answer.now, sentMs)
       if (sequence < this.#answered || node !== this.#coordinator?.node || ending.aborted) return
       this.#answered = sequence
       this.#coordinator.silentSinceMs = undefined
-      if (answer.state !== 'undated') this.#take(answer)
+      if (answer.state !== 'undated') this.#take(answer, sequence)
       else if (isNewClock) this.beat()
     } catch (error) {
       if (ending.aborted) return
@@ -138,7 +151,7 @@ export class MemberBeats {
     return isNew
   }
 
-  #take ({ slices, members, state }: Assignment): void {
+  #take ({ slices, members, state }: Assignment, sequence: number): void {
     const { share, scope: { consumerGroup, context } } = this
     if (state === 'replaced') {
       throw new NameTakenError(
@@ -146,6 +159,7 @@ export class MemberBeats {
           `name ${JSON.stringify(this.name)}: give each process a name of its own`
       )
     }
+    for (const [slice, last] of this.#restarted) if (last < sequence) this.#restarted.delete(slice)
     this.#members = members
     const isTaken = share.assigned(slices)
     const wasStable = share.isStable
@@ -162,12 +176,12 @@ export class MemberBeats {
     // By beats too: a process that stood still has not waited for anything.
     const isSilent = nowMs - silentSinceMs >= coordinatorPatienceMs(pace()) &&
       this.#sequence - this.#answered > 2
-    if (isSilent) this.#avoided.set(last, false)
+    if (isSilent) this.#avoided.set(last, -Infinity)
     const nodes = coordinatorsOf(router, consumerGroup)
     if (nodes.every(node => this.#avoided.has(node))) this.#avoided.clear()
-    for (const [node, isAsked] of this.#avoided) {
+    for (const [node, askedMs] of this.#avoided) {
       if (!nodes.includes(node)) this.#avoided.delete(node)
-      else if (!isAsked) this.#probe(node)
+      else if (nowMs - askedMs >= memberBeatMs(pace(), true)) this.#probe(node, nowMs)
     }
     const node = nodes.find(each => !this.#avoided.has(each))
     if (node === undefined) {
@@ -178,13 +192,13 @@ export class MemberBeats {
   }
 
   /** The other members may never have left that node. */
-  #probe (node: string): void {
+  #probe (node: string, nowMs: number): void {
     const { context: { router: { cache }, requests, pace }, consumerGroup, ending } = this.scope
-    const call = requests.begin({ timeoutMs: Math.ceil(pace().heartbeatMs), signal: ending })
-    this.#avoided.set(node, true)
+    const call = requests.begin({ timeoutMs: Math.ceil(pace().failureTimeoutMs), signal: ending })
+    this.#avoided.set(node, nowMs)
     requests.ask(node, 'members', { cache, consumerGroup }, call).then(
       () => this.#avoided.delete(node),
-      () => this.#avoided.has(node) && this.#avoided.set(node, false)
+      () => {}
     )
   }
 }

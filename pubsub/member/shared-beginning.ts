@@ -3,6 +3,7 @@
  * and of two cursors the later one would stand. So each tells its time to a few nodes, and takes
  * the earliest that any of these has heard.
  */
+import { settledWithin } from '../../engine/base/settled-within.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import { coordinatorsOf } from './member-beats.js'
 
@@ -11,12 +12,17 @@ const NODES = 3
 
 /** @param since a version-time, as the result is. It never rejects */
 export async function sharedBeginning (scope: ConsumerScope, since: number): Promise<number> {
-  const { context: { router, requests, pace }, consumerGroup, ending } = scope
+  const { context: { router, requests, pace, ports }, consumerGroup, ending } = scope
   const request = { cache: router.cache, consumerGroup, since }
-  const bounds = { timeoutMs: Math.ceil(pace().heartbeatMs), signal: ending }
-  const answers = await Promise.allSettled(
-    coordinatorsOf(router, consumerGroup).slice(0, NODES)
-      .map(async node => await requests.ask(node, 'beginning', request, requests.begin(bounds)))
-  )
-  return Math.min(since, ...answers.flatMap(it => it.status === 'fulfilled' ? it.value : []))
+  const { heartbeatMs, failureTimeoutMs } = pace()
+  const bounds = { timeoutMs: Math.ceil(failureTimeoutMs), signal: ending }
+  let earliest = since
+  const answers = coordinatorsOf(router, consumerGroup).slice(0, NODES).map(async node => {
+    const told = await requests.ask(node, 'beginning', request, requests.begin(bounds))
+    earliest = Math.min(earliest, told)
+  })
+  // A slow link is waited for, and one silent node is not.
+  await Promise.any(answers).catch(() => {})
+  await settledWithin(Promise.allSettled(answers), ports.timers, heartbeatMs)
+  return earliest
 }

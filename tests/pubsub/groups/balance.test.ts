@@ -36,3 +36,15 @@ test('a member gets the placement groups that are near it (SPEC C24)', t => {
     t.deepEqual([...balance(topology, [a, b], before).values()], ['a', 'b', 'b', 'a'])
   }
 })
+
+test('a member that is away keeps its slices where parts become whole again (SPEC C24)', t => {
+  const topology = new Topology({ shards: 64, groups: 4 })
+  const before = balance(topology, takers([0, 1, 2, 3, 4]), new Map())
+  for (const away of ['m0', 'm1', 'm2', 'm3']) {
+    const left = takers([0, 1, 2, 3]).map(taker => ({ ...taker, isAway: taker.name === away }))
+    const after = balance(topology, left, before)
+    const of = (all: Map<number, string>) => new Map([...all].filter(([, name]) => name === away))
+    t.deepEqual(Object.fromEntries(of(after)), Object.fromEntries(of(before)))
+    t.deepEqual([after.size, new Set(after.values()).size], [64, 4])
+  }
+})

@@ -22,6 +22,7 @@ function served () {
       near: [],
       holds: [],
       fenced: [],
+      restarted: [],
       members: 0,
       isLast: false,
       ...more

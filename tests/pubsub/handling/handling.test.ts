@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava'
 import { pause } from '../../../engine/base/pause.js'
 import type { Value } from '../../../engine/base/values.js'
+import { UnavailableError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { Turns } from '../../../engine/turns.js'
 import { patch } from '../../../sim/patch.js'
@@ -69,6 +70,13 @@ test('a key whose attempts are used up becomes a dead letter (SPEC C29)', async 
     record: { n: 1 }
   }]])
   t.deepEqual(await read(cluster, cache, {}), [])
+  let refusals = 0
+  const shaky: Pick<typeof dead, 'replace'> = {
+    replace: (...letter) =>
+      refusals++ < 2 ? Promise.reject(new UnavailableError('not now')) : dead.replace(...letter)
+  }
+  await time.wait(handle('i', shaky))
+  t.like(await time.wait(dead.get('k7')), { group: 'i' })
   const full = { replace: () => Promise.reject(new Error('full')) }
   await t.throwsAsync(time.wait(handle('h', full)), { message: 'full' })
   t.true(keysOf(await read(cluster, cache, { group: 'h' })).includes('k7'))

@@ -1,6 +1,6 @@
 /** Members that call a function for each change, while their shards move. All times are virtual. */
 import test from 'ava'
-import type { HandleOptions } from '../../../pubsub/handling/handle-options.js'
+import type { HandleOptions, Handling } from '../../../pubsub/handling/handle-options.js'
 import { Members } from './members.js'
 
 test('a key that is tried again when its shard moves is not lost (SPEC C25, C29)', async t => {
@@ -104,4 +104,49 @@ test('a member that is replaced begins no more calls, and ends (SPEC C24, C29)',
   await group.join('x2', { member })
   t.like(await group.time.wait(outcome), { code: 'NAME_TAKEN' })
   t.true(calls <= 5, `${calls} calls`)
+})
+
+test('a shard that comes back is read anew, not from old batches (SPEC C29)', async t => {
+  const group = await Members.start(t)
+  const [keys, cache] = [await group.write('k', 40), await group.client('m1')]
+  const copy = new Map<string, unknown>()
+  const handle = (at: typeof cache, more: Partial<HandleOptions>, then = (): void => {}) =>
+    at.handle({ group: 'g', member: true, ...more }, ({ key, fields }) => {
+      copy.set(key, fields['n'])
+      then()
+    })
+  const first: Handling = handle(cache, {}, () => copy.size === 1 && first.pause())
+  await group.rest()
+  await group.time.wait(cache.putMany(keys.map(key => [key, { n: 2 }])))
+  const second = handle(await group.client('m2'), { member: { name: 'x', awayMs: 1000 } })
+  await group.rest(6000)
+  await group.time.wait(second.drain())
+  await group.rest(3000)
+  first.resume()
+  await group.rest(5000)
+  await group.time.wait(first.drain())
+  t.deepEqual([copy.size, new Set(copy.values())], [40, new Set([2])])
+})
+
+test('a shard that was forgotten too late is read again by its next member (SPEC C16)', async t => {
+  const group = await Members.start(t)
+  const [keys, cache] = [await group.write('k'), await group.client('m1')]
+  await group.rest(100)
+  for (const to of ['latest', 'earliest']) await group.time.wait(cache.resetGroup('g', to))
+  const copy = new Map<string, number>()
+  const handle = (at: typeof cache, forgettingMs: number) =>
+    at.handle({
+      group: 'g',
+      member: true,
+      onReset: async shards => {
+        await group.sleep(forgettingMs)
+        for (const [key, shard] of copy) if (shards.includes(shard)) copy.delete(key)
+      }
+    }, ({ key, shard }) => copy.set(key, shard))
+  const first = handle(cache, 6000)
+  await group.rest(1000)
+  const second = handle(await group.client('m2'), 1)
+  await group.rest(40_000)
+  t.deepEqual([...copy.keys()].sort(), keys)
+  await group.time.wait(Promise.all([first.drain(), second.drain()]))
 })

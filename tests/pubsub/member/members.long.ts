@@ -283,3 +283,26 @@ test('members that begin side by side begin at the earlier time (SPEC C23)', asy
   await group.rest(15_000)
   t.deepEqual([...new Set(group.delivered)], keys)
 })
+
+for (const tripMs of [600, 2000]) {
+  test(`members at ${tripMs} ms from the nodes begin together, and stay (SPEC C24)`, async t => {
+    const group = await Members.start(t)
+    for (const name of ['m1', 'm2']) await group.client(name)
+    group.network.setFaults({ delayMs: [tripMs / 2, tripMs / 2] })
+    await group.join('m1', { from: 'latest' })
+    const writing = group.cache('a').putMany([['k', { n: 1 }]], { ack: 'buffered' })
+    await group.rest(300)
+    await group.join('m2', { from: 'latest' })
+    await group.time.wait(writing)
+    await group.untilShares(['m1', 'm2'], [8, 8])
+    group.network.partition('m1', group.coordinator)
+    await group.rest(2000)
+    group.network.heal()
+    group.network.setFaults({ delayMs: [tripMs / 2, tripMs / 2] })
+    await group.rest(20_000)
+    const { length } = group.events
+    await group.rest(20_000)
+    t.deepEqual([group.lostSince(length), [...new Set(group.delivered)]], [0, ['k']])
+    await group.untilShares(['m1', 'm2'], [8, 8])
+  })
+}
