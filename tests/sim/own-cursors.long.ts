@@ -56,5 +56,8 @@ test.serial('a copy with its own cursors is right under faults (SPEC C22)', asyn
 
 test.serial('a consumer that goes by its group instead is found', async t => {
   t.teardown(patch(StartCursors.prototype, 'prepare', () => async () => {}))
+  t.teardown(
+    patch(StartCursors.prototype, 'settle', () => async (_, cursors) => ({ cursors, left: [] }))
+  )
   await t.throwsAsync(copyUnderFaults(), { instanceOf: SimulationError })
 })

@@ -40,7 +40,7 @@ export class Members extends Cluster {
       for await (const batch of batches) {
         await running.work(batch)
         running.keys.push(...batch.changes.map(({ key }) => key))
-        await batch.commit()
+        await batch.commit({ timeoutMs: 20_000 })
       }
     }
     const ended = read().catch((error: unknown) => error)
