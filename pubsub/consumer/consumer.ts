@@ -23,6 +23,7 @@ import { GroupMember } from '../member/group-member.js'
 import type { CheckedMember } from '../member/member-options.js'
 import { StartCursors } from './start-cursors.js'
 import { Commits, type Standing } from './commits.js'
+import { watchStarts } from './foreign-starts.js'
 import { CursorSearch } from './cursor-search.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
 import type { LiveConsumer } from './live-consumers.js'
@@ -81,7 +82,6 @@ export class Consumer implements LiveConsumer {
     this.#wake = new Wake(timers)
     this.#resets = new ToldResets(this.#scope, this.#commits, starts => {
       this.#reader.committed([], [...starts]) // as if another consumer had begun them
-      this.#member?.beats.restarted(starts.keys())
       this.#wake.now()
     })
     this.#beginning = new StartCursors(this.#scope, this.#commits, options.from)
@@ -118,8 +118,11 @@ export class Consumer implements LiveConsumer {
     this.#member = member && this.#join(member)
     if (this.#member !== undefined) this.#options.onMember?.(this.#member)
     watch.add(this.#watch) // first: a listener may end the consumer at an event of the search
-    if (this.#member !== undefined) this.#member.beats.beat()
-    else this.#search.begin(onlyKey === undefined ? undefined : this.#narrowTo(onlyKey))
+    if (this.#member === undefined) {
+      return this.#search.begin(onlyKey === undefined ? undefined : this.#narrowTo(onlyKey))
+    }
+    this.#member.beats.beat()
+    if (!this.#scope.hasOwnCursors) void watchStarts(this.#scope, this.#member.share, this.#commits)
   }
 
   /** @returns the shards that are read */
@@ -132,6 +135,9 @@ export class Consumer implements LiveConsumer {
   #join (options: CheckedMember): GroupMember {
     return new GroupMember(this.#scope, options, {
       onNews: () => this.#wake.now(),
+      settleResets: async () => {
+        await this.#resets.settle(this.#resets.tell([]), [], this.#scope.context.requests.begin({}))
+      },
       onGained: shards => this.#search.begin(shards),
       onLost: shards => {
         for (const shard of shards) {

@@ -33,7 +33,6 @@ interface Grant {
   revokedMs?: number | undefined
   /** Since when holders refuse it. */
   fencedMs?: number
-  isRestarted?: true
 }
 
 export class Coordinator {
@@ -115,11 +114,6 @@ export class Coordinator {
     if (before === undefined) this.#isBalanced = false
     else if (before.beat.life !== life) this.#end(before.beat.life)
     this.#seats.set(name, { ...before, name, beat, heardMs: sentMs })
-    for (const slice of beat.restarted) {
-      const grant = this.#grants.get(slice)
-      // Its member is given a new term, and with that looks for the committed cursors.
-      if (grant !== undefined && grant.life !== life) grant.isRestarted = true
-    }
     if (isLast) this.#end(life)
     else this.#noteClaims(beat, sentMs)
     if (isLast && awayMs === 0) this.#unseat(name)
@@ -178,9 +172,8 @@ export class Coordinator {
     for (const [slice, name] of this.#targets) {
       const [{ life, isLast }, grant] = [(this.#seats.get(name) as Seat).beat,
         this.#grants.get(slice)]
-      const isOwn = grant?.life === life
-      if (isOwn && grant.isRestarted !== true) grant.revokedMs = undefined
-      else if (isOwn || grant === undefined || nowMs - (grant.revokedMs ??= nowMs) >= patienceMs) {
+      if (grant?.life === life) grant.revokedMs = undefined
+      else if (grant === undefined || nowMs - (grant.revokedMs ??= nowMs) >= patienceMs) {
         if (!isLast) this.#grants.set(slice, { life, term: this.#term = term })
       }
     }

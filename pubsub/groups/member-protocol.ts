@@ -43,8 +43,6 @@ export function beatWithin (limits: Limits) {
     holds: termsWithin(limits),
     /** Later terms, for which holders have refused it. */
     fenced: termsWithin(limits),
-    /** Slices in which it has committed a new start. Another member has to read them anew. */
-    restarted: v.pipe(v.array(v.count), v.maxLength(limits.maxItemsPerRequest)),
     /** Members that were there by the last answer; 0 before the first. */
     members: v.count,
     isLast: v.boolean()

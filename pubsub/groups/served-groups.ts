@@ -21,26 +21,27 @@ export interface Fence {
 export type FencedBy = (shard: number) => number | undefined
 
 export class ServedGroups {
+  /** By the wall clock. It tells the lives of a node apart. */
+  readonly beganMs: number
   readonly #coordinators = new Map<string, Coordinator>()
   /** By consumer group and slice. The group that was heard of last is the last. */
   readonly #terms = new Map<string, Map<number, number>>()
   /** By consumer group: the earliest time from which a member has lately asked to begin. */
   readonly #beginnings = new Map<string, { readonly since: number, readonly toldMs: number }>()
-  readonly #beganMs: number
 
   constructor (
     private readonly topology: Topology,
     private readonly clock: Clock,
     private readonly limits: Limits
   ) {
-    this.#beganMs = clock.wallMs()
+    this.beganMs = clock.wallMs()
   }
 
   /** @throws LimitError */
   answer (consumerGroup: string, beat: MemberBeat): Assignment {
     const nowMs = this.clock.monotonicMs()
-    const now: NodeTime = [this.#beganMs, nowMs]
-    const sentMs = beat.sentAt?.[0] === this.#beganMs ? Math.min(beat.sentAt[1], nowMs) : -Infinity
+    const now: NodeTime = [this.beganMs, nowMs]
+    const sentMs = beat.sentAt?.[0] === this.beganMs ? Math.min(beat.sentAt[1], nowMs) : -Infinity
     if (nowMs - sentMs >= beat.failureTimeoutMs) {
       return { slices: [], members: 0, state: 'undated', now }
     }

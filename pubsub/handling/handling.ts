@@ -7,6 +7,7 @@
  *                    '--> open-batches.ts --> commits
  */
 import { onAbort } from '../../engine/calls/on-abort.js'
+import type { Change } from '../../engine/changes.js'
 import { handlerBackoffMs } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import { consumeChecked } from '../consumer/consume.js'
@@ -19,6 +20,9 @@ import { storeDeadLetter } from './dead-letters.js'
 import type { CheckedHandling, Handler, Handling } from './handle-options.js'
 import { KeyedWork, type JobOutcome, type KeyedJob } from './keyed-work.js'
 import { OpenBatches, type OpenBatch } from './open-batches.js'
+
+/** Enough for the failover of a node. A cache that is not there must not hold a drain for ever. */
+const LETTER_RETRIES = 3
 
 export interface HandlingParts extends CheckedHandling {
   readonly context: ConsumerContext
@@ -115,7 +119,7 @@ export class HandlerLoop implements Handling {
   }
 
   async #read (batches: AsyncIterator<ConsumedBatch, void>): Promise<void> {
-    const { consuming: { batchSize }, concurrency, onReset } = this.#parts
+    const { consuming: { batchSize }, concurrency } = this.#parts
     const isOver = (): boolean => this.#isDraining || this.#isStopped
     const work = this.#work
     while (!isOver()) {
@@ -132,11 +136,19 @@ export class HandlerLoop implements Handling {
         await this.#until(() => work.size === 0 || this.#isStopped)
         if (this.#isStopped) return
         const resets = batch.resets.filter(shard => this.#keepsOrAbandons(shard))
-        if (resets.length > 0) await onReset(resets)
+        if (resets.length > 0) await this.#forget(resets)
       }
       this.#take(batch)
       // Changes that wait in the cache stay current. So as few as can be wait here.
       await this.#until(() => isOver() || (work.ready === 0 && work.size < batchSize + concurrency))
+    }
+  }
+
+  async #forget (shards: readonly number[]): Promise<void> {
+    try {
+      await this.#parts.onReset(shards)
+    } finally {
+      await this.#member?.hasForgotten()
     }
   }
 
@@ -168,20 +180,30 @@ export class HandlerLoop implements Handling {
       return 'done'
     } catch (error) {
       if (this.#isStopped) return 'put-off'
-      const isLast = attempt >= parts.attempts
-      const outcome = !isLast ? 'retry' : parts.deadLetters ? 'dead-letter' : 'stop'
+      const outcome = await this.#afterFailure(change, attempt, error)
       const of = { cache: router.cache, consumerGroup: group }
       onEvent({ type: 'handler-threw', ...of, key: change.key, attempt, outcome, error })
-      if (!isLast) return handlerBackoffMs(parts.backoffMs, attempt)
-      try {
-        if (parts.deadLetters === undefined) throw error
-        await storeDeadLetter(parts.deadLetters, change, { error, attempts: attempt, group })
-        return 'done'
-      } catch (last) {
-        if (last !== error && mayBeAnswered(last)) return handlerBackoffMs(parts.backoffMs, attempt)
-        this.#stop({ error: last })
-        return 'put-off'
-      }
+      if (outcome === 'retry') return handlerBackoffMs(parts.backoffMs, attempt)
+      return outcome === 'dead-letter' ? 'done' : 'put-off'
+    }
+  }
+
+  async #afterFailure (
+    change: Change,
+    attempt: number,
+    error: unknown
+  ): Promise<'retry' | 'dead-letter' | 'stop'> {
+    const { attempts, deadLetters, consuming: { group } } = this.#parts
+    if (attempt < attempts) return 'retry'
+    try {
+      if (deadLetters === undefined) throw error
+      await storeDeadLetter(deadLetters, change, { error, attempts: attempt, group })
+      return 'dead-letter'
+    } catch (last) {
+      const mayPass = deadLetters !== undefined && mayBeAnswered(last)
+      if (mayPass && attempt < attempts + LETTER_RETRIES) return 'retry'
+      this.#stop({ error: last })
+      return 'stop'
     }
   }
 }

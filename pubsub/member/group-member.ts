@@ -14,6 +14,7 @@ import type { CheckedMember } from './member-options.js'
 export interface GroupMemberParts {
   readonly onNews: () => void
   readonly onLost: (shards: readonly number[]) => void
+  readonly settleResets: () => Promise<void>
   readonly onGained: (shards: readonly number[]) => void
 }
 
@@ -65,6 +66,15 @@ export class GroupMember {
       parts.onGained(gained)
     }
     report.assigned(this.beats.name, gained, lost, share.shardCount)
+  }
+
+  /**
+   * The program has forgotten the shards of its resets, and may never commit their batch. Where
+   * another member has written them meanwhile, a new start has them read again (SPEC C16).
+   * It never rejects: the commit of the batch tries again, and tells what fails.
+   */
+  async hasForgotten (): Promise<void> {
+    await this.parts.settleResets().catch(() => {})
   }
 
   leave (): void {

@@ -36,8 +36,6 @@ export class MemberBeats {
   readonly #avoided = new Map<string, number>()
   /** By node: when it began, and by how much its monotonic clock is ahead, at least. */
   readonly #clocks = new Map<string, NodeTime>()
-  /** By slice, the last beat that did not tell of it. */
-  readonly #restarted = new Map<number, number>()
   #hasLeft = false
   #failure: { readonly error: unknown } | undefined
 
@@ -60,15 +58,6 @@ export class MemberBeats {
   /** @throws the error that ended the beats: trying again does not mend it */
   assertGoing (): void {
     if (this.#failure !== undefined) throw this.#failure.error
-  }
-
-  /**
-   * The program has forgotten these shards, perhaps after their next member had written them. That
-   * one would learn of the new start only with a commit, and a quiet shard has none (SPEC C16).
-   */
-  restarted (shards: Iterable<number>): void {
-    const { topology } = this.scope.context.router
-    for (const shard of shards) this.#restarted.set(topology.sliceOf(shard), this.#sequence)
   }
 
   /** Beats now, and goes on until `stop`. */
@@ -115,7 +104,6 @@ export class MemberBeats {
         near: router.groupsNear(this.options),
         holds: [...this.share.held],
         fenced: this.share.fenced,
-        restarted: [...this.#restarted.keys()],
         members: this.#members,
         isLast
       }
@@ -127,7 +115,7 @@ export class MemberBeats {
       if (sequence < this.#answered || node !== this.#coordinator?.node || ending.aborted) return
       this.#answered = sequence
       this.#coordinator.silentSinceMs = undefined
-      if (answer.state !== 'undated') this.#take(answer, sequence)
+      if (answer.state !== 'undated') this.#take(answer)
       else if (isNewClock) this.beat()
     } catch (error) {
       if (ending.aborted) return
@@ -151,7 +139,7 @@ export class MemberBeats {
     return isNew
   }
 
-  #take ({ slices, members, state }: Assignment, sequence: number): void {
+  #take ({ slices, members, state }: Assignment): void {
     const { share, scope: { consumerGroup, context } } = this
     if (state === 'replaced') {
       throw new NameTakenError(
@@ -159,7 +147,6 @@ export class MemberBeats {
           `name ${JSON.stringify(this.name)}: give each process a name of its own`
       )
     }
-    for (const [slice, last] of this.#restarted) if (last < sequence) this.#restarted.delete(slice)
     this.#members = members
     const isTaken = share.assigned(slices)
     const wasStable = share.isStable

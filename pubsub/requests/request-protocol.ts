@@ -96,6 +96,8 @@ export function requestWithin (limits: Limits) {
     v.object({ op: v.literal('getAfter'), cache, shape, keys, cursors }),
     /** A member of a group is to begin at this version-time, unless another one has an earlier. */
     v.object({ op: v.literal('beginning'), cache, consumerGroup: v.string(), since: v.count }),
+    /** A text that changes whenever a committed cursor here comes to a later generation. */
+    v.object({ op: v.literal('starts'), cache }),
     v.object({ op: v.literal('members'), cache, consumerGroup: v.string() }),
     /** The digests of the shards of placement groups, for a consumer that missed hints. */
     v.object({ op: v.literal('digests'), cache, groups: few(group) }),
@@ -200,6 +202,7 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   seek: false,
   lag: false,
   members: false,
+  starts: false,
   beginning: true,
   pause: true,
   paused: false,
@@ -273,6 +276,7 @@ export const ReadReplies = {
   beat: Assignment,
   members: v.array(SeatedMember),
   beginning: v.count,
+  starts: v.string(),
   pause: v.null(),
   paused: v.boolean(),
   ends: v.array(v.tuple([shard, v.bytes])),

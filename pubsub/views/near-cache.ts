@@ -4,7 +4,7 @@
  *   a key   unknown --get--> loading --its record--> kept
  *              ^----------------'----a change, a reset, its age, or room for others
  *
- *   invariants   a record is read after the cursor of the watch. Else a replica that is behind
+ *   invariants   only a record as new as the watch is kept. Else a replica that is behind
  *                could give a state whose change the watch has passed, and that would stay
  */
 import { checkKey, type Fields } from '../../engine/base/values.js'
@@ -19,8 +19,7 @@ import { consumeChecked } from '../consumer/consume.js'
 import type { ConsumedBatch } from '../consumer/options.js'
 import type { ConsumerContext } from '../context.js'
 import type { VersionAt } from '../cursors/from.js'
-import { mayBeAnswered } from '../requests/ask/request-client.js'
-import { getAfter } from './read-after.js'
+import { getIfAfter } from './read-after.js'
 import { checkWatch } from './watch.js'
 
 export interface NearOptions {
@@ -94,33 +93,14 @@ export class NearCache<R = Fields> {
     const cursor = isWatched ? this.#cursors.get(router.topology.shardOf(key)) : undefined
     // A second load would take the place of the first, and a hot key would never be kept.
     const isLoading = kept !== undefined && kept.found === undefined
-    const found = cursor === undefined || isLoading
-      ? await getAfter(this.#context, [], [key], options)
-      : await this.#load(key, cursor, this.#keep(key, { askedMs }), options)
-    return found[0] as R | undefined
-  }
-
-  /** @param loading a change during the read drops it, so the record is then not kept */
-  async #load (
-    key: string,
-    cursor: string,
-    loading: KeptRecord,
-    options: CallOptions
-  ): Promise<Array<Fields | undefined>> {
-    const half = {
-      ...options,
-      timeoutMs: Math.ceil(this.#context.requests.begin(options).timeoutMs / 2)
-    }
+    const loading = cursor === undefined || isLoading ? undefined : this.#keep(key, { askedMs })
     try {
-      const found = await getAfter(this.#context, [cursor], [key], half)
-      loading.found = { fields: found[0] }
-      return found
-    } catch (error) {
-      if (!mayBeAnswered(error)) throw error
-      // The watch may have seen a write that was lost since. Then no holder is as far.
-      return await getAfter(this.#context, [], [key], half)
+      const { fields, isAfter } = await getIfAfter(this.#context, cursor, key, options)
+      // After a change during the read, this is no longer among those that are kept.
+      if (loading !== undefined && isAfter) loading.found = { fields }
+      return fields as R | undefined
     } finally {
-      if (loading.found === undefined && this.#kept.get(key) === loading) this.#kept.delete(key)
+      if (loading?.found === undefined && this.#kept.get(key) === loading) this.#kept.delete(key)
     }
   }
 

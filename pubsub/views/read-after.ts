@@ -7,16 +7,18 @@ import { piecesOf } from '../../engine/base/pieces.js'
 import type { Fields } from '../../engine/base/values.js'
 import type { Call, CallOptions } from '../../engine/calls/call.js'
 import { inLanes } from '../../engine/calls/lanes.js'
+import { TimeoutError } from '../../engine/errors.js'
 import { inTurns } from '../../engine/steps.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { ReadContext } from '../context.js'
 import { joinTexts, textOfCursors, type ShardCursor } from '../cursors/cursor-text.js'
 import { HERE, placeToRead } from '../requests/ask/place-to-read.js'
+import { BEFORE_OTHERS, mayBeAnswered } from '../requests/ask/request-client.js'
 import { decodeRows } from '../requests/record-bytes.js'
 
 /**
- * It asks the holder at which this process would read a key (place-to-read.ts), and as a read does
- * the next one where that fails.
+ * It asks the holder at which this process would read a key (place-to-read.ts). Another one stands
+ * in where that is gone, and not where it is only silent: it may be the only one with the write.
  * @throws as RequestClient.askHolder
  */
 export async function cursorOfKeys (
@@ -41,7 +43,13 @@ export async function cursorOfKeys (
   await inLanes(questions, limits.maxGetsInFlight, async some => {
     const { group, first } = some[0] as typeof places[number]
     const request = { cache, shape, shards: [...new Set(some.map(({ shard }) => shard))] }
-    cursors.push(...await requests.askHolder(router, group, 'ends', request, call, first))
+    const ofAny = () => requests.askHolder(router, group, 'ends', request, call)
+    const ofFirst = (node: string) =>
+      requests.ask(node, 'ends', request, call).catch((error: unknown) => {
+        if (!mayBeAnswered(error) || error instanceof TimeoutError) throw error
+        return ofAny()
+      })
+    cursors.push(...await (first === undefined ? ofAny() : ofFirst(first)))
   })
   return textOfCursors({ cache, shards: shape.shards }, cursors)
 }
@@ -87,4 +95,35 @@ async function firstRecords (
   const [group, first] = [topology.groupOf(shards[0] as number), holderToRead?.(keys[0] as string)]
   const rows = await requests.askHolder(router, group, 'getAfter', request, call, first)
   return decodeRows(rows, keys.length, limits)
+}
+
+/**
+ * A get that tells whether its record is as new as a cursor. It waits for no holder to be so far:
+ * the cursor may have a write that was lost.
+ * @throws as RequestClient.askHolder
+ */
+export async function getIfAfter (
+  context: ReadContext,
+  text: string | undefined,
+  key: string,
+  options: CallOptions
+): Promise<{ readonly fields: Fields | undefined, readonly isAfter: boolean }> {
+  const { router, requests, limits, holderToRead } = context
+  const call = requests.begin(options)
+  if (router.isUnheard) await requests.heard(router, call)
+  const { cache, topology, topology: { shape } } = router
+  const holder = holderToRead?.(key) ?? router.holders(topology.groupOf(topology.shardOf(key)))[0]
+  if (text !== undefined && holder !== undefined) {
+    const home = { cache, shards: shape.shards }
+    const cursors = [...await inTurns(joinTexts([text], home, limits), context) ?? []]
+    try {
+      const request = { cache, shape, keys: [key], cursors }
+      const rows = await requests.ask(holder, 'getAfter', request, call, BEFORE_OTHERS)
+      return { fields: decodeRows(rows, 1, limits)[0], isAfter: true }
+    } catch (error) {
+      if (!mayBeAnswered(error)) throw error
+    }
+  }
+  const [fields] = await firstRecords(context, new Map(), [key], call)
+  return { fields, isAfter: false }
 }

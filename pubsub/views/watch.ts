@@ -65,6 +65,7 @@ export function watchChanges (
   async function* watched (): AsyncGenerator<WatchedBatch, void, undefined> {
     try {
       for (let next = await first; next.done !== true; next = await batches.next()) {
+        if (closing.aborted || options.signal?.aborted === true) return
         await next.value.commit() // it reaches no node, and keeps the figures of the consumer true
         const changes = next.value.changes.filter(({ key }) => key === (onlyKey ?? key))
         const resets = next.value.resets.filter(shard =>

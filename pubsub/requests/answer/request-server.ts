@@ -99,6 +99,8 @@ export class RequestServer {
         return lagOfShards(replicator, request, limits)
       case 'beginning':
         return this.#groupsOf(replicator).beginning(request.consumerGroup, request.since)
+      case 'starts':
+        return `${this.#groupsOf(replicator).beganMs} ${replicator.shards.cursors.starts}`
       case 'members':
         return this.#groupsOf(replicator).members(request.consumerGroup)
       case 'digests':

@@ -22,7 +22,6 @@ function served () {
       near: [],
       holds: [],
       fenced: [],
-      restarted: [],
       members: 0,
       isLast: false,
       ...more

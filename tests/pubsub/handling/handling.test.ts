@@ -77,6 +77,8 @@ test('a key whose attempts are used up becomes a dead letter (SPEC C29)', async 
   }
   await time.wait(handle('i', shaky))
   t.like(await time.wait(dead.get('k7')), { group: 'i' })
+  const gone = { replace: () => Promise.reject(new UnavailableError('no such cache')) }
+  await t.throwsAsync(time.wait(handle('j', gone)), { message: 'no such cache' })
   const full = { replace: () => Promise.reject(new Error('full')) }
   await t.throwsAsync(time.wait(handle('h', full)), { message: 'full' })
   t.true(keysOf(await read(cluster, cache, { group: 'h' })).includes('k7'))

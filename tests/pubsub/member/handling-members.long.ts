@@ -128,25 +128,28 @@ test('a shard that comes back is read anew, not from old batches (SPEC C29)', as
   t.deepEqual([copy.size, new Set(copy.values())], [40, new Set([2])])
 })
 
-test('a shard that was forgotten too late is read again by its next member (SPEC C16)', async t => {
-  const group = await Members.start(t)
-  const [keys, cache] = [await group.write('k'), await group.client('m1')]
-  await group.rest(100)
-  for (const to of ['latest', 'earliest']) await group.time.wait(cache.resetGroup('g', to))
-  const copy = new Map<string, number>()
-  const handle = (at: typeof cache, forgettingMs: number) =>
-    at.handle({
-      group: 'g',
-      member: true,
-      onReset: async shards => {
-        await group.sleep(forgettingMs)
-        for (const [key, shard] of copy) if (shards.includes(shard)) copy.delete(key)
-      }
-    }, ({ key, shard }) => copy.set(key, shard))
-  const first = handle(cache, 6000)
-  await group.rest(1000)
-  const second = handle(await group.client('m2'), 1)
-  await group.rest(40_000)
-  t.deepEqual([...copy.keys()].sort(), keys)
-  await group.time.wait(Promise.all([first.drain(), second.drain()]))
-})
+for (const [whose, member] of [['another', true], ['the same', { name: 'x' }]] as const) {
+  test(`a shard forgotten too late is read again under ${whose} name (SPEC C25)`, async t => {
+    const group = await Members.start(t)
+    const [keys, cache] = [await group.write('k'), await group.client('m1')]
+    await group.rest(100)
+    for (const to of ['latest', 'earliest']) await group.time.wait(cache.resetGroup('g', to))
+    const copy = new Map<string, number>()
+    const handle = (at: typeof cache, forgettingMs: number) =>
+      at.handle({
+        group: 'g',
+        member,
+        onReset: async shards => {
+          await group.sleep(forgettingMs)
+          for (const [key, shard] of copy) if (shards.includes(shard)) copy.delete(key)
+        }
+      }, ({ key, shard }) => copy.set(key, shard))
+    const first = handle(cache, 6000)
+    first.ended.catch(() => {}) // one that is replaced fails
+    await group.rest(1000)
+    const second = handle(await group.client('m2'), 1)
+    await group.rest(40_000)
+    t.deepEqual([...copy.keys()].sort(), keys)
+    await group.time.wait(Promise.allSettled([first.drain(), second.drain()]))
+  })
+}

@@ -1,5 +1,7 @@
 /** Members share the shards of their group. All times are virtual. */
 import test from 'ava'
+import { encodeCursor, startOf } from '../../../engine/cursor.js'
+import type { Caches } from '../../../node/caches.js'
 import { CACHE } from '../../support/cluster.js'
 import { fill } from '../cursors/reading.js'
 import { Members } from './members.js'
@@ -306,3 +308,18 @@ for (const tripMs of [600, 2000]) {
     await group.untilShares(['m1', 'm2'], [8, 8])
   })
 }
+
+test('a member of a quiet shard finds a start that another has committed (SPEC C25)', async t => {
+  const group = await Members.start(t)
+  const keys = await group.write('k')
+  await group.join('m1')
+  await group.rest(5000)
+  // As from a member that was cut off, and has died since.
+  const [shard, { caches }] = [3, group.insides.get('a') as { caches: Caches }]
+  const cursors: Array<[number, Uint8Array]> = [[shard, encodeCursor(startOf(shard, 1))]]
+  const request = { cache: CACHE, consumerGroup: 'g', cursors }
+  await group.time.wait(caches.requests.ask(group.holders(shard)[0] as string, 'commit', request))
+  await group.rest(6000)
+  const again = keys.filter(key => group.cache('a').shardOf(key) === shard)
+  t.deepEqual(group.delivered, [...keys, ...again].sort())
+})

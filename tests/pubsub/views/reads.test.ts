@@ -63,3 +63,13 @@ test('a cursor is given while a holder is dead (SPEC C32)', async t => {
   const cursor = await time.wait(cache.cursorOf(keys))
   t.deepEqual(await time.wait(cache.getAfter(cursor, keys)), keys.map(() => ({ n: 1 })))
 })
+
+test('no other holder stands in for the silent one that took a write (SPEC C32)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'])
+  const [cache, { time }] = [await cluster.client('w'), cluster]
+  cluster.network.partition('a', 'b')
+  await time.wait(cache.put('k', { n: 1 }, { ack: 'buffered' }))
+  const taker = await time.wait(cluster.cache('a').has('k')) ? 'a' : 'b'
+  cluster.network.partition(taker, 'w')
+  await t.throwsAsync(time.wait(cache.cursorOf(['k'])), { code: 'TIMEOUT' })
+})
