@@ -135,9 +135,7 @@ export class Consumer implements LiveConsumer {
   #join (options: CheckedMember): GroupMember {
     return new GroupMember(this.#scope, options, {
       onNews: () => this.#wake.now(),
-      settleResets: async () => {
-        await this.#resets.settle(this.#resets.tell([]), [], this.#scope.context.requests.begin({}))
-      },
+      settlerOfResets: () => this.#resets.settlerOf(this.#resets.tell([])),
       onGained: shards => this.#search.begin(shards),
       onLost: shards => {
         for (const shard of shards) {
@@ -315,6 +313,7 @@ export class Consumer implements LiveConsumer {
       const settled = told.size === 0 ? cursors : await this.#resets.settle(told, cursors, call)
       others = await this.#commits.write(settled, call)
     } catch (error) {
+      if (told.size > 0) void this.#member?.hasForgotten(this.#resets.settlerOf(told))
       report.commitFailed(cursors.map(([shard]) => shard), error)
       throw error
     }

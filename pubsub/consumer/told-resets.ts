@@ -47,6 +47,11 @@ export class ToldResets {
     return new Map(this.#told)
   }
 
+  /** For a program that has done this forgetting, and may commit nothing. */
+  settlerOf (told: Starts): () => Promise<unknown> {
+    return async () => await this.settle(told, [], this.#scope.context.requests.begin({}))
+  }
+
   /**
    * Call it before the cursors of that batch are committed.
    * @returns the cursors to commit. In a later start they cover no record, since another program

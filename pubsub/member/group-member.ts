@@ -5,16 +5,19 @@
  *   lost     the program asks for its next batch --> its commits end --> forget --> tell at once
  */
 import { settledWithin } from '../../engine/base/settled-within.js'
+import { onAbort } from '../../engine/calls/on-abort.js'
+import { intervals } from '../../engine/timing.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { ShardPosition } from '../consumer-state/positions.js'
 import { MemberShare, type Terms } from '../consumer-state/share.js'
+import { mayBeAnswered } from '../requests/ask/request-client.js'
 import { MemberBeats } from './member-beats.js'
 import type { CheckedMember } from './member-options.js'
 
 export interface GroupMemberParts {
   readonly onNews: () => void
   readonly onLost: (shards: readonly number[]) => void
-  readonly settleResets: () => Promise<void>
+  readonly settlerOfResets: () => () => Promise<unknown>
   readonly onGained: (shards: readonly number[]) => void
 }
 
@@ -71,10 +74,19 @@ export class GroupMember {
   /**
    * The program has forgotten the shards of its resets, and may never commit their batch. Where
    * another member has written them meanwhile, a new start has them read again (SPEC C16).
-   * It never rejects: the commit of the batch tries again, and tells what fails.
+   * It never rejects, and goes on trying behind its first attempt: no further batch may come.
+   * @param settle default: for the resets of all batches so far
    */
-  async hasForgotten (): Promise<void> {
-    await this.parts.settleResets().catch(() => {})
+  async hasForgotten (settle = this.parts.settlerOfResets()): Promise<void> {
+    const { context: { ports }, ending } = this.scope
+    await settle().catch((error: unknown) => {
+      if (ending.aborted || !mayBeAnswered(error)) return
+      const timer = ports.timers.after(intervals.commitRetryMs, () => {
+        stopListening()
+        void this.hasForgotten(settle)
+      })
+      const stopListening = onAbort(ending, () => timer.cancel())
+    })
   }
 
   leave (): void {

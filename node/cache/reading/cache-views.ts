@@ -45,7 +45,7 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
 
   /**
    * Keeps the records that are asked for in this process, until they change. Close it after use.
-   * @throws TypeError, ConfigError
+   * @throws TypeError, ConfigError; FutureVersionError where this clock is a minute or so ahead
    */
   near (options: NearOptions = {}): NearCache<RecordOf<S>> {
     this.assertOpen()

@@ -52,7 +52,8 @@ export function consumerGroupsIn (
 
 /**
  * A new start is taken from any member. Its program may have forgotten records that another member
- * has written, and only that start has them read again (SPEC C16).
+ * has written, and only that start has them read again (SPEC C16). So a member that has lost the
+ * shard is told that a start which stands already does not count: it commits a later one.
  */
 export function commitCursors (
   replicator: Replicator,
@@ -70,11 +71,13 @@ export function commitCursors (
       others.push([shard, fencedBy, false, false, true])
       continue
     }
+    const isSpent = cursor.generation > 0 && laterTerm?.(shard) !== undefined &&
+      committed.standing(shard, consumerGroup)?.generation === cursor.generation
     replicator.writes.commitCursor(shard, consumerGroup, cursor)
     const standing = committed.standing(shard, consumerGroup)
     if (standing === undefined) continue
     if (mayLackDeletes(standing)) others.push([shard, standing.generation, true, true])
-    else if (!counts(cursor, standing)) {
+    else if (isSpent || !counts(cursor, standing)) {
       others.push([shard, standing.generation, !isStart(standing) || standing.isForgotten === true])
     }
   }

@@ -1,5 +1,6 @@
 /** Members that call a function for each change, while their shards move. All times are virtual. */
 import test from 'ava'
+import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
 import type { HandleOptions, Handling } from '../../../pubsub/handling/handle-options.js'
 import { Members } from './members.js'
 
@@ -151,5 +152,37 @@ for (const [whose, member] of [['another', true], ['the same', { name: 'x' }]] a
     await group.rest(40_000)
     t.deepEqual([...copy.keys()].sort(), keys)
     await group.time.wait(Promise.allSettled([first.drain(), second.drain()]))
+  })
+}
+
+for (const when of ['before the next member commits', 'while it is cut off']) {
+  test(`a shard that a member forgets ${when} is read again (SPEC C25)`, async t => {
+    const group = await Members.start(t)
+    const [keys, cache] = [await group.write('k'), await group.client('m1')]
+    await group.rest(100)
+    for (const to of ['latest', 'earliest']) await group.time.wait(cache.resetGroup('g', to))
+    const [copy, isCut] = [new Map<string, number>(), when.includes('cut')]
+    const forget = (shards: readonly number[]): void => {
+      for (const [key, shard] of copy) if (shards.includes(shard)) copy.delete(key)
+    }
+    const late = cache.consume({ group: 'g', member: true })
+    const batch = (await group.time.wait(late.next())).value as ConsumedBatch
+    group.network.disconnect('m1')
+    const next = await group.join('m2')
+    next.work = async ({ resets, changes }) => {
+      forget(resets)
+      for (const { key, shard } of changes) copy.set(key, shard)
+      if (!isCut) await group.sleep(2000)
+    }
+    await group.time.until(() => copy.size > 0, 'the next member')
+    if (isCut) await group.rest(5000)
+    else group.network.reconnect('m1')
+    forget(batch.resets)
+    await group.time.wait(batch.commit().catch(() => {}))
+    group.network.reconnect('m1')
+    await group.rest(1000)
+    await group.time.wait(late.return())
+    await group.rest(40_000)
+    t.deepEqual([...copy.keys()].sort(), keys)
   })
 }
