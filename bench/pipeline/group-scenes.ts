@@ -15,6 +15,8 @@ type GroupParty = TaskProcess<GroupTasks>
 
 interface GroupScene {
   readonly name: string
+  /** It runs only when it is named. */
+  readonly isLong?: boolean
   readonly play: (servers: string, quick: boolean) => Promise<{
     readonly figures: Array<Figures & { readonly name: string }>,
     readonly targets: Target[]
@@ -107,6 +109,7 @@ export const GROUP_SCENES: readonly GroupScene[] = [
   ...[64, 10_000, 30_000].map(rebalance),
   {
     name: 'slow day',
+    isLong: true,
     play: async (_, quick) => ({ figures: [], targets: await slowDay('slow day', quick) })
   }
 ]

@@ -38,7 +38,9 @@ export interface PipelineReport {
 
 export async function runPipeline (options: PipelineOptions): Promise<PipelineReport> {
   const rows = ROWS.filter(({ name }) => name.includes(options.only))
-  const scenes = GROUP_SCENES.filter(({ name }) => name.includes(options.only))
+  const scenes = GROUP_SCENES.filter(({ name, isLong = false }) =>
+    isLong ? name === options.only : name.includes(options.only)
+  )
   if (rows.length + scenes.length === 0) {
     const names = [...ROWS, ...GROUP_SCENES].map(({ name }) => name)
     throw new Error(`no row is named so; there are: ${names.join('; ')}`)

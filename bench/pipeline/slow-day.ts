@@ -1,6 +1,6 @@
 /**
  * A day in virtual time with a consumer 1,000 times slower than the writers. Each millisecond they
- * write one of all records in turn, and one hot key. It takes a quarter of an hour.
+ * write one of all records in turn, and one hot key. It takes an hour, so it runs only when named.
  */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
