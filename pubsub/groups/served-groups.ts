@@ -3,10 +3,11 @@
  * coordinators of some, and the latest terms that it has seen (SPEC C25). Neither is stored.
  * Members tell both again.
  */
+import { checkText } from '../../engine/base/values.js'
 import { LimitError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
+import { boundedPace, intervals } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { Coordinator } from './coordinator.js'
 import type { Assignment, MemberBeat, NodeTime, SeatedMember,
@@ -38,7 +39,9 @@ export class ServedGroups {
   }
 
   /** @throws LimitError */
-  answer (consumerGroup: string, beat: MemberBeat): Assignment {
+  answer (consumerGroup: string, said: MemberBeat): Assignment {
+    this.#checkName(consumerGroup)
+    const beat = { ...said, ...boundedPace(said) }
     const nowMs = this.clock.monotonicMs()
     const now: NodeTime = [this.beganMs, nowMs]
     const sentMs = beat.sentAt?.[0] === this.beganMs ? Math.min(beat.sentAt[1], nowMs) : -Infinity
@@ -51,6 +54,7 @@ export class ServedGroups {
 
   /** @returns the version-time from which the members of a new group begin (SPEC C23) */
   beginning (consumerGroup: string, since: number): number {
+    this.#checkName(consumerGroup)
     const [all, nowMs] = [this.#beginnings, this.clock.monotonicMs()]
     for (const [name, { toldMs }] of all) {
       const isOld = nowMs - toldMs > intervals.sharedBeginningMs
@@ -67,6 +71,11 @@ export class ServedGroups {
     return this.#coordinators.get(consumerGroup)?.members ?? []
   }
 
+  /** @throws LimitError, ValueError: names are kept, and any client may send one */
+  #checkName (consumerGroup: string): void {
+    checkText(consumerGroup, 'consumer group', this.limits.maxConsumerGroupBytes)
+  }
+
   #begin (consumerGroup: string): Coordinator {
     const [coordinators, { topology, clock, limits }] = [this.#coordinators, this]
     for (const [name, { isDeserted }] of coordinators) if (isDeserted) coordinators.delete(name)
@@ -80,6 +89,7 @@ export class ServedGroups {
 
   /** Notes the terms of a request, and tells which of its shards have a later one. */
   admit ({ consumerGroup, terms }: Fence): FencedBy {
+    this.#checkName(consumerGroup)
     const { topology, limits } = this
     const latest = this.#terms.get(consumerGroup) ?? new Map<number, number>()
     this.#terms.delete(consumerGroup)

@@ -57,3 +57,17 @@ test('a node that coordinates again hands out nothing of its last turn (SPEC C24
   const holds = slices.slice(1)
   t.deepEqual(beat('m', { holds, members: 2 }).slices, holds)
 })
+
+test('a beat with a pace that cannot be keeps no seat for good', t => {
+  const { time, groups, beat } = served()
+  beat('odd', { failureTimeoutMs: Infinity })
+  time.nowMs = 86_400_000
+  t.deepEqual(groups.members('g'), [])
+})
+
+test('nothing is kept under a name that no group can have', t => {
+  const { groups } = served()
+  const consumerGroup = 'x'.repeat(limits.maxConsumerGroupBytes + 1)
+  t.throws(() => groups.beginning(consumerGroup, 1), { code: 'LIMIT_EXCEEDED' })
+  t.throws(() => groups.admit({ consumerGroup, terms: [[0, 1]] }), { code: 'LIMIT_EXCEEDED' })
+})
