@@ -170,6 +170,14 @@ const usual = Object.freeze({
   maxConsumerGroups: 4096,
   /** Members of one consumer group. Each beats four times a second, and a quarter may have work. */
   maxGroupMembers: 1024,
+  /** Nodes that a member tells its beginning. Two have one in common, though one is silent. */
+  maxBeginningNodes: 3,
+  /** Calls of a handler at a time, and attempts for one key. More is surely a mistake. */
+  maxHandlerCalls: 10_000,
+  /** Enough for a failover. A cache that is not there must not hold a drain for ever. */
+  maxDeadLetterRetries: 3,
+  /** Of the reason in a dead letter. An error may quote a whole record. */
+  maxReasonCharacters: 1000,
   /**
    * Consumer groups that were forgotten or have expired, and of which one shard knows that: no
    * replica that was away brings them back, and one that returns is told. 50 bytes each, and a row

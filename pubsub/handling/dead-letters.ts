@@ -2,9 +2,9 @@
 import { messageOf } from '../../engine/base/thrown.js'
 import type { Change } from '../../engine/changes.js'
 import { MillpondError } from '../../engine/errors.js'
+import type { Limits } from '../../engine/limits.js'
 import type { DeadLetters } from './handle-options.js'
 
-const REASON_CHARACTERS = 1000
 /** Codes of a write that can never be taken as it is. */
 const UNFIT: ReadonlySet<string> = new Set(['LIMIT_EXCEEDED', 'VALUE_REFUSED'])
 
@@ -16,9 +16,10 @@ export async function storeDeadLetter (
     readonly error: unknown,
     readonly attempts: number,
     readonly group: string
-  }
+  },
+  limits: Limits
 ): Promise<void> {
-  const reason = messageOf(error).slice(0, REASON_CHARACTERS).toWellFormed()
+  const reason = messageOf(error).slice(0, limits.maxReasonCharacters).toWellFormed()
   const letter = { reason, ...facts, deleted }
   try {
     await letters.replace(key, { ...letter, record: fields }, { ack: 'durable' })

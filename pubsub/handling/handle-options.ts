@@ -3,6 +3,7 @@ import type { Fields } from '../../engine/base/values.js'
 import type { Change } from '../../engine/changes.js'
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
+import type { Limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
 import type { ConsumeOptions } from '../consumer/options.js'
 
@@ -58,12 +59,11 @@ export type CheckedHandling =
   & Required<Pick<HandleOptions, 'concurrency' | 'attempts' | 'backoffMs' | 'onReset'>>
   & { readonly deadLetters: DeadLetters | undefined }
 
-const MOST = 10_000
-
 /** @returns its own options, and those of its consumer. @throws TypeError, ConfigError */
 export function checkHandling (
   options: HandleOptions,
-  handler: Handler
+  handler: Handler,
+  { maxHandlerCalls }: Limits
 ): [CheckedHandling, ConsumeOptions] {
   if (typeof options !== 'object' || (options as unknown) === null) {
     throw new TypeError(`handle takes options such as { group } first, got ${describe(options)}`)
@@ -87,8 +87,8 @@ export function checkHandling (
   ) {
     throw new TypeError(`deadLetters must be a cache, got ${describe(deadLetters)}`)
   }
-  const ranges = [['concurrency', concurrency, MOST], ['attempts', attempts, MOST], ['backoffMs',
-    backoffMs, intervals.maxHandlerBackoffMs]] as const
+  const ranges = [['concurrency', concurrency, maxHandlerCalls], ['attempts', attempts,
+    maxHandlerCalls], ['backoffMs', backoffMs, intervals.maxHandlerBackoffMs]] as const
   for (const [name, given, most] of ranges) {
     if (Number.isInteger(given) && given >= 1 && given <= most) continue
     throw new ConfigError(`${name} must be an integer from 1 to ${most}, got ${describe(given)}`)

@@ -21,9 +21,6 @@ import type { CheckedHandling, Handler, Handling } from './handle-options.js'
 import { KeyedWork, type JobOutcome, type KeyedJob } from './keyed-work.js'
 import { OpenBatches, type OpenBatch } from './open-batches.js'
 
-/** Enough for the failover of a node. A cache that is not there must not hold a drain for ever. */
-const LETTER_RETRIES = 3
-
 export interface HandlingParts extends CheckedHandling {
   readonly context: ConsumerContext
   readonly consuming: CheckedOptions
@@ -193,15 +190,15 @@ export class HandlerLoop implements Handling {
     attempt: number,
     error: unknown
   ): Promise<'retry' | 'dead-letter' | 'stop'> {
-    const { attempts, deadLetters, consuming: { group } } = this.#parts
+    const { attempts, deadLetters, consuming: { group }, context: { limits } } = this.#parts
     if (attempt < attempts) return 'retry'
     try {
       if (deadLetters === undefined) throw error
-      await storeDeadLetter(deadLetters, change, { error, attempts: attempt, group })
+      await storeDeadLetter(deadLetters, change, { error, attempts: attempt, group }, limits)
       return 'dead-letter'
     } catch (last) {
       const mayPass = deadLetters !== undefined && mayBeAnswered(last)
-      if (mayPass && attempt < attempts + LETTER_RETRIES) return 'retry'
+      if (mayPass && attempt < attempts + limits.maxDeadLetterRetries) return 'retry'
       this.#stop({ error: last })
       return 'stop'
     }

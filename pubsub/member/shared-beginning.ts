@@ -7,17 +7,15 @@ import { settledWithin } from '../../engine/base/settled-within.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import { coordinatorsOf } from './member-beats.js'
 
-/** Two members have one of them in common, also where one node is silent to each. */
-const NODES = 3
-
 /** @param since a version-time, as the result is. It never rejects */
 export async function sharedBeginning (scope: ConsumerScope, since: number): Promise<number> {
-  const { context: { router, requests, pace, ports }, consumerGroup, ending } = scope
+  const { context: { router, requests, pace, ports, limits }, consumerGroup, ending } = scope
   const request = { cache: router.cache, consumerGroup, since }
   const { heartbeatMs, failureTimeoutMs } = pace()
   const bounds = { timeoutMs: Math.ceil(failureTimeoutMs), signal: ending }
   let earliest = since
-  const answers = coordinatorsOf(router, consumerGroup).slice(0, NODES).map(async node => {
+  const nodes = coordinatorsOf(router, consumerGroup).slice(0, limits.maxBeginningNodes)
+  const answers = nodes.map(async node => {
     const told = await requests.ask(node, 'beginning', request, requests.begin(bounds))
     earliest = Math.min(earliest, told)
   })

@@ -68,7 +68,8 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
    */
   handle (options: HandleOptions, handler: Handler): Handling {
     this.assertOpen()
-    const [context, [own, rest]] = [this.#readers, checkHandling(options, handler)]
+    const context = this.#readers
+    const [own, rest] = checkHandling(options, handler, context.limits)
     const consuming = checkOptions(rest, context.limits, this.#versionAt)
     if (consuming.from.kind === 'own') {
       throw new ConfigError('handle gives no cursors to keep: use consume, or resetGroup before')
