@@ -103,6 +103,8 @@ const whole = (parts: Partial<PollPage> = {}): PollPage[] =>
 
 const ends = (...proven: number[]) => ({ proven, unproven: [] })
 
+const STALLED = { changes: [], resets: [], ends: ends(), hasPassed: false, isStalled: true }
+
 test('a shard with dropped tombstones is read anew in a new generation (SPEC C11)', async t => {
   const { reader, positions } = reading([[page(0), page(1, { reset: true }), page(2), page(3)], [
     page(1)
@@ -128,13 +130,7 @@ test('a start is committed before the consumer is told to forget (SPEC C11, C1)'
   const away = new UnavailableError('no holder')
   failures.push(away, away)
   t.deepEqual((await reader.read(10)).resets, [])
-  t.deepEqual(await reader.read(10), {
-    changes: [],
-    resets: [],
-    ends: ends(),
-    hasPassed: false,
-    isStalled: true
-  })
+  t.deepEqual(await reader.read(10), STALLED)
   t.is(asked.length, 1, 'nothing of it is read before')
   t.deepEqual((await reader.read(10)).resets, [1])
   t.deepEqual(saved, [[1]])
@@ -175,13 +171,7 @@ test('an error that trying again does not mend is thrown', async t => {
 test('a shard no replica can continue starts over in the end, named once (SPEC C12)', async t => {
   const behind = whole({ behind: true, cursor: null })
   const { reader, wait, saved } = reading([behind, behind, behind, whole(), whole()])
-  t.deepEqual(await reader.read(10), {
-    changes: [],
-    resets: [],
-    ends: ends(),
-    hasPassed: false,
-    isStalled: true
-  })
+  t.deepEqual(await reader.read(10), STALLED)
   wait(1199)
   t.deepEqual((await reader.read(10)).resets, [])
   wait(1)
