@@ -5,7 +5,7 @@ import type { ConsumerContext } from '../context.js'
 import type { SeatedMember } from '../groups/member-protocol.js'
 import { coordinatorsOf } from '../member/member-beats.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
-import { commitsOf } from './forget-group.js'
+import { cursorsOfGroup } from './group-cursors.js'
 import { lagAt, type GroupLag } from './group-lag.js'
 import { pausedShardsOf } from './pause-group.js'
 
@@ -22,26 +22,6 @@ export interface DescribedGroup {
   readonly members: readonly SeatedMember[] | null
   /** Above its committed cursors. */
   readonly lag: GroupLag
-}
-
-/**
- * By shard, from a proven holder of each; marks of a forgotten group too.
- * @param options the time is for each placement group
- * @throws as RequestClient.askHolder
- */
-export async function cursorsOfGroup (
-  context: ConsumerContext,
-  name: string,
-  options: CallOptions
-): Promise<Map<number, Uint8Array>> {
-  const { router, requests } = context
-  if (router.isUnheard) await requests.heard(router, requests.begin(options))
-  const [commits, cursors] = [commitsOf(context, name, options), new Map<number, Uint8Array>()]
-  for (const group of router.topology.allGroups()) {
-    const found = await commits.readProven(group, requests.begin(options))
-    for (const [shard, cursor] of found) cursors.set(shard, cursor)
-  }
-  return cursors
 }
 
 /** @returns undefined where it has neither cursors nor members. @throws as cursorsOfGroup */

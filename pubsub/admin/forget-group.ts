@@ -4,10 +4,9 @@
  */
 import type { CallOptions } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, forgottenAt } from '../../engine/cursor.js'
-import { ConsumerScope } from '../consumer-state/scope.js'
 import type { ConsumerContext } from '../context.js'
 import type { ShardCursor } from '../cursors/cursor-text.js'
-import { Commits } from '../consumer/commits.js'
+import { commitsOf } from './group-cursors.js'
 
 /**
  * @param version the date of the call: cursors that are committed after it stay
@@ -53,18 +52,6 @@ export async function forgetGroup (
     marks = others.map(([shard, generation]) => markOf(shard, generation + 1))
   }
   return true
-}
-
-/** The commits of a call that is about a consumer group. */
-export function commitsOf (
-  context: ConsumerContext,
-  consumerGroup: string,
-  options: CallOptions
-): Commits {
-  // It is no consumer, whose troubles would be told as they come: the call says what failed.
-  const silent = { ...context, onEvent: () => {} }
-  const signal = options.signal ?? new AbortController().signal
-  return new Commits(new ConsumerScope(silent, consumerGroup, signal))
 }
 
 function markOf (shard: number, version: number): ShardCursor {

@@ -8,8 +8,8 @@ import { joinTexts, type ShardCursor } from '../cursors/cursor-text.js'
 import type { CheckedFrom } from '../cursors/from.js'
 import { inPlaceOf } from '../cursors/in-place.js'
 import { cursorsSince } from '../cursors/time-search.js'
-import { cursorsOfGroup, seatedMembersOf } from './describe-group.js'
-import { commitsOf } from './forget-group.js'
+import { seatedMembersOf } from './describe-group.js'
+import { commitsOf, cursorsOfGroup } from './group-cursors.js'
 import { lagAt, type GroupLag } from './group-lag.js'
 
 export interface ResetOptions extends CallOptions {

@@ -119,7 +119,7 @@ export class Coordinator {
     if (isLast && awayMs === 0) this.#unseat(name)
   }
 
-  #noteClaims (beat: MemberBeat, nowMs: number): void {
+  #noteClaims (beat: MemberBeat, sentMs: number): void {
     const { name, life, holds, fenced } = beat
     const isGathering = this.#gathering !== undefined
     for (const [slice, term] of holds) {
@@ -138,7 +138,7 @@ export class Coordinator {
       const isGivenUp = grant.revokedMs !== undefined && !held.has(slice)
       // Two coordinators that answered each other at once would let neither member finish a batch.
       const isFenced = later > grant.term &&
-        nowMs - (grant.fencedMs ??= nowMs) >= heardLatelyMs(beat)
+        sentMs - (grant.fencedMs ??= sentMs) >= heardLatelyMs(beat)
       if (isGivenUp || isFenced) this.#grants.delete(slice)
     }
   }

@@ -23,8 +23,7 @@ export function assertUnpaused (
   { consumerGroup, shards }: Asked<'poll'>
 ): void {
   if (consumerGroup === undefined) return
-  for (const [shard] of shards) {
-    const group = replicator.topology.groupOf(shard)
+  for (const group of new Set(shards.map(([shard]) => replicator.topology.groupOf(shard)))) {
     if (isPausedIn(replicator, group, consumerGroup)) throw new GroupPausedError(consumerGroup)
   }
 }
