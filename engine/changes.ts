@@ -10,9 +10,9 @@
  * walked.
  *
  * The log has the oldest changes first, and a record that changes goes to its end. A reader that is
- * slower than the writers would never come to those that change most. So one page in a few begins
- * with the latest changes. A record that is given out ahead like this comes once more when the walk
- * reaches its place.
+ * slower than the writers would never come to those that change most. So some of its pages begin
+ * with records ahead of their turn (cursor-rotation.ts). These come again when the walk reaches
+ * their place.
  *
  * A large record has a page of its own (SPEC B15). One that was written since the round began is
  * not put off for that, or it might never come. It begins a new round instead: each of its later
@@ -20,7 +20,8 @@
  */
 import { entriesBelow, type Cursor } from './cursor.js'
 import { floorOfReader, onFloor, originOf } from './cursor-floors.js'
-import { bringsNothing, isAfterRound, latestIn } from './cursor-rounds.js'
+import { dueAhead, NEW_ROTATION, NONE_AHEAD, rotationAfter, rotationOf } from './cursor-rotation.js'
+import { bringsNothing, isAfterRound } from './cursor-rounds.js'
 import { hasSeen, type FloorMarks } from './garbage/floor.js'
 import type { Entry } from './record/entry.js'
 import { currentRow, joinedRow } from './record/reading.js'
@@ -28,15 +29,9 @@ import { isLargerThan } from './record/record-bytes.js'
 import { claimsOf } from './record/record.js'
 import type { Shard } from './shard.js'
 import { hash32 } from './base/hash.js'
-import { covers, EMPTY_VECTOR, type StateVector } from './base/state-vector.js'
+import { covers, EMPTY_VECTOR, meet, type StateVector } from './base/state-vector.js'
 import type { Fields } from './base/values.js'
 import { NO_ROW, sizeOfRow, type Row } from './row/row.js'
-
-/**
- * One of so many pages begins with the latest changes. Whole pages, because the bound of a page may
- * be one record, or a number of bytes that one record fills.
- */
-const PAGES_PER_LATEST = 8
 
 export interface Change extends Omit<ChangedRecord, 'row'> {
   readonly shard: number
@@ -176,7 +171,7 @@ export function changesSince (
     (changes.length > 0 || large.isBehindOthers) && isLarge(head)
   const give = (head: Entry): void => {
     if (isLarge(head)) ending.large = 'given'
-    if (isOfLatest || !isFlat) met.add(head.key)
+    if (!isFlat) met.add(head.key)
     const change = changeOf(shard, head, cursor.seen)
     bytes += sizeOf(change)
     changes.push(change)
@@ -185,30 +180,38 @@ export function changesSince (
   const chance = round === undefined && stateVector.size === 1
     ? 0
     : hash32(`${entriesBelow(cursor.seen)} ${entriesBelow(stateVector)}`)
-  const isOfLatest = round !== undefined && chance % PAGES_PER_LATEST === 0
-  if (isOfLatest) {
-    for (const head of latestIn(shard, cursor.seen, round.looked, limit)) {
-      if (isFull()) break
-      if (!wouldShare(head)) give(head)
-    }
+  const rotation = rotationOf(round)
+  const due = rotation === undefined || until !== undefined
+    ? NONE_AHEAD
+    : dueAhead(shard, cursor, rotation, limit, chance)
+  for (const head of due.heads) {
+    if (!isFull() && wouldShare(head)) ending.large = 'next'
+    if (isFull()) break
+    met.add(head.key)
+    give(head)
   }
+  const ahead = changes.length
   const above = [...until ?? stateVector].filter(([incarnation, end]) =>
     (seen.get(incarnation) ?? 0) < end
   )
-  const first = Math.floor(chance / PAGES_PER_LATEST) % above.length
+  const first = chance % above.length
   let waiting = [...above.slice(first), ...above.slice(0, first)]
-  while (waiting.length > 0 && !isFull()) {
+  let visited = 0
+  do {
     const turn = Math.max(1, Math.floor((limit - changes.length) / waiting.length))
     waiting = waiting.filter(([incarnation, end]) => {
       let taken = 0
       let stoppedAt = end
       shard.log.eachLive(incarnation, seen.get(incarnation) ?? 0, entry => {
         if (entry.clock >= end) return false
-        if (taken >= turn || isFull()) {
+        const isMet = met.size > 0 && met.has(entry.key)
+        // A page that is full of records given ahead may have come to the end with them.
+        if (!(isMet && ahead > 0) && (taken >= turn || isFull())) {
           stoppedAt = entry.clock
           return false
         }
-        if (met.size > 0 && met.has(entry.key)) return true
+        visited++
+        if (isMet) return true
         const head = isFlat ? entry : shard.index.get(entry.key) as Entry
         if (round !== undefined && bringsNothing(head, entry, cursor.seen, round, given)) {
           passed++
@@ -227,13 +230,17 @@ export function changesSince (
       seen.set(incarnation, stoppedAt)
       return stoppedAt < end
     })
-  }
+  } while (waiting.length > 0 && !isFull())
   const outcome = 'changes'
   if (covers(seen, stateVector)) {
     return { outcome, changes, cursor: atEnd(shard, cursor), more: false, large: ending.large }
   }
   const witness = new Map(known)
   const at = ending.newRoundAt
+  const isOvertaken = (): boolean =>
+    round !== undefined && entriesBelow(seen) - entriesBelow(cursor.seen) > visited &&
+    covers(seen, meet(round.until, stateVector))
+  const rotating = rotation ?? (isOvertaken() ? NEW_ROTATION : undefined)
   const next = {
     ...cursor,
     ...originOf(shard, cursor),
@@ -244,7 +251,9 @@ export function changesSince (
       // No record that was passed over lies in the new round: it may have changed since.
       since: at ? new Map(seen).set(at.incarnation, at.clock) : round?.since ?? cursor.seen,
       until: at ? witness : round?.until ?? witness,
-      looked: isOfLatest || round === undefined ? new Map(stateVector) : round.looked
+      rotation: rotating === undefined
+        ? EMPTY_VECTOR
+        : rotationAfter(rotating, due, ahead, changes.length - ahead)
     }
   }
   return { outcome, changes, cursor: next, more: true, large: ending.large }

@@ -38,8 +38,8 @@ export interface Round {
   readonly since: StateVector
   /** Everything that the replica of the first page had seen. */
   readonly until: StateVector
-  /** Up to here the latest changes were looked at, ahead of their turn (changes.ts). */
-  readonly looked: StateVector
+  /** Mostly empty. Numbers in the form of a vector, which all builds read (cursor-rotation.ts). */
+  readonly rotation: StateVector
 }
 
 /**
@@ -103,6 +103,7 @@ const FORMATS: readonly number[] = [WITHOUT_ROUND, WITH_ROUND, FORGOTTEN, WITH_O
 const DATED = 8
 const SWITCHED = 16
 const NOTHING = new Uint8Array(0)
+export const ROTATION_PAGES = 1
 
 /** A cursor that has read nothing. */
 export function startOf (shard: number, generation = 0): Cursor {
@@ -198,13 +199,14 @@ function joinOrigins (a: Cursor, b: Cursor): Pick<Cursor, 'origin'> {
 }
 
 /**
- * Any total order does. The round says which records were given out already, and what one of the
- * two readers was given needs not be given to the other.
+ * A rotation must not go back. Else any total order does: the round says which records were given
+ * out already, and what one of the two readers was given needs not be given to the other.
  */
 function compareRounds (a: Round, b: Round): number {
-  return Buffer.compare(encodeStateVector(a.since), encodeStateVector(b.since)) ||
+  return (b.rotation.get(ROTATION_PAGES) ?? 0) - (a.rotation.get(ROTATION_PAGES) ?? 0) ||
+    Buffer.compare(encodeStateVector(a.since), encodeStateVector(b.since)) ||
     Buffer.compare(encodeStateVector(a.until), encodeStateVector(b.until)) ||
-    Buffer.compare(encodeStateVector(a.looked), encodeStateVector(b.looked))
+    Buffer.compare(encodeStateVector(a.rotation), encodeStateVector(b.rotation))
 }
 
 /**
@@ -231,9 +233,8 @@ export function entriesBelow (sv: StateVector): number {
 /**
  * [format, shard, generation, seen, witness or empty when equal to seen, floor or empty, retired or
  * empty, the round, the origin, the dates, checksum of the parts before]. A round is [since, until
- * or empty when equal to the witness, looked], an origin [began, skipped]. The format says whether
- * they are there. Of a forgotten group there is nothing between the generation and the checksum.
- * One cursor has one encoding.
+ * or empty when equal to the witness, rotation], an origin [began, skipped]. The format says which
+ * are there. A forgotten group has only its generation. One cursor has one encoding.
  */
 export function encodeCursor (cursor: Cursor): Uint8Array {
   const { origin, isForgotten, usedAt, switchedAt } = cursor
@@ -271,7 +272,7 @@ function writeVectors (body: ByteWriter, { seen, witness, floor, retired, round 
   if (round !== undefined) {
     body.bytes(encodeStateVector(round.since))
     body.bytes(sameVector(round.until, witness) ? NOTHING : encodeStateVector(round.until))
-    body.bytes(encodeStateVector(round.looked))
+    body.bytes(encodeStateVector(round.rotation))
   }
 }
 
@@ -339,7 +340,7 @@ function readVectorOr (usual: StateVector, reader: ByteReader, limits: Limits): 
 function readRound (reader: ByteReader, witness: StateVector, limits: Limits): Round {
   const since = decodeStateVector(reader.bytes(), limits)
   const until = readVectorOr(witness, reader, limits)
-  return { since, until, looked: decodeStateVector(reader.bytes(), limits) }
+  return { since, until, rotation: decodeStateVector(reader.bytes(), limits) }
 }
 
 function readOrigin (reader: ByteReader, limits: Limits): Origin {

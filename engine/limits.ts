@@ -652,6 +652,11 @@ const usual = Object.freeze({
    * ends, and may be empty.
    */
   maxPassedPerPoll: 20_000,
+  /**
+   * The newest waiting entries of a shard that are hashed and sorted for a page of a slow reader
+   * (SPEC C5), and as many from elsewhere: a few milliseconds. The walk still comes to the others.
+   */
+  maxRotatedEntries: 4096,
   /** Keys one call may read: all the records are in memory at once. */
   maxKeysPerRead: 10_000,
   /**

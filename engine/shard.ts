@@ -89,6 +89,9 @@ export class Shard {
     return this.#state.now()
   }
 
+  get limits (): ShardOptions['limits'] {
+    return this.#state.limits
+  }
   get liveEntries (): number {
     return this.#state.liveEntries
   }

@@ -93,6 +93,14 @@ export class Chunk {
     return true
   }
 
+  /** The live entries, from the last one down. */
+  *newestFirst (): Generator<Entry, void> {
+    for (let slot = this.#entries.length - 1; slot >= 0; slot--) {
+      const entry = this.#entries[slot] as Entry | null
+      if (entry !== null) yield entry
+    }
+  }
+
   /** Takes the holes out, and frees the spare room. @returns how many holes there were */
   pack (): number {
     const { holes } = this

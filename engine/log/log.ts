@@ -175,6 +175,11 @@ export class ShardLog {
     if (clock < this.end(incarnation)) this.#slots(incarnation).each(clock, visit)
   }
 
+  /** The entries of an incarnation that the log has, from the last one down to `clock`. */
+  newestFirst (incarnation: number, clock: number): Iterator<Entry, void> {
+    return this.#slots(incarnation).newestFirst(clock)
+  }
+
   hasLive (incarnation: number): boolean {
     return this.#stateVector.has(incarnation) && !this.#slots(incarnation).isEmpty
   }

@@ -78,6 +78,16 @@ export class Slots {
     }
   }
 
+  /** The live entries, from the last one down to `clock`. */
+  *newestFirst (clock: number): Generator<Entry, void> {
+    for (let i = this.#chunks.length - 1; i >= 0; i--) {
+      for (const entry of (this.#chunks[i] as Chunk).newestFirst()) {
+        if (entry.clock < clock) return
+        yield entry
+      }
+    }
+  }
+
   /** The last chunk that begins at or below a clock; -1 if none does. */
   #chunkAt (clock: number): number {
     let high = this.#chunks.length

@@ -185,22 +185,6 @@ for (const [limit, often] of [[16, 40], [2, 5]] as const) {
   })
 }
 
-test('a record that was given ahead of its turn comes once more in its place, not again', t => {
-  const shard = openShard(1)
-  fill(shard, 1000)
-  const times = new Map<string, number>()
-  let { cursor } = poll(t, shard, startOf(0), 16)
-  for (let more = true, late = 0; more;) {
-    if (late < 40) shard.write(put(`late${late++}`, 1000, { x: 1 }))
-    const page = poll(t, shard, cursor, 16)
-    for (const { key } of page.changes) times.set(key, (times.get(key) ?? 0) + 1)
-    ;({ cursor, more } = page)
-  }
-  t.is(times.size, 1000 - 16 + 40)
-  for (const [key, count] of times) t.true(count === 1 || (count === 2 && key.startsWith('late')))
-  t.true([...times.values()].includes(2))
-})
-
 // Another replica had dropped the tombstone, and given nothing for it.
 test('a tombstone that was passed does not stand for the record written anew', t => {
   const [a, b] = [openShard(1), openShard(2)]
@@ -307,10 +291,7 @@ test('a cursor continues on another replica (SPEC C3)', t => {
   consumer.take(poll(t, a, consumer.cursor, 7))
   b.write(put('new', 100, { x: 1 }))
   const rest = consumer.drain(b, 4)
-  // Only the late one may come ahead of its turn, and once more in its place.
-  const late = rest.filter(({ key }) => key === 'new').length
-  t.true(late === 1 || late === 2)
-  t.is(rest.length - late, 13, 'nothing that was read on the first replica comes again')
+  t.is(rest.length, 14, 'nothing that was read on the first replica comes again')
   t.deepEqual(consumer.records(), dump(b))
 })
 

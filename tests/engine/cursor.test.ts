@@ -33,7 +33,7 @@ const ON_THE_WAY = {
   round: {
     since: new Map([[5, 7]]),
     until: new Map([[5, 900], [70_000, 13]]),
-    looked: new Map([[5, 901]])
+    rotation: new Map([[5, 901]])
   }
 }
 
@@ -51,7 +51,7 @@ test('a cursor reads back as it was written', t => {
       origin: ORIGIN
     }, {
       ...SAMPLE,
-      round: { since: new Map(), until: SAMPLE.witness, looked: new Map() }
+      round: { since: new Map(), until: SAMPLE.witness, rotation: new Map() }
     }, startOf(3), startOf(3, 7), forgottenAt(3, 1_700_000_000_000_000), cursor([[1, 1]])]
   ) {
     t.true(sameCursor(decodeCursor(encodeCursor(one), 3, limits), one))
@@ -128,7 +128,7 @@ const cursors = fc.record({
   generation: fc.nat(1),
   seen: vectors,
   more: vectors,
-  round: fc.option(fc.record({ since: vectors, until: vectors, looked: vectors })),
+  round: fc.option(fc.record({ since: vectors, until: vectors, rotation: vectors })),
   floor: vectors,
   origin: fc.option(fc.tuple(vectors, vectors).map(([began, skipped]) => ({ began, skipped }))),
   retired: vectors.map(vector =>
