@@ -32,6 +32,7 @@ export type { Patch, RegisterPatch, SequencedPatch } from './node/cache/patch.js
 export type { WriteConcern } from './replication/deltas/write-concern.js'
 export type { ConsumedBatch as Batch, ConsumeOptions } from './pubsub/consumer/options.js'
 export type { From } from './pubsub/cursors/from.js'
+export type { KnownKeys } from './pubsub/cursors/gone-keys.js'
 export type { MemberOptions } from './pubsub/member/member-options.js'
 export type { Filter } from './pubsub/requests/filter.js'
 export type { DeadLetters, HandleOptions, Handler,

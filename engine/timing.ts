@@ -722,6 +722,11 @@ export const intervals = Object.freeze({
   emptyBatchMs: 1000,
   /** Members of a new group that start within so long share the earliest of their times. */
   sharedBeginningMs: 30_000,
+  /**
+   * Terms and pauses count by clocks. One that lies a century ahead is of no clock, and would leave
+   * no safe integer for the next.
+   */
+  maxTermLeadMs: 100 * 365 * 86_400_000,
   /** Between two looks at the lag of groups. Each walks through all that waits. */
   monitorMs: 10_000,
   /** How old a record of a near cache gets at most, where no change reaches the process. */

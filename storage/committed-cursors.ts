@@ -7,6 +7,7 @@
  * Of a consumer group that is forgotten a mark stays in the place of its cursor, for replicas that
  * missed it (docs/adr/0024). It travels and rests as any cursor does, and holds back no tombstone.
  */
+import { hash32 } from '../engine/base/hash.js'
 import { decodeCursor, encodeCursor, joinCursors, type Cursor } from '../engine/cursor.js'
 import { withShortWitness } from '../engine/cursor-floors.js'
 import { NO_FLOOR, type FloorMarks } from '../engine/garbage/floor.js'
@@ -39,6 +40,8 @@ export class CommittedCursors {
   readonly #shardsOf = new Map<string, number>()
   readonly #uses = new GroupUses()
   #starts = 0
+  /** The value of `starts` at the last one, by startSlotOf: names come and go without end. */
+  readonly #lastStarts = new Map<number, number>()
 
   constructor (options: CommittedCursorsOptions) {
     this.#options = options
@@ -52,6 +55,15 @@ export class CommittedCursors {
   /** Grows whenever a cursor comes to a later generation, or is switched, in whichever way. */
   get starts (): number {
     return this.#starts
+  }
+
+  /** It grows with those of one consumer group, and seldom with those of another. */
+  startsOf (consumerGroup: string): number {
+    return this.#lastStarts.get(this.#startSlotOf(consumerGroup)) ?? 0
+  }
+
+  #startSlotOf (consumerGroup: string): number {
+    return hash32(consumerGroup) % this.#options.limits.maxConsumerGroups
   }
 
   /**
@@ -86,7 +98,9 @@ export class CommittedCursors {
     if (before !== undefined && Buffer.compare(before.bytes, bytes) === 0) return null
     ofShard.set(consumerGroup, { cursor: joined, bytes })
     const { generation = 0, switchedAt } = before?.cursor ?? {}
-    if (joined.generation > generation || joined.switchedAt !== switchedAt) this.#starts++
+    if (joined.generation > generation || joined.switchedAt !== switchedAt) {
+      this.#lastStarts.set(this.#startSlotOf(consumerGroup), ++this.#starts)
+    }
     const { usedAt = 0 } = before?.cursor ?? {}
     if (usedAt > (joined.usedAt ?? 0)) {
       this.#uses.undate(this.#groupOf(joined), consumerGroup, usedAt)

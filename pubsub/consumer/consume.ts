@@ -5,6 +5,7 @@
 import { endable } from '../../engine/calls/endable.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ConsumerContext } from '../context.js'
+import { withGoneKeys } from '../cursors/gone-keys.js'
 import type { EndReason } from '../events.js'
 import { Consumer } from './consumer.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
@@ -38,6 +39,15 @@ async function* batchesOf (
       if (typeof next === 'string') {
         why = next
         return
+      }
+      if (options.knownKeys !== undefined && next.resets.length > 0) {
+        const { ending } = consumer
+        const changes = await withGoneKeys(context, next, options.knownKeys, ending)
+          .catch((error: unknown) => {
+            if (!ending.aborted) throw error
+          })
+        if (changes === undefined || ending.aborted) continue
+        Object.assign(next, { changes })
       }
       yield next
       next = null // an idle consumer would keep its last batch

@@ -98,6 +98,10 @@ export class Consumer implements LiveConsumer {
     this.#idleSinceMs = clock.monotonicMs()
   }
 
+  get ending (): AbortSignal {
+    return this.#ending.signal
+  }
+
   get #closed (): boolean {
     return this.#ending.signal.aborted
   }

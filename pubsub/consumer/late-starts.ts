@@ -25,7 +25,8 @@ export async function watchStarts (
   const compared = new Map<number, string>()
   const look = async (holder: string, groups: readonly number[]): Promise<void> => {
     const [call, then] = [requests.begin({ signal: ending }), share.held]
-    const count = `${holder} ${await requests.ask(holder, 'starts', { cache: router.cache }, call)}`
+    const request = { cache: router.cache, consumerGroup: scope.consumerGroup }
+    const count = `${holder} ${await requests.ask(holder, 'starts', request, call)}`
     const changed = groups.filter(group => compared.get(group) !== count)
     const { cursors, left } = await commits.read(changed)
     for (const [shard, bytes] of cursors) {

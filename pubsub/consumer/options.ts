@@ -8,6 +8,7 @@ import { checkText } from '../../engine/base/values.js'
 import type { Limits } from '../../engine/limits.js'
 import { leastRatePerSecond } from '../../engine/timing.js'
 import { checkFrom, type CheckedFrom, type From, type VersionAt } from '../cursors/from.js'
+import type { KnownKeys } from '../cursors/gone-keys.js'
 import { checkMember, type CheckedMember, type MemberOptions } from '../member/member-options.js'
 import type { GroupMember } from '../member/group-member.js'
 import { checkFilter, type Filter } from '../requests/filter.js'
@@ -88,6 +89,12 @@ export interface ConsumeOptions {
    * False spares the memory of one batch. Default true.
    */
   readonly prefetch?: boolean
+  /**
+   * The keys that the program has of some shards, or all its keys. It is called before a batch with
+   * `resets`. That batch then begins with a delete of `version` 0 for each of them that is gone,
+   * beyond `batchSize`, and the program has nothing to forget. Default: no such deletes.
+   */
+  readonly knownKeys?: KnownKeys
   /** Ends the iteration when aborted. Default: leaving the loop or closing the node ends it. */
   readonly signal?: AbortSignal
 }
@@ -137,8 +144,8 @@ export const USUAL_BATCH_SIZE = 500
 
 /** Options that were checked, with every default in its place. */
 export type CheckedOptions =
-  & Required<Omit<ConsumeOptions, 'signal' | 'from' | 'member' | 'filter'>>
-  & Pick<ConsumeOptions, 'signal'>
+  & Required<Omit<ConsumeOptions, 'signal' | 'from' | 'member' | 'filter' | 'knownKeys'>>
+  & Pick<ConsumeOptions, 'signal' | 'knownKeys'>
   & {
     readonly from: CheckedFrom,
     readonly member: CheckedMember | undefined,
@@ -153,7 +160,7 @@ export type CheckedOptions =
 
 const KNOWN: ReadonlySet<string> = new Set<keyof ConsumeOptions>(['group', 'from', 'member',
   'filter', 'groupRatePerSecond', 'batchBytes', 'ratePerSecond', 'batchSize', 'stopWhenIdleMs',
-  'tellsCaughtUp', 'prefetch', 'signal'])
+  'tellsCaughtUp', 'prefetch', 'knownKeys', 'signal'])
 
 /**
  * @throws TypeError on options there are not, and on values of another type; ConfigError on values
@@ -201,6 +208,9 @@ export function checkOptions (
   for (const [name, given] of Object.entries({ tellsCaughtUp, prefetch })) {
     if (typeof given === 'boolean') continue
     throw new TypeError(`${name} must be true or false, got ${describe(given)}`)
+  }
+  if (!['undefined', 'function'].includes(typeof options.knownKeys)) {
+    throw new TypeError(`knownKeys must be a function, got ${describe(options.knownKeys)}`)
   }
   if (signal !== undefined) assertSignal(signal)
   const member = checkMember(options.member, limits)

@@ -51,24 +51,27 @@ export function looksLikeCursor (text: string): boolean {
 
 /**
  * By shard, the cursor that is furthest on among all texts.
+ * @param only the shards that are wanted: the others are not decoded. Default: all
  * @throws CursorError where a text is damaged, of a newer release, or of another cache
  */
 export function* joinTexts (
   texts: readonly string[],
   home: CursorHome,
-  limits: Limits
+  limits: Limits,
+  only?: ReadonlySet<number>
 ): Steps<Map<number, Uint8Array>> {
   const joined = new Map<number, Uint8Array>()
   function* all (): Generator<ShardCursor> {
     for (const text of texts) yield* cursorsIn(text.trim(), home)
   }
   yield* eachInSteps(all(), limits, ([shard, bytes]) => {
+    if (only?.has(shard) === false) return
     const [cursor, other] = [decodeCursor(bytes, shard, limits), joined.get(shard)]
     joined.set(
       shard,
       other ? encodeCursor(joinCursors(cursor, decodeCursor(other, shard, limits))) : bytes
     )
-  }, () => ITEMS_PER_CURSOR)
+  }, ([shard]) => only?.has(shard) === false ? 1 : ITEMS_PER_CURSOR)
   return joined
 }
 

@@ -11,7 +11,7 @@ import { TimeoutError } from '../../engine/errors.js'
 import { inTurns } from '../../engine/steps.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { ReadContext } from '../context.js'
-import { joinTexts, textOfCursors, type ShardCursor } from '../cursors/cursor-text.js'
+import { joinTexts, textOfCursors, type ShardCursor } from './cursor-text.js'
 import { HERE, placeToRead } from '../requests/ask/place-to-read.js'
 import { BEFORE_OTHERS, mayBeAnswered } from '../requests/ask/request-client.js'
 import { decodeRows } from '../requests/record-bytes.js'
@@ -66,7 +66,8 @@ export async function getAfter (
   if (router.isUnheard) await requests.heard(router, call)
   const { cache, topology } = router
   const home = { cache, shards: topology.shape.shards }
-  const cursors = await inTurns(joinTexts(texts, home, limits), context) ?? new Map()
+  const shards = new Set(keys.map(key => topology.shardOf(key)))
+  const cursors = await inTurns(joinTexts(texts, home, limits, shards), context) ?? new Map()
   const found = new Map<string, Fields | undefined>()
   const byGroup = groupedBy(new Set(keys), key => topology.groupOf(topology.shardOf(key)))
   const pieces = [...byGroup.values()].flatMap(all => piecesOf(all, limits.maxKeysPerGet))

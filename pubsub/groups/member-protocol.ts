@@ -3,7 +3,9 @@
  * all that a coordinator needs, so any node can take that task over without a word from the last.
  */
 import * as v from '../../engine/checks/schema.js'
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import type { Limits } from '../../engine/limits.js'
+import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 
 /** A slice of shards (Topology.sliceOf), and the term under which a member was given it. */
@@ -15,6 +17,11 @@ export type SliceTerm = [slice: number, term: number]
  */
 const NodeTime = v.tuple([v.number(), v.number()])
 export type NodeTime = v.InferOutput<typeof NodeTime>
+
+/** The greatest term or switch that is believed. It moves, so there always is a greater one. */
+export function greatestTerm (clock: Clock): number {
+  return Math.floor(clock.wallMs() + intervals.maxTermLeadMs) * VERSION_UNITS_PER_MS
+}
 
 export function termsWithin ({ maxItemsPerRequest }: Limits) {
   return v.pipe(v.array(v.tuple([v.count, v.count])), v.maxLength(maxItemsPerRequest))

@@ -10,8 +10,8 @@ import type { Clock } from '../../engine/ports.js'
 import { boundedPace, intervals } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { Coordinator } from './coordinator.js'
-import type { Assignment, MemberBeat, NodeTime, SeatedMember,
-  SliceTerm } from './member-protocol.js'
+import { greatestTerm, type Assignment, type MemberBeat, type NodeTime, type SeatedMember,
+  type SliceTerm } from './member-protocol.js'
 
 export interface Fence {
   readonly consumerGroup: string
@@ -41,7 +41,8 @@ export class ServedGroups {
   /** @throws LimitError */
   answer (consumerGroup: string, said: MemberBeat): Assignment {
     this.#checkName(consumerGroup)
-    const beat = { ...said, ...boundedPace(said) }
+    const [holds, fenced] = [this.#believed(said.holds), this.#believed(said.fenced)]
+    const beat = { ...said, ...boundedPace(said), holds, fenced }
     const nowMs = this.clock.monotonicMs()
     const now: NodeTime = [this.beganMs, nowMs]
     const sentMs = beat.sentAt?.[0] === this.beganMs ? Math.min(beat.sentAt[1], nowMs) : -Infinity
@@ -76,6 +77,11 @@ export class ServedGroups {
     checkText(consumerGroup, 'consumer group', this.limits.maxConsumerGroupBytes)
   }
 
+  #believed (terms: readonly SliceTerm[]): SliceTerm[] {
+    const greatest = greatestTerm(this.clock)
+    return terms.filter(([, term]) => term <= greatest)
+  }
+
   #begin (consumerGroup: string): Coordinator {
     const [coordinators, { topology, clock, limits }] = [this.#coordinators, this]
     for (const [name, { isDeserted }] of coordinators) if (isDeserted) coordinators.delete(name)
@@ -96,7 +102,7 @@ export class ServedGroups {
     const [oldest = ''] = this.#terms.set(consumerGroup, latest).keys()
     if (this.#terms.size > limits.maxConsumerGroups) this.#terms.delete(oldest)
     const later = new Map<number, number>()
-    for (const [slice, term] of terms) {
+    for (const [slice, term] of this.#believed(terms)) {
       const standing = latest.get(slice) ?? 0
       if (standing > term) later.set(slice, standing)
       else if (topology.includesSlice(slice)) latest.set(slice, term)

@@ -14,6 +14,7 @@ import { consumeChecked } from '../consumer/consume.js'
 import type { CheckedOptions, ConsumedBatch } from '../consumer/options.js'
 import type { ConsumerContext } from '../context.js'
 import type { Terms } from '../consumer-state/share.js'
+import { withGoneKeys } from '../cursors/gone-keys.js'
 import type { GroupMember } from '../member/group-member.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import { storeDeadLetter } from './dead-letters.js'
@@ -91,7 +92,7 @@ export class HandlerLoop implements Handling {
   }
 
   async #run (): Promise<void> {
-    const { context, consuming: { signal, ...consuming }, closing } = this.#parts
+    const { context, consuming: { signal, knownKeys: _, ...consuming }, closing } = this.#parts
     const signals = [closing, signal].filter(each => each !== undefined)
     const listeners = signals.map(each => onAbort(each, () => this.#stop()))
     if (signals.some(({ aborted }) => aborted)) this.#stop()
@@ -116,7 +117,7 @@ export class HandlerLoop implements Handling {
   }
 
   async #read (batches: AsyncIterator<ConsumedBatch, void>): Promise<void> {
-    const { consuming: { batchSize }, concurrency } = this.#parts
+    const { context, consuming: { batchSize, knownKeys }, concurrency } = this.#parts
     const isOver = (): boolean => this.#isDraining || this.#isStopped
     const work = this.#work
     while (!isOver()) {
@@ -129,13 +130,18 @@ export class HandlerLoop implements Handling {
       await this.#until(() => asked.isAnswered || isOver())
       const { value: batch } = isOver() ? { value: undefined } : await next
       if (batch === undefined) return
+      let { changes } = batch
       if (batch.resets.length > 0) {
         await this.#until(() => work.size === 0 || this.#isStopped)
         if (this.#isStopped) return
         const resets = batch.resets.filter(shard => this.#keepsOrAbandons(shard))
         if (resets.length > 0) await this.#forget(resets)
+        // Only here does the program have all earlier changes.
+        if (knownKeys) {
+          changes = await withGoneKeys(context, batch, knownKeys, this.#stopping.signal)
+        }
       }
-      this.#take(batch)
+      this.#take(batch, changes)
       // Changes that wait in the cache stay current. So as few as can be wait here.
       await this.#until(() => isOver() || (work.ready === 0 && work.size < batchSize + concurrency))
     }
@@ -149,8 +155,7 @@ export class HandlerLoop implements Handling {
     }
   }
 
-  #take (batch: ConsumedBatch): void {
-    const { changes } = batch
+  #take (batch: ConsumedBatch, changes: readonly Change[]): void {
     const commit = batch.commit.bind(undefined) // the batch itself would keep its changes
     const [ticket, terms] = [{ commit, left: changes.length + 1 }, this.#member?.share.held]
     this.#batches.add(ticket)

@@ -19,7 +19,7 @@ import { consumeChecked } from '../consumer/consume.js'
 import type { ConsumedBatch } from '../consumer/options.js'
 import type { ConsumerContext } from '../context.js'
 import type { VersionAt } from '../cursors/from.js'
-import { getIfAfter } from './read-after.js'
+import { getIfAfter } from '../cursors/read-after.js'
 import { checkWatch } from './watch.js'
 
 export interface NearOptions {

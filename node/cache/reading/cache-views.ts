@@ -11,7 +11,7 @@ import { checkPageLimit } from '../../../pubsub/requests/ask/query-records.js'
 import { NearCache, type NearOptions } from '../../../pubsub/views/near-cache.js'
 import { queryWithin, type QueryResult,
   type QueryWithinOptions } from '../../../pubsub/views/query-within.js'
-import { cursorOfKeys, getAfter } from '../../../pubsub/views/read-after.js'
+import { cursorOfKeys, getAfter } from '../../../pubsub/cursors/read-after.js'
 import { checkWatch, watchChanges, type WatchedBatch,
   type WatchOptions } from '../../../pubsub/views/watch.js'
 import type { CacheOptions } from '../cache-admin.js'

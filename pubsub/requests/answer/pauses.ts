@@ -4,7 +4,9 @@
  */
 import { startOf } from '../../../engine/cursor.js'
 import { GroupPausedError } from '../../../engine/errors.js'
+import type { Clock } from '../../../engine/ports.js'
 import type { Replicator } from '../../../replication/replicator.js'
+import { greatestTerm } from '../../groups/member-protocol.js'
 import type { Asked } from '../request-protocol.js'
 import { assertReadable } from './held-shards.js'
 
@@ -40,13 +42,15 @@ export function tellPause (
 /** It waits for the store, as a new start does. @throws UnavailableError, LimitError */
 export async function switchGroup (
   replicator: Replicator,
-  { group, consumerGroup, isPaused, version }: Asked<'pause'>
+  { group, consumerGroup, isPaused, version }: Asked<'pause'>,
+  clock: Clock
 ): Promise<null> {
   const shard = shardOfSwitch(replicator, group)
   assertReadable(replicator, shard)
   const standing = replicator.shards.cursors.standing(shard, consumerGroup) ?? startOf(shard)
   const { isForgotten: _, ...cursor } = standing
-  const least = Math.max(version, (cursor.switchedAt ?? 0) + 1, cursor.generation + 1)
+  const believed = Math.min(version, greatestTerm(clock))
+  const least = Math.max(believed, (cursor.switchedAt ?? 0) + 1, cursor.generation + 1)
   const switchedAt = least + Number(least % 2 !== Number(isPaused))
   replicator.writes.commitCursor(shard, consumerGroup, { ...cursor, switchedAt })
   await replicator.writes.startsStored()

@@ -86,7 +86,7 @@ export class RequestServer {
       case 'ends':
         return endsOfShards(replicator, request)
       case 'pause':
-        return switchGroup(replicator, request)
+        return switchGroup(replicator, request, this.#options.ports.clock)
       case 'paused':
         return tellPause(replicator, request)
       case 'poll':
@@ -100,7 +100,10 @@ export class RequestServer {
       case 'beginning':
         return this.#groupsOf(replicator).beginning(request.consumerGroup, request.since)
       case 'starts':
-        return `${this.#groupsOf(replicator).beganMs} ${replicator.shards.cursors.starts}`
+        return [
+          this.#groupsOf(replicator).beganMs,
+          replicator.shards.cursors.startsOf(request.consumerGroup)
+        ].join(' ')
       case 'members':
         return this.#groupsOf(replicator).members(request.consumerGroup)
       case 'digests':

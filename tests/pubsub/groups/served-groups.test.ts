@@ -71,3 +71,14 @@ test('nothing is kept under a name that no group can have', t => {
   t.throws(() => groups.beginning(consumerGroup, 1), { code: 'LIMIT_EXCEEDED' })
   t.throws(() => groups.admit({ consumerGroup, terms: [[0, 1]] }), { code: 'LIMIT_EXCEEDED' })
 })
+
+test('a term that leaves no number for the next one stops no group', t => {
+  const { time, groups, beat } = served()
+  const terms: MemberBeat['holds'] = [[0, Number.MAX_SAFE_INTEGER]]
+  groups.admit({ consumerGroup: 'g', terms })
+  beat('m', { holds: terms, fenced: terms })
+  time.nowMs = 600
+  const { slices } = beat('m')
+  t.deepEqual(slices, [[0, 600_000], [1, 600_000]])
+  t.is(groups.admit({ consumerGroup: 'g', terms: slices })(0), undefined)
+})

@@ -1,0 +1,86 @@
+/**
+ * The deletes that a shard which is read anew would never show (SPEC C35): their tombstones are
+ * gone. The program's keys are looked up as the reset is told. To wait for the end of the shard
+ * would lose them with a consumer that ends before, and a slow one never gets there.
+ */
+import type { Change } from '../../engine/changes.js'
+import { describe } from '../../engine/checks/plain.js'
+import { pause } from '../../engine/base/pause.js'
+import { turnsOf } from '../../engine/turns.js'
+import type { ConsumerContext } from '../context.js'
+import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { getAfter } from './read-after.js'
+
+type Keys = Iterable<string> | AsyncIterable<string>
+
+/** The keys that a program has of some shards. Those of other shards are passed over. */
+export type KnownKeys = (shards: readonly number[]) => Keys | Promise<Keys>
+
+interface ResetBatch {
+  readonly resets: readonly number[]
+  readonly changes: readonly Change[]
+  readonly cursor: string
+}
+
+/**
+ * @returns the changes of the batch, behind a delete for each known key that does not exist
+ * @throws TypeError, AbortedError, and what `knownKeys` throws
+ */
+export async function withGoneKeys (
+  context: ConsumerContext,
+  batch: ResetBatch,
+  knownKeys: KnownKeys,
+  signal: AbortSignal
+): Promise<readonly Change[]> {
+  const { router: { topology }, limits, ports } = context
+  const [shards, turns] = [new Set(batch.resets), turnsOf(ports)]
+  const met = new Set(batch.changes.map(({ key }) => key))
+  const gone: Change[] = []
+  const unsure = new Set<string>()
+  const lookUp = async (): Promise<void> => {
+    for (const key of await absentOf(context, batch.cursor, [...unsure], signal)) {
+      met.add(key)
+      const shard = topology.shardOf(key)
+      gone.push({ key, shard, deleted: true, fields: {}, changed: [], version: 0 })
+    }
+    unsure.clear()
+  }
+  for await (const key of checked(await knownKeys([...shards]))) {
+    if (typeof key !== 'string') {
+      throw new TypeError(`knownKeys must give keys, which are texts, got ${describe(key)}`)
+    }
+    if (turns.isOver()) await turns.next()
+    if (shards.has(topology.shardOf(key)) && !met.has(key)) unsure.add(key)
+    if (unsure.size >= limits.maxKeysPerRead) await lookUp()
+  }
+  if (unsure.size > 0) await lookUp()
+  return [...gone, ...batch.changes]
+}
+
+function checked (keys: unknown): Iterable<unknown> | AsyncIterable<unknown> {
+  const isList = typeof keys === 'object' && keys !== null &&
+    (Symbol.iterator in keys || Symbol.asyncIterator in keys)
+  if (isList) return keys as Keys
+  throw new TypeError(`knownKeys must return a list of keys, got ${describe(keys)}`)
+}
+
+/**
+ * It waits for holders, as a consumer does. A holder that has seen less than the cursor may lack a
+ * delete. Where all have, the shard is going to be reset again (SPEC C12), so any one will do.
+ */
+async function absentOf (
+  context: ConsumerContext,
+  cursor: string,
+  keys: readonly string[],
+  signal: AbortSignal
+): Promise<string[]> {
+  for (let attempt = 0;; attempt++) {
+    try {
+      const found = await getAfter(context, attempt % 2 === 0 ? [cursor] : [], keys, { signal })
+      return keys.filter((_, i) => found[i] === undefined)
+    } catch (error) {
+      if (signal.aborted || !mayBeAnswered(error)) throw error
+      await pause(context.ports.timers, context.slots.retryMs)
+    }
+  }
+}
