@@ -51,7 +51,7 @@ for (const limit of [1, 7]) {
     for (let i = 0; i < 60; i++) t.is(reader.longestWait(`k${i}`, 2 * limit), 59)
   })
 
-  test(`any key comes in 16 passes, a hot one in each on average, with pages of ${limit} (SPEC C5)`, t => {
+  test(`any key comes in 16 passes, a hot one in about each, pages of ${limit} (SPEC C5)`, t => {
     const seed = pickSeed()
     t.log(describeSeed(seed))
     const random = seededRandom(seed)
