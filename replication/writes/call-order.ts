@@ -17,6 +17,10 @@
  * event time. Otherwise a removal would find nothing of an add that waits, and an event would end
  * an increment that was called before it and comes later.
  *
+ * A write that waits, and has a delete or replacement behind it, also waits for earlier ones that
+ * were dated above it meanwhile. It may not be dated anew itself, so only a holder that has them
+ * can tell that they would win over it.
+ *
  *   called --nothing to wait for--> sent
  *          --else--> kept back --all of that has ended, or maxKeptBackMs--> sent
  *
@@ -44,14 +48,14 @@ interface RecordCalls {
 
 export class CallOrder {
   readonly #deadlines: Deadlines
-  readonly #overtaking: Pick<Overtaking, 'mayWinOver' | 'released'>
+  readonly #overtaking: Pick<Overtaking, 'mayWinOver' | 'needsEarlierEnd' | 'released'>
   readonly #send: (outgoing: OutgoingWrite) => void
   readonly #records = new Map<string, RecordCalls>()
 
   /** @param send is given each write once, when it has to wait no longer */
   constructor (
     deadlines: Deadlines,
-    overtaking: Pick<Overtaking, 'mayWinOver' | 'released'>,
+    overtaking: Pick<Overtaking, 'mayWinOver' | 'needsEarlierEnd' | 'released'>,
     send: (outgoing: OutgoingWrite) => void
   ) {
     this.#deadlines = deadlines
@@ -124,7 +128,9 @@ export class CallOrder {
     const calls = this.#records.get(key)
     if (calls === undefined) return
     for (const next of calls.keptBack.keys()) {
-      if (next !== due && this.#waits(next, calls)) break
+      const waits = next !== due &&
+        (this.#waits(next, calls) || this.#overtaking.needsEarlierEnd(next))
+      if (waits) break
       takeOut(calls, next)
       this.#overtaking.released(next)
       this.#send(next)

@@ -224,6 +224,15 @@ export class Overtaking {
     return this.#anew(left, above, ticket, tickets)
   }
 
+  /** Whether a write that is kept back could be refused, were it released before another ends. */
+  needsEarlierEnd ({ write, call }: OutgoingWrite): boolean {
+    const { anew = [], lastClear = 0 } = this.#onTheirWay.get(write.key) ?? {}
+    return lastClear > call && hasNoEventTime(write) &&
+      anew.some(({ write: other, of }) =>
+        of.call < call && !of.isSettled && other.version >= write.version && overlap(write, other)
+      )
+  }
+
   /**
    * A write that was kept back is about to leave. An earlier one may have been dated above it
    * meanwhile, and may arrive behind it: then no holder would refuse this one.

@@ -100,15 +100,15 @@ const CALLS: readonly Call[] = [
   (cache, key, i) => cache.raiseTo(key, 'max', i)
 ]
 
-test('calls in random order come to the same, awaited or not (SPEC T2)', async t => {
-  const seed = pickSeed()
-  t.log(describeSeed(seed))
-  const random = new SimRandom(seed)
+/** @param sequences gives those for one cache, as places in CALLS */
+async function compareWithAwaited (
+  t: ExecutionContext,
+  sequences: () => number[][]
+): Promise<void> {
   /** Later each time: what was read before has moved the clocks on. */
   let at = 0
   for (const [who, cache] of (await openCaches(t)).entries()) {
-    for (let round = 0; round < 150; round++) {
-      const calls = Array.from({ length: random.int(2, 4) }, () => random.int(0, CALLS.length - 1))
+    for (const [round, calls] of sequences().entries()) {
       const made = async (key: string, isAwaited: boolean): Promise<Fields | undefined> => {
         at = Math.max(at + 10, Date.now() + AHEAD_MS)
         await cache.put(key, { a: 0, b: 0 }, { at })
@@ -126,6 +126,27 @@ test('calls in random order come to the same, awaited or not (SPEC T2)', async t
       t.deepEqual(await made(name, false), awaited, `calls ${calls.join(', ')} of ${name}`)
     }
   }
+}
+
+test('calls in random order come to the same, awaited or not (SPEC T2)', async t => {
+  const seed = pickSeed()
+  t.log(describeSeed(seed))
+  const random = new SimRandom(seed)
+  const sequence = (): number[] =>
+    Array.from({ length: random.int(2, 4) }, () => random.int(0, CALLS.length - 1))
+  await compareWithAwaited(t, () => Array.from({ length: 150 }, sequence))
+})
+
+// The event ends while the put before it, dated anew, is on its way for the second time.
+test('a write between an event of the future and a reset is not refused (SPEC T2)', async t => {
+  const [putB, event, replace, remove] = [1, 2, 3, 5]
+  await compareWithAwaited(
+    t,
+    () =>
+      [putB, replace, remove].flatMap(third =>
+        [replace, remove].map(last => [putB, event, third, last])
+      )
+  )
 })
 
 // A feed that was ahead dated every later write of the nodes that heard of it, to any record.

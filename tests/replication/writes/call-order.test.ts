@@ -47,11 +47,17 @@ function world () {
     overtaking.begun(outgoing)
     order.begun(outgoing)
     return () => {
+      outgoing.answered(null, 0, { isLast: false, holders: 1 })
       overtaking.ended(outgoing, true)
       order.ended(outgoing)
     }
   }
-  return { time, order, sent, call }
+  const named = (name: string) => [...names].find(([, its]) => its === name)?.[0] as OutgoingWrite
+  const dateAnew = (name: string): void => {
+    const judged = overtaking.judge(named(name), clock.next())
+    if (judged.step === 'send') named(name).becomes(judged.write)
+  }
+  return { time, order, sent, call, named, dateAnew }
 }
 
 test('what was called after a reset is sent when that has ended (SPEC T2)', t => {
@@ -123,4 +129,33 @@ test('a write waits for a bounded time, and until the connection closes', async 
   t.deepEqual(order.close().map(({ write }) => write.row), [PUT.row])
   await time.advance(intervals.maxKeptBackMs)
   t.deepEqual(sent, [])
+})
+
+/** A put and a delete have waited for an event, and the put before that was dated above both. */
+function behindDatedAnew () {
+  const made = world()
+  const endFirst = made.call('first', PUT)
+  const endEvent = made.call('event', { row: rowOf({ b: 1 }), version: Number.MAX_SAFE_INTEGER })
+  made.call('put', PUT)
+  made.call('delete', DELETE)
+  made.dateAnew('first')
+  endEvent()
+  return { ...made, endFirst }
+}
+
+test('a write before a delete waits for an earlier one that was dated above it (SPEC T2)', t => {
+  const { sent, named, endFirst } = behindDatedAnew()
+  t.deepEqual(sent.splice(0), ['first', 'event'])
+  endFirst()
+  t.deepEqual(sent, ['put', 'delete'])
+  t.is(named('put').error, undefined)
+})
+
+test('a write before a delete is refused where that wait is too long (SPEC T2)', async t => {
+  const { time, sent, named } = behindDatedAnew()
+  await time.advance(intervals.maxKeptBackMs - 1)
+  t.is(named('put').error, undefined)
+  await time.advance(1)
+  t.like(named('put').error, { code: 'OVERTAKEN', changed: 'no' })
+  t.is(sent.at(-1), 'delete')
 })
