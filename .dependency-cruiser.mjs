@@ -14,7 +14,7 @@ const ROOMS = {
     'handling', 'views', 'admin', 'portable'],
   node: ['observe', 'guards', 'cache', 'replica', 'life'],
   connectors: ['files', 'streams'],
-  chaos: ['network', 'machines', 'crew', 'work', 'faults', 'report', 'scenarios'],
+  chaos: ['network', 'machines', 'crew', 'work', 'groups', 'faults', 'report', 'scenarios'],
   cli: ['status', 'demo', 'commands']
 }
 /** The entries of the package: each names what it exports from the layers. */

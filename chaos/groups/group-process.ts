@@ -13,7 +13,7 @@ import type { ClientConfig } from '../../node/config.js'
 import { goneBack, type Shown } from '../../sim/judges/going-back.js'
 import { isOfCrew } from '../crew/chapter.js'
 import { endWithSuite } from '../end-with-suite.js'
-import { line, lineOf } from './shown.js'
+import { line, lineOf } from '../work/shown.js'
 
 export interface GroupOrders {
   readonly name: string

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import test from 'ava'
 import { Cluster } from '../../../chaos/machines/cluster.js'
-import { Groups } from '../../../chaos/work/groups.js'
+import { Groups } from '../../../chaos/groups/groups.js'
 import { SimRandom } from '../../../sim/random.js'
 import { waitFor } from '../../../testing/wait-for.js'
 

@@ -11,10 +11,10 @@ import { SuiteProcess } from '../machines/suite-process.js'
 import type { Scope } from '../scope.js'
 import { isOfCrew } from '../crew/chapter.js'
 import type { GroupNews, GroupOrders } from './group-process.js'
-import { problemsOf, type Problem } from './problem.js'
-import { ShownRecords, stateOf } from './shown.js'
+import { problemsOf, type Problem } from '../work/problem.js'
+import { ShownRecords, stateOf } from '../work/shown.js'
 
-const FILE = fileOf('../work/group-process.js')
+const FILE = fileOf('../groups/group-process.js')
 /** How long a consumer lives, at least and at most ... */
 const LIFE_MS = [5000, 30_000] as const
 /** ... times the number of its life, up to this one: a start takes seconds of a processor. */
