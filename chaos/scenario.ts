@@ -190,6 +190,7 @@ export async function judge (
     await unlessAborted(load.begin(), signal, 'no')
     const crew = await Crew.start(scope, {
       members,
+      mayBeKilled: false,
       ...cluster.crewOrders(),
       concerns,
       seed,

@@ -28,6 +28,8 @@ export interface ChapterOptions {
   readonly onDone: (tookMs: number) => void
   /** ... and of each call that failed, in words. */
   readonly onFailed: (call: string, error: Error) => void
+  /** Is given the model before the cluster hears of a call, and right after each answer. */
+  readonly writeDown?: ((model: Model) => void) | undefined
 }
 
 /**
@@ -64,6 +66,12 @@ export function isOfCrew (key: string): boolean {
   return key.startsWith(CREW)
 }
 
+/** Where the model of the chapter of this name has its records. */
+export const placeOf = (chapter: string): string => `${chapter}/${CACHE}`
+
+/** The name of the chapter that has written a record of a crew. */
+export const chapterOf = (key: string): string => key.split('.', 1)[0] ?? ''
+
 /** A wall-clock time as the model has it. */
 export const modelMs = (wallMs: number): number => wallMs - START_MS
 export const nowModelMs = (): number => modelMs(performance.timeOrigin + performance.now())
@@ -92,15 +100,26 @@ export class Chapter implements Workplace {
   readonly #loops: Array<Promise<void>>
 
   constructor (options: ChapterOptions) {
-    const { name, random, limits, concerns, replicas, onDone, onFailed, caches, mayGoOn } = options
+    const { name, random, limits, concerns, replicas, onDone, onFailed, mayGoOn } = options
+    const writeDown = (): void => options.writeDown?.(this.model)
+    const caches = options.writeDown === undefined
+      ? options.caches
+      : options.caches.map(cache => beforeEachCall(cache, writeDown))
     this.acknowledged = id => {
       const { ackedMs = 0, submittedMs = 0 } = this.model.ops[id] ?? {}
-      onDone(ackedMs - submittedMs)
+      this.operated(ackedMs - submittedMs)
     }
-    this.operated = onDone
+    // A workload tells of an answer before its model has all of it.
+    this.operated = tookMs => {
+      queueMicrotask(writeDown)
+      onDone(tookMs)
+    }
+    this.callFailed = (call, error) => {
+      queueMicrotask(writeDown)
+      onFailed(call, error)
+    }
     this.limits = limits
     this.#name = name
-    this.callFailed = onFailed
     this.#loops = LOOPS.flatMap(([kind, loops, pauseMs, keys], i) =>
       Array.from({ length: loops }, async (_, n) => {
         const id = i * 100 + n
@@ -149,7 +168,7 @@ export class Chapter implements Workplace {
   }
 
   get place (): string {
-    return `${this.#name}/${CACHE}`
+    return placeOf(this.#name)
   }
 
   /**
@@ -199,4 +218,17 @@ export class Chapter implements Workplace {
   hostsOf (): readonly [] {
     return []
   }
+}
+
+function beforeEachCall (cache: Cache, before: () => void): Cache {
+  return new Proxy(cache, {
+    get (target, name) {
+      const value: unknown = Reflect.get(target, name)
+      if (typeof value !== 'function') return value
+      return (...args: unknown[]): unknown => {
+        before()
+        return Reflect.apply(value, target, args)
+      }
+    }
+  })
 }

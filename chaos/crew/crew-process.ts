@@ -1,6 +1,7 @@
 /**
  * One process of a crew (crew.ts): it writes chapter after chapter beside a firehose, and at the
  * end holds each against the final records. Its memory is that of one chapter, and of the records.
+ * One that follows a killed process judges the chapters of that one as well.
  */
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -15,7 +16,7 @@ import { FailedCalls, type FailuresOfCode } from '../failed-calls.js'
 import type { NodeLoss } from '../machines/losses.js'
 import { peakMebibytes } from '../machines/usage.js'
 import { judgeBursts, type BurstsVerdict } from './bursts.js'
-import { byRunClock, Chapter, ENDED_MS, modelMs } from './chapter.js'
+import { byRunClock, Chapter, chapterOf, ENDED_MS, modelMs, placeOf } from './chapter.js'
 import { BLOCKS, Firehose, keysOfBlock } from './firehose.js'
 import { History } from './history.js'
 import { endWithSuite } from '../end-with-suite.js'
@@ -35,6 +36,8 @@ export interface CrewOrders {
   readonly chapterMs: number
   /** Writes of its firehose per second, at most. */
   readonly ratePerSecond: number
+  /** Then it writes each call down before it makes it, and its firehose stays off. */
+  readonly mayBeKilled: boolean
 }
 
 /** The calls that have ended since the last tally. */
@@ -68,9 +71,11 @@ class CrewMember {
   readonly #orders: CrewOrders
   readonly #history: History
   readonly #wrong: string[] = []
-  readonly #names: string[] = []
   readonly #ending = new AbortController()
   #isResting = false
+  /** Those that were begun, also by earlier processes. */
+  #chapters: number
+  #chapter: Chapter | undefined
   #calls = 0
   /** Each kind has its own bound: one burst of late writes would hide all wrong reads. */
   readonly #wrongInAll = { late: 0, chapter: 0, firehose: 0, handler: 0 }
@@ -92,6 +97,7 @@ class CrewMember {
   constructor (orders: CrewOrders) {
     this.#orders = orders
     this.#history = new History(orders.folder)
+    this.#chapters = this.#history.chapters
   }
 
   async run (): Promise<void> {
@@ -121,7 +127,7 @@ class CrewMember {
       onWrong: mistake => this.#found('firehose', mistake),
       onBurst: burst => this.#history.writeBurst(burst)
     })
-    const poured = firehose.run(this.#ending.signal)
+    const poured = this.#orders.mayBeKilled ? undefined : firehose.run(this.#ending.signal)
     process.send?.('begun')
     let written = Promise.resolve()
     while (!this.#ending.signal.aborted) {
@@ -146,27 +152,30 @@ class CrewMember {
   }
 
   #begin (caches: readonly Cache[]): Chapter {
-    const { name, concerns, replicas, seed } = this.#orders
-    const number = this.#names.length
-    const chapter = new Chapter({
+    const { name, concerns, replicas, seed, mayBeKilled } = this.#orders
+    const number = this.#chapters++
+    this.#chapter = new Chapter({
       name: `${name}-${number}`,
       random: new SimRandom(seed).fork(`${name} ${number}`),
       limits,
       caches,
       concerns,
       replicas,
-      ...this.#ears
+      ...this.#ears,
+      writeDown: mayBeKilled ? this.#history.follow() : undefined
     })
-    this.#names.push(chapter.place)
-    return chapter
+    return this.#chapter
   }
 
   /** Ends a chapter, and writes its history down. */
   async #write (chapter: Chapter): Promise<void> {
     await chapter.end()
-    for (const mistake of chapter.problems) this.#found('chapter', mistake)
-    this.#calls += chapter.calls
-    await this.#history.write(chapter.model)
+    this.#takeProblems(chapter)
+    if (!this.#orders.mayBeKilled) await this.#history.write(chapter.model)
+  }
+
+  #takeProblems (chapter: Chapter | undefined): void {
+    for (const mistake of chapter?.problems.splice(0) ?? []) this.#found('chapter', mistake)
   }
 
   #found (kind: 'late' | 'chapter' | 'firehose' | 'handler', mistake: string): void {
@@ -174,6 +183,7 @@ class CrewMember {
   }
 
   #tell (): void {
+    this.#takeProblems(this.#chapter) // a kill would take them with it
     const tookMs = this.#tookMs.sort((a, b) => a - b)
     const p99Ms = Math.round(tookMs[Math.floor(tookMs.length * 0.99)] ?? 0)
     const wrong = this.#wrong.splice(0).map(mistake => byRunClock(mistake, this.#orders.beganMs))
@@ -221,16 +231,19 @@ class CrewMember {
     const problems: string[] = []
     const records = new Map<string, Map<string, Fields>>()
     for await (const { key, fields } of cache.scan()) {
-      const [owner = ''] = key.split('.', 1)
+      const owner = chapterOf(key)
       if (!owner.startsWith(`${this.#orders.name}-`)) continue
       const ofChapter = records.get(owner)
       if (ofChapter === undefined) records.set(owner, new Map([[key, fields]]))
       else ofChapter.set(key, fields)
     }
-    for (const [number, place] of this.#names.entries()) {
+    for (let number = 0; number < this.#chapters; number++) {
+      const chapter = `${this.#orders.name}-${number}`
+      const place = placeOf(chapter)
       const model = await this.#history.read(number)
+      this.#calls += model.ops.length + model.fields.ops.length
       model.losses = losses.map(loss => ({ ...loss, place }))
-      const found = records.get(place.split('/')[0] ?? '') ?? new Map<string, Fields>()
+      const found = records.get(chapter) ?? new Map<string, Fields>()
       for (const key of new Set([...model.keys(place), ...found.keys()])) {
         const problem = model.judge(place, key, found.get(key), true)
         if (problem !== null) problems.push(problem) // it quotes the calls that show it

@@ -6,12 +6,14 @@
  */
 import { join } from 'node:path'
 import { messageOf } from '../../engine/base/thrown.js'
+import type { Model } from '../../sim/model.js'
 import type { NodeLoss } from '../machines/losses.js'
 import { fileOf } from '../machines/millpond.js'
 import { SuiteProcess } from '../machines/suite-process.js'
 import type { Scope } from '../scope.js'
 import { CREW } from './chapter.js'
 import type { CrewOrders, CrewTally, CrewVerdict } from './crew-process.js'
+import { History } from './history.js'
 
 const FILE = fileOf('../crew/crew-process.js')
 /** Memory that could be freed is, before a process of the crew has taken a gibibyte. */
@@ -31,27 +33,53 @@ export interface CrewOptions extends Omit<CrewOrders, 'name'> {
 type CrewProcess = SuiteProcess<'begun' | 'ended' | CrewTally | CrewVerdict>
 
 export class Crew {
-  readonly #members: readonly CrewProcess[]
+  readonly #scope: Scope
+  readonly #options: CrewOptions
+  readonly #members: CrewProcess[] = []
 
-  private constructor (members: readonly CrewProcess[]) {
-    this.#members = members
+  private constructor (scope: Scope, options: CrewOptions) {
+    this.#scope = scope
+    this.#options = options
   }
 
   /** Resolves when all are writing; they end with the scope. */
   static async start (scope: Scope, options: CrewOptions): Promise<Crew> {
-    const { members, onTally, folder, ...rest } = options
-    const crew = new Crew(Array.from({ length: members }, (_, i) => {
-      const name = `${CREW}${i}`
-      const orders: CrewOrders = { ...rest, name, folder: join(folder, name) }
-      const member: CrewProcess = new SuiteProcess(FILE, orders, V8_FLAGS)
-      scope.teardown(() => member.kill())
-      member.onMessage(said => {
-        if (typeof said !== 'string' && 'done' in said) onTally(said)
-      })
-      return member
-    }))
-    await Promise.all(crew.#members.map(member => member.next(said => said === 'begun')))
+    const crew = new Crew(scope, options)
+    await Promise.all(Array.from({ length: options.members }, (_, i) => crew.begin(i)))
     return crew
+  }
+
+  /** Starts a member, on the history that its name left. Resolves when it is writing. */
+  async begin (i: number): Promise<void> {
+    const { members: _, onTally, folder, ...rest } = this.#options
+    const name = `${CREW}${i}`
+    const orders: CrewOrders = { ...rest, name, folder: join(folder, name) }
+    const member: CrewProcess = this.#members[i] = new SuiteProcess(FILE, orders, V8_FLAGS)
+    this.#scope.teardown(() => member.kill())
+    member.onMessage(said => {
+      if (typeof said !== 'string' && 'done' in said) onTally(said)
+    })
+    await member.next(said => said === 'begun')
+  }
+
+  /** Ends a member without warning; it needs `mayBeKilled`. @throws Error where it had crashed */
+  async kill (i: number): Promise<void> {
+    const member = this.#members[i] as CrewProcess
+    await member.kill()
+    const { how, wasKilled } = await member.ended
+    if (!wasKilled) throw new Error(`${CREW}${i} had ended by itself with ${how}`)
+  }
+
+  /** The calls of all chapters, by their names. Call it after `end`, and only for a short run. */
+  async chapters (): Promise<Map<string, Model>> {
+    const models = new Map<string, Model>()
+    for (const i of this.#members.keys()) {
+      const history = new History(join(this.#options.folder, `${CREW}${i}`))
+      for (let n = 0; n < history.chapters; n++) {
+        models.set(`${CREW}${i}-${n}`, await history.read(n))
+      }
+    }
+    return models
   }
 
   /** No member begins a call until the work has ended. */

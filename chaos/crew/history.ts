@@ -2,11 +2,12 @@
  * The calls of writers and what they were told, on disk: a run of half an hour makes millions of
  * them. They lie in chapters, each with records of its own, so that one chapter at a time can be
  * held against the final records. The bursts of a firehose lie beside them.
+ *
+ * A chapter is written when it has ended, or call by call where its process may be killed.
  */
-import { createReadStream, existsSync } from 'node:fs'
+import { appendFileSync, createReadStream, existsSync, mkdirSync } from 'node:fs'
 import { appendFile, mkdir, open } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createInterface } from 'node:readline'
 import type { FieldOp } from '../../sim/judges/field-op.js'
 import { Model, valueOf, type Op } from '../../sim/model.js'
 import type { Burst } from './bursts.js'
@@ -23,9 +24,10 @@ export class History {
   readonly #folder: string
   #chapters = 0
 
-  /** @param folder is made if it is not there */
+  /** @param folder is made if it is not there; it may have chapters of earlier processes */
   constructor (folder: string) {
     this.#folder = folder
+    while (existsSync(this.#path(this.#chapters))) this.#chapters++
   }
 
   get chapters (): number {
@@ -53,15 +55,33 @@ export class History {
     this.#chapters++
   }
 
+  /**
+   * Begins a chapter that outlives a kill. A call without an answer stays open: it may count.
+   * @returns a function that has written down the new calls and answers when it returns
+   */
+  follow (): (model: Model) => void {
+    const path = this.#path(this.#chapters++)
+    mkdirSync(this.#folder, { recursive: true })
+    appendFileSync(path, '')
+    const [newsOfOps, newsOfFields] = [watchCalls<Op>(), watchCalls<FieldOp>()]
+    return ({ ops, fields }) => {
+      const lines = [...linesOf(newsOfOps(ops), newsOfFields(fields.ops))]
+      if (lines.length === 0) return
+      appendFileSync(path, lines.map(line => `${JSON.stringify(line)}\n`).join(''))
+    }
+  }
+
   /** The calls of a chapter as a model that can judge its records. */
   async read (chapter: number): Promise<Model> {
-    const model = new Model()
-    const lines = createInterface({ input: createReadStream(this.#path(chapter)) })
-    for await (const text of lines) {
-      const line = JSON.parse(text) as HistoryLine
-      if ('fieldOp' in line) model.fields.add(line.fieldOp)
-      else model.add({ ...line.op, value: valueOf(line.op.id, line.bytes) })
+    // By id: the later line of a call has its answer.
+    const [ops, fieldOps]: [Op[], FieldOp[]] = [[], []]
+    for await (const line of wholeLines<HistoryLine>(this.#path(chapter))) {
+      if ('fieldOp' in line) fieldOps[line.fieldOp.id] = line.fieldOp
+      else ops[line.op.id] = { ...line.op, value: valueOf(line.op.id, line.bytes) }
     }
+    const model = new Model()
+    for (const op of ops) model.add(op)
+    for (const op of fieldOps) model.fields.add(op)
     return model
   }
 
@@ -73,10 +93,30 @@ export class History {
 
   async *readBursts (): AsyncGenerator<Burst> {
     const path = join(this.#folder, BURSTS)
-    if (!existsSync(path)) return
-    for await (const text of createInterface({ input: createReadStream(path) })) {
-      yield JSON.parse(text) as Burst
-    }
+    if (existsSync(path)) yield* wholeLines<Burst>(path)
+  }
+}
+
+/** The lines of a file of NDJSON, without a last one that a kill has cut. */
+export async function* wholeLines<T> (path: string): AsyncGenerator<T> {
+  let rest = ''
+  for await (const chunk of createReadStream(path, 'utf8')) {
+    const lines = (rest + (chunk as string)).split('\n')
+    rest = lines.pop() ?? ''
+    for (const text of lines) yield JSON.parse(text) as T
+  }
+}
+
+/** @returns a function that gives the calls that were made or answered since it was last asked */
+function watchCalls<T extends Op | FieldOp> (): (all: readonly T[]) => T[] {
+  let known = 0
+  let waiting: T[] = []
+  return all => {
+    const made = all.slice(known)
+    const answered = waiting.filter(({ outcome }) => outcome !== 'open')
+    waiting = [...waiting, ...made].filter(({ outcome }) => outcome === 'open')
+    known = all.length
+    return [...answered, ...made]
   }
 }
 

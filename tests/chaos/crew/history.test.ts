@@ -1,5 +1,5 @@
 /** The history of writers on disk: what is read back judges as what was written down. */
-import { mkdtemp, rm } from 'node:fs/promises'
+import { appendFile, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
@@ -35,4 +35,27 @@ test('a chapter that is read back finds a record that was lost, and one that is 
   t.regex(judge(older.key, undefined) ?? '', /missing/)
   t.is(judge(added.key, { n: 3 }), null)
   t.regex(judge(added.key, { n: 6 }) ?? '', /must be 3/)
+})
+
+test('the calls of a killed writer are judged by the next one (SPEC K6)', async t => {
+  const folder = await mkdtemp(join(tmpdir(), 'millpond-history-'))
+  t.teardown(() => rm(folder, { recursive: true, force: true }))
+  const model = new Model()
+  const writeDown = new History(folder).follow()
+  const acked = model.submit({ ...call, key: 'crew0-0.c.u.1', fields: ['a'], order: 0 })
+  const open = model.submit({ ...call, key: 'crew0-0.c.u.2', fields: ['a'], order: 0 })
+  const body = { field: 'n', by: 3 }
+  const added = model.fields.submit<'counter'>({ ...call, key: 'crew0-0.c.t.counter.1', body })
+  writeDown(model)
+  for (const op of [acked, added]) Object.assign(op, { outcome: 'acked', ackedMs: 2 })
+  writeDown(model)
+  await appendFile(join(folder, 'chapter-0.ndjson'), '{"op":{"id":1,"outc')
+
+  const next = new History(folder)
+  t.is(next.chapters, 1)
+  const read = await next.read(0)
+  t.regex(read.judge(PLACE, acked.key, undefined, true) ?? '', /missing/)
+  t.is(read.judge(PLACE, open.key, undefined, true), null)
+  t.is(read.judge(PLACE, open.key, { a: open.value }, true), null)
+  t.regex(read.judge(PLACE, added.key, { n: 6 }, true) ?? '', /must be 3/)
 })
