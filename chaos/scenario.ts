@@ -21,6 +21,7 @@ import type { CrewVerdict } from './crew/crew-process.js'
 import type { ComparedPairs } from '../sim/judges/encodings.js'
 import { Evidence, troublesIn } from './report/evidence.js'
 import { Groups, type GroupFigures } from './groups/groups.js'
+import { SharedGroup } from './groups/members.js'
 import { Load } from './work/load.js'
 import { Neighbour, OTHER_CACHES } from './work/neighbour.js'
 import { problemsOf, withExcerpt, type Problem } from './work/problem.js'
@@ -32,6 +33,8 @@ export interface Arena {
   readonly cluster: Cluster
   readonly chance: SimRandom
   readonly truth: Truth
+  readonly crew: Pick<Crew, 'kill' | 'begin'>
+  readonly members: Pick<SharedGroup, 'kill' | 'begin' | 'shareEvenly'>
   /** @throws AbortError when the run is to end early */
   readonly sleep: (ms: number) => Promise<void>
   /** As waitFor. @throws AbortError when the run is to end early */
@@ -59,6 +62,11 @@ export interface Scenario extends ClusterOptions {
   readonly ratePerSecond?: number
   /** The write concerns of the crew, each for a second in turn. Default: `ack`. */
   readonly concerns?: readonly WriteConcern[]
+  /**
+   * Processes that share one consumer group beside a crew, in place of the paced groups and the
+   * other caches. The crew may then be killed, and has no firehoses. Default: none.
+   */
+  readonly members?: number
   /** No call may be refused. Where `ack` is 'all', writers also read back what they wrote. */
   readonly refusesNothing?: boolean
   readonly run: (arena: Arena) => Promise<void>
@@ -138,8 +146,9 @@ export async function judge (
   keepIn?: string
 ): Promise<Verdict> {
   const { signal } = scope
-  const { name, shows, ack, refusesNothing = false, crew: members = 0, concerns = [ack], run } =
-    scenario
+  const { name, shows, ack, refusesNothing = false, concerns = [ack], run } = scenario
+  const { crew: writers = 0, members: sharers = 0 } = scenario
+  const isPaced = writers > 0 && sharers === 0
   const chance = new SimRandom(seed)
   const assertRoom = watchRoom(scope)
   const cluster = await Cluster.start(scope, scenario)
@@ -152,7 +161,7 @@ export async function judge (
     ack,
     chance: chance.fork('load'),
     readsBack: refusesNothing && ack === 'all',
-    isBesideCrew: members > 0
+    isBesideCrew: writers > 0
   })
   const { truth } = load
   const evidence = new Evidence(cluster.folder, () => truth.nowMs)
@@ -189,21 +198,22 @@ export async function judge (
   try {
     await unlessAborted(load.begin(), signal, 'no')
     const crew = await Crew.start(scope, {
-      members,
-      mayBeKilled: false,
+      members: writers,
+      mayBeKilled: sharers > 0,
       ...cluster.crewOrders(),
       concerns,
       seed,
       beganMs: Date.now() - truth.nowMs,
       chapterMs: CHAPTER_MS,
-      ratePerSecond: (scenario.ratePerSecond ?? 1000) / members,
+      ratePerSecond: (scenario.ratePerSecond ?? 1000) / writers,
       onTally: tally => truth.take(tally)
     })
-    const neighbour = members === 0
-      ? undefined
-      : await Neighbour.start(await cluster.startNeighbour(OTHER_CACHES), load.group)
+    const neighbour = isPaced
+      ? await Neighbour.start(await cluster.startNeighbour(OTHER_CACHES), load.group)
+      : undefined
+    const members = new SharedGroup(scope, cluster, sharers)
     const groups = new Groups(scope, {
-      rates: members === 0 ? [] : GROUP_RATES,
+      rates: isPaced ? GROUP_RATES : [],
       ...cluster.crewOrders(),
       random: chance.fork('groups'),
       isApart: () => truth.isApart
@@ -219,6 +229,8 @@ export async function judge (
       cluster,
       chance,
       truth,
+      crew,
+      members,
       sleep: async ms => {
         await sleep(ms, undefined, signal === undefined ? {} : { signal })
         assertNoMishap()
@@ -248,7 +260,8 @@ export async function judge (
     crewVerdicts = await judged('the crew', crew.verdict(cluster.losses)) ?? []
     problems.push(...problemsOf('at the end', crewVerdicts.flatMap(verdict => verdict.problems)))
     problems.push(...await judged('the consumer groups', groups.verdict(cluster.cache)) ?? [])
-    groupFigures = groups.figures
+    problems.push(...await judged('the members', members.verdict(crew)) ?? [])
+    groupFigures = [...groups.figures, ...members.figures]
     const crossed = await judged('the other caches', neighbour?.verdict() ?? Promise.resolve([]))
     assertNoMishap()
     problems.push(

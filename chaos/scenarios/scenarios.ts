@@ -9,6 +9,7 @@ import { clocks } from './clocks.js'
 import { cycles } from './cycles.js'
 import { deaths } from './deaths.js'
 import { disks } from './disks.js'
+import { members } from './members.js'
 import { programs } from './programs.js'
 import { servers } from './servers.js'
 import { silences } from './silence.js'
@@ -16,7 +17,7 @@ import { alone, joinAfterOutage, schedule } from './storm.js'
 
 /** Several faults in an order that matters: the tests run each of them. */
 export const STORIES: readonly Scenario[] = Object.freeze([...changes, ...deaths, ...silences,
-  ...clocks, ...disks, ...servers, ...programs, ...cycles])
+  ...clocks, ...disks, ...servers, ...programs, ...members, ...cycles])
 
 export const SCENARIOS: readonly Scenario[] = Object.freeze([...STORIES, schedule, joinAfterOutage,
   ...FAULTS.map(fault => alone(fault))])

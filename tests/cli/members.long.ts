@@ -1,4 +1,7 @@
-/** Six members over three nodes beside a writer, all of them real processes, killed in turn. */
+/**
+ * `consume --member` and `groups monitor` as users run them, while nodes and members are killed.
+ * The story `everything-killed` (chaos/scenarios/members.ts) kills writers and servers as well.
+ */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -14,7 +17,7 @@ import { startNatsServer } from '../support/nats-server.js'
 const [SHARDS, MEMBERS, PATIENCE_MS] = [24, 6, 60_000]
 const NODES = ['a', 'b', 'c']
 
-test('members read all, while each process is killed in turn (SPEC C24, C27)', async t => {
+test('members read all, while nodes and members are killed (SPEC C24, C27)', async t => {
   const server = await startNatsServer()
   const folder = mkdtempSync(join(tmpdir(), 'millpond-members-'))
   t.teardown(async () => {
