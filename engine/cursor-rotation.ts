@@ -30,6 +30,8 @@ export interface Rotation {
   readonly newest: number
   /** 1 where the next turn is that of the newest. */
   readonly turn: number
+  /** Records of the last page. Their bytes may end a page long before its limit. */
+  readonly size: number
 }
 
 /** The heads of the records with which a page is to begin, and which ones they are taken from. */
@@ -38,11 +40,11 @@ export interface Ahead {
   readonly of: 'all' | 'newest'
 }
 
-export const NEW_ROTATION: Rotation = { pages: 0, walked: 0, all: 0, newest: 0, turn: 0 }
+export const NEW_ROTATION: Rotation = { pages: 0, walked: 0, all: 0, newest: 0, turn: 0, size: 0 }
 export const NONE_AHEAD: Ahead = { heads: [], of: 'all' }
 
 /** The elements of Round.rotation. Those that earlier builds wrote there are passed over. */
-const ELEMENTS = ['pages', 'walked', 'all', 'newest', 'turn'] as const
+const ELEMENTS = ['pages', 'walked', 'all', 'newest', 'turn', 'size'] as const
 
 export function rotationOf (round: Round | undefined): Rotation | undefined {
   if (round?.rotation.has(ROTATION_PAGES) !== true) return undefined
@@ -64,6 +66,7 @@ export function rotationAfter (
   const after: Rotation = {
     ...before,
     pages: before.pages + 1,
+    size: ahead + others,
     walked: Math.max(0, before.walked - ahead * WALKED_PER_AHEAD) + others,
     ...last && { [due.of]: placeOf(last), turn: Number(due.of === 'all') }
   }
@@ -96,7 +99,8 @@ export function dueAhead (
   chance: number
 ): Ahead {
   const isOrdered = waitsBetween(shard, seen, witness)
-  if (isOrdered && rotation.walked < limit * WALKED_PER_AHEAD) return NONE_AHEAD
+  const earned = isOrdered ? Math.floor(rotation.walked / WALKED_PER_AHEAD) : limit
+  if (earned < Math.min(limit, Math.max(1, rotation.size))) return NONE_AHEAD
   const waiting = [...waitingRecords(shard, seen, chance)]
   const isOfNewest = isOrdered && rotation.turn === 1 && !covers(witness, shard.stateVector)
   const of = isOfNewest ? 'newest' : 'all'
@@ -106,7 +110,7 @@ export function dueAhead (
     .sort((a, b) => a.at - b.at)
   const first = Math.max(0, placed.findIndex(({ at }) => at > rotation[of]))
   const inTurn = [...placed.slice(first), ...placed.slice(0, first)]
-  return { heads: inTurn.slice(0, limit).map(({ head }) => head), of }
+  return { heads: inTurn.slice(0, Math.min(limit, earned)).map(({ head }) => head), of }
 }
 
 function placeOf ({ key }: Entry): number {

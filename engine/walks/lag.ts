@@ -3,6 +3,8 @@
  * of its entries, so pages need no memory of each other.
  */
 import type { StateVector } from '../base/state-vector.js'
+import type { Round } from '../cursor.js'
+import { bringsNothing } from '../cursor-rounds.js'
 import type { Entry } from '../record/entry.js'
 import { isDeleted } from '../record/reading.js'
 import type { Shard } from '../shard.js'
@@ -18,18 +20,30 @@ export interface LagPage {
   readonly passed: StateVector
 }
 
-/**
- * @param seen that of the cursor
- * @param from where this page begins: at `seen`, or above
- * @param until as in changesSince
- */
+export interface LagWalk {
+  /** Those of the cursor. */
+  readonly seen: StateVector
+  readonly round?: Round | undefined
+  /** Where this page begins: at `seen`, or above. */
+  readonly from: StateVector
+}
+
+/** @param until as in changesSince */
 export function countLag (
   { log, index, stateVector }: Shard,
-  { seen, from }: Record<'seen' | 'from', StateVector>,
+  { seen, from, round }: LagWalk,
   most: number,
   until = stateVector
 ): LagPage {
   const page = { keys: 0, deletes: 0, oldestStamp: Infinity, entries: 0, passed: new Map(from) }
+  const given = new Map<string, boolean>()
+  const firstAbove = (head: Entry): Entry | null => {
+    for (let entry: Entry | null = head; entry !== null; entry = entry.next) {
+      if (entry.clock < (seen.get(entry.incarnation) ?? 0)) continue
+      if (round === undefined || !bringsNothing(head, entry, seen, round, given)) return entry
+    }
+    return null
+  }
   for (const [life, end] of until) {
     const clock = from.get(life) ?? 0
     if (clock >= end) continue
@@ -41,21 +55,15 @@ export function countLag (
         return false
       }
       const head = index.get(entry.key) as Entry
-      const first = firstAbove(head, seen)
+      const first = firstAbove(head)
       if (first?.incarnation === life && first.clock === entry.clock) {
         page.keys++
         if (isDeleted(head)) page.deletes++
       }
-      page.oldestStamp = Math.min(page.oldestStamp, entry.stamp)
+      if (first !== null) page.oldestStamp = Math.min(page.oldestStamp, entry.stamp)
       page.entries++
       return true
     })
   }
   return page
-}
-
-function firstAbove (head: Entry, seen: StateVector): Entry | null {
-  let entry: Entry | null = head
-  while (entry !== null && entry.clock < (seen.get(entry.incarnation) ?? 0)) entry = entry.next
-  return entry
 }

@@ -22,9 +22,9 @@ class SlowReader {
   }
 
   /** @returns whether more waits */
-  read (limit: number, largeBytes = Infinity): boolean {
+  read (limit: number, largeBytes = Infinity, maxBytes = Infinity): boolean {
     const large = { bytes: largeBytes, isBehindOthers: false }
-    const page = changesSince(this.shard, this.cursor, limit, Infinity, Infinity, large)
+    const page = changesSince(this.shard, this.cursor, limit, maxBytes, Infinity, large)
     if (page.outcome !== 'changes') throw new Error(page.outcome)
     this.given.push(...page.changes.map(({ key }) => key))
     this.cursor = joinCursors(this.cursor, decodeCursor(encodeCursor(page.cursor), 0, limits))
@@ -127,4 +127,15 @@ test('the cursor of an earlier build, with a vector of its own in the round, goe
   reader.cursor = { ...reader.cursor, round: { ...round, rotation: witness } }
   while (reader.read(4));
   t.is(new Set(reader.given).size, 20)
+})
+
+test('the bound holds where bytes end the pages long before their limit (SPEC C5)', t => {
+  const reader = new SlowReader()
+  const text = 'x'.repeat(1000)
+  for (let page = 0; page < 1000; page++) {
+    for (let i = 0; i < 10; i++) reader.write(`k${(page * 10 + i) % 40}`, text)
+    reader.write('hot', text)
+    reader.read(2000, Infinity, 4000)
+  }
+  t.true(reader.longestWait('hot') <= 16 * (41 + 4))
 })

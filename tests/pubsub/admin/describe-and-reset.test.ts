@@ -92,3 +92,17 @@ test('a monitor tells the trend of each lag, and a return ends its pause (SPEC C
   await time.wait(looks.return())
   t.deepEqual([(await waiting).done, time.nowMs], [true, nowMs])
 })
+
+test('the lag leaves out records that were given for another node’s entry (SPEC C27)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { shards: 1, groups: 1, replicas: 2 })
+  const [cache, { time }] = [cluster.cache('a'), cluster]
+  const keys = Array.from({ length: 100 }, (_, i) => `k${i}`)
+  for (const node of 'ab') {
+    const puts = keys.map(key => [key, { [node]: 1 }] as const)
+    await time.wait(
+      cluster.cache(node).putMany(node === 'a' ? puts : puts.reverse(), { ack: 'all' })
+    )
+  }
+  await read(cluster, cache, { batchSize: 90, mostBatches: 1 })
+  t.is((await time.wait(cache.describeGroup('g')))?.lag.keys, 10)
+})
