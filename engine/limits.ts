@@ -657,6 +657,8 @@ const usual = Object.freeze({
    * (SPEC C5), and as many from elsewhere: a few milliseconds. The walk still comes to the others.
    */
   maxRotatedEntries: 4096,
+  /** Lookups of known keys (SPEC C35). Together they outlast the replacement of a holder. */
+  maxGoneKeyAttempts: 3,
   /** Keys one call may read: all the records are in memory at once. */
   maxKeysPerRead: 10_000,
   /**
@@ -742,7 +744,17 @@ const usual = Object.freeze({
   /** Their keys and rows. Events may be a thousand times as large as usual. */
   maxWaitingEventBytes: 64 * MIB,
   /** Of a sink, by default. They pass a link of 1 MB/s within the time of one attempt. */
-  maxEventBytesInFlight: 2 * MIB
+  maxEventBytesInFlight: 2 * MIB,
+  /** A Source sends a mark behind so many, by default. A database sink holds them all at once. */
+  maxRecordsPerMark: 10_000,
+  /** A database sink that holds more takes it that a step of its pipeline drops the marks. */
+  maxItemsWithoutMark: 2_000_000,
+  /** Items that an AsyncMap works on at once, by default: four full questions to a holder. */
+  maxOpenItems: 1024,
+  /** Requests of one requester that wait for their answers. Each begins with a write. */
+  maxOpenRequests: 8192,
+  /** Text that a file sink gathers for one write. */
+  maxFileChunkCharacters: 64 * 1024
 })
 
 export type Limits = { readonly [name in keyof typeof usual]: number }

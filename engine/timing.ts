@@ -727,6 +727,20 @@ export const intervals = Object.freeze({
    * no safe integer for the next.
    */
   maxTermLeadMs: 100 * 365 * 86_400_000,
+  /** A Source sends a mark within so long, by default: as much comes again after a kill. */
+  markEveryMs: 1000,
+  /** A Source waits so long for the commit of a mark, by default. Slow targets need minutes. */
+  markTimeoutMs: 600_000,
+  /** PostgreSQL ends the transaction of a database sink that has sent nothing for so long. */
+  idleTransactionMs: 30_000,
+  /** A shard without a record for so long holds back no watermark, by default. */
+  shardQuietMs: 5000,
+  /** One attempt of an AsyncMap, or one request, by default: a holder is replaced within it. */
+  lookupTimeoutMs: 10_000,
+  /** A request without an answer is written again after so long, and then ever more seldom. */
+  requestAgainMs: 1000,
+  /** An answer is kept so long, by default, for a request that is repeated. */
+  answerMemoryMs: 600_000,
   /** Between two looks at the lag of groups. Each walks through all that waits. */
   monitorMs: 10_000,
   /** How old a record of a near cache gets at most, where no change reaches the process. */

@@ -3,6 +3,7 @@
  * own would look like a leak: Node warns of too many listeners, and the limit of a signal of the
  * program is not ours to raise.
  */
+import type { Timers } from '../ports.js'
 
 interface SharedListener {
   readonly calls: Set<() => void>
@@ -43,4 +44,21 @@ function forget (signal: AbortSignal, { listener }: SharedListener): void {
   } catch {
     // a signal of the program's own making
   }
+}
+
+/** A pause that leaves no timer behind once the signal is aborted. It never rejects. */
+export function pauseUnlessAborted (
+  timers: Timers,
+  forMs: number,
+  signal: AbortSignal
+): Promise<void> {
+  return new Promise(resolve => {
+    if (signal.aborted) return resolve()
+    const end = (): void => {
+      timer.cancel()
+      stopListening()
+      resolve()
+    }
+    const [timer, stopListening] = [timers.after(forMs, end), onAbort(signal, end)]
+  })
 }

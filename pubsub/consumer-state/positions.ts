@@ -215,13 +215,17 @@ export class Positions {
     this.#unknownGroups = new Set([...this.#unknownGroups, ...groups])
   }
 
-  /** Only these placement groups stay unknown. The shards of the others that were become dirty. */
-  knowAllBut (groups: readonly number[]): void {
+  /**
+   * Only these placement groups stay unknown. The shards of the others that were become dirty.
+   * @param chance any whole number: it says which shard is the first
+   */
+  knowAllBut (groups: readonly number[], chance = 0): void {
     const before = this.#unknownGroups
     this.#unknownGroups = groups.length === 0 ? NO_GROUPS : new Set(groups)
-    for (const shard of this.#topology.allShards()) {
-      if (before.has(this.#topology.groupOf(shard))) this.markDirty(shard)
-    }
+    const known = [...this.#topology.allShards()].filter(it =>
+      before.has(this.#topology.groupOf(it))
+    )
+    for (const i of known.keys()) this.markDirty(known[(chance + i) % known.length] as number)
   }
 
   markAsked (shard: number): void {

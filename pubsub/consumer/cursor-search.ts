@@ -107,7 +107,9 @@ export class CursorSearch {
       if (known.has(topology.groupOf(shard)) && isAwaited(shard)) this.#gained.delete(shard)
     }
     for (const shard of this.#gained) known.delete(topology.groupOf(shard))
-    positions.knowAllBut([...positions.unknownGroups].filter(group => !known.has(group)))
+    // Jobs that end after one batch would else read nothing but the first busy shard.
+    const chance = committed.size === 0 ? 0 : ports.random.uint32()
+    positions.knowAllBut([...positions.unknownGroups].filter(group => !known.has(group)), chance)
     onNews()
   }
 }

@@ -158,9 +158,10 @@ export type CheckedOptions =
     readonly isBusy?: () => boolean
   }
 
-const KNOWN: ReadonlySet<string> = new Set<keyof ConsumeOptions>(['group', 'from', 'member',
-  'filter', 'groupRatePerSecond', 'batchBytes', 'ratePerSecond', 'batchSize', 'stopWhenIdleMs',
-  'tellsCaughtUp', 'prefetch', 'knownKeys', 'signal'])
+export const CONSUME_OPTIONS = ['group', 'from', 'member', 'filter', 'groupRatePerSecond',
+  'batchBytes', 'ratePerSecond', 'batchSize', 'stopWhenIdleMs', 'tellsCaughtUp', 'prefetch',
+  'knownKeys', 'signal'] as const satisfies ReadonlyArray<keyof ConsumeOptions>
+const KNOWN: ReadonlySet<string> = new Set(CONSUME_OPTIONS)
 
 /**
  * @throws TypeError on options there are not, and on values of another type; ConfigError on values

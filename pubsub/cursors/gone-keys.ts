@@ -5,7 +5,7 @@
  */
 import type { Change } from '../../engine/changes.js'
 import { describe } from '../../engine/checks/plain.js'
-import { pause } from '../../engine/base/pause.js'
+import { pauseUnlessAborted } from '../../engine/calls/on-abort.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ConsumerContext } from '../context.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
@@ -24,7 +24,7 @@ interface ResetBatch {
 
 /**
  * @returns the changes of the batch, behind a delete for each known key that does not exist
- * @throws TypeError, AbortedError, and what `knownKeys` throws
+ * @throws TypeError, as getAfter, and what `knownKeys` throws
  */
 export async function withGoneKeys (
   context: ConsumerContext,
@@ -65,8 +65,8 @@ function checked (keys: unknown): Iterable<unknown> | AsyncIterable<unknown> {
 }
 
 /**
- * It waits for holders, as a consumer does. A holder that has seen less than the cursor may lack a
- * delete. Where all have, the shard is going to be reset again (SPEC C12), so any one will do.
+ * A holder that has seen less than the cursor may lack a delete, so only one that has answers. No
+ * other shard is read meanwhile. So it gives up soon: the next consumer is told the reset again.
  */
 async function absentOf (
   context: ConsumerContext,
@@ -74,13 +74,13 @@ async function absentOf (
   keys: readonly string[],
   signal: AbortSignal
 ): Promise<string[]> {
-  for (let attempt = 0;; attempt++) {
+  for (let attempt = 1;; attempt++) {
     try {
-      const found = await getAfter(context, attempt % 2 === 0 ? [cursor] : [], keys, { signal })
+      const found = await getAfter(context, [cursor], keys, { signal })
       return keys.filter((_, i) => found[i] === undefined)
     } catch (error) {
-      if (signal.aborted || !mayBeAnswered(error)) throw error
-      await pause(context.ports.timers, context.slots.retryMs)
+      if (attempt >= context.limits.maxGoneKeyAttempts || !mayBeAnswered(error)) throw error
+      await pauseUnlessAborted(context.ports.timers, context.slots.retryMs, signal)
     }
   }
 }

@@ -117,7 +117,7 @@ export class HandlerLoop implements Handling {
   }
 
   async #read (batches: AsyncIterator<ConsumedBatch, void>): Promise<void> {
-    const { context, consuming: { batchSize, knownKeys }, concurrency } = this.#parts
+    const { consuming: { batchSize }, concurrency } = this.#parts
     const isOver = (): boolean => this.#isDraining || this.#isStopped
     const work = this.#work
     while (!isOver()) {
@@ -130,29 +130,30 @@ export class HandlerLoop implements Handling {
       await this.#until(() => asked.isAnswered || isOver())
       const { value: batch } = isOver() ? { value: undefined } : await next
       if (batch === undefined) return
-      let { changes } = batch
-      if (batch.resets.length > 0) {
-        await this.#until(() => work.size === 0 || this.#isStopped)
-        if (this.#isStopped) return
-        const resets = batch.resets.filter(shard => this.#keepsOrAbandons(shard))
-        if (resets.length > 0) await this.#forget(resets)
-        // Only here does the program have all earlier changes.
-        if (knownKeys) {
-          changes = await withGoneKeys(context, batch, knownKeys, this.#stopping.signal)
-        }
-      }
-      this.#take(batch, changes)
+      if (batch.resets.length === 0) this.#take(batch, batch.changes)
+      else await this.#takeReset(batch)
       // Changes that wait in the cache stay current. So as few as can be wait here.
       await this.#until(() => isOver() || (work.ready === 0 && work.size < batchSize + concurrency))
     }
   }
 
-  async #forget (shards: readonly number[]): Promise<void> {
+  /** The program has all earlier changes first. Deletes of gone keys are its forgetting too. */
+  async #takeReset (batch: ConsumedBatch): Promise<void> {
+    const { context, consuming: { knownKeys }, onReset } = this.#parts
+    const isAtRest = (): boolean => (this.#isStopped ? this.#work.running : this.#work.size) === 0
+    await this.#until(isAtRest)
+    if (this.#isStopped) return
+    const resets = batch.resets.filter(shard => this.#keepsOrAbandons(shard))
     try {
-      await this.#parts.onReset(shards)
+      if (resets.length > 0) await onReset(resets)
+      if (knownKeys !== undefined) {
+        this.#take(batch, await withGoneKeys(context, batch, knownKeys, this.#stopping.signal))
+        await this.#until(isAtRest)
+      }
     } finally {
-      await this.#member?.hasForgotten()
+      if (resets.length > 0) await this.#member?.hasForgotten()
     }
+    if (knownKeys === undefined) this.#take(batch, batch.changes)
   }
 
   #take (batch: ConsumedBatch, changes: readonly Change[]): void {

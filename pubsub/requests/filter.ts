@@ -38,6 +38,10 @@ const SAMPLE_SEED = 0x73616d70
 const KNOWN: ReadonlySet<string> = new Set<keyof Filter>(['prefix', 'sample', 'where', 'unmatched',
   'fields', 'changedOnly'])
 
+export function isInSample (key: string, share: number): boolean {
+  return hash32(key, SAMPLE_SEED) < share * 2 ** 32
+}
+
 /** @returns a copy. @throws TypeError, ConfigError, QueryError, LimitError */
 export function checkFilter (filter: unknown, limits: Limits): Filter {
   if (!isPlainObject(filter)) {
@@ -84,7 +88,7 @@ export function filtering (
   const conditions = where === undefined ? [] : parseWhere(where, limits)
   const [tested, kept] = [new Set(conditions.map(({ field }) => field)), fields && new Set(fields)]
   const isWanted = (key: string): boolean =>
-    key.startsWith(prefix) && (sample === 1 || hash32(key, SAMPLE_SEED) < sample * 2 ** 32)
+    key.startsWith(prefix) && (sample === 1 || isInSample(key, sample))
   const shown = (change: ChangedRecord): ChangedRecord | [] => {
     const { row, changed, deleted } = change
     if (!deleted && tested.size > 0 && !matches(someFieldsIn(row, tested), conditions)) {

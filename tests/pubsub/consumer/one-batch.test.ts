@@ -1,6 +1,7 @@
 /** Consumers that take one batch each, as jobs do. Resets had been all that they ever got. */
 import test from 'ava'
 import { startCluster, type Cluster } from '../../support/cluster.js'
+import { fill, keysOf, read } from '../cursors/reading.js'
 
 const SHAPE = { shards: 16, groups: 16, replicas: 1 }
 const KEYS = Array.from({ length: 100 }, (_, i) => `k${i}`)
@@ -108,3 +109,17 @@ for (const node of ['a', 'b']) {
     t.is((await jobs(cluster, 2)).size, KEYS.length)
   })
 }
+
+test('jobs of one batch come to quiet shards beside a busy one (SPEC C5)', async t => {
+  const cluster = await startCluster(t, ['a'], { shards: 4, groups: 1, replicas: 1 })
+  const cache = cluster.cache('a')
+  const keys = await fill(cluster, cache, 'k', 100)
+  const busy = keys.filter(key => cache.shardOf(key) === 0)
+  const given = new Set<string>()
+  for (let job = 0; job < 200 && given.size < keys.length; job++) {
+    await cluster.time.wait(cache.putMany(busy.map(key => [key, { job }])))
+    const batches = await read(cluster, cache, { batchSize: 10, mostBatches: 1 })
+    for (const key of keysOf(batches)) given.add(key)
+  }
+  t.is(given.size, keys.length)
+})

@@ -33,26 +33,23 @@ test('a consumer that ends before its commit leaves them to the next (SPEC C35)'
   }
 })
 
-test('the lookup waits for holders that do not answer, and ends with its signal', async t => {
-  const { cluster, cache, copy } = await afterReset(t)
-  const { time, network } = cluster
-  const knownKeys = (): Set<string> => {
-    network.setFaults({ loss: 1 })
-    return copy
-  }
-  for (const isEnded of [true, false]) {
+for (const [cutMs, outcome] of [[4000, 8], [60_000, 'failed'], [4000, 'aborted']] as const) {
+  test(`a lookup that is cut off for ${cutMs} ms ends as ${outcome} (SPEC C35)`, async t => {
+    const { cluster: { time, network }, cache, copy } = await afterReset(t)
+    const knownKeys = (): Set<string> => {
+      network.setFaults({ loss: 1 })
+      return copy
+    }
     const ending = new AbortController()
-    const next = cache.consume({ group: 'g', knownKeys, batchSize: 5, signal: ending.signal })
-    const first = next[Symbol.asyncIterator]().next()
-    await time.advance(30_000)
-    if (isEnded) ending.abort()
-    else network.setFaults({ loss: 0 })
-    t.is((await time.wait(first)).value?.changes.length, isEnded ? undefined : 8)
+    const batches = cache.consume({ group: 'g', knownKeys, batchSize: 5, signal: ending.signal })
+    const first = batches.next().then(it => it.value?.changes.length ?? 'aborted', () => 'failed')
+    await time.advance(cutMs)
+    if (outcome === 'aborted') ending.abort()
     network.setFaults({ loss: 0 })
+    t.is(await time.wait(first), outcome)
     ending.abort()
-    await time.advance(5000)
-  }
-})
+  })
+}
 
 test('a handler is called with them (SPEC C35)', async t => {
   const { cluster, cache, copy, keys } = await afterReset(t)

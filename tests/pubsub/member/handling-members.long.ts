@@ -186,3 +186,26 @@ for (const when of ['before the next member commits', 'while it is cut off']) {
     t.deepEqual([...copy.keys()].sort(), keys)
   })
 }
+
+test('a record that a late delete of a gone key has hit is read again (SPEC C35)', async t => {
+  const group = await Members.start(t)
+  const cache = await group.client('m1')
+  await group.write('k')
+  await group.rest(100)
+  for (const to of ['latest', 'earliest']) await group.time.wait(cache.resetGroup('g', to))
+  const gone = Array.from({ length: 100 }, (_, i) => `gone${i}`)
+  const copy = new Set(gone)
+  const handle = (at: typeof cache, lateMs: number) =>
+    at.handle({ group: 'g', member: true, concurrency: 100, knownKeys: () => gone }, async it => {
+      if (it.version === 0) await group.sleep(lateMs)
+      copy[it.deleted ? 'delete' : 'add'](it.key)
+    })
+  const first = handle(cache, 12_000)
+  await group.rest()
+  const second = handle(await group.client('m2'), 1)
+  await group.rest(6000)
+  await group.write('gone', 100)
+  await group.rest(60_000)
+  t.deepEqual(gone.filter(key => !copy.has(key)), [])
+  await group.time.wait(Promise.all([first.drain(), second.drain()]))
+})
