@@ -13,7 +13,7 @@ const ROOMS = {
   pubsub: ['groups', 'requests', 'consumer-state', 'hints', 'cursors', 'member', 'consumer',
     'handling', 'views', 'admin', 'portable'],
   node: ['observe', 'guards', 'cache', 'replica', 'life'],
-  connectors: ['files', 'streams'],
+  connectors: ['common', 'files', 'streams', 'mapping', 'databases', 'requests'],
   chaos: ['network', 'machines', 'crew', 'work', 'groups', 'faults', 'report', 'scenarios'],
   cli: ['status', 'demo', 'commands']
 }

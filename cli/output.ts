@@ -6,20 +6,13 @@
  * Lines are collected into chunks, and each chunk waits for the stream to take the one before it.
  */
 import type { Writable } from 'node:stream'
-import { MillpondError } from '../engine/errors.js'
+import { OutputError } from '../connectors/files/output-error.js'
 
 const CHUNK_CHARS = 64 * 1024
 
 /** The codes of a write whose reader has gone, at once and from then on. */
 const READER_GONE = new Set(['EPIPE', 'ECONNRESET', 'ERR_STREAM_DESTROYED',
   'ERR_STREAM_WRITE_AFTER_END'])
-
-/** The results could not be written: the disk is full, say. */
-export class OutputError extends MillpondError {
-  constructor (message: string, cause?: unknown) {
-    super('OUTPUT_UNWRITABLE', message, { changed: 'no', retryable: false, cause })
-  }
-}
 
 const abandoned = new WeakSet<Writable>()
 

@@ -15,7 +15,8 @@ import type { Cache } from '../../node/cache/cache.js'
 import type { Exported } from '../../pubsub/portable/exported.js'
 import { withClient, type CacheFlags } from '../cluster.js'
 import { CommandError, EXIT } from '../failure.js'
-import { LineWriter, OutputError, writeNdjson } from '../output.js'
+import { OutputError } from '../../connectors/files/output-error.js'
+import { LineWriter, writeNdjson } from '../output.js'
 import { onInterrupt } from '../signals.js'
 
 export interface ExportFlags extends CacheFlags {

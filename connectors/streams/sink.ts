@@ -9,8 +9,10 @@
  *
  *   invariants   each event that was written to the stream is in exactly one of its counts
  *                no event is put before an earlier one of its key
+ *                a mark is committed once all events before it have ended, and none ended the sink
  */
 import { Writable } from 'node:stream'
+import { finished } from 'node:stream/promises'
 import { asError } from '../../engine/base/thrown.js'
 import type { Fields } from '../../engine/base/values.js'
 import { describe } from '../../engine/checks/plain.js'
@@ -22,8 +24,10 @@ import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { Schema } from '../../node/cache/cache-schema.js'
 import { putPartsOf, type PutParts } from '../../node/cache/put-parts.js'
-import { checkEvent, checkSinkOptions, type CheckedEvent, type SinkEvent,
-  type SinkOptions } from './sink-options.js'
+import { Mark } from '../common/mark.js'
+import type { StreamCallback } from '../common/stage.js'
+import { checkEvent, sendOther, type CheckedEvent, type SinkEvent } from './sink-events.js'
+import { checkSinkOptions, type SinkOptions } from './sink-options.js'
 import { WaitingEvents } from './waiting-events.js'
 
 /** Events, by what has become of them. `waiting` includes the buffer of the stream. */
@@ -31,14 +35,16 @@ export type SinkCounts = Readonly<
   Record<'written' | 'failed' | 'coalesced' | 'dropped' | 'waiting' | 'inFlight', number>
 >
 
-type Callback = (error?: Error | null) => void
+/** In the stream, as a mark is. */
+const FLUSH = Object.freeze({})
 
 /**
- * Takes `{ key, fields, at? }`. An event must not be changed before the callback of its `write`.
+ * Takes SinkEvents and Marks. An event must not be changed before the callback of its `write`.
  * That callback acknowledges nothing; 'finish' does, for all events that were put and did not fail.
  * End the sink before its node or client is closed. `destroy` drops the events that wait.
  */
 export class Sink<S extends Schema = Schema> extends Writable {
+  readonly #cache: Cache
   readonly #parts: PutParts
   readonly #options: ReturnType<typeof checkSinkOptions>
   #waiting = new WaitingEvents()
@@ -48,7 +54,9 @@ export class Sink<S extends Schema = Schema> extends Writable {
   /** Calls of onFailed that have not ended. */
   #telling = 0
   /** The callback of the event that was taken last, until the stream may go on. */
-  #held: Callback | undefined
+  #held: StreamCallback | undefined
+  /** A mark or a flush that waits for the events before it, or for its commit. */
+  #barrier: Mark | typeof FLUSH | 'committing' | undefined
   /** While it is ending: is called when nothing is left. */
   #end: (() => void) | undefined
   #error: Error | undefined
@@ -65,6 +73,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
     super({ objectMode: true })
     const parts = putPartsOf.get(cache)
     if (parts === undefined) throw new TypeError(`a Sink needs a cache, got ${describe(cache)}`)
+    this.#cache = cache as unknown as Cache
     this.#parts = parts
     this.#options = checkSinkOptions(options)
     this.#turnEndsMs = parts.ports.clock.monotonicMs() + intervals.turnBudgetMs
@@ -79,10 +88,25 @@ export class Sink<S extends Schema = Schema> extends Writable {
     return this.writableLength - (this.#held === undefined ? 0 : 1)
   }
 
-  override _write (event: SinkEvent, _: unknown, goOn: Callback): void {
+  /**
+   * Resolves once all events that were written before have ended. Later ones wait for that.
+   * @throws rejects with the error that has ended the sink, or that of a write after its end
+   */
+  flush (): Promise<void> {
+    if (this.writableEnded) return finished(this)
+    return new Promise((resolve, reject) => {
+      this.write(FLUSH, error => error ? reject(this.errored ?? error) : resolve())
+    })
+  }
+
+  override _write (event: SinkEvent, _: unknown, goOn: StreamCallback): void {
     this.#held = goOn
+    if (event instanceof Mark || event === FLUSH) {
+      this.#barrier = event
+      return this.#lookAfter(0)
+    }
     try {
-      this.#take(checkEvent(event, this.#parts))
+      this.#take(checkEvent(this.#options.eventOf?.(event) ?? event, this.#parts))
     } catch (error) {
       this.#failed(error, event)
     }
@@ -91,12 +115,12 @@ export class Sink<S extends Schema = Schema> extends Writable {
     else if (!this.#isFull) this.#release()
   }
 
-  override _final (finish: Callback): void {
+  override _final (finish: StreamCallback): void {
     this.#end ??= finish
     this.#lookAfter(0)
   }
 
-  override _destroy (error: Error | null, destroyed: Callback): void {
+  override _destroy (error: Error | null, destroyed: StreamCallback): void {
     this.#look?.cancel()
     this.#counts.dropped += this.#waiting.size + this.#buffered
     this.#waiting = new WaitingEvents()
@@ -110,7 +134,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
 
   get #isFull (): boolean {
     const { maxWaiting, maxInFlight } = this.#options
-    return this.#end !== undefined || this.#telling >= maxInFlight ||
+    return this.#end !== undefined || this.#barrier !== undefined || this.#telling >= maxInFlight ||
       this.#waiting.size >= maxWaiting || this.#waiting.bytes >= limits.maxWaitingEventBytes
   }
 
@@ -125,16 +149,20 @@ export class Sink<S extends Schema = Schema> extends Writable {
     const { maxInFlight, maxBytesInFlight, ofPut } = this.#options
     if (this.#bytes >= maxBytesInFlight) return false
     if (this.#isCacheFull || this.#counts.inFlight + this.#telling >= maxInFlight) return false
-    const { key, row, atMs } = event
+    const { key, row, atMs, other } = event
     const bytes = key.length + row.bytes.length
     const failed = (error: unknown): void => {
       this.#counts.inFlight--
       this.#bytes -= bytes
-      this.#failed(error, { key, fields: fieldsIn(row) as Fields, at: atMs })
+      this.#failed(error, other?.event ?? { key, fields: fieldsIn(row) as Fields, at: atMs })
     }
     try {
-      this.#parts.send(key, row, atMs === undefined ? ofPut : { ...ofPut, at: atMs })
-        .listen(() => this.#written(bytes), failed)
+      const written = (): void => this.#written(bytes)
+      if (other !== undefined) sendOther(this.#cache, other.event, ofPut).then(written, failed)
+      else {
+        this.#parts.send(key, row, atMs === undefined ? ofPut : { ...ofPut, at: atMs })
+          .listen(written, failed)
+      }
     } catch (error) {
       if (error instanceof BusyError) {
         this.#isCacheFull = true
@@ -191,7 +219,18 @@ export class Sink<S extends Schema = Schema> extends Writable {
     // A source that cannot be pushed back piles its events up where no policy applies.
     if (this.#options.overload !== 'wait') this.#backlog = this.#buffered
     if (!this.#isFull) this.#release()
-    else if (this.#waiting.size + this.#counts.inFlight + this.#telling === 0) this.#end?.()
+    else if (this.#waiting.size + this.#counts.inFlight + this.#telling === 0) this.#atRest()
+  }
+
+  #atRest (): void {
+    const barrier = this.#barrier
+    if (this.#end !== undefined) return this.#end()
+    if (barrier === 'committing') return
+    this.#barrier = 'committing'
+    void Promise.resolve(barrier instanceof Mark && barrier.commit()).then(() => {
+      this.#barrier = undefined
+      this.#lookAfter(0)
+    })
   }
 
   #release (error?: Error): void {

@@ -1,25 +1,25 @@
 /**
  * Events that wait for room. Of those that would overwrite each other only the winner is kept: they
- * have one key and the same names in one order, and all or none have an event time.
+ * have one key and the same names in one order, and all or none have an event time or a sequence.
  *
  *   invariants   the events of a key leave in the order in which they came
  *                keys leave in turns, so a key that never stops changing is still put
  */
 import { sizeOfRow } from '../../engine/row/row.js'
-import type { CheckedEvent } from './sink-options.js'
+import type { CheckedEvent } from './sink-events.js'
 
 export class WaitingEvents {
   size = 0
   bytes = 0
   /** By key, then by what its events must share to overwrite each other. */
-  readonly #byKey = new Map<string, Map<string, CheckedEvent>>()
+  readonly #byKey = new Map<string, Map<unknown, CheckedEvent>>()
 
   /** @returns whether an event became needless: this one, or an earlier one */
   add (event: CheckedEvent): boolean {
     let ofKey = this.#byKey.get(event.key)
-    if (ofKey === undefined) this.#byKey.set(event.key, ofKey = new Map<string, CheckedEvent>())
+    if (ofKey === undefined) this.#byKey.set(event.key, ofKey = new Map<unknown, CheckedEvent>())
     const { text } = event.row.shape
-    const slot = event.version === undefined ? text : `dated ${text}`
+    const slot = event.other?.slot ?? (event.version === undefined ? text : `dated ${text}`)
     const earlier = ofKey.get(slot)
     if (earlier !== undefined) {
       if ((earlier.version ?? 0) > (event.version ?? 0)) return true

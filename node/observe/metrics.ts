@@ -67,3 +67,23 @@ export function createMetrics (): Metrics {
     }
   }
 }
+
+export interface ConnectorCount {
+  readonly name: string
+  readonly isGauge: boolean
+  readonly connector: string
+  readonly value: number
+}
+
+/** Connectors keep their own counts, so a registry serves one scrape. */
+export function textOfCounts (counts: readonly ConnectorCount[]): Promise<string> {
+  const registry = new Registry()
+  for (const { name: base, isGauge, connector, value } of counts) {
+    const name = isGauge ? base : `${base}_total`
+    const [help, labelNames] = ['a count of a connector (docs/connectors.md)', ['connector']]
+    const metric = registry.getSingleMetric(name) as Counter | undefined ??
+      new (isGauge ? Gauge : Counter)({ name, help, labelNames, registers: [registry] })
+    metric.inc({ connector }, value)
+  }
+  return registry.metrics()
+}

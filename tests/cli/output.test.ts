@@ -10,7 +10,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { callbackify } from 'node:util'
 import test from 'ava'
 import * as fc from 'fast-check'
-import { compareKeys, LineWriter, OutputError, sortByKey, writeNdjson } from '../../cli/output.js'
+import { OutputError } from '../../connectors/files/output-error.js'
+import { compareKeys, LineWriter, sortByKey, writeNdjson } from '../../cli/output.js'
 import { scriptOf } from '../support/script.js'
 
 /** A stream that takes each chunk when `take` says so. */

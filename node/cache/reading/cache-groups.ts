@@ -14,7 +14,7 @@ import { monitorGroups, type MonitoredGroup,
 import { pauseGroup } from '../../../pubsub/admin/pause-group.js'
 import { resetGroup, type ResetOptions } from '../../../pubsub/admin/reset-group.js'
 import { consumeChecked } from '../../../pubsub/consumer/consume.js'
-import { checkGroup, checkOptions, type ConsumedBatch,
+import { checkGroup, checkOptions, type CheckedOptions, type ConsumedBatch,
   type ConsumeOptions } from '../../../pubsub/consumer/options.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
 import { checkFrom, type From } from '../../../pubsub/cursors/from.js'
@@ -23,6 +23,7 @@ import { checkHandling, type HandleOptions, type Handler,
 import { HandlerLoop } from '../../../pubsub/handling/handling.js'
 import { CacheAdmin, type CacheOptions } from '../cache-admin.js'
 import type { Schema } from '../cache-schema.js'
+import { consumerPartsOf } from './consumer-parts.js'
 
 const RESET: ReadonlySet<string> = new Set<keyof ResetOptions>([...CALL_OPTIONS, 'preview'])
 const MONITOR: ReadonlySet<string> = new Set<keyof MonitorOptions>([...CALL_OPTIONS, 'groups',
@@ -35,6 +36,16 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   constructor (options: CacheOptions) {
     super(options)
     this.#readers = options.readers
+    consumerPartsOf.set(this, {
+      ports: this.#readers.ports,
+      check: given => this.#checked(given),
+      consume: checked => consumeChecked(this.#readers, checked, this.closing.signal)
+    })
+  }
+
+  #checked (options: ConsumeOptions): CheckedOptions {
+    this.assertOpen()
+    return checkOptions(options, this.#readers.limits, this.#versionAt)
   }
 
   /**
@@ -52,9 +63,7 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
    *   cache, and other errors that trying again does not mend
    */
   consume (options: ConsumeOptions): AsyncGenerator<ConsumedBatch, void, undefined> {
-    this.assertOpen()
-    const checked = checkOptions(options, this.#readers.limits, this.#versionAt)
-    return consumeChecked(this.#readers, checked, this.closing.signal)
+    return consumeChecked(this.#readers, this.#checked(options), this.closing.signal)
   }
 
   /**

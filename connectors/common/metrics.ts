@@ -1,0 +1,31 @@
+/** The counts of connectors, for Prometheus. */
+import { describe, isPlainObject } from '../../engine/checks/plain.js'
+import { textOfCounts } from '../../node/observe/metrics.js'
+
+/** Counts that go down too. All others only grow. */
+const CURRENT: ReadonlySet<string> = new Set(['waiting', 'inFlight', 'openMarks'])
+
+/**
+ * Prometheus' text format: `millpond_connector_written_total{connector="prices"}` for the count
+ * `written` of `{ prices: sink }`. `waiting`, `inFlight` and `openMarks` are gauges.
+ * @throws TypeError
+ */
+export function connectorMetrics (
+  connectors: Readonly<Record<string, { readonly counts: object }>>
+): Promise<string> {
+  const refuse = (given: unknown): never => {
+    throw new TypeError(`connectorMetrics takes connectors by their names, got ${describe(given)}`)
+  }
+  if (!isPlainObject(connectors)) refuse(connectors)
+  return textOfCounts(
+    Object.entries(connectors).flatMap(([connector, given]) =>
+      Object.entries((given as typeof given | null)?.counts ?? refuse(given))
+        .map(([count, value]) => ({
+          name: `millpond_connector_${count.replace(/[A-Z]/g, '_$&').toLowerCase()}`,
+          isGauge: CURRENT.has(count),
+          connector,
+          value: Number(value)
+        }))
+    )
+  )
+}

@@ -1,0 +1,34 @@
+/**
+ * The port of a DatabaseSink (SPEC P7). A database keeps a row for each name and shard, with a
+ * cursor and the owner that may move it. A sink makes one call at a time.
+ */
+
+export interface CursorOwner {
+  /** Of the pipeline. */
+  readonly name: string
+  /** Tells its processes apart. */
+  readonly owner: string
+}
+
+/** @template Tx what the program's `write` is given to make its effects with */
+export interface CursorDatabase<Tx> {
+  /**
+   * Makes these shards the owner's. It waits for a transaction of an earlier owner.
+   * @returns the cursors that they have
+   */
+  claim(by: CursorOwner, shards: readonly number[]): Promise<string[]>
+  /**
+   * In one transaction: stores the cursors of those shards that are still the owner's, and does
+   * the work, which is told these shards. Where anything throws, nothing is stored.
+   */
+  store(
+    by: CursorOwner,
+    cursors: ReadonlyMap<number, string>,
+    work: (tx: Tx, owned: ReadonlySet<number>) => Promise<void>
+  ): Promise<void>
+}
+
+/** The table of both databases that Millpond brings. */
+export const CURSOR_TABLE = `CREATE TABLE IF NOT EXISTS millpond_cursors (
+  name text NOT NULL, shard integer NOT NULL, owner text NOT NULL, cursor text,
+  PRIMARY KEY (name, shard))`

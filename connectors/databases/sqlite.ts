@@ -1,0 +1,53 @@
+/** Cursors in the program's SQLite database. It imports no driver: the program has opened one. */
+import { assertCalls } from '../../engine/checks/has-calls.js'
+import { CURSOR_TABLE, type CursorDatabase } from './database.js'
+
+/** A Database of better-sqlite3 is one. */
+export interface SqliteConnection {
+  exec(sql: string): unknown
+  prepare(sql: string): { all(...values: unknown[]): unknown[] }
+}
+
+const CLAIM = `INSERT INTO millpond_cursors (name, owner, shard)
+  SELECT ?, ?, value FROM json_each(?) WHERE true
+  ON CONFLICT (name, shard) DO UPDATE SET owner = excluded.owner RETURNING cursor`
+const STORE = `UPDATE millpond_cursors SET cursor = given.value FROM json_each(?) AS given
+  WHERE name = ? AND owner = ? AND shard = CAST(given.key AS integer) RETURNING shard`
+
+/**
+ * Give each sink a connection of its own. With two in one process, `write` must not be async: the
+ * second would block the event loop while the first has the lock.
+ * @throws TypeError
+ */
+export function sqliteDatabase<C extends SqliteConnection> (db: C): CursorDatabase<C> {
+  assertCalls('the SQLite database', db, ['exec', 'prepare'])
+  return {
+    async claim ({ name, owner }, shards) {
+      db.exec(CURSOR_TABLE)
+      const rows = db.prepare(CLAIM).all(name, owner, JSON.stringify(shards))
+      return (rows as Array<{ cursor: string | null }>).flatMap(({ cursor }) => cursor ?? [])
+    },
+    async store ({ name, owner }, cursors, work) {
+      db.exec('BEGIN IMMEDIATE')
+      try {
+        const rows = db.prepare(STORE).all(JSON.stringify(Object.fromEntries(cursors)), name, owner)
+        await work(
+          db,
+          new Set((rows as Array<{ shard: number | bigint }>).map(({ shard }) => Number(shard)))
+        )
+        db.exec('COMMIT')
+      } catch (error) {
+        rollBack(db)
+        throw error
+      }
+    }
+  }
+}
+
+function rollBack (db: SqliteConnection): void {
+  try {
+    db.exec('ROLLBACK')
+  } catch {
+    // some errors have ended the transaction already
+  }
+}

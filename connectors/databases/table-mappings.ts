@@ -1,0 +1,96 @@
+/** How the rows of tables become fields of one record, and the checks of that (ADR 66). */
+import { checkName, type Fields, type Value } from '../../engine/base/values.js'
+import { describe, isPlainObject } from '../../engine/checks/plain.js'
+import { ConfigError } from '../../engine/errors.js'
+import { limits } from '../../engine/limits.js'
+import { knownOptions } from '../common/options.js'
+
+/** A column, or a function of the row. */
+export type OfRow<T> = string | ((row: Fields) => T)
+
+export interface TableMapping {
+  /** The key of the record that a row belongs to. A row with null there belongs to none. */
+  readonly key: OfRow<string | number | null>
+  /** For a table with one row for each record: its columns, or by field the column. */
+  readonly fields?: readonly string[] | Readonly<Record<string, OfRow<Value>>>
+  /** For a table with many rows for each record: its primary key. The next three need it. */
+  readonly id?: OfRow<string | number>
+  /** By name, a value of each row. `childrenOf` reads them. They are exact for all operations. */
+  readonly children?: Readonly<Record<string, OfRow<Value>>>
+  /**
+   * By counter, what each row adds. Only for tables whose rows never change: a row counts once if
+   * its events come within 70 minutes, and a counter takes 1,024 rows in that time.
+   */
+  readonly counters?: Readonly<Record<string, OfRow<number> | 1>>
+  /** By set, the element of each row. Only for tables whose rows never change. */
+  readonly sets?: Readonly<Record<string, OfRow<string | number | boolean>>>
+}
+
+type Named = ReadonlyArray<readonly [name: string, of: OfRow<Value> | 1]>
+
+export type CheckedTable =
+  & Pick<TableMapping, 'key' | 'id'>
+  & Readonly<Record<'fields' | 'children' | 'counters' | 'sets', Named>>
+
+export function nameOfChild (name: string, id = ''): string {
+  return `${name}:${id}`
+}
+
+/** By id, the values of the rows that a mapping has under this name of its `children`. */
+export function childrenOf (fields: Fields | null | undefined, name: string): Map<string, Value> {
+  const prefix = nameOfChild(name)
+  const own = Object.entries(fields ?? {}).filter(([field]) => field.startsWith(prefix))
+  return new Map(own.map(([field, value]) => [field.slice(prefix.length), value]))
+}
+
+/** @throws TypeError; ConfigError where two tables would write one field */
+export function checkTables (tables: unknown): Map<string, CheckedTable> {
+  if (!isPlainObject(tables)) {
+    throw new TypeError(`tables must be mappings by their names, got ${describe(tables)}`)
+  }
+  const all = new Map(Object.entries(tables).map(([name, it]) => [name, checkTable(name, it)]))
+  const owners = new Map<string, string>()
+  for (const [table, { fields, children, counters, sets }] of all) {
+    for (const [name] of [...fields, ...children, ...counters, ...sets]) {
+      const other = owners.get(checkName(name, limits))
+      if (other !== undefined || name.includes(nameOfChild(''))) {
+        const why = other === undefined ? 'has a colon' : `is a field of ${other} too`
+        throw new ConfigError(`${name} of ${table} ${why}: rename it, as in { field: 'column' }`)
+      }
+      owners.set(name, table)
+    }
+  }
+  return all
+}
+
+function checkTable (table: string, given: unknown): CheckedTable {
+  const { key, id, ...parts } = knownOptions(
+    given as TableMapping,
+    ['key', 'fields', 'id', 'children', 'counters', 'sets'],
+    `table ${table}`
+  )
+  const assertOfRow = (name: string, of: unknown): void => {
+    if (typeof of === 'string' || typeof of === 'function') return
+    throw new TypeError(`${name} of ${table} must be a column or a function, got ${describe(of)}`)
+  }
+  const named = (part: keyof typeof parts): Named => {
+    const list: unknown = parts[part] ?? []
+    const pairs = Array.isArray(list)
+      ? list.map(it => [it, it] as unknown[])
+      : isPlainObject(list)
+      ? Object.entries(list)
+      : [[part, null]]
+    for (const [name, of] of pairs) {
+      if (of !== 1 || part !== 'counters') assertOfRow(String(name), of)
+    }
+    return pairs as unknown as Named
+  }
+  const [fields, children, counters, sets] = [named('fields'), named('children'), named('counters'),
+    named('sets')]
+  assertOfRow('key', key)
+  if (children.length + counters.length > 0) assertOfRow('id', id)
+  if (fields.length + children.length + counters.length + sets.length === 0) {
+    throw new ConfigError(`table ${table} has no fields, children, counters or sets`)
+  }
+  return { key, ...id !== undefined && { id }, fields, children, counters, sets }
+}

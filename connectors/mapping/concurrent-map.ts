@@ -1,0 +1,109 @@
+/**
+ * Works on many items at once, and gives their results out in an order (SPEC P4). Items that keep
+ * an order among each other share a lane. A result leaves when those before it in its lane have.
+ *
+ *   invariants   at most `capacity` items are open: in work, or done and waiting in their lanes
+ */
+import { asError } from '../../engine/base/thrown.js'
+import { limits } from '../../engine/limits.js'
+import { assertCounts, assertFunctions, assertOneOf } from '../common/options.js'
+import { Stage } from '../common/stage.js'
+
+export interface OrderOptions<In> {
+  /**
+   * `'input'`, the default, keeps the order of all items. `'any'` gives each result when it is
+   * there. `'key'` keeps the order of those with one `orderKey`.
+   */
+  readonly order?: 'input' | 'any' | 'key'
+  /** Default: the `key` of the item. */
+  readonly orderKey?: (item: In) => string | number
+  /** Items that are open at once, from 1 up. Default 1,024. */
+  readonly capacity?: number
+  /**
+   * Is told of an item that has failed for good. Its result takes the place of the item's, and
+   * undefined leaves the item out. Where it throws or is not given, the stream fails.
+   */
+  readonly onFailed?: (error: Error & { readonly code?: string }, item: In) => unknown
+}
+
+export const ORDER_OPTIONS = ['order', 'orderKey', 'capacity', 'onFailed'] as const
+
+interface OpenItem {
+  done?: { readonly result: unknown }
+  next?: OpenItem
+}
+
+export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
+  protected readonly tally = { mapped: 0, failed: 0, inFlight: 0 }
+  readonly #lanes = new Map<unknown, { first: OpenItem, last: OpenItem }>()
+  readonly #capacity: number
+  readonly #laneOf: (item: In) => unknown
+  readonly #onFailed: OrderOptions<In>['onFailed']
+
+  /** @throws TypeError, ConfigError */
+  constructor ({ order = 'input', orderKey, capacity, onFailed }: OrderOptions<In>) {
+    super()
+    assertOneOf('order', order, ['input', 'any', 'key'])
+    assertCounts({ capacity })
+    assertFunctions({ orderKey, onFailed })
+    if (orderKey !== undefined && order !== 'key') {
+      throw new TypeError("orderKey needs order: 'key'")
+    }
+    this.#capacity = capacity ?? limits.maxOpenItems
+    this.#onFailed = onFailed
+    const keyOf = orderKey ?? ((item: In) => (item as { readonly key?: unknown }).key)
+    this.#laneOf = order === 'key' ? keyOf : order === 'any' ? () => ({}) : () => null
+  }
+
+  protected abstract resultOf (item: In): Promise<Out | undefined>
+
+  protected get open (): number {
+    return this.tally.inFlight
+  }
+
+  protected get hasRoom (): boolean {
+    return this.open < this.#capacity
+  }
+
+  protected takeItem (item: In): void {
+    const [name, open] = [this.#laneOf(item), {} as OpenItem]
+    const lane = this.#lanes.get(name)
+    if (lane === undefined) this.#lanes.set(name, { first: open, last: open })
+    else lane.last = lane.last.next = open
+    this.tally.inFlight++
+    this.#outcomeOf(item)
+      .then(result => {
+        open.done = { result }
+        this.#leave(name)
+      })
+      .catch((error: unknown) => this.destroy(asError(error)))
+  }
+
+  async #outcomeOf (item: In): Promise<unknown> {
+    try {
+      const result = await this.resultOf(item)
+      this.tally.mapped++
+      return result
+    } catch (error) {
+      if (this.destroyed) return undefined
+      this.tally.failed++
+      if (this.#onFailed === undefined) throw error
+      return await this.#onFailed(asError(error), item)
+    }
+  }
+
+  #leave (name: unknown): void {
+    const lane = this.#lanes.get(name)
+    while (lane?.first.done !== undefined) {
+      // A push may write the next item to this lane, so the lane is changed behind it.
+      this.give(lane.first.done.result as Out)
+      this.tally.inFlight--
+      if (lane.first.next === undefined) {
+        this.#lanes.delete(name)
+        break
+      }
+      lane.first = lane.first.next
+    }
+    this.goOn()
+  }
+}

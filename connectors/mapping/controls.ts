@@ -1,0 +1,134 @@
+/** Transforms that change, thin out or slow down items. Marks pass them in their place. */
+import { assertCalls } from '../../engine/checks/has-calls.js'
+import { describe } from '../../engine/checks/plain.js'
+import { ConfigError } from '../../engine/errors.js'
+import { limits } from '../../engine/limits.js'
+import type { Timer } from '../../engine/ports.js'
+import { leastRatePerSecond } from '../../engine/timing.js'
+import { systemPorts } from '../../node/system-ports.js'
+import { RateLimit } from '../../pubsub/consumer/rate-limit.js'
+import { isInSample } from '../../pubsub/requests/filter.js'
+import { assertFunctions } from '../common/options.js'
+import { Stage, type StreamCallback } from '../common/stage.js'
+import type { TurnPorts } from '../../engine/turns.js'
+
+/** A function of each item that returns at once. Undefined leaves the item out. */
+export class MapItems<In, Out> extends Stage<In, Out> {
+  readonly counts = { passed: 0, dropped: 0 }
+  protected readonly open = 0
+  protected readonly hasRoom = true
+
+  /** @throws TypeError */
+  constructor (private readonly fn: (item: In) => Out | undefined) {
+    super()
+    assertCalls('the argument of MapItems', fn, [])
+  }
+
+  protected takeItem (item: In): void {
+    const result = this.fn(item) ?? undefined
+    if (result instanceof Promise) {
+      result.catch(() => {})
+      throw new TypeError('MapItems needs a function that returns at once, and its gave a promise')
+    }
+    this.counts[result === undefined ? 'dropped' : 'passed']++
+    this.give(result)
+  }
+}
+
+/** Passes the items of a share of all keys: the same keys everywhere, and as `filter.sample`. */
+export class SampleByKey<T> extends MapItems<T, T> {
+  /** @param share above 0, and up to 1. @throws TypeError, ConfigError */
+  constructor (share: number, keyOf = (item: T): string => (item as { key: string }).key) {
+    if (typeof share !== 'number' || !(share > 0 && share <= 1)) {
+      throw new ConfigError(`the share must be above 0 and at most 1, got ${describe(share)}`)
+    }
+    assertFunctions({ keyOf })
+    super(item => {
+      const key = keyOf(item)
+      if (typeof key === 'string') return isInSample(key, share) ? item : undefined
+      throw new TypeError(`SampleByKey needs a text as the key of an item, got ${describe(key)}`)
+    })
+  }
+}
+
+/**
+ * So many items per second for all its throttles together, which take turns (SPEC P6). Processes
+ * share a rate by the `groupRatePerSecond` of their Sources.
+ */
+export class SharedRate {
+  readonly #limit: RateLimit
+  /** One for each throttle at most, in the order in which they came. */
+  readonly #waiting = new Set<() => void>()
+  #timer: Timer | undefined
+
+  /** @param perSecond from 0.001 up. @throws ConfigError */
+  constructor (perSecond: number, private readonly ports: TurnPorts = systemPorts) {
+    const least = leastRatePerSecond()
+    if (typeof perSecond !== 'number' || !(perSecond >= least)) {
+      throw new ConfigError(`a rate must be a number from ${least} up, got ${describe(perSecond)}`)
+    }
+    this.#limit = new RateLimit(ports.clock, perSecond)
+  }
+
+  /** Calls `go` when one more item may pass. @returns withdraws that */
+  whenAllowed (go: () => void): () => void {
+    this.#waiting.add(go)
+    if (this.#timer === undefined) this.#wait(0)
+    return () => {
+      if (!this.#waiting.delete(go) || this.#waiting.size > 0) return
+      this.#timer?.cancel()
+      this.#timer = undefined
+    }
+  }
+
+  #wait (forMs: number): void {
+    const timer: Timer = this.#timer = this.ports.timers.after(forMs, () => {
+      let left = Math.min(this.#limit.allowed, limits.maxOpenItems)
+      for (const go of this.#waiting) {
+        if (left-- <= 0) break
+        this.#waiting.delete(go)
+        this.#limit.take(1)
+        go()
+      }
+      if (this.#timer !== timer) return
+      this.#timer = undefined
+      if (this.#waiting.size > 0) this.#wait(this.#limit.waitMs)
+    })
+  }
+}
+
+/** Pushes its source back to a rate. It drops nothing. */
+export class Throttle<T> extends Stage<T, T> {
+  readonly counts = { passed: 0, waiting: 0 }
+  readonly #rate: SharedRate
+  #withdraw: (() => void) | undefined
+
+  /** @param rate or the items per second of this one alone. @throws ConfigError */
+  constructor (rate: SharedRate | number) {
+    super()
+    this.#rate = rate instanceof SharedRate ? rate : new SharedRate(rate)
+  }
+
+  protected get open (): number {
+    return this.counts.waiting
+  }
+
+  protected get hasRoom (): boolean {
+    return this.open === 0
+  }
+
+  protected takeItem (item: T): void {
+    this.counts.waiting++
+    this.#withdraw = this.#rate.whenAllowed(() => {
+      this.give(item)
+      this.counts.waiting--
+      this.counts.passed++
+      this.goOn()
+    })
+  }
+
+  override _destroy (error: Error | null, destroyed: StreamCallback): void {
+    this.#withdraw?.()
+    destroyed(error)
+  }
+}

@@ -1,0 +1,80 @@
+/** A Transform that gathers items into lists, by count, bytes and time (SPEC P6). */
+import { describe } from '../../engine/checks/plain.js'
+import { limits } from '../../engine/limits.js'
+import type { Timer, Timers } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
+import { systemPorts } from '../../node/system-ports.js'
+import { assertCounts, assertFunctions, knownOptions } from '../common/options.js'
+import { Stage, type StreamCallback } from '../common/stage.js'
+
+export interface MicroBatchOptions<T> {
+  /** Default 1,024. */
+  readonly maxItems?: number
+  /** Only a list of one item has more. Default: no bound. */
+  readonly maxBytes?: number
+  /** From its first item on. Default 1,000. */
+  readonly maxWaitMs?: number
+  /** Default: the bytes of the item as JSON. */
+  readonly bytesOf?: (item: T) => number
+}
+
+/** No list is empty. A mark ends a list, and passes behind it. */
+export class MicroBatches<T> extends Stage<T, T[]> {
+  readonly counts = { batches: 0, passed: 0, waiting: 0 }
+  protected readonly hasRoom = true
+  readonly #options: Required<MicroBatchOptions<T>>
+  #items: T[] = []
+  #bytes = 0
+  #timer: Timer | undefined
+
+  /** @throws TypeError, ConfigError */
+  constructor (
+    options: MicroBatchOptions<T> = {},
+    private readonly timers: Timers = systemPorts.timers
+  ) {
+    super()
+    const {
+      maxItems = limits.maxOpenItems,
+      maxBytes,
+      maxWaitMs = intervals.markEveryMs,
+      bytesOf = (item: T) => maxBytes === undefined ? 0 : Buffer.byteLength(JSON.stringify(item))
+    } = knownOptions(options, ['maxItems', 'maxBytes', 'maxWaitMs', 'bytesOf'], 'MicroBatches')
+    assertCounts({ maxItems, maxBytes, maxWaitMs })
+    assertFunctions({ bytesOf })
+    this.#options = { maxItems, maxBytes: maxBytes ?? Infinity, maxWaitMs, bytesOf }
+  }
+
+  protected get open (): number {
+    return this.counts.waiting
+  }
+
+  protected takeItem (item: T): void {
+    const { maxItems, maxBytes, maxWaitMs, bytesOf } = this.#options
+    const bytes = bytesOf(item)
+    if (!(bytes >= 0)) throw new TypeError(`bytesOf must give a number, got ${describe(bytes)}`)
+    if (this.#bytes + bytes > maxBytes) this.hurry()
+    this.#bytes += bytes
+    this.counts.waiting++
+    if (this.#items.push(item) >= maxItems || this.#bytes >= maxBytes) return this.hurry()
+    this.#timer ??= this.timers.after(maxWaitMs, () => this.hurry())
+  }
+
+  protected override hurry (): void {
+    const items = this.#items
+    if (items.length === 0) return
+    this.#timer?.cancel()
+    this.#timer = undefined
+    this.#items = []
+    this.#bytes = 0
+    this.counts.batches++
+    this.counts.passed += items.length
+    const { length } = items
+    this.give(items)
+    this.counts.waiting -= length
+  }
+
+  override _destroy (error: Error | null, destroyed: StreamCallback): void {
+    this.#timer?.cancel()
+    destroyed(error)
+  }
+}

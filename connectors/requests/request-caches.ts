@@ -1,0 +1,41 @@
+/** The two caches between requesters and responders, and requests as a step of a pipeline. */
+import type { Fields, Value } from '../../engine/base/values.js'
+import { ConfigError } from '../../engine/errors.js'
+import type { Ports } from '../../engine/ports.js'
+import type { Cache } from '../../node/cache/cache.js'
+import { knownOptions, partsOfCache } from '../common/options.js'
+import { ConcurrentMap, ORDER_OPTIONS, type OrderOptions } from '../mapping/concurrent-map.js'
+
+export interface RequestCaches {
+  /** Its records are `{ request }`. */
+  readonly requests: Cache
+  /** Its records are `{ response }` or `{ error }`. */
+  readonly responses: Cache
+}
+
+/** @throws TypeError, ConfigError */
+export function checkCaches (
+  given: RequestCaches,
+  where: string
+): RequestCaches & { ports: Ports } {
+  const { requests, responses } = knownOptions(given, ['requests', 'responses'], where)
+  partsOfCache(responses, where)
+  const { ports } = partsOfCache(requests, where)
+  if (requests === responses) throw new ConfigError('requests and responses must be two caches')
+  return { requests, responses, ports }
+}
+
+export class RequestStream extends ConcurrentMap<Fields, { request: Fields, response: Value }> {
+  readonly counts = this.tally
+
+  constructor (
+    private readonly ask: (fields: Fields) => Promise<Value>,
+    options: OrderOptions<Fields>
+  ) {
+    super(knownOptions(options, ORDER_OPTIONS, 'stream'))
+  }
+
+  protected async resultOf (request: Fields): Promise<{ request: Fields, response: Value }> {
+    return { request, response: await this.ask(request) }
+  }
+}

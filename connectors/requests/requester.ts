@@ -1,0 +1,168 @@
+/**
+ * Asks over two caches (SPEC P9). A request is a record of the first, and its answer the record of
+ * the same key in the second. The key begins with the requester's name, which watches that prefix.
+ *
+ *   a request   written --no answer--> written again, ever more seldom --> answered, or timed out
+ *
+ * To write it again makes up for all that can be lost on the way: a responder that has answered
+ * before only writes its answer again.
+ */
+import { randomUUID } from 'node:crypto'
+import { checkFields, checkKey, type Fields, type Value } from '../../engine/base/values.js'
+import { checkCall, unlessAborted, type CallOptions } from '../../engine/calls/call.js'
+import { pauseUnlessAborted } from '../../engine/calls/on-abort.js'
+import { describe } from '../../engine/checks/plain.js'
+import { BusyError, ClosedError, MillpondError, TimeoutError } from '../../engine/errors.js'
+import { limits } from '../../engine/limits.js'
+import type { Timers } from '../../engine/ports.js'
+import { handlerBackoffMs, intervals } from '../../engine/timing.js'
+import type { Cache } from '../../node/cache/cache.js'
+import { mayBeAnswered } from '../../pubsub/requests/ask/request-client.js'
+import type { WatchedBatch } from '../../pubsub/views/watch.js'
+import { assertCounts, knownOptions } from '../common/options.js'
+import type { OrderOptions } from '../mapping/concurrent-map.js'
+import { checkCaches, RequestStream, type RequestCaches } from './request-caches.js'
+
+export interface RequesterOptions {
+  /** With the name of an earlier process, the `id`s of that are known. Default: a random one. */
+  readonly name?: string
+  /** Of each request that does not say. Default 10,000. */
+  readonly timeoutMs?: number
+}
+
+export interface RequestOptions extends CallOptions {
+  /** Requests of one name and id have one answer, as long as that is kept. Default: a new one. */
+  readonly id?: string
+}
+
+/** The function of a responder has thrown. */
+export class ResponderError extends MillpondError {
+  constructor (reason: string) {
+    super('RESPONDER_FAILED', `the responder failed: ${reason}`, {
+      changed: 'maybe',
+      retryable: false
+    })
+  }
+}
+
+/** An abort without a reason makes one, with a stack. */
+const OVER = 'the request has ended'
+
+/** Is told the record of an answer, or why none is going to come. */
+type Waiter = (outcome: Fields | Error) => void
+
+export class Requester {
+  /** `late` are answers that nobody waited for: behind a timeout, or a second time. */
+  readonly counts = { answered: 0, timedOut: 0, repeated: 0, late: 0, inFlight: 0 }
+  readonly #requests: Cache
+  readonly #timers: Timers
+  readonly #prefix: string
+  readonly #timeoutMs: number
+  readonly #answers: AsyncGenerator<WatchedBatch, void, undefined>
+  readonly #waiting = new Map<string, Set<Waiter>>()
+  #end: Error | undefined
+
+  /** @throws TypeError, ConfigError; ClosedError */
+  constructor (caches: RequestCaches, options: RequesterOptions = {}) {
+    const { requests, responses, ports } = checkCaches(caches, 'a Requester')
+    const { name = randomUUID(), timeoutMs = intervals.lookupTimeoutMs } = knownOptions(options, [
+      'name',
+      'timeoutMs'
+    ], 'Requester')
+    assertCounts({ timeoutMs })
+    checkCall({ timeoutMs })
+    this.#requests = requests
+    this.#timers = ports.timers
+    this.#prefix = `${encodeURIComponent(checkKey(name, limits))}/`
+    this.#timeoutMs = timeoutMs
+    this.#answers = responses.watch({ prefix: this.#prefix })
+    this.#listen().catch((error: unknown) => this.#endWith(error as Error))
+  }
+
+  /**
+   * @returns what the function of a responder has returned, or null
+   * @throws rejects with TimeoutError or AbortedError (it may be answered all the same),
+   *   ResponderError, BusyError, ClosedError, and as put for its arguments
+   */
+  async request (fields: Fields, options: RequestOptions = {}): Promise<Value> {
+    const { id = randomUUID(), timeoutMs = this.#timeoutMs, signal } = knownOptions(options, ['id',
+      'timeoutMs', 'signal'], 'request')
+    assertCounts({ timeoutMs })
+    checkCall(options)
+    const key = this.#prefix + checkKey(id, limits)
+    const record = checkFields({ request: checkFields(fields, limits) }, limits)
+    if (this.#end !== undefined) throw this.#end
+    if (this.counts.inFlight >= limits.maxOpenRequests) {
+      throw new BusyError(`${this.counts.inFlight} requests wait for their answers`)
+    }
+    let tell: Waiter = () => {}
+    const outcome = new Promise<Fields | Error>(resolve => tell = resolve)
+    const [waiters, over] = [this.#waiting.get(key) ?? new Set<Waiter>(), new AbortController()]
+    this.#waiting.set(key, waiters.add(tell))
+    const timer = this.#timers.after(timeoutMs, () => {
+      this.counts.timedOut++
+      tell(new TimeoutError(`request ${describe(id)}`, timeoutMs))
+    })
+    this.counts.inFlight++
+    if (signal?.aborted !== true) this.#send(key, record, timeoutMs, over.signal).catch(tell)
+    try {
+      const answer = await unlessAborted(outcome, signal, 'maybe')
+      if (answer instanceof Error) throw answer
+      this.counts.answered++
+      if (typeof answer['error'] === 'string') throw new ResponderError(answer['error'])
+      return answer['response'] ?? null
+    } finally {
+      timer.cancel()
+      over.abort(OVER)
+      this.counts.inFlight--
+      if (waiters.delete(tell) && waiters.size === 0) this.#waiting.delete(key)
+    }
+  }
+
+  /** A Transform of the fields of requests into `{ request, response }`. @throws as AsyncMap */
+  stream (options: OrderOptions<Fields> = {}): RequestStream {
+    return new RequestStream(fields => this.request(fields), options)
+  }
+
+  /** Requests that wait fail with ClosedError. The close of the node or client does so too. */
+  async close (): Promise<void> {
+    this.#endWith(new ClosedError('the requester', 'maybe'))
+    await this.#answers.return()
+  }
+
+  /** The record ends with the request's time, so that no responder begins it later. */
+  async #send (key: string, record: Fields, leftMs: number, over: AbortSignal): Promise<void> {
+    for (let times = 1; leftMs > 0 && !over.aborted; times++) {
+      if (times > 1) this.counts.repeated++
+      const pauseMs = handlerBackoffMs(intervals.requestAgainMs, times)
+      const paused = pauseUnlessAborted(this.#timers, pauseMs, over)
+      try {
+        await this.#requests.put(key, record, {
+          ttlMs: leftMs,
+          timeoutMs: Math.min(pauseMs, leftMs)
+        })
+      } catch (error) {
+        if (!mayBeAnswered(error)) throw error
+      }
+      await paused
+      leftMs -= pauseMs
+    }
+  }
+
+  async #listen (): Promise<void> {
+    for await (const { changes } of this.#answers) {
+      for (const { key, deleted, fields } of changes) {
+        if (deleted) continue
+        const waiters = this.#waiting.get(key)
+        if (waiters === undefined) this.counts.late++
+        for (const tell of waiters ?? []) tell(fields)
+      }
+    }
+    this.#endWith(new ClosedError('the requester', 'maybe'))
+  }
+
+  #endWith (error: Error): void {
+    const first = this.#end ??= error
+    for (const waiters of this.#waiting.values()) for (const tell of waiters) tell(first)
+  }
+}

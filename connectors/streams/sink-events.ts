@@ -1,0 +1,121 @@
+/** The events that a sink takes, and their checks. */
+import { checkKey, type Fields, type Value } from '../../engine/base/values.js'
+import { isCount } from '../../engine/checks/decoded-values.js'
+import { assertKnown } from '../../engine/checks/known.js'
+import { describe, isPlainObject } from '../../engine/checks/plain.js'
+import type { Element } from '../../engine/fields/set.js'
+import { limits } from '../../engine/limits.js'
+import { checkedRow, fieldsIn, NO_ROW, type Row } from '../../engine/row/row.js'
+import type { Cache } from '../../node/cache/cache.js'
+import type { PutParts } from '../../node/cache/put-parts.js'
+import type { PutOptions } from '../../node/cache/write-options.js'
+
+export interface PutEvent {
+  readonly key: string
+  readonly fields: Fields
+  /**
+   * As that of put. Default: the time at which the event leaves the sink. So one that has waited
+   * wins over a delete, or an event time, of the meantime.
+   */
+  readonly at?: Date | number | undefined
+}
+
+/** A `patch` of sequenced fields. One that is undefined is unset. */
+export interface SequencedEvent {
+  readonly key: string
+  readonly fields: Readonly<Record<string, Value | undefined>>
+  readonly sequence: number
+}
+
+/** A `delete`, an `increment` of a field, or an `addToSet`. None of these is coalesced. */
+export type OtherEvent =
+  & { readonly key: string }
+  & (
+    | { readonly deleted: true, readonly at?: Date | number | undefined }
+    | { readonly increment: string, readonly by?: number, readonly id?: string }
+    | { readonly addTo: string, readonly elements: Element | readonly Element[] }
+  )
+
+export type SinkEvent = PutEvent | SequencedEvent | OtherEvent
+
+/** It shares nothing with the object of its source. */
+export interface CheckedEvent {
+  readonly key: string
+  readonly row: Row
+  /** Its event time in microseconds since 1970, or its sequence number. */
+  readonly version: number | undefined
+  readonly atMs: number | undefined
+  /** Of all but puts: the event, and what those share that overwrite each other. */
+  readonly other?: { readonly event: SequencedEvent | OtherEvent, readonly slot: unknown }
+}
+
+const OF_PUT: ReadonlySet<string> = new Set(['key', 'fields', 'at'])
+const OF_OTHERS = Object.entries({
+  sequence: ['fields'],
+  deleted: ['at'],
+  increment: ['by', 'id'],
+  addTo: ['elements']
+}).map(([kind, names]) => [kind, new Set(['key', kind, ...names])] as const)
+
+/** Before it may take another one's place. @throws as the call of the cache for its arguments */
+export function checkEvent (event: SinkEvent, parts: PutParts): CheckedEvent {
+  if (typeof event !== 'object' || event === null || !('key' in event)) {
+    throw new TypeError(`a Sink takes { key, fields, at? }, got ${describe(event)}`)
+  }
+  for (const [kind, known] of OF_OTHERS) {
+    if ((event as Readonly<Record<string, unknown>>)[kind] === undefined) continue
+    assertKnown(event, known, `an event of a Sink with ${kind}`)
+    return checkOther(event as SequencedEvent | OtherEvent)
+  }
+  assertKnown(event, OF_PUT, 'an event of a Sink')
+  const { key, fields, at } = event as PutEvent
+  const row = parts.check(key, fields)
+  return at === undefined
+    ? { key, row, version: undefined, atMs: undefined }
+    : { key, row, version: parts.versionAt(at), atMs: Number(at) }
+}
+
+function checkOther (given: SequencedEvent | OtherEvent): CheckedEvent {
+  const base = { key: checkKey(given.key, limits), atMs: undefined }
+  const named = Object.fromEntries(Object.entries(given).filter(([, it]) => it !== undefined))
+  if (named['sequence'] === undefined) {
+    if (named['deleted'] !== undefined && named['deleted'] !== true) {
+      throw new TypeError(`deleted of an event must be true, got ${describe(named['deleted'])}`)
+    }
+    const event = structuredClone(named) as OtherEvent
+    return { ...base, row: NO_ROW, version: undefined, other: { event, slot: event } }
+  }
+  const { fields, sequence } = given as SequencedEvent
+  if (!isCount(sequence)) {
+    throw new TypeError(`sequence must be an integer from 0 up, got ${describe(sequence)}`)
+  }
+  if (!isPlainObject(fields)) {
+    throw new TypeError(`fields must be an object, got ${describe(fields)}`)
+  }
+  const set = Object.entries(fields).filter(([, value]) => value !== undefined)
+  const row = set.length === 0 ? NO_ROW : checkedRow(Object.fromEntries(set), limits)
+  const event = { key: base.key, sequence, fields: { ...fields, ...fieldsIn(row) } }
+  const slot = `sequenced ${JSON.stringify(Object.keys(fields))}`
+  return { ...base, row, version: sequence, other: { event, slot } }
+}
+
+/** @param options of the sink's puts. @throws as the call of the cache */
+export function sendOther (
+  cache: Cache,
+  event: SequencedEvent | OtherEvent,
+  { ifForgotten = 'refuse', ...options }: PutOptions
+): Promise<void> {
+  const { key } = event
+  if ('increment' in event) {
+    const { increment, by, id } = event
+    return cache.increment(key, increment, by, { ...options, ...id !== undefined && { id } })
+  }
+  if ('addTo' in event) return cache.addToSet(key, event.addTo, event.elements, options)
+  if ('deleted' in event) {
+    const [{ ttlMs: _, ...rest }, { at }] = [options, event]
+    return cache.delete(key, { ...rest, ifForgotten, ...at !== undefined && { at } })
+  }
+  const { fields, sequence } = event
+  const patch = Object.entries(fields).map(([name, value]) => [name, { value, sequence }] as const)
+  return cache.patch(key, Object.fromEntries(patch), options)
+}

@@ -1,0 +1,196 @@
+/**
+ * A Readable of the changes that a consumer group is given, with marks between them (SPEC P2).
+ *
+ *   new --the first read--> reading <--> pushed back --stop(), or the consumer ends--> ended
+ *
+ *   invariants   nothing is committed but by the commit of a mark
+ *                a member gives a shard up behind the commit of a mark that follows its records
+ */
+import { Readable } from 'node:stream'
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
+import { settledWithin } from '../../engine/base/settled-within.js'
+import { asError } from '../../engine/base/thrown.js'
+import { ClosedError, TimeoutError } from '../../engine/errors.js'
+import type { Timer } from '../../engine/ports.js'
+import type { Cache } from '../../node/cache/cache.js'
+import type { Schema } from '../../node/cache/cache-schema.js'
+import type { ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
+import type { CheckedOptions, ConsumedBatch } from '../../pubsub/consumer/options.js'
+import type { From } from '../../pubsub/cursors/from.js'
+import type { Mark } from '../common/mark.js'
+import { partsOfCache } from '../common/options.js'
+import type { StreamCallback } from '../common/stage.js'
+import { Marks } from './marks.js'
+import { checkSourceOptions, type SourceOptions } from './source-options.js'
+import { Watermark } from './watermark.js'
+
+export type SourceCounts = Readonly<
+  Record<'read' | 'marks' | 'openMarks' | 'failedCommits', number>
+>
+
+/** Gives SourceRecords and Marks. The end of its pipeline has to commit each mark. */
+export class Source<S extends Schema = Schema> extends Readable {
+  readonly #parts: ConsumerParts
+  readonly #options: ReturnType<typeof checkSourceOptions>
+  readonly #marks = new Marks(error => this.#fail(error))
+  readonly #watermark: Watermark
+  #consuming: CheckedOptions
+  #batches: AsyncGenerator<ConsumedBatch, void, undefined> | undefined
+  #tick: Timer | undefined
+  #read = 0
+  #isStopped = false
+  #hasEnded = false
+  /** Is called when the reader wants more. */
+  #resume: (() => void) | undefined
+  /** The time for which it was pushed back, and since when it is. */
+  #stoodMs = 0
+  #standsSinceMs: number | undefined
+
+  /** @throws as `consume` at once; the stream fails as its loop does */
+  constructor (cache: Cache<S>, options: SourceOptions) {
+    super({ objectMode: true })
+    this.#parts = partsOfCache(cache, 'a Source')
+    this.#options = checkSourceOptions(options)
+    this.#consuming = this.#parts.check(this.#options.consuming)
+    this.#watermark = new Watermark(this.#options.idleAfterMs, this.#options.latenessMs)
+  }
+
+  get counts (): SourceCounts {
+    const { made: marks, open: openMarks, failedCommits } = this.#marks
+    return { read: this.#read, marks, openMarks, failedCommits }
+  }
+
+  /**
+   * Begins behind marks that were saved, of any number of Sources: in each shard the furthest
+   * counts. Call it before the first read.
+   * @param cursors as `from` of a consumer: `[]` before the first mark. A member gives a function
+   * @throws TypeError, ConfigError
+   */
+  restore (cursors: Exclude<From, Date | number | 'earliest' | 'latest'>): this {
+    if (this.#batches !== undefined) throw new TypeError('restore must come before the first read')
+    this.#consuming = this.#parts.check({ ...this.#options.consuming, from: cursors })
+    return this
+  }
+
+  /**
+   * Sends a mark now. Do not await it in the loop that would have to take that mark.
+   * @returns the mark, once it is committed; undefined where nothing was read yet
+   * @throws rejects with ClosedError where the Source has ended, or is destroyed before that
+   */
+  async checkpoint (): Promise<Mark | undefined> {
+    await Promise.resolve() // a listener of 'data' calls it in the middle of a batch
+    if (this.#hasEnded || this.destroyed) throw new ClosedError('the source')
+    const mark = this.#mark()
+    await this.#marks.allDone()
+    if (this.readableAborted) throw new ClosedError('the source')
+    return mark
+  }
+
+  /** Reads no more, and ends the stream behind a last mark. So a pipeline ends in order. */
+  stop (): void {
+    this.#isStopped = true
+    this.#batches?.return().catch((error: unknown) => this.#fail(error))
+    this.#resume?.()
+  }
+
+  override _read (): void {
+    if (this.#batches === undefined) this.#run().catch((error: unknown) => this.#fail(error))
+    this.#resume?.()
+  }
+
+  override _destroy (error: Error | null, destroyed: StreamCallback): void {
+    this.#tick?.cancel()
+    this.stop()
+    if (!this.readableEnded) this.#marks.giveUp()
+    destroyed(error)
+  }
+
+  #fail (error: unknown): void {
+    this.destroy(asError(error))
+  }
+
+  async #run (): Promise<void> {
+    const batches = this.#batches = this.#parts.consume(this.#hooked(this.#consuming))
+    if (this.#isStopped) await batches.return()
+    this.#tickLater()
+    for await (const batch of batches) {
+      if (this.destroyed) return
+      if (!this.#give(batch) && !this.#isStopped) await this.#pushedBack()
+    }
+    this.#tick?.cancel()
+    this.#markNews()
+    this.#hasEnded = true
+    this.push(null)
+  }
+
+  /** The program's functions read what it has stored, so all that was given out has to be there. */
+  #hooked ({ from, knownKeys, ...options }: CheckedOptions): CheckedOptions {
+    const behindAll =
+      <T>(call: (shards: readonly number[]) => T) =>
+      async (shards: readonly number[]): Promise<Awaited<T>> => {
+        const { markTimeoutMs } = this.#options
+        if (!await settledWithin(this.#drained(), this.#parts.ports.timers, markTimeoutMs)) {
+          const what = 'the commit of a mark (the end of a pipeline has to call mark.commit())'
+          throw new TimeoutError(what, markTimeoutMs, { changed: 'no', retryable: false })
+        }
+        if (this.destroyed) throw new ClosedError('the source')
+        return await call(shards)
+      }
+    return {
+      ...options,
+      from: from.kind === 'own' ? { ...from, textsOf: behindAll(from.textsOf) } : from,
+      ...knownKeys && { knownKeys: behindAll(knownKeys) },
+      onMember: member => member.finishing = () => this.#drained()
+    }
+  }
+
+  #drained (): Promise<void> {
+    this.#markNews()
+    return this.#marks.allDone()
+  }
+
+  /** @returns whether the reader wants more */
+  #give (batch: ConsumedBatch): boolean {
+    if (batch.resets.length > 0) this.#markNews()
+    const nowMs = this.#readingMs
+    for (const change of batch.changes) {
+      const at = change.version / VERSION_UNITS_PER_MS
+      if (at > 0) this.#watermark.note(change.shard, at, nowMs)
+      this.push(Object.assign(change, { at }))
+    }
+    this.#read += batch.changes.length
+    this.#marks.note(batch)
+    if (this.#marks.records >= this.#options.markEveryRecords) this.#mark()
+    return this.readableLength < this.readableHighWaterMark
+  }
+
+  async #pushedBack (): Promise<void> {
+    const { clock } = this.#parts.ports
+    const sinceMs = this.#standsSinceMs = clock.monotonicMs()
+    await new Promise<void>(resolve => this.#resume = resolve)
+    this.#stoodMs += clock.monotonicMs() - sinceMs
+    this.#resume = this.#standsSinceMs = undefined
+  }
+
+  get #readingMs (): number {
+    return (this.#standsSinceMs ?? this.#parts.ports.clock.monotonicMs()) - this.#stoodMs
+  }
+
+  #tickLater (): void {
+    this.#tick = this.#parts.ports.timers.after(this.#options.markEveryMs, () => {
+      this.#tickLater()
+      this.#markNews()
+    })
+  }
+
+  #markNews (): void {
+    const time = this.#watermark.at(this.#readingMs, this.#marks.isCaughtUp)
+    if (this.#marks.hasNews(time)) this.#mark(time)
+  }
+
+  #mark (time = this.#watermark.at(this.#readingMs, this.#marks.isCaughtUp)): Mark | undefined {
+    const mark = this.#hasEnded || this.destroyed ? undefined : this.#marks.make(time)
+    if (mark !== undefined) this.push(mark)
+    return mark
+  }
+}

@@ -1,0 +1,36 @@
+/**
+ * The event time that the shards of a Source have reached (SPEC P3). A shard that has had no record
+ * for a while is idle, and holds nothing back. Its clock stands while the Source is pushed back:
+ * the shards are not asked then.
+ */
+export class Watermark {
+  /** By shard that is not idle: its greatest event time, and when it last had a record. */
+  readonly #active = new Map<number, { atMs: number, heardMs: number }>()
+  #greatestMs = -Infinity
+  #reachedMs = -Infinity
+  #firstMs: number | undefined
+
+  constructor (private readonly idleAfterMs: number, private readonly latenessMs: number) {}
+
+  note (shard: number, atMs: number, nowMs: number): void {
+    const known = this.#active.get(shard)
+    if (known === undefined) this.#active.set(shard, { atMs, heardMs: nowMs })
+    else [known.atMs, known.heardMs] = [Math.max(known.atMs, atMs), nowMs]
+    this.#greatestMs = Math.max(this.#greatestMs, atMs)
+    this.#firstMs ??= nowMs
+  }
+
+  /** @param isCaughtUp whether each shard has had its turn. Else that takes `idleAfterMs` */
+  at (nowMs: number, isCaughtUp: boolean): { watermarkMs: number | undefined, isIdle: boolean } {
+    let leastMs = this.#greatestMs
+    for (const [shard, { atMs, heardMs }] of this.#active) {
+      if (nowMs - heardMs >= this.idleAfterMs) this.#active.delete(shard)
+      else leastMs = Math.min(leastMs, atMs)
+    }
+    if (isCaughtUp || nowMs - (this.#firstMs ?? nowMs) >= this.idleAfterMs) {
+      this.#reachedMs = Math.max(this.#reachedMs, leastMs - this.latenessMs)
+    }
+    const watermarkMs = this.#reachedMs === -Infinity ? undefined : this.#reachedMs
+    return { watermarkMs, isIdle: this.#active.size === 0 }
+  }
+}

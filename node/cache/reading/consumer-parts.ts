@@ -1,0 +1,14 @@
+/** The halves of `consume`, for connectors. They stand here so that no user sees them. */
+import type { Ports } from '../../../engine/ports.js'
+import type { CheckedOptions, ConsumedBatch,
+  ConsumeOptions } from '../../../pubsub/consumer/options.js'
+
+export interface ConsumerParts {
+  readonly ports: Ports
+  /** @throws as `consume` at once */
+  readonly check: (options: ConsumeOptions) => CheckedOptions
+  readonly consume: (options: CheckedOptions) => AsyncGenerator<ConsumedBatch, void, undefined>
+}
+
+/** By cache. */
+export const consumerPartsOf = new WeakMap<object, ConsumerParts>()
