@@ -13,11 +13,12 @@ const WORK_MS = 10
 
 type GroupParty = TaskProcess<GroupTasks>
 
-interface GroupScene {
+export interface GroupScene {
   readonly name: string
   /** It runs only when it is named. */
   readonly isLong?: boolean
-  readonly play: (servers: string, quick: boolean) => Promise<{
+  readonly needsRedis?: boolean
+  readonly play: (servers: string, quick: boolean, redisPort: number) => Promise<{
     readonly figures: Array<Figures & { readonly name: string }>,
     readonly targets: Target[]
   }>

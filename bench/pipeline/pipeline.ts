@@ -10,6 +10,7 @@ import { fileURLToPath } from 'node:url'
 import { startNatsServer } from '../../chaos/network/nats-server.js'
 import { atLeast, atMost, median, medianRatio, quantile, short, table, targetsTable,
   type Target } from '../measure.js'
+import { CONNECTOR_SCENES } from './connectors/connector-scenes.js'
 import { GROUP_SCENES } from './group-scenes.js'
 import { startRedis } from './redis-system.js'
 import { ROWS, type PipelineRow } from './rows.js'
@@ -17,6 +18,7 @@ import { playSides, VARIED, type Servers, type SidesOptions } from './sides.js'
 import type { Figures } from './trials.js'
 
 const ENSURE_SERVER = fileURLToPath(new URL('../../scripts/ensure-server.mjs', import.meta.url))
+const SCENES = [...GROUP_SCENES, ...CONNECTOR_SCENES]
 const COLUMNS = ['perSecond', 'changesPerSecond', 'entries', 'waiting', 'nodeUs', 'writerUs',
   'turnMs', 'ownTurnMs', 'p50Ms', 'p95Ms', 'p99Ms'] as const
 /** Of the speed with one feed and one shape. */
@@ -38,15 +40,16 @@ export interface PipelineReport {
 
 export async function runPipeline (options: PipelineOptions): Promise<PipelineReport> {
   const rows = ROWS.filter(({ name }) => name.includes(options.only))
-  const scenes = GROUP_SCENES.filter(({ name, isLong = false }) =>
+  const scenes = SCENES.filter(({ name, isLong = false }) =>
     isLong ? name === options.only : name.includes(options.only)
   )
   if (rows.length + scenes.length === 0) {
-    const names = [...ROWS, ...GROUP_SCENES].map(({ name }) => name)
+    const names = [...ROWS, ...SCENES].map(({ name }) => name)
     throw new Error(`no row is named so; there are: ${names.join('; ')}`)
   }
   ensureServer('nats-server')
-  const needsRedis = rows.some(({ peer }) => peer?.startsWith('redis'))
+  const needsRedis = rows.some(({ peer }) => peer?.startsWith('redis')) ||
+    scenes.some(it => it.needsRedis)
   const redis = needsRedis ? await startRedis(ensureServer('redis-server')) : undefined
   const folder = mkdtempSync(join(tmpdir(), 'millpond-bench-'))
   const nats = await startNatsServer({ config: `jetstream { store_dir: "${folder}" }` })
@@ -54,7 +57,7 @@ export async function runPipeline (options: PipelineOptions): Promise<PipelineRe
     const servers = { natsUrl: nats.url, redisPort: redis?.port ?? 0 }
     const all = []
     for (const row of rows) all.push(await measure(row, servers, options))
-    for (const { play } of scenes) all.push(await play(nats.url, options.quick))
+    for (const { play } of scenes) all.push(await play(nats.url, options.quick, servers.redisPort))
     const figures = all.flatMap(row => row.figures)
     const targets = options.quick ? [] : all.flatMap(row => row.targets)
     return { suite: 'pipeline', figures, targets, pass: targets.every(({ pass }) => pass) }

@@ -26,11 +26,11 @@ export interface TableMapping {
   readonly sets?: Readonly<Record<string, OfRow<string | number | boolean>>>
 }
 
-type Named = ReadonlyArray<readonly [name: string, of: OfRow<Value> | 1]>
+type NamedColumns = ReadonlyArray<readonly [name: string, of: OfRow<Value> | 1]>
 
 export type CheckedTable =
   & Pick<TableMapping, 'key' | 'id'>
-  & Readonly<Record<'fields' | 'children' | 'counters' | 'sets', Named>>
+  & Readonly<Record<'fields' | 'children' | 'counters' | 'sets', NamedColumns>>
 
 export function nameOfChild (name: string, id = ''): string {
   return `${name}:${id}`
@@ -73,7 +73,7 @@ function checkTable (table: string, given: unknown): CheckedTable {
     if (typeof of === 'string' || typeof of === 'function') return
     throw new TypeError(`${name} of ${table} must be a column or a function, got ${describe(of)}`)
   }
-  const named = (part: keyof typeof parts): Named => {
+  const named = (part: keyof typeof parts): NamedColumns => {
     const list: unknown = parts[part] ?? []
     const pairs = Array.isArray(list)
       ? list.map(it => [it, it] as unknown[])
@@ -83,7 +83,7 @@ function checkTable (table: string, given: unknown): CheckedTable {
     for (const [name, of] of pairs) {
       if (of !== 1 || part !== 'counters') assertOfRow(String(name), of)
     }
-    return pairs as unknown as Named
+    return pairs as unknown as NamedColumns
   }
   const [fields, children, counters, sets] = [named('fields'), named('children'), named('counters'),
     named('sets')]

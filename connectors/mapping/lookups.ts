@@ -7,12 +7,12 @@ import { limits } from '../../engine/limits.js'
 import type { Timers } from '../../engine/ports.js'
 import type { Cache } from '../../node/cache/cache.js'
 
-type Found = Fields | undefined
+type LookedUpRecord = Fields | undefined
 
 interface GatheredKeys {
   /** By key, its place in the call. */
   readonly places: Map<string, number>
-  readonly records: Promise<Found[]>
+  readonly records: Promise<LookedUpRecord[]>
 }
 
 export class Lookups {
@@ -27,7 +27,7 @@ export class Lookups {
   ) {}
 
   /** @param key one that was checked, or it would fail the others. @throws as getMany */
-  async get (key: string): Promise<Found> {
+  async get (key: string): Promise<LookedUpRecord> {
     const { places, records } = this.#gathered ??= this.#gather()
     const place = places.get(key) ?? places.size
     places.set(key, place)

@@ -49,7 +49,7 @@ export class ResponderError extends MillpondError {
 const OVER = 'the request has ended'
 
 /** Is told the record of an answer, or why none is going to come. */
-type Waiter = (outcome: Fields | Error) => void
+type AnswerWaiter = (outcome: Fields | Error) => void
 
 export class Requester {
   /** `late` are answers that nobody waited for: behind a timeout, or a second time. */
@@ -59,7 +59,7 @@ export class Requester {
   readonly #prefix: string
   readonly #timeoutMs: number
   readonly #answers: AsyncGenerator<WatchedBatch, void, undefined>
-  readonly #waiting = new Map<string, Set<Waiter>>()
+  readonly #waiting = new Map<string, Set<AnswerWaiter>>()
   #end: Error | undefined
 
   /** @throws TypeError, ConfigError; ClosedError */
@@ -95,9 +95,10 @@ export class Requester {
     if (this.counts.inFlight >= limits.maxOpenRequests) {
       throw new BusyError(`${this.counts.inFlight} requests wait for their answers`)
     }
-    let tell: Waiter = () => {}
+    let tell: AnswerWaiter = () => {}
     const outcome = new Promise<Fields | Error>(resolve => tell = resolve)
-    const [waiters, over] = [this.#waiting.get(key) ?? new Set<Waiter>(), new AbortController()]
+    const [waiters, over] = [this.#waiting.get(key) ?? new Set<AnswerWaiter>(),
+      new AbortController()]
     this.#waiting.set(key, waiters.add(tell))
     const timer = this.#timers.after(timeoutMs, () => {
       this.counts.timedOut++

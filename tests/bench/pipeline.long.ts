@@ -24,3 +24,8 @@ test.serial('a rebalance of real members is measured', async t => {
   const { figures } = await runPipeline({ quick: true, only: 'rebalance, 64 ', plain: true })
   t.deepEqual(figures.map(({ p50Ms = 0 }) => p50Ms > 0), [true])
 })
+
+test.serial('lookups are measured beside Redis, and so is a Source', async t => {
+  const { figures } = await runPipeline({ quick: true, only: 'connector', plain: true })
+  t.deepEqual(figures.map(({ perSecond = 0 }) => perSecond > 0), [true, true, true, true, true])
+})

@@ -1,0 +1,136 @@
+/** Change events of a real database, against its final state. Triggers stand for Debezium. */
+import { pipeline } from 'node:stream/promises'
+import test from 'ava'
+import Database from 'better-sqlite3'
+import { ChangeCapture, Sink, type ChangeCaptureOptions } from '../../../connectors/index.js'
+import type { Fields } from '../../../index.js'
+import { SimRandom } from '../../../sim/random.js'
+import { startCluster } from '../../support/cluster.js'
+import { describeSeed, pickSeed } from '../../support/ports.js'
+import { numbersBelow, through } from '../common/pipelines.js'
+
+const SKUS = 12
+const TABLES: ChangeCaptureOptions['tables'] = {
+  products: { key: 'sku', fields: { name: 'value' } },
+  prices: { key: 'sku', fields: { price: 'value' } },
+  reviews: { key: 'sku', id: 'id', children: { stars: 'value' } },
+  sales: { key: 'sku', id: 'id', counters: { sold: 'value' }, sets: { sizes: 'value' } }
+}
+
+/** @returns its events: a snapshot, and a stream that begins before it */
+function runDatabase (db: Database.Database, random: SimRandom): unknown[] {
+  db.exec('CREATE TABLE log (lsn integer PRIMARY KEY, name text, op text, before text, after text)')
+  const rowOf = (it: string) =>
+    `json_object('id', ${it}.id, 'sku', ${it}.sku, 'value', ${it}.value)`
+  for (const [name, { id }] of Object.entries(TABLES)) {
+    db.exec(
+      `CREATE TABLE ${name} (id integer PRIMARY KEY, sku int ${id ? '' : 'UNIQUE'}, value int)`
+    )
+    for (const [verb, op] of [['INSERT', 'c'], ['UPDATE', 'u'], ['DELETE', 'd']]) {
+      const [before, after] = [op === 'c' ? 'NULL' : rowOf('old'),
+        op === 'd' ? 'NULL' : rowOf('new')]
+      db.exec(`CREATE TRIGGER ${name}_${op} AFTER ${verb} ON ${name} BEGIN
+        INSERT INTO log VALUES (NULL, '${name}', '${op}', ${before}, ${after}); END`)
+    }
+  }
+  const change = (): void => {
+    const name = Object.keys(TABLES)[random.int(0, 3)]
+    const [id, sku, value] = [random.int(1, 30), random.int(0, SKUS - 1), random.int(1, 9)]
+    db.exec(
+      [
+        `INSERT OR IGNORE INTO ${name} VALUES (${id}, ${sku}, ${value})`,
+        `UPDATE ${name} SET value = ${value} WHERE id = ${id}`,
+        `UPDATE OR IGNORE ${name} SET sku = ${sku} WHERE id = ${id}`,
+        `DELETE FROM ${name} WHERE id = ${id}`
+      ][name === 'sales' ? 0 : random.int(0, 3)] as string
+    )
+  }
+  for (let i = 0; i < 300; i++) change()
+  const lsn = db.prepare<[], number>('SELECT max(lsn) FROM log').pluck().get() ?? 0
+  const snapshot = Object.keys(TABLES).flatMap(table =>
+    db.prepare(`SELECT * FROM ${table}`).all().map(after => ({
+      op: 'r',
+      after,
+      source: { table, lsn }
+    }))
+  )
+  for (let i = 0; i < 400; i++) change()
+  const log = db.prepare<[number], Record<string, string>>('SELECT * FROM log WHERE lsn > ?')
+  return [...snapshot, ...log.all(lsn - 30).map(({ op, name, before, after, lsn: at }) => ({
+    payload: {
+      op,
+      before: JSON.parse(before ?? 'null'),
+      after: JSON.parse(after ?? 'null'),
+      source: { table: name, lsn: at }
+    }
+  }))]
+}
+
+function recordOf (db: Database.Database, sku: number): Fields | undefined {
+  const rows = (table: string) =>
+    db.prepare<[number], { id: number, value: number }>(`SELECT * FROM ${table} WHERE sku = ?`).all(
+      sku
+    )
+  const sold = rows('sales').map(({ value }) => value)
+  const fields = [
+    ...rows('products').map(({ value }) => ['name', value]),
+    ...rows('prices').map(({ value }) => ['price', value]),
+    ...rows('reviews').map(({ id, value }) => [`stars:${id}`, value]),
+    ...sold.length === 0
+      ? []
+      : [['sold', sold.reduce((a, b) => a + b)], ['sizes',
+        [...new Set(sold)].sort((a, b) => a - b)]]
+  ]
+  return fields.length === 0 ? undefined : Object.fromEntries(fields)
+}
+
+for (const overload of ['wait', 'coalesce'] as const) {
+  test(`repeated events in any order end as the tables, under '${overload}' (SPEC P8)`, async t => {
+    const [seed, db] = [pickSeed(), new Database(':memory:')]
+    t.log(describeSeed(seed))
+    const random = new SimRandom(seed)
+    const events = runDatabase(db, random)
+    const cluster = await startCluster(t, ['a', 'b'], { seed })
+    const shuffled = () =>
+      events.map(event => ({ event, at: random.int(0, 1e9) })).sort((a, b) => a.at - b.at).map(it =>
+        it.event
+      )
+    await cluster.time.wait(Promise.all(['a', 'b'].map(node => {
+      const sink = new Sink(cluster.cache(node), { overload, maxInFlight: 20, ack: 'all' })
+      return pipeline(shuffled(), new ChangeCapture({ tables: TABLES }), sink)
+    })))
+    const found = await cluster.time.wait(
+      cluster.cache('a').getMany(numbersBelow(SKUS).map(String))
+    )
+    t.deepEqual(found, numbersBelow(SKUS).map(sku => recordOf(db, sku)))
+  })
+}
+
+test('other tables, heartbeats and values that an update left out are passed over', async t => {
+  const capture = new ChangeCapture({
+    tables: { 'shop.products': { key: 'id', fields: ['a', 'b'] } }
+  })
+  const source = { db: 'shop', table: 'products', file: 'binlog.000002', pos: 4 }
+  const events = await through([
+    { ts_ms: 1 },
+    { payload: null },
+    { op: 'c', after: {}, source: { ...source, table: 'other' } },
+    { op: 'u', after: { id: 1, a: null, b: '__debezium_unavailable_value' }, source }
+  ], capture)
+  t.deepEqual(events, [{ key: '1', fields: { a: null }, sequence: (2 * 2 ** 32 + 4) * 2 + 2 }])
+  t.like(capture.counts, { captured: 1, ignored: 3 })
+})
+
+test('events and mappings that cannot work are refused by name', async t => {
+  const source = { table: 'sales', lsn: 1 }
+  for (
+    const [event, message] of [
+      [{ op: 't', source }, /cannot be applied/],
+      [{ op: 'd', before: { id: 1, sku: 1 }, source }, /use children/],
+      [{ op: 'd', before: { id: 1 }, source: { ...source, table: 'reviews' } }, /sku/],
+      [{ op: 'c', after: {}, source: { table: 'sales' } }, /position/]
+    ] as const
+  ) await t.throwsAsync(through([event], new ChangeCapture({ tables: TABLES })), { message })
+  const tables = { a: { key: 'id', fields: ['name'] }, b: { key: 'id', fields: ['name'] } }
+  t.throws(() => new ChangeCapture({ tables }), { message: /name of b is a field of a too/ })
+})

@@ -1,0 +1,52 @@
+/** Files as the two ends of a pipeline. */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import test, { type ExecutionContext } from 'ava'
+import { FileSink, FileSource } from '../../../connectors/index.js'
+import { markOf, through } from '../common/pipelines.js'
+
+function pathOf (t: ExecutionContext, name: string, text?: string): string {
+  const folder = mkdtempSync(join(tmpdir(), 'millpond-file-streams-'))
+  t.teardown(() => rmSync(folder, { recursive: true }))
+  if (text !== undefined) writeFileSync(join(folder, name), text)
+  return join(folder, name)
+}
+
+test('a CSV is read back as it was written, with one header for two runs (SPEC P10)', async t => {
+  const path = pathOf(t, 'rows.csv')
+  const texts = ['a,b', 'a"b', 'a\nb', 'a\rb', '']
+  for (const key of ['1', '2']) {
+    await pipeline(
+      texts.map(text => ({ key, fields: { text } })),
+      new FileSink(path, { columns: ['key', 'text'] })
+    )
+  }
+  const events = ['1', '2'].flatMap(key => texts.map(text => ({ key, fields: { text } })))
+  t.deepEqual(await through(new FileSource(path, { key: 'key' })), events)
+})
+
+test('a mark is committed behind its lines, which are joined to no cut one (SPEC P10)', async t => {
+  const path = pathOf(t, 'rows.ndjson', '{"cut')
+  t.plan(1)
+  const mark = markOf(() =>
+    t.is(readFileSync(path, 'utf8'), '{"cut\n{"bytes":{"base64":"AQ=="}}\n')
+  )
+  await pipeline([{ bytes: Buffer.of(1) }, mark, { n: 2 }], new FileSink(path))
+})
+
+test('a file that cannot be written commits no mark (SPEC P10)', async t => {
+  const sink = new FileSink(join(pathOf(t, 'no folder'), 'rows.ndjson'))
+  await t.throwsAsync(pipeline([{ n: 1 }, markOf(() => t.fail())], sink), {
+    code: 'OUTPUT_UNWRITABLE'
+  })
+})
+
+test('a bad row ends the stream with its line, unless somebody is told', async t => {
+  const path = pathOf(t, 'rows.ndjson', '{"n":1}\n{"cut\n{"n":3}\n')
+  await t.throwsAsync(through(new FileSource(path)), { message: /^line 2 of / })
+  const lines: number[] = []
+  const rows = await through(new FileSource(path, { onBadRow: ({ line }) => lines.push(line) }))
+  t.deepEqual([rows, lines], [[{ n: 1 }, { n: 3 }], [2]])
+})

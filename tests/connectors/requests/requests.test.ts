@@ -1,0 +1,87 @@
+/** Requesters and responders, each in a process of its own. All times are virtual. */
+import test, { type ExecutionContext } from 'ava'
+import { Requester, Responder, type Respond } from '../../../connectors/index.js'
+import { pause } from '../../../engine/base/pause.js'
+import { Cluster } from '../../support/cluster.js'
+import { numbersBelow, through } from '../common/pipelines.js'
+
+async function open (t: ExecutionContext) {
+  const cluster = new Cluster(t)
+  const caches = { asked: { shards: 8, replicas: 2 }, answered: { shards: 8, replicas: 2 } }
+  await Promise.all(['a', 'b'].map(name => cluster.startNode(name, { caches })))
+  const cachesOf = async (name: string) => {
+    const client = await cluster.connect(name)
+    return { requests: client.cache('asked'), responses: client.cache('answered') }
+  }
+  return {
+    cluster,
+    time: cluster.time,
+    sleep: (ms: number) => pause(cluster.time.ports('test').timers, ms),
+    requester: async (name: string, as = name) => new Requester(await cachesOf(name), { name: as }),
+    responder: async (name: string, respond: Respond) =>
+      new Responder(await cachesOf(name), {}, respond)
+  }
+}
+
+test('two requesters are given their own answers by two responders (SPEC P9)', async t => {
+  const { time, requester, responder } = await open(t)
+  const responders = [await responder('r1', it => it), await responder('r2', it => it)]
+  await time.advance(3000)
+  const asking = [await requester('q'), await requester('q1')].map(async (it, by) => {
+    const requests = numbersBelow(100).map(n => ({ by, n }))
+    t.deepEqual(
+      await through(requests, it.stream()),
+      requests.map(request => ({ request, response: request }))
+    )
+  })
+  await time.wait(Promise.all(asking))
+  const answered = responders.map(({ counts }) => counts.answered)
+  t.true(answered.every(count => count > 0))
+  t.is(answered.reduce((a, b) => a + b), 200)
+})
+
+test('a repeat of an id calls no function, also from the next process (SPEC P9)', async t => {
+  const { time, requester, responder } = await open(t)
+  let calls = 0
+  await responder('r', ({ fails }) => fails === true ? Promise.reject(new Error('no')) : ++calls)
+  for (const name of ['q1', 'q2']) {
+    const it = await requester(name, 'shop')
+    t.deepEqual(await time.wait(Promise.all([1, 2].map(() => it.request({ n: 1 }, { id: 'x' })))), [
+      1,
+      1
+    ])
+    await t.throwsAsync(time.wait(it.request({ fails: true })), { code: 'RESPONDER_FAILED' })
+  }
+})
+
+test('a late answer is counted, and an expired request is not begun (SPEC P9)', async t => {
+  const { time, sleep, requester, responder } = await open(t)
+  const it = await requester('q')
+  const timesOut = (n: number) =>
+    t.throwsAsync(time.wait(it.request({ n }, { timeoutMs: 800 })), { code: 'TIMEOUT' })
+  await timesOut(1)
+  const slow = await responder('r', () => sleep(2000).then(() => 'late'))
+  await time.advance(3000)
+  await timesOut(2)
+  await time.advance(5000)
+  t.like(it.counts, { timedOut: 2, late: 1, inFlight: 0 })
+  t.is(slow.counts.answered, 1)
+})
+
+test('a request outlasts the death of its responder and of a node (SPEC P9)', async t => {
+  const { cluster, time, requester, responder } = await open(t)
+  let isCalled = false
+  await responder('r1', () => new Promise(() => isCalled = true))
+  const answer = (await requester('q')).request({ n: 1 }, { timeoutMs: 60_000 })
+  await time.until(() => isCalled, 'the call')
+  for (const name of ['r1', 'a']) cluster.kill(name)
+  await responder('r2', () => 'second')
+  t.is(await time.wait(answer), 'second')
+})
+
+test('requests that wait end with their requester', async t => {
+  const { time, requester } = await open(t)
+  const it = await requester('q')
+  const ended = t.throwsAsync(it.request({ n: 1 }), { code: 'CLOSED' })
+  await time.wait(Promise.all([it.close(), ended]))
+})

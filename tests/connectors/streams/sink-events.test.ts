@@ -1,0 +1,83 @@
+/** Marks, rows, other events than puts, and what becomes of those that fail. */
+import { pipeline } from 'node:stream/promises'
+import test, { type ExecutionContext } from 'ava'
+import { Sink, type SinkOptions } from '../../../connectors/index.js'
+import type { Fields } from '../../../index.js'
+import { startCluster } from '../../support/cluster.js'
+import { markOf } from '../common/pipelines.js'
+
+async function open (t: ExecutionContext, options: SinkOptions = {}) {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  const [cache, { time, network }] = [await cluster.client('far'), cluster]
+  const sink = new Sink(cache, options)
+  const run = (events: readonly unknown[]) => time.wait(pipeline(events, sink))
+  return { time, network, sink, run, get: (key: string) => time.wait(cache.get(key)) }
+}
+
+const put = (n: number) => ({ key: `k${n}`, fields: { n } })
+
+test('a mark is committed behind all earlier events, and before later ones (SPEC P1)', async t => {
+  const { sink, run } = await open(t)
+  const seen: unknown[] = []
+  const mark = () => markOf(() => seen.push([sink.counts.written, sink.counts.inFlight]))
+  await run([put(1), put(2), mark(), mark(), put(3), mark()])
+  t.deepEqual(seen, [[2, 0], [2, 0], [3, 0]])
+  t.is(sink.counts.waiting, 0)
+})
+
+for (const onFailed of ['fail', 'skip'] as const) {
+  test(`no mark is committed behind a lost event under '${onFailed}' (SPEC P1)`, async t => {
+    const { network, run } = await open(t, { onFailed })
+    network.setFaults({ loss: 1 })
+    await t.throwsAsync(run([put(1), markOf(() => t.fail('committed'))]))
+  })
+}
+
+test('a flush waits for the events before it, and fails with the sink', async t => {
+  const { time, sink } = await open(t)
+  sink.on('error', () => {})
+  sink.write(put(1))
+  await time.wait(sink.flush())
+  t.is(sink.counts.written, 1)
+  sink.write({ key: '', fields: { n: 1 } })
+  await t.throwsAsync(time.wait(sink.flush()), { message: /key/ })
+})
+
+for (const overload of ['wait', 'coalesce'] as const) {
+  test(`events of all kinds keep their order under '${overload}' (SPEC K11)`, async t => {
+    const { run, get } = await open(t, { overload, maxInFlight: 1 })
+    await run([
+      put(1),
+      { key: 'k1', deleted: true },
+      ...[1, 2].map(by => ({ key: 'k1', increment: 'views', by })),
+      ...[5, 5].map(by => ({ key: 'k1', increment: 'views', by, id: 'once' })),
+      { key: 'k1', addTo: 'tags', elements: ['a'] },
+      ...[7, 9, 8].map(sequence => ({ key: 'k1', fields: { price: sequence, old: 1 }, sequence })),
+      { key: 'k1', fields: { old: undefined }, sequence: 10 }
+    ])
+    t.deepEqual(await get('k1'), { views: 8, tags: ['a'], price: 9 })
+  })
+}
+
+test('rows are ordered by a column of times, or of sequence numbers', async t => {
+  const dated = await open(t, { columns: { key: 'id', at: 'on' } })
+  await dated.run(['2021-01-02', '2021-01-01'].map(on => ({ id: 7, on })))
+  t.deepEqual(await dated.get('7'), { on: '2021-01-02' })
+  const numbered = await open(t, { columns: { key: 'id', sequence: 'lsn' }, onFailed: 'skip' })
+  await numbered.run([{ id: 'k', lsn: 2, n: 2 }, { id: 'k', lsn: 1, n: 1 }, { id: 'k', n: 3 }])
+  t.deepEqual(await numbered.get('k'), { n: 2 })
+  t.like(numbered.sink.counts, { written: 2, failed: 1 })
+})
+
+test('each event that is refused becomes a dead letter, and the others go on', async t => {
+  const letters: Fields[] = []
+  const { run, get } = await open(t, {
+    onFailed: { replace: async (_: string, letter: Fields) => letters.push(letter) }
+  })
+  await run([put(1), { key: 'k1', increment: 'n' }, { fields: {} }, put(2)])
+  t.deepEqual(letters.map(({ code, event }) => `${code} ${event}`).sort(), [
+    ' {"fields":{}}',
+    'FIELD_KIND {"key":"k1","increment":"n"}'
+  ])
+  t.deepEqual(await get('k2'), { n: 2 })
+})
