@@ -24,7 +24,7 @@ export interface DatabaseSinkOptions<T, Tx> {
   readonly name: string
   /**
    * Makes the effects of the items since the last mark. It is not called without items or
-   * `mark.resets`. Where it throws, nothing is stored and the sink fails.
+   * `mark.resets`. It must not end the transaction. Where it throws, the sink fails.
    */
   readonly write: (items: readonly T[], tx: Tx, mark: Mark) => unknown
 }

@@ -18,8 +18,8 @@ export interface CursorDatabase<Tx> {
    */
   claim(by: CursorOwner, shards: readonly number[]): Promise<string[]>
   /**
-   * In one transaction: stores the cursors of those shards that are still the owner's, and does
-   * the work, which is told these shards. Where anything throws, nothing is stored.
+   * In one transaction: does the work, which is told the shards of `cursors` that are still the
+   * owner's, and stores the cursors of these. Where anything throws, nothing is stored.
    */
   store(
     by: CursorOwner,
@@ -32,3 +32,9 @@ export interface CursorDatabase<Tx> {
 export const CURSOR_TABLE = `CREATE TABLE IF NOT EXISTS millpond_cursors (
   name text NOT NULL, shard integer NOT NULL, owner text NOT NULL, cursor text,
   PRIMARY KEY (name, shard))`
+
+/**
+ * Around the work. The second fails where the work has ended the transaction, and in PostgreSQL
+ * where a statement has failed unseen. A commit would raise no error then.
+ */
+export const [BEFORE_WORK, AFTER_WORK] = ['SAVEPOINT millpond_write', 'RELEASE millpond_write']

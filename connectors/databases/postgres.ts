@@ -3,13 +3,12 @@
  * Rows are locked in the order of their shards, so a claim and a store never wait for each other.
  */
 import { assertCalls } from '../../engine/checks/has-calls.js'
-import { ConfigError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
-import { CURSOR_TABLE, type CursorDatabase } from './database.js'
+import { AFTER_WORK, BEFORE_WORK, CURSOR_TABLE, type CursorDatabase } from './database.js'
 
 /** A Client of pg is one. A Pool is none: a transaction needs one connection. */
 export interface PostgresConnection {
-  query(sql: string, values?: unknown[]): Promise<{ rows: unknown[], command: string }>
+  query(sql: string, values?: unknown[]): Promise<{ rows: unknown[] }>
 }
 
 /** Two that create the table at once would fail. */
@@ -42,11 +41,11 @@ export function postgresDatabase<C extends PostgresConnection> (db: C): CursorDa
       try {
         await db.query(BEGIN)
         const { rows } = await db.query(LOCK, [name, owner, shards])
-        await db.query(STORE, [name, owner, shards, [...cursors.values()]])
+        await db.query(BEFORE_WORK)
         await work(db, new Set((rows as Array<{ shard: number }>).map(({ shard }) => shard)))
-        // Behind a statement that failed, a commit rolls back without an error.
-        if ((await db.query('COMMIT')).command === 'COMMIT') return
-        throw new ConfigError('a statement of write has failed: await each, and let its error pass')
+        await db.query(AFTER_WORK)
+        await db.query(STORE, [name, owner, shards, [...cursors.values()]])
+        await db.query('COMMIT')
       } catch (error) {
         await db.query('ROLLBACK').catch(() => {}) // the connection may be gone
         throw error

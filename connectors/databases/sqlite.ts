@@ -1,6 +1,6 @@
 /** Cursors in the program's SQLite database. It imports no driver: the program has opened one. */
 import { assertCalls } from '../../engine/checks/has-calls.js'
-import { CURSOR_TABLE, type CursorDatabase } from './database.js'
+import { AFTER_WORK, BEFORE_WORK, CURSOR_TABLE, type CursorDatabase } from './database.js'
 
 /** A Database of better-sqlite3 is one. */
 export interface SqliteConnection {
@@ -11,6 +11,8 @@ export interface SqliteConnection {
 const CLAIM = `INSERT INTO millpond_cursors (name, owner, shard)
   SELECT ?, ?, value FROM json_each(?) WHERE true
   ON CONFLICT (name, shard) DO UPDATE SET owner = excluded.owner RETURNING cursor`
+const OWNED = `SELECT shard FROM millpond_cursors
+  WHERE name = ? AND owner = ? AND shard IN (SELECT value FROM json_each(?))`
 const STORE = `UPDATE millpond_cursors SET cursor = given.value FROM json_each(?) AS given
   WHERE name = ? AND owner = ? AND shard = CAST(given.key AS integer) RETURNING shard`
 
@@ -30,11 +32,12 @@ export function sqliteDatabase<C extends SqliteConnection> (db: C): CursorDataba
     async store ({ name, owner }, cursors, work) {
       db.exec('BEGIN IMMEDIATE')
       try {
-        const rows = db.prepare(STORE).all(JSON.stringify(Object.fromEntries(cursors)), name, owner)
-        await work(
-          db,
-          new Set((rows as Array<{ shard: number | bigint }>).map(({ shard }) => Number(shard)))
-        )
+        const rows = db.prepare(OWNED).all(name, owner, JSON.stringify([...cursors.keys()]))
+        const owned = (rows as Array<{ shard: number | bigint }>).map(({ shard }) => Number(shard))
+        db.exec(BEFORE_WORK)
+        await work(db, new Set(owned))
+        db.exec(AFTER_WORK)
+        db.prepare(STORE).all(JSON.stringify(Object.fromEntries(cursors)), name, owner)
         db.exec('COMMIT')
       } catch (error) {
         rollBack(db)

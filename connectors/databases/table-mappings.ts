@@ -11,6 +11,8 @@ export type OfRow<T> = string | ((row: Fields) => T)
 export interface TableMapping {
   /** The key of the record that a row belongs to. A row with null there belongs to none. */
   readonly key: OfRow<string | number | null>
+  /** Whether a deleted row may have a null key. Default false: that shows a `before` with gaps. */
+  readonly nullableKey?: boolean
   /** For a table with one row for each record: its columns, or by field the column. */
   readonly fields?: readonly string[] | Readonly<Record<string, OfRow<Value>>>
   /** For a table with many rows for each record: its primary key. The next three need it. */
@@ -30,6 +32,7 @@ type NamedColumns = ReadonlyArray<readonly [name: string, of: OfRow<Value> | 1]>
 
 export type CheckedTable =
   & Pick<TableMapping, 'key' | 'id'>
+  & { readonly nullableKey: boolean }
   & Readonly<Record<'fields' | 'children' | 'counters' | 'sets', NamedColumns>>
 
 export function nameOfChild (name: string, id = ''): string {
@@ -64,9 +67,9 @@ export function checkTables (tables: unknown): Map<string, CheckedTable> {
 }
 
 function checkTable (table: string, given: unknown): CheckedTable {
-  const { key, id, ...parts } = knownOptions(
+  const { key, id, nullableKey = false, ...parts } = knownOptions(
     given as TableMapping,
-    ['key', 'fields', 'id', 'children', 'counters', 'sets'],
+    ['key', 'nullableKey', 'fields', 'id', 'children', 'counters', 'sets'],
     `table ${table}`
   )
   const assertOfRow = (name: string, of: unknown): void => {
@@ -92,5 +95,5 @@ function checkTable (table: string, given: unknown): CheckedTable {
   if (fields.length + children.length + counters.length + sets.length === 0) {
     throw new ConfigError(`table ${table} has no fields, children, counters or sets`)
   }
-  return { key, ...id !== undefined && { id }, fields, children, counters, sets }
+  return { key, nullableKey, ...id !== undefined && { id }, fields, children, counters, sets }
 }

@@ -4,17 +4,21 @@
  *
  *   invariants   a mark is committed once the lines before it are on the disk
  */
-import { open, type FileHandle } from 'node:fs/promises'
 import { Writable } from 'node:stream'
 import { stringify } from 'csv-stringify/sync'
 import { asError, messageOf } from '../../engine/base/thrown.js'
 import type { Fields } from '../../engine/base/values.js'
+import { Semaphore } from '../../engine/calls/semaphore.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
+import type { Timer } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
+import { systemPorts } from '../../node/system-ports.js'
 import { Mark } from '../common/mark.js'
 import { knownOptions } from '../common/options.js'
 import { callBackAfter, type StreamCallback } from '../common/stage.js'
+import { openToAppend, type AppendedFile } from './appending.js'
 import { formatOf } from './file-source.js'
 import { jsonFields } from './json-fields.js'
 import { OutputError } from './output-error.js'
@@ -25,19 +29,20 @@ export interface FileSinkOptions {
   readonly format?: RowFormat
   /**
    * Of a CSV, which needs them. A column is that of the item, or else of its `fields`. Lists and
-   * objects are written as JSON. An empty file gets a header.
+   * objects are written as JSON. An empty file gets a header, and any other must have this one.
    */
   readonly columns?: readonly string[]
 }
-
-const NEWLINE = 0x0a
 
 /** Takes plain objects, such as the records of a Source. It fails with OUTPUT_UNWRITABLE. */
 export class FileSink extends Writable {
   readonly counts = { written: 0, waiting: 0 }
   readonly #path: string
   readonly #columns: readonly string[] | undefined
-  #file: FileHandle | undefined
+  readonly #writes = new Semaphore(1)
+  #open: AppendedFile | undefined
+  #failure: OutputError | undefined
+  #timer: Timer | undefined
   #text = ''
 
   /** @throws TypeError, ConfigError */
@@ -65,6 +70,9 @@ export class FileSink extends Writable {
       return goOn(asError(error))
     }
     this.counts.waiting++
+    this.#timer ??= systemPorts.timers.after(intervals.markEveryMs, () => {
+      callBackAfter(this.#store(false), error => error && this.destroy(error))
+    })
     if (this.#text.length < limits.maxFileChunkCharacters) goOn()
     else callBackAfter(this.#store(false), goOn)
   }
@@ -74,7 +82,7 @@ export class FileSink extends Writable {
   }
 
   override _destroy (error: Error | null, destroyed: StreamCallback): void {
-    callBackAfter(this.#file?.close(), own => destroyed(error ?? own))
+    callBackAfter(this.#close(), own => destroyed(error ?? own))
   }
 
   #lineOf (item: unknown): string {
@@ -86,29 +94,40 @@ export class FileSink extends Writable {
     return csvLine(this.#columns.map(name => Object.hasOwn(all, name) ? all[name] : null))
   }
 
-  async #store (isDurable: boolean): Promise<void> {
+  /** The lines that it has taken are written, also where another stream has failed. */
+  async #close (): Promise<void> {
     try {
-      const file = this.#file ?? await this.#open()
-      await file.appendFile(this.#text)
-      if (isDurable && (await file.stat()).isFile()) await file.datasync()
-    } catch (error) {
-      throw new OutputError(`writing ${this.#path} failed: ${messageOf(error)}`, error)
+      if (this.counts.waiting > 0) await this.#store(false)
+    } finally {
+      await this.#writes.run(async () => await this.#open?.file.close())
     }
-    this.#text = ''
-    this.counts.written += this.counts.waiting
-    this.counts.waiting = 0
   }
 
-  /** A kill may have cut the last line. The next one must not be joined to it. */
-  async #open (): Promise<FileHandle> {
-    const file = this.#file = await open(this.#path, 'a+')
-    if (this.destroyed) await file.close()
-    const { size } = await file.stat()
-    if (size === 0) this.#text = (this.#columns ? csvLine(this.#columns) : '') + this.#text
-    else if ((await file.read(Buffer.alloc(1), 0, 1, size - 1)).buffer[0] !== NEWLINE) {
-      this.#text = `\n${this.#text}`
+  #store (isDurable: boolean): Promise<void> {
+    this.#timer?.cancel()
+    this.#timer = undefined
+    return this.#writes.run(async () => {
+      if (this.#failure !== undefined) throw this.#failure
+      try {
+        await this.#append(isDurable)
+      } catch (error) {
+        const message = `writing ${this.#path} failed: ${messageOf(error)}`
+        throw this.#failure = new OutputError(message, error)
+      }
+    })
+  }
+
+  async #append (isDurable: boolean): Promise<void> {
+    if (this.#open === undefined) {
+      this.#open = await openToAppend(this.#path, this.#columns && csvLine(this.#columns))
+      this.#text = this.#open.opening + this.#text
     }
-    return file
+    const [{ file, isRegular }, text, lines] = [this.#open, this.#text, this.counts.waiting]
+    this.#text = ''
+    await file.appendFile(text)
+    if (isDurable && isRegular) await file.datasync()
+    this.counts.written += lines
+    this.counts.waiting -= lines
   }
 }
 
@@ -123,5 +142,6 @@ function withBytes (
 }
 
 function csvLine (cells: readonly unknown[]): string {
-  return stringify([[...cells]], { cast: { boolean: String }, quoted_match: /^$|\r/ })
+  const line = stringify([[...cells]], { cast: { boolean: String }, quoted_match: /^$|\r/ })
+  return line === '\n' ? '""\n' : line // an empty line is no row
 }

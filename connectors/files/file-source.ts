@@ -46,6 +46,11 @@ export class FileSource extends Readable {
     })
   }
 
+  /** As that of a Stage, for web streams. */
+  override read (size?: number): ReturnType<Readable['read']> {
+    return this.destroyed ? null : super.read(size)
+  }
+
   override _read (): void {
     this.#next().then(item => this.push(item), (error: unknown) => this.destroy(asError(error)))
   }

@@ -59,5 +59,6 @@ export function checkMapOptions<In, Out> (given: ByKeyOptions<In, Out> | ByQuery
   assertTimeout(timeoutMs)
   assertOneOf('miss', miss, ['null', 'error'])
   if (ttlMs !== undefined && load === undefined) throw new TypeError('ttlMs needs a load')
-  return { ...options, miss, limit, timeoutMs, attempts, backoffMs }
+  const lanes = options.order === 'key' && key !== null && { orderKey: options.orderKey ?? key }
+  return { ...options, ...lanes, miss, limit, timeoutMs, attempts, backoffMs }
 }

@@ -32,7 +32,7 @@ export class NotFoundError extends MillpondError {
   }
 }
 
-/** `reads` are calls of getMany and query; `misses` count before a load. */
+/** `reads` are calls of get, getMany and query; `misses` count before a load. */
 export type AsyncMapCounts = Readonly<
   Record<
     | 'mapped'
@@ -80,7 +80,8 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
 
   get counts (): AsyncMapCounts {
     const { queries, ...own } = this.#counts
-    const [reads, nearHits] = [this.#lookups.reads + queries, this.#near?.counts.hits ?? 0]
+    const { hits: nearHits = 0, misses: singles = 0 } = this.#near?.counts ?? {}
+    const reads = this.#lookups.reads + queries + singles
     const loads = this.#loads?.counts ?? { loads: 0, failedWriteBacks: 0 }
     return { ...this.tally, ...own, reads, nearHits, ...loads }
   }
@@ -128,7 +129,7 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
     const loads = this.#loads
     const loading = loads?.underWay(key)
     if (loading !== undefined) return await loading
-    const { timeoutMs } = this.#options
+    const [{ timeoutMs }, askedMs] = [this.#options, this.#ports.clock.wallMs()]
     let record = await this.#near?.get(key, { timeoutMs, signal: this.#ending.signal })
     // A near cache hears of a record that was just loaded only some milliseconds later.
     if (record === undefined && (this.#near === undefined || loads !== undefined)) {
@@ -136,7 +137,7 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
     }
     if (record !== undefined) return record
     this.#counts.misses++
-    return await loads?.load(key)
+    return await loads?.load(key, askedMs)
   }
 
   async #query (where: Where): Promise<CacheRecord[]> {

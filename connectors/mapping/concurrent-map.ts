@@ -15,8 +15,8 @@ export interface OrderOptions<In> {
    * there. `'key'` keeps the order of those with one `orderKey`.
    */
   readonly order?: 'input' | 'any' | 'key'
-  /** Default: the `key` of the item. */
-  readonly orderKey?: (item: In) => string | number
+  /** Default: the key that the item looks up, where it has one. */
+  readonly orderKey?: (item: In) => string | number | undefined
   /** Items that are open at once, from 1 up. Default 1,024. */
   readonly capacity?: number
   /**
@@ -46,13 +46,12 @@ export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
     assertOneOf('order', order, ['input', 'any', 'key'])
     assertCounts({ capacity })
     assertFunctions({ orderKey, onFailed })
-    if (orderKey !== undefined && order !== 'key') {
-      throw new TypeError("orderKey needs order: 'key'")
+    if ((orderKey !== undefined) !== (order === 'key')) {
+      throw new TypeError("orderKey and order: 'key' need each other")
     }
     this.#capacity = capacity ?? limits.maxOpenItems
     this.#onFailed = onFailed
-    const keyOf = orderKey ?? ((item: In) => (item as { readonly key?: unknown }).key)
-    this.#laneOf = order === 'key' ? keyOf : order === 'any' ? () => ({}) : () => null
+    this.#laneOf = orderKey ?? (order === 'any' ? () => ({}) : () => null)
   }
 
   protected abstract resultOf (item: In): Promise<Out | undefined>

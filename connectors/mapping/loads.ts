@@ -4,7 +4,7 @@
  *   a key   --a miss--> loading --its record--> being written --> (forgotten)
  *
  *   invariants   a key has one load at a time, until the cache has its record
- *                the record is dated when its load began, so later writes and deletes win over it
+ *                the record is dated before its miss, so later writes and deletes win over it
  */
 import { checkFields, type Fields } from '../../engine/base/values.js'
 import { unlessAborted } from '../../engine/calls/call.js'
@@ -39,17 +39,19 @@ export class Loads {
     return this.#underWay.get(key)
   }
 
-  /** @throws TimeoutError, AbortedError, as put for its fields, and what the loader throws */
-  load (key: string): Promise<Fields | undefined> {
+  /**
+   * @param at when the lookup began that has missed
+   * @throws TimeoutError, AbortedError, as put for its fields, and what the loader throws
+   */
+  load (key: string, at: number): Promise<Fields | undefined> {
     const loading = this.#underWay.get(key) ??
-      this.#loadAndWrite(key).finally(() => this.#underWay.delete(key))
+      this.#loadAndWrite(key, at).finally(() => this.#underWay.delete(key))
     this.#underWay.set(key, loading)
     return loading
   }
 
-  async #loadAndWrite (key: string): Promise<Fields | undefined> {
-    const { cache, ports, timeoutMs, ttlMs, ending } = this.parts
-    const at = ports.clock.wallMs()
+  async #loadAndWrite (key: string, at: number): Promise<Fields | undefined> {
+    const { cache, timeoutMs, ttlMs, ending } = this.parts
     this.counts.loads++
     const loaded = await this.#inTime(key) ?? undefined
     if (loaded === undefined) return undefined

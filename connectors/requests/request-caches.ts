@@ -7,9 +7,9 @@ import { knownOptions, partsOfCache } from '../common/options.js'
 import { ConcurrentMap, ORDER_OPTIONS, type OrderOptions } from '../mapping/concurrent-map.js'
 
 export interface RequestCaches {
-  /** Its records are `{ request }`. */
+  /** Its records are `{ request, leftMs }`. */
   readonly requests: Cache
-  /** Its records are `{ response }` or `{ error }`. */
+  /** Its records are `{ answer: { response } }` or `{ answer: { error } }`. */
   readonly responses: Cache
 }
 

@@ -31,7 +31,7 @@ export interface RequesterOptions {
 }
 
 export interface RequestOptions extends CallOptions {
-  /** Requests of one name and id have one answer, as long as that is kept. Default: a new one. */
+  /** It is given the kept answer of an earlier request of its name and id. Default: a new one. */
   readonly id?: string
 }
 
@@ -107,11 +107,12 @@ export class Requester {
     this.counts.inFlight++
     if (signal?.aborted !== true) this.#send(key, record, timeoutMs, over.signal).catch(tell)
     try {
-      const answer = await unlessAborted(outcome, signal, 'maybe')
-      if (answer instanceof Error) throw answer
+      const told = await unlessAborted(outcome, signal, 'maybe')
+      if (told instanceof Error) throw told
       this.counts.answered++
-      if (typeof answer['error'] === 'string') throw new ResponderError(answer['error'])
-      return answer['response'] ?? null
+      const { error, response = null } = (told['answer'] ?? {}) as Fields
+      if (typeof error === 'string') throw new ResponderError(error)
+      return response
     } finally {
       timer.cancel()
       over.abort(OVER)
@@ -138,7 +139,7 @@ export class Requester {
       const pauseMs = handlerBackoffMs(intervals.requestAgainMs, times)
       const paused = pauseUnlessAborted(this.#timers, pauseMs, over)
       try {
-        await this.#requests.put(key, record, {
+        await this.#requests.put(key, { ...record, leftMs }, {
           ttlMs: leftMs,
           timeoutMs: Math.min(pauseMs, leftMs)
         })

@@ -2,12 +2,14 @@
  * Answers the requests of Requesters, as a member of a consumer group (SPEC P9). It looks for an
  * earlier answer first, so a request that comes again calls its function no second time.
  */
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { checkFields, type Fields, type Value } from '../../engine/base/values.js'
 import { assertCalls } from '../../engine/checks/has-calls.js'
 import { isPlainObject } from '../../engine/checks/plain.js'
 import type { Change } from '../../engine/changes.js'
 import { limits } from '../../engine/limits.js'
+import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
@@ -37,10 +39,12 @@ export interface ResponderOptions extends Pick<HandleOptions, 'member' | 'signal
 
 export class Responder {
   /** `repeated` were answered from the cache; `failed` are those whose function threw. */
-  readonly counts = { answered: 0, failed: 0, repeated: 0 }
+  readonly counts = { answered: 0, failed: 0, repeated: 0, expired: 0 }
   /** As that of a handling. */
   readonly ended: Promise<void>
+  readonly #requests: Cache
   readonly #responses: Cache
+  readonly #clock: Clock
   readonly #respond: Respond
   readonly #writing: { readonly ttlMs: number, readonly ack: WriteConcern }
   readonly #handling: Handling
@@ -49,7 +53,7 @@ export class Responder {
 
   /** @throws TypeError, ConfigError; ClosedError */
   constructor (caches: RequestCaches, options: ResponderOptions, respond: Respond) {
-    const { requests, responses } = checkCaches(caches, 'a Responder')
+    const { requests, responses, ports } = checkCaches(caches, 'a Responder')
     const { rememberMs = intervals.answerMemoryMs, ack = 'buffered', ...handling } = knownOptions(
       options,
       ['group', 'member', 'signal', 'concurrency', 'rememberMs', 'ack'],
@@ -57,7 +61,9 @@ export class Responder {
     )
     assertCounts({ rememberMs })
     assertCalls('the last argument of a Responder', respond, [])
+    this.#requests = requests
     this.#responses = responses
+    this.#clock = ports.clock
     this.#respond = respond
     this.#writing = { ttlMs: rememberMs, ack }
     void responses.putMany([], this.#writing) // throws what each put would
@@ -75,26 +81,39 @@ export class Responder {
   }
 
   /** Only the caches make it throw. The handling then tries again. */
-  async #answer ({ key, fields }: Change, signal: AbortSignal): Promise<void> {
-    const { request } = fields
+  async #answer (change: Change, signal: AbortSignal): Promise<void> {
+    const { key, fields, fields: { request } } = change
     if (!isPlainObject(request)) return // it has expired
-    const earlier = this.#unwritten.get(fields) ?? await this.#responses.get(key, { signal })
-    if (earlier !== undefined) this.counts.repeated++
-    const answer = earlier ?? await this.#call(request, key, signal)
-    this.#unwritten.set(fields, answer)
-    await this.#responses.put(key, answer, this.#writing)
+    let record = this.#unwritten.get(fields) ?? await this.#responses.get(key, { signal })
+    if (record !== undefined) this.counts.repeated++
+    else if (await this.#hasExpired(change, signal)) return void this.counts.expired++
+    else {
+      const fromMs = this.#clock.monotonicMs()
+      this.#unwritten.set(fields, record = await this.#call(request, key, signal))
+      // The shard may have moved during a long call. The answer that was first stands.
+      const isLong = this.#clock.monotonicMs() - fromMs >= intervals.requestAgainMs
+      if (isLong) record = await this.#responses.get(key, { signal }) ?? record
+    }
+    await this.#responses.put(key, record, this.#writing)
   }
 
+  /** While it has waited here. This clock may be wrong, so a holder has the last word. */
+  async #hasExpired ({ key, version, fields }: Change, signal: AbortSignal): Promise<boolean> {
+    const endMs = version / VERSION_UNITS_PER_MS + Number(fields['leftMs'])
+    return this.#clock.wallMs() >= endMs && !await this.#requests.has(key, { signal })
+  }
+
+  /** @returns the record of its answer: one field, so that two answers do not merge */
   async #call (request: Fields, key: string, signal: AbortSignal): Promise<Fields> {
     try {
       const response = await this.#respond(request, { key, signal }) ?? null
-      const answer = checkFields({ response }, limits)
+      const record = checkFields({ answer: { response } }, limits)
       this.counts.answered++
-      return answer
+      return record
     } catch (error) {
       if (signal.aborted) throw error // the next responder takes it
       this.counts.failed++
-      return { error: messageOf(error).toWellFormed() }
+      return { answer: { error: messageOf(error).toWellFormed() } }
     }
   }
 }

@@ -5,6 +5,7 @@
  *
  *   invariants   a mark stands at the end of a batch, because only a batch has a cursor
  */
+import { asError } from '../../engine/base/thrown.js'
 import type { ConsumedBatch } from '../../pubsub/consumer/options.js'
 import { mayBeAnswered } from '../../pubsub/requests/ask/request-client.js'
 import { Mark, type MarkFacts } from '../common/mark.js'
@@ -13,7 +14,10 @@ type EventTime = Pick<MarkFacts, 'watermarkMs' | 'isIdle'>
 
 export class Marks {
   made = 0
+  /** The number of the last mark that the nodes have. */
+  committed = 0
   failedCommits = 0
+  lastFailure: Error | undefined
   /** Since the last mark. */
   records = 0
   #done = 0
@@ -88,9 +92,12 @@ export class Marks {
   async #commit (batch: ConsumedBatch, number: number): Promise<boolean> {
     try {
       await batch.commit()
+      this.committed = Math.max(this.committed, number)
+      this.lastFailure = undefined
       return true
     } catch (error) {
       this.failedCommits++
+      this.lastFailure = asError(error)
       this.#isOwed = true
       if (!mayBeAnswered(error)) this.onError(error)
       return false

@@ -59,7 +59,7 @@ export function onFailedOf (
   else assertCalls('onFailed', given, ['replace'])
   if (given === 'fail') return undefined
   return (error, event) => {
-    if (error instanceof MillpondError && error.retryable) throw error
+    if (error instanceof MillpondError && (error.retryable || error.changed !== 'no')) throw error
     if (given === 'skip') return undefined
     const reason = messageOf(error).toWellFormed()
     const letter = { reason, code: errorCodeOf(error), event: textOfEvent(event) }

@@ -32,7 +32,8 @@ export interface SinkOptions extends Omit<PutOptions, 'at' | 'signal'> {
    *
    *   'fail'       the sink ends with the error. It puts the events that it has taken first, unless
    *                the error is `retryable`
-   *   'skip'       it is counted. A `retryable` error ends the sink all the same
+   *   'skip'       it is counted. An error that is `retryable`, or may have changed something, ends
+   *                the sink all the same
    *   a cache      as 'skip', and that takes `{ reason, code, event }` under a key of its own
    *   a function   is told; the error says whether the event may stand. A promise that it returns
    *                is awaited, and takes room as a put does. Where it throws, as 'fail'

@@ -6,8 +6,11 @@ import { CONSUME_OPTIONS, type ConsumeOptions } from '../../pubsub/consumer/opti
 import { assertCounts, knownOptions } from '../common/options.js'
 
 export interface SourceRecord extends Change {
-  /** Its event time in milliseconds since 1970: the latest `at` or time of a write in it. */
-  readonly at: number
+  /**
+   * Its event time in milliseconds since 1970: the latest `at` or time of a write in it. A delete
+   * of `knownKeys` has none.
+   */
+  readonly at: number | undefined
 }
 
 export interface SourceOptions extends Omit<ConsumeOptions, 'tellsCaughtUp'> {
@@ -21,7 +24,7 @@ export interface SourceOptions extends Omit<ConsumeOptions, 'tellsCaughtUp'> {
   readonly latenessMs?: number
   /**
    * The functions of `restore` and `knownKeys` are called once all marks are committed. The Source
-   * fails with TimeoutError where that takes longer. Default 600,000.
+   * fails with TimeoutError where that takes longer, and so does a `checkpoint`. Default 600,000.
    */
   readonly markTimeoutMs?: number
 }

@@ -75,14 +75,16 @@ export class Source<S extends Schema = Schema> extends Readable {
   /**
    * Sends a mark now. Do not await it in the loop that would have to take that mark.
    * @returns the mark, once it is committed; undefined where nothing was read yet
-   * @throws rejects with ClosedError where the Source has ended, or is destroyed before that
+   * @throws rejects as the commit of a batch; with TimeoutError after `markTimeoutMs`; with
+   *   ClosedError where the Source has ended, or is destroyed before the commit
    */
   async checkpoint (): Promise<Mark | undefined> {
     await Promise.resolve() // a listener of 'data' calls it in the middle of a batch
     if (this.#hasEnded || this.destroyed) throw new ClosedError('the source')
     const mark = this.#mark()
-    await this.#marks.allDone()
-    if (this.readableAborted) throw new ClosedError('the source')
+    const { made } = this.#marks
+    await this.#inTime(this.#marks.allDone())
+    if (this.#marks.committed < made) throw this.#marks.lastFailure ?? new ClosedError('the source')
     return mark
   }
 
@@ -91,6 +93,11 @@ export class Source<S extends Schema = Schema> extends Readable {
     this.#isStopped = true
     this.#batches?.return().catch((error: unknown) => this.#fail(error))
     this.#resume?.()
+  }
+
+  /** Node 20 goes on with what is buffered, and its web stream throws where that was cancelled. */
+  override read (size?: number): ReturnType<Readable['read']> {
+    return this.destroyed ? null : super.read(size)
   }
 
   override _read (): void {
@@ -128,11 +135,7 @@ export class Source<S extends Schema = Schema> extends Readable {
     const behindAll =
       <T>(call: (shards: readonly number[]) => T) =>
       async (shards: readonly number[]): Promise<Awaited<T>> => {
-        const { markTimeoutMs } = this.#options
-        if (!await settledWithin(this.#drained(), this.#parts.ports.timers, markTimeoutMs)) {
-          const what = 'the commit of a mark (the end of a pipeline has to call mark.commit())'
-          throw new TimeoutError(what, markTimeoutMs, { changed: 'no', retryable: false })
-        }
+        await this.#inTime(this.#drained())
         if (this.destroyed) throw new ClosedError('the source')
         return await call(shards)
       }
@@ -142,6 +145,13 @@ export class Source<S extends Schema = Schema> extends Readable {
       ...knownKeys && { knownKeys: behindAll(knownKeys) },
       onMember: member => member.finishing = () => this.#drained()
     }
+  }
+
+  async #inTime (commit: Promise<void>): Promise<void> {
+    const { markTimeoutMs } = this.#options
+    if (await settledWithin(commit, this.#parts.ports.timers, markTimeoutMs)) return
+    const what = 'the commit of a mark (the end of a pipeline has to call mark.commit())'
+    throw new TimeoutError(what, markTimeoutMs, { changed: 'no', retryable: false })
   }
 
   #drained (): Promise<void> {
@@ -154,8 +164,8 @@ export class Source<S extends Schema = Schema> extends Readable {
     if (batch.resets.length > 0) this.#markNews()
     const nowMs = this.#readingMs
     for (const change of batch.changes) {
-      const at = change.version / VERSION_UNITS_PER_MS
-      if (at > 0) this.#watermark.note(change.shard, at, nowMs)
+      const at = change.version === 0 ? undefined : change.version / VERSION_UNITS_PER_MS
+      if (at !== undefined) this.#watermark.note(change.shard, at, nowMs)
       this.push(Object.assign(change, { at }))
     }
     this.#read += batch.changes.length

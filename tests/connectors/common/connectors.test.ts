@@ -30,6 +30,19 @@ test('a pipeline of web streams copies a cache, and commits (SPEC P1)', async t 
   t.is(lines.filter(line => line.startsWith('millpond_connector_in_flight{')).length, 2)
 })
 
+test('a web stream that is cancelled is given nothing more', async t => {
+  const node = await openNode({ cluster: 'web', caches: { from: { shards: 4 } } })
+  t.teardown(() => node.close())
+  await node.cache('from').putMany(numbersBelow(1000).map(n => [`k${n}`, { n }]))
+  for (const last of numbersBelow(10)) {
+    const source = new Source(node.cache('from'), { group: 'g' })
+    const reader = Readable.toWeb(source).getReader()
+    for (let n = 0; n <= last; n++) await reader.read()
+    await reader.cancel()
+    t.true(source.destroyed) // else ava fails the file for an uncaught exception
+  }
+})
+
 test('mistakes of a program are told at once, by name', t => {
   t.throws(() => new Source({} as never, { group: 'g' }), { message: /needs a cache/ })
   t.throws(() => new MapItems(undefined as never), { instanceOf: TypeError })

@@ -2,7 +2,8 @@
 import { pipeline } from 'node:stream/promises'
 import test from 'ava'
 import Database from 'better-sqlite3'
-import { ChangeCapture, Sink, type ChangeCaptureOptions } from '../../../connectors/index.js'
+import { ChangeCapture, Sink, type ChangeCaptureOptions,
+  type TableMapping } from '../../../connectors/index.js'
 import type { Fields } from '../../../index.js'
 import { SimRandom } from '../../../sim/random.js'
 import { startCluster } from '../../support/cluster.js'
@@ -133,4 +134,46 @@ test('events and mappings that cannot work are refused by name', async t => {
   ) await t.throwsAsync(through([event], new ChangeCapture({ tables: TABLES })), { message })
   const tables = { a: { key: 'id', fields: ['name'] }, b: { key: 'id', fields: ['name'] } }
   t.throws(() => new ChangeCapture({ tables }), { message: /name of b is a field of a too/ })
+})
+
+const eventsOf = (table: TableMapping, event: object, source = {}) =>
+  through(
+    [{ ...event, source: { table: 't', lsn: 1, ...source } }],
+    new ChangeCapture({ tables: { t: table } })
+  )
+
+test('a value that an update left out reaches no field, in any form (SPEC P8)', async t => {
+  const left = '__debezium_unavailable_value'
+  const after = { id: 1, n: 2, doc: left, texts: [left], ints: [...Buffer.from(left)] }
+  const fields = {
+    n: 'n',
+    texts: 'texts',
+    ints: 'ints',
+    doc: (row: Fields) => JSON.parse(row['doc'] as string)
+  }
+  t.like(await eventsOf({ key: 'id', fields }, { op: 'u', after }), [{
+    fields: { n: 2, texts: undefined, ints: undefined }
+  }])
+  const refused = { message: /REPLICA IDENTITY FULL/ }
+  await t.throwsAsync(eventsOf({ key: 'id', fields }, { op: 'c', after }), refused)
+  await t.throwsAsync(
+    eventsOf({ key: 'id', fields: { all: row => ({ ...row }) } }, { op: 'u', after }),
+    refused
+  )
+})
+
+test('a delete that does not tell its key is refused, unless keys may be null', async t => {
+  const [table, event] = [{ key: 'sku', fields: ['n'] }, { op: 'd', before: { sku: null } }]
+  await t.throwsAsync(eventsOf(table, event), { message: /REPLICA IDENTITY FULL/ })
+  t.deepEqual(await eventsOf({ ...table, nullableKey: true }, event), [])
+})
+
+test('the rows of one event of MySQL have an order, and a large row goes in pieces', async t => {
+  const event = { op: 'c', after: { id: 1, a: 'x'.repeat(40_000), b: 1 } }
+  const events = await eventsOf({ key: 'id', fields: ['a', 'b'] }, event, {
+    file: 'log.0',
+    pos: 4,
+    row: 3
+  })
+  t.deepEqual(events[1], { key: '1', fields: { b: 1 }, sequence: 16 })
 })

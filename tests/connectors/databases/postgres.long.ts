@@ -26,14 +26,17 @@ databaseContract<pg.Client>('PostgreSQL', async t => {
   }
 })
 
-test.serial('a statement that failed unseen commits no mark (SPEC P7)', async t => {
-  const sink = new DatabaseSink(postgresDatabase(await connect(t, await startPostgres(t))), {
-    name: 'p',
-    write: (_, tx) => tx.query('SELECT 1 / 0').catch(() => {})
-  })
-  await sink.claim([0])
-  await t.throwsAsync(pipeline([1, markOf(() => t.fail(), { 0: 'a' })], sink), {
-    message: /failed/
-  })
+test.serial('a write that fails unseen, or rolls back, commits no mark (SPEC P7)', async t => {
+  const db = await connect(t, await startPostgres(t))
+  for (const sql of ['SELECT 1 / 0', 'ROLLBACK']) {
+    const sink = new DatabaseSink(postgresDatabase(db), {
+      name: 'p',
+      write: (_, tx) => tx.query(sql).catch(() => {})
+    })
+    t.deepEqual(await sink.claim([0]), [])
+    await t.throwsAsync(pipeline([1, markOf(() => t.fail(), { 0: 'a' })], sink), {
+      message: /transaction/
+    })
+  }
   t.throws(() => postgresDatabase(new pg.Pool()), { message: /Pool/ })
 })

@@ -2,9 +2,10 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { pipeline } from 'node:stream/promises'
+import { finished, pipeline } from 'node:stream/promises'
 import test, { type ExecutionContext } from 'ava'
 import { FileSink, FileSource } from '../../../connectors/index.js'
+import { waitFor } from '../../../testing/wait-for.js'
 import { markOf, through } from '../common/pipelines.js'
 
 function pathOf (t: ExecutionContext, name: string, text?: string): string {
@@ -49,4 +50,23 @@ test('a bad row ends the stream with its line, unless somebody is told', async t
   const lines: number[] = []
   const rows = await through(new FileSource(path, { onBadRow: ({ line }) => lines.push(line) }))
   t.deepEqual([rows, lines], [[{ n: 1 }, { n: 3 }], [2]])
+})
+
+test('a CSV is appended to behind a cut cell, and not under other columns (SPEC P10)', async t => {
+  const path = pathOf(t, 'rows.csv', 'a\n"cut\n')
+  await pipeline([{ a: null }, { a: 1 }], new FileSink(path, { columns: ['a'] }))
+  await t.throwsAsync(pipeline([{ b: 1 }], new FileSink(path, { columns: ['b'] })), {
+    message: /columns b/
+  })
+  t.is(readFileSync(path, 'utf8'), 'a\n"cut\n"\n""\n1\n')
+})
+
+test('lines reach the file without a mark, and where the pipeline fails', async t => {
+  const path = pathOf(t, 'rows.ndjson', '')
+  const sink = new FileSink(path)
+  sink.write({ n: 1 })
+  await waitFor(() => sink.counts.written === 1, 'the first line')
+  sink.write({ n: 2 })
+  await t.throwsAsync(finished(sink.destroy(new Error('upstream'))), { message: 'upstream' })
+  t.is(readFileSync(path, 'utf8'), '{"n":1}\n{"n":2}\n')
 })

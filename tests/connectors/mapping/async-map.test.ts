@@ -129,3 +129,17 @@ test('an item may ask a query', async t => {
   })
   t.deepEqual(await through([0, 5], map), [3, 0])
 })
+
+test('a write wins that comes while the miss is on its way (SPEC P5)', async t => {
+  const { cluster, time, cache, mapWith } = await open(t, { load: () => ({ n: 'old' }) })
+  const getMany = cache.getMany.bind(cache)
+  cache.getMany = async keys => {
+    const records = await getMany(keys)
+    await pause(time.ports('test').timers, 5)
+    await cluster.cache('a').put('k500', { n: 'new' })
+    await pause(time.ports('test').timers, 5)
+    return records
+  }
+  await time.wait(through([500], mapWith()))
+  t.deepEqual(await time.wait(cache.get('k500')), { n: 'new' })
+})

@@ -85,3 +85,30 @@ test('requests that wait end with their requester', async t => {
   const ended = t.throwsAsync(it.request({ n: 1 }), { code: 'CLOSED' })
   await time.wait(Promise.all([it.close(), ended]))
 })
+
+test('the first answer stands where a long call is made twice (SPEC P9)', async t => {
+  const { time, sleep, requester, responder } = await open(t)
+  await responder('r1', () => sleep(6000).then(() => 'first'))
+  const it = await requester('q')
+  const ask = () =>
+    Promise.all(numbersBelow(20).map(n => it.request({ n }, { id: `${n}`, timeoutMs: 30_000 })))
+  const asked = ask()
+  await time.advance(1500)
+  const second = await responder('r2', () => sleep(6000).then(() => 'second'))
+  const answers = await time.wait(asked)
+  await time.advance(15_000)
+  t.true(second.counts.answered > 0)
+  t.deepEqual(await time.wait(ask()), answers)
+})
+
+test('a request that has expired behind others is not begun (SPEC P9)', async t => {
+  const { time, sleep, requester, responder } = await open(t)
+  const busy = await responder('r', () => sleep(3000).then(() => 1))
+  await time.advance(2000)
+  const it = await requester('q')
+  await time.wait(
+    Promise.allSettled(numbersBelow(200).map(n => it.request({ n }, { timeoutMs: 900 })))
+  )
+  await time.advance(20_000)
+  t.is(busy.counts.answered, 64)
+})

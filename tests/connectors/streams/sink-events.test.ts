@@ -33,6 +33,13 @@ for (const onFailed of ['fail', 'skip'] as const) {
   })
 }
 
+test('an increment whose outcome is unknown is not skipped (SPEC P1)', async t => {
+  const { network, run, get } = await open(t, { onFailed: 'skip' })
+  await get('k')
+  network.setFaults({ loss: 1 })
+  await t.throwsAsync(run([{ key: 'k', increment: 'n' }, markOf(() => t.fail('committed'))]))
+})
+
 test('a flush waits for the events before it, and fails with the sink', async t => {
   const { time, sink } = await open(t)
   sink.on('error', () => {})

@@ -144,3 +144,28 @@ test('a watermark waits for shards that had no turn, and never goes back (SPEC P
   watermark.note(1, 20, 20)
   t.is(watermark.at(30, true).watermarkMs, 50)
 })
+
+test('a checkpoint fails where its commit does, or never comes', async t => {
+  const { cluster: { network }, time, cache } = await open(t, 10)
+  const source = new Source(cache, { group: 'g', markEveryMs: 60_000, markTimeoutMs: 30_000 })
+  source.resume()
+  await time.until(() => source.counts.read === 10, 'the records')
+  await t.throwsAsync(time.wait(source.checkpoint()), { message: /mark.commit/ })
+  source.on('data', (mark: Mark) => void mark.commit())
+  network.setFaults({ loss: 1 })
+  await t.throwsAsync(time.wait(source.checkpoint()), { message: /^(?!.*mark.commit)/ })
+  source.destroy()
+})
+
+test('the delete of a key that is gone has no time that it could lose by', async t => {
+  const { time, cache, keys } = await open(t, 100)
+  for (const to of ['latest', 'earliest']) await time.wait(cache.resetGroup('g', to))
+  const source = new Source(cache, {
+    group: 'g',
+    knownKeys: () => [...keys, 'gone'],
+    stopWhenIdleMs: 500
+  })
+  source.on('data', item => item instanceof Mark && void item.commit())
+  const items = await time.wait(through(source)) as SourceRecord[]
+  t.like(items.find(({ key }) => key === 'gone'), { deleted: true, at: undefined })
+})

@@ -1,0 +1,55 @@
+/** Opens a file to append lines to it. A kill may have cut its last line. */
+import { createReadStream } from 'node:fs'
+import { open, type FileHandle } from 'node:fs/promises'
+
+const [NEWLINE, QUOTE] = [0x0a, 0x22]
+
+export interface AppendedFile {
+  readonly file: FileHandle
+  /** False for a pipe or a device, which cannot be synced. */
+  readonly isRegular: boolean
+  /** To be written first: the header of an empty file, or the end of a line that was cut. */
+  readonly opening: string
+}
+
+/** @param header the first line of a CSV. @throws Error where the file has another one */
+export async function openToAppend (
+  path: string,
+  header: string | undefined
+): Promise<AppendedFile> {
+  const file = await open(path, 'a') // one that could read would keep a pipe open
+  try {
+    const stats = await file.stat()
+    const isRegular = stats.isFile()
+    const hasLines = isRegular && stats.size > 0
+    return {
+      file,
+      isRegular,
+      opening: hasLines ? await endOf(path, stats.size, header) : header ?? ''
+    }
+  } catch (error) {
+    await file.close()
+    throw error
+  }
+}
+
+/** Only all quotes of a CSV tell whether it ends within a cell, so that is read whole. */
+async function endOf (path: string, size: number, header: string | undefined): Promise<string> {
+  const expected = Buffer.from(header ?? '')
+  const chunks = createReadStream(path, { start: header === undefined ? size - 1 : 0 })
+  let [read, isQuoted, last] = [0, false, NEWLINE]
+  for await (const chunk of chunks as AsyncIterable<Buffer>) {
+    const part = expected.subarray(read, read + chunk.length)
+    if (!chunk.subarray(0, part.length).equals(part)) {
+      throw new Error(
+        `it does not begin with the columns ${header?.trim() ?? ''}: use another file`
+      )
+    }
+    read += chunk.length
+    last = chunk.at(-1) ?? last
+    for (let at = -1; (at = chunk.indexOf(QUOTE, at + 1)) !== -1;) isQuoted = !isQuoted
+  }
+  if (read < expected.length) return expected.subarray(read).toString()
+  if (isQuoted && header !== undefined) return '"\n'
+  return last === NEWLINE ? '' : '\n'
+}
