@@ -37,6 +37,24 @@ function isUnchanged (value: Value | undefined): boolean {
   return mayBe && UNCHANGED_FORMS.has(JSON.stringify(value))
 }
 
+/** The values that a function looks at, or hands on with the whole row. */
+function columnsReadBy (of: (row: Fields) => Value, row: Fields): Array<Value | undefined> {
+  const read: Array<Value | undefined> = []
+  const watched = {}
+  for (const [column, value] of Object.entries(row)) {
+    Object.defineProperty(watched, column, {
+      enumerable: true,
+      get: () => read[read.push(value) - 1]
+    })
+  }
+  try {
+    JSON.stringify(of(watched))
+  } catch {
+    // It throws again where it is called for its result.
+  }
+  return read
+}
+
 export class RowChanges {
   constructor (private readonly name: string, private readonly table: CheckedTable) {}
 
@@ -53,7 +71,7 @@ export class RowChanges {
     const row = op === 'd' ? undefined : after as Fields
     const [was, is] = [before ? this.#placeOf(before) : undefined, row && this.#placeOf(row)]
     // PostgreSQL tells only the primary key of a deleted row, unless it is asked for more.
-    if (op === 'd' && was === undefined && !nullableKey) {
+    if (op === 'd' && !nullableKey && (was === undefined || this.#hasGaps(before as Fields))) {
       this.#refuse(`deletes a row without a key: ${NEEDS_FULL}, or its mapping nullableKey`)
     }
     const hasMoved = was !== undefined && (was.key !== is?.key || was.id !== is.id)
@@ -74,20 +92,16 @@ export class RowChanges {
 
   /** None where the field is made of nothing but values that an update has left out. */
   #valueOf (field: string, row: Fields, of: OfRow<Value> | 1, isInPlace: boolean): FieldValue[] {
-    const used = new Set<boolean>()
-    const watched = new Proxy(row, {
-      get (_, column: string) {
-        used.add(isUnchanged(row[column]))
-        return row[column]
-      }
-    })
-    try {
-      const value = this.#read(watched, of)
-      if (!used.has(true)) return [[field, value]]
-    } catch (error) {
-      if (!used.has(true)) throw error
+    if (typeof of !== 'function') {
+      const value = this.#read(row, of)
+      if (!isUnchanged(value)) return [[field, value]]
+      if (isInPlace) return []
+    } else {
+      if (!Object.values(row).some(isUnchanged)) return [[field, this.#read(row, of)]]
+      const used = columnsReadBy(of, row).map(isUnchanged)
+      if (!used.includes(true)) return [[field, this.#read(row, of)]]
+      if (isInPlace && !used.includes(false)) return []
     }
-    if (isInPlace && !used.has(false)) return []
     return this.#refuse(`lacks a large value that ${field} needs: ${NEEDS_FULL}`)
   }
 
@@ -102,6 +116,13 @@ export class RowChanges {
       if (elements !== null) events.push({ key, addTo, elements: elements as Element })
     }
     return events
+  }
+
+  #hasGaps (row: Fields): boolean {
+    return [this.table.key, this.table.id].some(of =>
+      typeof of === 'function' &&
+      columnsReadBy(of, row).some(value => value === null || value === '')
+    )
   }
 
   #placeOf (row: Fields): { key: string, id: string } | undefined {

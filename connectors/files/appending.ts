@@ -42,7 +42,7 @@ async function endOf (path: string, size: number, header: string | undefined): P
     const part = expected.subarray(read, read + chunk.length)
     if (!chunk.subarray(0, part.length).equals(part)) {
       throw new Error(
-        `it does not begin with the columns ${header?.trim() ?? ''}: use another file`
+        `its first line is not ${JSON.stringify(header)}: use another file`
       )
     }
     read += chunk.length

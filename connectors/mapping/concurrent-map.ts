@@ -5,6 +5,7 @@
  *   invariants   at most `capacity` items are open: in work, or done and waiting in their lanes
  */
 import { asError } from '../../engine/base/thrown.js'
+import { ClosedError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { assertCounts, assertFunctions, assertOneOf } from '../common/options.js'
 import { Stage } from '../common/stage.js'
@@ -21,7 +22,8 @@ export interface OrderOptions<In> {
   readonly capacity?: number
   /**
    * Is told of an item that has failed for good. Its result takes the place of the item's, and
-   * undefined leaves the item out. Where it throws or is not given, the stream fails.
+   * undefined leaves the item out. Where it throws or is not given, or the cache is closed, the
+   * stream fails. It is told of outages too, so throw where the error is `retryable`.
    */
   readonly onFailed?: (error: Error & { readonly code?: string }, item: In) => unknown
 }
@@ -86,7 +88,7 @@ export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
     } catch (error) {
       if (this.destroyed) return undefined
       this.tally.failed++
-      if (this.#onFailed === undefined) throw error
+      if (this.#onFailed === undefined || error instanceof ClosedError) throw error
       return await this.#onFailed(asError(error), item)
     }
   }

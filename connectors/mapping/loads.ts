@@ -6,6 +6,7 @@
  *   invariants   a key has one load at a time, until the cache has its record
  *                the record is dated before its miss, so later writes and deletes win over it
  */
+import { own } from '../../engine/base/adopting.js'
 import { checkFields, type Fields } from '../../engine/base/values.js'
 import { unlessAborted } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
@@ -55,7 +56,7 @@ export class Loads {
     this.counts.loads++
     const loaded = await this.#inTime(key) ?? undefined
     if (loaded === undefined) return undefined
-    const fields = checkFields(loaded, limits)
+    const fields = own(checkFields(loaded, limits)) as Fields
     try {
       await cache.put(key, fields, {
         at,

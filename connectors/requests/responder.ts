@@ -84,7 +84,7 @@ export class Responder {
   async #answer (change: Change, signal: AbortSignal): Promise<void> {
     const { key, fields, fields: { request } } = change
     if (!isPlainObject(request)) return // it has expired
-    let record = this.#unwritten.get(fields) ?? await this.#responses.get(key, { signal })
+    let record = await this.#responses.get(key, { signal }) ?? this.#unwritten.get(fields)
     if (record !== undefined) this.counts.repeated++
     else if (await this.#hasExpired(change, signal)) return void this.counts.expired++
     else {

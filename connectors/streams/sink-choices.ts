@@ -11,6 +11,9 @@ import { assertOneOf, knownOptions } from '../common/options.js'
 import { parseEventTime } from '../files/event-time.js'
 import type { SinkEvent } from './sink-events.js'
 
+const NEVER_WRITTEN: ReadonlySet<string> = new Set(['VALUE_REFUSED', 'LIMIT_EXCEEDED', 'FIELD_KIND',
+  'EVENT_TOO_OLD'])
+
 /** The names under which a plain row has its key, and its event time or its sequence number. */
 export interface SinkColumns {
   /** A text or a safe integer. It is no field. */
@@ -59,7 +62,7 @@ export function onFailedOf (
   else assertCalls('onFailed', given, ['replace'])
   if (given === 'fail') return undefined
   return (error, event) => {
-    if (error instanceof MillpondError && (error.retryable || error.changed !== 'no')) throw error
+    if (error instanceof MillpondError && !NEVER_WRITTEN.has(error.code)) throw error
     if (given === 'skip') return undefined
     const reason = messageOf(error).toWellFormed()
     const letter = { reason, code: errorCodeOf(error), event: textOfEvent(event) }

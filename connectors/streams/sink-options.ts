@@ -32,11 +32,12 @@ export interface SinkOptions extends Omit<PutOptions, 'at' | 'signal'> {
    *
    *   'fail'       the sink ends with the error. It puts the events that it has taken first, unless
    *                the error is `retryable`
-   *   'skip'       it is counted. An error that is `retryable`, or may have changed something, ends
-   *                the sink all the same
+   *   'skip'       it is counted, where it can never be written: for a TypeError, VALUE_REFUSED,
+   *                LIMIT_EXCEEDED, FIELD_KIND or EVENT_TOO_OLD. Else as 'fail'
    *   a cache      as 'skip', and that takes `{ reason, code, event }` under a key of its own
    *   a function   is told; the error says whether the event may stand. A promise that it returns
-   *                is awaited, and takes room as a put does. Where it throws, as 'fail'
+   *                is awaited, and takes room as a put does. Where it throws, as 'fail'. It must
+   *                not await `flush`, which waits for it
    */
   readonly onFailed?: OnFailedEvent | 'fail' | 'skip' | DeadLetters
   /** Makes the sink take plain rows in the place of events. */

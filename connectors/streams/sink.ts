@@ -30,7 +30,7 @@ import { checkEvent, sendOther, type CheckedEvent, type SinkEvent } from './sink
 import { checkSinkOptions, type SinkOptions } from './sink-options.js'
 import { WaitingEvents } from './waiting-events.js'
 
-/** Events, by what has become of them. `waiting` includes the buffer of the stream. */
+/** Events, by what has become of them. `waiting` includes the stream's buffer, with its marks. */
 export type SinkCounts = Readonly<
   Record<'written' | 'failed' | 'coalesced' | 'dropped' | 'waiting' | 'inFlight', number>
 >

@@ -10,6 +10,7 @@ import { Readable } from 'node:stream'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
 import { asError } from '../../engine/base/thrown.js'
+import { onAbort } from '../../engine/calls/on-abort.js'
 import { ClosedError, TimeoutError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import type { Cache } from '../../node/cache/cache.js'
@@ -28,7 +29,10 @@ export type SourceCounts = Readonly<
   Record<'read' | 'marks' | 'openMarks' | 'failedCommits', number>
 >
 
-/** Gives SourceRecords and Marks. The end of its pipeline has to commit each mark. */
+/**
+ * Gives SourceRecords and Marks. The end of its pipeline has to commit each mark. It fails with
+ * ClosedError where its node or client closes first: call `stop`, and await the pipeline.
+ */
 export class Source<S extends Schema = Schema> extends Readable {
   readonly #parts: ConsumerParts
   readonly #options: ReturnType<typeof checkSourceOptions>
@@ -37,6 +41,9 @@ export class Source<S extends Schema = Schema> extends Readable {
   #consuming: CheckedOptions
   #batches: AsyncGenerator<ConsumedBatch, void, undefined> | undefined
   #tick: Timer | undefined
+  #stopListening: (() => void) | undefined
+  /** The last one. They end in their order. */
+  #checkpoint: Promise<void> | undefined
   #read = 0
   #isStopped = false
   #hasEnded = false
@@ -83,7 +90,7 @@ export class Source<S extends Schema = Schema> extends Readable {
     if (this.#hasEnded || this.destroyed) throw new ClosedError('the source')
     const mark = this.#mark()
     const { made } = this.#marks
-    await this.#inTime(this.#marks.allDone())
+    await (this.#checkpoint = this.#inTime(this.#marks.allDone()))
     if (this.#marks.committed < made) throw this.#marks.lastFailure ?? new ClosedError('the source')
     return mark
   }
@@ -107,6 +114,7 @@ export class Source<S extends Schema = Schema> extends Readable {
 
   override _destroy (error: Error | null, destroyed: StreamCallback): void {
     this.#tick?.cancel()
+    this.#stopListening?.()
     this.stop()
     if (!this.readableEnded) this.#marks.giveUp()
     destroyed(error)
@@ -118,8 +126,12 @@ export class Source<S extends Schema = Schema> extends Readable {
 
   async #run (): Promise<void> {
     const batches = this.#batches = this.#parts.consume(this.#hooked(this.#consuming))
+    // An end without an error would tell a job that it has read all.
+    const closed = (): void => this.#fail(new ClosedError('the node or client of the source'))
+    if (this.#parts.closing.aborted) return closed()
+    this.#stopListening = onAbort(this.#parts.closing, closed)
     if (this.#isStopped) await batches.return()
-    this.#tickLater()
+    if (!this.destroyed) this.#tickLater()
     for await (const batch of batches) {
       if (this.destroyed) return
       if (!this.#give(batch) && !this.#isStopped) await this.#pushedBack()
@@ -127,6 +139,8 @@ export class Source<S extends Schema = Schema> extends Readable {
     this.#tick?.cancel()
     this.#markNews()
     this.#hasEnded = true
+    // A pipeline that fails destroys only the streams that have not ended.
+    await this.#checkpoint?.catch(() => {})
     this.push(null)
   }
 

@@ -5,6 +5,8 @@ import type { CheckedOptions, ConsumedBatch,
 
 export interface ConsumerParts {
   readonly ports: Ports
+  /** Is aborted when the node or client closes. */
+  readonly closing: AbortSignal
   /** @throws as `consume` at once */
   readonly check: (options: ConsumeOptions) => CheckedOptions
   readonly consume: (options: CheckedOptions) => AsyncGenerator<ConsumedBatch, void, undefined>

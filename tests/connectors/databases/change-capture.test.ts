@@ -177,3 +177,21 @@ test('the rows of one event of MySQL have an order, and a large row goes in piec
   })
   t.deepEqual(events[1], { key: '1', fields: { b: 1 }, sequence: 16 })
 })
+
+test('functions of a mapping hide neither a lost key nor a value that was left out', async t => {
+  const table: TableMapping = {
+    key: row => `sku-${row['sku']}`,
+    id: 'id',
+    children: { row: row => row, copy: row => structuredClone(row) }
+  }
+  const [row, refused] = [{ id: 1, sku: 'A', body: 'b' }, { message: /REPLICA IDENTITY FULL/ }]
+  t.like(await eventsOf(table, { op: 'c', after: row }), [{
+    fields: { 'row:1': row, 'copy:1': row }
+  }])
+  await t.throwsAsync(eventsOf(table, { op: 'd', before: { id: 1, sku: null } }), refused)
+  const after = { ...row, body: '__debezium_unavailable_value' }
+  await t.throwsAsync(
+    eventsOf({ ...table, children: { row: it => it } }, { op: 'u', after }),
+    refused
+  )
+})

@@ -56,7 +56,7 @@ test('a CSV is appended to behind a cut cell, and not under other columns (SPEC 
   const path = pathOf(t, 'rows.csv', 'a\n"cut\n')
   await pipeline([{ a: null }, { a: 1 }], new FileSink(path, { columns: ['a'] }))
   await t.throwsAsync(pipeline([{ b: 1 }], new FileSink(path, { columns: ['b'] })), {
-    message: /columns b/
+    message: /first line is not "b/
   })
   t.is(readFileSync(path, 'utf8'), 'a\n"cut\n"\n""\n1\n')
 })

@@ -143,3 +143,18 @@ test('a write wins that comes while the miss is on its way (SPEC P5)', async t =
   await time.wait(through([500], mapWith()))
   t.deepEqual(await time.wait(cache.get('k500')), { n: 'new' })
 })
+
+test('a loaded record is frozen, because items share it', async t => {
+  const { run } = await open(t, {
+    load: () => ({ list: [1] }),
+    map: (_, record) => [record, record?.['list']].every(it => Object.isFrozen(it))
+  })
+  t.deepEqual(await run([500]), [true])
+})
+
+test('a closed cache ends the stream, whatever onFailed says', async t => {
+  const { cluster, run, mapWith } = await open(t, { onFailed: () => {} })
+  const map = mapWith()
+  await cluster.close('own')
+  await t.throwsAsync(run([1], map), { code: 'CLOSED' })
+})

@@ -112,3 +112,23 @@ test('a request that has expired behind others is not begun (SPEC P9)', async t 
   await time.advance(20_000)
   t.is(busy.counts.answered, 64)
 })
+
+test('a responder that was cut off leaves the answer of the next one (SPEC P9)', async t => {
+  const { cluster: { network }, time, sleep, requester, responder } = await open(t)
+  let isCalled = false
+  await responder('r1', () => {
+    network.partition(['r1'], ['a', 'b', 'q', 'r2'])
+    isCalled = true
+    return sleep(200).then(() => 'cut off')
+  })
+  const it = await requester('q')
+  const ask = () => it.request({ n: 1 }, { id: 'x', timeoutMs: 30_000 })
+  const first = ask()
+  await time.until(() => isCalled, 'the call')
+  await responder('r2', () => 'next')
+  t.is(await time.wait(first), 'next')
+  await time.advance(15_000)
+  network.heal()
+  await time.advance(60_000)
+  t.is(await time.wait(ask()), 'next')
+})

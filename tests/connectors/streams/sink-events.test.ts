@@ -2,9 +2,10 @@
 import { pipeline } from 'node:stream/promises'
 import test, { type ExecutionContext } from 'ava'
 import { Sink, type SinkOptions } from '../../../connectors/index.js'
+import { limits } from '../../../engine/limits.js'
 import type { Fields } from '../../../index.js'
 import { startCluster } from '../../support/cluster.js'
-import { markOf } from '../common/pipelines.js'
+import { markOf, numbersBelow } from '../common/pipelines.js'
 
 async function open (t: ExecutionContext, options: SinkOptions = {}) {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
@@ -87,4 +88,14 @@ test('each event that is refused becomes a dead letter, and the others go on', a
     'FIELD_KIND {"key":"k1","increment":"n"}'
   ])
   t.deepEqual(await get('k2'), { n: 2 })
+})
+
+test('an increment that a counter has no room for now is not skipped (SPEC P1)', async t => {
+  const { run } = await open(t, { onFailed: 'skip' })
+  const events = numbersBelow(limits.maxIdsPerCounter + 1).map(n => ({
+    key: 'k',
+    increment: 'n',
+    id: `${n}`
+  }))
+  await t.throwsAsync(run(events), { code: 'COUNTER_FULL' })
 })

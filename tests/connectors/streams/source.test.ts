@@ -1,4 +1,6 @@
 /** A Source, its marks, and its watermark. All times are virtual. */
+import { Writable } from 'node:stream'
+import { finished, pipeline } from 'node:stream/promises'
 import test, { type ExecutionContext } from 'ava'
 import { Mark, Source, type SourceRecord } from '../../../connectors/index.js'
 import { Watermark } from '../../../connectors/streams/watermark.js'
@@ -168,4 +170,29 @@ test('the delete of a key that is gone has no time that it could lose by', async
   source.on('data', item => item instanceof Mark && void item.commit())
   const items = await time.wait(through(source)) as SourceRecord[]
   t.like(items.find(({ key }) => key === 'gone'), { deleted: true, at: undefined })
+})
+
+test('a close fails a Source, also one that is pushed back, and leaves no timer', async t => {
+  const { cluster, time, cache } = await open(t, 1000)
+  const source = new Source(cache, { group: 'g', batchSize: 50 })
+  const failed = t.throwsAsync(finished(source), { code: 'CLOSED' })
+  source.read()
+  await time.advance(2000)
+  await cluster.close('own')
+  await time.wait(failed)
+  t.is(time.pending('own'), 0)
+})
+
+test('a checkpoint before a stop fails with its pipeline', async t => {
+  const { time, cache } = await open(t, 3)
+  const source = new Source(cache, { group: 'g' })
+  const end = new Writable({ objectMode: true, write () {} })
+  const failed = t.throwsAsync(pipeline(source, end))
+  await time.advance(500)
+  const checkpoint = t.throwsAsync(source.checkpoint(), { code: 'CLOSED' })
+  await time.advance(1)
+  source.stop()
+  await time.advance(500)
+  end.destroy(new Error('down'))
+  await time.wait(Promise.all([failed, checkpoint]))
 })
