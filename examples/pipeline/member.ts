@@ -1,0 +1,40 @@
+// A member of a consumer group. It joins its share of the articles with their offers, and writes
+// them into a table, effectively once. Any error ends it: start it again. Arguments: the URL of
+// NATS, and the URL of PostgreSQL or a file of SQLite.
+import { pipeline } from 'node:stream/promises'
+import { AsyncMap, DatabaseSink, Source, type SourceRecord } from '../../connectors/index.js'
+import { connect } from '../../index.js'
+import { openDatabase } from './database.js'
+
+/** To add to `writes` is not idempotent: a transaction that was repeated would show there. */
+const UPSERT = `INSERT INTO pipeline_articles VALUES ($1, $2, $3, $4, 1) ON CONFLICT (id) DO UPDATE
+  SET cents = excluded.cents, stock = excluded.stock, discount = excluded.discount,
+    writes = pipeline_articles.writes + 1`
+
+const [servers = '127.0.0.1:4222', address = 'shop.db'] = process.argv.slice(2)
+const db = await openDatabase(address, 'pipeline-member')
+const client = await connect({ cluster: 'shop', nats: { servers }, connectTimeoutMs: 60_000 })
+
+// These feeds delete nothing. With deletes, look at `deleted` and give `knownKeys` (../cdc-out.ts).
+const source = new Source(client.cache('articles'), {
+  group: 'pipeline',
+  member: true,
+  ratePerSecond: 1500, // what the database is to take
+  markEveryMs: 200
+})
+const withOffer = new AsyncMap(client.cache('offers'), {
+  key: ({ fields }: SourceRecord) => fields['offer'] as string | undefined,
+  map: ({ key, fields }, offer) => [key, fields['cents'], fields['stock'], offer?.['discount']]
+})
+const sink = new DatabaseSink(db.cursors, {
+  name: 'pipeline',
+  async write (rows: readonly unknown[][]) {
+    console.log(`storing ${rows.length} rows`)
+    for (const row of rows) await db.query(UPSERT, row) // in the transaction of the cursors
+  }
+})
+
+process.once('SIGTERM', () => source.stop())
+await pipeline(source.restore(sink.claim), withOffer, sink)
+await client.close()
+await db.close()
