@@ -88,6 +88,17 @@ export class HybridClock {
     return this.#after(own > horizon ? now : Math.max(own, now), horizon)
   }
 
+  /**
+   * As next, but not ahead of the time where this clock has followed another: the writes that other
+   * processes make from now on are dated no earlier.
+   */
+  present (): number {
+    const time = Math.max(this.#own(), this.#time.isShared ? this.now() : 0)
+    const last = this.#last
+    const next = this.next()
+    return last - time > VERSION_UNITS_PER_MS ? time : next
+  }
+
   /** As next, for a further write of the same call: no clock is read. */
   further (): number {
     return ++this.#last

@@ -143,6 +143,12 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
     return readOptions(given, known)
   }
 
+  /** The version from which a reader begins at a time. Default: now. @throws FutureVersionError */
+  protected beginningAt (atMs?: number): number {
+    const { clock } = this.#options
+    return atMs === undefined ? clock.present() : clock.versionAt(atMs)
+  }
+
   /** @throws ClosedError */
   protected assertOpen (): void {
     if (this.closing.signal.aborted) throw new ClosedError(`cache ${this.name}`)

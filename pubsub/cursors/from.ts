@@ -21,7 +21,7 @@ export type CheckedFrom =
   | { readonly kind: 'time', readonly version: number }
   | { readonly kind: 'own', readonly textsOf: (shards: readonly number[]) => Promise<string[]> }
 
-/** The version of a time, or of a write that is made now. @throws FutureVersionError */
+/** The version of a time. Default: now. @throws FutureVersionError */
 export type VersionAt = (atMs?: number) => number
 
 const EARLIEST: CheckedFrom = { kind: 'earliest' }

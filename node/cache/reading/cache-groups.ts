@@ -31,7 +31,7 @@ const MONITOR: ReadonlySet<string> = new Set<keyof MonitorOptions>([...CALL_OPTI
 
 export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   readonly #readers: ConsumerContext
-  readonly #versionAt = (atMs?: number): number => this.dispatcher.versionAt(atMs)
+  readonly #versionAt = (atMs?: number): number => this.beginningAt(atMs)
 
   constructor (options: CacheOptions) {
     super(options)
@@ -143,7 +143,7 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
     this.assertOpen()
     checkGroup(consumerGroup, this.#readers.limits)
     checkCallOptions(options, isPaused ? 'pauseGroup' : 'resumeGroup')
-    const wish = { consumerGroup, isPaused, version: this.#versionAt() }
+    const wish = { consumerGroup, isPaused, version: this.dispatcher.versionAt() }
     return turnsOf(this.#readers.ports).atEnd(pauseGroup(this.#readers, wish, options))
   }
 

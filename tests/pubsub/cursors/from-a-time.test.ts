@@ -84,3 +84,27 @@ test('a cold shard is not read for `latest`, and stays cold for a time (SPEC C23
   t.deepEqual(keysOf(await read(cluster, cache, { group: 'h', from })), keys)
   t.deepEqual(cluster.residency().hydrated, hydrated)
 })
+
+test('`latest` is not moved by a fast clock that the caller has followed (SPEC C23)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  const { time } = cluster
+  time.setWrong('fast', 30_000)
+  const [fast, own, other] = [await cluster.client('fast'), await cluster.client('own'),
+    await cluster.client('w')]
+  await time.wait(fast.put('old', { n: 1 }))
+  await time.wait(own.put('old', { n: 2 }))
+  const batches = own.consume({
+    group: 'g',
+    from: 'latest',
+    filter: { prefix: 'new' },
+    stopWhenIdleMs: 1000
+  })
+  const key =
+    Array.from({ length: 50 }, (_, i) => `new${i}`).find(it =>
+      own.shardOf(it) !== own.shardOf('old')
+    ) ?? ''
+  await time.advance(5)
+  await time.wait(other.put(key, { n: 1 }))
+  t.like((await time.wait(batches.next())).value, { changes: [{ key }] })
+  await time.wait(batches.return())
+})
