@@ -733,6 +733,8 @@ export const intervals = Object.freeze({
   markTimeoutMs: 600_000,
   /** PostgreSQL ends the transaction of a database sink that has sent nothing for so long. */
   idleTransactionMs: 30_000,
+  /** An event of a sink that is further ahead is a mistake of its own, and of no clock or zone. */
+  farAheadMs: 86_400_000,
   /** A shard without a record for so long holds back no watermark, by default. */
   shardQuietMs: 5000,
   /** One attempt of an AsyncMap, or one request, by default: a holder is replaced within it. */

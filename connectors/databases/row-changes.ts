@@ -37,15 +37,16 @@ function isUnchanged (value: Value | undefined): boolean {
   return mayBe && UNCHANGED_FORMS.has(JSON.stringify(value))
 }
 
-/** The values that a function looks at, or hands on with the whole row. */
-function columnsReadBy (of: (row: Fields) => Value, row: Fields): Array<Value | undefined> {
-  const read: Array<Value | undefined> = []
+/** The columns that a function looks at, or hands on with the whole row. */
+function columnsReadBy (of: (row: Fields) => Value, row: Fields): string[] {
+  const read: string[] = []
   const watched = {}
   for (const [column, value] of Object.entries(row)) {
-    Object.defineProperty(watched, column, {
-      enumerable: true,
-      get: () => read[read.push(value) - 1]
-    })
+    const get = (): Value => {
+      read.push(column)
+      return value
+    }
+    Object.defineProperty(watched, column, { enumerable: true, get })
   }
   try {
     JSON.stringify(of(watched))
@@ -98,7 +99,7 @@ export class RowChanges {
       if (isInPlace) return []
     } else {
       if (!Object.values(row).some(isUnchanged)) return [[field, this.#read(row, of)]]
-      const used = columnsReadBy(of, row).map(isUnchanged)
+      const used = columnsReadBy(of, row).map(column => isUnchanged(row[column]))
       if (!used.includes(true)) return [[field, this.#read(row, of)]]
       if (isInPlace && !used.includes(false)) return []
     }
@@ -118,11 +119,13 @@ export class RowChanges {
     return events
   }
 
+  /** Whether a function was given an empty column of a row that tells nothing beside its key. */
   #hasGaps (row: Fields): boolean {
-    return [this.table.key, this.table.id].some(of =>
-      typeof of === 'function' &&
-      columnsReadBy(of, row).some(value => value === null || value === '')
-    )
+    const { key, id = [] } = this.table
+    const parts = [key, id].flat()
+    const read = parts.flatMap(of => typeof of === 'function' ? columnsReadBy(of, row) : [])
+    return read.some(column => row[column] === null || row[column] === '') &&
+      Object.keys(row).every(it => !row[it] || read.includes(it) || parts.includes(it))
   }
 
   #placeOf (row: Fields): { key: string, id: string } | undefined {

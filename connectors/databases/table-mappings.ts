@@ -11,7 +11,10 @@ export type OfRow<T> = string | ((row: Fields) => T)
 export interface TableMapping {
   /** The key of the record that a row belongs to. A row with null there belongs to none. */
   readonly key: OfRow<string | number | null>
-  /** Whether a deleted row may have a null key. Default false: that shows a `before` with gaps. */
+  /**
+   * Whether a deleted row may have a null key, or a null or empty column that a function makes it
+   * of. Default false: that is taken for a `before` with gaps.
+   */
   readonly nullableKey?: boolean
   /** For a table with one row for each record: its columns, or by field the column. */
   readonly fields?: readonly string[] | Readonly<Record<string, OfRow<Value>>>

@@ -90,7 +90,7 @@ export class Responder {
     else {
       const fromMs = this.#clock.monotonicMs()
       this.#unwritten.set(fields, record = await this.#call(request, key, signal))
-      // The shard may have moved during a long call. The answer that was first stands.
+      // The shard may have moved during a long call. The next responder's answer is left as it is.
       const isLong = this.#clock.monotonicMs() - fromMs >= intervals.requestAgainMs
       if (isLong) record = await this.#responses.get(key, { signal }) ?? record
     }

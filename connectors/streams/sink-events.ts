@@ -4,7 +4,9 @@ import { isCount } from '../../engine/checks/decoded-values.js'
 import { assertKnown } from '../../engine/checks/known.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import type { Element } from '../../engine/fields/set.js'
+import { ValueError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
+import { intervals } from '../../engine/timing.js'
 import { checkedRow, fieldsIn, NO_ROW, type Row } from '../../engine/row/row.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { PutParts } from '../../node/cache/put-parts.js'
@@ -62,6 +64,7 @@ export function checkEvent (event: SinkEvent, parts: PutParts): CheckedEvent {
   if (typeof event !== 'object' || event === null || !('key' in event)) {
     throw new TypeError(`a Sink takes { key, fields, at? }, got ${describe(event)}`)
   }
+  if ('at' in event && event.at !== undefined) assertNotFarAhead(event.at, parts)
   for (const [kind, known] of OF_OTHERS) {
     if ((event as Readonly<Record<string, unknown>>)[kind] === undefined) continue
     assertKnown(event, known, `an event of a Sink with ${kind}`)
@@ -73,6 +76,13 @@ export function checkEvent (event: SinkEvent, parts: PutParts): CheckedEvent {
   return at === undefined
     ? { key, row, version: undefined, atMs: undefined }
     : { key, row, version: parts.versionAt(at), atMs: Number(at) }
+}
+
+/** A time a little ahead may be that of a wrong clock, and is not passed over as a bad event. */
+function assertNotFarAhead (at: unknown, { ports }: PutParts): void {
+  const atMs = at instanceof Date ? at.getTime() : at
+  if (typeof atMs !== 'number' || !(atMs > ports.clock.wallMs() + intervals.farAheadMs)) return
+  throw new ValueError(`the time of an event lies more than a day ahead: ${describe(at)}`)
 }
 
 function checkOther (given: SequencedEvent | OtherEvent): CheckedEvent {

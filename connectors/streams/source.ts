@@ -11,7 +11,7 @@ import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
 import { asError } from '../../engine/base/thrown.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
-import { ClosedError, TimeoutError } from '../../engine/errors.js'
+import { ClosedError, TimeoutError, UnavailableError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { Schema } from '../../node/cache/cache-schema.js'
@@ -28,6 +28,9 @@ import { Watermark } from './watermark.js'
 export type SourceCounts = Readonly<
   Record<'read' | 'marks' | 'openMarks' | 'failedCommits', number>
 >
+
+const STALLED =
+  'changes wait that no holder gives the source: nodes are away, or its group is paused'
 
 /**
  * Gives SourceRecords and Marks. The end of its pipeline has to commit each mark. It fails with
@@ -157,6 +160,7 @@ export class Source<S extends Schema = Schema> extends Readable {
       ...options,
       from: from.kind === 'own' ? { ...from, textsOf: behindAll(from.textsOf) } : from,
       ...knownKeys && { knownKeys: behindAll(knownKeys) },
+      onStalled: () => this.#fail(new UnavailableError(STALLED)),
       onMember: member => member.finishing = () => this.#drained()
     }
   }

@@ -38,6 +38,7 @@ async function* batchesOf (
       let next: ConsumedBatch | EndReason | null = await consumer.next()
       if (typeof next === 'string') {
         why = next
+        if (why === 'stalled') options.onStalled?.()
         return
       }
       if (options.knownKeys !== undefined && next.resets.length > 0) {

@@ -155,7 +155,9 @@ export type CheckedOptions =
     /** For a handling, which has work of several batches at a time. */
     readonly onMember?: (member: GroupMember) => void,
     /** A handling with open work is not idle: its member would leave in the middle of that. */
-    readonly isBusy?: () => boolean
+    readonly isBusy?: () => boolean,
+    /** For a Source, which must not end as if it had read all. */
+    readonly onStalled?: () => void
   }
 
 export const CONSUME_OPTIONS = ['group', 'from', 'member', 'filter', 'groupRatePerSecond',

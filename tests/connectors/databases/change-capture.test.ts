@@ -189,6 +189,7 @@ test('functions of a mapping hide neither a lost key nor a value that was left o
     fields: { 'row:1': row, 'copy:1': row }
   }])
   await t.throwsAsync(eventsOf(table, { op: 'd', before: { id: 1, sku: null } }), refused)
+  t.is((await eventsOf(table, { op: 'd', before: { ...row, sku: '' } })).length, 1, 'it is whole')
   const after = { ...row, body: '__debezium_unavailable_value' }
   await t.throwsAsync(
     eventsOf({ ...table, children: { row: it => it } }, { op: 'u', after }),

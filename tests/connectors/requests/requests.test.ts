@@ -86,7 +86,7 @@ test('requests that wait end with their requester', async t => {
   await time.wait(Promise.all([it.close(), ended]))
 })
 
-test('the first answer stands where a long call is made twice (SPEC P9)', async t => {
+test('a long call that was made twice leaves the first answer (SPEC P9)', async t => {
   const { time, sleep, requester, responder } = await open(t)
   await responder('r1', () => sleep(6000).then(() => 'first'))
   const it = await requester('q')

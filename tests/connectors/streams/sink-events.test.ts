@@ -99,3 +99,10 @@ test('an increment that a counter has no room for now is not skipped (SPEC P1)',
   }))
   await t.throwsAsync(run(events), { code: 'COUNTER_FULL' })
 })
+
+test('an event of a mistyped year is skipped, and one of a fast clock is not', async t => {
+  const { time, sink, run } = await open(t, { onFailed: 'skip' })
+  const events = [1e11, 120_000].map(aheadMs => ({ ...put(1), at: time.wallMs() + aheadMs }))
+  await t.throwsAsync(run(events), { code: 'VERSION_IN_FUTURE' })
+  t.is(sink.counts.failed, 2)
+})

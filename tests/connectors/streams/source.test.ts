@@ -196,3 +196,11 @@ test('a checkpoint before a stop fails with its pipeline', async t => {
   end.destroy(new Error('down'))
   await time.wait(Promise.all([failed, checkpoint]))
 })
+
+test('a Source that cannot read what waits fails, and does not end as idle', async t => {
+  const { time, cache } = await open(t, 100)
+  await time.wait(cache.resetGroup('g', 'latest'))
+  await time.wait(cache.pauseGroup('g'))
+  const source = new Source(cache, { group: 'g', stopWhenIdleMs: 500 })
+  await t.throwsAsync(time.wait(through(source)), { code: 'UNAVAILABLE' })
+})
