@@ -722,11 +722,6 @@ export const intervals = Object.freeze({
   emptyBatchMs: 1000,
   /** Members of a new group that start within so long share the earliest of their times. */
   sharedBeginningMs: 30_000,
-  /**
-   * Terms and pauses count by clocks. One that lies a century ahead is of no clock, and would leave
-   * no safe integer for the next.
-   */
-  maxTermLeadMs: 100 * 365 * 86_400_000,
   /** A Source sends a mark within so long, by default: as much comes again after a kill. */
   markEveryMs: 1000,
   /** A Source waits so long for the commit of a mark, by default. Slow targets need minutes. */

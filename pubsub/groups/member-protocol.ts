@@ -3,7 +3,6 @@
  * all that a coordinator needs, so any node can take that task over without a word from the last.
  */
 import * as v from '../../engine/checks/schema.js'
-import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
@@ -18,9 +17,12 @@ export type SliceTerm = [slice: number, term: number]
 const NodeTime = v.tuple([v.number(), v.number()])
 export type NodeTime = v.InferOutput<typeof NodeTime>
 
+/** As a version it is in the year 2239, and it leaves safe integers for the terms after it. */
+const FAR_TERM = 8.5e15
+
 /** The greatest term or switch that is believed. It moves, so there always is a greater one. */
 export function greatestTerm (clock: Clock): number {
-  return Math.floor(clock.wallMs() + intervals.maxTermLeadMs) * VERSION_UNITS_PER_MS
+  return FAR_TERM + Math.floor(clock.wallMs())
 }
 
 export function termsWithin ({ maxItemsPerRequest }: Limits) {
