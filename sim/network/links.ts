@@ -34,6 +34,10 @@ export class Links {
     this.#random = random
   }
 
+  get hasCuts (): boolean {
+    return this.#cuts.size > 0
+  }
+
   cut (from: string, to: string): void {
     this.#cuts.add(`${from}>${to}`)
   }

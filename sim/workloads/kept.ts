@@ -42,10 +42,14 @@ async function keep (
     const done = writer.write({ key, fields: ['a'], order: 0, concern }).then(async op => {
       const isThere = ({ fields }: HeldRecord): boolean => fields !== undefined
       if (op?.outcome !== 'acked') return
-      if (
+      const isLacking = (): boolean =>
         by === 'every holder' && !isEverywhere(world.replicasOf(host.cluster, cache, key), isThere)
-      ) return
+      if (isLacking()) return
+      const wasCut = world.hasCuts === true
       await writer.sleep(world.lagMs)
+      // That lag is for a holder that hears the one which took the write (SPEC R27). One that was
+      // fetching may be cut off from it.
+      if (wasCut && isLacking()) return
       world.model.keep(op)
     })
     if (random.chance(0.3)) await done

@@ -55,6 +55,8 @@ export interface Workplace {
    * next heartbeat.
    */
   readonly lagMs: number
+  /** Whether some link is cut now. Default: none is. */
+  readonly hasCuts?: boolean
   /** Whether no clock is wrong in this run. Default: unknown. */
   readonly clocksAreRight?: boolean
   /** The record at each node that can be looked into. */

@@ -263,6 +263,10 @@ export class World implements Stage, Watched {
     return 2.5 * this.heartbeatMs
   }
 
+  get hasCuts (): boolean {
+    return this.network.links.hasCuts
+  }
+
   get heartbeatMs (): number {
     return slowestPace(this.#plan).heartbeatMs
   }
