@@ -44,6 +44,13 @@ export function countLag (
     }
     return null
   }
+  /** A record may have thousands of entries, each of which is met. */
+  const firsts = new Map<Entry, Entry | null>()
+  const firstOf = (head: Entry): Entry | null => {
+    if (head.next === null) return firstAbove(head)
+    if (!firsts.has(head)) firsts.set(head, firstAbove(head))
+    return firsts.get(head) ?? null
+  }
   for (const [life, end] of until) {
     const clock = from.get(life) ?? 0
     if (clock >= end) continue
@@ -55,7 +62,7 @@ export function countLag (
         return false
       }
       const head = index.get(entry.key) as Entry
-      const first = firstAbove(head)
+      const first = firstOf(head)
       if (first?.incarnation === life && first.clock === entry.clock) {
         page.keys++
         if (isDeleted(head)) page.deletes++

@@ -93,7 +93,7 @@ test('a monitor tells the trend of each lag, and a return ends its pause (SPEC C
   t.deepEqual([(await waiting).done, time.nowMs], [true, nowMs])
 })
 
-test('the lag leaves out records that were given for another node’s entry (SPEC C27)', async t => {
+test('the lag leaves out records that were given for another entry (SPEC C27)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { shards: 1, groups: 1, replicas: 2 })
   const [cache, { time }] = [cluster.cache('a'), cluster]
   const keys = Array.from({ length: 100 }, (_, i) => `k${i}`)
