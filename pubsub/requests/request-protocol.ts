@@ -97,7 +97,7 @@ export function requestWithin (limits: Limits) {
     /** A member of a group is to begin at this version-time, unless another one has an earlier. */
     v.object({ op: v.literal('beginning'), cache, consumerGroup: v.string(), since: v.count }),
     /** A text that changes whenever a committed cursor here comes to a later generation. */
-    v.object({ op: v.literal('starts'), cache, consumerGroup: v.string() }),
+    v.object({ op: v.literal('starts'), cache, consumerGroup: v.optional(v.string()) }),
     v.object({ op: v.literal('members'), cache, consumerGroup: v.string() }),
     /** The digests of the shards of placement groups, for a consumer that missed hints. */
     v.object({ op: v.literal('digests'), cache, groups: few(group) }),
