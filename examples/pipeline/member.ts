@@ -7,15 +7,16 @@ import { connect } from '../../index.js'
 import { openDatabase } from './database.js'
 
 /** To add to `writes` is not idempotent: a transaction that was repeated would show there. */
-const UPSERT = `INSERT INTO pipeline_articles VALUES ($1, $2, $3, $4, 1) ON CONFLICT (id) DO UPDATE
-  SET cents = excluded.cents, stock = excluded.stock, discount = excluded.discount,
+const UPSERT = `INSERT INTO pipeline_articles VALUES ($1, $2, $3, $4, $5, 1) ON CONFLICT (id)
+  DO UPDATE SET cents = excluded.cents, stock = excluded.stock, discount = excluded.discount,
     writes = pipeline_articles.writes + 1`
+const FORGET = 'DELETE FROM pipeline_articles WHERE shard = $1'
 
 const [servers = '127.0.0.1:4222', address = 'shop.db'] = process.argv.slice(2)
 const db = await openDatabase(address, 'pipeline-member')
 const client = await connect({ cluster: 'shop', nats: { servers }, connectTimeoutMs: 60_000 })
 
-// These feeds delete nothing. With deletes, look at `deleted` and give `knownKeys` (../cdc-out.ts).
+// These feeds delete nothing. With deletes, look at `deleted` (../cdc-out.ts).
 const source = new Source(client.cache('articles'), {
   group: 'pipeline',
   member: true,
@@ -24,12 +25,17 @@ const source = new Source(client.cache('articles'), {
 })
 const withOffer = new AsyncMap(client.cache('offers'), {
   key: ({ fields }: SourceRecord) => fields['offer'] as string | undefined,
-  map: ({ key, fields }, offer) => [key, fields['cents'], fields['stock'], offer?.['discount']]
+  map: (
+    { key, shard, fields: { cents, stock } },
+    offer
+  ) => [key, shard, cents, stock, offer?.['discount']]
 })
 const sink = new DatabaseSink(db.cursors, {
   name: 'pipeline',
-  async write (rows: readonly unknown[][]) {
+  async write (rows: readonly unknown[][], _, { resets }) {
     console.log(`storing ${rows.length} rows`)
+    // A killed node may have shown writes that nobody had stored. Then their shard is read anew.
+    for (const shard of resets) await db.query(FORGET, [shard])
     for (const row of rows) await db.query(UPSERT, row) // in the transaction of the cursors
   }
 })

@@ -6,7 +6,7 @@ import type { Suppliers } from './suppliers.js'
 export async function createTable (db: Connection): Promise<void> {
   await db.query('DROP TABLE IF EXISTS pipeline_articles')
   await db.query(`CREATE TABLE pipeline_articles
-    (id text PRIMARY KEY, cents int, stock int, discount int, writes int NOT NULL)`)
+    (id text PRIMARY KEY, shard int, cents int, stock int, discount int, writes int NOT NULL)`)
   // Cursors of an earlier run belong to caches that are gone. The first run has no such table.
   await db.query("DELETE FROM millpond_cursors WHERE name = 'pipeline'").catch(() => {})
 }
@@ -18,13 +18,15 @@ export async function countRows (db: Connection): Promise<number> {
 
 /** @returns a line for each row that is wrong, missing or too many */
 export async function differences (db: Connection, { latest }: Suppliers): Promise<string[]> {
-  const rows = new Map((await db.query('SELECT * FROM pipeline_articles')).map(r => [r['id'], r]))
+  const all = await db.query('SELECT id, cents, stock, discount, writes FROM pipeline_articles')
+  const rows = new Map(all.map(row => [row['id'], row]))
   const found: string[] = []
   for (const [id, { cents, offer }] of latest.prices) {
     const row = rows.get(id)
     const [stock, discount] = [latest.stock.get(id)?.['stock'],
       latest.offers.get(String(offer))?.['discount']]
-    // A record that changes may be given twice in one state (SPEC C4). One at rest comes once.
+    // A record that changes may be given twice in one state (SPEC C4). One at rest comes once,
+    // unless its shard is read anew. Then the member has emptied that shard first.
     const writes = id.startsWith('lasting') ? 1 : row?.['writes']
     const expected = { id, cents, stock, discount, writes }
     rows.delete(id)

@@ -75,7 +75,8 @@ async function assertRight (t: ExecutionContext, said: string, address: string):
   const first = kills[0]?.rows ?? 0
   t.true(first > 0 && first < LASTING, 'a member is killed amid the articles that never change')
 
-  // C4 allows no repeat of these, so a second write would be one of the sink.
+  // C4 allows a repeat of these only behind a reset, which empties their shard. So a second write
+  // would be one of the sink.
   const db = await openDatabase(address, 'test')
   const writes = await db.query(`SELECT writes, CAST(count(*) AS int) AS articles
     FROM pipeline_articles WHERE id LIKE 'lasting-%' GROUP BY writes`)
