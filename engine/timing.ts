@@ -616,6 +616,8 @@ export const intervals = Object.freeze({
   clockDiffersMs: 10_000,
   /** It is right again when it differs by less: a clock near the bound is not told of each time. */
   clockAgreesMs: 5000,
+  /** How far `latest` reaches back at most, for writers that hear the time of the nodes late. */
+  slowestLinkMs: 1000,
   /**
    * A node's clock is taken from the fastest of its last 4 heartbeats, because a late heartbeat
    * makes a clock look slow. A clock that was set back is known after as many.

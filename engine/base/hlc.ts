@@ -18,6 +18,7 @@ import { describe } from '../checks/plain.js'
 import type { Clock } from '../ports.js'
 import { FutureVersionError } from '../errors.js'
 import type { Limits } from '../limits.js'
+import { intervals } from '../timing.js'
 
 export const VERSION_UNITS_PER_MS = 1000
 /** The last time that a Date has, in the year 275760. */
@@ -89,14 +90,14 @@ export class HybridClock {
   }
 
   /**
-   * As next, but not ahead of the time where this clock has followed another: the writes that other
-   * processes make from now on are dated no earlier.
+   * A version-time before which no process dates a write from now on. Each dates by the shared time
+   * at least, but knows that only as late as its link is slow. Its own clock makes up for that
+   * unless the nodes are ahead of it. So this reaches back where they are ahead of this one.
    */
   present (): number {
-    const time = Math.max(this.#own(), this.#time.isShared ? this.now() : 0)
-    const last = this.#last
-    const next = this.next()
-    return last - time > VERSION_UNITS_PER_MS ? time : next
+    const now = this.now()
+    const earliest = now - intervals.slowestLinkMs * VERSION_UNITS_PER_MS
+    return Math.max(earliest, Math.min(now, this.#own()))
   }
 
   /** As next, for a further write of the same call: no clock is read. */

@@ -4,6 +4,7 @@ import { pause } from '../../../engine/base/pause.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { startCold } from '../../storage/spilling/cold-cluster.js'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
+import { slowLink } from '../../support/links/slow-link.js'
 import { fill, keysOf, read } from './reading.js'
 
 /** A time that lies between the writes before and after it. */
@@ -107,4 +108,53 @@ test('`latest` is not moved by a fast clock that the caller has followed (SPEC C
   await time.wait(other.put(key, { n: 1 }))
   t.like((await time.wait(batches.next())).value, { changes: [{ key }] })
   await time.wait(batches.return())
+})
+
+/** By process, how far its clock is ahead. The link of the writer takes some 20 ms. */
+const CLOCKS: Record<string, Record<string, number>> = {
+  'the nodes are ahead': { a: 500 },
+  'the nodes are far ahead': { a: 30_000 },
+  'the caller is ahead': { caller: 30_000 },
+  'the caller is too far ahead to write': { caller: 3_600_000 },
+  'the caller is behind': { caller: -3_600_000 },
+  'the writer is ahead': { w: 500 }
+}
+
+for (const [clocks, aheadMs] of Object.entries(CLOCKS)) {
+  test(`\`latest\` misses nothing and gives nothing old where ${clocks} (SPEC C23)`, async t => {
+    const cluster = await startCluster(t, ['a'], { replicas: 1 })
+    const { time } = cluster
+    for (const [name, ms] of Object.entries(aheadMs)) time.setWrong(name, ms)
+    cluster.slowLinks.set('w', slowLink(20_000))
+    const [caller, writer] = [await cluster.client('caller'), await cluster.client('w')]
+    await fill(cluster, writer, 'old', 20)
+    await time.advance(3000)
+    const reading = read(cluster, caller, { from: 'latest', stopWhenIdleMs: 5000 })
+    const written = writer.put('new', { n: 1 })
+    t.deepEqual(keysOf(await reading), ['new'])
+    await written
+  })
+}
+
+test('a writer with a slow clock is missed for the delay of its link only (SPEC C23)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  cluster.time.setWrong('w', -30_000)
+  const link = slowLink(20_000)
+  cluster.slowLinks.set('w', link)
+  const [caller, writer] = [await cluster.client('caller'), await cluster.client('w')]
+  const batches = caller.consume({ group: 'g', from: 'latest', stopWhenIdleMs: 1000 })
+  await cluster.time.advance(link.longestBeatMs + 1)
+  await cluster.time.wait(writer.put('new', { n: 1 }))
+  t.like((await cluster.time.wait(batches.next())).value, { changes: [{ key: 'new' }] })
+  await cluster.time.wait(batches.return())
+})
+
+test('`latest` is not moved by a burst of writes of the caller (SPEC C23)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  const [caller, writer] = [await cluster.client('caller'), cluster.cache('a')]
+  const burst = Array.from({ length: 100 }, (_, i) => caller.put(`old${i}`, { n: 1 }))
+  const reading = read(cluster, caller, { from: 'latest', filter: { prefix: 'new' } })
+  const written = Array.from({ length: 40 }, (_, i) => writer.put(`new${i}`, { n: 1 }))
+  t.is(keysOf(await reading).length, 40)
+  await Promise.all([...written, ...burst])
 })

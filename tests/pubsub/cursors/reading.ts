@@ -40,5 +40,7 @@ export async function fill (
 ): Promise<string[]> {
   const keys = Array.from({ length: count }, (_, i) => `${prefix}${i}`)
   await time.wait(cache.putMany(keys.map(key => [key, { n: 1 }]), { ack: 'all' }))
+  // Each write has a microsecond of its own, and a real clock would be past them by now.
+  await time.advance(Math.ceil(count / 1000))
   return keys.sort()
 }

@@ -67,6 +67,7 @@ export class Members extends Cluster {
   async write (prefix: string, count = 200): Promise<string[]> {
     const keys = Array.from({ length: count }, (_, i) => `${prefix}${i}`)
     await this.time.wait(this.#writer.putMany(keys.map(key => [key, { n: 1 }])))
+    await this.time.advance(1) // a real clock would be past their stamps by now
     return keys.sort()
   }
 
