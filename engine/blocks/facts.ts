@@ -6,7 +6,7 @@
  */
 import type { ByteReader } from '../bytes/byte-reader.js'
 import type { ByteWriter } from '../bytes/byte-writer.js'
-import { isMute } from '../garbage/garbage.js'
+import { changedAt, isMute } from '../garbage/garbage.js'
 import type { Limits } from '../limits.js'
 import type { Entry } from '../record/entry.js'
 import type { Shard } from '../shard.js'
@@ -22,7 +22,7 @@ export interface FoldFacts {
   isExact: boolean
   /** No record counts more towards limits.maxRecordBytes. */
   recordBytes: number
-  /** No entry has a greater stamp. */
+  /** No entry has a greater stamp, or is the unset of a field that expired later. */
   newestStamp: number
   /** No entry has a greater version. */
   newestVersion: number
@@ -58,8 +58,8 @@ export function dueTimeOf ({ extra, shape }: Entry): number {
 }
 
 export function noteEntry (facts: FoldFacts, entry: Entry, { maxClaimedFields }: Limits): void {
-  const { version, stamp, extra } = entry
-  if (stamp > facts.newestStamp) facts.newestStamp = stamp
+  const { version, extra } = entry
+  facts.newestStamp = Math.max(facts.newestStamp, changedAt(entry))
   if (version > facts.newestVersion) facts.newestVersion = version
   if (isMute(entry)) noteTombstone(facts, entry)
   if (extra === null) return

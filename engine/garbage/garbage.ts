@@ -99,6 +99,12 @@ export function writtenAt ({ stamp, extra }: Entry, now: number): number {
   return expires > stamp && expires <= now + CLOCK_UNITS ? expires : stamp
 }
 
+/** When an entry changed its record: the unset of what has expired has the stamp of its write. */
+export function changedAt ({ stamp, shape, extra }: Entry): number {
+  const isUnset = extra !== null && shape.set === 0 && shape.names.length > 0
+  return isUnset ? Math.max(stamp, extra.expires) : stamp
+}
+
 export function isStable ({ incarnation, clock }: Entry, { stable }: CollectOptions): boolean {
   return clock < (stable.get(incarnation) ?? 0)
 }

@@ -3,11 +3,12 @@
  * C23). The log of an incarnation is in the order of its clocks, and its stamps only nearly so:
  * writers stamp. So each log is walked up to its first entry of that time, and all behind it count.
  *
- *   invariants   no live entry below `seen` has a stamp of that time or later
+ *   invariants   no live entry below `seen` has changed its record at that time or later
  */
 import type { StateVector } from '../base/state-vector.js'
 import { atEnd, type ShardVectors } from '../changes.js'
 import { startOf, type Cursor } from '../cursor.js'
+import { changedAt } from '../garbage/garbage.js'
 import type { Shard } from '../shard.js'
 
 /** How far a search has come at one replica. */
@@ -45,7 +46,7 @@ export function seekOn (
     seen.set(life, end)
     log.eachLive(life, clock, entry => {
       if (entry.clock >= end) return false
-      if (entry.stamp >= since) found.add(life)
+      if (changedAt(entry) >= since) found.add(life)
       else if (entries < most) return ++entries > 0
       seen.set(life, entry.clock)
       return false
