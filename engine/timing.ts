@@ -722,7 +722,7 @@ export const intervals = Object.freeze({
   maxMemberAwayMs: 3_600_000,
   /** A consumer whose filter lets nothing through is given a batch to commit so often. */
   emptyBatchMs: 1000,
-  /** Members of a new group that start within so long share the earliest of their times. */
+  /** Members of a new group that start so soon after each other share their earliest time. */
   sharedBeginningMs: 30_000,
   /** A Source sends a mark within so long, by default: as much comes again after a kill. */
   markEveryMs: 1000,

@@ -15,7 +15,7 @@
  * Source: Kulkarni, Demirbas et al., "Logical Physical Clocks" (2014).
  */
 import { describe } from '../checks/plain.js'
-import type { Clock } from '../ports.js'
+import { goneByMs, type Clock } from '../ports.js'
 import { FutureVersionError } from '../errors.js'
 import type { Limits } from '../limits.js'
 import { intervals } from '../timing.js'
@@ -93,8 +93,20 @@ export class HybridClock {
    * A version-time before which no process dates a write from now on. Each dates by the shared time
    * at least, but knows that only as late as its link is slow. Its own clock makes up for that
    * unless the nodes are ahead of it. So this reaches back where they are ahead of this one.
+   * @returns gives it. Where no node was heard yet, it may become earlier once, when one is
    */
-  present (): number {
+  present (): () => number {
+    const calledMs = goneByMs(this.#clock)
+    let [version, isSure] = [this.#earliestNow(), this.#time.isShared]
+    return () => {
+      if (isSure || !this.#time.isShared) return version
+      isSure = true
+      const since = Math.ceil((goneByMs(this.#clock) - calledMs) * VERSION_UNITS_PER_MS)
+      return version = Math.max(0, Math.min(version, this.#earliestNow() - since))
+    }
+  }
+
+  #earliestNow (): number {
     const now = this.now()
     const earliest = now - intervals.slowestLinkMs * VERSION_UNITS_PER_MS
     return Math.max(earliest, Math.min(now, this.#own()))

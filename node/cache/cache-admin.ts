@@ -144,9 +144,11 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
   }
 
   /** The version from which a reader begins at a time. Default: now. @throws FutureVersionError */
-  protected beginningAt (atMs?: number): number {
+  protected beginningAt (atMs?: number): () => number {
     const { clock } = this.#options
-    return atMs === undefined ? clock.present() : clock.versionAt(atMs)
+    if (atMs === undefined) return clock.present()
+    const version = clock.versionAt(atMs)
+    return () => version
   }
 
   /** @throws ClosedError */

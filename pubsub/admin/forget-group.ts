@@ -6,6 +6,7 @@ import type { CallOptions } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, forgottenAt } from '../../engine/cursor.js'
 import type { ConsumerContext } from '../context.js'
 import type { ShardCursor } from '../cursors/cursor-text.js'
+import { sharedBeginning } from '../member/shared-beginning.js'
 import { commitsOf } from './group-cursors.js'
 
 /**
@@ -40,6 +41,8 @@ export async function forgetGroup (
   // In turn: a thousand that wait at once would use up the requests of this process.
   for (const group of left) isThere ||= (await commits.readProven(group, call)).some(isLive)
   if (!isThere) return false
+  // It is on its way before the marks. To wait for a silent node would take the time of the call.
+  void sharedBeginning(context, consumerGroup, null, options)
   // By placement group: where a holder does not answer, each is tried again by itself.
   let marks: ShardCursor[] = []
   for (const group of groups) {

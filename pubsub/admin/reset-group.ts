@@ -72,12 +72,16 @@ async function cursorsOf (
     return await inTurns(joinTexts(texts, home, limits), context) ?? cursors
   }
   for (const group of topology.allGroups()) {
-    const found = await cursorsSince(
-      context,
-      topology.shardsOf(group),
-      to.version,
-      request => requests.askHolder(router, group, 'seek', request, requests.begin(options))
-    )
+    const search = (since: number): Promise<ShardCursor[]> =>
+      cursorsSince(
+        context,
+        topology.shardsOf(group),
+        since,
+        request => requests.askHolder(router, group, 'seek', request, requests.begin(options))
+      )
+    const since = to.since()
+    let found = await search(since)
+    if (to.since() < since) found = await search(to.since()) // the nodes were heard meanwhile
     for (const [shard, cursor] of found) cursors.set(shard, cursor)
   }
   return cursors

@@ -47,7 +47,7 @@ export class StartCursors {
    */
   async prepare (isMember: boolean): Promise<void> {
     try {
-      if (isMember && this.#from.kind === 'time') await this.#beginAll(this.#from.version)
+      if (isMember && this.#from.kind === 'time') await this.#beginAll(this.#from.since())
       if (!isMember && this.#from.kind === 'own') await this.#takeOwn()
     } catch (error) {
       if (!this.#scope.ending.aborted) throw error
@@ -59,8 +59,8 @@ export class StartCursors {
    * without a proven holder does so: the others are not kept waiting for it.
    */
   async #beginAll (version: number): Promise<void> {
-    this.#shared = await sharedBeginning(this.#scope, version)
-    const { context: { router, slots, pace, ports }, ending } = this.#scope
+    const { context, context: { router, slots, pace, ports }, consumerGroup, ending } = this.#scope
+    this.#shared = await sharedBeginning(context, consumerGroup, version, { signal: ending })
     const untilMs = ports.clock.monotonicMs() + pace().failureTimeoutMs
     for (let groups = [...router.topology.allGroups()];;) {
       const { cursors, left } = await this.#commits.read(groups, undefined, { isStart: true })
@@ -112,7 +112,7 @@ export class StartCursors {
       const shards = shardsOf(some)
       try {
         const news = from.kind === 'time'
-          ? await this.#atTime(holder, shards, cursors, from.version)
+          ? await this.#atTime(holder, shards, cursors, from.since())
           : await this.#ofProgram(shards, cursors, loaded)
         const pieces = news.length / limits.maxCursorsInFlight
         await this.#commits.write(news, requests.begin({ signal: ending }, pieces))
@@ -142,12 +142,10 @@ export class StartCursors {
       }
     })
     const { context, context: { requests }, ending } = this.#scope
-    // The time of an earlier member may be from before the group was forgotten.
-    const forgottenAt = [...generations.values()].reduce((a, b) => Math.max(a, b), 0)
     const found = await cursorsSince(
       context,
       [...generations.keys()],
-      Math.min(version, Math.max(this.#shared, forgottenAt)),
+      Math.min(version, this.#shared),
       request => requests.ask(holder, 'seek', request, requests.begin({ signal: ending }))
     )
     const news: ShardCursor[] = []

@@ -18,11 +18,11 @@ export type From =
 
 export type CheckedFrom =
   | { readonly kind: 'earliest' }
-  | { readonly kind: 'time', readonly version: number }
+  | { readonly kind: 'time', readonly since: () => number }
   | { readonly kind: 'own', readonly textsOf: (shards: readonly number[]) => Promise<string[]> }
 
-/** The version of a time. Default: now. @throws FutureVersionError */
-export type VersionAt = (atMs?: number) => number
+/** The version of a time. Default: now, as HybridClock.present. @throws FutureVersionError */
+export type VersionAt = (atMs?: number) => () => number
 
 const EARLIEST: CheckedFrom = { kind: 'earliest' }
 const WHAT = "'earliest', 'latest', a Date, milliseconds since 1970, a cursor of a batch, a " +
@@ -33,9 +33,9 @@ const LEAST_MS = 1e11
 /** @throws TypeError, ConfigError, FutureVersionError */
 export function checkFrom (from: unknown, versionAt: VersionAt, name = 'from'): CheckedFrom {
   if (from === 'earliest') return EARLIEST
-  if (from === 'latest') return { kind: 'time', version: versionAt() }
+  if (from === 'latest') return { kind: 'time', since: versionAt() }
   if (typeof from === 'number' || from instanceof Date) {
-    return { kind: 'time', version: versionAt(timeOf(from, name)) }
+    return { kind: 'time', since: versionAt(timeOf(from, name)) }
   }
   if (typeof from === 'function') {
     const load = from as (shards: readonly number[]) => unknown

@@ -53,8 +53,11 @@ export class ServedGroups {
     return { ...coordinator.answer(beat, sentMs), now }
   }
 
-  /** @returns the version-time from which the members of a new group begin (SPEC C23) */
-  beginning (consumerGroup: string, since: number): number {
+  /**
+   * @param since null where the group is being forgotten
+   * @returns the version-time from which the members of a new group begin (SPEC C23)
+   */
+  beginning (consumerGroup: string, since: number | null): number {
     this.#checkName(consumerGroup)
     const [all, nowMs] = [this.#beginnings, this.clock.monotonicMs()]
     for (const [name, { toldMs }] of all) {
@@ -62,9 +65,9 @@ export class ServedGroups {
       if (!isOld && all.size < this.limits.maxConsumerGroups) break
       all.delete(name)
     }
-    const known = all.get(consumerGroup) ?? { since, toldMs: nowMs }
-    const earliest = Math.min(known.since, since)
-    all.set(consumerGroup, { ...known, since: earliest })
+    const earliest = since === null ? 0 : Math.min(all.get(consumerGroup)?.since ?? since, since)
+    all.delete(consumerGroup)
+    if (since !== null) all.set(consumerGroup, { since: earliest, toldMs: nowMs })
     return earliest
   }
 

@@ -4,16 +4,25 @@
  * the earliest that any of these has heard.
  */
 import { settledWithin } from '../../engine/base/settled-within.js'
-import type { ConsumerScope } from '../consumer-state/scope.js'
+import type { CallOptions } from '../../engine/calls/call.js'
+import type { ConsumerContext } from '../context.js'
 import { coordinatorsOf } from './member-beats.js'
 
-/** @param since a version-time, as the result is. It never rejects */
-export async function sharedBeginning (scope: ConsumerScope, since: number): Promise<number> {
-  const { context: { router, requests, pace, ports, limits }, consumerGroup, ending } = scope
+/**
+ * It never rejects.
+ * @param since a version-time, as the result is. Null has the nodes forget what they were told. One
+ *   that misses this only lets the next members begin too early
+ */
+export async function sharedBeginning (
+  { router, requests, pace, ports, limits }: ConsumerContext,
+  consumerGroup: string,
+  since: number | null,
+  { signal }: CallOptions
+): Promise<number> {
   const request = { cache: router.cache, consumerGroup, since }
   const { heartbeatMs, failureTimeoutMs } = pace()
-  const bounds = { timeoutMs: Math.ceil(failureTimeoutMs), signal: ending }
-  let earliest = since
+  const bounds = { timeoutMs: Math.ceil(failureTimeoutMs), ...signal && { signal } }
+  let earliest = since ?? 0
   const nodes = coordinatorsOf(router, consumerGroup).slice(0, limits.maxBeginningNodes)
   const answers = nodes.map(async node => {
     const told = await requests.ask(node, 'beginning', request, requests.begin(bounds))

@@ -94,8 +94,13 @@ export function requestWithin (limits: Limits) {
     v.object({ op: v.literal('ends'), cache, shape, shards: few(shard) }),
     /** As `get`, from a holder that has seen as much as these cursors. */
     v.object({ op: v.literal('getAfter'), cache, shape, keys, cursors }),
-    /** A member of a group is to begin at this version-time, unless another one has an earlier. */
-    v.object({ op: v.literal('beginning'), cache, consumerGroup: v.string(), since: v.count }),
+    /** A member is to begin at this version-time, unless another has an earlier. Null forgets. */
+    v.object({
+      op: v.literal('beginning'),
+      cache,
+      consumerGroup: v.string(),
+      since: v.nullable(v.count)
+    }),
     /** A text that changes whenever a committed cursor here comes to a later generation. */
     v.object({ op: v.literal('starts'), cache, consumerGroup: v.optional(v.string()) }),
     v.object({ op: v.literal('members'), cache, consumerGroup: v.string() }),

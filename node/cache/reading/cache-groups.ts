@@ -31,7 +31,7 @@ const MONITOR: ReadonlySet<string> = new Set<keyof MonitorOptions>([...CALL_OPTI
 
 export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   readonly #readers: ConsumerContext
-  readonly #versionAt = (atMs?: number): number => this.beginningAt(atMs)
+  readonly #versionAt = (atMs?: number): () => number => this.beginningAt(atMs)
 
   constructor (options: CacheOptions) {
     super(options)

@@ -23,7 +23,7 @@ const WITHIN: ReadonlySet<string> = new Set<keyof QueryWithinOptions>([...CALL_O
 export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
   readonly #readers: ConsumerContext
   readonly #local: CacheOptions['local']
-  readonly #versionAt = (atMs?: number): number => this.beginningAt(atMs)
+  readonly #versionAt = (atMs?: number): () => number => this.beginningAt(atMs)
 
   constructor (options: CacheOptions) {
     super(options)

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { pause } from '../../../engine/base/pause.js'
 import { limitsWith } from '../../../engine/limits.js'
-import { startCold } from '../../storage/spilling/cold-cluster.js'
+import { ColdCluster, startCold } from '../../storage/spilling/cold-cluster.js'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
 import { slowLink } from '../../support/links/slow-link.js'
 import { fill, keysOf, read } from './reading.js'
@@ -157,4 +157,33 @@ test('`latest` is not moved by a burst of writes of the caller (SPEC C23)', asyn
   const written = Array.from({ length: 40 }, (_, i) => writer.put(`new${i}`, { n: 1 }))
   t.is(keysOf(await reading).length, 40)
   await Promise.all([...written, ...burst])
+})
+
+for (const isCold of [false, true]) {
+  test(`a time gives what expired since, ${isCold ? 'cold' : 'resident'} (SPEC C23)`, async t => {
+    const cluster = new ColdCluster(t)
+    const [cache, { time }] = [await cluster.up('a', isCold ? 1024 : 2 ** 30), cluster]
+    await fill(cluster, cache, 'old', 100)
+    await time.wait(cache.put('gone', { n: 1 }, { ttlMs: 1000 }))
+    await time.wait(cache.put('old0', { m: 1 }, { ttlMs: 1000 }))
+    const from = await moment(cluster)
+    await time.advance(10_000)
+    if (isCold) await cluster.cool()
+    t.deepEqual(keysOf(await read(cluster, cache, { from })), ['gone', 'old0'])
+    t.deepEqual(keysOf(await read(cluster, cache, { group: 'h', from: 'latest' })), [])
+  })
+}
+
+test('`latest` of a node that has heard nobody goes by the nodes later (SPEC C23)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { expectNodes: 2 })
+  const [writer, { time, network }] = [cluster.cache('a'), cluster]
+  time.setWrong('c', 20_000)
+  for (const node of 'ab') network.partition('c', node)
+  const caller = (await cluster.startNode('c')).cache(CACHE)
+  const reset = caller.resetGroup('h', 'latest', { timeoutMs: 30_000 })
+  const reading = read(cluster, caller, { from: 'latest', stopWhenIdleMs: 10_000 })
+  const keys = await fill(cluster, writer, 'new', 100)
+  network.heal()
+  t.deepEqual(keysOf(await reading), keys)
+  t.like(await time.wait(reset), { keys: 100 })
 })

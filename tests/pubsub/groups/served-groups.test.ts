@@ -82,3 +82,11 @@ test('a term that leaves no number for the next one stops no group', t => {
   t.deepEqual(slices, [[0, 600_000], [1, 600_000]])
   t.is(groups.admit({ consumerGroup: 'g', terms: slices })(0), undefined)
 })
+
+test('a beginning is kept for 30 s after it was last told, or until forgotten (SPEC C23)', t => {
+  const { time, groups } = served()
+  const tell = (atMs: number): number => groups.beginning('g', time.nowMs = atMs)
+  t.deepEqual([1, 29_900, 30_100, 60_200].map(tell), [1, 1, 1, 60_200])
+  groups.beginning('g', null)
+  t.is(tell(60_300), 60_300)
+})
