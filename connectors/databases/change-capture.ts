@@ -13,8 +13,9 @@ import { asError } from '../../engine/base/thrown.js'
 import { isCount } from '../../engine/checks/decoded-values.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { ValueError } from '../../engine/errors.js'
+import { givenAtOnce } from '../../node/guards/checks.js'
 import { assertFunctions, knownOptions } from '../common/options.js'
-import { Stage } from '../common/stage.js'
+import { callBackAfter, Stage } from '../common/stage.js'
 import type { SinkEvent } from '../streams/sink-events.js'
 import { RowChanges, type RowChange } from './row-changes.js'
 import { checkTables, type TableMapping } from './table-mappings.js'
@@ -32,14 +33,17 @@ export interface ChangeCaptureOptions {
    * snapshot, else `source.lsn` (PostgreSQL), or `file`, `pos` and `row` of it (MySQL).
    */
   readonly position?: (event: ChangeEvent) => number | null
-  /** Is told of an event that cannot be used. Where it throws or is not given, the stream fails. */
-  readonly onFailed?: (error: Error, event: unknown) => void
+  /**
+   * Is told of an event that cannot be used, and is awaited. Where it throws or is not given, the
+   * stream fails.
+   */
+  readonly onFailed?: (error: Error, event: unknown) => unknown
 }
 
 export class ChangeCapture extends Stage<unknown, SinkEvent> {
   readonly counts = { captured: 0, ignored: 0, failed: 0 }
-  protected readonly open = 0
-  protected readonly hasRoom = true
+  /** The event that `onFailed` has. */
+  protected open = 0
   readonly #tables: ReadonlyMap<string, RowChanges>
   readonly #options: ChangeCaptureOptions
 
@@ -54,6 +58,10 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
     )
   }
 
+  protected get hasRoom (): boolean {
+    return this.open === 0
+  }
+
   protected takeItem (item: unknown): void {
     const { onFailed } = this.#options
     let events: SinkEvent[] | undefined
@@ -62,7 +70,12 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
     } catch (error) {
       this.counts.failed++
       if (onFailed === undefined) throw error
-      return onFailed(asError(error), item)
+      this.open++
+      return callBackAfter(Promise.resolve(onFailed(asError(error), item)), failure => {
+        this.open--
+        if (failure) this.destroy(failure)
+        this.goOn()
+      })
     }
     this.counts[events === undefined ? 'ignored' : 'captured']++
     for (const event of events ?? []) this.give(event)
@@ -81,7 +94,7 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
     const { table: name, schema, db } = event.source as Readonly<Record<string, string>>
     const table = this.#tables.get(`${schema ?? db}.${name}`) ?? this.#tables.get(`${name}`)
     if (table === undefined) return undefined
-    const position = (this.#options.position ?? positionOf)(event)
+    const position = givenAtOnce('position', (this.#options.position ?? positionOf)(event))
     if (position !== null && !(isCount(position) && isCount(position * 2 + 2))) {
       throw new ValueError(
         `an event of ${name} has the position ${describe(position)}: give position`

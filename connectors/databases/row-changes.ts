@@ -4,6 +4,7 @@ import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { ValueError } from '../../engine/errors.js'
 import type { Element } from '../../engine/fields/set.js'
 import { limits } from '../../engine/limits.js'
+import { givenAtOnce } from '../../node/guards/checks.js'
 import type { SinkEvent } from '../streams/sink-events.js'
 import { nameOfChild, type CheckedTable, type OfRow } from './table-mappings.js'
 
@@ -49,7 +50,7 @@ function columnsReadBy (of: (row: Fields) => Value, row: Fields): string[] {
     Object.defineProperty(watched, column, { enumerable: true, get })
   }
   try {
-    JSON.stringify(of(watched))
+    JSON.stringify(givenAtOnce('a mapping', of(watched)))
   } catch {
     // It throws again where it is called for its result.
   }
@@ -142,7 +143,11 @@ export class RowChanges {
   }
 
   #read (row: Fields, of: OfRow<Value> | 1): Value {
-    const value = of === 1 ? 1 : typeof of === 'string' ? row[of] : of(row)
+    const value = of === 1
+      ? 1
+      : typeof of === 'string'
+      ? row[of]
+      : givenAtOnce('a mapping', of(row))
     if (value !== undefined) return value
     return this.#refuse(
       typeof of === 'string' ? `has no column ${of}` : 'gives a function no value'

@@ -13,8 +13,9 @@ const CLAIM = `INSERT INTO millpond_cursors (name, owner, shard)
   ON CONFLICT (name, shard) DO UPDATE SET owner = excluded.owner RETURNING cursor`
 const OWNED = `SELECT shard FROM millpond_cursors
   WHERE name = ? AND owner = ? AND shard IN (SELECT value FROM json_each(?))`
-const STORE = `UPDATE millpond_cursors SET cursor = given.value FROM json_each(?) AS given
-  WHERE name = ? AND owner = ? AND shard = CAST(given.key AS integer) RETURNING shard`
+/** For one shard: joined with a list, SQLite would go through the list for each of its rows. */
+const STORE = `UPDATE millpond_cursors SET cursor = ?
+  WHERE name = ? AND owner = ? AND shard = ? RETURNING shard`
 
 /**
  * Give each sink a connection of its own. With two in one process, `write` must not be async: the
@@ -37,7 +38,8 @@ export function sqliteDatabase<C extends SqliteConnection> (db: C): CursorDataba
         db.exec(BEFORE_WORK)
         await work(db, new Set(owned))
         db.exec(AFTER_WORK)
-        db.prepare(STORE).all(JSON.stringify(Object.fromEntries(cursors)), name, owner)
+        const store = db.prepare(STORE)
+        for (const [shard, cursor] of cursors) store.all(cursor, name, owner, shard)
         db.exec('COMMIT')
       } catch (error) {
         rollBack(db)

@@ -12,6 +12,7 @@ import { limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
 import type { Where } from '../../engine/query/query.js'
 import { handlerBackoffMs } from '../../engine/timing.js'
+import { givenAtOnce } from '../../node/guards/checks.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { CacheRecord, Schema } from '../../node/cache/cache-schema.js'
 import type { NearCache } from '../../pubsub/views/near-cache.js'
@@ -95,11 +96,11 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
     const { where, miss } = this.#options
     if (where !== undefined) {
       const { map } = this.#options as ByQueryOptions<In, Out>
-      const conditions = where(item)
+      const conditions = givenAtOnce('where', where(item))
       return await map(item, await this.#withRetries(() => this.#query(conditions)))
     }
     const { key: keyOf, map } = this.#options as ByKeyOptions<In, Out>
-    const key = keyOf(item)
+    const key = givenAtOnce('key', keyOf(item))
     if (key === undefined) return await map(item, null)
     checkKey(key, limits)
     const record = await this.#withRetries(() => this.#find(key))

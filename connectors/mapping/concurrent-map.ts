@@ -7,6 +7,7 @@
 import { asError } from '../../engine/base/thrown.js'
 import { ClosedError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
+import { givenAtOnce } from '../../node/guards/checks.js'
 import { assertCounts, assertFunctions, assertOneOf } from '../common/options.js'
 import { Stage } from '../common/stage.js'
 
@@ -67,7 +68,7 @@ export abstract class ConcurrentMap<In, Out> extends Stage<In, Out> {
   }
 
   protected takeItem (item: In): void {
-    const [name, open] = [this.#laneOf(item), {} as OpenItem]
+    const [name, open] = [givenAtOnce('orderKey', this.#laneOf(item)), {} as OpenItem]
     const lane = this.#lanes.get(name)
     if (lane === undefined) this.#lanes.set(name, { first: open, last: open })
     else lane.last = lane.last.next = open

@@ -11,6 +11,7 @@ import { isInSample } from '../../pubsub/requests/filter.js'
 import { assertFunctions } from '../common/options.js'
 import { Stage, type StreamCallback } from '../common/stage.js'
 import type { TurnPorts } from '../../engine/turns.js'
+import { givenAtOnce } from '../../node/guards/checks.js'
 
 /** A function of each item that returns at once. Undefined leaves the item out. */
 export class MapItems<In, Out> extends Stage<In, Out> {
@@ -25,11 +26,7 @@ export class MapItems<In, Out> extends Stage<In, Out> {
   }
 
   protected takeItem (item: In): void {
-    const result = this.fn(item) ?? undefined
-    if (result instanceof Promise) {
-      result.catch(() => {})
-      throw new TypeError('MapItems needs a function that returns at once, and its gave a promise')
-    }
+    const result = givenAtOnce('MapItems', this.fn(item)) ?? undefined
     this.counts[result === undefined ? 'dropped' : 'passed']++
     this.give(result)
   }
@@ -44,7 +41,7 @@ export class SampleByKey<T> extends MapItems<T, T> {
     }
     assertFunctions({ keyOf })
     super(item => {
-      const key = keyOf(item)
+      const key = givenAtOnce('SampleByKey', keyOf(item))
       if (typeof key === 'string') return isInSample(key, share) ? item : undefined
       throw new TypeError(`SampleByKey needs a text as the key of an item, got ${describe(key)}`)
     })

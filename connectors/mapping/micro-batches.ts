@@ -3,6 +3,7 @@ import { describe } from '../../engine/checks/plain.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer, Timers } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
+import { givenAtOnce } from '../../node/guards/checks.js'
 import { systemPorts } from '../../node/system-ports.js'
 import { assertCounts, assertFunctions, knownOptions } from '../common/options.js'
 import { Stage, type StreamCallback } from '../common/stage.js'
@@ -50,7 +51,7 @@ export class MicroBatches<T> extends Stage<T, T[]> {
 
   protected takeItem (item: T): void {
     const { maxItems, maxBytes, maxWaitMs, bytesOf } = this.#options
-    const bytes = bytesOf(item)
+    const bytes = givenAtOnce('bytesOf', bytesOf(item))
     if (!(bytes >= 0)) throw new TypeError(`bytesOf must give a number, got ${describe(bytes)}`)
     if (this.#bytes + bytes > maxBytes) this.hurry()
     this.#bytes += bytes

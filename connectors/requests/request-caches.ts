@@ -4,6 +4,7 @@ import { ConfigError } from '../../engine/errors.js'
 import type { Ports } from '../../engine/ports.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { knownOptions, partsOfCache } from '../common/options.js'
+import type { StreamCallback } from '../common/stage.js'
 import { ConcurrentMap, ORDER_OPTIONS, type OrderOptions } from '../mapping/concurrent-map.js'
 
 export interface RequestCaches {
@@ -27,15 +28,21 @@ export function checkCaches (
 
 export class RequestStream extends ConcurrentMap<Fields, { request: Fields, response: Value }> {
   readonly counts = this.tally
+  readonly #ending = new AbortController()
 
   constructor (
-    private readonly ask: (fields: Fields) => Promise<Value>,
+    private readonly ask: (fields: Fields, signal: AbortSignal) => Promise<Value>,
     options: OrderOptions<Fields>
   ) {
     super(knownOptions(options, ORDER_OPTIONS, 'stream'))
   }
 
+  override _destroy (error: Error | null, destroyed: StreamCallback): void {
+    this.#ending.abort()
+    destroyed(error)
+  }
+
   protected async resultOf (request: Fields): Promise<{ request: Fields, response: Value }> {
-    return { request, response: await this.ask(request) }
+    return { request, response: await this.ask(request, this.#ending.signal) }
   }
 }

@@ -123,7 +123,7 @@ export class Requester {
 
   /** A Transform of the fields of requests into `{ request, response }`. @throws as AsyncMap */
   stream (options: OrderOptions<Fields> = {}): RequestStream {
-    return new RequestStream(fields => this.request(fields), options)
+    return new RequestStream((fields, signal) => this.request(fields, { signal }), options)
   }
 
   /** Requests that wait fail with ClosedError. The close of the node or client does so too. */

@@ -144,7 +144,8 @@ export class Source<S extends Schema = Schema> extends Readable {
     this.#hasEnded = true
     // A pipeline that fails destroys only the streams that have not ended.
     await this.#checkpoint?.catch(() => {})
-    this.push(null)
+    // A pipeline would wait for the end of a stream that was destroyed, and never close.
+    if (!this.destroyed) this.push(null)
   }
 
   /** The program's functions read what it has stored, so all that was given out has to be there. */

@@ -19,7 +19,7 @@ import { assertNodeName } from '../../pubsub/requests/ask/request-client.js'
 import { scanRecords } from '../../pubsub/requests/ask/scan-records.js'
 import { decodeRows } from '../../pubsub/requests/record-bytes.js'
 import type { CacheRecord, NameOf, RecordOf, RegistersOf, Schema } from './cache-schema.js'
-import { isPromise, whenRejected } from '../guards/checks.js'
+import { givenAtOnce } from '../guards/checks.js'
 import type { CacheOptions } from './cache-admin.js'
 import { CacheViews } from './reading/cache-views.js'
 import { readPutOptions, type PutOptions } from './write-options.js'
@@ -206,7 +206,7 @@ export class Cache<S extends Schema = Schema> extends CacheViews<S> {
     const call = this.dispatcher.begin(key)
     let isWriting = false
     const done = read.then(fields => {
-      const next = nextOf(fn(fields))
+      const next = givenAtOnce('update', fn(fields))
       const tookMs = Math.floor(clock.monotonicMs() - begunMs)
       const leftMs = Math.max(0, timeoutMs - tookMs)
       const written = call.write(() =>
@@ -306,11 +306,4 @@ function isIn (fields: Fields | undefined, field: string, element: Element): boo
   if (elements === undefined) return false
   if (Array.isArray(elements)) return elements.includes(element)
   throw new KindError(`field ${field} is no set: it reads as ${describe(elements)}`)
-}
-
-/** The result of an update's function. @throws TypeError when it is a promise */
-function nextOf<T> (next: T): T {
-  if (!isPromise(next)) return next
-  whenRejected(next, () => {})
-  throw new TypeError('update needs a function that returns at once, and its gave a promise')
 }

@@ -61,6 +61,13 @@ export function whenRejected (given: unknown, call: (error: unknown) => void): v
   }
 }
 
+/** The result of a function of the program that must not be async. @throws TypeError */
+export function givenAtOnce<T> (name: string, result: T): T {
+  if (!isPromise(result)) return result
+  whenRejected(result, () => {})
+  throw new TypeError(`${name} needs a function that returns at once, and its gave a promise`)
+}
+
 /** How deep an adapter nests a thing: rows, a row, its cursors, one of them, and its bytes. */
 const DEEPEST = 5
 

@@ -1,5 +1,6 @@
 /** Change events of a real database, against its final state. Triggers stand for Debezium. */
 import { pipeline } from 'node:stream/promises'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import test from 'ava'
 import Database from 'better-sqlite3'
 import { ChangeCapture, Sink, type ChangeCaptureOptions,
@@ -8,7 +9,7 @@ import type { Fields } from '../../../index.js'
 import { SimRandom } from '../../../sim/random.js'
 import { startCluster } from '../../support/cluster.js'
 import { describeSeed, pickSeed } from '../../support/ports.js'
-import { numbersBelow, through } from '../common/pipelines.js'
+import { markOf, numbersBelow, through } from '../common/pipelines.js'
 
 const SKUS = 12
 const TABLES: ChangeCaptureOptions['tables'] = {
@@ -195,4 +196,15 @@ test('functions of a mapping hide neither a lost key nor a value that was left o
     eventsOf({ ...table, children: { row: it => it } }, { op: 'u', after }),
     refused
   )
+})
+
+test('a mark waits for onFailed, and one that rejects fails the stream (SPEC P1)', async t => {
+  const capture = (onFailed: () => Promise<unknown>) =>
+    new ChangeCapture({ tables: TABLES, onFailed })
+  let [isStored, passed] = [false, 0]
+  const slow = capture(() => nextTurn().then(() => isStored = true))
+  await through(['no event', markOf()], slow.on('data', () => t.true(isStored)))
+  const failing = capture(() => Promise.reject(new Error('full'))).on('data', () => passed++)
+  await t.throwsAsync(through(['no event', markOf()], failing), { message: 'full' })
+  t.is(passed, 0)
 })

@@ -2,7 +2,7 @@
 import { pipeline } from 'node:stream/promises'
 import test, { type ExecutionContext } from 'ava'
 import { DatabaseSink, type CursorDatabase } from '../../../connectors/index.js'
-import { markOf } from '../common/pipelines.js'
+import { markOf, numbersBelow } from '../common/pipelines.js'
 
 /** A connection to a database that has the table `effects (n integer)`. */
 export interface TestedDatabase<Tx> {
@@ -47,6 +47,13 @@ export function databaseContract<Tx> (
     const items = [1, markOf(() => {}, { 0: 'a' }), 2, markOf(() => t.fail(), { 0: 'b', 1: 'b' })]
     await t.throwsAsync(pipeline(items, earlier), { code: 'TAKEN_OVER' })
     t.deepEqual([await second.effects(), await later.claim([0, 1])], [[1], ['a']])
+  })
+
+  test.serial(`${kind} stores the cursors of 30,000 shards with one mark (SPEC P7)`, async t => {
+    const [sink, shards] = [sinkOf(await (await open(t))()), numbersBelow(30_000)]
+    await sink.claim(shards)
+    await pipeline([markOf(() => {}, Object.fromEntries(shards.map(it => [it, `c${it}`])))], sink)
+    t.is(new Set(await sink.claim(shards)).size, shards.length)
   })
 
   test.serial(`${kind} is given nothing without a claim, or without a mark`, async t => {

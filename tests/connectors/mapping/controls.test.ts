@@ -1,7 +1,7 @@
 /** Rates, samples and batches. All times are virtual. */
 import { Readable } from 'node:stream'
 import test from 'ava'
-import { MapItems, MicroBatches, SampleByKey, SharedRate,
+import { AsyncMap, ChangeCapture, MapItems, MicroBatches, SampleByKey, SharedRate,
   Throttle } from '../../../connectors/index.js'
 import { fill, keysOf, read } from '../../pubsub/cursors/reading.js'
 import { startCluster } from '../../support/cluster.js'
@@ -63,4 +63,23 @@ test('a function may leave items out, and is not given marks', async t => {
   const odd = new MapItems((n: number) => n % 2 === 1 ? -n : undefined)
   t.deepEqual(await through([1, 2, mark, 3], odd), [-1, mark, -3])
   await t.throwsAsync(through([1], new MapItems(async n => n)), { instanceOf: TypeError })
+})
+
+test('a function that has to return at once is refused where it gives a promise', async t => {
+  const late = (() => Promise.reject(new Error('unheard'))) as never
+  const cache = await (await startCluster(t, ['a', 'b'])).client('own')
+  const map = (item: unknown): unknown => item
+  const event = { op: 'c', source: { table: 't', lsn: 1 }, after: { id: 1 } }
+  for (
+    const step of [
+      new MapItems(late),
+      new SampleByKey(0.5, late),
+      new MicroBatches({ bytesOf: late }),
+      new AsyncMap(cache, { key: late, map }),
+      new AsyncMap(cache, { where: late, map }),
+      new AsyncMap(cache, { key: () => 'k', order: 'key', orderKey: late, map }),
+      new ChangeCapture({ tables: { t: { key: 'id', fields: ['id'] } }, position: late }),
+      new ChangeCapture({ tables: { t: { key: late, fields: ['id'] } } })
+    ]
+  ) await t.throwsAsync(through([event], step), { message: /returns at once/ })
 })

@@ -132,3 +132,15 @@ test('a responder that was cut off leaves the answer of the next one (SPEC P9)',
   await time.advance(60_000)
   t.is(await time.wait(ask()), 'next')
 })
+
+test('a stream that is destroyed repeats its requests no more (SPEC P9)', async t => {
+  const { time, requester } = await open(t)
+  const asking = await requester('q')
+  const stream = asking.stream()
+  for (const n of numbersBelow(100)) stream.write({ n })
+  await time.advance(100)
+  t.like(asking.counts, { inFlight: 100 })
+  stream.destroy()
+  await time.advance(2500)
+  t.like(asking.counts, { inFlight: 0, repeated: 0 })
+})

@@ -204,3 +204,12 @@ test('a Source that cannot read what waits fails, and does not end as idle', asy
   const source = new Source(cache, { group: 'g', stopWhenIdleMs: 500 })
   await t.throwsAsync(time.wait(through(source)), { code: 'UNAVAILABLE' })
 })
+
+test('a Source that is destroyed without an error fails its pipeline', async t => {
+  const { time, cache } = await open(t, 10)
+  const source = new Source(cache, { group: 'g' })
+  const failed = t.throwsAsync(through(source), { code: 'ERR_STREAM_PREMATURE_CLOSE' })
+  await time.advance(500)
+  source.destroy()
+  await time.wait(failed)
+})
