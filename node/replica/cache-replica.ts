@@ -76,6 +76,7 @@ export class CacheReplica {
     this.#turns = turnsOf(ports)
     const persister = this.#persister = new Persister({
       store,
+      isReadBack: context.store.durable,
       timers: ports.timers,
       turns: this.#turns,
       limits,

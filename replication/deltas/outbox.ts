@@ -42,7 +42,8 @@ export interface WantedAck {
 export class Outbox {
   readonly #context: CacheContext
   readonly #isUnshared: (group: number) => boolean
-  readonly #waiting = new Map<number, WaitingBatch>()
+  /** A new one after each flush: the tables of an old Map would keep its deltas (ADR 50). */
+  #waiting = new Map<number, WaitingBatch>()
   readonly #sequences = new Map<number, number>()
   /** Oldest first, over all groups. */
   readonly #kept = new Map<string, { batch: DeltaBatch, bytes: number }>()
@@ -112,6 +113,7 @@ export class Outbox {
         this.#send(group, { deltas: [], cursors: items, ack, store }, bytes)
       }
     }
+    this.#waiting = new Map()
     return new Map(wanted.map(({ group }) => [group, this.sequence(group)]))
   }
 
@@ -126,14 +128,15 @@ export class Outbox {
     // Not spread: V8 makes such an object in its runtime, name by name.
     if (store) batch.store = true
     if (heads !== undefined) batch.heads = heads
-    const subject = subjects.deltas(cache, id, group)
+    const subject = isUnshared ? '' : subjects.deltas(cache, id, group)
     try {
       if (!isUnshared) messenger.send(subject, 'deltas', batch)
     } catch (error) {
       // A server that came back with small messages must not end this process (SPEC B4).
       onEvent({ type: 'handler-failed', subject, error })
     }
-    this.#forget(`${group}/${sequence - this.#context.limits.maxResendBatches}`)
+    const oldest = sequence - this.#context.limits.maxResendBatches
+    if (this.#kept.size > 0) this.#forget(`${group}/${oldest}`)
     // A node that joins later fetches all of it. Its first heartbeat comes before that fetch.
     if (!isUnshared || membership.members.size > 0) this.#keep(group, batch, bytes)
   }

@@ -11,11 +11,15 @@
  *
  * Bytes handed in are kept as they are, not copied: the caller does not change them any more. The
  * caller also opened the store, and closes it after close().
+ *
+ * A store that ends with its process is never read back. It is given nothing, and so no fold is
+ * ever worth it (ADR 67).
  */
 
 import type { StoredShard } from '../store.js'
 import { CommitLoop, type CommitLoopOptions } from './commit-loop.js'
 import { TailSizes } from './tail-sizes.js'
+import type { Unstored } from './unstored.js'
 import { UPDATE_FORM } from '../../engine/log/update.js'
 import { isCurrentSnapshot } from '../../engine/blocks/snapshot.js'
 
@@ -23,10 +27,16 @@ export type { PersisterEvent } from './commit-loop.js'
 
 export class Persister extends CommitLoop {
   readonly tails: TailSizes
+  readonly #isReadBack: boolean
 
-  constructor (options: CommitLoopOptions) {
+  constructor (options: CommitLoopOptions & { readonly isReadBack?: boolean }) {
     super(options)
     this.tails = new TailSizes(options.limits)
+    this.#isReadBack = options.isReadBack ?? true
+  }
+
+  protected override enqueue (change: (next: Unstored) => void): void {
+    super.enqueue(this.#isReadBack ? change : () => {})
   }
 
   /** Takes note of the blobs that the store already has of a shard, as read at the start. */
@@ -42,7 +52,7 @@ export class Persister extends CommitLoop {
 
   delta (shard: number, delta: Uint8Array): void {
     this.enqueue(unstored => unstored.delta(shard, delta))
-    this.#noteDelta(shard, delta)
+    if (this.#isReadBack) this.#noteDelta(shard, delta)
   }
 
   #noteDelta (shard: number, delta: Uint8Array): void {
