@@ -230,6 +230,9 @@ export class LocalWrites {
       ),
       acks.confirmed(group, shard, concern, timeoutMs, writes)
     ])
+    // A node in memory has waited for nothing, and a loop of such writes would let no timer run.
+    const isAtOnce = !this.#context.store.durable && this.#turns.isOver(this.#parts.flushes.dueMs)
+    if (isAtOnce) await this.#turns.next()
   }
 
   /** An operation, a delete of a large record or a long row may take a hundred times as long. */

@@ -1,5 +1,6 @@
 /** Nodes without a store that outlives them. */
 import test from 'ava'
+import { openNode } from '../../../index.js'
 import { fill, keysOf, read } from '../../pubsub/cursors/reading.js'
 import { startCluster } from '../../support/cluster.js'
 
@@ -16,5 +17,19 @@ for (const inMemory of [true, false]) {
     t.deepEqual(keysOf(await read(cluster, cache, {})), [])
     t.deepEqual(keysOf(await read(cluster, cache, { group: 'h' })), keys)
     t.is(cluster.eventsOf('store-committed').length === 0, inMemory)
+  })
+}
+
+for (const ack of ['buffered', 'durable', 1, 'all', { durable: 1 }] as const) {
+  test.serial(`a loop with ${JSON.stringify(ack)} in memory lets timers run (SPEC B6)`, async t => {
+    const node = await openNode({ cluster: 'c', caches: { c: { shards: 4, replicas: 1 } } })
+    t.teardown(() => node.close())
+    const timer = { hasRun: false }
+    await node.cache('c').put('k', { n: 0 })
+    setTimeout(() => timer.hasRun = true, 20)
+    for (let n = 0; n < 500_000 && !timer.hasRun; n++) {
+      await node.cache('c').put('k', { n }, { ack })
+    }
+    t.true(timer.hasRun)
   })
 }
