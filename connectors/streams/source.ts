@@ -120,7 +120,9 @@ export class Source<S extends Schema = Schema> extends Readable {
     this.#stopListening?.()
     this.stop()
     if (!this.readableEnded) this.#marks.giveUp()
-    destroyed(error)
+    // A pipeline takes the close of a stream that has pushed its end for no failure, and waits.
+    const isCutShort = this.#hasEnded && !this.readableEnded && this.listenerCount('error') > 0
+    destroyed(error ?? (isCutShort ? new ClosedError('the source') : null))
   }
 
   #fail (error: unknown): void {

@@ -213,3 +213,15 @@ test('a Source that is destroyed without an error fails its pipeline', async t =
   source.destroy()
   await time.wait(failed)
 })
+
+test('a Source that is destroyed behind its stop fails a pipeline that is not done', async t => {
+  const { time, cache } = await open(t, 200)
+  const source = new Source(cache, { group: 'g' })
+  const stuck = new Writable({ objectMode: true, write () {} })
+  const failed = t.throwsAsync(pipeline(source, stuck), { code: 'CLOSED' })
+  await time.advance(500)
+  source.stop()
+  await time.advance(500)
+  source.destroy()
+  await time.wait(failed)
+})
