@@ -29,7 +29,8 @@ export { NO_FAULTS, type Faults } from './replication/transport/in-process/fault
 export { InProcessNetwork, type InProcessConnectOptions, type InProcessNetworkOptions,
   type NetworkCounters } from './replication/transport/in-process/network.js'
 export { connectNats } from './replication/transport/nats/nats-transport.js'
-export type { NatsOptions, NatsTls } from './replication/transport/nats/nats-options.js'
+export type { NatsTls } from './replication/transport/nats/credentials.js'
+export type { NatsOptions } from './replication/transport/nats/nats-options.js'
 
 // Time, timers and chance.
 export type { Clock, Ports, Random, Timer, Timers } from './engine/ports.js'

@@ -11,6 +11,9 @@ export type { Wiring } from './node/wiring.js'
 export { connect, type MillpondClient } from './node/client.js'
 export type { ForgottenStore } from './node/caches.js'
 export type { ClientConfig, NodeConfig } from './node/config.js'
+export { permissionsOf, type Grantee, type Permissions,
+  type Role } from './replication/messages/permissions.js'
+export type { NatsAuthenticator } from './replication/transport/nats/credentials.js'
 export { createNetwork } from './node/network.js'
 export type { Network } from './node/network.js'
 export type { InProcessNetwork } from './replication/transport/in-process/network.js'
@@ -63,7 +66,7 @@ export { AbortedError, BusyError, ClosedError, ConfigConflictError, ConfigError,
   LimitError, LogError, MillpondError, NotIndexedError, OutcomeUnknownError, OvertakenError,
   QueryError, RemoteError, ShadowedError, StoreError, TimeoutError, UnavailableError,
   UpdateRefusedError, ValueError, WriteConcernError, WritesFailedError, NameTakenError,
-  GroupInUseError, GroupPausedError, type Changed, type ErrorFacts,
+  GroupInUseError, GroupPausedError, PermissionError, type Changed, type ErrorFacts,
   type FailedWrite } from './engine/errors.js'
 
 // Bounds, and the ports that Wiring takes.

@@ -348,6 +348,22 @@ export class ConnectionError extends MillpondError {
   }
 }
 
+/** The NATS server has denied a subject to this login. */
+export class PermissionError extends MillpondError {
+  constructor (
+    readonly operation: 'publish' | 'subscribe',
+    readonly subject: string,
+    changed: Changed = 'no'
+  ) {
+    super(
+      'PERMISSION_DENIED',
+      `NATS refused ${operation === 'publish' ? 'publishing on' : 'subscribing to'} ${subject}: ` +
+        'the user lacks the permission; see millpond permissions, and give the name that it has',
+      { changed, retryable: false }
+    )
+  }
+}
+
 /** The store could not be opened, read or written. */
 export class StoreError extends MillpondError {
   constructor (message: string, cause?: unknown, facts: Partial<ErrorFacts> = {}) {

@@ -1,4 +1,6 @@
 /** A client: writes, reads and consumes over the cluster's nodes, and holds nothing itself. */
+import { settledWithin } from '../engine/base/settled-within.js'
+import { turnsOf } from '../engine/turns.js'
 import { assertNoOptions, type CallOptions } from '../engine/calls/call.js'
 import { everyStepInTurn } from '../engine/base/every-step.js'
 import { UnavailableError } from '../engine/errors.js'
@@ -60,8 +62,8 @@ export interface MillpondClient {
 /**
  * Connects to a cluster and waits until every placement group of its caches has a proven holder, or
  * connectTimeoutMs is over.
- * @throws ConfigError, ConnectionError; UnavailableError when no node answers within
- *   connectTimeoutMs
+ * @throws ConfigError, ConnectionError, PermissionError; UnavailableError when no node answers
+ *   within connectTimeoutMs
  */
 export async function connect (config: ClientConfig, wiring: Wiring = {}): Promise<MillpondClient> {
   const { cluster, nats, connectTimeoutMs, timing, paceFloor, ...rest } = checkClientConfig(config)
@@ -95,7 +97,12 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
       if (connected) membership.hello()
     })
     const client = new Client(membership, caches, () => everyStepInTurn(open))
-    await heard(membership, ports.timers, connectTimeoutMs)
+    // A denial comes before the answer to a flush, and is told within that turn.
+    const isDenied = nats && messenger.transport.flush().catch(() => {})
+      .then(() => turnsOf(ports).next()).then(() => messenger.denial !== undefined)
+    await heard(membership, ports.timers, connectTimeoutMs, isDenied)
+    if (isDenied !== undefined) await settledWithin(isDenied, ports.timers, connectTimeoutMs)
+    if (messenger.denial !== undefined) throw messenger.denial
     if (membership.members.size === 0) {
       throw new UnavailableError(
         messenger.otherRelease() ??
@@ -166,15 +173,21 @@ class Client implements MillpondClient {
 }
 
 /** Says hello, and waits for a proven holder of every placement group heard of. */
-async function heard (membership: Membership, timers: Timers, timeoutMs: number): Promise<void> {
+async function heard (
+  membership: Membership,
+  timers: Timers,
+  timeoutMs: number,
+  isDenied?: Promise<boolean>
+): Promise<void> {
   let isOver = false
   const all = new Promise<void>(resolve => {
     const timer = timers.after(timeoutMs, resolve)
-    membership.onBeat(() => {
-      if (isOver || !isComplete(membership)) return
+    const end = (): void => {
       timer.cancel()
       resolve()
-    })
+    }
+    membership.onBeat(() => void (!isOver && isComplete(membership) && end()))
+    void isDenied?.then(is => is && end())
   })
   membership.hello()
   await all

@@ -11,6 +11,7 @@ import { clientTimingOf, intervals, paceFloor, timingOf, TimingConfig, type Pace
   type Timing } from '../engine/timing.js'
 import { checkName, checkText } from '../engine/base/values.js'
 import { checkToken } from '../replication/messages/subjects.js'
+import type { NatsAuthenticator } from '../replication/transport/nats/credentials.js'
 import { parseSettings } from './parse-settings.js'
 
 /** Defaults that the command line has in common with a program. */
@@ -58,10 +59,19 @@ const Nats = v.strictObject({
    * over. The login is given apart from it.
    */
   servers: v.union([v.string(), v.pipe(v.array(v.string()), v.minLength(1))]),
-  /** The login: user and pass, or a token. Default: none. */
+  /**
+   * The login, one of these (docs/security.md): `user` with `pass` or `passFile`; `token` or
+   * `tokenFile`; the seed of an nkey; a JWT with its seed; a function. Files are read anew for each
+   * dial. Default: none.
+   */
   user: v.optional(v.string()),
   pass: v.optional(v.string()),
+  passFile: v.optional(v.string()),
   token: v.optional(v.string()),
+  tokenFile: v.optional(v.string()),
+  nkeyFile: v.optional(v.string()),
+  credsFile: v.optional(v.string()),
+  authenticator: v.optional(v.custom<NatsAuthenticator>(given => typeof given === 'function')),
   /**
    * Insists on TLS, also as {}. Paths of files in PEM: the authorities to trust (default: those of
    * Node), and a certificate with its key (default: none). Default: TLS where the server demands
@@ -76,7 +86,7 @@ const Nats = v.strictObject({
   )
 })
 
-const nodeConfig = (limits: Limits) =>
+export const nodeConfig = (limits: Limits) =>
   v.strictObject({
     /**
      * The cluster to join: 1 to 64 letters, digits, '-' and '_', as every name here. Clusters on
@@ -154,7 +164,7 @@ const nodeConfig = (limits: Limits) =>
     timing: v.optional(TimingConfig, {})
   })
 
-const ClientConfig = v.strictObject({
+export const ClientConfig = v.strictObject({
   /** The cluster to use, by the name its nodes are given. */
   cluster: v.string(),
   /**
@@ -163,8 +173,8 @@ const ClientConfig = v.strictObject({
    */
   nats: v.optional(Nats),
   /**
-   * The name of this connection at the NATS server, 1 to 64 letters, digits, '-' and '_'. Default:
-   * a random one.
+   * The name of this connection at the NATS server, 1 to 64 letters, digits, '-' and '_'. Its
+   * answers come on subjects of that name, which permissions can name. Default: a random one.
    */
   name: v.optional(v.string()),
   /**

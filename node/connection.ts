@@ -1,5 +1,5 @@
 /** How a node or client is connected: over NATS, or over a network that it is handed. */
-import { ConfigError } from '../engine/errors.js'
+import { ConfigError, PermissionError } from '../engine/errors.js'
 import { intervals, type Timing } from '../engine/timing.js'
 import { Messenger } from '../replication/messages/messenger.js'
 import { subjectsOf } from '../replication/messages/subjects.js'
@@ -34,14 +34,11 @@ export interface Dial {
  * @throws as openTransport, and as the transport's subscribe
  */
 export async function openContext (dial: Dial, surroundings: Surroundings): Promise<NodeContext> {
-  const transport = await openTransport(dial, surroundings)
+  let messenger: Messenger | undefined
+  const transport = await openTransport(dial, surroundings, error => messenger?.denied(error))
   try {
-    return {
-      ...surroundings,
-      timing: dial.timing,
-      messenger: new Messenger({ ...surroundings, transport }),
-      subjects: subjectsOf(dial.cluster)
-    }
+    messenger = new Messenger({ ...surroundings, transport })
+    return { ...surroundings, timing: dial.timing, messenger, subjects: subjectsOf(dial.cluster) }
   } catch (error) {
     await undoAll([() => transport.close()], surroundings.ports.timers)
     throw error
@@ -54,29 +51,25 @@ export async function openContext (dial: Dial, surroundings: Surroundings): Prom
  *   when a network gives no Transport
  */
 async function openTransport (
-  { nats, network, connectTimeoutMs = 0, name }: Dial,
-  { limits, ports, onEvent }: Surroundings
+  { cluster, nats, network, connectTimeoutMs = 0, name }: Dial,
+  { limits, ports, onEvent }: Surroundings,
+  onDenied: (error: PermissionError) => void
 ): Promise<Transport> {
-  const onProblem = (error: unknown) => onEvent({ type: 'connection-problem', error })
+  const onProblem = (error: unknown): void => {
+    onEvent({ type: 'connection-problem', error })
+    if (error instanceof PermissionError) onDenied(error)
+  }
   if (nats !== undefined) {
-    const { servers, user, pass, token, tls } = nats
     return await connectNats({
-      servers,
+      ...nats,
       name,
+      inboxPrefix: subjectsOf(cluster).inbox(name),
       limits,
       timers: ports.timers,
       random: ports.random,
       onProblem,
       onAllowed: subject => onEvent({ type: 'subscription-allowed', subject }),
-      connectTimeoutMs: Math.max(connectTimeoutMs, intervals.natsConnectTimeoutMs),
-      ...user === undefined ? {} : { user },
-      ...pass === undefined ? {} : { pass },
-      ...token === undefined ? {} : { token },
-      ...tls === undefined
-        ? {}
-        : {
-          tls: Object.fromEntries(Object.entries(tls).filter(([, value]) => value !== undefined))
-        }
+      connectTimeoutMs: Math.max(connectTimeoutMs, intervals.natsConnectTimeoutMs)
     })
   }
   if (network === undefined) {

@@ -19,7 +19,7 @@ import { surroundingsOf, tellInside, type Wiring } from './wiring.js'
 /**
  * Opens a node and joins the cluster.
  * @throws ConfigError, ConfigConflictError (settings against the cluster's or the data directory's;
- *   the name is taken), ConnectionError, StoreError
+ *   the name is taken), ConnectionError, PermissionError, StoreError
  */
 export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promise<MillpondNode> {
   const surroundings = surroundingsOf(wiring, 'openNode')

@@ -8,7 +8,7 @@ import * as v from '../engine/checks/schema.js'
 import { ConfigError } from '../engine/errors.js'
 
 /** The parts of valibot's schemas that the words are made of. */
-interface Described {
+export interface Described {
   readonly type: string
   /** Of an optional setting. */
   readonly wrapped?: Described
@@ -24,7 +24,7 @@ interface Described {
 }
 
 /** Settings whose value is not to stand in a log. */
-const SECRETS: ReadonlySet<unknown> = new Set(['pass', 'token'])
+const SECRETS: ReadonlySet<unknown> = new Set(['pass', 'token', 'authenticator'])
 
 /** @throws ConfigError naming the setting, its value and what is allowed */
 export function parseSettings<T extends v.GenericSchema> (
@@ -73,7 +73,7 @@ function assertObjects (schema: Described, value: unknown, path: string): void {
   }
 }
 
-function bare (schema: Described | undefined): Described | undefined {
+export function bare (schema: Described | undefined): Described | undefined {
   return schema?.wrapped === undefined ? schema : bare(schema.wrapped)
 }
 
@@ -103,6 +103,8 @@ function inWords (schema: Described): string {
       return `an array of ${bound('min_length') ?? '0'} or more, each ${
         item === undefined ? 'of any kind' : inWords(item)
       }`
+    case 'custom':
+      return 'a function'
     case 'record':
       return 'an object with a name for each'
     case 'picklist':

@@ -213,6 +213,7 @@ export class LocalNode implements MillpondNode {
   }
 
   #assertFits (): void {
+    if (this.#context.messenger.denial !== undefined) throw this.#context.messenger.denial
     assertFits(
       {
         name: this.name,

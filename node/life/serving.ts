@@ -1,9 +1,10 @@
 /** The answers of a node to others: to questions of peers, to writes, to requests of readers. */
 import { isBytes, isPlainObject, isPromised } from '../../engine/checks/plain.js'
 import type { HybridClock } from '../../engine/base/hlc.js'
-import { BusyError, UnavailableError } from '../../engine/errors.js'
+import { BusyError, EnvelopeError, UnavailableError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { RequestServer } from '../../pubsub/requests/answer/request-server.js'
+import { needsAdmin } from '../../replication/messages/permissions.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { Subscription } from '../../replication/transport/transport.js'
 import { NO_ANSWER } from '../../replication/messages/request-reply.js'
@@ -47,9 +48,14 @@ export class Serving {
       this.#servePeers(),
       messenger.serve(subjects.writes(self.name), batch => this.#takeInTurn(writes, batch)),
       messenger.serve(
-        subjects.requests(self.name),
+        subjects.administration(self.name),
         (request, _, sender) => this.#inTurn(request, sender)
-      )
+      ),
+      messenger.serve(subjects.requests(self.name), (request, _, sender) => {
+        if (!needsAdmin(request)) return this.#inTurn(request, sender)
+        const why = `that is asked on ${subjects.administration(self.name)}: upgrade the client`
+        throw new EnvelopeError('shape', why)
+      })
     ]
   }
 

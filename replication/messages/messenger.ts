@@ -12,7 +12,8 @@ import { isPromised } from '../../engine/checks/plain.js'
 import * as v from '../../engine/checks/schema.js'
 import { everyStep } from '../../engine/base/every-step.js'
 import { asError } from '../../engine/base/thrown.js'
-import { ClosedError, EnvelopeError, MillpondError, UnavailableError } from '../../engine/errors.js'
+import { ClosedError, EnvelopeError, MillpondError, UnavailableError,
+  type PermissionError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
 import type { OnEvent } from '../events.js'
@@ -41,6 +42,8 @@ export interface MessengerOptions {
 
 export class Messenger {
   readonly transport: Transport
+  /** The first subject that the server has denied. No node or client starts after that. */
+  denial: PermissionError | undefined
   readonly #limits: Limits
   readonly #onEvent: OnEvent
   readonly #assembler: Assembler
@@ -81,6 +84,12 @@ export class Messenger {
       this.#pending.connectionLost()
       this.#assembler.clear() // the other parts were sent to nobody
     })
+  }
+
+  /** Requests on that subject fail at once, and not by their time (SPEC N6). */
+  denied (error: PermissionError): void {
+    this.denial ??= error
+    if (error.operation === 'publish') this.#pending.denied(error)
   }
 
   /** In words, where a heartbeat of another format came within so long (SPEC R29). */
@@ -146,7 +155,7 @@ export class Messenger {
     const replyTo = `${this.transport.inbox}.${token}`
     const publish = (message: unknown): boolean =>
       this.#publish(subject, 'request', message, replyTo)
-    const answer = this.#pending.wait(token, kind, timeoutMs, message => {
+    const answer = this.#pending.wait(token, subject, kind, timeoutMs, message => {
       this.#tryTo(subject, () => publish(message))
     })
     try {

@@ -4,8 +4,8 @@
  */
 import { besides } from '../../engine/calls/all-of.js'
 import { PassingMap } from '../../engine/calls/passing-map.js'
-import { BusyError, ClosedError, MillpondError, NobodyListensError, RemoteError, TimeoutError,
-  type Changed } from '../../engine/errors.js'
+import { BusyError, ClosedError, MillpondError, NobodyListensError, PermissionError, RemoteError,
+  TimeoutError, type Changed } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Timer, Timers } from '../../engine/ports.js'
 import { reminderMs } from '../../engine/timing.js'
@@ -39,6 +39,7 @@ export interface RequestKind {
 }
 
 interface PendingRequest {
+  readonly subject: string
   readonly kind: RequestKind
   readonly resolve: (value: unknown) => void
   readonly reject: (error: Error) => void
@@ -93,6 +94,7 @@ export class PendingRequests {
    */
   wait (
     token: string,
+    subject: string,
     kind: RequestKind,
     timeoutMs: number,
     send: (message: unknown) => void
@@ -107,7 +109,7 @@ export class PendingRequests {
           )
       )
     return new Promise((resolve, reject) => {
-      const pending = { kind, resolve, reject, timer: wait(), wait, send }
+      const pending = { subject, kind, resolve, reject, timer: wait(), wait, send }
       this.#pending.set(token, pending)
       if (kind.messageAgain === undefined) this.#withoutReminders++
       else this.#scheduleReminder(token, pending, 1)
@@ -193,6 +195,14 @@ export class PendingRequests {
     for (const token of [...this.#pending.keys()]) {
       if (this.#pending.get(token)?.kind.node !== node) continue
       this.#lost(token, `${node} left before it answered`)
+    }
+  }
+
+  /** The server does not say which message it has denied: an earlier one may have passed. */
+  denied ({ operation, subject }: PermissionError): void {
+    for (const token of [...this.#pending.keys()]) {
+      if (this.#pending.get(token)?.subject !== subject) continue
+      this.reject(token, (_, changed) => new PermissionError(operation, subject, changed))
     }
   }
 

@@ -39,7 +39,11 @@ export function subjectsOf (cluster: string) {
     acks: (to: string, from: string) => `${p}.ack.${to}.${from}`,
     acksAll: (to: string) => `${p}.ack.${to}.*`,
     writes: (to: string) => `${p}.w.${to}`,
-    requests: (to: string) => `${p}.q.${to}`
+    requests: (to: string) => `${p}.q.${to}`,
+    /** The requests that a reader must not make. */
+    administration: (to: string) => `${p}.adm.${to}`,
+    /** Answers to a node or client lie below it. One token would have no wildcard for them all. */
+    inbox: (name: string) => `_INBOX_mp.${cluster}.${name}`
   }
 }
 

@@ -1,6 +1,7 @@
 /**
- * Two patches of the NATS client: a dial that it gives up is closed (SPEC K2), and a reset before
- * TLS ends no process. Both use its internals: after an upgrade, try their tests without them.
+ * Three patches of the NATS client: a dial that it gives up is closed (SPEC K2), a reset before TLS
+ * ends no process, and the option `onEnded` hears why each socket has ended (SPEC N4). All use its
+ * internals: after an upgrade, try their tests without them.
  *
  * The client (nats 2.29.3) ignores the close of a socket that the server has not greeted yet. Where
  * the greeting comes late, and that socket ends, the client takes this for the end of its present
@@ -10,14 +11,17 @@
  * The first dials come before there is a connection to change. So the class is changed, and with it
  * other users of this copy of the client in the process.
  */
+import { HUNG_UP } from './nats-errors.js'
 
 /** The part of the client's class of sockets that is changed. */
 interface ClientDial {
   readonly connected: boolean
   readonly socket?: {
     readonly destroy: () => unknown,
-    readonly on: (event: 'error', listener: () => void) => unknown
+    readonly on: (event: 'error' | 'data', listener: () => void) => unknown
   }
+  connect: (server: never, options: never) => Promise<void>
+  closed: () => Promise<unknown>
   startTLS: () => unknown
   peekInfo: () => unknown
   setupHandlers: () => unknown
@@ -25,12 +29,34 @@ interface ClientDial {
 }
 
 let isMended = false
+/** Sockets whose server demands a client certificate. */
+const verified = new WeakSet<ClientDial>()
+
+/** In TLS 1.3 a certificate is refused after the handshake, and a reset may lose the alert. */
+async function endOf (dial: ClientDial): Promise<unknown> {
+  dial.socket?.on('data', () => verified.delete(dial))
+  const error = await dial.closed() as { readonly code?: string } | undefined
+  return verified.has(dial) && ['ECONNRESET', 'EPIPE'].includes(error?.code ?? '')
+    ? new Error(HUNG_UP, { cause: error })
+    : error
+}
 
 /** Call it before a dial; further calls do nothing. */
 export function patchClient (prototype: ClientDial): void {
   if (isMended) return
   isMended = true
-  const { close, startTLS } = prototype
+  const { close, connect, peekInfo, startTLS } = prototype
+  prototype.connect = function (this: ClientDial, server, options): Promise<void> {
+    const { onEnded = () => {} } = options as { readonly onEnded?: (error: unknown) => void }
+    const dialled = connect.call(this, server, options)
+    dialled.then(() => endOf(this)).then(onEnded, onEnded)
+    return dialled
+  }
+  prototype.peekInfo = async function (this: ClientDial): Promise<unknown> {
+    const info = await peekInfo.call(this) as { readonly tls_verify?: boolean }
+    if (info.tls_verify === true) verified.add(this)
+    return info
+  }
   prototype.startTLS = function (this: ClientDial): unknown {
     // The client has no listener while it reads certificates: a reset would end the process.
     this.socket?.on('error', () => {})

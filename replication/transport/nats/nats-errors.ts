@@ -1,32 +1,69 @@
 /** The errors of a NATS connection, in words: where it failed, why, and what to do about it. */
 import { shortened } from '../../../engine/checks/plain.js'
 import { messageOf } from '../../../engine/base/thrown.js'
-import { ConnectionError } from '../../../engine/errors.js'
+import { ConnectionError, PermissionError } from '../../../engine/errors.js'
+import { LOGIN_SECRETS, type NatsCredentials, type NatsTls } from './credentials.js'
 
-export function loginRefused (servers: readonly string[], cause: Error): ConnectionError {
+/** @param expired in words, a credential whose time is over */
+export function loginRefused (
+  servers: readonly string[],
+  cause: unknown,
+  given: NatsCredentials,
+  expired?: string
+): ConnectionError {
+  const used = (['user', ...LOGIN_SECRETS] as const).filter(name => given[name] !== undefined)
+  const advice = used.length === 0
+    ? 'it asks for one, so give nats.user and nats.pass, nats.token, nats.nkeyFile or ' +
+      'nats.credsFile'
+    : `check ${used.map(name => `nats.${name}`).join(' and ')}`
   return new ConnectionError(
-    `NATS at ${listed(servers)} refused the login (${
-      messageOf(cause)
-    }): check user and pass, or token`,
+    `NATS at ${listed(servers)} refused the login (${messageOf(cause)}): ${expired ?? advice}`,
     cause
   )
 }
 
-export function cannotConnect (servers: readonly string[], cause: unknown): ConnectionError {
-  const reason = messageOf(cause)
+export function cannotConnect (
+  servers: readonly string[],
+  cause: unknown,
+  tls?: NatsTls,
+  expired?: string
+): ConnectionError {
+  // OpenSSL puts its own source file around the reason.
+  const said = messageOf(cause).replace(/^.*SSL routines:[^:]*:([^:]+):.*$/s, '$1')
+  const reason = isOfOwnCertificate(said) ? HUNG_UP : said
+  const advice = isOfTls(cause)
+    ? adviceOnTls(reason, tls, expired)
+    : 'start nats-server there, or correct the servers option'
   return new ConnectionError(
-    `cannot connect to NATS at ${listed(servers)} (${reason}): ${adviceOn(reason)}`,
+    `cannot connect to NATS at ${listed(servers)} (${reason}): ${advice}`,
     cause
   )
 }
 
-/** The client has no codes for these. A server that misses a certificate just hangs up. */
-function adviceOn (reason: string): string {
-  if (/^tls$|SSL|certificate|doesn't exist/.test(reason)) {
-    return 'check that both sides use TLS, and that each can read and trusts the certificates'
+export const HUNG_UP = 'it hung up on the certificate of this side'
+
+export function isOfOwnCertificate (cause: unknown): boolean {
+  return messageOf(cause) === HUNG_UP || /alert .*(?:certificate|unknown ca)/.test(messageOf(cause))
+}
+
+/** The client has no codes for these. */
+export function isOfTls (cause: unknown): boolean {
+  return /^tls$|SSL|certificate|doesn't exist/.test(messageOf(cause))
+}
+
+function adviceOnTls (reason: string, tls: NatsTls | undefined, expired?: string): string {
+  if (isOfOwnCertificate(reason)) {
+    return tls?.certFile === undefined
+      ? 'it demands a client certificate, so give nats.tls.certFile and nats.tls.keyFile'
+      : expired ?? 'it does not trust the authority of nats.tls.certFile'
   }
-  const ofSilence = reason === 'TIMEOUT' ? 'give a client certificate if it demands one, ' : ''
-  return `start nats-server there, ${ofSilence}or correct the servers option`
+  if (reason === 'tls') return 'it does not offer TLS, and this side insists on it'
+  if (/has expired|not yet valid/.test(reason)) return 'renew its certificate, or set the clocks'
+  if (/altnames|does not match/.test(reason)) return 'its certificate is of another host name'
+  if (/self.signed|unable to (?:verify|get)|signature failure/.test(reason)) {
+    return 'its certificate is of an unknown authority, so give that one as nats.tls.caFile'
+  }
+  return 'check that both sides use TLS, and that each can read and trusts the certificates'
 }
 
 export function messagesTooSmall (
@@ -53,14 +90,10 @@ export interface ServerError {
   readonly permissionContext?: { readonly operation: string, readonly subject: string }
 }
 
-export function reportedBy ({ data, permissionContext }: ServerError): ConnectionError {
-  if (permissionContext === undefined) {
-    return new ConnectionError(`NATS reported an error: ${messageOf(data)}`)
-  }
-  const refused = permissionContext.operation === 'publish' ? 'publishing on' : 'subscribing to'
-  return new ConnectionError(
-    `NATS refused ${refused} ${permissionContext.subject}: the user lacks the permission`
-  )
+export function reportedBy ({ data, permissionContext: denied }: ServerError): Error {
+  return denied === undefined
+    ? new ConnectionError(`NATS reported an error: ${messageOf(data)}`)
+    : new PermissionError(denied.operation === 'publish' ? 'publish' : 'subscribe', denied.subject)
 }
 
 function listed (servers: readonly string[]): string {

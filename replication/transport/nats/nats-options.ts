@@ -14,15 +14,9 @@ import type { Limits } from '../../../engine/limits.js'
 import type { Random, Timers } from '../../../engine/ports.js'
 import { intervals } from '../../../engine/timing.js'
 import { assertSubject, tokenOf } from '../subjects-match.js'
+import type { NatsAuthenticator, NatsCredentials } from './credentials.js'
 
-/** Paths of files in PEM. Default: the authorities that Node trusts, and no certificate. */
-export interface NatsTls {
-  readonly caFile?: string
-  readonly certFile?: string
-  readonly keyFile?: string
-}
-
-export interface NatsOptions {
+export interface NatsOptions extends NatsCredentials {
   /**
    * `nats://host:port`, one or several servers of one cluster. `tls://` for one of them insists on
    * TLS at all of them, as `tls` does.
@@ -43,13 +37,6 @@ export interface NatsOptions {
    * `_INBOX_<name>`.
    */
   readonly inboxPrefix?: string
-  /** The user, with `pass`, where the server asks for a login. Default: none. */
-  readonly user?: string
-  readonly pass?: string
-  /** Instead of user and pass, where the server asks for a token. Default: none. */
-  readonly token?: string
-  /** Set, even to {}, to insist on TLS. Default: TLS where the server demands it. */
-  readonly tls?: NatsTls
   /**
    * How long the first connection may take over all servers, in milliseconds from 1 up. Longer
    * waits for servers that are about to start, shorter tells sooner that none is there. Default:
@@ -99,20 +86,20 @@ export function checkNatsOptions (
 }
 
 /**
- * The options for the NATS client. An attempt to connect fails when `assertWanted` throws, even if
- * a server was found.
+ * The options for the NATS client.
+ * @param dial `authenticator` is asked when a server has answered: where it throws, the connection
+ *   ends for good. `onEnded` is of client-patches.ts
  */
 export function clientOptions (
   options: NatsOptions,
   servers: readonly string[],
   random: () => number,
-  assertWanted: () => void
+  dial: { readonly authenticator: NatsAuthenticator, readonly onEnded: (error: unknown) => void }
 ) {
-  const { name, user, pass, token } = options
   // The client takes any scheme, and would connect in the clear.
   const tls = options.tls ?? (servers.some(server => /^tls:/i.test(server)) ? {} : undefined)
   return {
-    name,
+    name: options.name,
     servers: dialOrder(servers, random),
     noRandomize: true,
     timeout: intervals.natsDialTimeoutMs,
@@ -123,13 +110,9 @@ export function clientOptions (
     maxPingOut: 2,
     reconnectDelayHandler: () =>
       intervals.natsReconnectWaitMs + random() * intervals.natsReconnectJitterMs,
-    // The client asks it last, when a server has answered. An authenticator may return credentials;
-    // this one returns none, so user and pass, or token, count.
-    authenticator: assertWanted,
-    ...(user !== undefined && { user }),
-    ...(pass !== undefined && { pass }),
-    ...(token !== undefined && { token }),
-    ...(tls !== undefined && { tls: { ...tls } })
+    ...dial,
+    ...(tls !== undefined &&
+      { tls: Object.fromEntries(Object.entries(tls).filter(([, file]) => file !== undefined)) })
   }
 }
 

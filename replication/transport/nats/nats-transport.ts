@@ -13,15 +13,16 @@
  *   A client closed while it looks up a server still connects, and stays connected: that attempt is
  *     made to fail.
  */
-import { connect, createInbox, DebugEvents, ErrorCode, Events, NatsError, type Msg,
-  type NatsConnection } from 'nats'
+import { connect, createInbox, DebugEvents, ErrorCode, Events, NatsError, nkeyAuthenticator,
+  type ConnectionOptions, type Msg, type NatsConnection } from 'nats'
 import { NodeTransport } from 'nats/lib/src/node_transport.js'
 import { ClosedError, ConnectionError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
 import { ConnectionListeners } from '../connection-listeners.js'
-import { cannotConnect, loginRefused, messagesTooSmall, notConfirmed, reportedBy,
-  type ServerError } from './nats-errors.js'
+import { messagesTooSmall, notConfirmed, reportedBy, type ServerError } from './nats-errors.js'
 import { patchClient } from './client-patches.js'
+import { assertCredentials, type NatsCredentials } from './credentials.js'
+import { Dials } from './dials.js'
 import { Flushes } from './flushes.js'
 import { checkNatsOptions, clientOptions, type NatsOptions } from './nats-options.js'
 import { RefusedSubscriptions } from './refused-subscriptions.js'
@@ -37,11 +38,6 @@ const SPARE_BYTES = 256
 /** Worth a system call: the receiver can begin while the next message is made. */
 const LARGE_BYTES = 16_384
 
-/** Once `leaving`, no attempt of the client to connect succeeds any more. */
-interface Gate {
-  leaving: boolean
-}
-
 /**
  * Connects, or fails within connectTimeoutMs (default: 3000). A connection once made looks after
  * itself until it is closed: it dials again for as long as it takes.
@@ -50,17 +46,26 @@ interface Gate {
  */
 export async function connectNats (options: NatsOptions): Promise<Transport> {
   const { servers, inboxPrefix } = checkNatsOptions(options)
-  const gate: Gate = { leaving: false }
+  assertNatsFiles(options)
+  const gate = new Dials(options, servers, nkeyAuthenticator)
   const { random, timers, name, connectTimeoutMs = intervals.natsConnectTimeoutMs } = options
   const fraction = (): number => random.uint32() / 2 ** 32
   patchClient(NodeTransport.prototype)
-  const dialling = connect(clientOptions(options, servers, fraction, () => {
-    if (gate.leaving) throw new ClosedError(name)
-  }))
-  if (!await settledWithin(dialling, timers, connectTimeoutMs)) {
+  const dialling = connect(clientOptions(options, servers, fraction, {
+    authenticator (nonce) {
+      if (gate.leaving) throw new ClosedError(name)
+      return gate.proof(nonce)
+    },
+    onEnded: error => gate.ended(error)
+  }) as ConnectionOptions)
+  // The client waits for its time where a server has hung up on a certificate.
+  if (
+    !await settledWithin(Promise.race([dialling, gate.refusal]), timers, connectTimeoutMs) ||
+    gate.isHopeless
+  ) {
     gate.leaving = true
     dialling.then(late => late.close()).catch(() => undefined)
-    throw failed(servers, new Error(`no answer within ${connectTimeoutMs} ms`))
+    throw gate.errorOf(new Error(`no answer within ${connectTimeoutMs} ms`))
   }
   try {
     const connection = await dialling
@@ -70,8 +75,14 @@ export async function connectNats (options: NatsOptions): Promise<Transport> {
     await connection.close()
     throw messagesTooSmall(servers, maxBytes, options.limits.minMessageBytes)
   } catch (error) {
-    throw error instanceof ConnectionError ? error : failed(servers, error)
+    if (error instanceof NatsError && LOGIN_ERRORS.includes(error.code)) gate.refused(error)
+    throw error instanceof ConnectionError ? error : gate.errorOf(error)
   }
+}
+
+/** Reads the files of a login, and dials nothing. @throws ConfigError naming the setting */
+export function assertNatsFiles (credentials: NatsCredentials): void {
+  assertCredentials(credentials, nkeyAuthenticator)
 }
 
 /** The largest message that the server takes, and whether everything can travel in such ones. */
@@ -86,11 +97,6 @@ function messageRoom (
 const LOGIN_ERRORS: readonly string[] = [ErrorCode.AuthorizationViolation,
   ErrorCode.BadAuthentication, ErrorCode.AuthenticationExpired, ErrorCode.AuthenticationTimeout,
   ErrorCode.AccountExpired]
-
-function failed (servers: readonly string[], cause: unknown): ConnectionError {
-  const refused = cause instanceof NatsError && LOGIN_ERRORS.includes(cause.code)
-  return refused ? loginRefused(servers, cause) : cannotConnect(servers, cause)
-}
 
 function incoming ({ subject, reply, data, headers }: Msg): IncomingMessage {
   if (data.length === 0 && headers?.code === 503) {
@@ -121,7 +127,7 @@ class NatsTransport implements Transport {
   #dropped = 0
   #leaving: Promise<void> | undefined
   readonly #nc: NatsConnection
-  readonly #gate: Gate
+  readonly #gate: Dials
   readonly #options: NatsOptions
   readonly #flushes: Flushes
   #reported = 0
@@ -129,9 +135,11 @@ class NatsTransport implements Transport {
   readonly #subscriptions = new Set<Subscription>()
   readonly #refused: RefusedSubscriptions
 
-  constructor (nc: NatsConnection, options: NatsOptions, inboxPrefix: string, gate: Gate) {
+  constructor (nc: NatsConnection, options: NatsOptions, inboxPrefix: string, gate: Dials) {
     this.#nc = nc
     this.#gate = gate
+    gate.succeeded()
+    gate.onFailure = error => this.#report(error)
     this.#options = options
     this.#flushes = new Flushes(
       options.maxUnflushedBytes ?? options.limits.maxUnflushedBytes,
@@ -264,6 +272,7 @@ class NatsTransport implements Transport {
 
   /** A server refuses each message by itself: a few a second say enough. */
   #reportedByServer (status: ServerError): void {
+    if (LOGIN_ERRORS.includes(status.data as string)) return this.#gate.refused(status.data)
     const { operation, subject } = status.permissionContext ?? {}
     if (subject !== undefined && operation !== 'publish' && !this.#refused.noteRefusal(subject)) {
       return
@@ -280,6 +289,7 @@ class NatsTransport implements Transport {
     if (up === this.#up) return
     this.#up = up
     if (up) {
+      this.#gate.succeeded()
       this.#checkRoom()
       this.#refused.retry()
     } else {

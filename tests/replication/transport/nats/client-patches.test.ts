@@ -1,7 +1,10 @@
 /** Servers that take a connection, and then greet too late or reset it. */
 import { once } from 'node:events'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer, type AddressInfo, type Socket } from 'node:net'
-import { fileURLToPath } from 'node:url'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { rootCertificates } from 'node:tls'
 import test from 'ava'
 import { Link } from '../../../../chaos/network/link.js'
 import { limits } from '../../../../engine/limits.js'
@@ -54,10 +57,14 @@ test('a reset while certificates are read fails the dial, and not the process', 
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   t.teardown(() => void server.close())
+  const folder = mkdtempSync(join(tmpdir(), 'millpond-authority-'))
+  t.teardown(() => rmSync(folder, { recursive: true }))
+  const caFile = join(folder, 'ca.pem')
+  writeFileSync(caFile, rootCertificates[0] ?? '')
   await t.throwsAsync(
     connectNats({
       servers: `nats://127.0.0.1:${(server.address() as AddressInfo).port}`,
-      tls: { caFile: fileURLToPath(import.meta.url) }, // no handshake comes to use it
+      tls: { caFile }, // no handshake comes to use it
       limits,
       name: 'test',
       timers: systemPorts.timers,

@@ -1,13 +1,14 @@
 /** The advice that comes with a failed dial. */
 import test from 'ava'
-import { cannotConnect } from '../../../../replication/transport/nats/nats-errors.js'
+import { cannotConnect, HUNG_UP } from '../../../../replication/transport/nats/nats-errors.js'
 
 const toldOf = (reason: string): string => cannotConnect(['a:1'], new Error(reason)).message
 
 test('a failure of TLS is not taken for a server that is not running', t => {
-  for (const reason of ['tls', 'self-signed certificate', "ca.pem doesn't exist"]) {
-    t.regex(toldOf(reason), /\): check that both sides use TLS/)
-  }
-  t.regex(toldOf('TIMEOUT'), /client certificate/)
+  t.regex(toldOf('tls'), /does not offer TLS/)
+  t.regex(toldOf('self-signed certificate'), /unknown authority/)
+  t.regex(toldOf("Hostname/IP does not match certificate's altnames"), /another host name/)
+  t.regex(toldOf("ca.pem doesn't exist"), /\): check that both sides use TLS/)
+  t.regex(toldOf(HUNG_UP), /client certificate/)
   t.regex(toldOf('getaddrinfo ENOTFOUND tls.example'), /start nats-server/)
 })

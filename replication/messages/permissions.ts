@@ -1,0 +1,54 @@
+/**
+ * The subjects that each role needs at a NATS server, and no others (SPEC N5, ADR 68). The table is
+ * made of the functions that name the subjects, so a subject cannot be renamed past it.
+ */
+import { subjectsOf } from './subjects.js'
+
+export const ROLES = ['node', 'writer', 'reader', 'admin'] as const
+export type Role = typeof ROLES[number]
+
+/** In the form of nats-server's configuration. */
+export interface Permissions {
+  readonly publish: { readonly allow: readonly string[] }
+  readonly subscribe: { readonly allow: readonly string[] }
+}
+
+export interface Grantee {
+  readonly cluster: string
+  /** Of its node or client. `*` is for any name: such a user can read the answers to all others. */
+  readonly name: string
+  /** It has the rights of each. */
+  readonly roles: readonly Role[]
+}
+
+type SubjectGrant = readonly [roles: readonly Role[], publish: string[], subscribe: string[]]
+
+/** A wildcard in the place of a name, or of a number. */
+const ANY = '*' as string & number
+
+export function permissionsOf ({ cluster, name, roles }: Grantee): Permissions {
+  const of = subjectsOf(cluster)
+  const table: readonly SubjectGrant[] = [
+    [ROLES, [of.hello], [of.hello, of.heartbeats, `${of.inbox(name)}.>`]],
+    [['writer', 'admin', 'node'], [of.writes(ANY)], []],
+    [['reader', 'admin', 'node'], [of.requests(ANY)], [of.hintsOfCache(ANY)]],
+    [['admin', 'node'], [of.administration(ANY)], []],
+    [['node'], [of.heartbeat(name), of.hints(ANY, name)], [of.administration(name)]],
+    [['node'], [`${of.inbox(ANY)}.>`], [of.writes(name), of.requests(name)]],
+    [['node'], [of.deltas(ANY, name, ANY)], [of.deltasOfGroup(ANY, ANY)]],
+    [['node'], [of.peer(ANY, name), of.acks(ANY, name)], [of.peerAll(name), of.acksAll(name)]],
+    [['node'], [of.there(ANY, ANY, ANY)], [of.there(ANY, ANY, ANY)]]
+  ]
+  const granted = table.filter(([to]) => to.some(role => roles.includes(role)))
+  return {
+    publish: { allow: granted.flatMap(([, publish]) => publish) },
+    subscribe: { allow: granted.flatMap(([, , subscribe]) => subscribe) }
+  }
+}
+
+const OF_ADMINS: readonly unknown[] = ['import', 'forget', 'pause']
+
+/** Whether a request is taken on the subject `administration` only. */
+export function needsAdmin (request: unknown): boolean {
+  return OF_ADMINS.includes((request as { readonly op?: unknown } | null)?.op)
+}

@@ -1,0 +1,166 @@
+/**
+ * The login of a NATS connection (SPEC N3, N4). Files are read anew for each dial, so a secret or
+ * a certificate is rotated by replacing its file.
+ *
+ *   invariants   no error has a secret in it
+ */
+import { X509Certificate } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { createSecureContext } from 'node:tls'
+import { messageOf } from '../../../engine/base/thrown.js'
+import { isPlainObject } from '../../../engine/checks/plain.js'
+import { ConfigError } from '../../../engine/errors.js'
+
+/** Paths of files in PEM. Default: the authorities that Node trusts, and no certificate. */
+export interface NatsTls {
+  readonly caFile?: string | undefined
+  readonly certFile?: string | undefined
+  readonly keyFile?: string | undefined
+}
+
+/** The fields of a login in the NATS protocol. */
+export type NatsProof = Partial<
+  Record<'user' | 'pass' | 'auth_token' | 'nkey' | 'sig' | 'jwt', string | undefined>
+>
+
+/** Is called at each dial, and returns at once. The authenticators of the package `nats` fit. */
+export type NatsAuthenticator = (nonce?: string) => NatsProof | void
+
+/** One way to log in at most. Default: none. */
+export interface NatsCredentials {
+  /** With `pass` or `passFile`. */
+  readonly user?: string | undefined
+  readonly pass?: string | undefined
+  readonly passFile?: string | undefined
+  readonly token?: string | undefined
+  readonly tokenFile?: string | undefined
+  /** A file with the seed of a user's nkey, which begins with SU. */
+  readonly nkeyFile?: string | undefined
+  /** A file with a user's JWT and seed, as `nsc` writes it. */
+  readonly credsFile?: string | undefined
+  readonly authenticator?: NatsAuthenticator | undefined
+  /** Set, even to {}, to insist on TLS. Default: TLS where the server demands it. */
+  readonly tls?: NatsTls | undefined
+}
+
+/** Signs with the seed of an nkey. @throws where that is none */
+export type SignerOf = (seed: Uint8Array) => NatsAuthenticator
+
+/** Settings that exclude each other. */
+export const LOGIN_SECRETS = ['pass', 'passFile', 'token', 'tokenFile', 'nkeyFile', 'credsFile',
+  'authenticator'] as const
+
+const SEED = /^\s*(SU[A-Z2-7]{56})\s*$/m
+const JWT = /^\s*([\w-]+\.([\w-]+)\.[\w-]+)\s*$/m
+
+/** Reads all files once. @throws ConfigError naming the setting, its file and the fault */
+export function assertCredentials (given: NatsCredentials, signerOf: SignerOf): void {
+  const [first, second] = LOGIN_SECRETS.filter(name => given[name] !== undefined)
+  if (second !== undefined) {
+    throw new ConfigError(`nats.${first} and nats.${second} are both given: leave one of them out`)
+  }
+  const hasPass = first === 'pass' || first === 'passFile'
+  if (given.user === undefined && hasPass) throw new ConfigError(`nats.${first} needs nats.user`)
+  if (given.user !== undefined && first !== undefined && !hasPass) {
+    throw new ConfigError(`nats.user and nats.${first} are both given: leave one of them out`)
+  }
+  if (given.authenticator === undefined) proofOf(given, signerOf)
+  assertTls(given.tls ?? {})
+}
+
+/** @throws ConfigError */
+export function proofOf (given: NatsCredentials, signerOf: SignerOf, nonce?: string): NatsProof {
+  const { user, passFile, tokenFile, nkeyFile, credsFile, authenticator } = given
+  if (authenticator !== undefined) return ownProof(authenticator, nonce)
+  const signed = (name: string, file: string, text: string): NatsProof => {
+    try {
+      return signerOf(Buffer.from(SEED.exec(text)?.[1] ?? ''))(nonce) ?? {}
+    } catch {
+      throw faultOf(name, file, 'has no seed of a user: that is a line which begins with SU')
+    }
+  }
+  if (nkeyFile !== undefined) return signed('nkeyFile', nkeyFile, read('nkeyFile', nkeyFile))
+  if (credsFile !== undefined) {
+    const text = read('credsFile', credsFile)
+    const jwt = JWT.exec(text)?.[1]
+    if (jwt === undefined) throw faultOf('credsFile', credsFile, 'has no JWT')
+    return { ...signed('credsFile', credsFile, text), jwt }
+  }
+  const line = (name: string, file: string): string => read(name, file).replace(/\r?\n$/, '')
+  const pass = passFile === undefined ? given.pass : line('passFile', passFile)
+  const token = tokenFile === undefined ? given.token : line('tokenFile', tokenFile)
+  return { user, pass, auth_token: token }
+}
+
+function ownProof (authenticator: NatsAuthenticator, nonce?: string): NatsProof {
+  let proof: unknown
+  try {
+    proof = authenticator(nonce) ?? {}
+  } catch (error) {
+    throw new ConfigError(`nats.authenticator has thrown: ${messageOf(error)}`, error)
+  }
+  if (isPlainObject(proof)) return proof
+  if (proof instanceof Promise) proof.catch(() => {})
+  throw new ConfigError('nats.authenticator must return the fields of a login, and no promise')
+}
+
+function assertTls ({ caFile, certFile, keyFile }: NatsTls): void {
+  if (caFile !== undefined) certificateIn('tls.caFile', caFile)
+  if (certFile === undefined && keyFile === undefined) return
+  if (certFile === undefined || keyFile === undefined) {
+    throw new ConfigError('nats.tls.certFile and nats.tls.keyFile need each other')
+  }
+  certificateIn('tls.certFile', certFile)
+  const [cert, key] = [read('tls.certFile', certFile), read('tls.keyFile', keyFile)]
+  try {
+    createSecureContext({ cert, key })
+  } catch (error) {
+    const fault = `is not the unencrypted key of ${certFile} (${messageOf(error)})`
+    throw faultOf('tls.keyFile', keyFile, fault)
+  }
+}
+
+/**
+ * A server says no more than that it refuses. Only then is this asked: the clock may be wrong.
+ * @returns in words, a credential of this side whose time is over
+ */
+export function expiredOf ({ credsFile, tls }: NatsCredentials, nowMs: number): string | undefined {
+  const told = (name: string, file: string | undefined, endOf: (file: string) => number) => {
+    try {
+      const endMs = file === undefined ? NaN : endOf(file)
+      return endMs <= nowMs
+        ? faultOf(name, file as string, `expired at ${new Date(endMs).toISOString()}`).message
+        : undefined
+    } catch {
+      return undefined // the next dial tells of that
+    }
+  }
+  return told('credsFile', credsFile, file => {
+    const claims = Buffer.from(JWT.exec(read('credsFile', file))?.[2] ?? '', 'base64url')
+    return ((JSON.parse(String(claims)) as { exp?: number }).exp || NaN) * 1000
+  }) ?? told('tls.certFile', tls?.certFile, file => Date.parse(certificateIn('', file).validTo))
+}
+
+function certificateIn (name: string, file: string): X509Certificate {
+  const text = read(name, file)
+  try {
+    return new X509Certificate(text)
+  } catch {
+    throw faultOf(name, file, 'has no certificate in PEM')
+  }
+}
+
+function read (name: string, file: string): string {
+  try {
+    return readFileSync(file, 'utf8')
+  } catch (error) {
+    const { code } = error as { readonly code?: string }
+    // A secret that was given in the place of its file must not be printed.
+    const shown = SEED.test(file) || /^eyJ[\w-]+\./m.test(file) ? 'a secret, not a path' : file
+    throw faultOf(name, shown, code === 'ENOENT' ? 'does not exist' : `cannot be read (${code})`)
+  }
+}
+
+function faultOf (name: string, file: string, fault: string): ConfigError {
+  return new ConfigError(`nats.${name} ${JSON.stringify(file)} ${fault}`)
+}
