@@ -20,10 +20,12 @@ import { byRunClock, Chapter, chapterOf, ENDED_MS, modelMs, placeOf } from './ch
 import { BLOCKS, Firehose, keysOfBlock } from './firehose.js'
 import { History } from './history.js'
 import { endWithSuite } from '../end-with-suite.js'
+import type { NatsAccess } from '../network/logins.js'
 
 export interface CrewOrders {
   readonly name: string
   readonly servers: readonly string[]
+  readonly access: NatsAccess
   readonly cluster: string
   readonly cache: string
   readonly concerns: readonly WriteConcern[]
@@ -101,12 +103,12 @@ class CrewMember {
   }
 
   async run (): Promise<void> {
-    const { name, cluster, servers, cache } = this.#orders
+    const { name, cluster, servers, access, cache } = this.#orders
     const clients = await Promise.all(
       Array.from(
         { length: CONNECTIONS },
         (_, i) =>
-          connect({ cluster, name: `${name}-${i}`, nats: { servers: [...servers] } }, {
+          connect({ cluster, name: `${name}-${i}`, nats: { servers: [...servers], ...access } }, {
             onEvent: event => {
               if (event.type !== 'handler-failed') return
               this.#found('handler', `a handler of ${name} threw: ${String(event.error)}`)

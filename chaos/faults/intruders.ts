@@ -2,7 +2,7 @@
 import { connect } from '../../node/client.js'
 import { stopped } from '../machines/millpond.js'
 import { OTHER_RELEASE } from '../machines/node-command.js'
-import { READER } from '../network/nats-cluster.js'
+import { READER } from '../network/logins.js'
 import type { Fault } from './fault.js'
 import { forge, refusals } from './messages.js'
 
@@ -42,9 +42,10 @@ export const intruderFaults: readonly Fault[] = [
     shows: 'a program with the login of a reader changes no record, whatever it sends',
     run: async arena => {
       const { cluster, truth, expect } = arena
-      const { cluster: name, cache, servers } = cluster.crewOrders()
+      const { cluster: name, cache, servers, access } = cluster.crewOrders()
+      const login = { user: READER, pass: READER }
       const client = await connect(
-        { cluster: name, name: 'reader', nats: { servers, ...READER } },
+        { cluster: name, name: READER, nats: { servers, ...access, ...login } },
         { onEvent: () => {} }
       )
       cluster.onFault('a reader deletes records')
@@ -59,7 +60,7 @@ export const intruderFaults: readonly Fault[] = [
       } finally {
         await client.close()
       }
-      await forge(arena, READER)
+      await forge(arena, login)
     }
   }
 ]

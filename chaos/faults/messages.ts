@@ -7,7 +7,8 @@ import { systemPorts } from '../../node/system-ports.js'
 import { inFormat } from '../../replication/messages/envelope.js'
 import { HostileMessages } from '../../sim/hostile/hostile.js'
 import type { Cluster } from '../machines/cluster.js'
-import type { Login } from '../network/nats-cluster.js'
+import { subjectsOf } from '../../replication/messages/subjects.js'
+import { ANYONE, CHAOS, type Login } from '../network/logins.js'
 import type { Arena } from '../scenario.js'
 import type { Fault } from './fault.js'
 
@@ -104,7 +105,9 @@ async function whileSent (
   const transport = await connectNats({
     servers: cluster.nats.urls,
     name: 'forger',
+    ...cluster.nats.accessOf(ANYONE),
     ...login,
+    inboxPrefix: subjectsOf(CHAOS).inbox(login?.user ?? ANYONE),
     limits,
     timers: systemPorts.timers,
     random: systemPorts.random,

@@ -16,6 +16,7 @@ import { goneBack, type Shown } from '../../sim/judges/going-back.js'
 import { isOfCrew } from '../crew/chapter.js'
 import { endWithSuite } from '../end-with-suite.js'
 import { line, lineOf } from '../work/shown.js'
+import type { NatsAccess } from '../network/logins.js'
 
 export interface GroupOrders {
   readonly name: string
@@ -23,6 +24,7 @@ export interface GroupOrders {
   readonly cluster: string
   readonly cache: string
   readonly servers: readonly string[]
+  readonly access: NatsAccess
   /** The changes that the group was shown, a line each. */
   readonly file: string
   readonly ratePerSecond: number
@@ -55,8 +57,8 @@ function tell (news: GroupNews, then: () => void = () => {}): void {
 }
 
 async function consume (orders: GroupOrders): Promise<void> {
-  const { name, group, cluster, cache, servers, file, ratePerSecond } = orders
-  const client = await connected({ cluster, name, nats: { servers: [...servers] } })
+  const { name, group, cluster, cache, servers, access, file, ratePerSecond } = orders
+  const client = await connected({ cluster, name, nats: { servers: [...servers], ...access } })
   await mkdir(dirname(file), { recursive: true })
   const out = await open(file, 'a')
   // The last consumer may have been killed within a line.
@@ -84,13 +86,16 @@ async function consume (orders: GroupOrders): Promise<void> {
 }
 
 async function share (orders: MemberOrders): Promise<void> {
-  const { name, group, cluster, cache, servers, file, workMs } = orders
+  const { name, group, cluster, cache, servers, access, file, workMs } = orders
   const look = watchOrder()
-  const client = await connected({ cluster, name, nats: { servers: [...servers] } }, event => {
-    // A shard that comes back is read from the group's cursor: it may show older states then.
-    look([], event.lost.shards)
-    tell({ seatedAs: event.member })
-  })
+  const client = await connected(
+    { cluster, name, nats: { servers: [...servers], ...access } },
+    event => {
+      // A shard that comes back is read from the group's cursor: it may show older states then.
+      look([], event.lost.shards)
+      tell({ seatedAs: event.member })
+    }
+  )
   const out = await open(file, 'a')
   for await (const batch of client.cache(cache).consume({ group, member: true })) {
     const changes = batch.changes.filter(({ key }) => isOfCrew(key))

@@ -87,13 +87,14 @@ export class Groups {
   }
 
   #start (group: string, name: string, ratePerSecond: number): SuiteProcess<GroupNews> {
-    const { cluster, cache, servers } = this.#options
+    const { cluster, cache, servers, access } = this.#options
     const orders: GroupOrders = {
       name,
       group,
       cluster,
       cache,
       servers,
+      access,
       file: this.#file(group),
       ratePerSecond
     }

@@ -55,7 +55,7 @@ export class SharedGroup {
 
   /** Starts a member, which is new to the group. */
   begin (i: number): void {
-    const { folder, cluster, cache, servers } = this.#cluster.crewOrders()
+    const { folder, cluster, cache, servers, access } = this.#cluster.crewOrders()
     const name = `member${i}-${this.#files.length}`
     const file = join(folder, `${name}.ndjson`)
     mkdirSync(folder, { recursive: true })
@@ -67,6 +67,7 @@ export class SharedGroup {
       cluster,
       cache,
       servers,
+      access,
       file,
       workMs: WORK_MS
     }

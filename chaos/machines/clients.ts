@@ -1,6 +1,7 @@
 /** Programs that use the cluster from within this process. */
 import { connect, type MillpondClient } from '../../node/client.js'
 import { systemPorts } from '../../node/system-ports.js'
+import type { NatsAccess } from '../network/logins.js'
 import type { Scope } from '../scope.js'
 import type { NodeStarts } from './starts.js'
 
@@ -17,12 +18,12 @@ export async function connectClient (
   scope: Scope,
   { name, clockMs = 0 }: ClientOptions,
   cluster: string,
-  servers: readonly string[],
+  nats: NatsAccess & { readonly servers: string[] },
   { starts, crashes }: { readonly starts: NodeStarts, readonly crashes: string[] }
 ): Promise<MillpondClient> {
   const { clock } = systemPorts
   const ports = { ...systemPorts, clock: { ...clock, wallMs: () => clock.wallMs() + clockMs } }
-  const client = await connect({ cluster, name, nats: { servers: [...servers] } }, {
+  const client = await connect({ cluster, name, nats }, {
     ports,
     // Failed writes are counted by the load.
     onEvent: event => {

@@ -17,9 +17,12 @@ import { Link } from '../network/link.js'
 import { lossOf, type NodeLoss } from './losses.js'
 import { answerOf, startMillpond, startNode, stopped, type Ended,
   type MillpondProcess } from './millpond.js'
+import { CHAOS } from '../network/logins.js'
+import { USUAL_CLIENTS, usersOf, type ClusterOptions,
+  type StartOptions } from '../cluster-options.js'
 import { NatsCluster } from '../network/nats-cluster.js'
 import { startNeighbourNode } from './neighbour-node.js'
-import { afflictions, CHAOS, nodeArgs } from './node-command.js'
+import { afflictions, nodeArgs } from './node-command.js'
 import { Outlook } from './outlook.js'
 import { OwnNetwork } from '../network/own-network.js'
 import type { FaultStep } from '../fault-step.js'
@@ -29,42 +32,6 @@ import { NodeStarts } from './starts.js'
 import { usageOf, type Usage } from './usage.js'
 
 export const CHAOS_CACHE = 'offers'
-
-export interface ClusterOptions {
-  readonly nodes: readonly string[]
-  readonly replicas?: number
-  /** Of the cache. Default: as `millpond node` has it, and so for the next two. */
-  readonly shards?: number | undefined
-  readonly groups?: number | undefined
-  readonly memoryMib?: number | undefined
-  readonly durability?: 'sync' | 'async' | undefined
-  /** Whether nodes keep their data in memory only. */
-  readonly inMemory?: boolean
-  /**
-   * Of these nodes the data lies on a disk of its own that can be full, and fail. They sync each
-   * commit: what is durable there outlives a power cut.
-   */
-  readonly smallDisks?: readonly string[]
-  /** This node has a network of its own where that can be made, with a cable that can be pulled. */
-  readonly cabled?: string
-  /** How far the wall clocks of nodes are ahead at their start, in milliseconds, by name. */
-  readonly clocks?: Readonly<Record<string, number>>
-  /** Modules that each node loads before it starts: a way to plant mistakes in it. */
-  readonly imports?: readonly string[]
-  /** Programs that use the cluster; the load is spread over them. Default: one. */
-  readonly clients?: readonly ClientOptions[]
-  /** Default 1. */
-  readonly servers?: number
-  /** The one server that a node or client knows. Default: each knows all of them. */
-  readonly serverOf?: (name: string) => number
-}
-
-export interface StartOptions {
-  /** The name under which the data stands. Default: that of the node. */
-  readonly folder?: string
-  /** For so long the process gets a tenth of a processor. Default 0. */
-  readonly slowMs?: number
-}
 
 export class Cluster {
   readonly nodes = new Map<string, MillpondProcess>()
@@ -113,10 +80,13 @@ export class Cluster {
   static async start (scope: Scope, options: ClusterOptions): Promise<Cluster> {
     const folder = mkdtempSync(join(tmpdir(), 'millpond-chaos-'))
     removeInTheEnd(scope, () => rmSync(folder, { recursive: true, force: true }))
-    const nats = await NatsCluster.start(scope, options.servers ?? 1)
+    const nats = await NatsCluster.start(scope, options.servers ?? 1, usersOf(options))
     const cluster = new Cluster(scope, options, folder, nats)
-    const { nodes, smallDisks = [], cabled, clients = [{ name: 'client' }] } = options
-    const network = cabled === undefined ? undefined : await OwnNetwork.make(scope)
+    const { nodes, smallDisks = [], cabled, clients = USUAL_CLIENTS } = options
+    // No certificate names the address of a cable.
+    const network = cabled === undefined || options.isSecure === true
+      ? undefined
+      : await OwnNetwork.make(scope)
     if (cabled !== undefined && network !== undefined) cluster.#networks.set(cabled, network)
     for (const name of smallDisks) await cluster.disks.make(scope, name)
     await Promise.all(nodes.map(name => cluster.startNode(name, nodes.length)))
@@ -129,14 +99,16 @@ export class Cluster {
     const servers = isLinked
       ? await this.#linked(name)
       : this.#serversOf(name).map(n => this.nats.urls[n] as string)
-    this.#clients.push(await connectClient(this.#scope, options, CHAOS, servers, this))
+    const nats = { servers, ...this.nats.accessOf(name) }
+    this.#clients.push(await connectClient(this.#scope, options, CHAOS, nats, this))
   }
 
   /** The orders of processes that use the cluster, as far as they follow from it. */
   crewOrders () {
     const { replicas = 2 } = this.options
     const folder = join(this.folder, 'history')
-    return { cluster: CHAOS, cache: CHAOS_CACHE, servers: this.nats.urls, replicas, folder }
+    const [servers, access] = [this.nats.urls, this.nats.accessOf('crew')]
+    return { cluster: CHAOS, cache: CHAOS_CACHE, servers, access, replicas, folder }
   }
 
   #serversOf (name: string): readonly number[] {
@@ -195,6 +167,7 @@ export class Cluster {
         name,
         ...this.#cacheSettings,
         servers: await this.#linked(name),
+        access: this.nats.accessOf(name, 'nodes'),
         expectNodes,
         data: inMemory ? undefined : this.dataOf(name, folder),
         'memory-mib': inMemory ? undefined : this.options.memoryMib,
@@ -222,7 +195,8 @@ export class Cluster {
 
   /** Starts a node that is not expected to join. @param module is loaded before the command */
   startIntruder (name: string, module: string): MillpondProcess {
-    const args = nodeArgs({ name, ...this.#cacheSettings, servers: this.nats.urls })
+    const access = this.nats.accessOf('nodes')
+    const args = nodeArgs({ name, ...this.#cacheSettings, servers: this.nats.urls, access })
     const imports = [afflictions({ clock: 0, slow: 0 }), module]
     return startMillpond(this.#scope, ['node', ...args], imports)
   }
@@ -248,8 +222,8 @@ export class Cluster {
   /** Starts one node of other caches. @returns those by name, and a way to kill and restart it */
   async startNeighbour (names: readonly string[]) {
     const name = 'neighbour'
-    const servers = this.nats.urls
-    const orders = { name, cluster: CHAOS, caches: names, servers, data: this.dataOf(name) }
+    const [servers, access, data] = [this.nats.urls, this.nats.accessOf('nodes'), this.dataOf(name)]
+    const orders = { name, cluster: CHAOS, caches: names, servers, access, data }
     const start = () => startNeighbourNode(this.#scope, orders, how => this.crashes.push(how))
     let kill = await start()
     this.#neighbours.add(name)

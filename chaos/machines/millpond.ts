@@ -70,7 +70,7 @@ export function startMillpond (
   const [command, ...rest] = [...before, process.execPath, ...loaded, fileURLToPath(COMMAND),
     ...args]
   const child = spawn(command as string, rest, {
-    env,
+    env: { ...env, MILLPOND_CONFIG: '' }, // no file of this directory, and no selected context
     stdio: ['pipe', 'pipe', 'pipe']
   })
   running.add(child)

@@ -1,21 +1,25 @@
 /** A program with a node inside that runs several caches; `millpond node` runs only one. */
 import { openNode } from '../../node/open-node.js'
 import { endWithSuite } from '../end-with-suite.js'
+import type { NatsAccess } from '../network/logins.js'
 
 export interface NeighbourOrders {
   readonly name: string
   readonly cluster: string
   readonly caches: readonly string[]
   readonly servers: readonly string[]
+  readonly access: NatsAccess
   readonly data: string
 }
 
-async function run ({ name, cluster, caches, servers, data }: NeighbourOrders): Promise<void> {
+async function run (
+  { name, cluster, caches, servers, access, data }: NeighbourOrders
+): Promise<void> {
   const node = await openNode({
     name,
     cluster,
     dataDir: data,
-    nats: { servers: [...servers] },
+    nats: { servers: [...servers], ...access },
     // Equal settings: equal keys lie in equal shards, so only the name keeps the caches apart.
     caches: Object.fromEntries(caches.map(cache => [cache, { replicas: 1, groups: 8 }]))
   }, { onEvent: () => {} })

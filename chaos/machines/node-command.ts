@@ -1,9 +1,7 @@
 /** The command line of a node, as its user would write it, and the modules that afflict it. */
 import { INDEXES } from '../../sim/workloads/fields/dated.js'
+import { CHAOS, type NatsAccess } from '../network/logins.js'
 import { fileOf } from './millpond.js'
-
-/** The name of the cluster. */
-export const CHAOS = 'chaos'
 
 /** A module that makes a node one of a later release. */
 export const OTHER_RELEASE = fileOf('./other-release.js').href
@@ -12,6 +10,7 @@ export interface NodeSettings {
   readonly name: string
   readonly cache: string
   readonly servers: readonly string[]
+  readonly access?: NatsAccess
   readonly replicas: number
   readonly expectNodes?: number
   readonly shards?: number | undefined
@@ -22,10 +21,13 @@ export interface NodeSettings {
   readonly durability?: 'sync' | 'async'
 }
 
-export function nodeArgs ({ servers, expectNodes, ...settings }: NodeSettings): string[] {
+export function nodeArgs ({ servers, access, expectNodes, ...settings }: NodeSettings): string[] {
   const flags = {
     cluster: CHAOS,
     nats: servers.join(),
+    'nats-user': access?.user,
+    'nats-pass': access?.pass,
+    'tls-ca': access?.tls?.caFile,
     ...settings,
     'expect-nodes': expectNodes,
     index: Object.entries(INDEXES).map(index => index.join('=')).join(),

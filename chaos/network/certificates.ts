@@ -65,14 +65,19 @@ export class Certificates {
     }
   }
 
+  /** `authority.pem`, `good.pem`, `expired.pem`, or `server.key` of the last two. */
+  fileOf (name: string): string {
+    return join(this.#folder, name)
+  }
+
   /** A command that runs the one behind it as a process that trusts the authority. */
   get trusting (): readonly string[] {
-    return ['env', `NODE_EXTRA_CA_CERTS=${join(this.#folder, 'authority.pem')}`]
+    return ['env', `NODE_EXTRA_CA_CERTS=${this.fileOf('authority.pem')}`]
   }
 
   /** Text for the configuration of a nats-server. */
   configOf (kind: CertificateKind): string {
-    const at = (file: string): string => JSON.stringify(join(this.#folder, file))
+    const at = (file: string): string => JSON.stringify(this.fileOf(file))
     return `tls { cert_file: ${at(`${kind}.pem`)}, key_file: ${at('server.key')} }\n`
   }
 }

@@ -3,34 +3,16 @@
  * link that can be cut; none tells the others a way around it.
  */
 import { messageOf } from '../../engine/base/thrown.js'
-import { subjectsOf } from '../../replication/messages/subjects.js'
 import { Mishap } from '../mishap.js'
 import type { Scope } from '../scope.js'
 import { Certificates, type CertificateKind } from './certificates.js'
 import { Link } from './link.js'
+import { authorizationOf, type NatsAccess, type Users } from './logins.js'
 import { freePort } from './free-port.js'
 import { startNatsServer, type NatsServer } from './nats-server.js'
 
 /** Clients that a stopping server has not lost after a second are sent away one by one. */
 const LAME_DUCK = 'lame_duck_grace_period: "1s"\nlame_duck_duration: "30s"\n'
-
-export interface Login {
-  readonly user: string
-  readonly pass: string
-}
-
-/** It may ask for heartbeats and send requests: enough to read and to consume. */
-export const READER: Login = { user: 'reader', pass: 'reader' }
-
-/** Everybody who connects without a login is `anyone`, whose permissions can be changed. */
-function permissionsOf (denied: readonly string[]): string {
-  const { hello, requests } = subjectsOf('*')
-  return `no_auth_user: anyone
-    authorization { users: [{ user: anyone, password: anyone, permissions: { publish: {
-      allow: [">"], deny: ${JSON.stringify(denied)} } } },
-      { user: ${READER.user}, password: ${READER.pass}, permissions: { publish: {
-      allow: ${JSON.stringify([hello, requests('*')])} } } }] }\n`
-}
 
 /** Servers pass on where others can be reached: nothing listens there. */
 const NOWHERE = '127.0.0.1:1'
@@ -51,7 +33,8 @@ export class NatsCluster {
     ports: readonly number[],
     configs: readonly string[],
     routes: ReadonlyMap<string, Link>,
-    certificates: Certificates | undefined
+    certificates: Certificates | undefined,
+    private readonly users: Users | undefined
   ) {
     this.ports = ports
     this.#configs = configs
@@ -59,8 +42,8 @@ export class NatsCluster {
     this.#certificates = certificates
   }
 
-  /** They end with the scope. */
-  static async start (scope: Scope, count: number): Promise<NatsCluster> {
+  /** They end with the scope. @param users with them, each server demands TLS and a login */
+  static async start (scope: Scope, count: number, users?: Users): Promise<NatsCluster> {
     const routePorts = await Promise.all(Array.from({ length: count }, () => freePort()))
     const ports = await Promise.all(Array.from({ length: count }, () => freePort()))
     const routes = new Map<string, Link>()
@@ -79,8 +62,9 @@ export class NatsCluster {
               advertise: "${NOWHERE}", routes: [${urls.join(', ')}] }`
       )
     }
-    const certificates = count === 1 ? undefined : await Certificates.make(scope)
-    const cluster = new NatsCluster(ports, configs, routes, certificates)
+    const certificates = count === 1 && !users ? undefined : await Certificates.make(scope)
+    if (users && !certificates) throw new Mishap('TLS needs certificates: install openssl')
+    const cluster = new NatsCluster(ports, configs, routes, certificates, users)
     for (let n = 0; n < count; n++) {
       await cluster.restart(n)
       scope.teardown(() => cluster.at(n).kill())
@@ -118,6 +102,16 @@ export class NatsCluster {
   #noteCrash (): void {
     const n = this.#servers.findIndex(({ hasCrashed }) => hasCrashed)
     if (n !== -1) this.#mishap ??= `nats-server ${n} has ended, and no fault did that`
+  }
+
+  /**
+   * Empty where the servers are not secured.
+   * @param shared the user for a name that has none of its own
+   */
+  accessOf (name: string, shared = name): NatsAccess {
+    if (this.users === undefined || this.#certificates === undefined) return {}
+    const user = this.users.has(name) ? name : shared
+    return { user, pass: user, tls: { caFile: this.#certificates.fileOf('authority.pem') } }
   }
 
   /** The words before the command of a process that is to trust the certificates. */
@@ -160,9 +154,9 @@ export class NatsCluster {
   }
 
   #configOf (n: number): string {
-    const certificate = this.#certified.get(n)
+    const certificate = this.#certified.get(n) ?? (this.users && 'good')
     const tls = certificate === undefined ? '' : this.#certificates?.configOf(certificate) ?? ''
-    return permissionsOf(this.#denied) + tls + (this.#configs[n] ?? '')
+    return authorizationOf(this.users, this.#denied) + tls + (this.#configs[n] ?? '')
   }
 
   get urls (): string[] {

@@ -20,7 +20,10 @@ export const programs: readonly Scenario[] = [{
   replicas: 3,
   ack: 'durable',
   run: async ({ cluster, truth, until, expect }) => {
-    const { folder, ...orders } = cluster.crewOrders()
+    const { folder, ...orders } = {
+      ...cluster.crewOrders(),
+      access: cluster.nats.accessOf('nodes')
+    }
     const file = `${folder}-loop.txt`
     const program: LoopOrders = {
       ...orders,

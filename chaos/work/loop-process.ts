@@ -5,12 +5,14 @@
 import { appendFileSync } from 'node:fs'
 import { openNode } from '../../node/open-node.js'
 import { endWithSuite } from '../end-with-suite.js'
+import type { NatsAccess } from '../network/logins.js'
 
 export interface LoopOrders {
   readonly name: string
   readonly cluster: string
   readonly cache: string
   readonly servers: readonly string[]
+  readonly access: NatsAccess
   readonly replicas: number
   readonly data: string
   readonly file: string
@@ -21,13 +23,13 @@ export interface LoopOrders {
 const NOTED_EVERY = 1000
 
 async function run (orders: LoopOrders): Promise<void> {
-  const { name, cluster, cache, servers, replicas, data, file, records } = orders
+  const { name, cluster, cache, servers, access, replicas, data, file, records } = orders
   const node = await openNode({
     name,
     cluster,
     dataDir: data,
     expectNodes: replicas,
-    nats: { servers: [...servers] },
+    nats: { servers: [...servers], ...access },
     caches: { [cache]: { replicas } }
   }, { onEvent: () => {} })
   await node.whenReady()

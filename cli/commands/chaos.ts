@@ -47,6 +47,7 @@ export interface ChaosFlags {
   readonly report?: string
   readonly json?: boolean
   readonly list?: boolean
+  readonly secure?: boolean
 }
 
 export async function runChaos (flags: ChaosFlags): Promise<number> {
@@ -54,7 +55,7 @@ export async function runChaos (flags: ChaosFlags): Promise<number> {
     await writeNdjson(SCENARIOS.map(({ name, shows }) => ({ name, shows })))
     return EXIT.ok
   }
-  const scenario = scenarioFor(flags)
+  const scenario = { ...scenarioFor(flags), isSecure: flags.secure === true }
   try {
     natsServerPath()
   } catch (error) {

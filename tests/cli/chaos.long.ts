@@ -6,11 +6,11 @@ import test from 'ava'
 import type { Summary } from '../../chaos/report/summary.js'
 import { millpond, parseLines } from '../support/millpond-process.js'
 
-test('a cluster under faults keeps its promises, and the report says so', async t => {
+test('a cluster with TLS and least privilege keeps its promises under faults (SPEC N5)', async t => {
   t.timeout(240_000)
   const folder = await mkdtemp(join(tmpdir(), 'millpond-report-'))
   t.teardown(() => rm(folder, { recursive: true, force: true }))
-  const args = ['--scenario', 'schedule', '--seed', '3', '--report', folder, '--json']
+  const args = ['--scenario', 'schedule', '--seed', '3', '--report', folder, '--json', '--secure']
   // A broken promise ends the command with 1, and is told on standard output.
   const { status, stdout, stderr } = await millpond(t, ['chaos', ...args])
   const [summary] = parseLines<Summary>(stdout)

@@ -3,7 +3,7 @@
  * and a call that keeps no other bound than the longest one hangs.
  */
 import { CHAOS_CACHE, type Cluster } from '../../../chaos/machines/cluster.js'
-import { CHAOS } from '../../../chaos/machines/node-command.js'
+import { CHAOS } from '../../../chaos/network/logins.js'
 import { Outlook, type OutlookParts } from '../../../chaos/machines/outlook.js'
 import type { Scope } from '../../../chaos/scope.js'
 import { connect, type ClientConfig, type MillpondClient, type NodeStatus,
