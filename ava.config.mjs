@@ -32,7 +32,7 @@ export default {
     : {
       files: ['tests/**/*.test.ts', 'tests/**/*.long.ts'],
       extensions: { ts: 'module' },
-      nodeArguments: ['--import=tsx']
+      nodeArguments: [`--import=${import.meta.resolve('tsx')}`] // for commands in other directories
     },
   workerThreads: false,
   concurrency: 2,

@@ -3,7 +3,8 @@
  * closed in any case.
  */
 import { messageOf } from '../engine/base/thrown.js'
-import { ConfigError } from '../engine/errors.js'
+import { ConfigError, PermissionError } from '../engine/errors.js'
+import { limits, type Limits } from '../engine/limits.js'
 import { connect, type MillpondClient } from '../node/client.js'
 import { cachesRunBy } from '../replication/membership/heartbeat.js'
 import type { ClientConfig } from '../node/config.js'
@@ -14,42 +15,28 @@ import { askMembers } from './members.js'
 
 export interface ClusterFlags {
   readonly cluster: string
-  /** One server, or several with commas between them. */
-  readonly nats: string
-  readonly natsUser?: string
-  readonly natsPass?: string
-  readonly natsToken?: string
+  readonly client: ClientConfig
+  /** Default: `limits`. */
+  readonly limits?: Limits
 }
 
 export interface CacheFlags extends ClusterFlags {
   readonly cache: string
 }
 
-/** @throws ConfigError when no server is named */
-export function natsConfig (
-  { nats, natsUser, natsPass, natsToken }: ClusterFlags
-): NonNullable<ClientConfig['nats']> {
-  const servers = nats.split(',').map(server => server.trim()).filter(server => server !== '')
-  if (servers.length === 0) {
-    throw new ConfigError(
-      `--nats ${JSON.stringify(nats)}: give a NATS server, such as nats://127.0.0.1:4222`
-    )
-  }
-  return {
-    servers,
-    ...natsUser === undefined ? {} : { user: natsUser },
-    ...natsPass === undefined ? {} : { pass: natsPass },
-    ...natsToken === undefined ? {} : { token: natsToken }
-  }
-}
-
 /**
  * Commands await every write, and tell of those that fail in their own words. The trouble of the
- * connection behind that, such as a missing permission, is told as it comes.
+ * connection behind that is told as it comes.
  */
 function onEvent (event: MillpondEvent): void {
   if (event.type !== 'connection-problem') return
+  if (event.error instanceof PermissionError && isToldByCall(event.error)) return
   process.stderr.write(`millpond: ${messageOf(event.error)}\n`)
+}
+
+/** A start or a request fails with it. A consumer that is denied its hints only becomes slow. */
+function isToldByCall ({ operation, subject }: PermissionError): boolean {
+  return operation === 'publish' || !subject.endsWith('.n.*')
 }
 
 /**
@@ -59,7 +46,7 @@ function onEvent (event: MillpondEvent): void {
 async function assertRuns (client: MillpondClient, cluster: string, cache: string): Promise<void> {
   if (client.caches.includes(cache)) return
   const { nodes } = await askMembers(client) // the client may not have heard them all
-  const run = cachesRunBy(nodes)
+  const run = [...new Set([...client.caches, ...cachesRunBy(nodes)])] // a writer has no status
   if (run.includes(cache)) return
   throw new ConfigError(
     `cache ${JSON.stringify(cache)} is not one cluster ${cluster} runs (${run.join(', ')})`
@@ -77,7 +64,7 @@ export async function withClient<T> (
   wiring: Wiring = {}
 ): Promise<T> {
   const client = await starting(
-    connect({ cluster: flags.cluster, nats: natsConfig(flags) }, { onEvent, ...wiring })
+    connect(flags.client, { onEvent, limits: flags.limits ?? limits, ...wiring })
   )
   try {
     const { cluster, cache } = flags

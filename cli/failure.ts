@@ -15,6 +15,7 @@
  * begins: it awaits its node or client with `starting`.
  */
 import { MillpondError } from '../engine/errors.js'
+import { withFlagNames } from './settings/sources.js'
 
 export const EXIT = { ok: 0, no: 1, unusable: 2, replaced: 3, internal: 70 } as const
 
@@ -59,14 +60,16 @@ export function failureOf (error: unknown): { readonly line: string, readonly st
  */
 const FLAGS: ReadonlyArray<readonly [setting: string | RegExp, flag: string]> = [
   ['correct the servers option', 'correct --nats'],
-  ['check user and pass, or token', 'check --nats-user and --nats-pass, or --nats-token'],
   ['pass them as user and pass, or token', 'give --nats-user and --nats-pass, or --nats-token'],
   [/([Gg])ive the node (another|an empty) data directory/g, '$1ive $2 directory with --data'],
   ['not a NATS server URL:', '--nats: not a NATS server URL:']
 ]
 
 function inFlags (message: string): string {
-  return FLAGS.reduce((text, [setting, flag]) => text.replaceAll(setting, flag), message)
+  return FLAGS.reduce(
+    (text, [setting, flag]) => text.replaceAll(setting, flag),
+    withFlagNames(message)
+  )
 }
 
 function oneLine (message: string): string {

@@ -21,14 +21,13 @@ import { runGet } from './commands/get.js'
 import { withGroupVerbs } from './commands/groups/group-verbs.js'
 import { runImport, type ImportFlags } from './commands/import.js'
 import type { IngestFlags } from './commands/ingest.js'
-import type { NodeFlags } from './commands/node.js'
 import { runStatus, type StatusFlags } from './commands/status.js'
 import { withStoreVerbs } from './commands/store-verbs.js'
-import { usualSettings } from '../node/config.js'
+import { withSettingsCommands } from './settings/commands.js'
 import type { CacheFlags, ClusterFlags } from './cluster.js'
 import { EXIT } from './failure.js'
 import { leastRatePerSecond } from '../engine/timing.js'
-import { beginningOf, durability, groupArgument, indexes, keyArgument, memberName, positiveNumber,
+import { beginningOf, durability, groupArgument, keyArgument, memberName, positiveNumber,
   storeArgument, wholeNumber, writeConcern } from './flags.js'
 import { atOption, Command, CommanderError, fieldsOption, formatOption, ifForgottenOption,
   keyOption, logLevelOption, metricsPortOption, withCache, withCluster, coldOption,
@@ -105,60 +104,10 @@ function createProgram (end: (status: number) => void): Command {
       end(await runDemo(flags))
     })
 
-  withCache(program.command('node').description('run a node until SIGINT or SIGTERM'))
-    .option(
-      '--data <dir>',
-      'directory for the data, made if missing; without it everything stays in memory'
-    )
-    .option(
-      '--durability <mode>',
-      'async: what is durable survives a killed process; sync: also a power cut, at the price of ' +
-        `an fsync per commit (default: ${usualSettings.durability})`,
-      durability
-    )
-    .option(
-      '--salvage',
-      'put back the intact blocks of damaged shards that no other node has, and give up the rest'
-    )
-    .option(
-      '--shards <n>',
-      'shards of the cache, fixed for its life',
-      wholeNumber('--shards', 1, limits.maxShards),
-      usualSettings.shards
-    )
-    .option(
-      '--replicas <n>',
-      'nodes that hold each record',
-      wholeNumber('--replicas', 1, limits.maxReplicas),
-      usualSettings.replicas
-    )
-    .option(
-      '--groups <n>',
-      'bundles of shards placed together, fixed like --shards (default: one per shard, at most 64)',
-      wholeNumber('--groups', 1, limits.maxGroups)
-    )
-    .option(
-      '--index <fields>',
-      'fields that queries may ask for, such as country=equality,price=range (default: none)',
-      indexes
-    )
-    .option(
-      '--name <id>',
-      'name of the node, unique and kept over restarts (default: a random one)'
-    )
-    .addOption(memoryOption())
-    .option('--zone <zone>', 'replicas are spread over distinct zones first')
-    .option(
-      '--expect-nodes <n>',
-      'nodes that must run the cache before one that finds nothing begins it anew',
-      wholeNumber('--expect-nodes', 1, limits.maxMembers),
-      usualSettings.expectNodes
-    )
-    .addOption(metricsPortOption()).addOption(logLevelOption('info'))
-    .action(async (flags: NodeFlags) => {
-      const { runNode } = await import('./commands/node.js')
-      end(await runNode(flags))
-    })
+  withSettingsCommands(program, end, async flags => {
+    const { runNode } = await import('./commands/node.js')
+    return await runNode(flags)
+  })
 
   withCache(
     program.command('ingest').description('write the rows of a CSV or NDJSON file, plain or gzip')
@@ -296,6 +245,7 @@ function createProgram (end: (status: number) => void): Command {
       '--scenario <name>',
       'one scenario of --list instead; a single fault takes the flags above, but for --minutes'
     )
+    .option('--secure', 'with TLS, and the least permissions for each process; no cable is pulled')
     .option('--list', 'print the scenarios, and what each shows')
     .option(
       '--seed <n>',

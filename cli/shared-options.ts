@@ -4,34 +4,66 @@ import { IF_FORGOTTEN } from '../node/cache/dating.js'
 import type { LogLevel } from '../node/observe/logger.js'
 import { format, logLevel, names, wholeNumber, positiveNumber } from './flags.js'
 import { limits } from '../engine/limits.js'
+import { clusterFlagsOf, observationOf } from './settings/command-settings.js'
+import { Settings, USUAL, USUAL_CACHE, type GivenFlags } from './settings/sources.js'
 
 export { Command, CommanderError } from 'commander'
 
-export function withCluster (command: Command): Command {
-  return command
-    .option('--cluster <name>', 'name of the cluster', 'millpond')
+/** Where the cluster is, and the login. A context keeps these. */
+export function withConnection (command: Command): Command {
+  return command.optionsGroup('Connection (also from a file, a context or MILLPOND_ variables):')
+    .option('--cluster <name>', `name of the cluster (default: ${USUAL.cluster})`)
+    .option('--nats <url>', `NATS servers, with commas between (default: ${USUAL.nats.servers})`)
     .option(
-      '--nats <url>',
-      'NATS server, or several with commas between them',
-      'nats://127.0.0.1:4222'
+      '--name <id>',
+      'of this process, as its permissions have it; of a node unique, and kept over restarts ' +
+        '(default: a random one)'
     )
-    .addOption(new Option('--nats-user <user>', 'login').env('MILLPOND_NATS_USER'))
-    .addOption(
-      new Option('--nats-pass <password>', 'better given in the environment').env(
-        'MILLPOND_NATS_PASS'
-      )
-    )
-    .addOption(
-      new Option('--nats-token <token>', 'better given in the environment').env(
-        'MILLPOND_NATS_TOKEN'
-      )
-    )
+    .option('--nats-user <user>', 'login, with a password')
+    .option('--nats-pass <password>', 'other users can see it: better MILLPOND_NATS_PASS')
+    .option('--nats-pass-file <file>', 'each file is read anew for each connection')
+    .option('--nats-token <token>', 'other users can see it: better MILLPOND_NATS_TOKEN')
+    .option('--nats-token-file <file>', 'has the token')
+    .option('--nats-nkey <file>', 'has the seed of an nkey')
+    .option('--nats-creds <file>', 'has a JWT and its seed')
+    .option('--tls-ca <file>', 'the authority to trust; insists on TLS, as tls:// does')
+    .option('--tls-cert <file>', 'a client certificate')
+    .option('--tls-key <file>', 'its key')
+}
+
+export function withSources (command: Command): Command {
+  return withConnection(command)
+    .option('--config <file>', 'default: millpond.config.json, .js, .mjs or .ts in this directory')
+    .option('--context <name>', 'in the place of a file; see millpond context')
+    .optionsGroup('Options:')
+}
+
+/** Those that were typed, without defaults. */
+export function typedFlags (command: Command): GivenFlags {
+  return Object.fromEntries(
+    Object.entries(command.opts()).filter(([name]) => command.getOptionValueSource(name) === 'cli')
+  )
+}
+
+/** The action is given ClusterFlags, from all sources of settings. */
+export function withCluster (command: Command, hasCache = false): Command {
+  return withSources(command).hook('preAction', async () => {
+    const settings = await Settings.of(typedFlags(command))
+    const values = { ...clusterFlagsOf(settings), ...observationOf(settings) }
+    for (const [name, value] of Object.entries(values)) command.setOptionValue(name, value)
+    if (hasCache) command.setOptionValue('cache', settings.cache)
+  })
 }
 
 export function withCache (command: Command): Command {
-  return withCluster(command).option('--cache <name>', 'name of the cache', 'default')
+  return withCluster(command, true).addOption(cacheOption())
 }
 
+export const cacheOption = (): Option =>
+  new Option(
+    '--cache <name>',
+    `name of the cache (default: the only one of the configuration, else "${USUAL_CACHE}")`
+  )
 export const metricsPortOption = (): Option =>
   new Option(
     '--metrics-port <port>',

@@ -6,36 +6,21 @@
  * Standard output gets one line when the node has all that it should hold, for a script that waits
  * for that before it stops the next one; everything else is logged.
  */
-import { usualSettings, type NodeConfig } from '../../node/config.js'
-import type { IndexDeclaration } from '../../engine/query/query.js'
+import { usualSettings } from '../../node/config.js'
 import { everyStepInTurn } from '../../engine/base/every-step.js'
 import { messageOf } from '../../engine/base/thrown.js'
-import { ClosedError, ConfigError, TimeoutError } from '../../engine/errors.js'
+import { ClosedError, TimeoutError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { MillpondNode } from '../../node/life/local-node.js'
 import type { Logger } from '../../node/observe/logger.js'
 import type { MetricsServer } from '../../node/observe/metrics-server.js'
 import { openNode } from '../../node/open-node.js'
 import { optimizeLate } from '../../node/optimize-late.js'
-import { natsConfig, type CacheFlags } from '../cluster.js'
 import { CommandError, EXIT, starting } from '../failure.js'
-import { observe, type ObservationFlags } from '../observation.js'
+import { observe } from '../observation.js'
+import type { NodeFlags } from '../settings/commands.js'
 import { aborted, onInterrupt } from '../signals.js'
 import { keepHeapTight } from '../../node/tight-heap.js'
-
-export interface NodeFlags extends CacheFlags, ObservationFlags {
-  readonly data?: string
-  readonly durability?: NonNullable<NodeConfig['durability']>
-  readonly memoryMib?: number
-  readonly salvage?: boolean
-  readonly shards: number
-  readonly replicas: number
-  readonly groups?: number
-  readonly index?: IndexDeclaration
-  readonly name?: string
-  readonly zone?: string
-  readonly expectNodes: number
-}
 
 export async function runNode (flags: NodeFlags): Promise<number> {
   const interrupt = onInterrupt()
@@ -48,15 +33,16 @@ export async function runNode (flags: NodeFlags): Promise<number> {
 }
 
 async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
-  const { cluster, cache } = flags
+  const { config, config: { cluster, name }, limits } = flags
+  const cache = Object.keys(config.caches).join()
   const { logger, onEvent, serve: serveMetrics } = observe(
     flags,
-    { cluster, ...flags.name === undefined ? {} : { self: flags.name } },
+    { cluster, ...name === undefined ? {} : { self: name } },
     () => signal.aborted
   )
-  const config = nodeConfig(flags)
   let isHandedOver = true
   const node = await starting(openNode(config, {
+    limits,
     onEvent (event) {
       if (event.type === 'drain-ended') isHandedOver = false
       return onEvent(event)
@@ -76,24 +62,23 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
     if (hasAll && !signal.aborted) {
       optimizeLate() // not before: the few functions that load and fetch shards are hot at once
       // A cache may need others to be restarted first (MillpondNode.whenReady).
+      const caches = Object.values(node.status().caches)
       logger.info({
         node: node.name,
         cache,
-        shards: flags.shards,
-        replicas: flags.replicas,
+        ...caches.length === 1 && { shards: caches[0]?.shards, replicas: caches[0]?.replicas },
         data: config.dataDir ?? null,
         durability: config.dataDir === undefined
           ? null
           : config.durability ?? usualSettings.durability,
         metricsPort: server?.port ?? null,
-        waitsFor: node.status().caches[cache]?.waitsFor ?? null
+        waitsFor: caches.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor ?? null
       }, 'ready')
       process.stdout.on('error', () => {}) // the reader of that line may be gone
-      process.stdout.write(
-        `ready node=${node.name} cluster=${cluster} cache=${cache}${
-          server === undefined ? '' : ` metrics=http://127.0.0.1:${server.port}/metrics`
-        }\n`
-      )
+      const metrics = server && `http://127.0.0.1:${server.port}/metrics`
+      const facts = { node: node.name, cluster, cache, ...metrics !== undefined && { metrics } }
+      const words = Object.entries(facts).map(fact => fact.join('=')).join(' ')
+      process.stdout.write(`${flags.json === true ? JSON.stringify(facts) : `ready ${words}`}\n`)
       await Promise.race([aborted(signal), node.ended])
     }
   } finally {
@@ -154,52 +139,4 @@ async function close (node: MillpondNode): Promise<void> {
   if (why === undefined) return await closing
   const failed = why.cause === undefined ? '' : `; ${messageOf(why.cause)}`
   throw new CommandError(EXIT.replaced, `${why.message}${failed}`, why)
-}
-
-/** @throws ConfigError when a flag would promise what the others do not let it keep */
-function nodeConfig (flags: NodeFlags): NodeConfig {
-  const {
-    cluster,
-    cache,
-    shards,
-    replicas,
-    groups,
-    index,
-    name,
-    zone,
-    data,
-    durability,
-    expectNodes
-  } = flags
-  if (durability === 'sync' && data === undefined) {
-    throw new ConfigError(
-      '--durability "sync": without a directory everything stays in memory; give --data too'
-    )
-  }
-  if (flags.salvage === true && data === undefined) {
-    throw new ConfigError('--salvage: only a store on disk has something to salvage; give --data')
-  }
-  if (flags.memoryMib !== undefined && data === undefined) {
-    throw new ConfigError('--memory-mib: shards beyond it need a disk; give --data too')
-  }
-  return {
-    cluster,
-    expectNodes,
-    ...flags.memoryMib === undefined
-      ? {}
-      : { memoryBudgetBytes: Math.ceil(flags.memoryMib * 2 ** 20) },
-    nats: natsConfig(flags),
-    caches: {
-      [cache]: {
-        shards,
-        replicas,
-        ...groups === undefined ? {} : { groups },
-        ...index === undefined ? {} : { indexes: index }
-      }
-    },
-    ...name === undefined ? {} : { name },
-    ...zone === undefined ? {} : { zone },
-    ...data === undefined ? {} : { dataDir: data },
-    ...durability === undefined ? {} : { durability }
-  }
 }

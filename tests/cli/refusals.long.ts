@@ -146,7 +146,8 @@ test('advice about data directories is given in flags, wherever it comes from', 
 test.serial('a cluster that stops answering on the way is status 1', async t => {
   const where = place()
   const node = await startNode(t, [...where, '--name', 'n1', '--shards', '4', '--replicas', '1'])
-  const flags = { cluster: where[1] ?? '', nats: nats?.url ?? '' }
+  const cluster = where[1] ?? ''
+  const flags = { cluster, client: { cluster, nats: { servers: nats?.url ?? '' } } }
   const error = await t.throwsAsync(
     withClient(flags, async client => {
       await node.end()

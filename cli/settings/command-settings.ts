@@ -1,0 +1,50 @@
+/** Settings as the commands take them. */
+import { describe } from '../../engine/checks/plain.js'
+import { ConfigError } from '../../engine/errors.js'
+import { checkClientConfig, ClientConfig } from '../../node/config.js'
+import { LOG_LEVELS } from '../../node/observe/logger.js'
+import type { ClusterFlags } from '../cluster.js'
+import { oneOf, wholeNumber } from '../flags.js'
+import type { ObservationFlags } from '../observation.js'
+import { table } from '../table.js'
+import { shownValue, type GivenSetting } from './layers.js'
+import type { Settings } from './sources.js'
+
+/** A client takes no `timing` that is given with `caches`: that is the timing of a node. */
+export function clusterFlagsOf (settings: Settings): ClusterFlags {
+  const isOfNode = settings.cacheNames.length > 0
+  const names = Object.keys(ClientConfig.entries).filter(name => name !== 'timing' || !isOfNode)
+  const client = settings.pick(names) as ClientConfig
+  const { cluster } = settings.checked(() => checkClientConfig(client))
+  return { cluster, client, limits: settings.limits }
+}
+
+/** Only those that are set. @throws ConfigError */
+export function observationOf (settings: Settings): Partial<ObservationFlags> {
+  const read = <T>(path: string[], parse: (name: string) => (text: string) => T): T | undefined => {
+    const { value, source = '' } = settings.at(...path) ?? {}
+    if (value === undefined) return undefined
+    const name = source.startsWith('--') ? source : `${path.join('.')} of ${source}`
+    if (typeof value === 'string' || typeof value === 'number') return parse(name)(String(value))
+    throw new ConfigError(`${name} must be a text or a number, got ${describe(value)}`)
+  }
+  const logLevel = read(['logLevel'], name => oneOf(name, LOG_LEVELS))
+  const metricsHost = read(['metrics', 'host'], () => String)
+  const metricsPort = read(['metrics', 'port'], name => wholeNumber(name, 0, 65_535))
+  return {
+    ...logLevel !== undefined && { logLevel },
+    ...metricsHost !== undefined && { metricsHost },
+    ...metricsPort !== undefined && { metricsPort }
+  }
+}
+
+/** Without secrets: a table, or one JSON object with `{ value, source }` for each. */
+export function textOfSettings (settings: readonly GivenSetting[], isJson = false): string {
+  const rows = settings.map(it => [it.path.join('.'), shownValue(it), it.source] as const)
+  if (isJson) {
+    const named = rows.map(([name, value, source]) => [name, { value, source }])
+    return `${JSON.stringify(Object.fromEntries(named))}\n`
+  }
+  const cells = rows.map(([name, value, source]) => [name, JSON.stringify(value), source])
+  return table(['setting', 'value', 'source'], cells)
+}

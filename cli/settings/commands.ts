@@ -1,0 +1,114 @@
+/** The commands whose subject is settings, with their flags: node, context and permissions. */
+import { limits } from '../../engine/limits.js'
+import { usualSettings } from '../../node/config.js'
+import { ROLES } from '../../replication/messages/permissions.js'
+import { EXIT } from '../failure.js'
+import { durability, indexes, positiveNumber, wholeNumber } from '../flags.js'
+import { writeText } from '../output.js'
+import { cacheOption, logLevelOption, memoryOption, metricsPortOption, typedFlags, withSources,
+  type Command } from '../shared-options.js'
+import { observationOf, textOfSettings } from './command-settings.js'
+import { withContextVerbs } from './context-verbs.js'
+import { unusedVariables } from './environment.js'
+import { nodeSetUpOf, type NodeSetUp } from './node-settings.js'
+import { roles, textOfPermissions, type PermissionFlags } from './permissions.js'
+import { Settings } from './sources.js'
+import type { ObservationFlags } from '../observation.js'
+
+export interface NodeFlags extends NodeSetUp, ObservationFlags {
+  readonly salvage?: boolean
+  readonly check?: boolean
+  readonly json?: boolean
+}
+
+/** @param runNode is handed in, so that a node's modules are loaded only when it runs */
+export function withSettingsCommands (
+  program: Command,
+  end: (status: number) => void,
+  runNode: (flags: NodeFlags) => Promise<number>
+): void {
+  const node = program.command('node').description('run a node until SIGINT or SIGTERM')
+  withNodeFlags(node).action(async (given: NodeFlags) => {
+    const typed = typedFlags(node)
+    const settings = await Settings.of(typed, true)
+    const flags = { ...given, ...observationOf(settings), ...nodeSetUpOf(settings, typed) }
+    if (flags.check !== true) return end(await runNode(flags))
+    for (const name of unusedVariables(process.env)) {
+      process.stderr.write(`millpond: ${name} is no setting, and is not used\n`)
+    }
+    await writeText(textOfSettings(flags.effective, flags.json))
+    end(EXIT.ok)
+  })
+
+  withContextVerbs(program.command('context'))
+
+  program.command('permissions')
+    .description(
+      'print the least that a user of nats-server needs, as a block of its configuration'
+    )
+    .requiredOption('--role <roles>', `${ROLES.join(', ')}; several with commas between`, roles)
+    .option('--name <id>', 'of its node or client; without one, the user is for all nodes')
+    .option('--cluster <name>', 'name of the cluster (default: as for other commands)')
+    .option('--config <file>', 'has the name of the cluster')
+    .option('--context <name>', 'has the name of the cluster')
+    .option('--json', 'print the permissions as one JSON object')
+    .action(async (flags: PermissionFlags, command: Command) => {
+      await writeText(textOfPermissions(flags, await Settings.of(typedFlags(command))))
+    })
+}
+
+function withNodeFlags (node: Command): Command {
+  return withSources(node).addOption(cacheOption())
+    .option('--check', 'print all settings with their sources, and start nothing')
+    .option(
+      '--data <dir>',
+      'directory for the data, made if missing; without it everything stays in memory'
+    )
+    .option(
+      '--durability <mode>',
+      'async: what is durable survives a killed process; sync: also a power cut, at the price of ' +
+        `an fsync per commit (default: ${usualSettings.durability})`,
+      durability
+    )
+    .option(
+      '--salvage',
+      'put back the intact blocks of damaged shards that no other node has, and give up the rest'
+    )
+    .option(
+      '--shards <n>',
+      'shards of the cache, fixed for its life',
+      wholeNumber('--shards', 1, limits.maxShards),
+      usualSettings.shards
+    )
+    .option(
+      '--replicas <n>',
+      'nodes that hold each record',
+      wholeNumber('--replicas', 1, limits.maxReplicas),
+      usualSettings.replicas
+    )
+    .option(
+      '--groups <n>',
+      'bundles of shards placed together, fixed like --shards (default: one per shard, at most 64)',
+      wholeNumber('--groups', 1, limits.maxGroups)
+    )
+    .option(
+      '--index <fields>',
+      'fields that queries may ask for, such as country=equality,price=range (default: none)',
+      indexes
+    )
+    .addOption(memoryOption())
+    .option('--zone <zone>', 'replicas are spread over distinct zones first')
+    .option(
+      '--weight <n>',
+      'its share of the data, beside that of the others (default: 1)',
+      positiveNumber('--weight')
+    )
+    .option(
+      '--expect-nodes <n>',
+      'nodes that must run the cache before one that finds nothing begins it anew',
+      wholeNumber('--expect-nodes', 1, limits.maxMembers),
+      usualSettings.expectNodes
+    )
+    .addOption(metricsPortOption()).addOption(logLevelOption('info'))
+    .option('--json', 'print the line "ready", or the settings of --check, as one JSON object')
+}

@@ -1,0 +1,77 @@
+/** The commands below `millpond context` (SPEC N2). */
+import { ConfigError } from '../../engine/errors.js'
+import { assertNatsFiles } from '../../replication/transport/nats/nats-transport.js'
+import { writeNdjson, writeText } from '../output.js'
+import { cacheOption, typedFlags, withConnection, withSources,
+  type Command } from '../shared-options.js'
+import { table } from '../table.js'
+import { clusterFlagsOf, textOfSettings } from './command-settings.js'
+import { withAbsolutePaths } from './config-file.js'
+import { contextNames, readContext, removeContext, saveContext, selectContext,
+  selectedContext } from './contexts.js'
+import { BY_DEFAULT, overlaid, settingsIn, shownValue, treeOf } from './layers.js'
+import { Settings, settingsOfFlags, USUAL } from './sources.js'
+
+interface VerbFlags {
+  readonly json?: boolean
+  readonly select?: boolean
+  readonly force?: boolean
+}
+
+export function withContextVerbs (context: Command): void {
+  context.description('keep the servers, the login and the cache of a cluster under a name')
+  const verb = (name: string, description: string, isDefault = false): Command =>
+    context.command(name, { isDefault }).description(description).option('--json', 'print JSON')
+  const thenList = (change: (name: string) => void) => async (name: string, flags: VerbFlags) => {
+    change(name)
+    await list(flags)
+  }
+  verb('list', 'print them; * marks the selected one', true).action(list)
+  withConnection(
+    verb('add', 'keep these flags').argument('<name>', 'of the context')
+      .option('--select', 'and select it').option('--force', 'replace one of this name')
+  ).addOption(cacheOption()).action(add)
+  verb('select', 'commands take it where there is no other source; a node does not')
+    .argument('<name>', 'of the context').action(thenList(selectContext))
+  verb('unselect', 'select none').action(async (flags: VerbFlags) => {
+    selectContext(undefined)
+    await list(flags)
+  })
+  verb('remove', 'forget it').argument('<name>', 'of the context').action(thenList(removeContext))
+  withSources(verb('show', 'print the settings that a client has here, with their sources'))
+    .addOption(cacheOption()).action(async ({ json }: VerbFlags, command: Command) => {
+      const settings = await Settings.of(typedFlags(command))
+      const used = [...Object.keys(clusterFlagsOf(settings).client), 'cache', 'limits']
+      const shown = settings.all.filter(({ path: [name = ''] }) => used.includes(name))
+      await writeText(textOfSettings(shown, json))
+    })
+}
+
+async function add (name: string, flags: VerbFlags, command: Command): Promise<void> {
+  if (flags.force !== true && contextNames().includes(name)) {
+    throw new ConfigError(`there is a context ${name} already: give --force to replace it`)
+  }
+  const given = withAbsolutePaths(settingsOfFlags(typedFlags(command)), '.')
+  const { client } = clusterFlagsOf(new Settings(overlaid(settingsIn(USUAL, BY_DEFAULT), given)))
+  assertNatsFiles(client.nats ?? {})
+  saveContext(name, treeOf(given))
+  if (flags.select === true) selectContext(name)
+  await list(flags)
+}
+
+async function list ({ json }: VerbFlags): Promise<void> {
+  const selected = selectedContext()
+  const all = await Promise.all(
+    contextNames().map(async name => {
+      const settings = new Settings(await readContext(name))
+      const [cluster, servers, cache] = [['cluster'], ['nats', 'servers'], ['cache']]
+        .map(path => settings.at(...path)).map(it => it && shownValue(it) as string)
+      return { name, isSelected: name === selected, cluster, servers, cache }
+    })
+  )
+  if (json === true) return void await writeNdjson(all)
+  const rows = all.map((
+    { name, isSelected, cluster = '', servers = '', cache = '' }
+  ) => [name + (isSelected ? ' *' : ''), cluster, servers, cache])
+  await writeText(table(['context', 'cluster', 'servers', 'cache'], rows))
+}

@@ -1,0 +1,63 @@
+/**
+ * A variable for each setting: `timing.heartbeatMs` is MILLPOND_TIMING_HEARTBEAT_MS. The names come
+ * from the schemas, so a new setting has its variable at once (SPEC N1).
+ */
+import { messageOf } from '../../engine/base/thrown.js'
+import { describe } from '../../engine/checks/plain.js'
+import { ConfigError } from '../../engine/errors.js'
+import { limits } from '../../engine/limits.js'
+import { ClientConfig, nodeConfig } from '../../node/config.js'
+import { bare, type Described } from '../../node/parse-settings.js'
+import { settingsIn, type GivenSetting } from './layers.js'
+
+export type Environment = Readonly<Record<string, string | undefined>>
+
+/** By its dotted name, the type of each setting. */
+function typesIn (schema: Described, name = ''): Array<[name: string, type: string]> {
+  const { entries, type } = bare(schema) as Described
+  if (entries === undefined) return type === 'custom' ? [] : [[name.slice(1), type]]
+  return Object.entries(entries).flatMap(([key, part]) => typesIn(part, `${name}.${key}`))
+}
+
+export const SETTING_TYPES: ReadonlyMap<string, string> = new Map([
+  ...typesIn(nodeConfig(limits)),
+  ...typesIn(ClientConfig),
+  ['cache', 'string'],
+  ['logLevel', 'string'],
+  ['metrics.host', 'string'],
+  ['metrics.port', 'number'],
+  ...Object.keys(limits).map((name): [string, string] => [`limits.${name}`, 'number'])
+])
+
+export function variableOf (setting: string): string {
+  return `MILLPOND_${setting.replaceAll(/\.|(?=[A-Z])/g, '_').toUpperCase()}`
+}
+
+/** An empty variable is not set. @throws ConfigError */
+export function settingsOfEnvironment (env: Environment): GivenSetting[] {
+  return [...SETTING_TYPES].flatMap(([name, type]) => {
+    const variable = variableOf(name)
+    const text = env[variable] ?? ''
+    return text === '' ? [] : settingsIn(valueOf(text, type, variable), variable, name.split('.'))
+  })
+}
+
+/** They are not refused: Kubernetes sets such ones for a service that is named millpond. */
+export function unusedVariables (env: Environment): string[] {
+  const known = new Set(['config', 'context', ...SETTING_TYPES.keys()].map(variableOf))
+  return Object.keys(env).filter(name => name.startsWith('MILLPOND_') && !known.has(name))
+}
+
+function valueOf (text: string, type: string, variable: string): unknown {
+  if (type === 'number') {
+    if (text.trim() !== '' && !Number.isNaN(Number(text))) return Number(text)
+    throw new ConfigError(`${variable} ${describe(text)}: give a number`)
+  }
+  if (type !== 'record') return text
+  try {
+    return JSON.parse(text)
+  } catch (error) {
+    const example = '{"offers":{"shards":64}}'
+    throw new ConfigError(`${variable}: ${messageOf(error)}; give JSON, such as ${example}`, error)
+  }
+}

@@ -1,0 +1,77 @@
+/**
+ * Settings come in layers: a file or a context, the environment, flags. Each setting has the value
+ * of the last layer that names it, and remembers that source (SPEC N1).
+ */
+import { isPlainObject } from '../../engine/checks/plain.js'
+import { LOGIN_SECRETS } from '../../replication/transport/nats/credentials.js'
+
+export type SettingTree = Record<string, unknown>
+
+export interface GivenSetting {
+  readonly path: readonly string[]
+  readonly value: unknown
+  /** In words: a file, a variable or a flag. */
+  readonly source: string
+}
+
+export const BY_DEFAULT = 'default'
+
+/** One for each leaf. An empty object is a leaf: `tls: {}` and a cache without settings count. */
+export function settingsIn (
+  value: unknown,
+  source: string,
+  path: readonly string[] = []
+): GivenSetting[] {
+  if (value === undefined) return []
+  if (!isPlainObject(value) || (path.length > 0 && Object.keys(value).length === 0)) {
+    return [{ path, value, source }]
+  }
+  return Object.entries(value).flatMap(([name, part]) => settingsIn(part, source, [...path, name]))
+}
+
+export function isAt (
+  { path }: Pick<GivenSetting, 'path'>,
+  ...beginning: readonly string[]
+): boolean {
+  return beginning.every((name, i) => path[i] === name)
+}
+
+/** A later way to log in takes the place of an earlier one: the two would exclude each other. */
+export function overlaid (
+  ...layers: ReadonlyArray<readonly GivenSetting[]>
+): readonly GivenSetting[] {
+  return layers.reduce((below, layer) => {
+    const secret = LOGIN_SECRETS.find(name => layer.some(it => isAt(it, 'nats', name)))
+    const replaced = secret === undefined
+      ? []
+      : [...LOGIN_SECRETS, ...secret.startsWith('pass') ? [] : ['user']]
+    const stays = (it: GivenSetting): boolean =>
+      !replaced.some(name => isAt(it, 'nats', name)) &&
+      !layer.some(later => later.path.length === it.path.length && isAt(it, ...later.path))
+    return [...below.filter(stays), ...layer]
+  }, [])
+}
+
+export function treeOf (settings: readonly GivenSetting[]): SettingTree {
+  const tree: SettingTree = {}
+  // Not assigned: a setting may be named __proto__, and is refused by that name later.
+  const set = (at: SettingTree, name: string, value: unknown) =>
+    Object.defineProperty(at, name, { value, enumerable: true, writable: true })
+  const within = (at: SettingTree, name: string): SettingTree => {
+    if (!Object.hasOwn(at, name) || !isPlainObject(at[name])) set(at, name, {})
+    return at[name] as SettingTree
+  }
+  for (const { path, value } of settings) {
+    if (isPlainObject(value)) path.reduce(within, tree)
+    else set(path.slice(0, -1).reduce(within, tree), path.at(-1) as string, value)
+  }
+  return tree
+}
+
+/** As it may be printed. */
+export function shownValue ({ path, value }: GivenSetting): unknown {
+  if (typeof value === 'function') return '(a function)'
+  if (path[0] !== 'nats') return value
+  if (path[1] === 'pass' || path[1] === 'token') return '(hidden)'
+  return path[1] === 'servers' ? [value].flat().join().replaceAll(/[^/,]*@/g, '***@') : value
+}

@@ -1,0 +1,74 @@
+/** The configuration of `millpond node`, and what `--check` prints of it (SPEC N1). */
+import { ConfigError } from '../../engine/errors.js'
+import { limits, type Limits } from '../../engine/limits.js'
+import { checkNodeConfig, nodeConfig, type NodeConfig } from '../../node/config.js'
+import { assertNatsFiles } from '../../replication/transport/nats/nats-transport.js'
+import { BY_DEFAULT, isAt, overlaid, settingsIn, type GivenSetting } from './layers.js'
+import { Settings, settingsOfFlags, type GivenFlags } from './sources.js'
+
+export interface NodeSetUp {
+  readonly config: NodeConfig
+  readonly limits: Limits
+  /** With the defaults, but for those of limits. */
+  readonly effective: readonly GivenSetting[]
+}
+
+const OF_NODE = {
+  data: 'dataDir',
+  durability: 'durability',
+  memoryMib: 'memoryBudgetBytes',
+  zone: 'zone',
+  weight: 'weight',
+  expectNodes: 'expectNodes'
+}
+const OF_CACHE = { shards: 'shards', replicas: 'replicas', groups: 'groups', index: 'indexes' }
+
+/** @throws ConfigError */
+export function nodeSetUpOf (given: Settings, flags: GivenFlags): NodeSetUp {
+  const { memoryMib } = flags
+  const bytes = typeof memoryMib === 'number' ? Math.ceil(memoryMib * 2 ** 20) : undefined
+  const ofNode = settingsOfFlags({ ...flags, memoryMib: bytes }, OF_NODE)
+  const settings = new Settings(overlaid(given.all, ofNode, settingsOfCache(given, flags)))
+  const config = settings.pick(Object.keys(nodeConfig(limits).entries)) as NodeConfig
+  if (config.dataDir === undefined) assertNeedsNoDisk(settings, flags)
+  const checked = settings.checked(() => checkNodeConfig(config, settings.limits))
+  settings.checked(() => assertNatsFiles(checked.nats ?? {}))
+  const others = settings.all.filter(it =>
+    ['limits', 'metrics', 'logLevel'].some(of => isAt(it, of))
+  )
+  const effective = settingsIn(checked, BY_DEFAULT).map(it => ({
+    ...it,
+    source: settings.at(...it.path)?.source ?? BY_DEFAULT
+  }))
+  return { config, limits: settings.limits, effective: [...effective, ...others] }
+}
+
+/** A node runs `caches`, or else the one `cache`. Flags are of one cache. */
+function settingsOfCache (given: Settings, flags: GivenFlags): GivenSetting[] {
+  const [ofFlags, names] = [settingsOfFlags(flags, OF_CACHE), given.cacheNames]
+  if (names.length > 0 && ofFlags.length === 0 && flags['cache'] === undefined) return []
+  const { cache } = given
+  if (names.length > 0 && !names.includes(cache)) {
+    throw new ConfigError(`cache ${JSON.stringify(cache)} is none of caches: ${names.join(', ')}`)
+  }
+  return [...settingsIn({}, BY_DEFAULT, ['caches', cache]),
+    ...ofFlags.map(it => ({ ...it, path: ['caches', cache, ...it.path] }))]
+}
+
+/** @throws ConfigError when a setting would promise what the others do not let it keep */
+function assertNeedsNoDisk (settings: Settings, flags: GivenFlags): void {
+  const [durability, budget] = [settings.at('durability'), settings.at('memoryBudgetBytes')]
+  const named = ({ source, path }: GivenSetting): string =>
+    source.startsWith('--') ? source : `${path.join()} of ${source}`
+  if (durability?.value === 'sync') {
+    throw new ConfigError(
+      `${named(durability)} "sync": without a directory everything stays in memory; give --data too`
+    )
+  }
+  if (flags['salvage'] === true) {
+    throw new ConfigError('--salvage: only a store on disk has something to salvage; give --data')
+  }
+  if (budget !== undefined) {
+    throw new ConfigError(`${named(budget)}: shards beyond it need a disk; give --data too`)
+  }
+}

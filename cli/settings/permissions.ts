@@ -1,0 +1,40 @@
+/** `millpond permissions`: a block for a user in the configuration of nats-server (SPEC N5). */
+import { ConfigError } from '../../engine/errors.js'
+import { permissionsOf, ROLES, type Role } from '../../replication/messages/permissions.js'
+import { checkToken } from '../../replication/messages/subjects.js'
+import { oneOf } from '../flags.js'
+import type { Settings } from './sources.js'
+
+export interface PermissionFlags {
+  readonly role: readonly Role[]
+  readonly name?: string
+  readonly json?: boolean
+}
+
+export function roles (text: string, earlier: readonly Role[] = []): Role[] {
+  return [...earlier, ...text.split(',').map(oneOf('--role', ROLES))]
+}
+
+/** The name is never that of a file or a context: the user is mostly another one. */
+export function textOfPermissions (
+  { role, name, json }: PermissionFlags,
+  settings: Settings
+): string {
+  if (name === undefined && !role.includes('node')) {
+    throw new ConfigError(
+      '--name is missing: give the name under which the client connects, so that it alone can ' +
+        'read its answers'
+    )
+  }
+  const permissions = permissionsOf({
+    cluster: checkToken('cluster name', settings.at('cluster')?.value as string),
+    name: name === undefined ? '*' : checkToken('--name', name),
+    roles: role
+  })
+  if (json === true) return `${JSON.stringify(permissions)}\n`
+  const block = (operation: keyof typeof permissions): string => {
+    const subjects = permissions[operation].allow.map(subject => `    "${subject}"\n`)
+    return `  ${operation}: { allow: [\n${subjects.join('')}  ] }\n`
+  }
+  return `permissions: {\n${block('publish')}${block('subscribe')}}\n`
+}
