@@ -8,11 +8,11 @@ const ROOMS = {
   engine: ['bytes', 'checks', 'base', 'calls', 'topology', 'row', 'fields', 'record', 'garbage',
     'log', 'write', 'collection', 'merge', 'query', 'blocks', 'cold', 'walks'],
   storage: ['stores', 'residency', 'write-behind', 'budget', 'spilling', 'oversize', 'start'],
-  replication: ['transport', 'messages', 'membership', 'roster', 'groups', 'deltas', 'peers',
-    'repair', 'writes', 'moves', 'upkeep'],
+  replication: ['transport', 'tracing', 'messages', 'membership', 'roster', 'groups', 'deltas',
+    'peers', 'repair', 'writes', 'moves', 'upkeep'],
   pubsub: ['groups', 'requests', 'consumer-state', 'hints', 'cursors', 'member', 'consumer',
     'handling', 'views', 'admin', 'portable'],
-  node: ['observe', 'guards', 'cache', 'replica', 'life'],
+  node: ['observe', 'guards', 'cache', 'tracing', 'replica', 'life'],
   connectors: ['common', 'files', 'streams', 'mapping', 'databases', 'requests'],
   chaos: ['network', 'machines', 'crew', 'work', 'groups', 'faults', 'report', 'scenarios'],
   cli: ['settings', 'status', 'demo', 'commands']
@@ -149,7 +149,7 @@ export default {
       from: { path: anyOf(PRODUCT) },
       to: {
         dependencyTypes: ['npm-dev'],
-        dependencyTypesNot: ['npm'],
+        dependencyTypesNot: ['npm', 'npm-peer'],
         pathNot: '^node_modules/@types/'
       }
     }

@@ -479,6 +479,19 @@ const usual = Object.freeze({
   /** Feeds that take turns on a record, and still coalesce: each put looks back so far. */
   maxCoalescedFeeds: 8,
   /**
+   * Contexts of traced writes that a holder keeps of one record, and so links of one delivery. The
+   * last ones stay: a hot key would otherwise fill the memory of all others.
+   */
+  maxTracesPerRecord: 8,
+  /** The same for all records of a cache. At least the last half of them is there. */
+  maxTraceNotes: 65_536,
+  /** Contexts that a holder takes between two flushes: they travel with one batch of deltas. */
+  maxTracesPerFlush: 8192,
+  /** Contexts that a consumer remembers having given out, while it is behind in their shards. */
+  maxGivenTraces: 16_384,
+  /** Links of the span of a batch. The SDKs of OpenTelemetry keep as many by default. */
+  maxLinksPerSpan: 128,
+  /**
    * A peer is asked a second time for missing batches of deltas, while no answer comes, only if
    * they are at most so many: then a lost message is made up for soon, and a peer that is busy does
    * not send much twice.

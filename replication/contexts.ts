@@ -16,6 +16,7 @@ import type { LeftFor } from './membership/members.js'
 import type { Place } from './membership/placement.js'
 import type { Messenger } from './messages/messenger.js'
 import type { Subjects } from './messages/subjects.js'
+import type { Tracing } from './tracing/tracing.js'
 
 /** The things that all parts of a node or client share: built once when it is opened. */
 export interface ClusterContext {
@@ -25,6 +26,8 @@ export interface ClusterContext {
   readonly messenger: Messenger
   readonly subjects: Subjects
   readonly onEvent: OnEvent
+  /** Undefined where tracing is off. */
+  readonly tracing?: Tracing | undefined
 }
 
 /** A cache as a node and a client alike reach it. */

@@ -53,6 +53,7 @@ import { PeerServer } from './peers/peer-server.js'
 import { Repairs } from './repair/repairs.js'
 import { RepairRest } from './repair/repair-rest.js'
 import { Salvage } from './repair/salvage.js'
+import { RecordTraces } from './tracing/record-traces.js'
 import { Upkeep } from './upkeep/upkeep.js'
 import { LocalWrites } from './writes/local-writes.js'
 
@@ -75,6 +76,7 @@ export class Replicator {
   readonly writes: LocalWrites
   readonly outbox: Outbox
   readonly inbox: Inbox
+  readonly traces: RecordTraces
   readonly peerServer: PeerServer
   readonly salvage: Salvage
   readonly upkeep: Upkeep
@@ -115,10 +117,12 @@ export class Replicator {
     const confirmations = this.#confirmations = new Confirmations(context, acks)
     const stored = new StoredConfirmations(context, persister, confirmations)
     const outbox = this.outbox = new Outbox(context, (group): boolean => held.isUnshared(group))
+    const traces = this.traces = new RecordTraces(context.limits)
     const flushes = this.flushes = new FlushSchedule(context, isOver => {
       try {
         return logAndPublish({ shards, outbox, acks }, isOver)
       } finally {
+        traces.flushed(shards)
         if (!outbox.isEmpty) flushes.soon() // left over where a flush failed half-way
       }
     })
@@ -132,7 +136,7 @@ export class Replicator {
         moves.step()
       },
       onDelta: (shard, delta) => {
-        outbox.addDelta(shard, delta)
+        outbox.addDelta(shard, delta, traces.logged(shard, delta))
         firstWrites.logged(shard)
         if (!flushes.running) flushes.soon()
       }
@@ -141,7 +145,7 @@ export class Replicator {
     const firstWrites = new FirstWrites(context, held)
     const rest = new RepairRest(context, shards)
     const named = new NamedShards(context.topology)
-    const merging = { shards, held, confirmations, stored, gaps: rest }
+    const merging = { shards, held, confirmations, stored, gaps: rest, traces }
     const inbox = this.inbox = new Inbox(context, merging)
     const stores = { shards, persister }
     const exchange = new Exchange(context, { ...stores, client, held, inbox, rest, named })
@@ -212,7 +216,7 @@ export class Replicator {
       flush
     })
     const { remembered } = watch
-    const local = { shards, held, outbox, acks, flushes, persister, remembered }
+    const local = { shards, held, outbox, acks, flushes, persister, remembered, traces }
     this.writes = new LocalWrites(context, local)
     this.#drain = new Drain(context, {
       held,

@@ -43,6 +43,8 @@ export interface Write extends WriteBody {
   readonly hasOwnKey?: boolean
   /** The operations that this write takes again (recent-operations.ts). */
   readonly again?: readonly Taken[]
+  /** The context of its span, where that is sampled. No entry has it (SPEC O4). */
+  readonly traceparent?: string
 }
 
 /** The operations of a write on one field, as a shard has taken them. */

@@ -17,6 +17,7 @@ import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
+import type { RecordTraces } from '../tracing/record-traces.js'
 import type { Confirmations } from './confirmations.js'
 import type { StoredConfirmations } from './stored-confirmations.js'
 import { GapBuffer } from './gap-buffer.js'
@@ -53,6 +54,7 @@ export interface InboxParts {
   readonly confirmations: Pick<Confirmations, 'send'>
   readonly stored: Pick<StoredConfirmations, 'want'>
   readonly gaps: GapListener
+  readonly traces: Pick<RecordTraces, 'keep'>
 }
 
 export type MissingBatches =
@@ -131,6 +133,7 @@ export class Inbox {
     if (!held.has(group)) return
     const deltas = wholeDeltas(batch, this.#context.limits)
     if (deltas === null) return this.#refuse(node, 'heads')
+    if (batch.traces !== undefined) this.#parts.traces.keep(batch.traces)
     const position = this.#position(node, incarnation, group)
     const { topology } = shards
     const isMember = (shard: number): boolean =>

@@ -7,6 +7,7 @@
 import { packed } from '../../engine/base/pieces.js'
 import * as v from '../../engine/checks/schema.js'
 import type { CacheContext } from '../contexts.js'
+import { bytesOfNotes, TraceNotes, type TraceNote } from '../tracing/record-traces.js'
 import { SharedHeads, shareHeads } from './shared-heads.js'
 
 export const DeltaBatch = v.object({
@@ -18,7 +19,9 @@ export const DeltaBatch = v.object({
   store: v.optional(v.boolean()),
   deltas: v.array(v.tuple([v.count, v.bytes])),
   heads: v.optional(SharedHeads),
-  cursors: v.array(v.tuple([v.count, v.string(), v.bytes]))
+  cursors: v.array(v.tuple([v.count, v.string(), v.bytes])),
+  /** The contexts of traced writes. An earlier build passes over them. */
+  traces: TraceNotes
 })
 export type DeltaBatch = v.InferOutput<typeof DeltaBatch>
 
@@ -28,6 +31,8 @@ interface WaitingBatch {
   cursors: Array<[shard: number, consumerGroup: string, cursor: Uint8Array]>
   ack: boolean
   store: boolean
+  /** They go with the first batch: no delta is merged before its notes are there. */
+  traces?: TraceNote[] | undefined
 }
 
 /** Writers wait until the batches of a group are confirmed. */
@@ -55,8 +60,10 @@ export class Outbox {
     this.#context = context
   }
 
-  addDelta (shard: number, delta: Uint8Array): void {
-    this.#of(this.#context.topology.groupOf(shard)).deltas.push([shard, delta])
+  addDelta (shard: number, delta: Uint8Array, notes?: readonly TraceNote[]): void {
+    const waiting = this.#of(this.#context.topology.groupOf(shard))
+    waiting.deltas.push([shard, delta])
+    if (notes !== undefined) waiting.traces = (waiting.traces ?? []).concat(notes)
   }
 
   addCursor (shard: number, consumerGroup: string, cursor: Uint8Array): void {
@@ -107,7 +114,9 @@ export class Outbox {
       const { deltas, cursors, ack, store } = waiting
       if (deltas.length + cursors.length === 0) this.#send(group, waiting, 0)
       for (const { items, bytes } of packed(deltas, ([, delta]) => delta.length, room)) {
-        this.#send(group, { deltas: items, cursors: [], ack, store }, bytes)
+        const { traces } = waiting
+        this.#send(group, { deltas: items, cursors: [], ack, store, traces }, bytes)
+        if (traces !== undefined) waiting.traces = undefined
       }
       for (const { items, bytes } of packed(cursors, ([, , cursor]) => cursor.length, few)) {
         this.#send(group, { deltas: [], cursors: items, ack, store }, bytes)
@@ -117,7 +126,8 @@ export class Outbox {
     return new Map(wanted.map(({ group }) => [group, this.sequence(group)]))
   }
 
-  #send (group: number, { deltas: whole, cursors, ack, store }: WaitingBatch, bytes: number): void {
+  #send (group: number, waiting: WaitingBatch, bytes: number): void {
+    const { deltas: whole, cursors, ack, store, traces } = waiting
     const { cache, self: { id, incarnation }, messenger, membership, subjects, onEvent } =
       this.#context
     const sequence = this.sequence(group) + 1
@@ -128,6 +138,7 @@ export class Outbox {
     // Not spread: V8 makes such an object in its runtime, name by name.
     if (store) batch.store = true
     if (heads !== undefined) batch.heads = heads
+    if (traces !== undefined) batch.traces = traces
     const subject = isUnshared ? '' : subjects.deltas(cache, id, group)
     try {
       if (!isUnshared) messenger.send(subject, 'deltas', batch)
@@ -141,7 +152,8 @@ export class Outbox {
     if (!isUnshared || membership.members.size > 0) this.#keep(group, batch, bytes)
   }
 
-  #keep (group: number, batch: DeltaBatch, bytes: number): void {
+  #keep (group: number, batch: DeltaBatch, ofDeltas: number): void {
+    const bytes = ofDeltas + bytesOfNotes(batch.traces)
     const { maxResendBytes } = this.#context.limits
     this.#kept.set(`${group}/${batch.sequence}`, { batch, bytes })
     this.#keptBytes += bytes

@@ -154,7 +154,7 @@ export class Messenger {
     const token = String(this.#nextId++)
     const replyTo = `${this.transport.inbox}.${token}`
     const publish = (message: unknown): boolean =>
-      this.#publish(subject, 'request', message, replyTo)
+      this.#publish(subject, message, replyTo, kind.traceparent)
     const answer = this.#pending.wait(token, subject, kind, timeoutMs, message => {
       this.#tryTo(subject, () => publish(message))
     })
@@ -179,7 +179,7 @@ export class Messenger {
    */
   serve (
     pattern: string,
-    handle: (value: unknown, subject: string, inbox: string) => unknown
+    handle: (value: unknown, subject: string, inbox: string, traceparent?: string) => unknown
   ): Subscription {
     const listener = this.#nextListener++
     return this.transport.subscribe(pattern, message => {
@@ -188,7 +188,7 @@ export class Messenger {
       if (value === undefined || replyTo === undefined) return
       const { subject } = message
       const inbox = replyTo.slice(0, replyTo.lastIndexOf('.'))
-      this.#answer(subject, replyTo, () => handle(value, subject, inbox))
+      this.#answer(subject, replyTo, () => handle(value, subject, inbox, message.traceparent))
         .catch((error: unknown) => this.#reportFailure(subject, error))
     })
   }
@@ -253,13 +253,13 @@ export class Messenger {
     ])
   }
 
-  #publish (subject: string, kind: MessageKind, value: unknown, replyTo: string): boolean {
-    return !this.#closed &&
-      this.#publishParts(subject, this.#partsOf(subject, kind, value), replyTo)
+  #publish (subject: string, value: unknown, replyTo: string, traceparent?: string): boolean {
+    return !this.#closed && this.#partsOf(subject, 'request', value)
+      .every(part => this.transport.publish(subject, part, replyTo, traceparent))
   }
 
-  #publishParts (subject: string, parts: readonly Uint8Array[], replyTo?: string): boolean {
-    return parts.every(part => this.transport.publish(subject, part, replyTo))
+  #publishParts (subject: string, parts: readonly Uint8Array[]): boolean {
+    return parts.every(part => this.transport.publish(subject, part))
   }
 
   /** Publishes a message that no caller waits for: a failure is reported. */

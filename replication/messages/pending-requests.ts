@@ -36,6 +36,8 @@ export interface RequestKind {
    * that may be slow. Default false: the answer has to be whole in time.
    */
   readonly isPatient?: boolean
+  /** For the header of its messages. Default: they have none. */
+  readonly traceparent?: string | undefined
 }
 
 interface PendingRequest {

@@ -1,5 +1,6 @@
 /** The bytes of the answers that carry records: both sides count them in the same way. */
 import type { DeltaBatch } from '../deltas/outbox.js'
+import { bytesOfNotes } from '../tracing/record-traces.js'
 import type { PeerAnswer, ShardDiff } from './peer-protocol.js'
 
 /** A pair of numbers in CBOR, at most: a retired incarnation and its end. */
@@ -15,9 +16,9 @@ export function bytesOfDiff ({ update, known, floor, retired }: ShardDiff): numb
 export function bytesOfBatches (batches: readonly DeltaBatch[] | null): number {
   return sumOf(
     batches ?? [],
-    ({ deltas, heads, cursors }) =>
+    ({ deltas, heads, cursors, traces }) =>
       sumOf(deltas, ([, delta]) => delta.length) + sumOf(heads?.all ?? [], head => head.length) +
-      sumOf(cursors, ([, , cursor]) => cursor.length)
+      sumOf(cursors, ([, , cursor]) => cursor.length) + bytesOfNotes(traces)
   )
 }
 

@@ -23,6 +23,8 @@ export interface IncomingMessage {
    * published hears it. Absent on every other message.
    */
   readonly noResponders?: true
+  /** The header of that name, unchecked. Only the adapter for NATS has it. */
+  readonly traceparent?: string
 }
 
 export interface Subscription {
@@ -57,13 +59,14 @@ export interface Transport {
   /**
    * Sends one message, or drops it. The bytes are the caller's again when this returns, and nothing
    * is delivered before that.
+   * @param traceparent for a header of that name. Only the adapter for NATS makes use of it
    * @returns false when the message was dropped at once: not connected, or too many bytes wait to
    *   leave. A dropped message is counted, not an error: the layer above repairs losses anyway.
    * @throws LimitError when the message is larger than maxMessageBytes or a subject is too long;
    *   TypeError when a subject is not well formed; ClosedError (code CLOSED) from the call of close
    *   on. Any other exception is taken for a drop, so throw only where nothing was sent
    */
-  publish(subject: string, bytes: Uint8Array, replyTo?: string): boolean
+  publish(subject: string, bytes: Uint8Array, replyTo?: string, traceparent?: string): boolean
   /**
    * Calls `onMessage` for every message whose subject matches, one after the other. An exception in
    * a handler is reported (onProblem) and dropped. Those of a node or client throw none: they

@@ -18,6 +18,7 @@ import { encodeWrites } from '../../engine/write/write-bytes.js'
 import { countsTwice } from '../../engine/write/write.js'
 import type { CacheAccess } from '../contexts.js'
 import type { NodeLife } from '../membership/heartbeat.js'
+import { forwarding, tracesIn, type WriteTraces } from '../tracing/write-traces.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 import { outcomesIn, type WriteBatch, type WriteOutcomes } from './write-protocol.js'
 
@@ -35,6 +36,7 @@ export interface Parcel extends Pick<OutgoingWrite, 'concern' | 'restamps'> {
   readonly bytes: Uint8Array
   readonly count: number
   readonly countsTwice: boolean
+  readonly traces?: WriteTraces | undefined
   /** Whether a caller still waits for one of them. */
   readonly isWanted: () => boolean
 }
@@ -48,6 +50,7 @@ export function parcelOf (writes: readonly OutgoingWrite[], writer: number): Par
     concern,
     restamps,
     countsTwice: countsTwice(first),
+    traces: tracesIn(writes),
     isWanted: () => !writes.every(({ isSettled }) => isSettled)
   }
 }
@@ -96,7 +99,9 @@ export class HolderRequests {
     this.#greatest = Math.max(this.#greatest, number)
     numbers.waiting.add(number)
     try {
-      return await this.#ask({ holder, parcel, number, numbers, endMs }, waitMs)
+      const ask = (traceparent?: string) =>
+        this.#ask({ holder, parcel, number, numbers, endMs }, waitMs, traceparent)
+      return await forwarding(this.#context, holder.id, parcel, ask)
     } finally {
       numbers.waiting.delete(number)
       numbers.ended.push(number)
@@ -104,7 +109,7 @@ export class HolderRequests {
     }
   }
 
-  async #ask (batch: SentBatch, waitMs: number): Promise<WriteOutcomes> {
+  async #ask (batch: SentBatch, waitMs: number, traceparent?: string): Promise<WriteOutcomes> {
     const { messenger, subjects } = this.#context
     const { holder, parcel } = batch
     const answer = await messenger.request(
@@ -116,6 +121,7 @@ export class HolderRequests {
         changes: true,
         node: holder.id,
         keepsWaiting: parcel.countsTwice,
+        traceparent,
         messageAgain: isMissing =>
           this.#isNeeded(batch) ? this.#messageOf(batch, isMissing) : undefined
       }
@@ -140,7 +146,7 @@ export class HolderRequests {
 
   /** @param isWhole whether it has the writes; a reminder has none */
   #messageOf (
-    { holder, parcel: { bytes, concern, restamps }, number, numbers, endMs }: SentBatch,
+    { holder, parcel: { bytes, concern, restamps, traces }, number, numbers, endMs }: SentBatch,
     isWhole: boolean
   ): WriteBatch {
     const leftMs = Math.max(0, endMs - this.#context.ports.clock.monotonicMs())
@@ -159,6 +165,7 @@ export class HolderRequests {
     }
     if (!isWhole) return message
     message.writes = bytes
+    if (traces !== undefined) message.traces = traces
     message.ended = numbers.ended.filter(each => each > first)
     numbers.ended = []
     return message

@@ -22,6 +22,7 @@ import { demandOf, type WriteConcern } from '../deltas/write-concern.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Remembered } from '../peers/remembered.js'
 import { isProven, type Phase } from '../membership/phase-names.js'
+import type { RecordTraces } from '../tracing/record-traces.js'
 import { Deadlines } from '../../engine/calls/deadlines.js'
 
 export interface LocalWritesParts {
@@ -32,6 +33,7 @@ export interface LocalWritesParts {
   readonly flushes: FlushSchedule
   readonly persister: Pick<Persister, 'synced' | 'backlogged' | 'failure'>
   readonly remembered: Pick<Remembered, 'waiting'>
+  readonly traces: Pick<RecordTraces, 'taking'>
 }
 
 /** The end of every write that has nothing to wait for. */
@@ -98,7 +100,8 @@ export class LocalWrites {
       this.#assertTaken(shard, write)
       const { replicas, isDurable } = demandOf(concern, this.#context.shape.replicas)
       if (replicas > 1) acks.assertRoom(this.#batch?.waiting)
-      shards.write(shard, write, replicas > 1)
+      if (write.traceparent === undefined) shards.write(shard, write, replicas > 1)
+      else this.#writeTraced(shard, write, write.traceparent, replicas > 1)
       onOwnTaken?.(write)
       if (isDurable || replicas > 1) return this.#reached(shard, concern, timeoutMs)
     } catch (error) {
@@ -111,6 +114,11 @@ export class LocalWrites {
     if (!this.#isOver(write)) return TAKEN
     // The next writes of other processes come in messages, which have their own pace.
     return onOwnTaken === undefined ? this.#turns.next() : this.#turns.nextForCall(timeoutMs)
+  }
+
+  #writeTraced (shard: number, write: Write, traceparent: string, keepLoser: boolean): void {
+    const { shards, traces } = this.#parts
+    traces.taking(shard, write.key, traceparent, () => shards.write(shard, write, keepLoser))
   }
 
   #assertTaken (shard: number, write: Write): void {

@@ -4,6 +4,7 @@
  */
 import * as v from '../../engine/checks/schema.js'
 import { Refusal } from '../messages/request-reply.js'
+import { WriteTraces } from '../tracing/write-traces.js'
 
 const ReplicaCount = v.union([v.picklist(['majority', 'all']), v.count])
 const Concern = v.union([
@@ -57,7 +58,9 @@ export const WriteBatch = v.object({
    * As engine/write/write-bytes.ts has them: at most limits.maxWritesPerBatch. Absent in a
    * reminder, which asks for the outcomes of a batch that had no answer.
    */
-  writes: v.optional(v.bytes)
+  writes: v.optional(v.bytes),
+  /** The contexts of traced writes. An earlier build passes over them. */
+  traces: WriteTraces
 })
 export type WriteBatch = v.InferOutput<typeof WriteBatch>
 

@@ -21,6 +21,7 @@ import { checkOperations, hasNoEventTime, isClearing, mustKeepPlace,
   type Write } from '../../engine/write/write.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import { NO_ANSWER, refusalOf, type MISSING } from '../messages/request-reply.js'
+import { withTraces } from '../tracing/write-traces.js'
 import { TAKEN, type LocalWrites } from './local-writes.js'
 import { TakenBatches } from './taken-batches.js'
 import { inRanges, WriteBatch, type OutcomeRanges, type WriteOutcome,
@@ -70,11 +71,11 @@ export class WriteServer {
   }
 
   async #takeAll (
-    { concern, timeoutMs, restamps, writer }: WriteBatch,
+    { concern, timeoutMs, restamps, writer, traces }: WriteBatch,
     writes: Uint8Array,
     replicator: ServedReplicator
   ): Promise<WriteOutcomes> {
-    const arrived = arrivedIn(writes, writer, this.#options.limits)
+    const arrived = withTraces(arrivedIn(writes, writer, this.#options.limits), traces)
     const horizon = this.#options.clock.horizon()
     // The latest as a rule: the others then cost no look at the wall clock.
     this.#options.clock.observe(arrived.at(-1)?.stamp ?? 0)

@@ -13,8 +13,8 @@
  *   A client closed while it looks up a server still connects, and stays connected: that attempt is
  *     made to fail.
  */
-import { connect, createInbox, DebugEvents, ErrorCode, Events, NatsError, nkeyAuthenticator,
-  type ConnectionOptions, type Msg, type NatsConnection } from 'nats'
+import { connect, createInbox, DebugEvents, ErrorCode, Events, headers, NatsError, nkeyAuthenticator,
+  type ConnectionOptions, type Msg, type NatsConnection, type PublishOptions } from 'nats'
 import { NodeTransport } from 'nats/lib/src/node_transport.js'
 import { ClosedError, ConnectionError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
@@ -37,6 +37,8 @@ const COMMAND_BYTES = 32
 const SPARE_BYTES = 256
 /** Worth a system call: the receiver can begin while the next message is made. */
 const LARGE_BYTES = 16_384
+/** Room for a `traceparent`: the server counts headers against its `max_payload`. */
+const TRACE_HEADER_BYTES = 128
 
 /**
  * Connects, or fails within connectTimeoutMs (default: 3000). A connection once made looks after
@@ -98,8 +100,8 @@ const LOGIN_ERRORS: readonly string[] = [ErrorCode.AuthorizationViolation,
   ErrorCode.BadAuthentication, ErrorCode.AuthenticationExpired, ErrorCode.AuthenticationTimeout,
   ErrorCode.AccountExpired]
 
-function incoming ({ subject, reply, data, headers }: Msg): IncomingMessage {
-  if (data.length === 0 && headers?.code === 503) {
+function incoming ({ subject, reply, data, headers: head }: Msg): IncomingMessage {
+  if (data.length === 0 && head?.code === 503) {
     return { subject, bytes: new Uint8Array(0), noResponders: true }
   }
   // The client uses no buffer twice. But a view that is kept would keep all that came with it.
@@ -107,9 +109,8 @@ function incoming ({ subject, reply, data, headers }: Msg): IncomingMessage {
   const bytes = buffer.byteLength <= length * 2 + SPARE_BYTES
     ? new Uint8Array(buffer, byteOffset, length)
     : new Uint8Array(data)
-  return reply === undefined || reply === ''
-    ? { subject, bytes }
-    : { subject, bytes, replyTo: reply }
+  const message = reply ? { subject, bytes, replyTo: reply } : { subject, bytes }
+  return head?.has('traceparent') ? { ...message, traceparent: head.get('traceparent') } : message
 }
 
 /** The part of the NATS client that it does not export. */
@@ -169,18 +170,19 @@ class NatsTransport implements Transport {
     return this.#dropped
   }
 
-  publish (subject: string, bytes: Uint8Array, replyTo?: string): boolean {
+  publish (subject: string, bytes: Uint8Array, replyTo?: string, traceparent?: string): boolean {
     this.#assertOpen()
     assertMessage(subject, bytes, replyTo, this.maxMessageBytes, this.#options.limits)
     if (!this.#up || this.#flushes.full || this.#nc.isClosed()) {
       this.#dropped++
       return false
     }
-    this.#nc.publish(
-      subject,
-      Buffer.from(bytes),
-      replyTo === undefined ? undefined : { reply: replyTo }
-    )
+    let options: PublishOptions | undefined = replyTo === undefined ? undefined : { reply: replyTo }
+    if (traceparent !== undefined && bytes.length + TRACE_HEADER_BYTES <= this.maxMessageBytes) {
+      options = { ...options, headers: headers() }
+      options.headers?.set('traceparent', traceparent)
+    }
+    this.#nc.publish(subject, Buffer.from(bytes), options)
     if (bytes.length >= LARGE_BYTES) this.#protocol?.flushPending?.()
     this.#flushes.add(bytes.length + subject.length + (replyTo?.length ?? 0) + COMMAND_BYTES)
     return true

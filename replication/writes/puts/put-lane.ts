@@ -57,6 +57,7 @@ export class PutLane {
     if (!isPut(write) || isFutureEvent(write) || terms.timeoutMs < intervals.writeWaitStepMs) {
       return false
     }
+    if (write.traceparent !== undefined) return false // a sealed batch is only bytes
     const holders = router.holders(group)
     const id = holders[0]
     if (this.#routes[group] !== id) this.#reroute(group, id)

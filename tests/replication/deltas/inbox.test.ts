@@ -21,6 +21,7 @@ function open (outcomeOf: (delta: Uint8Array) => MergeResult = () => MERGED) {
   const merged: number[] = []
   const inbox = new Inbox({ cache: 'prices', limits, onEvent: () => {} }, {
     held: { has: group => group === 0, isParting: () => false },
+    traces: { keep: () => {} },
     shards: {
       topology: new Topology({ shards: 4, groups: 2 }),
       cursors: NO_CURSORS,
