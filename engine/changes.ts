@@ -37,6 +37,11 @@ export interface Change extends Omit<ChangedRecord, 'row'> {
   readonly shard: number
   /** The whole record as it is now; empty when deleted. */
   readonly fields: Fields
+  /**
+   * The traced writes that this change stands for, as W3C `traceparent` texts, the last one at the
+   * end. Absent where there are none, or tracing is off here (docs/tracing.md).
+   */
+  readonly traceparents?: readonly string[]
 }
 
 /**

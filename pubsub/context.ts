@@ -6,6 +6,7 @@ import type { Limits } from '../engine/limits.js'
 import type { Ports } from '../engine/ports.js'
 import type { Pace } from '../engine/timing.js'
 import type { Router } from '../replication/membership/router.js'
+import type { Tracing } from '../replication/tracing/tracing.js'
 import type { LiveConsumers } from './consumer/live-consumers.js'
 import type { OnPubsubEvent } from './events.js'
 import type { RequestClient } from './requests/ask/request-client.js'
@@ -35,4 +36,6 @@ export interface ConsumerContext extends ReadContext {
   readonly onEvent: OnPubsubEvent
   /** Lists every consumer of this node or client as long as it runs. */
   readonly consumers: LiveConsumers
+  /** Undefined where tracing is off. */
+  readonly tracing?: Tracing | undefined
 }

@@ -8,6 +8,7 @@ import type { ConsumerContext } from '../context.js'
 import { withGoneKeys } from '../cursors/gone-keys.js'
 import type { EndReason } from '../events.js'
 import { Consumer } from './consumer.js'
+import { traceReceipt } from './delivery-spans.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
 
 /**
@@ -50,6 +51,7 @@ async function* batchesOf (
         if (changes === undefined || ending.aborted) continue
         Object.assign(next, { changes })
       }
+      traceReceipt(context, options.group, next.changes)
       yield next
       next = null // an idle consumer would keep its last batch
     }

@@ -95,7 +95,8 @@ export class Polls {
     const { share, consumerGroup } = this.#scope
     const shards: Asked<'poll'>['shards'] = asked.map(shard => [shard, positions.cursor(shard)])
     const terms = share && { terms: share.termsOf(asked) }
-    const fence = this.#scope.isWatch ? undefined : { consumerGroup, ...terms }
+    const traces = this.#scope.context.tracing && { traces: true }
+    const fence = this.#scope.isWatch ? undefined : { consumerGroup, ...terms, ...traces }
     const { filter, batchBytes = Infinity } = this.#wishes ?? {}
     const wishes = { ...filter && { filter }, ...batchBytes < Infinity && { maxBytes: batchBytes } }
     const request = { cache, shape: topology.shape, limit, shards, ...fence, ...wishes }

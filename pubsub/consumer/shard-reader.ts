@@ -19,6 +19,7 @@
 import type { Change } from '../../engine/changes.js'
 import { noHolder } from '../../replication/membership/router.js'
 import { decodeChanges } from '../requests/change-bytes.js'
+import { GivenTraces } from '../requests/change-traces.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { PollPage } from '../requests/request-protocol.js'
 import type { Commits, Standing } from './commits.js'
@@ -68,12 +69,14 @@ export class ShardReader {
   /** Shards of which the group's cursor was forgotten, and of which nothing was read since. */
   readonly #forgotten = new LazySet<number>()
   readonly #others: OtherStarts
+  readonly #traces: GivenTraces | undefined
 
   constructor (scope: ConsumerScope, commits: Pick<Commits, 'write'>, wishes?: PollWishes) {
     this.#scope = scope
     this.#polls = new Polls(scope, wishes)
     this.#others = new OtherStarts(scope)
     this.#commits = commits
+    this.#traces = scope.context.tracing && new GivenTraces(scope.context.limits)
   }
 
   /**
@@ -110,6 +113,7 @@ export class ShardReader {
       return NOTHING_READ
     }
     this.#take(pages, shards, holder)
+    changes = this.#traces?.attach(changes, pages) ?? changes
     // Named without a page, a reset would be all that short-lived consumers ever get.
     const resets = pages.filter(({ behind, reset }) => !behind && !reset).map(({ shard }) => shard)
       .filter(shard => this.#unreportedResets.delete(shard))

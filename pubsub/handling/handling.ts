@@ -50,6 +50,7 @@ export class HandlerLoop implements Handling {
     this.#work = new KeyedWork({
       concurrency: parts.concurrency,
       timers: parts.context.ports.timers,
+      maxTraces: parts.context.limits.maxTracesPerRecord,
       run: (job, attempt) => this.#attempt(job, attempt),
       onDone: batch => this.#batches.done(batch),
       onProgress: () => this.#look()

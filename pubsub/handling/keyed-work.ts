@@ -31,6 +31,7 @@ export type JobOutcome = 'done' | 'put-off' | number
 export interface KeyedWorkOptions<Ticket> {
   readonly concurrency: number
   readonly timers: Timers
+  readonly maxTraces: number
   /** It never rejects. It puts a job off only while the work is not going. */
   readonly run: (job: KeyedJob<Ticket>, attempt: number) => Promise<JobOutcome>
   /** Is called once for each job that was added, unless the work stops. */
@@ -79,7 +80,11 @@ export class KeyedWork<Ticket> {
 
   #joined (earlier: KeyedJob<Ticket>, later: KeyedJob<Ticket>): KeyedJob<Ticket> {
     this.#options.onDone(later.ticket) // no commit passes the earlier one
-    return { ...later, change: joinChanges(earlier.change, later.change), ticket: earlier.ticket }
+    const change = joinChanges(earlier.change, later.change)
+    const traceparents = earlier.change.traceparents?.concat(change.traceparents ?? [])
+      .slice(-this.#options.maxTraces)
+    const joined = traceparents === undefined ? change : { ...change, traceparents }
+    return { ...later, change: joined, ticket: earlier.ticket }
   }
 
   /** A stop is for good. */

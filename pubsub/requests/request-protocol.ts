@@ -11,10 +11,10 @@ import type { Where } from '../../engine/query/query.js'
 import { intervals } from '../../engine/timing.js'
 import { Assignment, SeatedMember, beatWithin, termsWithin } from '../groups/member-protocol.js'
 import { NodeStatus } from './status-protocol.js'
+import { ChangeTraces } from './change-traces.js'
 
 const cache = v.string()
-const group = v.count
-const shard = v.count
+const [group, shard] = [v.count, v.count]
 /**
  * The settings by which the reader numbers shards. A node that has begun anew with others refuses
  * the request: its shards of these numbers have other keys. Without them nothing is checked.
@@ -68,6 +68,7 @@ export function requestWithin (limits: Limits) {
       maxBytes,
       /** Checked where it is answered. */
       filter: v.optional(v.unknown()),
+      traces: v.optional(v.boolean()),
       consumerGroup: v.optional(v.string()),
       terms,
       shards: few(v.tuple([shard, v.nullable(v.bytes)]))
@@ -246,6 +247,7 @@ const PollPage = v.object({
   /** As change-bytes.ts has them. */
   changes: v.bytes,
   cursor: v.nullable(v.bytes),
+  traces: ChangeTraces,
   more: v.boolean()
 })
 export type PollPage = v.InferOutput<typeof PollPage> & {

@@ -12,6 +12,7 @@ import type { Replicator } from '../../../replication/replicator.js'
 import type { FencedBy } from '../../groups/served-groups.js'
 import { assertHeld, assertReadable, isProvenHere, isTimelyHere } from './held-shards.js'
 import { decodedChange, encodeChanges } from '../change-bytes.js'
+import { addTraces } from '../change-traces.js'
 import { checkFilter, filtering, type Filtering } from '../filter.js'
 import { messageOf } from '../../../engine/base/thrown.js'
 import { EnvelopeError } from '../../../engine/errors.js'
@@ -83,6 +84,10 @@ export function poll (
     if (unproven) told.unproven = true
     if (wanted !== undefined) told.passed = page.changes.length - shown.length
     if (isLocal) told.decoded = shown.map(change => decodedChange(change, shard))
+    if (asked.traces === true) {
+      const unseen = (key: string) => replicator.traces.unseen(key, cursor, page.cursor.witness)
+      bytesLeft -= addTraces(told, shown, unseen)
+    }
     pages.push(told)
     return page.large !== 'given' && left > 0 && bytesLeft > 0
   }
