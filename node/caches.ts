@@ -20,6 +20,7 @@ import { FieldKinds, type Schema } from './cache/cache-schema.js'
 import { drawIncarnation } from './incarnation.js'
 import type { NodeContext } from './node-context.js'
 import { WriteFailures } from './observe/write-failures.js'
+import { TracedDispatcher } from './tracing/traced-dispatcher.js'
 import type { Pace } from '../engine/timing.js'
 import { AskingSlots } from '../pubsub/consumer-state/asking-slots.js'
 import { KeepAlive } from '../pubsub/consumer/keep-alive.js'
@@ -152,7 +153,7 @@ export class Caches {
   }
 
   #make (name: string): { readonly cache: Cache, readonly kinds: FieldKinds } {
-    const { limits } = this.#context
+    const { limits, tracing } = this.#context
     const local = this.#self?.replicators.get(name)
     const router = this.#route(name, local)
     const forwarder = new WriteForwarder(
@@ -166,6 +167,7 @@ export class Caches {
       kinds,
       clock: this.#clock,
       forwarder,
+      dispatcherOf: tracing && (options => new TracedDispatcher(options, tracing)),
       writer: this.#writer,
       nextOperation: () => ++this.#operations,
       readers: { ...this.#readers(router), holderToRead: key => forwarder.holderToRead(key) },
@@ -185,7 +187,7 @@ export class Caches {
     const slots = new AskingSlots({ ports, limits, consumers, requests })
     const shared = { router, requests, ports, limits, pace, onEvent, consumers, slots }
     const watch = new CacheWatch({ ...shared, messenger, subjects })
-    return { ...shared, watch, keepAlive: new KeepAlive(shared) }
+    return { ...shared, watch, keepAlive: new KeepAlive(shared), tracing: this.#context.tracing }
   }
 
   #route (name: string, local: Replicator | undefined): Router {

@@ -34,11 +34,18 @@ export interface Dial {
  * @throws as openTransport, and as the transport's subscribe
  */
 export async function openContext (dial: Dial, surroundings: Surroundings): Promise<NodeContext> {
+  const adapter = surroundings.isTraced ? await import('./tracing/open-telemetry.js') : undefined
   let messenger: Messenger | undefined
   const transport = await openTransport(dial, surroundings, error => messenger?.denied(error))
   try {
     messenger = new Messenger({ ...surroundings, transport })
-    return { ...surroundings, timing: dial.timing, messenger, subjects: subjectsOf(dial.cluster) }
+    return {
+      ...surroundings,
+      timing: dial.timing,
+      tracing: adapter?.openTelemetry(dial.cluster, dial.name, surroundings.limits),
+      messenger,
+      subjects: subjectsOf(dial.cluster)
+    }
   } catch (error) {
     await undoAll([() => transport.close()], surroundings.ports.timers)
     throw error

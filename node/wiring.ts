@@ -1,6 +1,7 @@
 /** The surroundings of a node or client that a program may replace, and their defaults. */
 import { assertCalls } from '../engine/checks/has-calls.js'
 import { assertKnown } from '../engine/checks/known.js'
+import { describe } from '../engine/checks/plain.js'
 import { messageOf } from '../engine/base/thrown.js'
 import { assertLimits, limits as usualLimits, type Limits } from '../engine/limits.js'
 import type { Ports } from '../engine/ports.js'
@@ -18,6 +19,7 @@ export interface Surroundings {
   readonly limits: Limits
   readonly ports: Ports
   readonly onEvent: OnMillpondEvent
+  readonly isTraced: boolean
 }
 
 /** The parts of a node or client that tests and embedders may replace. */
@@ -54,12 +56,17 @@ export interface Wiring {
    * with a code is told as a warning of the process, and nothing else listens.
    */
   readonly onEvent?: OnMillpondEvent
+  /**
+   * Whether writes and deliveries have spans, by the OpenTelemetry SDK that the program has
+   * registered (docs/tracing.md). A node passes contexts on without it. Default: false.
+   */
+  readonly tracing?: boolean
   /** Is handed the parts of the node or client before it joins: for simulations and tests. */
   readonly onInside?: (inside: Inside) => void
 }
 
 const KNOWN: ReadonlySet<string> = new Set<keyof Wiring>(['network', 'ports', 'limits', 'openStore',
-  'onEvent', 'onInside'])
+  'onEvent', 'tracing', 'onInside'])
 
 /** The calls that each part must have, for a mistake to be found before it is met by a timer. */
 const CALLS = [
@@ -80,10 +87,14 @@ export function surroundingsOf (wiring: Wiring, call: 'openNode' | 'connect'): S
   for (const [part, calls] of CALLS) {
     if (wiring[part] !== undefined) assertCalls(part, wiring[part], calls)
   }
-  const { limits = usualLimits, ports, onEvent } = wiring
+  const { limits = usualLimits, ports, onEvent, tracing = false } = wiring
   assertLimits(limits)
+  if (typeof tracing !== 'boolean') {
+    throw new TypeError(`tracing must be true or false, got ${describe(tracing)}`)
+  }
   return {
     limits,
+    isTraced: tracing,
     ports: ports === undefined ? systemPorts : guardedPorts(ports),
     onEvent: onEvent === undefined ? warningOfLosses(limits) : guardedListener(onEvent)
   }

@@ -30,6 +30,8 @@ export interface WritesOptions extends WriteDispatcherOptions {
   readonly limits: Limits
   readonly kinds: FieldKinds
   readonly ports: TurnPorts
+  /** Default: the usual one. */
+  readonly dispatcherOf?: ((options: WriteDispatcherOptions) => WriteDispatcher) | undefined
 }
 
 export class CacheWrites<S extends Schema = Schema> {
@@ -41,7 +43,7 @@ export class CacheWrites<S extends Schema = Schema> {
 
   constructor (options: WritesOptions) {
     this.name = options.name
-    this.dispatcher = new WriteDispatcher(options)
+    this.dispatcher = options.dispatcherOf?.(options) ?? new WriteDispatcher(options)
     this.#limits = options.limits
     this.#kinds = options.kinds
     this.#recentAdds = new RecentAdds(options.monotonic, options.limits.maxWritesInFlight)

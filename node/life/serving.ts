@@ -8,6 +8,7 @@ import { needsAdmin } from '../../replication/messages/permissions.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { Subscription } from '../../replication/transport/transport.js'
 import { NO_ANSWER } from '../../replication/messages/request-reply.js'
+import { taking } from '../../replication/tracing/write-traces.js'
 import { WriteServer } from '../../replication/writes/write-server.js'
 import type { NodeContext } from '../node-context.js'
 import type { NodeSelf } from './node-self.js'
@@ -44,9 +45,10 @@ export class Serving {
       monotonic: ports.clock,
       limits
     })
+    const take = taking(this.#context.tracing, batch => this.#takeInTurn(writes, batch))
     this.#subscriptions = [
       this.#servePeers(),
-      messenger.serve(subjects.writes(self.name), batch => this.#takeInTurn(writes, batch)),
+      messenger.serve(subjects.writes(self.name), take),
       messenger.serve(
         subjects.administration(self.name),
         (request, _, sender) => this.#inTurn(request, sender)

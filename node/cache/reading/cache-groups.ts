@@ -14,6 +14,7 @@ import { monitorGroups, type MonitoredGroup,
 import { pauseGroup } from '../../../pubsub/admin/pause-group.js'
 import { resetGroup, type ResetOptions } from '../../../pubsub/admin/reset-group.js'
 import { consumeChecked } from '../../../pubsub/consumer/consume.js'
+import { tracedHandler } from '../../../pubsub/consumer/delivery-spans.js'
 import { checkGroup, checkOptions, type CheckedOptions, type ConsumedBatch,
   type ConsumeOptions } from '../../../pubsub/consumer/options.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
@@ -87,7 +88,8 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
     if (own.deadLetters === this) {
       throw new ConfigError('deadLetters must be another cache: they would replace the records')
     }
-    return new HandlerLoop({ ...own, context, consuming, closing: this.closing.signal, handler })
+    const traced = { handler: tracedHandler(context, consuming.group, handler) }
+    return new HandlerLoop({ ...own, context, consuming, closing: this.closing.signal, ...traced })
   }
 
   /**
