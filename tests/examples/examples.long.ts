@@ -43,6 +43,7 @@ for (
     'cdc-out': ['2', '1', "[ { key: '85123A', price: 2.55 } ]"],
     'cdc-in': ['lantern undefined', "Map(1) { '1' => 5 }"],
     'request-response': ['{ total: 15 }', '{ total: 15 }', '1'],
+    tracing: ['price 2.75 stands for 3 writes', 'feed > put offers > process offers > reprice'],
     files: ['{ price: 2.55 }', '112'],
     'linked-events': ['24 orders of arrival',
       'e1 [40,"cancelled","Ada"]; e2 [10,"cancelled","Ada"]']
