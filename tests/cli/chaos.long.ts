@@ -6,7 +6,7 @@ import test from 'ava'
 import type { Summary } from '../../chaos/report/summary.js'
 import { millpond, parseLines } from '../support/millpond-process.js'
 
-test('a cluster with TLS and least privilege keeps its promises under faults (SPEC N5)', async t => {
+test('a cluster with TLS and least privilege holds under faults (SPEC N5)', async t => {
   t.timeout(240_000)
   const folder = await mkdtemp(join(tmpdir(), 'millpond-report-'))
   t.teardown(() => rm(folder, { recursive: true, force: true }))
