@@ -15,6 +15,7 @@ export { packBlobs, type ColdReads, type PackedBlobs, type RowPage, type ShardDa
   type StoredCursors, type StoredTail } from './storage/cold-reads.js'
 export { MemoryDisk, openMemoryStore } from './storage/stores/memory-store.js'
 export type { Pacer, SqliteStoreOptions } from './storage/stores/sqlite-options.js'
+export { sqliteDriverName } from './storage/stores/drivers/driver.js'
 export { openSqliteStore } from './storage/stores/sqlite-store.js'
 
 // The deltas of a store, for tools that know Yjs.

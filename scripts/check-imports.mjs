@@ -15,7 +15,11 @@ import { root } from './install.mjs'
 const directory = resolve(process.argv[2] ?? root)
 process.chdir(directory)
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'))
-const dependencies = { ...manifest.dependencies, ...manifest.peerDependencies }
+const dependencies = {
+  ...manifest.dependencies,
+  ...manifest.optionalDependencies,
+  ...manifest.peerDependencies
+}
 const sources = SOURCES.filter(path => existsSync(path))
 
 const { output: result } = await cruise(sources, {

@@ -32,7 +32,7 @@ export function reasonToInstall (directory = root) {
   if (installed?.packages === undefined) return 'not installed yet'
 
   const manifest = readJson(join(directory, 'package.json'))
-  for (const kind of ['dependencies', 'devDependencies']) {
+  for (const kind of ['dependencies', 'optionalDependencies', 'devDependencies']) {
     const locked = JSON.stringify(sorted(wanted.packages['']?.[kind]))
     if (JSON.stringify(sorted(manifest?.[kind])) !== locked) {
       return `package.json and package-lock.json differ in ${kind}`

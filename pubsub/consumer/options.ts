@@ -99,8 +99,8 @@ export interface ConsumeOptions {
   readonly signal?: AbortSignal
 }
 
-export interface ConsumedBatch {
-  readonly changes: readonly Change[]
+export interface ConsumedBatch<C = Change> {
+  readonly changes: readonly C[]
   /**
    * Shards that are being read again from the start: forget their keys that do not come again.
    * The changes of this batch come after that. Nearly always empty; a shard that has had no write
@@ -248,6 +248,10 @@ export function checkGroup (group: unknown, limits: Limits): asserts group is st
     )
   }
   checkText(group, 'group', limits.maxConsumerGroupBytes)
+  // The node:sqlite of Node 22 ends a text there, so a store would not read the name back.
+  if (group.includes('\0')) {
+    throw new ConfigError(`group ${describe(group)} holds the character U+0000: leave it out`)
+  }
 }
 
 /** @throws TypeError: a text would be compared like a number, and then added to like a text */

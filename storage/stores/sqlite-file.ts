@@ -1,14 +1,13 @@
-/**
- * Opens the file of a SQLite store, and prepares its statements. The only file that imports the
- * driver.
- */
+/** Opens the file of a SQLite store with the driver there is, and prepares its statements. */
 import { existsSync, lstatSync, statSync, truncateSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import Database from 'better-sqlite3'
 import { isBytes } from '../../engine/checks/plain.js'
 import { StoreError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { CommitRow } from './commits/commit-row.js'
+import { sqliteError, type SqlConnection, type SqlOpening,
+  type SqlStatement } from './drivers/connection.js'
+import { sqliteDriver } from './drivers/driver.js'
 import { makePrivateFolder, privateFile, tightenModes } from './files/modes.js'
 import { removeTrail } from './files/page-trail.js'
 import { otherWriterOf } from './other-writer.js'
@@ -23,7 +22,7 @@ const FILE_HEAD_BYTES = 100
 
 export interface SqliteFile {
   readonly path: string
-  readonly db: Database.Database
+  readonly db: SqlConnection
   readonly sql: Statements
   readonly spare: SpareRoster
 }
@@ -34,8 +33,9 @@ export interface SqliteFile {
  */
 export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false): SqliteFile {
   const path = resolve(options.path)
-  let db: Database.Database | undefined
+  let db: SqlConnection | undefined
   try {
+    sqliteDriver() // without one, no file is left behind
     makePrivateFolder(dirname(path))
     assertNoLink(path)
     if (isLogAlone(path)) {
@@ -47,8 +47,8 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
     }
     assertNoOtherWriter(path)
     padIfEmptied(path)
-    db = new Database(privateFile(path), { timeout: intervals.storeLockWaitMs })
-    if (isCutShort) db.unsafeMode().pragma('writable_schema = ON')
+    db = connectWith(privateFile(path), { isUnsafe: isCutShort })
+    if (isCutShort) db.pragma('writable_schema = ON')
     const spare = new SpareRoster(path, options.limits.spareDiskBytes)
     prepareFile(db, path, options, spare)
     addChecks(db)
@@ -64,13 +64,17 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
 /** A bare connection to a file that exists, for tools/tool-file.ts. */
 export function connectTo (path: string): SqliteFile['db'] {
   assertNoOtherWriter(path)
-  return new Database(path, { fileMustExist: true, timeout: intervals.storeLockWaitMs })
+  return connectWith(path, { mustExist: true })
+}
+
+function connectWith (path: string, options: SqlOpening): SqlConnection {
+  return sqliteDriver().connect(path, { ...options, lockWaitMs: intervals.storeLockWaitMs })
 }
 
 /** Fails as SQLite does where the lock still holds. */
 function assertNoOtherWriter (path: string): void {
   const pid = otherWriterOf(path)
-  if (pid !== undefined) throw new Database.SqliteError(`process ${pid}`, 'SQLITE_BUSY')
+  if (pid !== undefined) throw sqliteError(`process ${pid}`, 'SQLITE_BUSY')
 }
 
 /** SQLite keeps the log beside the target of a link, where no check of the log would look. */
@@ -110,11 +114,11 @@ export function bytesOfPages (db: SqliteFile['db']): number {
  */
 export function settingIn (path: string, name: string): string | undefined {
   assertNoLink(path)
-  let db: Database.Database | undefined
+  let db: SqlConnection | undefined
   try {
     assertNoOtherWriter(path)
     padIfEmptied(path)
-    db = new Database(path, { fileMustExist: true, timeout: intervals.storeLockWaitMs })
+    db = connectWith(path, { mustExist: true })
     db.pragma('locking_mode = EXCLUSIVE') // as the store that may have it open
     if (db.pragma('application_id', { simple: true }) !== APPLICATION_ID) return undefined
     return db.prepare<[string], { value: string }>(SQL.getMeta).get(name)?.value
@@ -127,7 +131,7 @@ export function settingIn (path: string, name: string): string | undefined {
 }
 
 function prepareFile (
-  db: Database.Database,
+  db: SqlConnection,
   path: string,
   options: SqliteStoreOptions,
   spare: SpareRoster
@@ -162,7 +166,7 @@ function prepareFile (
 }
 
 /** @returns whether the file is new. @throws StoreError when it is not of this program's version */
-function assertOurs (db: Database.Database, path: string): boolean {
+function assertOurs (db: SqlConnection, path: string): boolean {
   const applicationId = db.pragma('application_id', { simple: true })
   const version = Number(db.pragma('user_version', { simple: true }))
   const isEmpty = db.prepare('SELECT 1 FROM sqlite_schema LIMIT 1').get() === undefined
@@ -183,7 +187,7 @@ function assertOurs (db: Database.Database, path: string): boolean {
 }
 
 /** For statements that tell the rows of a shard from those that only have its number. */
-function addChecks (db: Database.Database): void {
+function addChecks (db: SqlConnection): void {
   db.function(
     'is_placed',
     { deterministic: true },
@@ -222,46 +226,46 @@ export interface QuarantineRow
 export interface Statements {
   /** One transaction. The driver would make four functions for each. */
   readonly atomically: <T>(work: () => T) => T
-  readonly getMeta: Database.Statement<[string], { value: string, checksum: number }>
-  readonly allMeta: Database.Statement<[], { name: string, value: string, checksum: number }>
-  readonly setMeta: Database.Statement<[string, string, number]>
-  readonly commitIds: Database.Statement<[], number>
-  readonly hasCommit: Database.Statement<[number], number>
-  readonly snapshotIds: Database.Statement<[], number>
-  readonly hasSnapshot: Database.Statement<[number], number>
-  readonly blockIds: Database.Statement<[], number>
-  readonly blockBytes: Database.Statement<[number], number>
-  readonly blocksOfShard: Database.Statement<[number], number>
-  readonly block: Database.Statement<[number], BlobRow>
-  readonly putBlock: Database.Statement<[number, number, number, Uint8Array]>
-  readonly dropBlock: Database.Statement<[number]>
-  readonly keepBlock: Database.Statement<[number]>
-  readonly cursorIds: Database.Statement<[], { shard: number, consumerGroup: string }>
-  readonly hasCursor: Database.Statement<[number, string], number>
-  readonly folded: Database.Statement<[number], FoldedRow>
-  readonly places: Database.Statement<[], Pick<CommitRow, 'id' | 'places'>>
-  readonly readCommit: Database.Statement<[number], CommitRow>
-  readonly shardsOfCursors: Database.Statement<[], number>
-  readonly snapshot: Database.Statement<[number], BlobRow>
-  readonly cursors: Database.Statement<[number], BlobRow & { consumerGroup: string }>
-  readonly putCommit: Database.Statement<[number, Uint8Array, Uint8Array]>
-  readonly setPlaces: Database.Statement<[Uint8Array, number]>
-  readonly dropCommit: Database.Statement<[number]>
-  readonly putSnapshot: Database.Statement<[number, number, number, number, Uint8Array | null]>
-  readonly dropSnapshot: Database.Statement<[number]>
-  readonly putCursor: Database.Statement<[number, string, Uint8Array, number]>
-  readonly dropCursors: Database.Statement<[number]>
-  readonly keepSnapshot: Database.Statement<[number]>
-  readonly keepDelta: Database.Statement<[number, number, Uint8Array, number]>
-  readonly keepPlaces: Database.Statement<[Uint8Array]>
-  readonly keepCursor: Database.Statement<[number, string]>
-  readonly dropCursor: Database.Statement<[number, string]>
-  readonly lastQuarantined: Database.Statement<[], number | null>
-  readonly quarantined: Database.Statement<[number], QuarantineRow>
-  readonly trimQuarantine: Database.Statement<[number]>
+  readonly getMeta: SqlStatement<[string], { value: string, checksum: number }>
+  readonly allMeta: SqlStatement<[], { name: string, value: string, checksum: number }>
+  readonly setMeta: SqlStatement<[string, string, number]>
+  readonly commitIds: SqlStatement<[], number>
+  readonly hasCommit: SqlStatement<[number], number>
+  readonly snapshotIds: SqlStatement<[], number>
+  readonly hasSnapshot: SqlStatement<[number], number>
+  readonly blockIds: SqlStatement<[], number>
+  readonly blockBytes: SqlStatement<[number], number>
+  readonly blocksOfShard: SqlStatement<[number], number>
+  readonly block: SqlStatement<[number], BlobRow>
+  readonly putBlock: SqlStatement<[number, number, number, Uint8Array]>
+  readonly dropBlock: SqlStatement<[number]>
+  readonly keepBlock: SqlStatement<[number]>
+  readonly cursorIds: SqlStatement<[], { shard: number, consumerGroup: string }>
+  readonly hasCursor: SqlStatement<[number, string], number>
+  readonly folded: SqlStatement<[number], FoldedRow>
+  readonly places: SqlStatement<[], Pick<CommitRow, 'id' | 'places'>>
+  readonly readCommit: SqlStatement<[number], CommitRow>
+  readonly shardsOfCursors: SqlStatement<[], number>
+  readonly snapshot: SqlStatement<[number], BlobRow>
+  readonly cursors: SqlStatement<[number], BlobRow & { consumerGroup: string }>
+  readonly putCommit: SqlStatement<[number, Uint8Array, Uint8Array]>
+  readonly setPlaces: SqlStatement<[Uint8Array, number]>
+  readonly dropCommit: SqlStatement<[number]>
+  readonly putSnapshot: SqlStatement<[number, number, number, number, Uint8Array | null]>
+  readonly dropSnapshot: SqlStatement<[number]>
+  readonly putCursor: SqlStatement<[number, string, Uint8Array, number]>
+  readonly dropCursors: SqlStatement<[number]>
+  readonly keepSnapshot: SqlStatement<[number]>
+  readonly keepDelta: SqlStatement<[number, number, Uint8Array, number]>
+  readonly keepPlaces: SqlStatement<[Uint8Array]>
+  readonly keepCursor: SqlStatement<[number, string]>
+  readonly dropCursor: SqlStatement<[number, string]>
+  readonly lastQuarantined: SqlStatement<[], number | null>
+  readonly quarantined: SqlStatement<[number], QuarantineRow>
+  readonly trimQuarantine: SqlStatement<[number]>
 }
 
-function prepareStatements (db: Database.Database): Statements {
+function prepareStatements (db: SqlConnection): Statements {
   return {
     atomically: db.transaction((work: () => unknown) => work()) as Statements['atomically'],
     getMeta: db.prepare(SQL.getMeta),

@@ -1,6 +1,5 @@
 /**
- * The tables of a SQLite store. Text only: the driver is imported by sqlite-file.ts and nowhere
- * else.
+ * The tables of a SQLite store, as text. They are the same with both drivers.
  *
  * `commits` has the deltas of each commit in one row (live-deltas.ts). `snapshots` says up to which
  * delta a shard is folded, which `row_checksum` vouches for without the data. A dropped shard has

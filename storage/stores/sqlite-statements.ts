@@ -1,6 +1,6 @@
 /**
- * Every statement of the SQLite store, as text. Text only: the driver is imported by
- * sqlite-file.ts and nowhere else. The tables are in sqlite-schema.ts.
+ * Every statement of the SQLite store, as text that both drivers take (drivers/connection.ts).
+ * The tables are in sqlite-schema.ts.
  */
 import { BLOCK_COLUMNS, COMMITS, CURSORS, SNAPSHOTS } from './sqlite-schema.js'
 

@@ -170,12 +170,12 @@ function rebuild (old: SqliteFile, options: SqliteStoreOptions): void {
 function copy (from: SqliteFile, to: SqliteFile, table: string, key: string): number {
   const rowsFrom = from.db.prepare<[number], TableRow>(`SELECT * FROM ${table} WHERE ${key} >= ?`)
     .raw()
-  const marks = rowsFrom.columns().map(() => '?').join()
+  const marks = from.db.prepare(`PRAGMA table_info(${table})`).all().map(() => '?').join()
   const insert = to.db.prepare(`INSERT INTO ${table} VALUES (${marks})`)
   let [damaged, rows] = [0, 0]
   const keep = (row: TableRow): void => {
     try {
-      insert.run(row)
+      insert.run(...row)
     } catch (error) {
       if (!/^SQLITE_(?:CONSTRAINT|MISMATCH)/.test(errorCodeOf(error))) throw error
       damaged++

@@ -53,7 +53,11 @@ function compactIfSound (file: ToolFile, limits: Limits): StoreDamage {
 
 /** SQLite keeps the list of the live ones in a temporary file where it is long. */
 function dropDeadBlocks ({ db }: ToolFile): void {
-  db.function('block_ids', (snapshot: Uint8Array) => JSON.stringify(splitIds(snapshot).ids))
+  db.function(
+    'block_ids',
+    { deterministic: true },
+    (snapshot: Uint8Array) => JSON.stringify(splitIds(snapshot).ids)
+  )
   db.exec(`
     DELETE FROM blocks WHERE id NOT IN (
       SELECT value FROM snapshots, JSON_EACH(IIF(data IS NULL, '[]', block_ids(data)))

@@ -1,9 +1,9 @@
 /** Whole nodes whose files have a damaged block. */
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import Database from 'better-sqlite3'
 import { createNetwork, openNode, type MillpondNode } from '../../../index.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
+import { openBare } from '../../storage/stores/drivers/bare-file.js'
 
 const KEYS = Array.from({ length: 1000 }, (_, i) => `k${i}`)
 /** A block has at most 64 of these. */
@@ -24,7 +24,7 @@ async function filled (t: ExecutionContext, ...names: string[]) {
     return node
   }
   const damage = (name: string): void => {
-    const db = new Database(join(folder, name, 'c.sqlite'))
+    const db = openBare(join(folder, name, 'c.sqlite'))
     const { changes } = db.prepare(
       "UPDATE blocks SET data = x'63' WHERE id = (SELECT MIN(id) + 1 FROM blocks)"
     ).run()

@@ -2,7 +2,6 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import Database from 'better-sqlite3'
 import { waitFor } from '../../../testing/wait-for.js'
 import { batch, bytesOf, readAll } from '../../../testing/store-batches.js'
 import type { Fields } from '../../../engine/base/values.js'
@@ -17,6 +16,7 @@ import { randomBytes } from 'node:crypto'
 import { NO_SHARD_ROW, rowAfter, type ColdRow } from '../../../engine/cold/shard-row.js'
 import { TailHoles } from '../../../storage/start/tail-holes.js'
 import { finish } from '../../../engine/steps.js'
+import { firstLeafOf, openBare, overflowPagesOf } from '../stores/drivers/bare-file.js'
 
 const KEYS = Array.from({ length: 400 }, (_, i) => `k${i}`)
 const RECORDS = KEYS.map(key => ({ text: digest64(Buffer.from(key)) }))
@@ -55,8 +55,8 @@ async function stoppedPair (t: ExecutionContext) {
   return { path: join(folder, 'a', 'c.sqlite'), start, events }
 }
 
-function inFile<T> (path: string, work: (db: Database.Database) => T): T {
-  const db = new Database(path)
+function inFile<T> (path: string, work: (db: ReturnType<typeof openBare>) => T): T {
+  const db = openBare(path)
   try {
     return work(db)
   } finally {
@@ -71,8 +71,7 @@ const DAMAGES: Record<string, (path: string) => unknown> = {
   'a rotten snapshot': path =>
     inFile(path, db => db.exec("UPDATE snapshots SET data = x'00' WHERE shard = 2")),
   'a zeroed page': path => {
-    const first = "SELECT pgoffset FROM dbstat WHERE name = 'blocks' AND pagetype = 'leaf'"
-    const at = inFile(path, db => db.prepare(first).pluck().get() as number)
+    const at = firstLeafOf(path, 'blocks')
     writeFileSync(path, readFileSync(path).fill(0, at, at + 4096))
   }
 }
@@ -141,8 +140,7 @@ test('a page that goes bad after SQLite has cached it is mended (SPEC S20)', asy
     })
   )
   await first.close()
-  const page = "SELECT pgoffset FROM dbstat WHERE pagetype = 'overflow' LIMIT 1 OFFSET 3"
-  const at = inFile(path, db => db.prepare(page).pluck().get() as number)
+  const at = overflowPagesOf(path)[3] as number
   const store = openSqliteStore({ path, limits })
   t.teardown(() => store.close())
   writeFileSync(path, readFileSync(path).fill(0, at, at + 4096), { flag: 'r+' })

@@ -3,17 +3,17 @@ import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from '
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
-import Database from 'better-sqlite3'
 import { limits } from '../../../engine/limits.js'
 import type { StoreBatch } from '../../../storage/store.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
 import { batch, readAll } from '../../../testing/store-batches.js'
+import { openBare } from './drivers/bare-file.js'
 
 const ROWS = 6
 
 /** Where the ids of a small table lie in the file: it has one page, and an id takes one byte. */
 function placesOfIds (path: string, table: string): number[] {
-  const db = new Database(path)
+  const db = openBare(path)
   const root = db.prepare<[string], number>('SELECT rootpage FROM sqlite_schema WHERE name = ?')
     .pluck().get(table) as number
   const pageBytes = Number(db.pragma('page_size', { simple: true }))
@@ -27,7 +27,7 @@ function placesOfIds (path: string, table: string): number[] {
 }
 
 function quarantined (path: string): Uint8Array[] {
-  const db = new Database(path)
+  const db = openBare(path)
   const blobs = db.prepare<[], Buffer>('SELECT data FROM quarantine WHERE data IS NOT NULL')
     .pluck().all()
   db.close()

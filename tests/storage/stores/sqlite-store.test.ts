@@ -11,7 +11,6 @@ import { basename, dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import test from 'ava'
 import type { ExecutionContext } from 'ava'
-import Database from 'better-sqlite3'
 import { StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { encodeCommit, placesIn, type CommitRow,
@@ -21,6 +20,7 @@ import { batch, bytesOf, readAll } from '../../../testing/store-batches.js'
 import { storeContract } from '../../../testing/store-contract.js'
 import { underAva } from '../../contracts/under-ava.js'
 import { scriptOf } from '../../support/script.js'
+import { openBare } from './drivers/bare-file.js'
 
 function createPlace (): { readonly path: string, readonly remove: () => void } {
   const directory = mkdtempSync(join(tmpdir(), 'millpond-store-'))
@@ -77,7 +77,7 @@ for (
 
 /** Edits a closed store behind its back. */
 function edit (path: string, sql: string, ...values: unknown[]): void {
-  const db = new Database(path)
+  const db = openBare(path)
   db.prepare(sql).run(...values)
   db.close()
 }
@@ -87,7 +87,7 @@ function editDeltas (
   path: string,
   change: (deltas: StoredDelta[]) => readonly StoredDelta[]
 ): void {
-  const db = new Database(path)
+  const db = openBare(path)
   for (const row of db.prepare<[], CommitRow>('SELECT * FROM commits').all()) {
     const deltas = placesIn(row.places).map(({ from, length, ...place }) => ({
       ...place,
@@ -102,7 +102,7 @@ function editDeltas (
 const isDelta = (n: number) => ({ data }: StoredDelta): boolean => data[0] === n
 
 function quarantined (path: string): unknown[] {
-  const db = new Database(path)
+  const db = openBare(path)
   const rows = db.prepare(
     'SELECT kind, shard, seq, consumer_group AS consumerGroup, data FROM quarantine ORDER BY id'
   ).all()
@@ -300,7 +300,7 @@ for (const [title, delta, seq, kept] of rottenKeys) {
 
 test('a damaged place costs its delta alone, whichever byte of it rots (SPEC S2)', async t => {
   const path = await createFilled(t)
-  const db = new Database(path)
+  const db = openBare(path)
   const places = db.prepare<[], Buffer>('SELECT places FROM commits').pluck().get() as Buffer
   db.close()
   const bytesPerPlace = places.length / 5
@@ -400,14 +400,14 @@ test('a setting whose name has rotted does not pass for one that was never set',
 for (const version of [1, 11]) {
   test(`a file of schema version ${version} is refused in one line, and left as it is`, async t => {
     const path = await createFilled(t)
-    const db = new Database(path)
+    const db = openBare(path)
     db.pragma(`user_version = ${version}`)
     db.close()
     t.throws(() => openSqliteStore({ path, limits }), {
       instanceOf: StoreError,
       message: new RegExp(`^.*schema version ${version}\\b.*reads 10.*$`)
     })
-    const after = new Database(path)
+    const after = openBare(path)
     t.is(after.pragma('user_version', { simple: true }), version)
     t.deepEqual(after.prepare('SELECT COUNT(*) AS n FROM commits').get(), { n: 1 })
     after.close()
@@ -417,7 +417,7 @@ for (const version of [1, 11]) {
 test('a SQLite file of another program is refused', t => {
   const path = createPath(t)
   mkdirSync(join(path, '..'), { recursive: true })
-  const db = new Database(path)
+  const db = openBare(path)
   db.exec('CREATE TABLE users (id INTEGER)')
   db.close()
   const before = readFileSync(path)

@@ -2,11 +2,11 @@
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import Database from 'better-sqlite3'
 import { limits } from '../../../../engine/limits.js'
 import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
 import { batch } from '../../../../testing/store-batches.js'
 import { temporaryFolder } from '../temporary-folder.js'
+import { openBare } from '../drivers/bare-file.js'
 
 const SHARDS = 100
 
@@ -23,7 +23,7 @@ async function filled (t: ExecutionContext, bytes: number, maxFileBytes = 2 ** 3
   const closeAndCount = async (): Promise<unknown> => {
     await store.commit(batch({}))
     await store.close()
-    const db = new Database(path)
+    const db = openBare(path)
     t.teardown(() => void db.close())
     return db.prepare('SELECT COUNT(*) FROM blocks').pluck().get()
   }

@@ -2,12 +2,12 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import Database from 'better-sqlite3'
 import { batch, bytesOf } from '../../../../testing/store-batches.js'
 import { blobsIn } from '../../../../storage/cold-reads.js'
 import { limits, limitsWith } from '../../../../engine/limits.js'
 import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
 import { temporaryFolder } from '../temporary-folder.js'
+import { execInFile, firstLeafOf } from '../drivers/bare-file.js'
 
 const DROPPED = [0, 2047, 2100]
 /** More than a page of them, with zeros and commas, and on both sides of the bound for joining. */
@@ -23,7 +23,7 @@ async function readAfter (t: ExecutionContext, damage: string): Promise<string[]
   await first.commit(batch({ snapshots: SNAPSHOTS }))
   await first.commit(batch({ drops: DROPPED }))
   await first.close()
-  new Database(path).exec(damage).close()
+  execInFile(path, damage)
   const store = openSqliteStore({ path, limits })
   t.teardown(() => store.close())
   const found: string[] = []
@@ -67,11 +67,8 @@ for (const table of ['snapshots', 'commits']) {
       await first.commit(batch({ deltas: [{ shard, delta: bytesOf(1) }] }))
     }
     await first.close()
-    const db = new Database(path)
-    const page = db.prepare('SELECT pgoffset FROM dbstat WHERE name = ?').pluck().get(table)
-    db.close()
     const bytes = readFileSync(path)
-    const cells = Number(page) + 3 // sqlite.org/fileformat2.html, "B-tree Pages"
+    const cells = firstLeafOf(path, table) + 3 // sqlite.org/fileformat2.html, "B-tree Pages"
     bytes.writeUInt16BE(bytes.readUInt16BE(cells) - 1, cells)
     writeFileSync(path, bytes)
     const store = openSqliteStore(options)

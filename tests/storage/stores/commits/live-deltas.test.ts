@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
 import type { ExecutionContext } from 'ava'
-import Database from 'better-sqlite3'
 import { limitsWith } from '../../../../engine/limits.js'
 import { openMemoryStore } from '../../../../storage/stores/memory-store.js'
 import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
@@ -12,6 +11,7 @@ import { SimRandom } from '../../../../sim/random.js'
 import { batch, readAll } from '../../../../testing/store-batches.js'
 import { openShard, put } from '../../../engine/shards.js'
 import { describeSeed, pickSeed } from '../../../support/ports.js'
+import { openBare } from '../drivers/bare-file.js'
 
 const limits = limitsWith({ minDeadDeltaBytes: 2000 })
 
@@ -22,7 +22,7 @@ function createPath (t: ExecutionContext): string {
 }
 
 function storedBytes (path: string): number {
-  const db = new Database(path)
+  const db = openBare(path)
   const bytes = db.prepare<[], number>('SELECT SUM(LENGTH(data)) FROM commits').pluck().get() ?? 0
   db.close()
   return bytes
@@ -116,7 +116,7 @@ test('what was copied is not copied again and again (SPEC S3)', async t => {
   await store.close()
   const bytes = storedBytes(path)
   t.true(bytes < 2 * 1000 * 20 + limits.minDeadDeltaBytes + 6 * 200, `${bytes} bytes`)
-  const db = new Database(path)
+  const db = openBare(path)
   const rows = db.prepare<[], number>('SELECT COUNT(*) FROM commits').pluck().get() ?? 0
   const last = db.prepare<[], number>('SELECT MAX(id) FROM commits').pluck().get() ?? 0
   db.close()

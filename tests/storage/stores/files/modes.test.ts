@@ -2,10 +2,10 @@
 import { chmodSync, readdirSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import Database from 'better-sqlite3'
 import { limits } from '../../../../engine/limits.js'
 import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
 import { temporaryFolder } from '../temporary-folder.js'
+import { execInFile } from '../drivers/bare-file.js'
 
 const modeOf = (...path: string[]): string => (statSync(join(...path)).mode & 0o777).toString(8)
 const modesIn = (folder: string): string[] =>
@@ -33,7 +33,7 @@ test.serial('a start tightens the files of its store, and nothing else (SPEC S21
   const path = join(folder, 's')
   await openSqliteStore({ path, limits }).close()
   for (const end of ['-damaged-7', '-shm', '.txt']) writeFileSync(path + end, '')
-  new Database(join(folder, 'other')).exec('CREATE TABLE t (a)').close()
+  execInFile(join(folder, 'other'), 'CREATE TABLE t (a)')
   for (const name of ['.', ...readdirSync(folder)]) chmodSync(join(folder, name), 0o755)
   const store = openSqliteStore({ path, limits })
   t.throws(() => openSqliteStore({ path: join(folder, 'other'), limits }))

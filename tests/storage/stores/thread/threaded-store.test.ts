@@ -3,7 +3,6 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import Database from 'better-sqlite3'
 import { StoreError } from '../../../../engine/errors.js'
 import { limits } from '../../../../engine/limits.js'
 import type { Store } from '../../../../storage/store.js'
@@ -16,6 +15,7 @@ import { batch, bytesOf, readAll } from '../../../../testing/store-batches.js'
 import { storeContract } from '../../../../testing/store-contract.js'
 import { underAva } from '../../../contracts/under-ava.js'
 import { temporaryFolder } from '../temporary-folder.js'
+import { execInFile } from '../drivers/bare-file.js'
 
 const thread = await sharedStoreThread()
 
@@ -90,7 +90,7 @@ test('damage behind a reader that stops early is told to the next one (SPEC S2, 
   const snapshots = [0, 1, 2].map(shard => ({ shard, snapshot: bytesOf(shard) }))
   await first.commit(batch({ snapshots }))
   await first.close()
-  new Database(path).exec("UPDATE snapshots SET data = x'ff' WHERE shard = 1").close()
+  execInFile(path, "UPDATE snapshots SET data = x'ff' WHERE shard = 1")
   const store = open(path)
   t.teardown(() => store.close())
   for (const stored of store.shards()) if (stored !== null) break

@@ -3,7 +3,6 @@ import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import test from 'ava'
-import Database from 'better-sqlite3'
 import { limits } from '../../../../engine/limits.js'
 import { bytesOfLog } from '../../../../storage/stores/sqlite-file.js'
 import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
@@ -11,6 +10,7 @@ import { compactStore } from '../../../../storage/stores/tools/compact.js'
 import { inspectStore } from '../../../../storage/stores/tools/inspect.js'
 import { temporaryFolder } from '../temporary-folder.js'
 import { changeBySql, EMPTY_BATCH, readAsNode, sampleStore } from './sample-store.js'
+import { openBare } from '../drivers/bare-file.js'
 
 const PROGRAM = [...process.execArgv,
   fileURLToPath(import.meta.url.replace('compact.test', 'compact-once'))]
@@ -37,7 +37,7 @@ test('compact keeps the schema version, and tables that it does not know (SPEC S
   changeBySql(path, 'CREATE TABLE later AS SELECT 7 AS n; PRAGMA user_version = 9')
   t.is(compactStore(path, limits).damaged, 0)
   t.is(inspectStore(path, limits).schemaVersion, 9)
-  const db = new Database(path)
+  const db = openBare(path)
   t.deepEqual(db.prepare('SELECT n FROM later').all(), [{ n: 7 }])
   db.close()
 })

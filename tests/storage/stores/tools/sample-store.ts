@@ -2,10 +2,10 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import Database from 'better-sqlite3'
 import { limits } from '../../../../engine/limits.js'
 import type { StoreBatch } from '../../../../storage/store.js'
 import { openSqliteStore } from '../../../../storage/stores/sqlite-store.js'
+import { execInFile } from '../drivers/bare-file.js'
 
 export const EMPTY_BATCH: StoreBatch = {
   deltas: [],
@@ -40,7 +40,7 @@ export async function sampleStore (folder: string, bytes = 100): Promise<string>
 }
 
 export function changeBySql (path: string, sql: string): void {
-  new Database(path).exec(sql).close()
+  execInFile(path, sql)
 }
 
 /** All that a node reads, as a hash. */
