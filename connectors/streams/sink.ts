@@ -73,7 +73,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
     super({ objectMode: true })
     const parts = putPartsOf.get(cache)
     if (parts === undefined) throw new TypeError(`a Sink needs a cache, got ${describe(cache)}`)
-    this.#cache = cache as unknown as Cache
+    this.#cache = cache
     this.#parts = parts
     this.#options = checkSinkOptions(options)
     this.#turnEndsMs = parts.ports.clock.monotonicMs() + intervals.turnBudgetMs

@@ -23,18 +23,24 @@ export interface Schema {
   readonly [field: string]: FieldKind
 }
 
+// These types take their schema through `infer`. The compiler relates two types that ask for
+// `keyof S` only where the schemas are the same, and a Cache<S> would be no Cache (SPEC U4).
+
 /** Names of the fields that are of one of these kinds; any text for a cache without a schema. */
-export type NameOf<S extends Schema, K extends FieldKind = FieldKind> = string extends keyof S
-  ? string
-  : { [F in keyof S]: S[F] extends K ? F : never }[keyof S] & string
+export type NameOf<S extends Schema, K extends FieldKind = FieldKind> = S extends
+  infer T extends Schema ? string extends keyof T ? string
+  : { [F in keyof T]: T[F] extends K ? F : never }[keyof T] & string
+  : never
 
 /** A record as it is read. */
-export type RecordOf<S extends Schema> = string extends keyof S ? Fields
-  : { readonly [F in keyof S]?: ValueOfKind[S[F]] }
+export type RecordOf<S extends Schema> = S extends infer T extends Schema
+  ? string extends keyof T ? Fields : { readonly [F in keyof T]?: ValueOfKind[T[F]] }
+  : never
 
 /** The fields that `put` takes: registers. */
-export type RegistersOf<S extends Schema> = string extends keyof S ? Fields
-  : { readonly [F in NameOf<S, 'register'>]?: Value }
+export type RegistersOf<S extends Schema> = S extends infer T extends Schema
+  ? string extends keyof T ? Fields : { readonly [F in NameOf<T, 'register'>]?: Value }
+  : never
 
 const KINDS: ReadonlySet<unknown> = new Set(FIELD_KINDS)
 

@@ -48,7 +48,7 @@ const READ_OPTIONS = [...CALL_OPTIONS, 'node'] as const satisfies ReadonlyArray<
 const READ: ReadonlySet<string> = new Set(READ_OPTIONS)
 const QUERY: ReadonlySet<string> = new Set<keyof QueryOptions>([...READ_OPTIONS, 'limit'])
 
-export class Cache<S extends Schema = Schema> extends CacheViews<S> {
+export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   readonly #options: CacheOptions
   readonly #turns: Turns
 

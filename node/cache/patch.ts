@@ -30,11 +30,13 @@ export interface SequencedPatch {
   readonly sequence: number
 }
 
-export type Patch<S extends Schema> = string extends keyof S
-  ? { readonly [field: string]: RegisterPatch | SequencedPatch }
+/** The fields that `patch` takes. For the `infer` see cache-schema.ts. */
+export type Patch<S extends Schema> = S extends infer T extends Schema ?
+  string extends keyof T ? { readonly [field: string]: RegisterPatch | SequencedPatch }
   :
-    & { readonly [F in NameOf<S, 'register'>]?: RegisterPatch }
-    & { readonly [F in NameOf<S, 'sequenced'>]?: SequencedPatch }
+    & { readonly [F in NameOf<T, 'register'>]?: RegisterPatch }
+    & { readonly [F in NameOf<T, 'sequenced'>]?: SequencedPatch }
+  : never
 
 export interface PatchPart {
   readonly body: WriteBody

@@ -8,8 +8,8 @@ import { intervals } from '../../engine/timing.js'
 import type { ConsumeOptions } from '../consumer/options.js'
 
 /** A change counts as done when this returns, or its promise resolves. */
-export type Handler = (
-  change: Change,
+export type Handler<C = Change> = (
+  change: C,
   /** `attempt` counts from 1. `signal` is aborted when the handling stops without a drain. */
   call: { readonly attempt: number, readonly signal: AbortSignal }
 ) => unknown

@@ -4,6 +4,7 @@
  */
 import { checkKey } from '../../engine/base/values.js'
 import { endable } from '../../engine/calls/endable.js'
+import type { Change } from '../../engine/changes.js'
 import { assertKnown } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
@@ -25,7 +26,7 @@ export interface WatchOptions extends Pick<ConsumeOptions, 'signal' | 'ratePerSe
 }
 
 /** One of the two is not empty. */
-export type WatchedBatch = Pick<ConsumedBatch, 'changes' | 'resets'>
+export type WatchedBatch<C = Change> = Pick<ConsumedBatch<C>, 'changes' | 'resets'>
 
 const KNOWN: ReadonlySet<string> = new Set<keyof WatchOptions>(['key', 'prefix', 'from', 'signal',
   'ratePerSecond'])

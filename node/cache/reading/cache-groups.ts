@@ -15,7 +15,7 @@ import { pauseGroup } from '../../../pubsub/admin/pause-group.js'
 import { resetGroup, type ResetOptions } from '../../../pubsub/admin/reset-group.js'
 import { consumeChecked } from '../../../pubsub/consumer/consume.js'
 import { tracedHandler } from '../../../pubsub/consumer/delivery-spans.js'
-import { checkGroup, checkOptions, type CheckedOptions, type ConsumedBatch,
+import { checkGroup, checkOptions, type CheckedOptions,
   type ConsumeOptions } from '../../../pubsub/consumer/options.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
 import { checkFrom, type From } from '../../../pubsub/cursors/from.js'
@@ -24,6 +24,7 @@ import { checkHandling, type HandleOptions, type Handler,
 import { HandlerLoop } from '../../../pubsub/handling/handling.js'
 import { CacheAdmin, type CacheOptions } from '../cache-admin.js'
 import type { Schema } from '../cache-schema.js'
+import type { BatchOf, HandlerOf } from './change-types.js'
 import { consumerPartsOf } from './consumer-parts.js'
 
 const RESET: ReadonlySet<string> = new Set<keyof ResetOptions>([...CALL_OPTIONS, 'preview'])
@@ -64,8 +65,9 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
    *   a `from` in the future; while reading CursorError on a `from` that is damaged or of another
    *   cache, and other errors that trying again does not mend
    */
-  consume (options: ConsumeOptions): AsyncGenerator<ConsumedBatch, void, undefined> {
-    return consumeChecked(this.#readers, this.#checked(options), this.closing.signal)
+  consume (options: ConsumeOptions): AsyncGenerator<BatchOf<S>, void, undefined> {
+    const batches = consumeChecked(this.#readers, this.#checked(options), this.closing.signal)
+    return batches as AsyncGenerator<BatchOf<S>, void, undefined>
   }
 
   /**
@@ -77,8 +79,9 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
    *
    * @throws as `consume` at once
    */
-  handle (options: HandleOptions, handler: Handler): Handling {
+  handle (options: HandleOptions, given: HandlerOf<S>): Handling {
     this.assertOpen()
+    const handler = given as Handler
     const context = this.#readers
     const [own, rest] = checkHandling(options, handler, context.limits)
     const consuming = checkOptions(rest, context.limits, this.#versionAt)

@@ -12,11 +12,11 @@ import { NearCache, type NearOptions } from '../../../pubsub/views/near-cache.js
 import { queryWithin, type QueryResult,
   type QueryWithinOptions } from '../../../pubsub/views/query-within.js'
 import { cursorOfKeys, getAfter } from '../../../pubsub/cursors/read-after.js'
-import { checkWatch, watchChanges, type WatchedBatch,
-  type WatchOptions } from '../../../pubsub/views/watch.js'
+import { checkWatch, watchChanges, type WatchOptions } from '../../../pubsub/views/watch.js'
 import type { CacheOptions } from '../cache-admin.js'
 import type { CacheRecord, RecordOf, Schema } from '../cache-schema.js'
 import { CacheGroups } from './cache-groups.js'
+import type { WatchedBatchOf } from './change-types.js'
 
 const WITHIN: ReadonlySet<string> = new Set<keyof QueryWithinOptions>([...CALL_OPTIONS, 'limit'])
 
@@ -37,10 +37,11 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
    * come as they are now, as to a consumer.
    * @throws as `consume`
    */
-  watch (options: WatchOptions = {}): AsyncGenerator<WatchedBatch, void, undefined> {
+  watch (options: WatchOptions = {}): AsyncGenerator<WatchedBatchOf<S>, void, undefined> {
     this.assertOpen()
     const checked = checkWatch(options, this.#readers.limits, this.#versionAt)
-    return watchChanges(this.#readers, checked, this.closing.signal)
+    const batches = watchChanges(this.#readers, checked, this.closing.signal)
+    return batches as AsyncGenerator<WatchedBatchOf<S>, void, undefined>
   }
 
   /**

@@ -2,7 +2,8 @@
  * Calls on a cache with a schema, as the compiler judges them. Nothing here runs: `npm run check`
  * fails when a line is no error that is marked as one, or the other way round.
  */
-import type { Cache, MillpondClient, MillpondNode, Value } from '../../../index.js'
+import type { Batch, Cache, Change, Fields, Handler, MillpondClient, MillpondNode, Schema, Value,
+  WatchedBatch } from '../../../index.js'
 
 type Same<A, B> = [A] extends [B] ? [B] extends [A] ? true : false : false
 function same<A, B> (_: Same<A, B>): void {}
@@ -116,4 +117,48 @@ export async function open (node: MillpondNode): Promise<void> {
   same<typeof fields, { readonly [name: string]: Value } | undefined>(true)
   // @ts-expect-error not a patch
   await cache.patch('k', { a: 1 })
+}
+
+const OFFER = { price: 'register', views: 'counter', tags: 'set', position: 'sequenced' } as const
+type Offer = typeof OFFER
+
+/** SPEC U4 */
+export async function changes (cache: Cache<Offer>, plain: Cache): Promise<void> {
+  for await (const batch of cache.consume({ group: 'g' })) {
+    same<typeof batch, Batch<Offer>>(true)
+    for (const change of batch.changes) {
+      same<typeof change, Change<Offer>>(true)
+      same<typeof change.fields.views, number | undefined>(true)
+      // @ts-expect-error no such field
+      void change.fields.colour
+    }
+  }
+  for await (const batch of cache.watch()) {
+    same<typeof batch, WatchedBatch<Offer>>(true)
+    same<typeof batch.changes[number]['fields']['views'], number | undefined>(true)
+  }
+  cache.handle({ group: 'g' }, ({ fields }) => same<typeof fields.views, number | undefined>(true))
+  const ofAny: Handler = change => change.fields['colour']
+  cache.handle({ group: 'g' }, ofAny)
+  // @ts-expect-error a handler of other records
+  cache.handle({ group: 'g' }, (change: Change<{ views: 'set' }>) => change)
+  for await (const batch of plain.consume({ group: 'g' })) {
+    same<typeof batch.changes[number]['fields'], Fields>(true)
+  }
+}
+
+/** SPEC U4 */
+export function widened (cache: Cache<Offer>, batch: Batch<Offer>, plain: Cache): unknown[] {
+  const caches: Cache[] = [cache]
+  const batches: Batch[] = [batch]
+  const all: readonly Change[] = batch.changes
+  // @ts-expect-error a cache without a schema promises no kinds
+  const narrowed: Cache<Offer> = plain
+  // @ts-expect-error nor does a cache of other kinds
+  const other: Cache<{ readonly views: 'set' }> = cache
+  return [caches, batches, all, narrowed, other]
+}
+
+export function widenedOfAny<S extends Schema> (cache: Cache<S>): Cache {
+  return cache
 }
