@@ -1,18 +1,14 @@
 /**
  * The package as a user gets it: the tarball of `npm pack`, installed into an empty directory, with
  * its command and its API.
- *
- * The install runs without install scripts, and the native binary of better-sqlite3 is then linked
- * from this checkout's own node_modules: compiling it takes about a minute and would test
- * better-sqlite3, not this package. Everything else is what a user gets: the dependency versions
- * come from the tarball's package.json and the files from its `files`.
  */
-import { spawnSync } from 'node:child_process'
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, symlinkSync,
-  writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import anyTest, { type ExecutionContext, type TestFn } from 'ava'
+import { brokenLinks } from '../package/links.js'
+import { runProgram } from '../package/programs.js'
+import { installInto, packInto } from '../package/tarball.js'
 import { checkout } from '../support/checkout.js'
 
 const manifest = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8')) as {
@@ -21,38 +17,11 @@ const manifest = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8')
 
 /** Documents that the package has beside docs/. */
 const DOCUMENTS = new Set(['README.md', 'LICENSE', 'CHANGELOG.md', 'SPEC.md', 'ARCHITECTURE.md',
-  'UPGRADING.md', 'CONTRIBUTING.md'])
+  'UPGRADING.md', 'CONTRIBUTING.md', 'Dockerfile'])
 
 const test = anyTest as TestFn<undefined>
 let directory = ''
 let files: string[] = []
-
-/** The variables that npm sets describe this project, not the directory we install into. */
-const env = Object.fromEntries(
-  Object.entries(process.env).filter(([name]) =>
-    !/^(?:npm_(?:package|lifecycle|config_local_prefix)|INIT_CWD$|NODE_OPTIONS$)/i.test(name)
-  )
-)
-env.NODE_EXTRA_CA_CERTS ??= env.MILLPOND_REGISTRY_CERTS // scripts/test.mjs has set them aside
-
-function run (
-  command: string,
-  args: string[],
-  cwd: string
-): { status: number | null, stdout: string, output: string } {
-  const done = spawnSync(command, args, {
-    cwd,
-    env,
-    encoding: 'utf8',
-    timeout: 240_000,
-    stdio: ['ignore', 'pipe', 'pipe']
-  })
-  return {
-    status: done.status,
-    stdout: done.stdout,
-    output: `${command} ${args.join(' ')}\n${done.error?.message ?? ''}${done.stdout}${done.stderr}`
-  }
-}
 
 function mustRun (
   t: ExecutionContext<undefined>,
@@ -60,7 +29,7 @@ function mustRun (
   args: string[],
   cwd: string
 ): string {
-  const { status, stdout, output } = run(command, args, cwd)
+  const { status, stdout, output } = runProgram([command, ...args], cwd)
   t.is(status, 0, output)
   return stdout
 }
@@ -68,20 +37,9 @@ function mustRun (
 test.before('the package is built, packed and installed', t => {
   t.timeout(300_000)
   directory = mkdtempSync(join(tmpdir(), 'millpond-pack-'))
-  mustRun(t, 'npm', ['run', '--silent', 'build'], checkout)
-  // The build was that; pack would do it again.
-  const packed = JSON.parse(
-    mustRun(t, 'npm', ['pack', '--json', '--ignore-scripts', '--loglevel=error',
-      '--pack-destination', directory], checkout)
-  ) as [{ filename: string, files: { path: string }[] }]
-  files = packed[0].files.map(file => file.path)
-
-  writeFileSync(join(directory, 'package.json'), '{ "private": true }\n')
-  mustRun(t, 'npm', ['install', '--prefer-offline', '--ignore-scripts', '--no-audit', '--no-fund',
-    '--loglevel=error', `./${packed[0].filename}`], directory)
-  const binary = 'node_modules/better-sqlite3/build/Release/better_sqlite3.node'
-  mkdirSync(dirname(join(directory, binary)), { recursive: true })
-  symlinkSync(join(checkout, binary), join(directory, binary))
+  const packed = packInto(directory)
+  files = packed.files
+  installInto(directory, packed.tarball)
 })
 
 test.after.always('clean up', () => {
@@ -106,19 +64,13 @@ test('pack: it contains the product and its documents, and neither sources nor t
   t.deepEqual(files.filter(path => /^dist\/(?:tests|bench|examples)\//.test(path)), [])
 })
 
-test('pack: each relative link of the README leads to a file or folder of the package', t => {
-  const readme = readFileSync(join(directory, 'node_modules/millpond/README.md'), 'utf8')
-  const targets = [...readme.matchAll(/\]\(([^)#\s]+)[^)]*\)/g)].map(([, target = '']) => target)
-    .filter(target => !/^[a-z]+:/.test(target))
-  t.true(targets.length > 10 && targets.includes('examples/own-store.ts'))
-  t.deepEqual(targets.filter(target => !isPacked(target)), [])
-  t.false(isPacked('tests/tooling/pack.long.ts'))
+test('pack: each link of each document leads to a file, folder or heading in it (SPEC U3)', t => {
+  const read = (path: string): string =>
+    readFileSync(join(directory, 'node_modules/millpond', path), 'utf8')
+  t.deepEqual(brokenLinks(files, read), [])
+  const fewer = files.filter(path => path !== 'examples/own-store.ts')
+  t.true(brokenLinks(fewer, read).includes('README.md: examples/own-store.ts'))
 })
-
-function isPacked (target: string): boolean {
-  const path = target.replace(/\/$/, '')
-  return files.some(file => file === path || file.startsWith(`${path}/`))
-}
 
 test('pack: the command is executable and knows its version', t => {
   t.timeout(60_000)
@@ -190,12 +142,12 @@ test('pack: a CommonJS program imports it; require() says that import() is wante
   t.regex(output, /^function$/m)
 })
 
-test('pack: the types of the package are found and valid', t => {
+test('pack: the types of the package are found and valid (SPEC U4)', t => {
   t.timeout(60_000)
   writeFileSync(
     join(directory, 'program.mts'),
     `
-    import { openNode, type Wiring } from 'millpond'
+    import { openNode, type Cache, type Change, type Wiring } from 'millpond'
     import { connectNats, limits, limitsWith, MemoryDisk, systemPorts, type Network, type Store,
       type Transport } from 'millpond/adapters'
     import { storeContract, transportContract, type DeclareTest } from 'millpond/testing'
@@ -209,6 +161,12 @@ test('pack: the types of the package are found and valid', t => {
     const node = await openNode({ cluster: 'pack-test', caches }, wiring)
     await node.cache('offers').put('offer-1', { price: 12 })
     await node.close()
+    const typed = node.cache('offers', { views: 'counter' })
+    const plain: Cache = typed
+    typed.handle({ group: 'g' }, change => {
+      const views: number | undefined = change.fields.views
+      const any: Change = change
+    })
     // @ts-expect-error a record has fields
     await node.cache('offers').put('offer-1', 12)
     // @ts-expect-error there is no such bound

@@ -1,0 +1,195 @@
+/**
+ * The installed tarball at work: on each Node, without a compiler, by the steps of the Dockerfile,
+ * and beside the baseline. The tests share one build, and run one after the other.
+ */
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import test from 'ava'
+import type { Fields, MillpondClient } from '../../index.js'
+import { temporaryFolder } from '../storage/stores/temporary-folder.js'
+import { checkout } from '../support/checkout.js'
+import { startNatsServer, type NatsServer } from '../support/nats-server.js'
+import { runDockerSteps } from './dockerfile.js'
+import { nodeOfVersion, OTHER_NODES } from './other-nodes.js'
+import { outputOfProgram, runProgram, startInstalledNode, usersEnv } from './programs.js'
+import { NAMES, RollingCluster, RollingLoad, untilIdentical } from './rolling.js'
+import { commandIn, installInto, packInto } from './tarball.js'
+
+/** The build that this one must get on with (UPGRADING.md). */
+const BASELINE = process.env['MILLPOND_BASELINE'] ?? join(checkout, 'tests/package/baseline.tgz')
+const TEST_MS = 290_000
+
+const directory = mkdtempSync(join(tmpdir(), 'millpond-installed-'))
+const current = join(directory, 'current')
+let server: NatsServer
+
+test.before('the package is built, packed and installed', async t => {
+  t.timeout(TEST_MS)
+  installInto(current, packInto(directory).tarball)
+  server = await startNatsServer()
+})
+
+test.after.always('clean up', async () => {
+  rmSync(directory, { recursive: true, force: true })
+  await (server as NatsServer | undefined)?.stop()
+})
+
+/** Reads all, consumes what is new, and writes 300 records that bear its second argument. */
+const CLIENT = `
+  import { connect } from 'millpond'
+  import { sqliteDriverName } from 'millpond/adapters'
+  const [servers, turn] = process.argv.slice(2)
+  const client = await connect({ cluster: 'nodes', nats: { servers } })
+  const offers = client.cache('offers')
+  const found = {}
+  for await (const { fields } of offers.scan()) found[fields.turn] = (found[fields.turn] ?? 0) + 1
+  const consumed = new Set()
+  for await (const batch of offers.consume({ group: 'g', tellsCaughtUp: true })) {
+    for (const { fields } of batch.changes) consumed.add(fields.turn)
+    await batch.commit()
+    if (batch.isCaughtUp) break
+  }
+  const records = Array.from({ length: 300 }, (_, i) => [turn + '-' + i, { turn, i }])
+  await offers.putMany(records, { ack: 'durable', timeoutMs: 60000 })
+  await client.close()
+  console.log(JSON.stringify({ driver: sqliteDriverName(), found, consumed: [...consumed] }))
+`
+
+test.serial('each Node runs node, client and commands on the same files (SPEC U1, U2)', async t => {
+  t.timeout(TEST_MS)
+  writeFileSync(join(current, 'client.mjs'), CLIENT)
+  const data = join(temporaryFolder(t), 'data')
+  const place = ['--nats', server.url, '--cluster', 'nodes', '--cache', 'offers']
+  const own = { node: process.execPath, driver: 'better-sqlite3' }
+  const others = OTHER_NODES.map(each => ({ node: nodeOfVersion(each), driver: 'node:sqlite' }))
+  const found: Record<string, number> = {}
+  for (const [turn, { node, driver }] of [own, ...others, own].entries()) {
+    const millpond = (...args: string[]): string =>
+      outputOfProgram([...commandIn(current, node), ...args], current)
+    const running = await startInstalledNode(t, [...commandIn(current, node), 'node', ...place,
+      '--shards', '4', '--replicas', '1', '--name', 'a', '--data', data], current)
+    const told = outputOfProgram([node, 'client.mjs', server.url, String(turn)], current)
+    t.deepEqual(JSON.parse(told), { driver, found, consumed: turn === 0 ? [] : [`${turn - 1}`] })
+    found[turn] = 300
+    t.regex(millpond('get', '0-7', ...place), /"i":7\b/)
+    await running.end('SIGKILL')
+    t.notRegex(running.log, /runs on the event loop/)
+    t.true(existsSync(join(data, 'offers.sqlite-wal')))
+    millpond('store', 'verify', data)
+  }
+})
+
+for (const version of OTHER_NODES) {
+  test.serial(`the tests of the store pass on node:sqlite of ${version} (SPEC U1)`, t => {
+    t.timeout(TEST_MS)
+    const extension = import.meta.filename.slice(-2) // as this file is, compiled or not
+    const files = ['stores/**/*', 'spilling/damage'].map(each =>
+      `tests/storage/${each}.test.${extension}`
+    )
+    const ava = join(checkout, 'node_modules/ava/entrypoints/cli.mjs')
+    const env = {
+      ...usersEnv,
+      MILLPOND_CHECKOUT: checkout,
+      EXPECTED_DRIVER: 'node:sqlite',
+      NODE_NO_WARNINGS: '1' // Node 22 calls the module experimental, and tests read standard error
+    }
+    const report = outputOfProgram([nodeOfVersion(version), ava, '--tap', ...files], '.', env)
+    t.regex(report, /^ok \d+ - .*sqlite sync: /m)
+    t.regex(report, /^ok \d+ - .*the driver is node:sqlite/m)
+  })
+}
+
+test.serial('the steps of the Dockerfile give a node that keeps its data (SPEC U6)', async t => {
+  t.timeout(TEST_MS)
+  const dockerfile = readFileSync(join(current, 'node_modules/millpond/Dockerfile'), 'utf8')
+  const home = join(directory, 'home')
+  const { cwd, env, entrypoint, cmd, volume } = runDockerSteps(dockerfile, directory, home)
+  t.false(existsSync(join(home, 'node_modules/better-sqlite3')))
+  t.regex(outputOfProgram([...entrypoint, ...cmd], cwd, env), /Usage: millpond/)
+
+  const place = ['--nats', server.url, '--cluster', 'image', '--cache', 'offers']
+  const start = () =>
+    startInstalledNode(
+      t,
+      [...entrypoint, 'node', ...place, '--replicas', '1', '--name', 'a', '--data', volume],
+      cwd,
+      env
+    )
+  const first = await start()
+  writeFileSync(join(cwd, 'rows.ndjson'), '{"sku":"k","price":12}\n')
+  outputOfProgram([...entrypoint, 'ingest', 'rows.ndjson', '--key', 'sku', ...place], cwd, env)
+  t.is(await first.end('SIGTERM'), 0, first.log)
+  await start()
+  t.regex(outputOfProgram([...entrypoint, 'get', 'k', ...place], cwd, env), /"price":12/)
+})
+
+test.serial('with neither driver a data directory is refused, and memory works (SPEC U1)', t => {
+  t.timeout(TEST_MS)
+  // The flag takes node:sqlite from a later Node. The thread of the store gets no flags.
+  const without = Number.parseInt(process.versions.node) > 20 ? ['--no-experimental-sqlite'] : []
+  writeFileSync(
+    join(current, 'neither.mjs'),
+    `
+    import { openNode } from 'millpond'
+    import { systemPorts } from 'millpond/adapters'
+    const config = { cluster: 'c', caches: { offers: {} } }
+    await (await openNode(config)).close()
+    console.log('memory works')
+    await openNode({ ...config, name: 'a', dataDir: 'unused' }, { ports: { ...systemPorts } })
+  `
+  )
+  const { output } = runProgram(
+    [process.execPath, '--no-addons', ...without, 'neither.mjs'],
+    current
+  )
+  t.regex(output, /^memory works$/m)
+  t.regex(
+    output,
+    /StoreError: a data directory needs SQLite: better-sqlite3 does not load .*22\.13/
+  )
+  t.false(existsSync(join(current, 'unused')))
+})
+
+async function recordsAt (client: MillpondClient): Promise<Record<string, Fields>> {
+  const records: Record<string, Fields> = {}
+  for await (const { key, fields } of client.cache('offers').scan()) records[key] = fields
+  return records
+}
+
+test.serial('a rolling upgrade and its way back fail no call and lose nothing (SPEC U7)', async t => {
+  t.timeout(TEST_MS)
+  const baseline = join(directory, 'baseline')
+  installInto(baseline, BASELINE)
+  const cluster = new RollingCluster(t, server.url, temporaryFolder(t))
+  await Promise.all(NAMES.map(name => cluster.start(name, baseline)))
+  const [oldClient, newClient] = [await cluster.connect(baseline), await cluster.connect(current)]
+  const load = new RollingLoad()
+  const rollTo = (installed: string) => async (): Promise<void> => {
+    for (const name of NAMES) {
+      await load.someRounds()
+      await cluster.stop(name)
+      await cluster.start(name, installed)
+    }
+    await load.someRounds()
+  }
+  const stages = [
+    ['the nodes are upgraded', oldClient, rollTo(current)],
+    ['the client is upgraded', newClient, () => load.someRounds()],
+    ['the client, and then the nodes go back', oldClient, rollTo(baseline)]
+  ] as const
+  for (const [stage, client, work] of stages) {
+    await load.during(client.cache('offers'), work)
+    await untilIdentical(client)
+    t.deepEqual(await recordsAt(client), Object.fromEntries(load.written), stage)
+    t.log(`${stage}: ${load.rounds} rounds of writes so far`)
+  }
+  t.deepEqual(load.wentBack, [])
+  // Peers would make up for a file or a message that a node cannot read, so ask the logs too.
+  const refusals = cluster.lives.flatMap(({ log }) =>
+    log.split('\n').filter(line =>
+      /(?:message|update)-refused|newer-release|shard-damaged|data-lost/.test(line)
+    )
+  )
+  t.deepEqual(refusals, [])
+})
