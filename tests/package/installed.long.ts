@@ -157,7 +157,7 @@ async function recordsAt (client: MillpondClient): Promise<Record<string, Fields
   return records
 }
 
-test.serial('a rolling upgrade and its way back fail no call and lose nothing (SPEC U7)', async t => {
+test.serial('a rolling upgrade and its way back lose no call or write (SPEC U7)', async t => {
   t.timeout(TEST_MS)
   const baseline = join(directory, 'baseline')
   installInto(baseline, BASELINE)

@@ -2,6 +2,7 @@
  * The duties of a driver, where the two differ by themselves. tests/package/installed.long.ts runs
  * this file, and all tests of the store, on Nodes that take node:sqlite.
  */
+import assert from 'node:assert/strict' // ava does not take the errors of better-sqlite3 for errors
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
@@ -38,10 +39,10 @@ test('a transaction that fails is taken back, and within another one only that p
   const add = db.transaction((...ids: number[]) => {
     for (const id of ids) db.prepare("INSERT INTO t VALUES (?, x'')").run(id)
   })
-  t.throws(() => add(1, 1), { message: /UNIQUE/ })
+  assert.throws(() => add(1, 1), { message: /UNIQUE/ })
   db.transaction(() => {
     add(2)
-    t.throws(() => add(3, 2), { message: /UNIQUE/ })
+    assert.throws(() => add(3, 2), { message: /UNIQUE/ })
     add(4)
   }).exclusive()
   t.deepEqual(db.prepare('SELECT id FROM t').pluck().all(), [2, 4])
@@ -51,7 +52,7 @@ test('a statement works again after a loop that has failed, or was left', t => {
   const db = withTable(t)
   db.exec("INSERT INTO t VALUES (1, x''), (2, x'')")
   const sizes = db.prepare<[number]>('SELECT ABS(CAST(? AS INTEGER)) FROM t').pluck()
-  t.throws(() => [...sizes.iterate(-(2 ** 63))], { code: 'SQLITE_ERROR' })
+  assert.throws(() => [...sizes.iterate(-(2 ** 63))], { code: 'SQLITE_ERROR' })
   t.is(sizes.get(-1), 1)
   const [first] = sizes.iterate(-2)
   t.is(first, 2)
@@ -60,11 +61,13 @@ test('a statement works again after a loop that has failed, or was left', t => {
 
 test('a file that must exist is not made, and a locked one is busy', t => {
   const path = join(temporaryFolder(t), 'file')
-  t.throws(() => sqliteDriver().connect(path, { mustExist: true }), { code: 'SQLITE_CANTOPEN' })
+  assert.throws(() => sqliteDriver().connect(path, { mustExist: true }), {
+    code: 'SQLITE_CANTOPEN'
+  })
   t.false(existsSync(path))
   const [first, second] = [openBare(path), openBare(path)]
   first.exec('BEGIN EXCLUSIVE')
-  t.throws(() => second.exec('BEGIN EXCLUSIVE'), { code: 'SQLITE_BUSY' })
+  assert.throws(() => second.exec('BEGIN EXCLUSIVE'), { code: 'SQLITE_BUSY' })
   for (const db of [first, second, second]) db.close()
   t.false(second.open)
 })
