@@ -733,6 +733,13 @@ const usual = Object.freeze({
    */
   maxStatusItems: 256,
   /**
+   * After a look at the lag of consumer groups, a node rests so many times as long as the look
+   * took. So looks are under way for a twentieth of the time at most, however much waits.
+   */
+  lagRestFactor: 19,
+  /** Connections to the port of the metrics. Each takes a file, which the stores need too. */
+  maxMetricsConnections: 256,
+  /**
    * Incarnations of one import, 10 bytes each in every cursor: enough for three consumer groups
    * that each stand elsewhere. Beyond them, groups are given records again that they had seen.
    */

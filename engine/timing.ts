@@ -742,6 +742,8 @@ export const intervals = Object.freeze({
   answerMemoryMs: 600_000,
   /** Between two looks at the lag of groups. Each walks through all that waits. */
   monitorMs: 10_000,
+  /** A scrape waits so long for the sizes of files. Prometheus gives it 10 s in all. */
+  storeSizesTimeoutMs: 2000,
   /** How old a record of a near cache gets at most, where no change reaches the process. */
   nearAgeMs: 60_000,
   /** The longest pause of a key whose handler throws. Its group commits nothing meanwhile. */

@@ -2,6 +2,7 @@
  * The surroundings that all readers of one cache share, on a node or on a client. A context is
  * built once per cache and process, and handed on whole.
  */
+import type { CacheMeters } from '../engine/calls/meters.js'
 import type { Limits } from '../engine/limits.js'
 import type { Ports } from '../engine/ports.js'
 import type { Pace } from '../engine/timing.js'
@@ -24,6 +25,8 @@ export interface ReadContext {
    * have it. Default: always undefined.
    */
   readonly holderToRead?: (key: string) => string | undefined
+  /** Absent where no program has asked for metrics. */
+  readonly meters?: CacheMeters | undefined
 }
 
 /** The surroundings of the cache's consumers. */

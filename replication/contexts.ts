@@ -4,6 +4,7 @@
  * parts that this part works with.
  */
 import type { SharedTime } from '../engine/base/hlc.js'
+import type { Metering } from '../engine/calls/meters.js'
 import type { Limits } from '../engine/limits.js'
 import type { Ports } from '../engine/ports.js'
 import type { Pace, Timing } from '../engine/timing.js'
@@ -28,6 +29,8 @@ export interface ClusterContext {
   readonly onEvent: OnEvent
   /** Undefined where tracing is off. */
   readonly tracing?: Tracing | undefined
+  /** Absent where no program has asked for metrics. */
+  readonly metering?: Metering
 }
 
 /** A cache as a node and a client alike reach it. */

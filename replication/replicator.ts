@@ -125,7 +125,7 @@ export class Replicator {
         traces.flushed(shards)
         if (!outbox.isEmpty) flushes.soon() // left over where a flush failed half-way
       }
-    })
+    }, context.metering?.of(context.cache).flush)
     const shards = this.shards = createShards({
       onPending: () => flushes.soon(),
       onLoss: shard => {

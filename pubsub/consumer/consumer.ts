@@ -277,6 +277,7 @@ export class Consumer implements LiveConsumer {
     const cursors = this.#reader.uncommittedNow()
     const told = this.#resets.tell(resets)
     const delivered = report.handOut(changes.length)
+    context.meters?.delivered(this.#scope.consumerGroup, changes)
     const [member, terms] = [this.#member, this.#member?.share.held]
     const commit = (options?: CallOptions): Promise<void> => {
       const reached = member?.stillHeld(cursors(), terms) ?? cursors()
@@ -309,7 +310,8 @@ export class Consumer implements LiveConsumer {
     options: CallOptions = {}
   ): Promise<void> {
     checkCallOptions(options, 'commit')
-    const { context: { requests, limits }, report } = this.#scope
+    const { context: { requests, limits, meters }, report } = this.#scope
+    const begunMs = meters?.cursorCommit.begin() ?? 0
     const cursors = cursorsAt(reached)
     let others: readonly Standing[]
     try {
@@ -320,6 +322,8 @@ export class Consumer implements LiveConsumer {
       if (told.size > 0) void this.#member?.hasForgotten(this.#resets.settlerOf(told))
       report.commitFailed(cursors.map(([shard]) => shard), error)
       throw error
+    } finally {
+      meters?.cursorCommit.end(begunMs)
     }
     report.committed(delivered)
     this.#reader.committed(reached, others)

@@ -100,7 +100,10 @@ export class Polls {
     const { filter, batchBytes = Infinity } = this.#wishes ?? {}
     const wishes = { ...filter && { filter }, ...batchBytes < Infinity && { maxBytes: batchBytes } }
     const request = { cache, shape: topology.shape, limit, shards, ...fence, ...wishes }
-    const reply = requests.ask(holder, 'poll', request, requests.begin({ signal: ending }))
+    const meter = this.#scope.context.meters?.poll
+    const begunMs = meter?.begin() ?? 0
+    const asking = requests.ask(holder, 'poll', request, requests.begin({ signal: ending }))
+    const reply = meter?.until(begunMs, asking) ?? asking
     const pages = share ?? filter ? reply.then(all => this.#usable(all, holder)) : reply
     return { holder, limit, shards: asked.map(shard => [shard, positions.text(shard)]), pages }
   }

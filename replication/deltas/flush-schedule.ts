@@ -9,6 +9,7 @@
  *
  * Each part has a turn's time of its own: reads that use their turns up would leave it none.
  */
+import type { Meter } from '../../engine/calls/meters.js'
 import type { Timer } from '../../engine/ports.js'
 import { flushRestMs, intervals } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
@@ -23,6 +24,7 @@ export type FlushSome = (isOver: () => boolean) => boolean
 export class FlushSchedule {
   readonly #context: Pick<CacheContext, 'ports' | 'timing'>
   readonly #flush: FlushSome
+  readonly #meter: Meter | undefined
   #timer: Timer | undefined
   #dueMs = Infinity
   /** The time that the flush under way has taken so far, over its turns. */
@@ -31,7 +33,8 @@ export class FlushSchedule {
   #running = false
   #closed = false
 
-  constructor (context: Pick<CacheContext, 'ports' | 'timing'>, flush: FlushSome) {
+  constructor (context: Pick<CacheContext, 'ports' | 'timing'>, flush: FlushSome, meter?: Meter) {
+    this.#meter = meter
     this.#context = context
     this.#flush = flush
   }
@@ -108,6 +111,7 @@ export class FlushSchedule {
       if (isWhole) {
         const restMs = Math.max(timing.flushIntervalMs, flushRestMs(this.#tookMs))
         this.#restEndsMs = clock.monotonicMs() + restMs
+        this.#meter?.add(this.#tookMs)
         this.#tookMs = 0
         if (this.#timer !== undefined) this.#arm(restMs) // the flush itself has asked for the next
       } else this.#arm(0)

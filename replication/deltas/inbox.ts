@@ -44,9 +44,9 @@ export interface GapListener {
   gap(peer: string, group: number, shard: number): void
 }
 
-type Outcomes = ReadonlyArray<Pick<MergeResult, 'outcome'>>
+type Outcomes = ReadonlyArray<Pick<MergeResult, 'outcome'> & { readonly maxStamp?: number }>
 
-type InboxContext = Pick<CacheContext, 'cache' | 'limits' | 'onEvent'>
+type InboxContext = Pick<CacheContext, 'cache' | 'limits' | 'onEvent' | 'metering'>
 
 export interface InboxParts {
   readonly shards: Pick<ShardSet, 'mergeSoon' | 'withCursors' | 'cursors' | 'topology'>
@@ -174,6 +174,10 @@ export class Inbox {
   ): void {
     const { incarnation, sequence, ack, store = false } = batch
     const position = this.#position(node, incarnation, group)
+    const meters = this.#context.metering?.of(this.#context.cache)
+    if (meters !== undefined) {
+      for (const { maxStamp = 0 } of outcomes) if (maxStamp > 0) meters.replicated(maxStamp)
+    }
     const isRefused = outcomes.some(({ outcome }) => outcome === 'refused')
     const unmerged = deltas.filter((_, i) => outcomes[i]?.outcome === 'gap')
     for (const [shard] of unmerged) this.#parts.gaps.gap(node, group, shard)

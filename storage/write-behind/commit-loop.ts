@@ -16,6 +16,7 @@
  */
 
 import { messageOf } from '../../engine/base/thrown.js'
+import type { Meter } from '../../engine/calls/meters.js'
 import { ClosedError, StoreError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Timer, Timers } from '../../engine/ports.js'
@@ -51,6 +52,7 @@ export interface CommitLoopOptions {
    */
   readonly storeIntervalMs: number
   readonly onEvent: (event: PersisterEvent) => void
+  readonly meter?: Meter | undefined
 }
 
 interface Commit {
@@ -214,7 +216,8 @@ export class CommitLoop {
 
   /** Never rejects: a failure is told to the callers that wait, and to onEvent. */
   async #run (queue: Unstored, commit: Commit): Promise<StoreError | undefined> {
-    const { store, limits, turns } = this.#options
+    const { store, limits, turns, meter } = this.#options
+    const begunMs = meter?.begin() ?? 0
     const batches = queue.toBatches(limits)
     let stored = 0
     let error: StoreError | undefined
@@ -226,6 +229,7 @@ export class CommitLoop {
     } catch (cause) {
       error = toldAs(cause)
     }
+    meter?.end(begunMs)
     this.#running = undefined
     const failuresBefore = this.#failures
     this.#failures = error === undefined ? 0 : failuresBefore + 1
