@@ -22,6 +22,12 @@ export type { ConsumerStatus, NodeStatus,
   ResidencyStatus } from './pubsub/requests/status-protocol.js'
 export type { Pace } from './engine/timing.js'
 
+// Metrics and health (docs/operations.md).
+export { createMetrics, type Metrics, type MetricsOptions } from './node/observe/process-metrics.js'
+export { serveMetrics, type MetricsServer,
+  type MetricsServerOptions } from './node/observe/metrics-server.js'
+export { health, type Health } from './node/observe/health.js'
+
 // Caches: writing, reading, consuming.
 export type { CallOptions } from './engine/calls/call.js'
 export type { Cache, QueryOptions, ReadOptions } from './node/cache/cache.js'

@@ -1,38 +1,44 @@
 /**
  * Makes a command that runs for long visible: its events are log lines on standard error, and its
- * metrics are served when it is given a port.
+ * metrics and health are served when it is given a port.
  */
 import { ConfigError } from '../engine/errors.js'
-import type { ConsumerStatus } from '../pubsub/requests/status-protocol.js'
 import type { OnMillpondEvent } from '../node/events.js'
 import type { Shown } from '../node/observe/gauges.js'
+import type { Health } from '../node/observe/health.js'
 import { createLogger, type Logger, type LogLevel } from '../node/observe/logger.js'
 import { serveMetrics, type MetricsServer } from '../node/observe/metrics-server.js'
-import { createMetrics } from '../node/observe/metrics.js'
+import { ProcessMetrics } from '../node/observe/process-metrics.js'
+import type { Wiring } from '../node/wiring.js'
 
 export interface ObservationFlags {
-  readonly metricsPort?: number
+  readonly metricsPort?: number | undefined
+  /** Counts only with a port. Default: 127.0.0.1. */
+  readonly metricsHost?: string | undefined
+  readonly lagEvery?: number
   readonly logLevel: LogLevel
+}
+
+/** All that a command knows beyond its node or client. */
+export interface OwnFigures {
+  readonly shown: () => Partial<Shown>
+  /** The reason for which the command is not ready, in words. */
+  readonly waitsFor: () => string | undefined
 }
 
 export interface Observation {
   readonly logger: Logger
   /** Takes every event of the node or client. */
   readonly onEvent: OnMillpondEvent
+  /** For the wiring of the node or client; empty where no port was given. */
+  readonly measured: Pick<Wiring, 'metrics'>
   /**
-   * Serves the metrics and the health of the process, where --metrics-port was given.
-   * @param status the figures that the gauges show
-   * @param consumers the process is unhealthy while one of these has no node to read from. Default:
-   *   none
-   * @param waitsFor what the process waits for before it is ready. Default: nothing
+   * Serves metrics and health, where a port was given. Call it before the node or client is opened,
+   * and close the server after it (SPEC H1).
    * @returns the server; undefined where no port was given
-   * @throws ConfigError when the port cannot be used, naming the flag
+   * @throws ConfigError when host or port cannot be used, naming the flags
    */
-  readonly serve: (
-    status: () => Shown | Promise<Shown>,
-    consumers?: () => readonly ConsumerStatus[],
-    waitsFor?: () => string | undefined
-  ) => Promise<MetricsServer | undefined>
+  readonly serve: (own?: OwnFigures) => Promise<MetricsServer | undefined>
 }
 
 /**
@@ -40,43 +46,39 @@ export interface Observation {
  * @param isEnding a connection that closes from then on is no news
  */
 export function observe (
-  { metricsPort, logLevel }: ObservationFlags,
+  { metricsPort: port, metricsHost: host, lagEvery, logLevel }: ObservationFlags,
   facts: Readonly<Record<string, string>>,
   isEnding: () => boolean
 ): Observation {
   const logger = createLogger({ level: logLevel, facts })
-  const metrics = metricsPort === undefined ? undefined : createMetrics()
-  let isConnected = true
+  const metrics = port === undefined
+    ? undefined
+    : new ProcessMetrics(lagEvery === undefined ? {} : { lagEveryMs: lagEvery })
   return {
     logger,
     onEvent (event) {
-      if (event.type === 'connection' && isEnding()) return
-      if (event.type === 'connection') isConnected = event.connected
-      metrics?.onEvent(event)
-      logger.onEvent(event)
+      if (event.type !== 'connection' || !isEnding()) logger.onEvent(event)
     },
-    async serve (status, consumers = () => [], waitsFor = () => undefined) {
-      if (metrics === undefined || metricsPort === undefined) return undefined
+    measured: metrics === undefined ? {} : { metrics },
+    async serve (own) {
+      if (metrics === undefined || port === undefined) return undefined
+      const health = (): Health => {
+        const { isHealthy, reason = own?.waitsFor() } = metrics.health()
+        return { isHealthy, isReady: reason === undefined, reason }
+      }
+      metrics.more = () => ({ ...own?.shown(), isReady: health().isReady })
       try {
-        return await serveMetrics({
-          port: metricsPort,
-          contentType: metrics.contentType,
-          metrics: async () => await metrics.text(await status()),
-          waitsFor,
-          problem: () => isConnected ? unheldProblem(consumers()) : 'not connected to NATS'
-        })
+        const server = await serveMetrics(
+          { contentType: metrics.contentType, text: () => metrics.text(), health },
+          host === undefined ? { port } : { port, host }
+        )
+        logger.info({ url: server.url }, 'serving metrics')
+        return server
       } catch (error) {
         if (!(error instanceof ConfigError)) throw error
-        throw new ConfigError(`--metrics-port ${metricsPort}: ${error.message}`, error)
+        const ofHost = host === undefined ? '' : `--metrics-host ${JSON.stringify(host)} `
+        throw new ConfigError(`${ofHost}--metrics-port ${port}: ${error.message}`, error)
       }
     }
   }
-}
-
-/** A line on the first consumer that misses nodes to read from, if there is one. */
-export function unheldProblem (consumers: readonly ConsumerStatus[]): string | undefined {
-  const found = consumers.find(({ groupsWithoutHolder }) => groupsWithoutHolder > 0)
-  if (found === undefined) return undefined
-  const { cache, groupsWithoutHolder: count } = found
-  return `no node in view holds ${count} placement group${count === 1 ? '' : 's'} of cache ${cache}`
 }

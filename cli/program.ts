@@ -4,12 +4,12 @@
  * Commands with many modules of their own are loaded when they run: a node that starts again
  * should not wait for the chaos suite to be compiled.
  */
-import { existsSync, readFileSync } from 'node:fs'
 import { MOST_MINUTES, USUAL_RATE } from '../chaos/scenarios/storm-size.js'
 import { knownNames } from '../engine/checks/known.js'
 import { describe } from '../engine/checks/plain.js'
 import { ConfigError } from '../engine/errors.js'
 import { limits } from '../engine/limits.js'
+import { readVersion } from '../node/observe/version.js'
 import type { ChaosFlags } from './commands/chaos.js'
 import type { ConsumeFlags } from './commands/consume.js'
 import type { DemoFlags } from './commands/demo.js'
@@ -30,8 +30,8 @@ import { leastRatePerSecond } from '../engine/timing.js'
 import { beginningOf, durability, groupArgument, keyArgument, memberName, positiveNumber,
   storeArgument, wholeNumber, writeConcern } from './flags.js'
 import { atOption, Command, CommanderError, fieldsOption, formatOption, ifForgottenOption,
-  keyOption, logLevelOption, metricsPortOption, withCache, withCluster, coldOption,
-  memoryOption } from './shared-options.js'
+  keyOption, logLevelOption, metricsPortOption, withCache, withCluster, coldOption, memoryOption,
+  metricsHostOption } from './shared-options.js'
 
 /**
  * Runs the command the arguments name. @returns the exit status @throws what failureOf knows how to
@@ -156,7 +156,7 @@ function createProgram (end: (status: number) => void): Command {
       'end when nothing new came for so long (default: never)',
       wholeNumber('--until-idle', 1)
     )
-    .addOption(metricsPortOption()).addOption(logLevelOption('warn'))
+    .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(logLevelOption('warn'))
     .action(async (flags: ConsumeFlags) => {
       const { runConsume } = await import('./commands/consume.js')
       end(await runConsume(flags))
@@ -259,14 +259,6 @@ function createProgram (end: (status: number) => void): Command {
       end(await runChaos(flags))
     })
   return program
-}
-
-/** package.json lies one level above the source of this file, and two above what it is built to. */
-function readVersion (): string {
-  const file = ['../package.json', '../../package.json'].map(path => new URL(path, import.meta.url))
-    .find(url => existsSync(url))
-  if (file === undefined) throw new Error('package.json of millpond was not found')
-  return (JSON.parse(readFileSync(file, 'utf8')) as { version: string }).version
 }
 
 /** Of a command that is none commander prints its help, as if that had been asked for. */

@@ -4,6 +4,7 @@ import { IF_FORGOTTEN } from '../node/cache/dating.js'
 import type { LogLevel } from '../node/observe/logger.js'
 import { format, logLevel, names, wholeNumber, positiveNumber } from './flags.js'
 import { limits } from '../engine/limits.js'
+import { intervals } from '../engine/timing.js'
 import { clusterFlagsOf, observationOf } from './settings/command-settings.js'
 import { Settings, USUAL, USUAL_CACHE, type GivenFlags } from './settings/sources.js'
 
@@ -67,8 +68,19 @@ export const cacheOption = (): Option =>
 export const metricsPortOption = (): Option =>
   new Option(
     '--metrics-port <port>',
-    'serve /metrics, /healthz and /readyz on 127.0.0.1; 0 takes any free port'
+    'serve /metrics, /livez, /healthz and /readyz; 0 takes any free port'
   ).argParser(wholeNumber('--metrics-port', 0, 65_535))
+export const metricsHostOption = (): Option =>
+  new Option(
+    '--metrics-host <host>',
+    'the address of --metrics-port; 0.0.0.0 for all (default: 127.0.0.1)'
+  )
+export const lagEveryOption = (): Option =>
+  new Option(
+    '--lag-every <ms>',
+    'the shortest pause between two counts of the lag of consumer groups for /metrics; 0 for ' +
+      `none (default: ${intervals.monitorMs})`
+  ).argParser(wholeNumber('--lag-every', 0))
 export const logLevelOption = (usual: LogLevel): Option =>
   new Option(
     '--log-level <level>',

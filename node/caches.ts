@@ -171,6 +171,7 @@ export class Caches {
       writer: this.#writer,
       nextOperation: () => ++this.#operations,
       readers: { ...this.#readers(router), holderToRead: key => forwarder.holderToRead(key) },
+      meter: this.#context.metering?.of(name).put,
       onWriteFailed: this.#failures.add,
       ...local === undefined ? {} : { local }
     })
@@ -187,7 +188,8 @@ export class Caches {
     const slots = new AskingSlots({ ports, limits, consumers, requests })
     const shared = { router, requests, ports, limits, pace, onEvent, consumers, slots }
     const watch = new CacheWatch({ ...shared, messenger, subjects })
-    return { ...shared, watch, keepAlive: new KeepAlive(shared), tracing: this.#context.tracing }
+    const [meters, { tracing }] = [this.#context.metering?.of(router.cache), this.#context]
+    return { ...shared, watch, keepAlive: new KeepAlive(shared), meters, tracing }
   }
 
   #route (name: string, local: Replicator | undefined): Router {

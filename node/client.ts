@@ -17,6 +17,8 @@ import type { Schema } from './cache/cache-schema.js'
 import { assertUsableCacheName, checkClientConfig, type ClientConfig } from './config.js'
 import { assertCacheName, Caches, type StatusOptions, type ForgottenStore } from './caches.js'
 import { openContext } from './connection.js'
+import { clientVitals } from './life/vitals.js'
+import { vitalsOf } from './observe/health.js'
 import { undoAll } from './undoing.js'
 import { surroundingsOf, tellInside, type Wiring } from './wiring.js'
 
@@ -110,6 +112,8 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
             'this cluster name on the same server'
       )
     }
+    vitalsOf.set(client, clientVitals({ messenger, membership, caches }, () => client.isClosed))
+    surroundings.metrics?.show(client)
     return client
   } catch (error) {
     await undoAll(open, ports.timers)
@@ -163,6 +167,10 @@ class Client implements MillpondClient {
 
   forget (store: string, options?: CallOptions): Promise<ForgottenStore[]> {
     return this.#caches.forget(store, options)
+  }
+
+  get isClosed (): boolean {
+    return this.#closing !== undefined
   }
 
   close (none?: never): Promise<void> {

@@ -12,6 +12,8 @@ import { openStore, shelvedCaches, type OpenedStore } from './replica/open-store
 import { checkNodeConfig, type CheckedNodeConfig, type NodeConfig } from './config.js'
 import { openContext } from './connection.js'
 import { LocalNode, type MillpondNode } from './life/local-node.js'
+import { nodeVitals } from './life/vitals.js'
+import { vitalsOf } from './observe/health.js'
 import { createNetwork } from './network.js'
 import { undoAll } from './undoing.js'
 import { surroundingsOf, tellInside, type Wiring } from './wiring.js'
@@ -38,6 +40,7 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   const undo: Array<() => Promise<void> | void> = []
   try {
     for (const [cache, shape] of shapesOf(checked)) {
+      surroundings.metering?.of(cache) // its counters are there before anything counts
       const opened = await turns.run(() => openStore(checked, cache, shape, surroundings, openOwn))
       own.set(cache, { ...opened, shape })
       undo.push(() => opened.store.close())
@@ -55,6 +58,8 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
     undo.push(() => node.abandon())
     tellInside(onInside, node.inside)
     await node.join()
+    vitalsOf.set(node, nodeVitals(node, own, surroundings))
+    surroundings.metrics?.show(node)
     return node
   } catch (error) {
     await undoAll(undo.reverse(), ports.timers)

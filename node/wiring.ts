@@ -1,4 +1,5 @@
 /** The surroundings of a node or client that a program may replace, and their defaults. */
+import type { Metering } from '../engine/calls/meters.js'
 import { assertCalls } from '../engine/checks/has-calls.js'
 import { assertKnown } from '../engine/checks/known.js'
 import { describe } from '../engine/checks/plain.js'
@@ -12,6 +13,7 @@ import type { Network } from './network.js'
 import { whenRejected } from './guards/checks.js'
 import { guardedPorts } from './guards/guarded-ports.js'
 import { systemPorts } from './system-ports.js'
+import { checkMetrics, type Metrics, type ProcessMetrics } from './observe/process-metrics.js'
 import { warn, warningOfLosses } from './observe/warnings.js'
 
 /** Bounds, ports and listener that a program gives its node or client, defaults included. */
@@ -20,6 +22,8 @@ export interface Surroundings {
   readonly ports: Ports
   readonly onEvent: OnMillpondEvent
   readonly isTraced: boolean
+  readonly metrics?: ProcessMetrics
+  readonly metering?: Metering
 }
 
 /** The parts of a node or client that tests and embedders may replace. */
@@ -61,12 +65,18 @@ export interface Wiring {
    * registered (docs/tracing.md). A node passes contexts on without it. Default: false.
    */
   readonly tracing?: boolean
+  /**
+   * From createMetrics(): they count the events of the node or client, measure its work and show
+   * its status (docs/operations.md). A TypeError while another one that is open has them. Default:
+   * nothing is measured.
+   */
+  readonly metrics?: Metrics
   /** Is handed the parts of the node or client before it joins: for simulations and tests. */
   readonly onInside?: (inside: Inside) => void
 }
 
 const KNOWN: ReadonlySet<string> = new Set<keyof Wiring>(['network', 'ports', 'limits', 'openStore',
-  'onEvent', 'tracing', 'onInside'])
+  'onEvent', 'tracing', 'metrics', 'onInside'])
 
 /** The calls that each part must have, for a mistake to be found before it is met by a timer. */
 const CALLS = [
@@ -92,11 +102,26 @@ export function surroundingsOf (wiring: Wiring, call: 'openNode' | 'connect'): S
   if (typeof tracing !== 'boolean') {
     throw new TypeError(`tracing must be true or false, got ${describe(tracing)}`)
   }
-  return {
+  const surroundings = {
     limits,
     isTraced: tracing,
     ports: ports === undefined ? systemPorts : guardedPorts(ports),
     onEvent: onEvent === undefined ? warningOfLosses(limits) : guardedListener(onEvent)
+  }
+  return wiring.metrics === undefined ? surroundings : measured(surroundings, wiring.metrics)
+}
+
+function measured (surroundings: Surroundings, given: Metrics): Surroundings {
+  const metrics = checkMetrics(given)
+  const count = guardedListener(metrics.onEvent)
+  return {
+    ...surroundings,
+    metrics,
+    metering: metrics.begin(surroundings.ports.clock),
+    onEvent (event) {
+      count(event)
+      surroundings.onEvent(event)
+    }
   }
 }
 

@@ -7,6 +7,7 @@ import { MillpondError } from '../../engine/errors.js'
 import { commitPatienceMs, intervals } from '../../engine/timing.js'
 import type { ConsumedBatch } from '../../pubsub/consumer/options.js'
 import type { MillpondClient } from '../../node/client.js'
+import type { MetricsServer } from '../../node/observe/metrics-server.js'
 import { withClient, type CacheFlags } from '../cluster.js'
 import { CommandError, EXIT } from '../failure.js'
 import { observe, type ObservationFlags } from '../observation.js'
@@ -30,24 +31,20 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
   const readerGone = new AbortController()
   const stopWatching = whenReaderGone(() => readerGone.abort())
   let isEnding = false
-  const { onEvent, serve } = observe(flags, { cluster: flags.cluster }, () => isEnding)
+  const { onEvent, measured, serve } = observe(flags, { cluster: flags.cluster }, () => isEnding)
   const ends: string[] = []
+  let server: MetricsServer | undefined
   try {
+    server = await serve()
+    if (server !== undefined) process.stderr.write(`millpond: metrics at ${server.url}\n`)
     await withClient(flags, async client => {
-      const metrics = await serve(() => ({
-        members: [...client.nodes],
-        consumers: client.consumers
-      }), () => client.consumers)
-      if (metrics !== undefined) {
-        process.stderr.write(`millpond: metrics at http://127.0.0.1:${metrics.port}/metrics\n`)
-      }
       try {
         await printAll(client, flags, AbortSignal.any([interrupt.signal, readerGone.signal]))
       } finally {
         isEnding = true
-        await metrics?.close()
       }
     }, {
+      ...measured,
       onEvent: event => {
         if (event.type === 'consumer-ended') ends.push(event.why)
         onEvent(event)
@@ -56,6 +53,7 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
   } finally {
     interrupt.end()
     stopWatching()
+    await server?.close()
   }
   if (!ends.includes('stalled')) return EXIT.ok
   throw new CommandError(EXIT.no, 'no holder answers for some shards: their changes were not read')

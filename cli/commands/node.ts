@@ -13,7 +13,6 @@ import { ClosedError, TimeoutError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { MillpondNode } from '../../node/life/local-node.js'
 import type { Logger } from '../../node/observe/logger.js'
-import type { MetricsServer } from '../../node/observe/metrics-server.js'
 import { openNode } from '../../node/open-node.js'
 import { optimizeLate } from '../../node/optimize-late.js'
 import { CommandError, EXIT, starting } from '../failure.js'
@@ -35,25 +34,26 @@ export async function runNode (flags: NodeFlags): Promise<number> {
 async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
   const { config, config: { cluster, name }, limits } = flags
   const cache = Object.keys(config.caches).join()
-  const { logger, onEvent, serve: serveMetrics } = observe(
+  const { logger, onEvent, measured, serve: serveMetrics } = observe(
     flags,
     { cluster, ...name === undefined ? {} : { self: name } },
     () => signal.aborted
   )
   let isHandedOver = true
+  const server = await serveMetrics()
   const node = await starting(openNode(config, {
     limits,
+    ...measured,
     onEvent (event) {
       if (event.type === 'drain-ended') isHandedOver = false
       return onEvent(event)
     }
-  }))
+  })).catch(async (error: unknown) => {
+    await server?.close()
+    throw error
+  })
   if (config.memoryBudgetBytes !== undefined) keepHeapTight(config.memoryBudgetBytes)
-  let server: MetricsServer | undefined
   try {
-    // That counts the records in steps. A node that closes answers no request.
-    const status = () => node.statusOf(node.name).catch(() => node.status())
-    server = await serveMetrics(status, () => [], () => node.waitsFor)
     const hasAll = await isReady(node, logger, signal)
     if (hasAll && flags.salvage === true) {
       await Promise.race([salvage(node, logger), aborted(signal)])
@@ -75,7 +75,7 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
         waitsFor: caches.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor ?? null
       }, 'ready')
       process.stdout.on('error', () => {}) // the reader of that line may be gone
-      const metrics = server && `http://127.0.0.1:${server.port}/metrics`
+      const metrics = server?.url
       const facts = { node: node.name, cluster, cache, ...metrics !== undefined && { metrics } }
       const words = Object.entries(facts).map(fact => fact.join('=')).join(' ')
       process.stdout.write(`${flags.json === true ? JSON.stringify(facts) : `ready ${words}`}\n`)

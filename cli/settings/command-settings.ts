@@ -31,7 +31,9 @@ export function observationOf (settings: Settings): Partial<ObservationFlags> {
   const logLevel = read(['logLevel'], name => oneOf(name, LOG_LEVELS))
   const metricsHost = read(['metrics', 'host'], () => String)
   const metricsPort = read(['metrics', 'port'], name => wholeNumber(name, 0, 65_535))
+  const lagEvery = read(['metrics', 'lagEveryMs'], name => wholeNumber(name, 0))
   return {
+    ...lagEvery !== undefined && { lagEvery },
     ...logLevel !== undefined && { logLevel },
     ...metricsHost !== undefined && { metricsHost },
     ...metricsPort !== undefined && { metricsPort }

@@ -5,7 +5,7 @@ import { ROLES } from '../../replication/messages/permissions.js'
 import { EXIT } from '../failure.js'
 import { durability, indexes, positiveNumber, wholeNumber } from '../flags.js'
 import { writeText } from '../output.js'
-import { cacheOption, logLevelOption, memoryOption, metricsPortOption, typedFlags, withSources,
+import { cacheOption, lagEveryOption, logLevelOption, memoryOption, metricsHostOption, metricsPortOption, typedFlags, withSources,
   type Command } from '../shared-options.js'
 import { observationOf, textOfSettings } from './command-settings.js'
 import { withContextVerbs } from './context-verbs.js'
@@ -109,6 +109,7 @@ function withNodeFlags (node: Command): Command {
       wholeNumber('--expect-nodes', 1, limits.maxMembers),
       usualSettings.expectNodes
     )
-    .addOption(metricsPortOption()).addOption(logLevelOption('info'))
+    .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(lagEveryOption())
+    .addOption(logLevelOption('info'))
     .option('--json', 'print the line "ready", or the settings of --check, as one JSON object')
 }

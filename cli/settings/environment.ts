@@ -26,6 +26,7 @@ export const SETTING_TYPES: ReadonlyMap<string, string> = new Map([
   ['logLevel', 'string'],
   ['metrics.host', 'string'],
   ['metrics.port', 'number'],
+  ['metrics.lagEveryMs', 'number'],
   ...Object.keys(limits).map((name): [string, string] => [`limits.${name}`, 'number'])
 ])
 

@@ -31,7 +31,8 @@ const OF_FLAGS = {
   tlsKey: 'nats.tls.keyFile',
   logLevel: 'logLevel',
   metricsHost: 'metrics.host',
-  metricsPort: 'metrics.port'
+  metricsPort: 'metrics.port',
+  lagEvery: 'metrics.lagEveryMs'
 } as const
 
 /** Only those that were typed. */

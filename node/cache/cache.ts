@@ -13,6 +13,7 @@ import { turnsOf, type Turns } from '../../engine/turns.js'
 import { checkBody } from '../../engine/write/write.js'
 import { abortedBy, assertNoOptions, CALL_OPTIONS, checkCall, checkCallOptions, NONE, unlessAborted,
   type Call, type CallOptions } from '../../engine/calls/call.js'
+import type { Meter } from '../../engine/calls/meters.js'
 import { intervals } from '../../engine/timing.js'
 import { checkLimit, queryRecords } from '../../pubsub/requests/ask/query-records.js'
 import { assertNodeName } from '../../pubsub/requests/ask/request-client.js'
@@ -88,9 +89,10 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     this.assertOpen()
     checkCallOptions(options, 'get')
     const checked = checkKey(key, this.#options.readers.limits)
-    return this.#turns.isOverAtLast()
-      ? this.#getLater(checked, options, part)
-      : this.#get(checked, options, part)
+    const meter = this.#options.readers.meters?.get
+    if (!this.#turns.isOverAtLast()) return this.#get(checked, options, part, undefined, meter)
+    const read = this.#getLater(checked, options, part)
+    return meter?.until(meter.begin(), read) ?? read
   }
 
   async #getLater (
@@ -104,35 +106,42 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     return await this.#get(key, options, part, call)
   }
 
+  /** @param meter ends here: one more promise would cost half as much as a read from memory */
   async #get (
     key: string,
     options: CallOptions,
     part: RecordPart | undefined,
-    call?: Call
+    call: Call | undefined,
+    meter?: Meter
   ): Promise<RecordOf<S> | undefined> {
     const { readers, local } = this.#options
     const { router, requests, limits } = readers
-    if (options.signal?.aborted === true) throw abortedBy(options.signal, 'no')
-    // A read from memory has no use for the clock: it begins no call.
-    if (router.isUnheard) await requests.heard(router, call ??= requests.begin(options))
-    const shard = router.topology.shardOf(key)
-    const group = router.topology.groupOf(shard)
-    const place = placeToRead(readers, local, key, group)
-    if (place === HERE && local?.shards.mustWait(shard) !== true) {
-      const ofLarge = part === undefined ? this.#whole : this.#only(part)
-      return local?.shards.record(shard, key, ofLarge) as RecordOf<S> | undefined
+    const begunMs = meter?.begin() ?? 0
+    try {
+      if (options.signal?.aborted === true) throw abortedBy(options.signal, 'no')
+      // A read from memory has no use for the clock: it begins no call.
+      if (router.isUnheard) await requests.heard(router, call ??= requests.begin(options))
+      const shard = router.topology.shardOf(key)
+      const group = router.topology.groupOf(shard)
+      const place = placeToRead(readers, local, key, group)
+      if (place === HERE && local?.shards.mustWait(shard) !== true) {
+        const ofLarge = part === undefined ? this.#whole : this.#only(part)
+        return local?.shards.record(shard, key, ofLarge) as RecordOf<S> | undefined
+      }
+      const whole = { cache: this.name, keys: [key] }
+      const request = part === undefined ? whole : { ...whole, part }
+      const rows = await requests.askHolder(
+        router,
+        group,
+        'get',
+        request,
+        call ?? requests.begin(options),
+        place === HERE ? router.here : place // a cold shard is asked for as any holder's
+      )
+      return decodeRows(rows, 1, limits)[0] as RecordOf<S> | undefined
+    } finally {
+      meter?.end(begunMs)
     }
-    const whole = { cache: this.name, keys: [key] }
-    const request = part === undefined ? whole : { ...whole, part }
-    const rows = await requests.askHolder(
-      router,
-      group,
-      'get',
-      request,
-      call ?? requests.begin(options),
-      place === HERE ? router.here : place // a cold shard is asked for as any holder's
-    )
-    return decodeRows(rows, 1, limits)[0] as RecordOf<S> | undefined
   }
 
   /**
@@ -148,7 +157,9 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     this.assertOpen()
     checkCallOptions(options, 'getMany')
     const { readers, local } = this.#options
-    const records = getMany(readers, local, checkKeys(keys, readers.limits), options)
+    const begunMs = readers.meters?.get.begin() ?? 0
+    const read = getMany(readers, local, checkKeys(keys, readers.limits), options)
+    const records = readers.meters?.get.until(begunMs, read) ?? read
     return this.#turns.atEnd(records) as Promise<Array<RecordOf<S> | undefined>>
   }
 

@@ -8,6 +8,7 @@
  */
 import { asError } from '../../engine/base/thrown.js'
 import { besides } from '../../engine/calls/all-of.js'
+import type { Meter } from '../../engine/calls/meters.js'
 import { MillpondError, OutcomeUnknownError } from '../../engine/errors.js'
 import type { Turns } from '../../engine/turns.js'
 import { countsTwice, type Write } from '../../engine/write/write.js'
@@ -21,11 +22,14 @@ export interface WriteCallContext {
   readonly turns: Pick<Turns, 'giveWay'>
   /** Told of writes that failed after the call returned, whether or not somebody awaits them. */
   readonly onWriteFailed: (cache: string, key: string, error: unknown) => void
+  /** Told of each write how long it took. */
+  readonly meter?: Meter | undefined
 }
 
 export class WriteCall implements WriteCaller {
   readonly #context: WriteCallContext
   readonly #account: WriteAccount
+  readonly #begunMs: number
   #promise: Promise<void> | undefined
   #resolve: ((outcome?: Promise<void>) => void) | undefined
   #onDone: (() => void) | undefined
@@ -37,6 +41,7 @@ export class WriteCall implements WriteCaller {
   constructor (context: WriteCallContext, account: WriteAccount) {
     this.#context = context
     this.#account = account
+    this.#begunMs = context.meter?.begin() ?? 0
   }
 
   /** For the program, once all writes are sent. */
@@ -83,6 +88,7 @@ export class WriteCall implements WriteCaller {
   }
 
   #ended (): void {
+    this.#context.meter?.end(this.#begunMs)
     if (--this.#left > 0) return
     if (this.#error === undefined) this.#onDone?.()
     this.#resolve?.(this.#error && this.#reject(this.#error))

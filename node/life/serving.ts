@@ -21,6 +21,9 @@ export interface ServingParts {
   readonly requests: RequestServer
 }
 
+/** A batch of writes, as meters know it. */
+const WRITES = { op: 'write' }
+
 export class Serving {
   readonly #context: NodeContext
   readonly #parts: ServingParts
@@ -45,20 +48,32 @@ export class Serving {
       monotonic: ports.clock,
       limits
     })
-    const take = taking(this.#context.tracing, batch => this.#takeInTurn(writes, batch))
+    const take = taking(this.#context.tracing, batch => this.#measured(WRITES, () => this.#takeInTurn(writes, batch)))
+    const answer = (request: unknown, sender: string): unknown =>
+      this.#measured(request, () => this.#inTurn(request, sender))
     this.#subscriptions = [
       this.#servePeers(),
       messenger.serve(subjects.writes(self.name), take),
       messenger.serve(
         subjects.administration(self.name),
-        (request, _, sender) => this.#inTurn(request, sender)
+        (request, _, sender) => answer(request, sender)
       ),
       messenger.serve(subjects.requests(self.name), (request, _, sender) => {
-        if (!needsAdmin(request)) return this.#inTurn(request, sender)
+        if (!needsAdmin(request)) return answer(request, sender)
         const why = `that is asked on ${subjects.administration(self.name)}: upgrade the client`
         throw new EnvelopeError('shape', why)
       })
     ]
+  }
+
+  #measured (request: unknown, answer: () => unknown): unknown {
+    const meter = this.#context.metering?.answering(request)
+    if (meter === undefined) return answer()
+    const begunMs = meter.begin()
+    const given = answer()
+    if (isPromised(given)) return meter.until(begunMs, given)
+    meter.end(begunMs)
+    return given
   }
 
   /**

@@ -125,6 +125,14 @@ export const COUNTERS = {
     'commits of consumers of this process that failed',
     ['cache']
   ],
+  millpond_fetched_bytes_total: ['bytes fetched from peers, to join and to repair', ['cache']],
+  millpond_published_batches_total: ['batches of deltas that this node published', ['cache']],
+  millpond_shard_uses_total: ['gets, writes and deltas: hit a resident shard, or miss', ['cache',
+    'outcome']],
+  millpond_consumer_delivered_records_total: ['records given to consumers of this process', [
+    'cache',
+    'consumer_group'
+  ]],
   millpond_connection_losses_total: ['times the connection to NATS was lost', []],
   millpond_connection_problems_total: ['problems the NATS connection reported', []]
 } as const satisfies Readonly<Record<string, readonly [help: string, labels: readonly string[]]>>

@@ -1,4 +1,5 @@
 /** A status as gauges: every name with its meaning and labels, and where its value stands. */
+import { PHASES } from '../../replication/membership/phase-names.js'
 import type { MonitoredGroup } from '../../pubsub/admin/monitor-groups.js'
 import type { ConsumerStatus, NodeStatus,
   ResidencyStatus } from '../../pubsub/requests/status-protocol.js'
@@ -7,12 +8,19 @@ const OF_GROUP = ['cache', 'consumer_group'] as const
 
 export const GAUGES = {
   millpond_connected: ['1 while this process is connected to NATS', []],
+  millpond_ready: ['1 while /readyz is 200', []],
+  millpond_build_info: ['1; its labels are the versions of Millpond and Node.js', ['version',
+    'node_version']],
   millpond_members: ['nodes in view; a node counts itself', []],
   millpond_records: ['records that exist, over the shards held here', ['cache']],
   millpond_live_entries: ['entries in memory that records consist of', ['cache']],
   millpond_dead_entries: ['superseded entries still in memory', ['cache']],
   millpond_replication_lag_batches: ['batches of peers heard of and not merged yet', ['cache']],
-  millpond_fetched_bytes: ['bytes this life of the node fetched from peers', ['cache']],
+  millpond_replicas: ['how many nodes should hold each placement group', ['cache']],
+  millpond_away_nodes: ['nodes that are not heard, and whose stores none has replaced', ['cache']],
+  millpond_store_size_bytes: ['the size of the SQLite file', ['cache']],
+  millpond_store_wal_size_bytes: ['the size of its write-ahead log', ['cache']],
+  millpond_store_free_bytes: ['the room that is left on the disk of that file', ['cache']],
   millpond_shards_to_fetch: ['shards that the fetches under way have yet to get', ['cache']],
   millpond_transfer_bytes: ['bytes that have come of shards which are not whole yet', ['cache']],
   millpond_unstored_bytes: ['bytes waiting to be stored', ['cache']],
@@ -21,16 +29,9 @@ export const GAUGES = {
   millpond_memory_bytes: ['about what a cache takes of the memory budget', ['cache']],
   millpond_memory_budget_bytes: ['memoryBudgetBytes', []],
   millpond_memory_pressure: ['1 while writers are slowed or refused for lack of memory', ['cache']],
-  millpond_shard_uses: ['gets, writes and deltas of this life: hit a resident shard, or miss', [
-    'cache',
-    'outcome'
-  ]],
   millpond_counts_exact: ['0 while records and live entries are upper bounds', ['cache']],
   millpond_tail_deltas: ['deltas that no snapshot has, and that a start would read', ['cache']],
   millpond_groups: ['placement groups held here, by phase', ['cache', 'phase']],
-  millpond_published_batches: ['batches this life of the node published, over its groups', [
-    'cache'
-  ]],
   millpond_consumer_groups: [
     'consumer groups that have committed cursors in shards held here',
     ['cache']
@@ -59,10 +60,6 @@ export const GAUGES = {
     'placement groups that no node in view holds, as a consumer of this process sees it',
     ['cache', 'consumer_group']
   ],
-  millpond_consumer_delivered_records: [
-    'records given to consumers of this process that run now, since they began',
-    ['cache', 'consumer_group']
-  ],
   millpond_consumer_uncommitted_shards: [
     'shards that consumers of this process have read further than they have committed',
     ['cache', 'consumer_group']
@@ -79,6 +76,10 @@ export const GAUGES = {
     'seconds since a consumer of this process that has committed did so last: the longest of them',
     ['cache', 'consumer_group']
   ],
+  millpond_lag_look_timestamp_seconds: [
+    'when this process last counted the lag of consumer groups; 0 before the first time',
+    ['cache']
+  ],
   millpond_group_lag_keys: ['records that wait for a monitored consumer group', OF_GROUP],
   millpond_group_lag_seconds: ['the age of the oldest write among them', OF_GROUP],
   millpond_group_lag_deletes: ['the deleted ones, whose tombstones it holds back', OF_GROUP],
@@ -88,33 +89,55 @@ export const GAUGES = {
 } as const satisfies Readonly<Record<string, readonly [help: string, labels: readonly string[]]>>
 export type GaugeName = keyof typeof GAUGES
 
-/** A node's status. A client has no more of it than its consumers. */
+/** The outcome of a look at the consumer groups of a cache. */
+export interface LookedLag {
+  readonly cache: string
+  readonly groups: readonly MonitoredGroup[]
+  /** Of the last look that did not fail, by the wall clock; 0 where there was none. */
+  readonly atMs: number
+}
+
+export interface StoreSize {
+  readonly cache: string
+  readonly bytes: number
+  readonly walBytes: number
+  readonly freeBytes: number
+}
+
+/** A node's status, and what is known beside it. A client has no more of it than its consumers. */
 export type Shown =
   & { readonly consumers: readonly ConsumerStatus[] }
-  & { readonly monitored?: { readonly cache: string, readonly groups: readonly MonitoredGroup[] } }
+  & { readonly monitored?: readonly LookedLag[], readonly stores?: readonly StoreSize[] }
+  & { readonly isConnected?: boolean, readonly isReady?: boolean }
   & Partial<Omit<NodeStatus, 'consumers'>>
 
 export type SetGauge = (name: GaugeName, labels: Record<string, string>, value: number) => void
 
 export function setStatus (shown: Shown, set: SetGauge): void {
-  const { members, caches = {}, consumers, monitored } = shown
-  monitored?.groups.forEach(group => setGroup(monitored.cache, group, set))
+  const { members, caches = {}, consumers, monitored = [], stores = [] } = shown
+  set('millpond_connected', {}, Number(shown.isConnected === true))
+  set('millpond_ready', {}, Number(shown.isReady === true))
+  for (const { cache, groups, atMs } of monitored) {
+    set('millpond_lag_look_timestamp_seconds', { cache }, atMs / 1000)
+    for (const group of groups) setGroup(cache, group, set)
+  }
+  for (const { cache, bytes, walBytes, freeBytes } of stores) {
+    set('millpond_store_size_bytes', { cache }, bytes)
+    set('millpond_store_wal_size_bytes', { cache }, walBytes)
+    set('millpond_store_free_bytes', { cache }, freeBytes)
+  }
   if (members !== undefined) set('millpond_members', {}, members.length)
   for (const [cache, of] of Object.entries(caches)) {
     set('millpond_records', { cache }, of.records)
     set('millpond_live_entries', { cache }, of.liveEntries)
     set('millpond_dead_entries', { cache }, of.deadEntries)
     set('millpond_replication_lag_batches', { cache }, of.lag)
-    set('millpond_fetched_bytes', { cache }, of.fetchedBytes)
+    set('millpond_replicas', { cache }, of.replicas)
+    set('millpond_away_nodes', { cache }, of.away?.length ?? 0)
     set('millpond_shards_to_fetch', { cache }, of.shardsToFetch)
     const transferBytes = of.transfers.reduce((sum, { bytes }) => sum + bytes, 0)
     set('millpond_transfer_bytes', { cache }, transferBytes)
     set('millpond_unstored_bytes', { cache }, of.unstoredBytes)
-    set(
-      'millpond_published_batches',
-      { cache },
-      of.held.reduce((sum, { sequence }) => sum + sequence, 0)
-    )
     set(
       'millpond_consumer_groups',
       { cache },
@@ -126,7 +149,7 @@ export function setStatus (shown: Shown, set: SetGauge): void {
       of.unreadable.length + of.unlistedUnreadable
     )
     if (of.residency !== undefined) setResidency(cache, of.residency, set)
-    const phases = new Map<string, number>()
+    const phases = new Map<string, number>(PHASES.map(phase => [phase, 0]))
     for (const { phase } of of.held) phases.set(phase, (phases.get(phase) ?? 0) + 1)
     for (const [phase, groups] of phases) set('millpond_groups', { cache, phase }, groups)
   }
@@ -144,7 +167,6 @@ export function setStatus (shown: Shown, set: SetGauge): void {
       labels,
       Math.max(...running.map(({ groupsWithoutHolder }) => groupsWithoutHolder))
     )
-    set('millpond_consumer_delivered_records', labels, sum(({ delivered }) => delivered))
     set('millpond_consumer_uncommitted_shards', labels, sum(of => of.uncommittedShards))
     set('millpond_consumer_uncommitted_records', labels, sum(({ uncommitted }) => uncommitted))
     set('millpond_consumer_silent_seconds', labels, Math.max(...silentMs) / 1000)
@@ -174,8 +196,6 @@ function setResidency (cache: string, of: ResidencyStatus, set: SetGauge): void 
   set('millpond_memory_bytes', { cache }, of.bytes)
   set('millpond_memory_budget_bytes', {}, of.budgetBytes)
   set('millpond_memory_pressure', { cache }, Number(of.isPressed))
-  set('millpond_shard_uses', { cache, outcome: 'hit' }, of.hits)
-  set('millpond_shard_uses', { cache, outcome: 'miss' }, of.misses)
   set('millpond_counts_exact', { cache }, Number(of.areCountsExact))
   set('millpond_tail_deltas', { cache }, of.tailDeltas)
 }

@@ -1,55 +1,63 @@
 /**
- * Serves `/metrics` to Prometheus, `/healthz` and `/readyz` to a supervisor of the process, on the
- * loopback interface only, because none of the three asks who is calling.
+ * Serves metrics to Prometheus, and health to a supervisor of the process (SPEC H1, H2). None of
+ * the paths asks who is calling, so the default is the loopback interface.
  *
- * `/healthz` is 200 while the process can do its work, and 503 with a line that says why while it
- * cannot: the connection to NATS is lost, or a consumer has no node to read from. Both end by
- * themselves, and a node without a connection keeps serving what it holds; so a failed check is a
- * reason to look, not to kill the process.
- *
- * `/readyz` is 503 as well while a node lacks something that it should hold, unless only the
- * restart of others can bring it (SPEC R24). No other node is to be stopped before it is 200.
+ *   /metrics   200
+ *   /livez     200: the event loop turns. It follows nothing else, least of all NATS
+ *   /healthz   503 with a line that says why, while the process cannot do its work
+ *   /readyz    503 as well while a node lacks something that it should hold (SPEC R24)
  */
-import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { assertCalls } from '../../engine/checks/has-calls.js'
+import { assertKnown } from '../../engine/checks/known.js'
+import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
+import { limits } from '../../engine/limits.js'
+import type { Metrics } from './process-metrics.js'
 
 export interface MetricsServerOptions {
-  /** 0 takes any free one. */
+  /** From 0 to 65535; 0 takes any free one. */
   readonly port: number
-  readonly contentType: string
-  readonly metrics: () => Promise<string>
-  /** A line on why the process cannot do its work now, or undefined while it can. */
-  readonly problem: () => string | undefined
-  /** The reason for which a node is not ready yet, in words. Default: it is ready. */
-  readonly waitsFor?: () => string | undefined
+  /** An address or a name of this machine; '0.0.0.0' or '::' for all. Default: '127.0.0.1'. */
+  readonly host?: string
 }
 
 export interface MetricsServer {
   readonly port: number
+  /** Of the metrics, such as `http://127.0.0.1:9464/metrics`. */
+  readonly url: string
+  /** The server keeps its process running until then. */
   close(): Promise<void>
 }
 
-/** @throws ConfigError when the port cannot be used */
+type HttpAnswer = [status: number, type: string, text: string]
+
+const OPTIONS: ReadonlySet<string> = new Set<keyof MetricsServerOptions>(['port', 'host'])
+const PLAIN = 'text/plain'
+
+/**
+ * Serves /metrics, /livez, /healthz and /readyz. Call it before openNode or connect, and close it
+ * after the node or client: a supervisor that finds the port closed may kill the process.
+ * @throws rejects with TypeError; with ConfigError when host or port cannot be used
+ */
 export async function serveMetrics (
-  { port, contentType, metrics, problem, waitsFor = () => undefined }: MetricsServerOptions
+  metrics: Metrics,
+  options: MetricsServerOptions
 ): Promise<MetricsServer> {
-  const answer = async (path: string): Promise<[status: number, type: string, text: string]> => {
-    if (path === '/metrics') return [200, contentType, await metrics()]
-    if (path === '/healthz' || path === '/readyz') {
-      const line = problem() ?? (path === '/readyz' ? waitsFor() : undefined)
-      return line === undefined
-        ? [200, 'text/plain', 'ok\n']
-        : [503, 'text/plain', `${line}\n`]
-    }
-    return [404, 'text/plain', 'there are /metrics, /healthz and /readyz\n']
+  assertCalls('metrics', metrics, ['text', 'health'])
+  assertKnown(options, OPTIONS, 'serveMetrics')
+  const { port, host = '127.0.0.1' } = options
+  if (!Number.isInteger(port) || port < 0 || port > 65_535) {
+    throw new ConfigError(`port must be a whole number from 0 to 65535, got ${describe(port)}`)
   }
+  // Node.js would take an empty one for all interfaces.
+  if (typeof host !== 'string' || host === '') {
+    throw new ConfigError(`host must be an address such as 0.0.0.0, got ${describe(host)}`)
+  }
+  const { createServer } = await import('node:http') // most programs never need it
   const server = createServer((request, response) => {
-    const path = (request.url ?? '/').replace(/\?.*$/, '')
-    answer(path)
-      .catch((
-        error: unknown
-      ): [number, string, string] => [500, 'text/plain', `${String(error)}\n`])
+    answerTo((request.url ?? '/').replace(/\?.*$/, ''), metrics)
+      .catch((error: unknown): HttpAnswer => [500, PLAIN, `${String(error)}\n`])
       .then(([status, type, text]) => {
         response.writeHead(status, { 'content-type': type, 'cache-control': 'no-store' }).end(text)
       })
@@ -57,21 +65,22 @@ export async function serveMetrics (
         response.destroy()
       })
   })
+  server.maxConnections = limits.maxMetricsConnections
   await new Promise<void>((resolve, reject) => {
-    server.once(
-      'error',
-      (error: Error) =>
-        reject(
-          new ConfigError(
-            `cannot serve metrics on port ${port}: ${error.message}; choose a port that is free`,
-            error
-          )
-        )
-    )
-    server.listen(port, '127.0.0.1', resolve)
+    // It stays: a later error, such as a lack of files for a connection, ends no process.
+    server.on('error', (error: NodeJS.ErrnoException) => {
+      const fix = error.code === 'EADDRINUSE' || error.code === 'EACCES'
+        ? 'choose a port that is free, from 1024 up'
+        : 'choose an address of this machine, or 0.0.0.0 for all'
+      const where = `${host} port ${port}`
+      reject(new ConfigError(`cannot serve metrics on ${where}: ${error.message}; ${fix}`, error))
+    })
+    server.listen(port, host, resolve)
   })
+  const taken = (server.address() as AddressInfo).port
   return {
-    port: (server.address() as AddressInfo).port,
+    port: taken,
+    url: `http://${host.includes(':') ? `[${host}]` : host}:${taken}/metrics`,
     async close () {
       server.closeAllConnections()
       await new Promise<void>(resolve => {
@@ -79,4 +88,15 @@ export async function serveMetrics (
       })
     }
   }
+}
+
+async function answerTo (path: string, metrics: Metrics): Promise<HttpAnswer> {
+  if (path === '/metrics') return [200, metrics.contentType, await metrics.text()]
+  if (path === '/livez') return [200, PLAIN, 'ok\n']
+  if (path !== '/healthz' && path !== '/readyz') {
+    return [404, PLAIN, 'there are /metrics, /livez, /healthz and /readyz\n']
+  }
+  const { isHealthy, isReady, reason = '' } = metrics.health()
+  const isWell = path === '/healthz' ? isHealthy : isReady
+  return isWell ? [200, PLAIN, 'ok\n'] : [503, PLAIN, `${reason}\n`]
 }

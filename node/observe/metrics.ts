@@ -1,69 +1,92 @@
 /**
- * Events and status as Prometheus metrics. prom-client is imported here and nowhere else.
+ * Events, status and durations as Prometheus metrics (SPEC H3). prom-client is loaded here and
+ * nowhere else, at its first use: it would make each import of the package slower (ADR 69).
  *
  * Events are counted as they are reported (`_total`, counters.ts). Current values are read from a
  * status when the metrics are scraped (gauges.ts), so a process that is not scraped spends nothing
- * on them. The meaning of each name is also in the text Prometheus gets. The metrics Node.js has of
- * the process come with them, as millpond_process_* and millpond_nodejs_*. Labels have few values:
- * a cache, a reason, a phase, a consumer group that runs here; never a key, a shard or a peer.
+ * on them. The meaning of each name is also in the text Prometheus gets. Labels have few values:
+ * a cache, a reason, a phase, a consumer group; never a key, a shard or a peer.
  */
-import { collectDefaultMetrics, Counter, exponentialBuckets, Gauge, Histogram,
-  Registry } from 'prom-client'
+import { createRequire } from 'node:module'
+import type * as Prom from 'prom-client'
+import type { Metering } from '../../engine/calls/meters.js'
+import { limits } from '../../engine/limits.js'
+import type { Clock } from '../../engine/ports.js'
 import type { MillpondEvent } from '../events.js'
 import { countEvent, COUNTERS, type Count } from './counters.js'
 import { GAUGES, setStatus, type SetGauge, type Shown } from './gauges.js'
+import { Histograms } from './histograms.js'
+import { beginAtZero, StatusTotals } from './totals.js'
+import { readVersion } from './version.js'
 
-export interface Metrics {
+export interface MetricSet {
   /** Counts an event. */
   onEvent(event: MillpondEvent): void
+  metering(clock: Clock): Metering
   /** Everything in Prometheus' text format. @param status for the gauges; default: as they were */
   text(status?: Shown): Promise<string>
   readonly contentType: string
 }
 
-export function createMetrics (): Metrics {
+/** Gauges of prom-client that are named as counters. Each is the sum of a gauge that stays. */
+const MISNAMED = ['handles', 'requests', 'resources'].map(kind => `nodejs_active_${kind}_total`)
+
+const promClient = (): typeof Prom => createRequire(import.meta.url)('prom-client') as typeof Prom
+
+export function createMetricSet (hasProcessMetrics = true): MetricSet {
+  const { collectDefaultMetrics, Counter, Gauge, Registry } = promClient()
   const registry = new Registry()
-  collectDefaultMetrics({ register: registry, prefix: 'millpond_' })
-  const counters = new Map(
-    Object.entries(COUNTERS).map((
-      [name, [help, labels]]
-    ): [string, Counter] => [name,
-      new Counter({ name, help, labelNames: [...labels], registers: [registry] })]
+  if (hasProcessMetrics) collectDefaultMetrics({ register: registry })
+  for (const name of MISNAMED) registry.removeSingleMetric(name)
+  const made = <M>(
+    Kind: new(config: Prom.CounterConfiguration<string> & Prom.GaugeConfiguration<string>) => M,
+    table: Readonly<Record<string, readonly [help: string, labels: readonly string[]]>>
+  ): Map<string, M> =>
+    new Map(
+      Object.entries(table).map((
+        [name, [help, labelNames]]
+      ) => [name, new Kind({ name, help, labelNames, registers: [registry] })])
     )
-  )
-  const gauges = new Map(
-    Object.entries(GAUGES).map((
-      [name, [help, labels]]
-    ): [string, Gauge] => [name,
-      new Gauge({ name, help, labelNames: [...labels], registers: [registry] })]
-    )
-  )
-  const moves = new Histogram({
-    name: 'millpond_shard_move_seconds',
-    help: 'how long it took to spill or hydrate a shard',
-    labelNames: ['cache', 'move'],
-    buckets: exponentialBuckets(0.001, 4, 8),
-    registers: [registry]
-  })
+  const [counters, gauges] = [made(Counter, COUNTERS), made(Gauge, GAUGES)]
   const count: Count = (name, labels = {}, by = 1) => counters.get(name)?.inc(labels, by)
   const set: SetGauge = (name, labels, value) => gauges.get(name)?.set(labels, value)
-  set('millpond_connected', {}, 1)
+  const [histograms, totals] = [new Histograms(), new StatusTotals(count)]
+  const build = { version: readVersion(), node_version: process.versions.node }
+  /** A program may make up names without end, and a counter stays. */
+  const groups = new Set<string>()
+  const onDelivered = (cache: string, group: string, records: number): void => {
+    const key = `${cache} ${group}`
+    if (groups.size < limits.maxStatusItems) groups.add(key)
+    const labels = { cache, consumer_group: groups.has(key) ? group : '' }
+    count('millpond_consumer_delivered_records_total', labels, records)
+  }
+  beginAtZero(count)
   return {
     contentType: registry.contentType,
     onEvent (event) {
-      if (event.type === 'connection') set('millpond_connected', {}, event.connected ? 1 : 0)
+      if (event.type === 'consumer-started') onDelivered(event.cache, event.consumerGroup, 0)
       if (event.type === 'shard-spilled' || event.type === 'shard-hydrated') {
-        moves.observe({ cache: event.cache, move: event.type }, event.tookMs / 1000)
+        const labels = { cache: event.cache, move: event.type }
+        histograms.of('millpond_shard_move_seconds', labels).add(event.tookMs)
       }
       countEvent(event, count)
     },
+    metering (clock) {
+      totals.forget()
+      return histograms.metering(clock, {
+        onCache: cache => beginAtZero(count, cache),
+        onDelivered
+      })
+    },
     async text (status) {
       if (status !== undefined) {
-        // values of the last scrape must not stay: a phase may have no groups now
-        for (const [name, gauge] of gauges) if (name !== 'millpond_connected') gauge.reset()
+        // Values of the last scrape must not stay: a consumer group may be gone.
+        for (const gauge of gauges.values()) gauge.reset()
         setStatus(status, set)
+        totals.follow(status)
       }
-      return await registry.metrics()
+      set('millpond_build_info', build, 1)
+      return await registry.metrics() + histograms.text()
     }
   }
 }
@@ -77,11 +100,12 @@ export interface ConnectorCount {
 
 /** Connectors keep their own counts, so a registry serves one scrape. */
 export function textOfCounts (counts: readonly ConnectorCount[]): Promise<string> {
+  const { Counter, Gauge, Registry } = promClient()
   const registry = new Registry()
   for (const { name: base, isGauge, connector, value } of counts) {
     const name = isGauge ? base : `${base}_total`
     const [help, labelNames] = ['a count of a connector (docs/connectors.md)', ['connector']]
-    const metric = registry.getSingleMetric(name) as Counter | undefined ??
+    const metric = registry.getSingleMetric(name) as Prom.Counter | undefined ??
       new (isGauge ? Gauge : Counter)({ name, help, labelNames, registers: [registry] })
     metric.inc({ connector }, value)
   }

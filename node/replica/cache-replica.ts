@@ -81,6 +81,7 @@ export class CacheReplica {
       turns: this.#turns,
       limits,
       storeIntervalMs: timing.storeIntervalMs,
+      meter: context.metering?.of(cache).storeCommit,
       onEvent: event => onEvent({ ...event, cache })
     })
     this.#hints = new HintPublisher(context, onEvent)

@@ -58,6 +58,8 @@ function drawStoreId (random: Ports['random']): string {
 /** A store that goes with its cache. */
 export interface OpenedStore {
   readonly store: Store
+  /** Of its file; undefined for memory, and for a store of the program. */
+  readonly path: string | undefined
   /** By which other nodes know it again. */
   readonly identity: OwnStore
   /** Writes when it was opened, and the settings that it does not have yet. @throws StoreError */
@@ -119,6 +121,7 @@ export async function openStore (
   }
   return {
     store,
+    path,
     identity: { id, durable: path !== undefined || open !== undefined, openedMs },
     writeSettings: () => {
       for (const [name, value] of missing) store.setMeta(name, value)

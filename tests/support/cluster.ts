@@ -15,6 +15,7 @@ import type { ClientConfig, NodeConfig } from '../../node/config.js'
 import { connect, type MillpondClient } from '../../node/client.js'
 import type { MillpondEvent } from '../../node/events.js'
 import type { MillpondNode } from '../../node/life/local-node.js'
+import type { Metrics } from '../../node/observe/process-metrics.js'
 import { openNode } from '../../node/open-node.js'
 import type { Faults } from '../../replication/transport/in-process/faults.js'
 import { InProcessNetwork } from '../../replication/transport/in-process/network.js'
@@ -61,6 +62,7 @@ export class Cluster {
   readonly transports = new Map<string, Transport>()
   /** For processes that start from now on, by their names. */
   readonly slowLinks = new Map<string, SlowLink>()
+  readonly metrics = new Map<string, Metrics>()
   /** How long a commit takes that begins from now on, at any store. */
   commitMs = 0
   /** Is given each store that is opened from now on. */
@@ -111,7 +113,9 @@ export class Cluster {
         return transport
       }
     }
+    const metrics = this.metrics.get(name)
     return {
+      ...metrics && { metrics },
       network,
       ports,
       limits: this.#options.limits ?? limits,

@@ -2,7 +2,8 @@
 import { intervals } from '../../../engine/timing.js'
 import type { MonitorFlags } from './monitor.js'
 import { beginningOf, groupArgument, wholeNumber } from '../../flags.js'
-import { logLevelOption, metricsPortOption, withCache, type Command } from '../../shared-options.js'
+import { logLevelOption, metricsHostOption, metricsPortOption, withCache,
+  type Command } from '../../shared-options.js'
 import { runDescribeGroup, runGroups, runPauseGroup, runResetGroup,
   type ResetFlags } from './groups.js'
 import type { CacheFlags } from '../../cluster.js'
@@ -18,7 +19,7 @@ export function withGroupVerbs (groups: Command, end: (status: number) => void):
     .action(async (name: string, flags: CacheFlags) => end(await runDescribeGroup(name, flags)))
   withCache(groups.command('monitor').description('describe all again and again, also as metrics'))
     .option('--every <ms>', 'between two looks', wholeNumber('--every', 100), intervals.monitorMs)
-    .addOption(metricsPortOption()).addOption(logLevelOption('warn'))
+    .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(logLevelOption('warn'))
     .action(async (flags: MonitorFlags) => {
       const { runMonitor } = await import('./monitor.js')
       end(await runMonitor(flags))

@@ -1,9 +1,10 @@
 /**
  * `millpond groups monitor`: the lag of all consumer groups as NDJSON and as metrics, until it is
  * interrupted. A look walks through all that waits, so one process does it for a cache, at its own
- * pace, and no scrape of a node does.
+ * pace. Nodes with metrics do the like at theirs (node/observe/lag-looks.ts).
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { MillpondClient } from '../../../node/client.js'
 import type { MonitoredGroup } from '../../../pubsub/admin/monitor-groups.js'
 import { mayBeAnswered } from '../../../pubsub/requests/ask/request-client.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
@@ -18,25 +19,24 @@ export interface MonitorFlags extends CacheFlags, ObservationFlags {
 }
 
 export async function runMonitor (flags: MonitorFlags): Promise<number> {
-  const [{ cache, cluster, every: everyMs }, interrupt] = [flags, onInterrupt()]
-  const [{ signal }, lines] = [interrupt, new LineWriter()]
-  let [groups, isEnding] = [[] as MonitoredGroup[], false]
+  const [{ cache, cluster, every: everyMs }, lines] = [flags, new LineWriter()]
+  let [groups, atMs, isEnding] = [[] as MonitoredGroup[], 0, false]
   let problem: string | undefined = 'the first look has not ended'
-  const { onEvent, serve } = observe(flags, { cluster }, () => isEnding)
-  await withClient(flags, async client => {
-    const metrics = await serve(
-      () => ({ consumers: [], monitored: { cache, groups } }),
-      undefined,
-      () => problem
-    )
-    if (metrics !== undefined) {
-      process.stderr.write(`millpond: metrics at http://127.0.0.1:${metrics.port}/metrics\n`)
-    }
+  const { onEvent, measured, serve } = observe(flags, { cluster }, () => isEnding)
+  const server = await serve({
+    shown: () => ({ monitored: [{ cache, groups, atMs }] }),
+    waitsFor: () => problem
+  })
+  if (server !== undefined) process.stderr.write(`millpond: metrics at ${server.url}\n`)
+  const interrupt = onInterrupt()
+  const { signal } = interrupt
+  const monitor = async (client: MillpondClient): Promise<void> => {
     try {
       while (!signal.aborted) {
         try {
           for await (groups of client.cache(cache).monitorGroups({ everyMs, signal })) {
             problem = undefined
+            atMs = Date.now()
             for (const group of groups) await lines.write(lineOfGroup(group))
             if (!await lines.flush()) return
           }
@@ -50,8 +50,13 @@ export async function runMonitor (flags: MonitorFlags): Promise<number> {
       }
     } finally {
       isEnding = true
-      await metrics?.close()
     }
-  }, { onEvent }).finally(() => interrupt.end())
+  }
+  try {
+    await withClient(flags, monitor, { ...measured, onEvent })
+  } finally {
+    interrupt.end()
+    await server?.close()
+  }
   return EXIT.ok
 }

@@ -2,9 +2,12 @@
  * Events and status as metrics: what a scrape shows, and that every event there can be is counted.
  */
 import test from 'ava'
-import { createMetrics } from '../../../node/observe/metrics.js'
+import { createMetricSet } from '../../../node/observe/metrics.js'
 import type { MillpondEvent } from '../../../node/events.js'
 import { EventTooOldError, StoreError } from '../../../engine/errors.js'
+import { limits } from '../../../engine/limits.js'
+import { systemPorts } from '../../../node/system-ports.js'
+import { samplesOf } from './samples.js'
 import type { ConsumerStatus, NodeStatus } from '../../../pubsub/requests/status-protocol.js'
 
 const EVENTS: {
@@ -218,7 +221,7 @@ const TOO_OLD: typeof EVENTS['write-failed'] = [
 
 for (const [event, line] of [...Object.values(EVENTS), TOO_OLD]) {
   test(`${event === TOO_OLD[0] ? 'an event that is too old' : event.type} is counted`, async t => {
-    const metrics = createMetrics()
+    const metrics = createMetricSet(false)
     metrics.onEvent(event)
     const lines = (await metrics.text()).split('\n')
     if (line === null) t.pass()
@@ -260,8 +263,8 @@ function status (phase: string): NodeStatus {
   }
 }
 
-test('current values come from the status of the moment, and empty phases are gone', async t => {
-  const metrics = createMetrics()
+test('current values come from the status of the moment, and an empty phase is 0', async t => {
+  const metrics = createMetricSet()
   await metrics.text(status('syncing'))
   const text = await metrics.text(status('ready'))
   for (
@@ -273,15 +276,15 @@ test('current values come from the status of the moment, and empty phases are go
       'millpond_replication_lag_batches{cache="c"} 2',
       'millpond_unstored_bytes{cache="c"} 99',
       'millpond_groups{cache="c",phase="ready"} 1',
-      'millpond_published_batches{cache="c"} 5',
+      'millpond_groups{cache="c",phase="syncing"} 0',
+      'millpond_published_batches_total{cache="c"} 5',
       'millpond_consumer_groups{cache="c"} 3',
       'millpond_unreadable_shards{cache="c"} 2'
     ]
   ) t.true(text.split('\n').includes(line), line)
-  t.notRegex(text, /phase="syncing"/)
 })
 
-test('every figure of a consumer is a gauge, over its consumer group (SPEC C13)', async t => {
+test('the figures of a consumer are gauges, over its consumer group (SPEC C13)', async t => {
   const consumer: ConsumerStatus = {
     cache: 'c',
     consumerGroup: 'g',
@@ -308,7 +311,7 @@ test('every figure of a consumer is a gauge, over its consumer group (SPEC C13)'
     uncommittedShards: 1,
     committedAgoMs: null
   }]
-  const metrics = createMetrics()
+  const metrics = createMetricSet()
   const shown = async (of: readonly ConsumerStatus[]) =>
     Object.fromEntries(
       [...(await metrics.text({ consumers: of })).matchAll(
@@ -321,7 +324,6 @@ test('every figure of a consumer is a gauge, over its consumer group (SPEC C13)'
     _dirty_shards: 6,
     _behind_shards: 4,
     _unheld_groups: 4,
-    _delivered_records: 70,
     _uncommitted_shards: 6,
     _uncommitted_records: 20,
     _silent_seconds: 9,
@@ -330,21 +332,38 @@ test('every figure of a consumer is a gauge, over its consumer group (SPEC C13)'
   t.false('_commit_age_seconds' in await shown(consumers.slice(1)), 'it has committed nothing')
 })
 
-test('the connection is up until it is lost, and up again when it is back', async t => {
-  const metrics = createMetrics()
-  t.regex(await metrics.text(status('ready')), /^millpond_connected 1$/m)
-  metrics.onEvent({ type: 'connection', connected: false })
-  t.regex(await metrics.text(status('ready')), /^millpond_connected 0$/m)
-  metrics.onEvent({ type: 'connection', connected: true })
-  t.regex(await metrics.text(status('ready')), /^millpond_connected 1$/m)
+test('a metric has a meaning, and our prefix unless it is of the process (SPEC H3)', async t => {
+  const text = await createMetricSet().text()
+  const names = [...text.matchAll(/^# HELP (\S+) ?(.*)$/gm)].map(([, name = '', help]) => {
+    t.not(help, '', name)
+    return name
+  })
+  t.deepEqual(
+    names.filter(name => !/^(?:millpond_(?!process|nodejs)|process_|nodejs_)/.test(name)),
+    []
+  )
+  t.true(names.includes('process_cpu_seconds_total'))
+  for (const [, name = '', type] of text.matchAll(/^# TYPE (\S+) (\S+)$/gm)) {
+    t.is(name.endsWith('_total'), type === 'counter', name)
+  }
+  t.regex(text, /^millpond_build_info\{version="\d+\.\d+\.\d+[^"]*",node_version="[\d.]+"\} 1$/m)
+  t.notRegex(await createMetricSet(false).text(), /^(?:process|nodejs)_/m)
 })
 
-test('every metric has a name of ours and a meaning, and two nodes share none', async t => {
-  const one = createMetrics()
-  one.onEvent({ type: 'member-joined', node: 'b', incarnation: 1 })
-  const text = await one.text()
-  const named = text.split('\n').filter(line => line !== '' && !line.startsWith('#'))
-  t.deepEqual(named.filter(line => !line.startsWith('millpond_')), [])
-  for (const [, name, help] of text.matchAll(/^# HELP (\S+) (.*)$/gm)) t.not(help, '', name)
-  t.regex(await createMetrics().text(), /^millpond_members_joined_total 0$/m)
+test('an event counts in a series that began at 0, but for open labels (SPEC H3)', async t => {
+  const metrics = createMetricSet(false)
+  metrics.metering(systemPorts.clock).of('c')
+  const before = samplesOf(await metrics.text({ consumers: [] }))
+  for (const [event] of Object.values(EVENTS)) metrics.onEvent(event)
+  const added = Object.keys(samplesOf(await metrics.text())).filter(it => before[it] !== 0)
+  t.deepEqual(added.filter(series => !/(?:reason|code|consumer_group|version)=/.test(series)), [])
+})
+
+test('consumer groups beyond the bound share one series (SPEC H3)', async t => {
+  const metrics = createMetricSet(false)
+  const meters = metrics.metering(systemPorts.clock).of('c')
+  for (let i = 0; i < limits.maxStatusItems + 5; i++) meters.delivered(`g${i}`, [{ version: 0 }])
+  const lines = (await metrics.text()).match(/^millpond_consumer_delivered.*/gm) ?? []
+  t.is(lines.length, limits.maxStatusItems + 1)
+  t.is(lines.at(-1), 'millpond_consumer_delivered_records_total{cache="c",consumer_group=""} 5')
 })

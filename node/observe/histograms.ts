@@ -1,0 +1,173 @@
+/**
+ * Durations as histograms, in seconds. They are counted here and not by prom-client, whose
+ * `observe` checks and hashes its labels each time: a put has no time for that (ADR 69).
+ *
+ *   invariants   an observation finds its bucket and adds to two numbers; it allocates nothing
+ *                a series is there, with zeros, from the moment that its cache is known
+ */
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
+import type { CacheMeters, Meter, Metering } from '../../engine/calls/meters.js'
+import type { Clock } from '../../engine/ports.js'
+
+/** Upper bounds in milliseconds, from a read of memory to beyond the time of a call. */
+const WORK_MS = [0.01, 0.05, 0.25, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 10_000]
+/** A consumer may be a day behind. */
+const AGE_MS = [1, 2.5, 5, 10, 25, 50, 100, 250, 1000, 2500, 10_000, 60_000, 600_000, 3_600_000,
+  86_400_000]
+
+export const HISTOGRAMS = {
+  millpond_put_duration_seconds: [
+    'from the call of a write of any kind in this process until its write concern, or its failure',
+    WORK_MS
+  ],
+  millpond_get_duration_seconds: ['calls of this process that read records by key', WORK_MS],
+  millpond_poll_duration_seconds: ['from a poll of a consumer here to its answer', WORK_MS],
+  millpond_cursor_commit_duration_seconds: ['commits of consumers of this process', WORK_MS],
+  millpond_answer_duration_seconds: [
+    'from the arrival of a request, or of a batch of writes, until this node has its answer',
+    WORK_MS
+  ],
+  millpond_flush_duration_seconds: ['the work of logging and publishing buffered writes', WORK_MS],
+  millpond_store_commit_duration_seconds: ['commits to the store', WORK_MS],
+  millpond_shard_move_seconds: ['how long it took to spill or hydrate a shard', WORK_MS],
+  millpond_replication_delay_seconds: [
+    "from the newest write in a peer's delta until its merge here, by two wall clocks",
+    AGE_MS
+  ],
+  millpond_delivery_age_seconds: [
+    'the age of a record when a consumer of this process is given it: since its event time, if ' +
+    'it has one, else since its write',
+    AGE_MS
+  ]
+} as const satisfies Readonly<Record<string, readonly [help: string, boundsMs: readonly number[]]>>
+type HistogramName = keyof typeof HISTOGRAMS
+
+const ANSWERED = ['write', 'get', 'poll'] as const
+export const SHARD_MOVES = ['shard-spilled', 'shard-hydrated'] as const
+
+class Buckets {
+  readonly #boundsMs: Float64Array
+  /** The last one is for all beyond the bounds. */
+  readonly #counts: Float64Array
+  #sumMs = 0
+
+  constructor (boundsMs: readonly number[]) {
+    this.#boundsMs = Float64Array.from([...boundsMs, Infinity])
+    this.#counts = new Float64Array(this.#boundsMs.length)
+  }
+
+  add (givenMs: number): void {
+    const tookMs = givenMs > 0 ? givenMs : 0
+    let at = 0
+    while (tookMs > (this.#boundsMs[at] as number)) at++
+    this.#counts[at] = (this.#counts[at] as number) + 1
+    this.#sumMs += tookMs
+  }
+
+  *lines (name: string, labels: string): Generator<string> {
+    let count = 0
+    for (const [at, boundMs] of this.#boundsMs.entries()) {
+      count += this.#counts[at] as number
+      const bound = boundMs === Infinity ? '+Inf' : boundMs / 1000
+      yield `${name}_bucket{${labels},le="${bound}"} ${count}`
+    }
+    yield `${name}_sum{${labels}} ${this.#sumMs / 1000}`
+    yield `${name}_count{${labels}} ${count}`
+  }
+}
+
+class BucketMeter implements Meter {
+  readonly #series: Buckets
+  readonly #clock: Clock
+
+  constructor (series: Buckets, clock: Clock) {
+    this.#series = series
+    this.#clock = clock
+  }
+
+  begin (): number {
+    return this.#clock.monotonicMs()
+  }
+
+  end (begunMs: number): void {
+    this.#series.add(this.#clock.monotonicMs() - begunMs)
+  }
+
+  async until<T> (begunMs: number, work: Promise<T>): Promise<T> {
+    try {
+      return await work
+    } finally {
+      this.end(begunMs)
+    }
+  }
+
+  add (tookMs: number): void {
+    this.#series.add(tookMs)
+  }
+}
+
+export interface MeteringListener {
+  readonly onCache: (cache: string) => void
+  readonly onDelivered: (cache: string, consumerGroup: string, records: number) => void
+}
+
+export class Histograms {
+  readonly #series = new Map<HistogramName, Map<string, Buckets>>()
+
+  /** @param labels their values are names of caches or our own words: none needs an escape */
+  of (name: HistogramName, labels: Readonly<Record<string, string>>): Buckets {
+    const key = Object.entries(labels).map(([label, value]) => `${label}="${value}"`).join()
+    const all = this.#series.get(name) ?? new Map<string, Buckets>()
+    const series = all.get(key) ?? new Buckets(HISTOGRAMS[name][1])
+    this.#series.set(name, all.set(key, series))
+    return series
+  }
+
+  /** The meters of one node or client, by its clock. */
+  metering (clock: Clock, { onCache, onDelivered }: MeteringListener): Metering {
+    const meter = (name: HistogramName, labels: Record<string, string>): Meter =>
+      new BucketMeter(this.of(name, labels), clock)
+    const answering = (
+      request: string
+    ): [unknown, Meter] => [request, meter('millpond_answer_duration_seconds', { request })]
+    const answers = new Map(ANSWERED.map(answering))
+    const [, other] = answering('other')
+    const caches = new Map<string, CacheMeters>()
+    const make = (cache: string): CacheMeters => {
+      const delays = this.of('millpond_replication_delay_seconds', { cache })
+      const ages = this.of('millpond_delivery_age_seconds', { cache })
+      for (const move of SHARD_MOVES) this.of('millpond_shard_move_seconds', { cache, move })
+      onCache(cache)
+      const meters: CacheMeters = {
+        put: meter('millpond_put_duration_seconds', { cache }),
+        get: meter('millpond_get_duration_seconds', { cache }),
+        poll: meter('millpond_poll_duration_seconds', { cache }),
+        flush: meter('millpond_flush_duration_seconds', { cache }),
+        storeCommit: meter('millpond_store_commit_duration_seconds', { cache }),
+        cursorCommit: meter('millpond_cursor_commit_duration_seconds', { cache }),
+        replicated: stamp => delays.add(clock.wallMs() - stamp / VERSION_UNITS_PER_MS),
+        delivered (consumerGroup, changes) {
+          const nowMs = clock.wallMs()
+          for (const { version } of changes) ages.add(nowMs - version / VERSION_UNITS_PER_MS)
+          onDelivered(cache, consumerGroup, changes.length)
+        }
+      }
+      caches.set(cache, meters)
+      return meters
+    }
+    return {
+      of: cache => caches.get(cache) ?? make(cache),
+      answering: request => answers.get((request as { op?: unknown } | null)?.op) ?? other
+    }
+  }
+
+  /** In Prometheus' text format. */
+  text (): string {
+    return Object.entries(HISTOGRAMS).flatMap(([name, [help]]) => [
+      `\n# HELP ${name} ${help}`,
+      `# TYPE ${name} histogram`,
+      ...[...this.#series.get(name as HistogramName) ?? []]
+        .flatMap(([labels, series]) => [...series.lines(name, labels)])
+    ]).join('\n') + '\n'
+  }
+}

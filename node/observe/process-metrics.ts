@@ -1,0 +1,113 @@
+/**
+ * The metrics of one node or client, from before it opens until after it has closed (SPEC H1).
+ *
+ *   createMetrics() --Wiring.metrics--> events and meters --it has opened--> its figures and health
+ *
+ *   invariants   scrapes that overlap share one status
+ *                counts go on when the program opens another node or client after the last
+ */
+import type { Metering } from '../../engine/calls/meters.js'
+import { assertKnown } from '../../engine/checks/known.js'
+import { describe } from '../../engine/checks/plain.js'
+import type { Clock } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
+import type { MillpondEvent } from '../events.js'
+import type { Shown } from './gauges.js'
+import { healthBy, vitalsOf, type Health, type Vitals } from './health.js'
+import { createMetricSet, type MetricSet } from './metrics.js'
+
+export interface MetricsOptions {
+  /**
+   * Whether the usual `process_*` and `nodejs_*` come too. A program that has them in a registry
+   * of its own says false. Default: true.
+   */
+  readonly processMetrics?: boolean
+  /**
+   * On a node: the shortest pause between two looks at the lag of consumer groups, in milliseconds,
+   * or 0 for no looks. A scrape begins a look, and later scrapes show it. Default: 10,000.
+   */
+  readonly lagEveryMs?: number
+}
+
+export interface Metrics {
+  /** All metrics as they are now, in Prometheus' text format. docs/operations.md lists them. */
+  text(): Promise<string>
+  /** The HTTP content type of that text. */
+  readonly contentType: string
+  /** As `health` of the node or client that has these metrics. */
+  health(): Health
+}
+
+const OPTIONS: ReadonlySet<string> = new Set<keyof MetricsOptions>(['processMetrics', 'lagEveryMs'])
+
+/**
+ * Metrics for one node or client at a time: give them to openNode or connect as `metrics`, in the
+ * second argument. They answer from now on. The first call loads prom-client.
+ * @throws TypeError on an option that cannot be
+ */
+export function createMetrics (options: MetricsOptions = {}): Metrics {
+  return new ProcessMetrics(options)
+}
+
+export class ProcessMetrics implements Metrics {
+  readonly contentType: string
+  readonly lagEveryMs: number
+  /** The figures of a command that are no part of a status. */
+  more: () => Partial<Shown> = () => ({})
+  readonly #set: MetricSet
+  #vitals: Vitals | undefined
+  #scrape: Promise<string> | undefined
+
+  constructor (options: MetricsOptions) {
+    assertKnown(options, OPTIONS, 'createMetrics')
+    const { processMetrics = true, lagEveryMs = intervals.monitorMs } = options
+    if (typeof processMetrics !== 'boolean') {
+      throw new TypeError(`processMetrics must be true or false, got ${describe(processMetrics)}`)
+    }
+    if (!Number.isSafeInteger(lagEveryMs) || lagEveryMs < 0) {
+      throw new TypeError(`lagEveryMs must be a whole number from 0, got ${describe(lagEveryMs)}`)
+    }
+    this.lagEveryMs = lagEveryMs
+    this.#set = createMetricSet(processMetrics)
+    this.contentType = this.#set.contentType
+  }
+
+  /** A node or client begins to open. @throws TypeError while another one has these metrics */
+  begin (clock: Clock): Metering {
+    if (this.#vitals?.isClosed() === false) {
+      throw new TypeError(
+        'metrics belong to a node or client that is open: call createMetrics() for each'
+      )
+    }
+    this.#vitals = undefined
+    return this.#set.metering(clock)
+  }
+
+  readonly onEvent = (event: MillpondEvent): void => this.#set.onEvent(event)
+
+  /** The node or client has opened. */
+  show (opened: object): void {
+    this.#vitals = vitalsOf.get(opened)
+  }
+
+  health (): Health {
+    return healthBy(this.#vitals)
+  }
+
+  text (): Promise<string> {
+    return this.#scrape ??= this.#text().finally(() => this.#scrape = undefined)
+  }
+
+  async #text (): Promise<string> {
+    const vitals = this.#vitals?.isClosed() === false ? this.#vitals : undefined
+    const shown = await vitals?.shown() ?? { consumers: [] }
+    const [isConnected, { isReady }] = [vitals?.isConnected() === true, this.health()]
+    return await this.#set.text({ ...shown, isConnected, isReady, ...this.more() })
+  }
+}
+
+/** @throws TypeError when createMetrics has not made them */
+export function checkMetrics (given: unknown): ProcessMetrics {
+  if (given instanceof ProcessMetrics) return given
+  throw new TypeError(`metrics must be what createMetrics() gives, got ${describe(given)}`)
+}

@@ -1,0 +1,105 @@
+/**
+ * Makes counters behave as Prometheus expects: each is there with 0 before it first counts, or
+ * `increase` would miss the first failure; and none goes down while its process lives (SPEC H3).
+ */
+import { PHASES } from '../../replication/membership/phase-names.js'
+import type { MillpondEvent } from '../events.js'
+import { COUNTERS, type Count, type CounterName } from './counters.js'
+import type { Shown } from './gauges.js'
+import { SHARD_MOVES } from './histograms.js'
+
+type ValueOf<T, L extends string> = Extract<MillpondEvent, { type: T }> extends
+  Record<L, infer V extends string> ? V : never
+
+/** The compiler refuses a list that lacks a value of the event. */
+const all = <V extends string>(values: Record<V, 0>): string[] => Object.keys(values)
+
+/**
+ * The values of the label beside `cache`. A counter that is not named here has no such label, or
+ * one whose values are open: a reason in words, a code, a consumer group.
+ */
+const VALUES: { readonly [name in CounterName]?: readonly string[] } = {
+  millpond_members_left_total: all<ValueOf<'member-left', 'why'>>({
+    goodbye: 0,
+    silent: 0,
+    replaced: 0
+  }),
+  millpond_conflicts_total: ['name-taken', 'name-lost', 'config-conflict', 'own-incarnation'],
+  millpond_group_phases_total: PHASES,
+  millpond_upkeep_failures_total: all<ValueOf<'upkeep-failed', 'work'>>({
+    expiry: 0,
+    tombstones: 0,
+    roster: 0,
+    groups: 0,
+    incarnations: 0
+  }),
+  millpond_shard_moves_total: SHARD_MOVES,
+  millpond_shard_move_entries_total: SHARD_MOVES,
+  millpond_shard_uses_total: ['hit', 'miss'],
+  millpond_tombstones_collected_total: ['yes', 'no'],
+  millpond_consumers_ended_total: all<ValueOf<'consumer-ended', 'why'>>({
+    stopped: 0,
+    idle: 0,
+    stalled: 0,
+    closed: 0,
+    error: 0
+  }),
+  millpond_consumer_reset_shards_total: all<ValueOf<'consumer-reset', 'why'>>({
+    floor: 0,
+    patience: 0,
+    group: 0
+  }),
+  millpond_change_failures_total: all<ValueOf<'handler-threw', 'outcome'>>({
+    retry: 0,
+    'dead-letter': 0,
+    stop: 0
+  })
+}
+
+/** @param cache the counters of this cache; default: those that are of no cache */
+export function beginAtZero (count: Count, cache?: string): void {
+  for (const name of Object.keys(COUNTERS) as CounterName[]) {
+    const labels: readonly string[] = COUNTERS[name][1]
+    if (labels.includes('cache') !== (cache !== undefined)) continue
+    const known = cache === undefined ? {} : { cache }
+    const other = labels.find(label => label !== 'cache')
+    if (other === undefined) count(name, known, 0)
+    else for (const value of VALUES[name] ?? []) count(name, { ...known, [other]: value }, 0)
+  }
+}
+
+/** Counts by how much the sums in a status have grown since the last scrape. */
+export class StatusTotals {
+  readonly #count: Count
+  /** At most one for each placement group, and three for each cache. */
+  readonly #last = new Map<string, number>()
+
+  constructor (count: Count) {
+    this.#count = count
+  }
+
+  follow ({ caches = {} }: Shown): void {
+    for (const [cache, { fetchedBytes, held, residency }] of Object.entries(caches)) {
+      this.#grown('millpond_fetched_bytes_total', { cache }, fetchedBytes)
+      // One by one: their sum falls when a placement group moves away.
+      for (const { group, sequence } of held) {
+        this.#grown('millpond_published_batches_total', { cache }, sequence, group)
+      }
+      if (residency === undefined) continue
+      this.#grown('millpond_shard_uses_total', { cache, outcome: 'hit' }, residency.hits)
+      this.#grown('millpond_shard_uses_total', { cache, outcome: 'miss' }, residency.misses)
+    }
+  }
+
+  #grown (name: CounterName, labels: Record<string, string>, value: number, part = 0): void {
+    const key = [name, ...Object.values(labels), part].join(' ')
+    const last = this.#last.get(key) ?? 0
+    this.#count(name, labels, value < last ? value : value - last)
+    this.#last.set(key, value)
+  }
+
+  /** The next status is of another life. */
+  forget (): void {
+    this.#last.clear()
+  }
+}
