@@ -8,6 +8,7 @@ import { engineTable } from './engine/engine-table.js'
 import { formTable, runForm } from './form/form.js'
 import { growthTable, runGrowth } from './growth/growth.js'
 import { targetsTable } from './measure.js'
+import { metricsTable, runMetrics } from './metrics/metrics.js'
 import { pipelineTable, runPipeline } from './pipeline/pipeline.js'
 import { runStorage, storageTable } from './storage/storage.js'
 import { runTurns, turnsTable } from './turns/turns.js'
@@ -38,6 +39,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
   growth: async ({ quick, only }) => {
     const report = await runGrowth(quick, only)
     return { report, text: growthTable(report) }
+  },
+  metrics: async ({ quick }) => {
+    const report = await runMetrics(quick)
+    return { report, text: metricsTable(report) }
   },
   pipeline: async options => {
     const report = await runPipeline({
