@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url'
 const EXTRA_DIRECTORIES = ['/usr/sbin', '/usr/local/sbin', '/usr/local/bin', '/opt/homebrew/bin']
 const EXTENSION = process.platform === 'win32' ? '.exe' : ''
 /** Debian's package of a program, where it has another name. */
-const PACKAGES = { postgres: 'postgresql' }
+const PACKAGES = { postgres: 'postgresql', promtool: 'prometheus' }
 /** Debian has a folder there for each version, and puts none of them on the PATH. */
 const POSTGRES = '/usr/lib/postgresql'
 /** By the name of the program. */
@@ -19,7 +19,8 @@ const ELSEWHERE = {
   'nats-server':
     'macOS: brew install nats-server; others: https://github.com/nats-io/nats-server/releases',
   'redis-server': 'macOS: brew install redis',
-  postgres: 'macOS: brew install postgresql'
+  postgres: 'macOS: brew install postgresql',
+  promtool: 'macOS: brew install prometheus'
 }
 
 function find (name) {
