@@ -5,8 +5,8 @@ import { ROLES } from '../../replication/messages/permissions.js'
 import { EXIT } from '../failure.js'
 import { durability, indexes, positiveNumber, wholeNumber } from '../flags.js'
 import { writeText } from '../output.js'
-import { cacheOption, lagEveryOption, logLevelOption, memoryOption, metricsHostOption, metricsPortOption, typedFlags, withSources,
-  type Command } from '../shared-options.js'
+import { cacheOption, lagEveryOption, logLevelOption, memoryOption, metricsHostOption,
+  metricsPortOption, typedFlags, withSources, type Command } from '../shared-options.js'
 import { observationOf, textOfSettings } from './command-settings.js'
 import { withContextVerbs } from './context-verbs.js'
 import { unusedVariables } from './environment.js'

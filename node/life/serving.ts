@@ -48,7 +48,10 @@ export class Serving {
       monotonic: ports.clock,
       limits
     })
-    const take = taking(this.#context.tracing, batch => this.#measured(WRITES, () => this.#takeInTurn(writes, batch)))
+    const take = taking(
+      this.#context.tracing,
+      batch => this.#measured(WRITES, () => this.#takeInTurn(writes, batch)) as Promise<unknown>
+    )
     const answer = (request: unknown, sender: string): unknown =>
       this.#measured(request, () => this.#inTurn(request, sender))
     this.#subscriptions = [

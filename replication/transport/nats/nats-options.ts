@@ -116,6 +116,15 @@ export function clientOptions (
   }
 }
 
+/** The largest message that the server takes, and whether everything can travel in such ones. */
+export function messageRoom (
+  { info }: { readonly info?: { readonly max_payload: number } },
+  { limits: { maxPartBytes, minMessageBytes } }: NatsOptions
+): { readonly maxBytes: number, readonly isEnough: boolean } {
+  const maxBytes = Math.min(maxPartBytes, info?.max_payload ?? maxPartBytes)
+  return { maxBytes, isEnough: maxBytes >= minMessageBytes }
+}
+
 const EXAMPLE = 'nats://127.0.0.1:4222'
 
 /** The servers asked for. An error quotes a refused server without the secrets it may hold. */

@@ -13,8 +13,9 @@
  *   A client closed while it looks up a server still connects, and stays connected: that attempt is
  *     made to fail.
  */
-import { connect, createInbox, DebugEvents, ErrorCode, Events, headers, NatsError, nkeyAuthenticator,
-  type ConnectionOptions, type Msg, type NatsConnection, type PublishOptions } from 'nats'
+import { connect, createInbox, DebugEvents, ErrorCode, Events, headers, NatsError,
+  nkeyAuthenticator, type ConnectionOptions, type Msg, type NatsConnection,
+  type PublishOptions } from 'nats'
 import { NodeTransport } from 'nats/lib/src/node_transport.js'
 import { ClosedError, ConnectionError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
@@ -24,7 +25,7 @@ import { patchClient } from './client-patches.js'
 import { assertCredentials, type NatsCredentials } from './credentials.js'
 import { Dials } from './dials.js'
 import { Flushes } from './flushes.js'
-import { checkNatsOptions, clientOptions, type NatsOptions } from './nats-options.js'
+import { checkNatsOptions, clientOptions, messageRoom, type NatsOptions } from './nats-options.js'
 import { RefusedSubscriptions } from './refused-subscriptions.js'
 import { settledWithin } from '../../../engine/base/settled-within.js'
 import { assertMessage } from '../message-checks.js'
@@ -85,15 +86,6 @@ export async function connectNats (options: NatsOptions): Promise<Transport> {
 /** Reads the files of a login, and dials nothing. @throws ConfigError naming the setting */
 export function assertNatsFiles (credentials: NatsCredentials): void {
   assertCredentials(credentials, nkeyAuthenticator)
-}
-
-/** The largest message that the server takes, and whether everything can travel in such ones. */
-function messageRoom (
-  { info }: NatsConnection,
-  { limits: { maxPartBytes, minMessageBytes } }: NatsOptions
-): { readonly maxBytes: number, readonly isEnough: boolean } {
-  const maxBytes = Math.min(maxPartBytes, info?.max_payload ?? maxPartBytes)
-  return { maxBytes, isEnough: maxBytes >= minMessageBytes }
 }
 
 const LOGIN_ERRORS: readonly string[] = [ErrorCode.AuthorizationViolation,
