@@ -15,7 +15,7 @@ const ROOMS = {
   node: ['observe', 'guards', 'cache', 'tracing', 'replica', 'life'],
   connectors: ['common', 'files', 'streams', 'mapping', 'databases', 'requests'],
   chaos: ['network', 'machines', 'crew', 'work', 'groups', 'faults', 'report', 'scenarios'],
-  cli: ['settings', 'status', 'demo', 'commands']
+  cli: ['terminal', 'settings', 'status', 'demo', 'commands']
 }
 /** The entries of the package: each names what it exports from the layers. */
 const ENTRIES = ['index.ts', 'adapters.ts']

@@ -13,16 +13,16 @@ import { readVersion } from '../node/observe/version.js'
 import type { ChaosFlags } from './commands/chaos.js'
 import type { ConsumeFlags } from './commands/consume.js'
 import type { DemoFlags } from './commands/demo.js'
-import { runDump, type DumpFlags } from './commands/dump.js'
-import { runExport, type ExportFlags } from './commands/export.js'
+import { runDump, type DumpFlags } from './commands/files/dump.js'
+import { runExport, type ExportFlags } from './commands/files/export.js'
 import { runForget } from './commands/forget.js'
 import { runForgetGroup } from './commands/groups/forget-group.js'
-import { runGet } from './commands/get.js'
+import { runGet } from './commands/records/get.js'
 import { withGroupVerbs } from './commands/groups/group-verbs.js'
-import { runImport, type ImportFlags } from './commands/import.js'
-import type { IngestFlags } from './commands/ingest.js'
+import { runImport, type ImportFlags } from './commands/files/import.js'
+import type { IngestFlags } from './commands/files/ingest.js'
 import { runStatus, type StatusFlags } from './commands/status.js'
-import { withStoreVerbs } from './commands/store-verbs.js'
+import { withStoreVerbs } from './commands/store/store-verbs.js'
 import { withSettingsCommands } from './settings/commands.js'
 import type { CacheFlags, ClusterFlags } from './cluster.js'
 import { EXIT } from './failure.js'
@@ -124,7 +124,7 @@ function createProgram (end: (status: number) => void): Command {
     .addOption(ifForgottenOption())
     .option('--strict', 'stop at the first row that cannot be used, with exit status 1')
     .action(async (file: string, flags: IngestFlags) => {
-      const { runIngest } = await import('./commands/ingest.js')
+      const { runIngest } = await import('./commands/files/ingest.js')
       end(await runIngest(file, flags))
     })
 

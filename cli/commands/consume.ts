@@ -14,7 +14,7 @@ import { observe, type ObservationFlags } from '../observation.js'
 import { jsonFields } from '../../connectors/files/json-fields.js'
 import { LineWriter } from '../output.js'
 import { atRate } from '../rate.js'
-import { whenReaderGone } from '../reader-gone.js'
+import { whenReaderGone } from '../terminal/reader-gone.js'
 import { aborted, onInterrupt } from '../signals.js'
 
 export interface ConsumeFlags extends CacheFlags, ObservationFlags {

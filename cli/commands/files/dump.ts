@@ -6,15 +6,15 @@
  * with the cache.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { CacheRecord } from '../../node/cache/cache-schema.js'
-import type { MillpondClient } from '../../node/client.js'
-import { ConfigError, UnavailableError } from '../../engine/errors.js'
-import { intervals, namedNodePatienceMs } from '../../engine/timing.js'
-import { withClient, type CacheFlags } from '../cluster.js'
-import { EXIT } from '../failure.js'
-import { jsonFields } from '../../connectors/files/json-fields.js'
-import { askMembers } from '../members.js'
-import { sortByKey, writeNdjson } from '../output.js'
+import type { CacheRecord } from '../../../node/cache/cache-schema.js'
+import type { MillpondClient } from '../../../node/client.js'
+import { ConfigError, UnavailableError } from '../../../engine/errors.js'
+import { intervals, namedNodePatienceMs } from '../../../engine/timing.js'
+import { withClient, type CacheFlags } from '../../cluster.js'
+import { EXIT } from '../../failure.js'
+import { jsonFields } from '../../../connectors/files/json-fields.js'
+import { askMembers } from '../../members.js'
+import { sortByKey, writeNdjson } from '../../output.js'
 
 export interface DumpFlags extends CacheFlags {
   readonly node?: string

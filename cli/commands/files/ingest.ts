@@ -13,21 +13,21 @@
  *   a write may take                lose row after row
  *   no row could be used            exit status 1
  */
-import { asError, messageOf } from '../../engine/base/thrown.js'
-import { BusyError, ConfigError, MillpondError } from '../../engine/errors.js'
-import { limits } from '../../engine/limits.js'
-import { ingestTimeoutMs } from '../../engine/timing.js'
-import type { Cache } from '../../node/cache/cache.js'
-import type { IfForgotten } from '../../node/cache/dating.js'
-import type { MillpondClient } from '../../node/client.js'
-import { textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
-import { withClient, type CacheFlags } from '../cluster.js'
-import { readEvents, type EventFlags, type LineEvent } from '../event-source.js'
-import { CommandError, EXIT } from '../failure.js'
-import { askMembers } from '../members.js'
-import { writeNdjson } from '../output.js'
-import { startProgress } from '../progress.js'
-import { onInterrupt } from '../signals.js'
+import { asError, messageOf } from '../../../engine/base/thrown.js'
+import { BusyError, ConfigError, MillpondError } from '../../../engine/errors.js'
+import { limits } from '../../../engine/limits.js'
+import { ingestTimeoutMs } from '../../../engine/timing.js'
+import type { Cache } from '../../../node/cache/cache.js'
+import type { IfForgotten } from '../../../node/cache/dating.js'
+import type { MillpondClient } from '../../../node/client.js'
+import { textOf, type WriteConcern } from '../../../replication/deltas/write-concern.js'
+import { withClient, type CacheFlags } from '../../cluster.js'
+import { readEvents, type EventFlags, type LineEvent } from '../../event-source.js'
+import { CommandError, EXIT } from '../../failure.js'
+import { askMembers } from '../../members.js'
+import { writeNdjson } from '../../output.js'
+import { startProgress } from '../../terminal/progress.js'
+import { onInterrupt } from '../../signals.js'
 
 export interface IngestFlags extends CacheFlags, EventFlags {
   readonly key: string

@@ -1,7 +1,7 @@
 /** The commands below `millpond store`, and their flags. Their work is loaded when one runs. */
-import { describe } from '../../engine/checks/plain.js'
-import { ConfigError } from '../../engine/errors.js'
-import type { Command } from '../shared-options.js'
+import { describe } from '../../../engine/checks/plain.js'
+import { ConfigError } from '../../../engine/errors.js'
+import type { Command } from '../../shared-options.js'
 import type { StoreFlags, StoreVerb } from './store.js'
 
 export function withStoreVerbs (store: Command, end: (status: number) => void): void {

@@ -2,15 +2,15 @@
  * `millpond import FILE`: merges an export into a cache (docs/export.md). Status 1 says that not
  * all of it is there: the import broke off, or parts were left out.
  */
-import { readExport } from '../../connectors/files/export-lines.js'
-import { messageOf } from '../../engine/base/thrown.js'
-import { ConfigError } from '../../engine/errors.js'
-import type { IfForgotten } from '../../node/cache/dating.js'
-import { withClient, type CacheFlags } from '../cluster.js'
-import { CommandError, EXIT } from '../failure.js'
-import { writeNdjson } from '../output.js'
-import { startProgress } from '../progress.js'
-import { onInterrupt } from '../signals.js'
+import { readExport } from '../../../connectors/files/export-lines.js'
+import { messageOf } from '../../../engine/base/thrown.js'
+import { ConfigError } from '../../../engine/errors.js'
+import type { IfForgotten } from '../../../node/cache/dating.js'
+import { withClient, type CacheFlags } from '../../cluster.js'
+import { CommandError, EXIT } from '../../failure.js'
+import { writeNdjson } from '../../output.js'
+import { startProgress } from '../../terminal/progress.js'
+import { onInterrupt } from '../../signals.js'
 
 export interface ImportFlags extends CacheFlags {
   readonly after?: string

@@ -8,7 +8,7 @@
  */
 import { spawn } from 'node:child_process'
 import { fstatSync } from 'node:fs'
-import { intervals } from '../engine/timing.js'
+import { intervals } from '../../engine/timing.js'
 
 /** @returns stops watching */
 export function whenReaderGone (call: () => void): () => void {
