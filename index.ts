@@ -53,6 +53,7 @@ export type { NearCache, NearOptions } from './pubsub/views/near-cache.js'
 export type { QueryResult, QueryWithinOptions } from './pubsub/views/query-within.js'
 export type { WatchOptions } from './pubsub/views/watch.js'
 export type { ListedGroup } from './pubsub/admin/list-groups.js'
+export type { FieldVersion, FieldVersions } from './pubsub/views/field-versions.js'
 export type { ExportOptions } from './pubsub/portable/export.js'
 export type { Exported, ExportedClaim, ExportedEntry, ExportEnd,
   ExportHead } from './pubsub/portable/exported.js'

@@ -3,13 +3,10 @@
  * snapshot: a record is whole, and as it was when its page was read.
  */
 import type { CallOptions } from '../../engine/calls/call.js'
-import { EnvelopeError } from '../../engine/errors.js'
-import type { Limits } from '../../engine/limits.js'
-import { decodeEntry } from '../../engine/record/entry-bytes.js'
-import type { Entry } from '../../engine/record/entry.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ReadContext } from '../context.js'
-import type { Asked, ReadReply } from '../requests/request-protocol.js'
+import type { Asked } from '../requests/request-protocol.js'
+import { entriesSent } from '../requests/sent-entries.js'
 import { EXPORT_FORM, exportedOf, type Exported } from './exported.js'
 
 /** `timeoutMs` is for each page. */
@@ -68,16 +65,4 @@ export async function* exportAll (
     resets: groups.filter((_, place) => resets.has(place)),
     ...deletedUntil > 0 ? { deletedUntil } : {}
   }
-}
-
-/** @throws EnvelopeError */
-export function entriesSent (
-  sent: ReadReply<'export'>['records'][number][1],
-  limits: Limits
-): Entry[] {
-  return sent.map(([of, clock, bytes]) => {
-    const entry = decodeEntry(bytes, { of, clock }, limits)
-    if (entry === null) throw new EnvelopeError('content', 'an exported entry cannot be read')
-    return entry
-  })
 }

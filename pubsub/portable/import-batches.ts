@@ -13,7 +13,7 @@ import { questionsOf } from '../../replication/messages/shard-lists.js'
 import type { NamedCursor } from '../../storage/committed-cursors.js'
 import type { ReadContext } from '../context.js'
 import type { Asked, ReadReply } from '../requests/request-protocol.js'
-import { entriesSent } from './export.js'
+import { entriesSent } from '../requests/sent-entries.js'
 import type { ImportLog } from './import-log.js'
 import { StandingRecord, type DroppedVersions, type OnLeftOut } from './standing-record.js'
 

@@ -1,4 +1,5 @@
 /** The reads that a service without replicas needs beyond `get` and `query` (docs/reading.md). */
+import { checkKey } from '../../../engine/base/values.js'
 import { CALL_OPTIONS, checkCall, checkCallOptions, NONE,
   type CallOptions } from '../../../engine/calls/call.js'
 import { assertKnown, readOptions } from '../../../engine/checks/known.js'
@@ -8,6 +9,7 @@ import type { ConsumerContext } from '../../../pubsub/context.js'
 import { checkTexts } from '../../../pubsub/cursors/from.js'
 import { checkKeys } from '../../../pubsub/requests/ask/get-many.js'
 import { checkPageLimit } from '../../../pubsub/requests/ask/query-records.js'
+import { readFieldVersions, type FieldVersions } from '../../../pubsub/views/field-versions.js'
 import { NearCache, type NearOptions } from '../../../pubsub/views/near-cache.js'
 import { queryWithin, type QueryResult,
   type QueryWithinOptions } from '../../../pubsub/views/query-within.js'
@@ -51,6 +53,20 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
   near (options: NearOptions = {}): NearCache<RecordOf<S>> {
     this.assertOpen()
     return new NearCache(this.#readers, options, this.#versionAt, this.closing.signal)
+  }
+
+  /**
+   * The fields of a record as `{ value, kind, version, expires? }`, or undefined where there is no
+   * record. Times are microseconds since 1970; the clock of this process says what has expired. It
+   * is for finding out why a write lost: the holder flushes the shard for it, and loads a cold one.
+   * @throws as `get`
+   */
+  versionsOf (key: string, options: CallOptions = NONE): Promise<FieldVersions | undefined> {
+    this.assertOpen()
+    checkCallOptions(options, 'versionsOf')
+    const readers = this.#readers
+    const versions = readFieldVersions(readers, checkKey(key, readers.limits), options)
+    return turnsOf(readers.ports).atEnd(versions)
   }
 
   /**

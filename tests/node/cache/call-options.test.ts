@@ -12,6 +12,7 @@ const CALLS: ReadonlyArray<
   ['get', (cache, options) => cache.get('k', options)],
   ['getMany', (cache, options) => cache.getMany(['k', 'l'], options)],
   ['has', (cache, options) => cache.has('k', options)],
+  ['versionsOf', (cache, options) => cache.versionsOf('k', options)],
   ['hasElement', (cache, options) => cache.hasElement('k', 's', 1, options)],
   ['update', (cache, options) => cache.update('k', () => ({ n: 2 }), options)],
   ['scan', (cache, options) => cache.scan(options).next()],

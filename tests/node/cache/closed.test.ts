@@ -7,6 +7,7 @@ const CALLS: ReadonlyArray<readonly [title: string, call: (cache: Cache) => unkn
   ['get', cache => cache.get('k')],
   ['getMany', cache => cache.getMany(['k'])],
   ['has', cache => cache.has('k')],
+  ['versionsOf', cache => cache.versionsOf('k')],
   ['hasElement', cache => cache.hasElement('k', 's', 1)],
   ['update', cache => cache.update('k', () => ({ n: 2 }))],
   ['scan', cache => cache.scan()],

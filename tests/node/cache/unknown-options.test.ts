@@ -10,6 +10,7 @@ const CALLS: ReadonlyArray<readonly [title: string, call: (cache: Cache) => unkn
   ['get', cache => cache.get('k', odd)],
   ['getMany', cache => cache.getMany(['k'], odd)],
   ['has', cache => cache.has('k', odd)],
+  ['versionsOf', cache => cache.versionsOf('k', odd)],
   ['hasElement', cache => cache.hasElement('k', 's', 1, odd)],
   ['put', cache => cache.put('k', { n: 1 }, odd)],
   ['putMany', cache => cache.putMany([['k', { n: 1 }]], odd)],

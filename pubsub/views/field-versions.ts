@@ -1,0 +1,70 @@
+/**
+ * The fields of a record, each with the version that decides against other writes (SPEC I8). It
+ * answers why a write had no effect. A holder is asked as by an import, so a node of an earlier
+ * release answers too (ADR 72).
+ */
+import type { Value } from '../../engine/base/values.js'
+import type { CallOptions } from '../../engine/calls/call.js'
+import { EnvelopeError } from '../../engine/errors.js'
+import type { FieldKind } from '../../engine/fields/kinds.js'
+import type { Entry } from '../../engine/record/entry.js'
+import { fieldsOf, kindIn } from '../../engine/record/reading.js'
+import { admit, entriesOf, fieldsClaimed, UNHEARD, type Index } from '../../engine/record/record.js'
+import type { ReadContext } from '../context.js'
+import { entriesSent } from '../requests/sent-entries.js'
+
+/** Times are microseconds since 1970. */
+export interface FieldVersion {
+  readonly value: Value
+  readonly kind: FieldKind
+  /** The event time of a register, or when it was written; of other kinds, the latest change. */
+  readonly version: number
+  /** Of a register that was written with `ttlMs`. */
+  readonly expires?: number
+}
+
+export type FieldVersions = { readonly [field: string]: FieldVersion }
+
+/** @throws UnavailableError or TimeoutError when no holder answers, AbortedError */
+export async function readFieldVersions (
+  { router, requests, limits, ports }: ReadContext,
+  key: string,
+  options: CallOptions
+): Promise<FieldVersions | undefined> {
+  const call = requests.begin(options)
+  if (router.isUnheard) await requests.heard(router, call)
+  const { cache, topology } = router
+  const asked = { cache, shape: topology.shape, keys: [key] }
+  const [found] = await requests.askHolder(
+    router,
+    topology.groupOfKey(key),
+    'standing',
+    asked,
+    call
+  )
+  if (found === undefined) throw new EnvelopeError('shape', 'a record was answered with nothing')
+  const index: Index = new Map()
+  for (const entry of entriesSent(found.entries, limits)) admit(index, entry, UNHEARD)
+  const head = index.get(key)
+  return head && versionsIn(head, ports.clock.wallMs() * 1000)
+}
+
+function versionsIn (head: Entry, now: number): FieldVersions | undefined {
+  const fields = fieldsOf(head, now)
+  if (fields === undefined) return undefined
+  const [registers, claimed] = [new Map<string, Entry>(), new Map<string, number>()]
+  for (const entry of entriesOf(head)) {
+    for (const name of entry.shape.names.slice(0, entry.shape.set)) registers.set(name, entry)
+    for (const name of fieldsClaimed(entry)) {
+      claimed.set(name, Math.max(entry.version, claimed.get(name) ?? 0))
+    }
+  }
+  return Object.fromEntries(
+    Object.entries(fields).map(([name, value]): [string, FieldVersion] => {
+      const kind = kindIn(head, name, now) ?? 'register'
+      const entry = kind === 'register' ? registers.get(name) : undefined
+      const [version, expires] = [entry?.version ?? claimed.get(name) ?? 0, entry?.extra?.expires]
+      return [name, { value, kind, version, ...expires && { expires } }]
+    })
+  )
+}
