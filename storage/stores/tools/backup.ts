@@ -10,7 +10,7 @@ import { closeSync, existsSync, fsyncSync, openSync, readdirSync, renameSync,
 import { basename, dirname, join, resolve } from 'node:path'
 import type { Limits } from '../../../engine/limits.js'
 import { makePrivateFolder } from '../files/modes.js'
-import { copyStoreFiles } from './copy-files.js'
+import { copyStoreFiles, type BeginStep } from './copy-files.js'
 import { advising, assertStoreIsThere, withLockedStore, withScratchFolder } from './tool-file.js'
 import { findDamage, orUnreadable, type StoreDamage } from './verify.js'
 
@@ -27,14 +27,16 @@ export interface BackedUpStore extends StoreDamage {
 export function backUpStores (
   paths: readonly string[],
   to: string,
-  limits: Limits
+  limits: Limits,
+  begin?: BeginStep
 ): Map<string, BackedUpStore> {
   const target = resolve(to)
   return advising(`make the backup ${target}`, () => {
     if (existsSync(target)) throw new Error('it exists already. Name a new directory with --to')
     makePrivateFolder(dirname(target))
     return withScratchFolder(`${target}.partial-`, folder => {
-      const copies = new Map(paths.map(path => [path, backUp(path, folder, limits)]))
+      const copies = new Map(paths.map(path => [path, backUp(path, folder, limits, begin)]))
+      begin?.('writing to the disk')
       for (const name of [...readdirSync(folder), '.']) syncPath(join(folder, name))
       renameSync(folder, target)
       syncPath(dirname(target))
@@ -43,14 +45,14 @@ export function backUpStores (
   })
 }
 
-function backUp (path: string, folder: string, limits: Limits): BackedUpStore {
+function backUp (path: string, folder: string, limits: Limits, begin?: BeginStep): BackedUpStore {
   return advising(`copy the store ${path} to ${dirname(folder)}`, () => {
     const copy = join(folder, basename(path))
     assertStoreIsThere(path)
-    copyStoreFiles(path, copy, limits)
+    copyStoreFiles(path, copy, limits, undefined, begin)
     const damage = orUnreadable(() =>
       withLockedStore(copy, file => {
-        const found = findDamage(file, limits)
+        const found = findDamage(file, limits, begin)
         if (found.damaged === 0) file.db.pragma('wal_checkpoint(TRUNCATE)') // a close hides errors
         return found
       })

@@ -14,6 +14,8 @@ import { countPlaces, deltaAt, encodeCommit, type CommitRow } from '../commits/c
 import { tightenModes } from '../files/modes.js'
 import { removeTrail } from '../files/page-trail.js'
 import { bytesOfLog } from '../sqlite-file.js'
+import type { BeginStep } from './copy-files.js'
+import { countingRows } from './steps.js'
 import { livePlaces, readFoldedNumbers } from './stored-rows.js'
 import { advising, withLockedStore, type ToolFile } from './tool-file.js'
 import { findDamage, orUnreadable, type StoreDamage } from './verify.js'
@@ -25,26 +27,30 @@ export interface CompactedStore extends StoreDamage {
 }
 
 /** @throws StoreError while its node runs, or for lack of room; no live row has changed then */
-export function compactStore (path: string, limits: Limits): CompactedStore {
+export function compactStore (path: string, limits: Limits, begin?: BeginStep): CompactedStore {
   const bytes = (): number =>
     (statSync(path, { throwIfNoEntry: false })?.size ?? 0) + bytesOfLog(path)
   return advising(`compact the store ${path}`, () => {
     const bytesBefore = bytes()
-    const damage = orUnreadable(() => withLockedStore(path, file => compactIfSound(file, limits)))
+    const damage = orUnreadable(() =>
+      withLockedStore(path, file => compactIfSound(file, limits, begin))
+    )
     return { ...damage, bytesBefore, bytesAfter: bytes() }
   })
 }
 
-function compactIfSound (file: ToolFile, limits: Limits): StoreDamage {
+function compactIfSound (file: ToolFile, limits: Limits, begin?: BeginStep): StoreDamage {
   const { db, path } = file
-  const damage = findDamage(file, limits)
+  const damage = findDamage(file, limits, begin)
   if (damage.damaged > 0) return damage
   removeTrail(path)
   tightenModes(path)
   db.pragma('synchronous = NORMAL') // each checkpoint has its fsyncs
   db.pragma('temp_store = FILE')
+  begin?.('dropping dead blocks')
   dropDeadBlocks(file)
-  dropDeadDeltas(file)
+  dropDeadDeltas(file, countingRows(file, 'commits', 'thinning commits', begin))
+  begin?.('rewriting the file')
   db.pragma('wal_checkpoint(TRUNCATE)')
   db.exec('VACUUM')
   db.pragma('wal_checkpoint(TRUNCATE)')
@@ -65,7 +71,7 @@ function dropDeadBlocks ({ db }: ToolFile): void {
 }
 
 /** A live delta keeps its number, its checksum and the id of its row. */
-function dropDeadDeltas (file: ToolFile): void {
+function dropDeadDeltas (file: ToolFile, count: () => void): void {
   const { db } = file
   const folded = readFoldedNumbers(file)
   const next = db.prepare<[number], CommitRow>(
@@ -74,6 +80,7 @@ function dropDeadDeltas (file: ToolFile): void {
   const drop = db.prepare('DELETE FROM commits WHERE id = ?')
   const replace = db.prepare('UPDATE commits SET places = ?, data = ? WHERE id = ?')
   for (let row = next.get(-1); row !== undefined; row = next.get(row.id)) {
+    count()
     const { id, places, data } = row
     const live = livePlaces(places, folded)
     if (live.length === 0) drop.run(id)

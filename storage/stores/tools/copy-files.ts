@@ -18,6 +18,13 @@ import { readLogFrames, readLogHead, type LogHead } from '../files/log-frames.js
 import { privateFile } from '../files/modes.js'
 import { PageTrail } from '../files/page-trail.js'
 
+/**
+ * Begins a step of a `store` command, and ends the one before it.
+ * @param total undefined where it is not known, as for one statement of SQLite
+ * @returns takes how many are done by now
+ */
+export type BeginStep = (step: string, total?: number) => (done: number) => void
+
 type FileStretch = [from: number, end: number]
 
 interface FileMoment {
@@ -28,13 +35,15 @@ interface FileMoment {
 
 /**
  * @param onPages is called in each pass, between the pages and the log: tests write there
+ * @param begin is told of each pass over all pages
  * @throws StoreError when no pass came through; errors of the file system
  */
 export function copyStoreFiles (
   from: string,
   to: string,
   limits: Limits,
-  onPages = (): void => {}
+  onPages = (): void => {},
+  begin?: BeginStep
 ): void {
   const copyBeside = (ending: string, bytes: number): void => {
     rmSync(to + ending, { force: true })
@@ -51,7 +60,8 @@ export function copyStoreFiles (
     for (let passes = 0, whole = 0; passes < limits.maxCopyPasses; passes++) {
       if (changed === undefined && ++whole > limits.maxWholeCopies) break
       const { size } = statSync(from)
-      copyRanges(from, to, changed ?? [[0, size]], limits)
+      const tell = changed === undefined ? begin?.('copying bytes', size) : undefined
+      copyRanges(from, to, changed ?? [[0, size]], limits, tell)
       truncateSync(to, size)
       onPages()
       copyBeside('-wal', readLogFrames(from)?.bytes ?? 0)
@@ -100,7 +110,8 @@ function copyRanges (
   from: string,
   to: string,
   ranges: readonly FileStretch[],
-  limits: Limits
+  limits: Limits,
+  onPosition?: (bytes: number) => void
 ): void {
   const room = Buffer.allocUnsafeSlow(limits.maxCommitBytes)
   let unsynced = 0
@@ -113,6 +124,7 @@ function copyRanges (
         const bytes = readSync(source, room, 0, Math.min(room.length, end - at), at)
         if (bytes === 0) break
         at += writeSync(target, room, 0, bytes, at)
+        onPosition?.(at)
         unsynced += bytes
         if (unsynced < limits.maxUnsyncedCopyBytes) continue
         fdatasyncSync(target)

@@ -3,6 +3,7 @@ import { statSync } from 'node:fs'
 import type { Limits } from '../../../engine/limits.js'
 import { weighPlaces, wholePlaces } from '../commits/commit-row.js'
 import { bytesOfLog } from '../sqlite-file.js'
+import type { BeginStep } from './copy-files.js'
 import { bytesOrNone, namedBlocks, readFoldedNumbers, rowsOfQuery } from './stored-rows.js'
 import { advising, pragmaNumber, withUnchangedStore, type ToolFile } from './tool-file.js'
 
@@ -23,8 +24,9 @@ export interface StoreSizes extends Record<typeof STORE_PARTS[number], StoredAmo
 }
 
 /** @throws StoreError */
-export function inspectStore (path: string, limits: Limits): StoreSizes {
+export function inspectStore (path: string, limits: Limits, begin?: BeginStep): StoreSizes {
   const sizesOf = (file: ToolFile): StoreSizes => {
+    begin?.('weighing')
     const free = pragmaNumber(file.db, 'freelist_count')
     return {
       schemaVersion: pragmaNumber(file.db, 'user_version'),
@@ -38,7 +40,10 @@ export function inspectStore (path: string, limits: Limits): StoreSizes {
       ...weighDeltas(file, limits)
     }
   }
-  return advising(`inspect the store ${path}`, () => withUnchangedStore(path, limits, sizesOf))
+  return advising(
+    `inspect the store ${path}`,
+    () => withUnchangedStore(path, limits, sizesOf, begin)
+  )
 }
 
 function amountIn ({ db }: ToolFile, rows: string): StoredAmount {

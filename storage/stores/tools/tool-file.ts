@@ -12,7 +12,7 @@ import type { Limits } from '../../../engine/limits.js'
 import { STORE_FOLDER_MODE } from '../files/modes.js'
 import { assertNoLink, connectTo, type SqliteFile } from '../sqlite-file.js'
 import { APPLICATION_ID, SCHEMA_VERSION } from '../sqlite-schema.js'
-import { copyStoreFiles } from './copy-files.js'
+import { copyStoreFiles, type BeginStep } from './copy-files.js'
 
 export type ToolFile = Pick<SqliteFile, 'db' | 'path'>
 
@@ -64,13 +64,14 @@ export function withLockedStore<T> (path: string, work: (file: ToolFile) => T): 
 export function withUnchangedStore<T> (
   path: string,
   limits: Limits,
-  read: (file: ToolFile) => T
+  read: (file: ToolFile) => T,
+  begin?: BeginStep
 ): T {
   assertStoreIsThere(path)
   if (!existsSync(`${path}-wal`) && canBeLocked(path)) return withLockedStore(path, read)
   return withScratchFolder(join(tmpdir(), 'millpond-store-'), folder => {
     const copy = join(folder, 'copy')
-    copyStoreFiles(path, copy, limits)
+    copyStoreFiles(path, copy, limits, undefined, begin)
     return withLockedStore(copy, read)
   })
 }

@@ -15,6 +15,8 @@ import { bytesOfLog } from '../sqlite-file.js'
 import { SCHEMA } from '../sqlite-schema.js'
 import { blobChecksum, blockChecksum, cursorChecksum, settingChecksum,
   type BlobRow } from '../stored-blobs.js'
+import type { BeginStep } from './copy-files.js'
+import { countingRows } from './steps.js'
 import { bytesOrNone, livePlaces, namedBlocks, readFoldedNumbers,
   rowsOfQuery } from './stored-rows.js'
 import { advising, isDamageError, pragmaNumber, withUnchangedStore,
@@ -37,10 +39,13 @@ const CHECKS = {
 }
 
 /** @throws StoreError where the store cannot be looked at */
-export function verifyStore (path: string, limits: Limits): StoreDamage {
+export function verifyStore (path: string, limits: Limits, begin?: BeginStep): StoreDamage {
   return advising(
     `verify the store ${path}`,
-    () => orUnreadable(() => withUnchangedStore(path, limits, file => findDamage(file, limits)))
+    () =>
+      orUnreadable(() =>
+        withUnchangedStore(path, limits, file => findDamage(file, limits, begin), begin)
+      )
   )
 }
 
@@ -54,7 +59,11 @@ export function orUnreadable (find: () => StoreDamage): StoreDamage {
   }
 }
 
-export function findDamage (file: ToolFile, { maxStoreReportItems }: Limits): StoreDamage {
+export function findDamage (
+  file: ToolFile,
+  { maxStoreReportItems }: Limits,
+  begin?: BeginStep
+): StoreDamage {
   const findings: string[] = []
   let damaged = 0
   for (const [name, check] of Object.entries(CHECKS)) {
@@ -62,7 +71,7 @@ export function findDamage (file: ToolFile, { maxStoreReportItems }: Limits): St
       if (++damaged <= maxStoreReportItems) findings.push(`${name}: ${finding}`)
     }
     try {
-      for (const finding of check(file)) note(finding)
+      for (const finding of check(file, begin)) note(finding)
     } catch (error) {
       if (!isDamageError(error)) throw error
       note(messageOf(error))
@@ -72,7 +81,8 @@ export function findDamage (file: ToolFile, { maxStoreReportItems }: Limits): St
 }
 
 /** SQLite's check covers the order of the rows and the types of their columns, in every table. */
-function* checkPages (file: ToolFile): Iterable<string> {
+function* checkPages (file: ToolFile, begin?: BeginStep): Iterable<string> {
+  begin?.('checking pages')
   const rest = statSync(file.path).size % pragmaNumber(file.db, 'page_size')
   if (rest !== 0 && bytesOfLog(file.path) === 0) yield 'the file ends within a page'
   for (const [lines] of rowsOfQuery<[string]>(file, 'PRAGMA integrity_check')) {
@@ -102,11 +112,13 @@ function* checkSettings (file: ToolFile): Iterable<string> {
   if (existsSync(spare) && spareRosterIn(readFileSync(spare)) === '') yield 'the roster is lost'
 }
 
-function* checkSnapshots (file: ToolFile): Iterable<string> {
+function* checkSnapshots (file: ToolFile, begin?: BeginStep): Iterable<string> {
+  const count = countingRows(file, 'blocks', 'checking blocks', begin)
   const block = file.db.prepare<[number], BlobRow>('SELECT data, checksum FROM blocks WHERE id = ?')
   for (const [shard, ids] of namedBlocks(file)) {
     if (ids === undefined) yield `that of shard ${shard} is damaged`
     for (const [index, id] of ids?.entries() ?? []) {
+      count()
       const { data, checksum } = block.get(id) ?? {}
       if (isBytes(data) && checksum === blockChecksum(data, shard, id)) continue
       yield `block ${index} of shard ${shard} is ${data === undefined ? 'missing' : 'damaged'}`
@@ -118,11 +130,13 @@ function* checkSnapshots (file: ToolFile): Iterable<string> {
  * Deltas that were copied lie behind later ones. So a tail is judged at the end: its n deltas must
  * have the highest number and the sum that 1 to n have.
  */
-function* checkTails (file: ToolFile): Iterable<string> {
+function* checkTails (file: ToolFile, begin?: BeginStep): Iterable<string> {
+  const countRow = countingRows(file, 'commits', 'checking commits', begin)
   const folded = readFoldedNumbers(file)
   const tails = new Map<number, { count: number, last: number, sum: number }>()
   const rows = rowsOfQuery<[number, unknown, unknown]>(file, 'SELECT id, places, data FROM commits')
   for (const [id, places, data] of rows) {
+    countRow()
     if (id < 0 || wholePlaces(bytesOrNone(places)) !== places) yield `commit ${id} is damaged`
     for (const place of livePlaces(places, folded)) {
       const { shard, seq, checksum } = place
@@ -140,12 +154,14 @@ function* checkTails (file: ToolFile): Iterable<string> {
   }
 }
 
-function* checkCursors (file: ToolFile): Iterable<string> {
+function* checkCursors (file: ToolFile, begin?: BeginStep): Iterable<string> {
+  const count = countingRows(file, 'cursors', 'checking cursors', begin)
   const rows = rowsOfQuery<[number, string, unknown, number]>(
     file,
     'SELECT shard, consumer_group, data, checksum FROM cursors'
   )
   for (const [shard, consumerGroup, data, checksum] of rows) {
+    count()
     if (checksum === cursorChecksum(bytesOrNone(data), shard, consumerGroup)) continue
     yield `that of ${describe(consumerGroup)} in shard ${shard} is damaged`
   }
