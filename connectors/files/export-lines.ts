@@ -66,11 +66,16 @@ function unescaped (value: unknown, depth: number): unknown {
 /**
  * One item for each line. The cache checks what they are.
  * @param file a path, or '-' for standard input; plain or gzip
+ * @param onBytes as of readBytes
  * @throws as readBytes; InputError naming the line
  */
-export async function* readExport (file: string): AsyncGenerator<Exported, void, undefined> {
+export async function* readExport (
+  file: string,
+  onBytes?: (bytes: number) => void
+): AsyncGenerator<Exported, void, undefined> {
   const text = new TextDecoder('utf-8', { fatal: true })
-  for await (const lines of readLines(readBytes(file), limits.maxExportLineBytes)) {
+  const input = readBytes(file, process.stdin, onBytes)
+  for await (const lines of readLines(input, limits.maxExportLineBytes)) {
     for (const { line, bytes } of lines) {
       let item: unknown
       try {

@@ -29,15 +29,18 @@ export function inputName (file: string): string {
 
 /**
  * @param file a path, or '-' for standard input
+ * @param onBytes is told how many bytes were read so far, before any gunzip
  * @throws ConfigError when the file cannot be opened; InputError when reading it fails, or its gzip
  *   data is cut off or damaged
  */
 export async function* readBytes (
   file: string,
-  stdin: AsyncIterable<Uint8Array | string> = process.stdin
+  stdin: AsyncIterable<Uint8Array | string> = process.stdin,
+  onBytes?: (bytes: number) => void
 ): AsyncGenerator<Buffer> {
   const source = file === '-' ? stdin : createReadStream(file, { highWaterMark: CHUNK_BYTES })
-  const chunks = source[Symbol.asyncIterator]() as AsyncIterator<Uint8Array | string>
+  const plain = source[Symbol.asyncIterator]() as AsyncIterator<Uint8Array | string>
+  const chunks = onBytes === undefined ? plain : counted(plain, onBytes)
   try {
     const head = await readHead(chunks, file)
     if (head.subarray(0, GZIP_MAGIC.length).equals(GZIP_MAGIC)) {
@@ -50,7 +53,21 @@ export async function* readBytes (
   } finally {
     // A gunzip reads ahead, and the return would wait behind that read while a pipe is quiet.
     if (source instanceof Readable) source.destroy()
-    await chunks.return?.()
+    await plain.return?.()
+  }
+}
+
+function counted (
+  chunks: AsyncIterator<Uint8Array | string>,
+  onBytes: (bytes: number) => void
+): AsyncIterator<Uint8Array | string> {
+  let bytes = 0
+  return {
+    async next () {
+      const next = await chunks.next()
+      if (next.done !== true) onBytes(bytes += Buffer.byteLength(next.value))
+      return next
+    }
   }
 }
 

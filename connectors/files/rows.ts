@@ -26,6 +26,8 @@ export interface RowSource {
   /** Stands in for process.stdin when the file is '-'. */
   readonly stdin?: AsyncIterable<Uint8Array | string>
   readonly onHeader?: OnHeader
+  /** Is told how many bytes of the file were read so far. */
+  readonly onBytes?: ((bytes: number) => void) | undefined
 }
 
 /**
@@ -33,8 +35,9 @@ export interface RowSource {
  *   the input breaks off or is damaged. Both arrive at the consumer's `for await`, after the rows
  *   that were good.
  */
-export function readRows ({ file, format, stdin, onHeader }: RowSource): AsyncIterable<FileRow> {
-  const lines = readLines(readBytes(file, stdin), limits.maxRowBytes)
+export function readRows (source: RowSource): AsyncIterable<FileRow> {
+  const { file, format, stdin, onHeader, onBytes } = source
+  const lines = readLines(readBytes(file, stdin, onBytes), limits.maxRowBytes)
   return format === 'csv' ? csvRows(lines, inputName(file), onHeader) : ndjsonRows(lines)
 }
 
