@@ -5,7 +5,7 @@
 import { assertColumns, toEvent, type EventColumns, type NoEvent,
   type RowEvent } from '../connectors/files/row-events.js'
 import { ConfigError } from '../engine/errors.js'
-import { inferFormat, readRows, type RowFormat } from '../connectors/files/rows.js'
+import { inferFormat, readRows, type RowFormat, type RowSource } from '../connectors/files/rows.js'
 
 export interface EventFlags {
   readonly format?: RowFormat
@@ -23,7 +23,11 @@ export interface LineEvent {
  * @throws ConfigError when flags are missing or contradict the file; while reading, what readRows
  * throws
  */
-export function readEvents (file: string, flags: EventFlags): AsyncIterable<LineEvent> {
+export function readEvents (
+  file: string,
+  flags: EventFlags,
+  onBytes?: RowSource['onBytes']
+): AsyncIterable<LineEvent> {
   const { key, at, fields } = flags
   if (key === undefined) {
     throw new ConfigError('--key is missing: name the column that holds the key')
@@ -33,15 +37,14 @@ export function readEvents (file: string, flags: EventFlags): AsyncIterable<Line
     ...at === undefined ? {} : { at },
     ...fields === undefined ? {} : { fields }
   }
-  return eventsOf(file, flags.format ?? inferFormat(file), columns)
+  return eventsOf({ file, format: flags.format ?? inferFormat(file), onBytes }, columns)
 }
 
 async function* eventsOf (
-  file: string,
-  format: RowFormat,
+  source: RowSource,
   columns: EventColumns
 ): AsyncGenerator<LineEvent> {
-  const rows = readRows({ file, format, onHeader: header => assertColumns(header, columns) })
+  const rows = readRows({ ...source, onHeader: header => assertColumns(header, columns) })
   for await (const row of rows) {
     yield { line: row.line, event: toEvent(row, columns) }
   }

@@ -19,6 +19,16 @@ import { withFlagNames } from './settings/sources.js'
 
 export const EXIT = { ok: 0, no: 1, unusable: 2, replaced: 3, internal: 70 } as const
 
+/** The end of each help (SPEC I12). docs/command-line.md has the cases. */
+export const EXIT_HELP = `
+Exit status:
+  ${EXIT.ok}         done
+  ${EXIT.no}         the command ran, and the answer is no; or it broke off on the way
+  ${EXIT.unusable}         it could not start: a wrong flag, no cluster, an unusable store
+  ${EXIT.replaced}         another process took the name of this node
+  ${EXIT.internal}        a mistake in Millpond, with a stack trace
+  130, 143  ended at once by SIGINT or SIGTERM`
+
 /** Ends a command with a status, and a line on standard error that says why. */
 export class CommandError extends Error {
   constructor (readonly status: number, message: string, cause?: unknown) {

@@ -66,14 +66,24 @@ export function beginningOf (flag: string): Parse<'earliest' | 'latest' | number
   }
 }
 
-export function oneOf<T extends string> (flag: string, choices: readonly T[]): Parse<T> {
+export function eventTime (flag: string): Parse<number> {
   return text => {
+    const atMs = parseEventTime(text)
+    if (atMs !== undefined) return atMs
+    throw new ConfigError(`${flag} ${describe(text)}: give a time such as 2027-01-04T09:00Z`)
+  }
+}
+
+/** The function carries its `choices`, for the completion of a shell. */
+export function oneOf<T extends string> (flag: string, choices: readonly T[]): Parse<T> {
+  const parse: Parse<T> = text => {
     const found = choices.find(choice => choice === text)
     if (found === undefined) {
       throw new ConfigError(`${flag} ${describe(text)}: give one of ${choices.join(', ')}`)
     }
     return found
   }
+  return Object.assign(parse, { choices })
 }
 
 export const format: Parse<RowFormat> = oneOf('--format', ['csv', 'ndjson'])

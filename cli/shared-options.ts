@@ -8,7 +8,7 @@ import { intervals } from '../engine/timing.js'
 import { clusterFlagsOf, observationOf } from './settings/command-settings.js'
 import { Settings, USUAL, USUAL_CACHE, type GivenFlags } from './settings/sources.js'
 
-export { Command, CommanderError } from 'commander'
+export { Command, CommanderError, Option } from 'commander'
 
 /** Where the cluster is, and the login. A context keeps these. */
 export function withConnection (command: Command): Command {
@@ -121,3 +121,7 @@ export function coldOption (): Option {
     .preset('30000').argParser(wholeNumber('--cold', 100, limits.maxShards))
     .conflicts(['events', 'items', 'seed', 'slowRate', 'input', 'format', 'key', 'at', 'fields'])
 }
+
+/** A script may give --json to any command (SPEC I12). */
+export const jsonAnywayOption = (): Option =>
+  new Option('--json', 'accepted: the output is JSON anyway')

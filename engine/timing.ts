@@ -842,6 +842,10 @@ export const intervals = Object.freeze({
   undoTimeoutMs: 2000,
   /** Pause between attempts of `consume` to commit (commitPatienceMs). */
   commitRetryMs: 250,
+  /** Between two looks of `top` and `status --watch`, where the user does not say. */
+  liveViewMs: 1000,
+  /** How old the counts of records may be there: each count walks all records of a node. */
+  liveCountAgeMs: 5000,
   /** How often `consume` looks whether its reader has left, where its output is a socket. */
   readerCheckMs: 1000,
   /** How long `consume` waits for its reader to take a batch, once it was told to end. */

@@ -20,7 +20,10 @@ const ELSEWHERE = {
     'macOS: brew install nats-server; others: https://github.com/nats-io/nats-server/releases',
   'redis-server': 'macOS: brew install redis',
   postgres: 'macOS: brew install postgresql',
-  promtool: 'macOS: brew install prometheus'
+  promtool: 'macOS: brew install prometheus',
+  tmux: 'macOS: brew install tmux',
+  zsh: 'macOS has it',
+  fish: 'macOS: brew install fish'
 }
 
 function find (name) {

@@ -11,7 +11,7 @@ import { chartOf } from '../../chaos/report/chart.js'
 import { pageOf } from '../../chaos/report/page.js'
 import { summaryOf } from '../../chaos/report/summary.js'
 import { outcomeOf, reportText } from '../../chaos/report/text.js'
-import { judge, type Scenario, type Verdict } from '../../chaos/scenario.js'
+import { judge, type Arena, type Scenario, type Verdict } from '../../chaos/scenario.js'
 import { scenarioOf, SCENARIOS } from '../../chaos/scenarios/scenarios.js'
 import { alone, storm, type ChaosSettings } from '../../chaos/scenarios/storm.js'
 import { USUAL_NODES, USUAL_RATE } from '../../chaos/scenarios/storm-size.js'
@@ -22,6 +22,7 @@ import { usualSettings } from '../../node/config.js'
 import { CommandError, EXIT } from '../failure.js'
 import { writeNdjson, writeText } from '../output.js'
 import { onInterrupt } from '../signals.js'
+import { startProgress, type Progress } from '../terminal/progress.js'
 
 const STATUS = {
   held: EXIT.ok,
@@ -29,6 +30,7 @@ const STATUS = {
   'NOT TRIED': EXIT.unusable,
   'NO VERDICT': EXIT.unusable
 } as const
+const USUAL_MINUTES = 5
 const REPORT_KINDS = ['json', 'txt', 'html', 'svg'] as const
 const STORM_FLAGS = ['minutes', 'nodes', 'rate', 'replicas', 'shards', 'groups', 'durability',
   'memoryMib'] as const
@@ -91,7 +93,7 @@ async function clearReports (folder: string): Promise<void> {
 }
 
 function scenarioFor (flags: ChaosFlags): Scenario {
-  const { scenario: name = 'storm', minutes = 5, rate = USUAL_RATE } = flags
+  const { scenario: name = 'storm', minutes = USUAL_MINUTES, rate = USUAL_RATE } = flags
   if (name === 'storm') return storm(minutes, settingsOf({ ...flags, rate }))
   const fault = faultOf(name)
   const scenario = fault === undefined ? scenarioOf(name) : alone(fault, settingsOf(flags))
@@ -127,18 +129,40 @@ function hungUp (): never {
   process.exit(EXIT.unusable)
 }
 
+/** Only a storm knows how long it takes; its last fault and the verdict come after 100 %. */
+function withProgress (
+  scenario: Scenario,
+  { minutes = USUAL_MINUTES }: ChaosFlags
+): { readonly scenario: Scenario, readonly progress: Progress } {
+  let running: { readonly truth: Arena['truth'], readonly sinceMs: number } | undefined
+  const progress = startProgress({
+    label: 'calls',
+    stream: process.stderr,
+    count: () => running?.truth.calls,
+    share: () =>
+      running && scenario.name === 'storm'
+        ? (performance.now() - running.sinceMs) / (minutes * 60_000)
+        : undefined
+  })
+  const run = async (arena: Arena): Promise<void> => {
+    running = { truth: arena.truth, sinceMs: performance.now() }
+    await scenario.run(arena)
+  }
+  return { scenario: { ...scenario, run }, progress }
+}
+
 async function judgeAndReport (
   scenario: Scenario,
   seed: number,
   signal: AbortSignal,
   flags: ChaosFlags
 ): Promise<Verdict> {
-  const scope = new RunScope(line => {
-    process.stderr.write(`${line}\n`)
-  }, signal)
+  const shown = withProgress(scenario, flags)
+  const scope = new RunScope(line => shown.progress.say(line), signal)
   scope.log(`${scenario.name}, seed ${seed}: ${scenario.shows}`)
   try {
-    const verdict = await judge(scope, scenario, seed, flags.report)
+    const verdict = await judge(scope, shown.scenario, seed, flags.report)
+      .finally(() => shown.progress.stop())
     await tell(verdict, flags).catch((error: unknown) => {
       const status = outcomeOf(verdict) === 'BROKEN' ? EXIT.no : EXIT.unusable
       throw new CommandError(status, `the report is not complete: ${messageOf(error)}`, error)

@@ -11,11 +11,11 @@ import type { MetricsServer } from '../../node/observe/metrics-server.js'
 import { withClient, type CacheFlags } from '../cluster.js'
 import { CommandError, EXIT } from '../failure.js'
 import { observe, type ObservationFlags } from '../observation.js'
-import { jsonFields } from '../../connectors/files/json-fields.js'
 import { LineWriter } from '../output.js'
 import { atRate } from '../rate.js'
 import { whenReaderGone } from '../terminal/reader-gone.js'
 import { aborted, onInterrupt } from '../signals.js'
+import { printChanges } from './records/lines.js'
 
 export interface ConsumeFlags extends CacheFlags, ObservationFlags {
   readonly group: string
@@ -77,25 +77,9 @@ async function printAll (
     ...untilIdle === undefined ? {} : { stopWhenIdleMs: untilIdle }
   })
   for await (const batch of batches) {
-    for (const shard of batch.resets) {
-      process.stderr.write(
-        `millpond: shard ${shard} is read again from the start; keys of it that do not come ` +
-          'again are gone\n'
-      )
-    }
-    if (!await print(batch, lines)) return
+    if (!await printChanges(batch, lines)) return
     await commitWithin(batch, commitPatienceMs(client.timing), signal)
   }
-}
-
-/** @returns false when the reader of standard output has left */
-async function print (batch: ConsumedBatch, lines: LineWriter): Promise<boolean> {
-  for (const { key, deleted, fields, changed, version, shard } of batch.changes) {
-    if (!await lines.write({ key, deleted, fields: jsonFields(fields), changed, version, shard })) {
-      return false
-    }
-  }
-  return await lines.flush()
 }
 
 /**

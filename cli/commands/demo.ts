@@ -21,6 +21,7 @@ import { readEvents, type EventFlags, type LineEvent } from '../event-source.js'
 import { EXIT, starting, CommandError } from '../failure.js'
 import { writeNdjson, writeText } from '../output.js'
 import { onInterrupt } from '../signals.js'
+import { shareOfFile } from '../terminal/shares.js'
 import { coldDemo, describeColdReport } from '../demo/cold/cold-demo.js'
 import { messageOf } from '../../engine/base/thrown.js'
 
@@ -37,16 +38,17 @@ export interface DemoFlags extends EventFlags {
 
 export async function runDemo (flags: DemoFlags): Promise<number> {
   if (flags.cold !== undefined) return await runCold(flags.cold, flags.json === true)
+  const file = flags.input === undefined ? undefined : shareOfFile(flags.input)
   const events = flags.input === undefined
     ? generated(flags)
-    : rowsOf(readEvents(flags.input, flags))
+    : rowsOf(readEvents(flags.input, flags, file?.onBytes))
   const interrupt = onInterrupt()
   const cluster = await starting(openCluster())
   const consuming = new AbortController()
   try {
     const demo = new DemoRun(cluster, {
       slowRate: flags.slowRate,
-      ...flags.input === undefined ? { total: flags.events } : {}
+      share: file?.share ?? (done => done / flags.events)
     })
     const consumers = demo.consume(consuming.signal)
     const report = await Promise.race([demo.run(events, interrupt.signal), onlyFailure(consumers)])

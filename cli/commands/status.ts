@@ -5,6 +5,8 @@
  * A node that does not answer is named, and the exit status is 1. The others are printed all the
  * same: status is needed most when nodes are silent.
  */
+import { ConfigError } from '../../engine/errors.js'
+import { intervals } from '../../engine/timing.js'
 import type { MillpondClient } from '../../node/client.js'
 import { cachesRunBy } from '../../replication/membership/heartbeat.js'
 import { groupsThatDiffer, type CacheStatus,
@@ -17,6 +19,7 @@ import { CommandError, EXIT } from '../failure.js'
 import { askMembers, type MembersAnswer } from '../members.js'
 import { writeNdjson, writeText } from '../output.js'
 import { table } from '../table.js'
+import { showLive } from '../terminal/live.js'
 import { describeConsumerGroups, describeConsumers,
   describeLags } from '../status/status-consumers.js'
 import { describeResidency } from '../status/status-residency.js'
@@ -25,9 +28,12 @@ export interface StatusFlags extends ClusterFlags {
   readonly cache?: string
   readonly json?: boolean
   readonly lag?: boolean
+  /** Milliseconds between two looks. */
+  readonly watch?: number
+  readonly count?: number
 }
 
-interface ClusterStatus extends MembersAnswer {
+export interface ClusterStatus extends MembersAnswer {
   readonly cluster: string
   /** By cache. Only with --lag. */
   readonly consumerGroups?: Record<string, MonitoredGroup[]>
@@ -35,24 +41,48 @@ interface ClusterStatus extends MembersAnswer {
 }
 
 export async function runStatus (flags: StatusFlags): Promise<number> {
-  const status = await withClient(flags, client => ask(client, flags))
+  if (flags.watch !== undefined) return await watchStatus(flags, flags.watch)
+  if (flags.count !== undefined) {
+    throw new ConfigError(`--count ${flags.count}: it counts the looks of --watch; give that too`)
+  }
+  const status = await withClient(flags, client => askStatus(client, flags, false))
   if (flags.json === true) {
     await writeNdjson([status])
   } else {
     await writeText(describeStatus(status))
   }
-  const silent = status.unanswered.map(({ node }) => node).join(', ')
-  const problems = [...silent === '' ? [] : [`no answer from ${silent}`],
-    ...status.lagProblems ?? []]
+  const problems = problemsOf(status)
   if (problems.length === 0) return EXIT.ok
   throw new CommandError(EXIT.no, problems.join('; '))
 }
 
-async function ask (
+/** Silent nodes are a part of the view, and end nothing. */
+async function watchStatus (flags: StatusFlags, everyMs: number): Promise<number> {
+  await withClient(flags, client =>
+    showLive(async () => {
+      const facts = await askStatus(client, flags, true)
+      const problems = problemsOf(facts).map(problem => `${problem}\n`)
+      return { facts, text: [describeStatus(facts), ...problems].join('') }
+    }, { ...flags, everyMs }))
+  return EXIT.ok
+}
+
+export function problemsOf ({ nodes, unanswered, lagProblems = [] }: ClusterStatus): string[] {
+  const silent = unanswered.map(({ node }) => node).join(', ')
+  if (silent !== '') return [`no answer from ${silent}`, ...lagProblems]
+  return nodes.length === 0 ? ['no node is heard'] : [...lagProblems]
+}
+
+/** @param isLive whether it is asked again and again: the nodes then count their records seldom */
+export async function askStatus (
   client: MillpondClient,
-  { cluster, cache, lag = false }: StatusFlags
+  { cluster, cache, lag = false }: StatusFlags,
+  isLive: boolean
 ): Promise<ClusterStatus> {
-  const { nodes, unanswered } = await askMembers(client)
+  const { nodes, unanswered } = await askMembers(
+    client,
+    isLive ? { maxCountAgeMs: intervals.liveCountAgeMs } : undefined
+  )
   const consumerGroups: Record<string, MonitoredGroup[]> = {}
   const lagProblems: string[] = []
   for (const name of lag ? cachesRunBy(nodes) : []) {

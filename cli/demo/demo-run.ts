@@ -29,8 +29,8 @@ const SAMPLE_EVERY = 97
 export interface DemoRunOptions {
   /** Changes per second the slow consumer takes. */
   readonly slowRate: number
-  /** How many events will come, when that is known: for the progress bar. */
-  readonly total?: number
+  /** The part of the input that is done after so many events, where that is known. */
+  readonly share: (events: number) => number | undefined
 }
 
 export class DemoRun {
@@ -39,18 +39,18 @@ export class DemoRun {
   readonly #fast: DemoConsumer
   readonly #slow: DemoConsumer
   readonly #slowRate: number
-  readonly #total: number | undefined
+  readonly #share: DemoRunOptions['share']
   readonly #writes = new Latencies()
   readonly #replications = new Latencies()
   readonly #watches: readonly ReplicationWatch[]
   #events = 0
   #rejected = 0
 
-  constructor (cluster: DemoCluster, { slowRate, total }: DemoRunOptions) {
+  constructor (cluster: DemoCluster, { slowRate, share }: DemoRunOptions) {
     const { client, nodes } = cluster
     this.#cluster = cluster
     this.#slowRate = slowRate
-    this.#total = total
+    this.#share = share
     this.#fast = new DemoConsumer(client.cache(CACHE), 'fast', null, this.#model)
     this.#slow = new DemoConsumer(client.cache(CACHE), 'slow', slowRate, this.#model)
     this.#watches = nodes.map(node =>
@@ -94,7 +94,7 @@ export class DemoRun {
     const progress = startProgress({
       label: 'events',
       stream: process.stderr,
-      ...this.#total === undefined ? {} : { total: this.#total }
+      share: () => this.#share(this.#events)
     })
     const caches = this.#cluster.nodes.map(node => node.cache(CACHE))
     let underWay: Array<Promise<void>> = []

@@ -2,7 +2,7 @@
 import { table } from '../table.js'
 import type { CacheStatus, ResidencyStatus } from '../../pubsub/requests/status-protocol.js'
 
-const mib = (bytes: number): string => (bytes / 2 ** 20).toFixed(1)
+export const mib = (bytes: number): string => (bytes / 2 ** 20).toFixed(1)
 
 function describeMoves ({ shards, tookMs }: ResidencyStatus['spilled']): string {
   return shards === 0 ? '0' : `${shards} (${(tookMs / shards).toFixed(1)} ms each)`

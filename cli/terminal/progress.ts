@@ -1,17 +1,25 @@
 /**
  * A progress line that is redrawn in place while a command runs, and is gone when the command ends;
  * the command prints its result by itself. On anything but a terminal it prints nothing, so logs
- * and pipes stay clean. cli-progress is imported here and nowhere else.
+ * and pipes stay clean (SPEC I11). cli-progress is imported here and nowhere else.
+ *
+ *   rows [========------------] 42 %  120,000  35,100/s  ETA 5s
+ *
+ * The rate is that since the beginning. A percentage is shown only where the whole is known.
  */
 import cliProgress from 'cli-progress'
 
 const REDRAWS_PER_SECOND = 10
-const BAR_CHARS = 30
+const BAR_CHARS = 20
 
 export interface ProgressOptions {
   readonly label: string
-  /** How many there will be; without it there is a count, but no bar and no estimate. */
-  readonly total?: number
+  /** How many there will be. */
+  readonly total?: number | undefined
+  /** In place of a total: the part that is done, from 0 to 1, such as of the bytes of a file. */
+  readonly share?: () => number | undefined
+  /** In place of calls of `update`: how many are done by now. */
+  readonly count?: () => number | undefined
   /** Where to draw, mostly process.stderr: standard output is for results. */
   readonly stream: NodeJS.WritableStream & { readonly isTTY?: boolean }
 }
@@ -22,6 +30,8 @@ export interface Progress {
    * are others
    */
   update(count: number, extra?: string): void
+  /** Writes a line that stays, above the progress. It does so without a terminal too. */
+  say(line: string): void
   /**
    * Takes the line away and stops the redrawing, which keeps the process alive. Harmless when
    * called again.
@@ -29,33 +39,68 @@ export interface Progress {
   stop(): void
 }
 
-const SILENT: Progress = { update () {}, stop () {} }
+export interface ProgressFigures {
+  readonly label: string
+  /** Undefined until the work has told of anything. */
+  readonly count: number | undefined
+  readonly share: number | undefined
+  readonly tookMs: number
+}
 
-export function startProgress ({ label, total, stream }: ProgressOptions): Progress {
-  if (stream.isTTY !== true) return SILENT
+export function progressLine ({ label, count, share, tookMs }: ProgressFigures): string {
+  const figure = (n: number): string => Math.round(n).toLocaleString('en-US')
+  const amounts = count === undefined
+    ? []
+    : [figure(count), `${figure(tookMs > 0 ? count * 1000 / tookMs : 0)}/s`]
+  if (share === undefined) return `${label} ${amounts.length === 0 ? '...' : amounts.join('  ')}`
+  const part = Math.min(1, share) // a file may grow while it is read
+  const bar = '='.repeat(Math.floor(part * BAR_CHARS)).padEnd(BAR_CHARS, '-')
+  const left = part > 0 ? [`ETA ${timeLeft(tookMs * (1 - part) / part)}`] : []
+  return [`${label} [${bar}] ${Math.floor(part * 100)} %`, ...amounts, ...left].join('  ')
+}
+
+function timeLeft (ms: number): string {
+  const seconds = Math.ceil(ms / 1000)
+  return seconds < 120 ? `${seconds}s` : `${Math.ceil(seconds / 60)}min`
+}
+
+export function startProgress (options: ProgressOptions): Progress {
+  const { label, total, share, stream } = options
+  const write = (line: string): void => void stream.write(`${line}\n`)
+  if (stream.isTTY !== true) return { update () {}, say: write, stop () {} }
+  const startMs = performance.now()
+  let count: number | undefined
+  let [words, isStopped] = ['', false]
   const bar = new cliProgress.SingleBar({
     stream,
-    format: total === undefined
-      ? '{label} {value} in {duration_formatted} {extra}'
-      : '{label} [{bar}] {value}/{total} ETA {eta_formatted} {extra}',
-    formatValue: (value, _options, type) =>
-      type === 'value' || type === 'total' ? value.toLocaleString('en-US') : String(value),
-    barsize: BAR_CHARS,
+    format: () => {
+      count = options.count?.() ?? count
+      const part = total === undefined ? share?.() : (count ?? 0) / Math.max(1, total)
+      const tookMs = performance.now() - startMs
+      return `${progressLine({ label, count, share: part, tookMs })}  ${words}`.trimEnd()
+    },
     fps: REDRAWS_PER_SECOND,
     clearOnComplete: true,
     // Cut the line at the terminal's width instead of switching its wrapping off: a process that is
     // killed would leave it off.
     linewrap: true,
-    etaAsynchronousUpdate: true,
     // The command ends by its own rules on SIGINT, and calls stop on its way out.
     gracefulExit: false
   })
-  bar.start(total ?? 0, 0, { label, extra: '' })
+  bar.start(0, 0)
   return {
-    update (count, extra) {
-      bar.update(count, extra === undefined ? {} : { extra })
+    update (done, extra = words) {
+      count = done
+      words = extra
+      bar.update({}) // it redraws where that is due: work that blocks gives no timer a turn
+    },
+    say (line) {
+      bar.stop()
+      write(line)
+      if (!isStopped) bar.start(0, 0)
     },
     stop () {
+      isStopped = true
       bar.stop()
     }
   }

@@ -12,9 +12,10 @@ import { ConfigError, UnavailableError } from '../../../engine/errors.js'
 import { intervals, namedNodePatienceMs } from '../../../engine/timing.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { EXIT } from '../../failure.js'
-import { jsonFields } from '../../../connectors/files/json-fields.js'
 import { askMembers } from '../../members.js'
 import { sortByKey, writeNdjson } from '../../output.js'
+import { startWalkProgress } from '../../terminal/shares.js'
+import { lineOfRecord } from '../records/lines.js'
 
 export interface DumpFlags extends CacheFlags {
   readonly node?: string
@@ -25,8 +26,15 @@ export async function runDump (flags: DumpFlags): Promise<number> {
   const records = await withClient(flags, async client => {
     if (node !== undefined) await heard(client, node)
     const found: CacheRecord[] = []
-    for await (const record of client.cache(cache).scan(node === undefined ? {} : { node })) {
-      found.push(record)
+    const walk = { label: 'records', cache, order: 'groups', isPrinting: false } as const
+    const progress = await startWalkProgress(client, walk)
+    try {
+      for await (const record of client.cache(cache).scan(node === undefined ? {} : { node })) {
+        found.push(record)
+        progress.passed(record.key)
+      }
+    } finally {
+      progress.stop()
     }
     return found
   })
@@ -61,5 +69,5 @@ async function heard (client: MillpondClient, node: string): Promise<void> {
 }
 
 function* lines (records: readonly CacheRecord[]): Generator {
-  for (const { key, fields, version } of records) yield { key, fields: jsonFields(fields), version }
+  for (const record of records) yield lineOfRecord(record)
 }

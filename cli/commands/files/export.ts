@@ -18,6 +18,7 @@ import { CommandError, EXIT } from '../../failure.js'
 import { OutputError } from '../../../connectors/files/output-error.js'
 import { LineWriter, writeNdjson } from '../../output.js'
 import { onInterrupt } from '../../signals.js'
+import { startWalkProgress, type WalkProgress } from '../../terminal/shares.js'
 
 export interface ExportFlags extends CacheFlags {
   readonly after?: string
@@ -34,13 +35,30 @@ export async function runExport (file: string, flags: ExportFlags): Promise<numb
       const cache = client.cache(flags.cache)
       const { after } = flags
       const options = { ...PATIENT, signal: interrupt.signal, groups: await groupsOf(cache, flags) }
-      const items = cache.export(after === undefined ? options : { ...options, after })
+      const all = cache.export(after === undefined ? options : { ...options, after })
+      const walk = { label: 'entries', cache: flags.cache, isPrinting: file === '-' }
+      const items = shown(all, () => startWalkProgress(client, { ...walk, order: 'shards' }))
       if (file === '-') await write(items, process.stdout, interrupt.signal)
       else await writeNdjson([{ file, entries: await writeFile(items, file, interrupt.signal) }])
       return EXIT.ok
     })
   } finally {
     interrupt.end()
+  }
+}
+
+async function* shown (
+  items: AsyncIterable<Exported>,
+  start: () => Promise<WalkProgress>
+): AsyncGenerator<Exported> {
+  const progress = await start()
+  try {
+    for await (const item of items) {
+      if ('key' in item) progress.passed(item.key)
+      yield item
+    }
+  } finally {
+    progress.stop()
   }
 }
 

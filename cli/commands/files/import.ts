@@ -10,6 +10,7 @@ import { withClient, type CacheFlags } from '../../cluster.js'
 import { CommandError, EXIT } from '../../failure.js'
 import { writeNdjson } from '../../output.js'
 import { startProgress } from '../../terminal/progress.js'
+import { shareOfFile } from '../../terminal/shares.js'
 import { onInterrupt } from '../../signals.js'
 
 export interface ImportFlags extends CacheFlags {
@@ -24,12 +25,13 @@ export async function runImport (file: string, flags: ImportFlags): Promise<numb
   const { signal } = interrupt
   // A read that waits for the next line would not notice the interrupt otherwise.
   if (file === '-') signal.addEventListener('abort', () => process.stdin.destroy())
-  const progress = startProgress({ label: 'entries', stream: process.stderr })
+  const { share, onBytes } = shareOfFile(file)
+  const progress = startProgress({ label: 'entries', share, stream: process.stderr })
   let last: string | undefined
   const result = await withClient(
     flags,
     client =>
-      client.cache(flags.cache).import(readExport(file), {
+      client.cache(flags.cache).import(readExport(file, onBytes), {
         signal,
         ifForgotten,
         ...after === undefined ? {} : { after },
@@ -39,7 +41,7 @@ export async function runImport (file: string, flags: ImportFlags): Promise<numb
           progress.update(entries)
         },
         onLeftOut: (key, why) => {
-          process.stderr.write(`millpond: left out of ${JSON.stringify(key)}: ${why}\n`)
+          progress.say(`millpond: left out of ${JSON.stringify(key)}: ${why}`)
         }
       }).catch((error: unknown) => {
         if (error instanceof ConfigError) throw error

@@ -24,9 +24,10 @@ import { textOf, type WriteConcern } from '../../../replication/deltas/write-con
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { readEvents, type EventFlags, type LineEvent } from '../../event-source.js'
 import { CommandError, EXIT } from '../../failure.js'
-import { askMembers } from '../../members.js'
+import { mostReplicas } from '../../members.js'
 import { writeNdjson } from '../../output.js'
-import { startProgress } from '../../terminal/progress.js'
+import { startProgress, type Progress } from '../../terminal/progress.js'
+import { shareOfFile } from '../../terminal/shares.js'
 import { onInterrupt } from '../../signals.js'
 
 export interface IngestFlags extends CacheFlags, EventFlags {
@@ -41,31 +42,21 @@ const ROW_REFUSED = new Set(['LIMIT_EXCEEDED', 'VALUE_REFUSED', 'FIELD_KIND', 'V
   'EVENT_TOO_OLD'])
 
 export async function runIngest (file: string, flags: IngestFlags): Promise<number> {
-  const events = readEvents(file, flags)
+  const { share, onBytes } = shareOfFile(file)
+  const events = readEvents(file, flags, onBytes)
   const interrupt = onInterrupt()
   // A read that waits for the next line would not notice the interrupt otherwise.
   if (file === '-') interrupt.signal.addEventListener('abort', () => process.stdin.destroy())
   try {
     return await withClient(flags, async client => {
       const ack = flags.ack ?? await mostReplicas(client, flags.cache)
-      const ingest = new Ingest(client, ack, flags)
+      const progress = startProgress({ label: 'rows', share, stream: process.stderr })
+      const ingest = new Ingest(client, ack, flags, progress)
       return await ingest.run(events, interrupt.signal)
     })
   } finally {
     interrupt.end()
   }
-}
-
-/**
- * A majority of the replicas that can exist with the nodes there are. One copy is all a lone node
- * can promise; from two nodes on, a row that counts as written survives the sudden end of the node
- * that took it.
- */
-async function mostReplicas (client: MillpondClient, cache: string): Promise<number> {
-  const { nodes } = await askMembers(client)
-  const running = nodes.map(({ caches }) => caches[cache]).filter(found => found !== undefined)
-  const copies = Math.min(running.length, running[0]?.replicas ?? 1)
-  return Math.max(1, Math.floor(copies / 2) + 1)
 }
 
 class Ingest {
@@ -77,7 +68,7 @@ class Ingest {
   /** Whether rows have event times: written twice, they change nothing. */
   #isDated: boolean
   #isOfDump = false
-  readonly #progress = startProgress({ label: 'rows', stream: process.stderr })
+  readonly #progress: Progress
   #read = 0
   #written = 0
   #rejected = 0
@@ -87,11 +78,12 @@ class Ingest {
   #failure: { readonly line: number, readonly error: CommandError } | undefined
   #wake: (() => void) | undefined
 
-  constructor (client: MillpondClient, ack: WriteConcern, flags: IngestFlags) {
+  constructor (client: MillpondClient, ack: WriteConcern, flags: IngestFlags, progress: Progress) {
     const { cache, strict, at, ifForgotten } = flags
     this.#client = client
     this.#cache = client.cache(cache)
     this.#ack = ack
+    this.#progress = progress
     this.#isStrict = strict === true
     this.#ifForgotten = ifForgotten
     this.#isDated = at !== undefined
@@ -105,7 +97,7 @@ class Ingest {
         this.#read++
         if ('problem' in event) this.#reject(line, event.problem)
         else await this.#put(line, event)
-        if (this.#read % 1000 === 0) this.#progress.update(this.#read)
+        this.#progress.update(this.#read)
         if (this.#failure !== undefined || signal.aborted) break
       }
     } catch (error) {
@@ -170,10 +162,10 @@ class Ingest {
 
   #beginDump (): void {
     this.#isOfDump = this.#isDated = true
-    process.stderr.write(
+    this.#progress.say(
       'millpond: this is a dump: each record is written with its version. Counters and sets ' +
         'become plain values, and nothing expires. A record that is too large for one put is ' +
-        'rejected. (--fields takes the lines as they are.)\n'
+        'rejected. (--fields takes the lines as they are.)'
     )
   }
 
@@ -213,7 +205,7 @@ class Ingest {
 
   #reject (line: number, problem: string): void {
     this.#rejected++
-    process.stderr.write(`millpond: line ${line}: ${problem}\n`)
+    this.#progress.say(`millpond: line ${line}: ${problem}`)
     if (this.#isStrict) {
       this.#endsAt(line, `stopped at line ${line}, because of --strict`)
     }

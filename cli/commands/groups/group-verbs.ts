@@ -2,7 +2,7 @@
 import { intervals } from '../../../engine/timing.js'
 import type { MonitorFlags } from './monitor.js'
 import { beginningOf, groupArgument, wholeNumber } from '../../flags.js'
-import { logLevelOption, metricsHostOption, metricsPortOption, withCache,
+import { jsonAnywayOption, logLevelOption, metricsHostOption, metricsPortOption, withCache,
   type Command } from '../../shared-options.js'
 import { runDescribeGroup, runGroups, runPauseGroup, runResetGroup,
   type ResetFlags } from './groups.js'
@@ -11,15 +11,17 @@ import type { CacheFlags } from '../../cluster.js'
 export function withGroupVerbs (groups: Command, end: (status: number) => void): void {
   const about = (verb: string, description: string): Command =>
     withCache(groups.command(verb).description(description))
-      .argument('<group>', 'its name', groupArgument)
+      .argument('<group>', 'its name', groupArgument).addOption(jsonAnywayOption())
   groups.description('list, describe, monitor, pause, resume or reset consumer groups')
   withCache(groups.command('list', { isDefault: true }).description('print them as NDJSON'))
+    .addOption(jsonAnywayOption())
     .action(async (flags: CacheFlags) => end(await runGroups(flags)))
   about('describe', 'print its members, its lag and the trend of that; exit status 1 for no group')
     .action(async (name: string, flags: CacheFlags) => end(await runDescribeGroup(name, flags)))
   withCache(groups.command('monitor').description('describe all again and again, also as metrics'))
     .option('--every <ms>', 'between two looks', wholeNumber('--every', 100), intervals.monitorMs)
     .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(logLevelOption('warn'))
+    .addOption(jsonAnywayOption())
     .action(async (flags: MonitorFlags) => {
       const { runMonitor } = await import('./monitor.js')
       end(await runMonitor(flags))

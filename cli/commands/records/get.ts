@@ -1,17 +1,38 @@
 /**
- * `millpond get KEY`: a record's fields as one line of JSON. Status 1 says that there is no such
- * record, and 2 that nobody could say.
+ * `millpond get KEY`: a record's fields as one line of JSON, with --versions each with its kind and
+ * time (SPEC I8). Status 1 says that there is no such record, and 2 that nobody could say.
  */
+import { jsonFields } from '../../../connectors/files/json-fields.js'
+import type { Fields } from '../../../engine/base/values.js'
+import type { FieldVersions } from '../../../pubsub/views/field-versions.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { CommandError, EXIT, starting } from '../../failure.js'
-import { jsonFields } from '../../../connectors/files/json-fields.js'
 import { writeNdjson } from '../../output.js'
 
-export async function runGet (key: string, flags: CacheFlags): Promise<number> {
-  const fields = await withClient(flags, client => starting(client.cache(flags.cache).get(key)))
+export interface GetFlags extends CacheFlags {
+  readonly versions?: boolean
+}
+
+export async function runGet (key: string, flags: GetFlags): Promise<number> {
+  const fields = await withClient(flags, client => {
+    const cache = client.cache(flags.cache)
+    return starting(
+      flags.versions === true ? cache.versionsOf(key).then(withTimes) : cache.get(key)
+    )
+  })
   if (fields === undefined) {
     throw new CommandError(EXIT.no, `no record ${JSON.stringify(key)} in cache ${flags.cache}`)
   }
   await writeNdjson([jsonFields(fields)])
   return EXIT.ok
+}
+
+function withTimes (versions: FieldVersions | undefined): Fields | undefined {
+  const timeOf = (micros: number): string => new Date(micros / 1000).toISOString()
+  return versions && Object.fromEntries(
+    Object.entries(versions).map(([name, { expires, ...rest }]) => [
+      name,
+      { ...rest, at: timeOf(rest.version), ...expires && { expiresAt: timeOf(expires) } }
+    ])
+  )
 }

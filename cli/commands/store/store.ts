@@ -8,12 +8,14 @@ import { ConfigError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { backUpStores } from '../../../storage/stores/tools/backup.js'
 import { compactStore } from '../../../storage/stores/tools/compact.js'
+import type { BeginStep } from '../../../storage/stores/tools/copy-files.js'
 import { inspectStore, STORE_PARTS, type StoredAmount,
   type StoreSizes } from '../../../storage/stores/tools/inspect.js'
 import { verifyStore, type StoreDamage } from '../../../storage/stores/tools/verify.js'
 import { CommandError, EXIT, starting } from '../../failure.js'
 import { writeText } from '../../output.js'
 import { table } from '../../table.js'
+import { startProgress, type Progress } from '../../terminal/progress.js'
 
 export type StoreVerb = 'inspect' | 'verify' | 'compact' | 'backup'
 
@@ -31,7 +33,15 @@ interface StoreReport {
 }
 
 export async function runStore (verb: StoreVerb, dir: string, flags: StoreFlags): Promise<number> {
-  const reports = await starting(reportsOf(verb, storesIn(dir, flags), flags))
+  let progress: Progress | undefined
+  const begin: BeginStep = (label, total) => {
+    progress?.stop()
+    progress = startProgress({ label, total, stream: process.stderr })
+    return done => progress?.update(done)
+  }
+  const reports = await starting(
+    reportsOf(verb, storesIn(dir, flags), flags, process.stderr.isTTY ? begin : undefined)
+  ).finally(() => progress?.stop())
   await writeText(
     flags.json === true
       ? `${JSON.stringify({ caches: reports.map(({ cache, facts }) => ({ cache, ...facts })) })}\n`
@@ -66,16 +76,17 @@ function storesIn (dir: string, { cache }: StoreFlags): string[] {
 async function reportsOf (
   verb: StoreVerb,
   paths: readonly string[],
-  { to = '' }: StoreFlags
+  { to = '' }: StoreFlags,
+  begin: BeginStep | undefined
 ): Promise<StoreReport[]> {
   switch (verb) {
     case 'inspect':
-      return paths.map(path => sizesReport(path, inspectStore(path, limits)))
+      return paths.map(path => sizesReport(path, inspectStore(path, limits, begin)))
     case 'verify':
-      return paths.map(path => damageReport(path, verifyStore(path, limits), ''))
+      return paths.map(path => damageReport(path, verifyStore(path, limits, begin), ''))
     case 'compact':
       return paths.map(path => {
-        const facts = compactStore(path, limits)
+        const facts = compactStore(path, limits, begin)
         const sizes = `from ${figure(facts.bytesBefore)} to ${figure(facts.bytesAfter)} bytes`
         return damageReport(
           path,
@@ -84,7 +95,7 @@ async function reportsOf (
         )
       })
     case 'backup':
-      return [...backUpStores(paths, to, limits)].map(([path, facts]) =>
+      return [...backUpStores(paths, to, limits, begin)].map(([path, facts]) =>
         damageReport(path, facts, `, ${figure(facts.fileBytes)} bytes copied to ${to}`)
       )
   }

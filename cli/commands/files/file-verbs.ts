@@ -1,0 +1,59 @@
+/** The commands that move many records between a cache and a file, and their flags. */
+import { limits } from '../../../engine/limits.js'
+import { keyArgument, wholeNumber, writeConcern } from '../../flags.js'
+import { atOption, fieldsOption, formatOption, ifForgottenOption, jsonAnywayOption, keyOption,
+  withCache, type Command } from '../../shared-options.js'
+import { runDump, type DumpFlags } from './dump.js'
+import { runExport, type ExportFlags } from './export.js'
+import { runImport, type ImportFlags } from './import.js'
+import type { IngestFlags } from './ingest.js'
+
+export function withFileVerbs (program: Command, end: (status: number) => void): void {
+  withCache(
+    program.command('ingest').description('write the rows of a CSV or NDJSON file, plain or gzip')
+      .argument('<file>', 'the file; - is standard input')
+  )
+    .addOption(formatOption()).addOption(keyOption().makeOptionMandatory()).addOption(atOption())
+    .addOption(fieldsOption())
+    .option(
+      '--ack <concern>',
+      'who must hold a row before it counts as written: buffered, durable, majority, all or a ' +
+        'number; durable:2 for the stores of two (default: most of the replicas that are there)',
+      writeConcern
+    )
+    .addOption(ifForgottenOption())
+    .option('--strict', 'stop at the first row that cannot be used, with exit status 1')
+    .addOption(jsonAnywayOption())
+    .action(async (file: string, flags: IngestFlags) => {
+      const { runIngest } = await import('./ingest.js')
+      end(await runIngest(file, flags))
+    })
+
+  withCache(program.command('dump').description('print all records as NDJSON, sorted by key'))
+    .option('--node <id>', 'the replica of this node, and only what it holds')
+    .addOption(jsonAnywayOption())
+    .action(async (flags: DumpFlags) => end(await runDump(flags)))
+
+  withCache(
+    program.command('export').description('write all records with their kinds, times and deletes')
+      .argument('[file]', 'a new file, gzip where it ends with .gz; - is standard output', '-')
+  )
+    .option('--after <key>', 'go on behind this key', keyArgument)
+    .option('--cursors [group...]', 'with the positions of these consumer groups, or of all')
+    .addOption(jsonAnywayOption())
+    .action(async (file: string, flags: ExportFlags) => end(await runExport(file, flags)))
+
+  withCache(
+    program.command('import').description('merge an export into a cache of any name and size')
+      .argument('<file>', 'the file, plain or gzip; - is standard input')
+  )
+    .option('--after <key>', 'go on behind this key', keyArgument)
+    .option(
+      '--stores <n>',
+      'replicas that must have stored a record (default: most of those that are there)',
+      wholeNumber('--stores', 1, limits.maxReplicas)
+    )
+    .addOption(ifForgottenOption())
+    .addOption(jsonAnywayOption())
+    .action(async (file: string, flags: ImportFlags) => end(await runImport(file, flags)))
+}

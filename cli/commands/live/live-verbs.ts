@@ -1,0 +1,35 @@
+/** The commands that show how a cluster is, `status` and `top`, and their flags. */
+import { intervals } from '../../../engine/timing.js'
+import { wholeNumber } from '../../flags.js'
+import { Option, withCluster, type Command } from '../../shared-options.js'
+import { runStatus, type StatusFlags } from '../status.js'
+import { runTop, type TopFlags } from './top.js'
+
+const pause = (flag: string) => wholeNumber(flag, 100, 3_600_000)
+
+export function withLiveVerbs (program: Command, end: (status: number) => void): void {
+  const verb = (name: string, description: string): Command =>
+    withCluster(program.command(name).description(description))
+      .option('--cache <name>', 'only this cache (default: all)')
+      .option(
+        '--lag',
+        'with the lag of each consumer group: it walks through all that waits, twice'
+      )
+  verb(
+    'status',
+    'print nodes, placement, lag, records and sequences; exit status 1 when a node is silent'
+  )
+    .addOption(
+      new Option('--watch [ms]', 'again and again, with this pause, until q or Ctrl-C')
+        .preset(String(intervals.liveViewMs)).argParser(pause('--watch'))
+    )
+    .option('--count <n>', 'with --watch: end after so many looks', wholeNumber('--count', 1))
+    .option('--json', 'print all there is as one JSON object; with --watch one for each look')
+    .action(async (flags: StatusFlags) => end(await runStatus(flags)))
+
+  verb('top', 'a live view of nodes, records, rates and memory, until q or Ctrl-C')
+    .option('--every <ms>', 'between two looks', pause('--every'), intervals.liveViewMs)
+    .option('--count <n>', 'end after so many looks', wholeNumber('--count', 1))
+    .option('--json', 'print one JSON object for each look')
+    .action(async (flags: TopFlags) => end(await runTop(flags)))
+}

@@ -1,0 +1,34 @@
+/**
+ * `millpond top`: a line for each node of each cache, with rates, renewed in place (SPEC I10).
+ * `status` says all that is known; this says how it moves.
+ */
+import { withClient } from '../../cluster.js'
+import { EXIT } from '../../failure.js'
+import { describeLags } from '../../status/status-consumers.js'
+import { describeTopRows, topRowsOf, type TimedNodes } from '../../status/top-rows.js'
+import { showLive } from '../../terminal/live.js'
+import { askStatus, problemsOf, type StatusFlags } from '../status.js'
+
+export interface TopFlags extends Omit<StatusFlags, 'watch'> {
+  readonly every: number
+}
+
+export async function runTop (flags: TopFlags): Promise<number> {
+  let before: TimedNodes | undefined
+  await withClient(flags, client =>
+    showLive(async () => {
+      // The nodes are asked first: a silent one, or the lag, makes the end of a look late.
+      const atMs = performance.now()
+      const status = await askStatus(client, flags, true)
+      const { cluster, nodes, consumerGroups } = status
+      const [rows, problems] = [topRowsOf({ nodes, atMs }, before), problemsOf(status)]
+      before = { nodes, atMs }
+      const heads = [`cluster ${cluster}: ${nodes.length} of its nodes answer`, ...problems]
+      return {
+        facts: { cluster, rows, problems, ...consumerGroups && { consumerGroups } },
+        text: [`${heads.join('\n')}\n`, describeTopRows(rows), describeLags(consumerGroups ?? {})]
+          .filter(part => part !== '').join('\n')
+      }
+    }, { ...flags, everyMs: flags.every }))
+  return EXIT.ok
+}

@@ -1,0 +1,25 @@
+/** Records and changes as lines of output: the same from each command that prints them. */
+import { jsonFields } from '../../../connectors/files/json-fields.js'
+import type { CacheRecord } from '../../../node/cache/cache-schema.js'
+import type { WatchedBatch } from '../../../pubsub/views/watch.js'
+import type { LineWriter } from '../../output.js'
+
+export function lineOfRecord ({ key, fields, version }: CacheRecord): object {
+  return { key, fields: jsonFields(fields), version }
+}
+
+/** @returns false when the reader of standard output has left */
+export async function printChanges (batch: WatchedBatch, lines: LineWriter): Promise<boolean> {
+  for (const shard of batch.resets) {
+    process.stderr.write(
+      `millpond: shard ${shard} is read again from the start; keys of it that do not come ` +
+        'again are gone\n'
+    )
+  }
+  for (const { key, deleted, fields, changed, version, shard } of batch.changes) {
+    if (!await lines.write({ key, deleted, fields: jsonFields(fields), changed, version, shard })) {
+      return false
+    }
+  }
+  return await lines.flush()
+}

@@ -1,0 +1,60 @@
+/** The commands that read, write and watch single records, and their flags. */
+import { eventTime, keyArgument, names, oneOf, wholeNumber, writeConcern } from '../../flags.js'
+import { ifForgottenOption, jsonAnywayOption, withCache,
+  type Command } from '../../shared-options.js'
+import { runGet, type GetFlags } from './get.js'
+import { runQuery, type QueryFlags } from './query.js'
+import { runWatch, type WatchFlags } from './watch.js'
+import { runDelete, runPut, type DeleteFlags, type PutFlags } from './write.js'
+
+export function withRecordVerbs (program: Command, end: (status: number) => void): void {
+  const verb = (name: string, description: string): Command =>
+    withCache(program.command(name).description(description)).addOption(jsonAnywayOption())
+  const writing = (name: string, description: string): Command =>
+    verb(name, description).argument('<key>', 'the key of the record', keyArgument)
+      .option(
+        '--at <time>',
+        'the event time, such as 2027-01-04T09:00Z; the later event wins (default: now)',
+        eventTime('--at')
+      )
+      .option('--ack <concern>', 'who must hold the write, as for ingest', writeConcern)
+      .addOption(ifForgottenOption())
+
+  verb('get', 'print a record as JSON; exit status 1 when there is none, 2 when no node could say')
+    .argument('<key>', 'the key of the record', keyArgument)
+    .option('--versions', 'each field with its kind, version, time and expiry')
+    .action(async (key: string, flags: GetFlags) => end(await runGet(key, flags)))
+
+  writing('put', 'set fields of a record; its other fields stay')
+    .argument(
+      '<fields...>',
+      'name=value, where a value is JSON or else text; or an object of JSON; - reads one from ' +
+        'standard input'
+    )
+    .option('--replace', 'remove the other fields')
+    .option('--ttl <ms>', 'the fields are gone so long after their time', wholeNumber('--ttl', 1))
+    .action(async (key: string, terms: string[], flags: PutFlags) =>
+      end(await runPut(key, terms, flags))
+    )
+
+  writing('delete', 'remove a record, or some of its fields')
+    .option('--fields <a,b,c>', 'only these fields (default: the record)', names)
+    .action(async (key: string, flags: DeleteFlags) => end(await runDelete(key, flags)))
+
+  verb('query', 'print the records that meet conditions on indexed fields, as NDJSON')
+    .argument('<conditions...>', `such as country=France 'price<2', or one object of JSON`)
+    .option('--limit <n>', 'records at most (default: all)', wholeNumber('--limit', 1))
+    .action(async (terms: string[], flags: QueryFlags) => end(await runQuery(terms, flags)))
+
+  verb('watch', 'print changes as NDJSON, without a consumer group')
+    .argument('[key]', 'only this record (default: all)', keyArgument)
+    .option('--prefix <text>', 'only keys that begin so')
+    .option(
+      '--from <where>',
+      'latest, or earliest for the records as they are first',
+      oneOf('--from', ['earliest', 'latest']),
+      'latest'
+    )
+    .option('--count <n>', 'end after so many changes', wholeNumber('--count', 1))
+    .action(async (key: string | undefined, flags: WatchFlags) => end(await runWatch(key, flags)))
+}

@@ -1,0 +1,95 @@
+/**
+ * Fields and conditions as a user types them: `price=2.5`, `price<2`, or one object of JSON.
+ * A value is JSON where it reads as such, and text otherwise. A number that JavaScript would round
+ * stays text, as in a file (SPEC I1).
+ */
+import { fieldsOfJson } from '../../../connectors/files/json-fields.js'
+import { quoteRounded, readsBackInDump } from '../../../connectors/files/numbers.js'
+import { messageOf } from '../../../engine/base/thrown.js'
+import type { Fields, Value } from '../../../engine/base/values.js'
+import { describe } from '../../../engine/checks/plain.js'
+import { ConfigError } from '../../../engine/errors.js'
+import { limits } from '../../../engine/limits.js'
+import { parseWhere, type Where } from '../../../engine/query/query.js'
+
+const OPERATOR_OF: Readonly<Record<string, string>> = {
+  '=': 'eq',
+  '<': 'lt',
+  '<=': 'lte',
+  '>': 'gt',
+  '>=': 'gte'
+}
+
+/** Of two terms for one field the later one counts. @throws ConfigError */
+export function fieldsOfTerms (terms: readonly string[]): Fields {
+  const entries = terms.flatMap((term): Array<[string, Value]> => {
+    if (isObjectTerm(term)) return Object.entries(objectOfTerm(term))
+    const [, name, text] = /^([^=]+)=(.*)$/s.exec(term) ?? []
+    if (name !== undefined && text !== undefined) return [[name, valueOfTerm(text)]]
+    throw new ConfigError(
+      `field ${describe(term)}: give name=value, such as price=2.5, or an object of JSON`
+    )
+  })
+  return fieldsOfJson(Object.fromEntries(entries), limits.maxValueDepth)
+}
+
+/** @throws ConfigError */
+export function whereOfTerms (terms: readonly string[]): Where {
+  const [first = ''] = terms
+  const where = terms.length === 1 && isObjectTerm(first) ? objectOfTerm(first) : comparisons(terms)
+  try {
+    parseWhere(where, limits)
+  } catch (error) {
+    throw new ConfigError(messageOf(error), error)
+  }
+  return where as Where
+}
+
+function comparisons (terms: readonly string[]): Fields {
+  const byField = new Map<string, Fields>()
+  for (const term of terms) {
+    const [, field, sign = '', text = ''] = /^([^=<>!{]+)([<>]=?|=)(?!=)(.*)$/s.exec(term) ?? []
+    const operator = OPERATOR_OF[sign]
+    if (field === undefined || operator === undefined) {
+      throw new ConfigError(
+        `condition ${describe(term)}: give a field, one of = < <= > >=, and a value, such as ` +
+          `'price<2'; or one object of JSON for all conditions`
+      )
+    }
+    const others = byField.get(field) ?? {}
+    if (operator in others) {
+      throw new ConfigError(
+        `condition ${describe(term)}: the field has ${sign} already, and all conditions must ` +
+          `hold; for one of several values give '{"country":{"in":["FR","DE"]}}'`
+      )
+    }
+    byField.set(field, { ...others, [operator]: valueOfTerm(text) })
+  }
+  return Object.fromEntries(byField)
+}
+
+const isObjectTerm = (term: string): boolean => term.trimStart().startsWith('{')
+
+function objectOfTerm (term: string): Fields {
+  try {
+    return exactJson(term) as Fields
+  } catch (error) {
+    throw new ConfigError(
+      `${describe(term)} is not valid JSON: ${messageOf(error)}; put it in single quotes`
+    )
+  }
+}
+
+function valueOfTerm (text: string): Value {
+  try {
+    return exactJson(text)
+  } catch {
+    return text
+  }
+}
+
+/** The numbers that `get` prints stay numbers. @throws SyntaxError */
+function exactJson (text: string): Value {
+  JSON.parse(text) // only valid JSON can be given quotes
+  return JSON.parse(quoteRounded(text, readsBackInDump)) as Value
+}

@@ -1,0 +1,116 @@
+/**
+ * `millpond completion SHELL`: a script that completes commands, flags and their choices, made of
+ * the program itself (SPEC I13). A press of Tab starts no process (ADR 72).
+ *
+ * All three scripts work alike. They follow the words that were typed down to a command. After a
+ * flag with a value they offer its choices, or else files. After a dash they offer flags. Otherwise
+ * they offer the commands below, the choices of the argument, or files.
+ */
+import { EXIT } from '../../failure.js'
+import { writeNdjson, writeText } from '../../output.js'
+import type { Command } from '../../shared-options.js'
+import { commandsOf, type CommandFacts } from './command-tree.js'
+
+type Commands = readonly CommandFacts[]
+type Offer = Pick<CommandFacts, 'name' | 'description'>
+
+const SCRIPTS = { bash: bashScript, zsh: zshScript, fish: fishScript }
+export type ShellName = keyof typeof SCRIPTS
+export const SHELLS = Object.keys(SCRIPTS) as ShellName[]
+
+export async function runCompletion (
+  program: Command,
+  shell: ShellName,
+  { json = false }: { readonly json?: boolean }
+): Promise<number> {
+  const script = SCRIPTS[shell](commandsOf(program))
+  await (json ? writeNdjson([{ shell, script }]) : writeText(script))
+  return EXIT.ok
+}
+
+const quoted = (text: string): string => `'${text.replaceAll("'", String.raw`'\''`)}'`
+const fishQuoted = (text: string): string => `'${text.replaceAll(/['\\]/g, String.raw`\$&`)}'`
+const plainOffers = (names: readonly string[]): Offer[] =>
+  names.map(name => ({ name, description: '' }))
+const wordsOf = ({ below, choices }: CommandFacts): Offer[] => [...below, ...plainOffers(choices)]
+
+/**
+ * The part that bash and zsh share: it sets `offers` from `typed`, `previous` and `current`.
+ * @param spelled an offer as the shell wants it
+ */
+function findOffers (commands: Commands, spelled: (offer: Offer) => string): string {
+  const arm = (pattern: string, offers: readonly Offer[]): string =>
+    `    ${pattern}) offers=(${offers.map(offer => quoted(spelled(offer))).join(' ')}) ;;\n`
+  const values = commands.flatMap(({ path, flags }) =>
+    flags.filter(({ takesValue }) => takesValue)
+      .map(({ name, choices }) => arm(`${quoted(`${path}:${name}:`)}*`, plainOffers(choices)))
+  )
+  const others = commands.flatMap(command => [
+    arm(`${quoted(`${command.path}:`)}*:-`, command.flags),
+    arm(`${quoted(`${command.path}:`)}*`, wordsOf(command))
+  ])
+  return `  local at=millpond word
+  local -a offers
+  for word in "\${typed[@]}"; do
+    case "$at $word" in
+      ${commands.map(({ path }) => quoted(path)).join('|')}) at="$at $word" ;;
+    esac
+  done
+  case "$at:$previous:\${current:0:1}" in
+${[...values, ...others].join('')}  esac`
+}
+
+function bashScript (commands: Commands): string {
+  return `# In ~/.bashrc: source <(millpond completion bash)
+_millpond() {
+  local current=\${COMP_WORDS[COMP_CWORD]} previous=\${COMP_WORDS[COMP_CWORD-1]}
+  local -a typed=("\${COMP_WORDS[@]:1:COMP_CWORD-1}")
+${findOffers(commands, ({ name }) => name)}
+  COMPREPLY=($(compgen -W "\${offers[*]}" -- "$current"))
+}
+complete -o default -F _millpond millpond
+`
+}
+
+function zshScript (commands: Commands): string {
+  const spelled = ({ name, description }: Offer): string =>
+    description === '' ? name : `${name}:${description}`
+  return `# In ~/.zshrc, after compinit: source <(millpond completion zsh)
+_millpond() {
+  local current=$words[CURRENT] previous=$words[CURRENT-1]
+  local -a typed=("\${(@)words[2,CURRENT-1]}")
+${findOffers(commands, spelled)}
+  if (( $#offers )); then _describe millpond offers; else _files; fi
+}
+compdef _millpond millpond
+`
+}
+
+function fishScript (commands: Commands): string {
+  const lines = commands.flatMap(command => {
+    const start = `complete -c millpond -n "__millpond_is ${fishQuoted(command.path)}"`
+    return [
+      ...wordsOf(command).map(({ name, description }) =>
+        `${start} -f -a ${name} -d ${fishQuoted(description)}`
+      ),
+      ...command.flags.map(({ name, description, takesValue, choices }) => {
+        const value = choices.length > 0 ? ` -x -a ${fishQuoted(choices.join(' '))}` : ' -r'
+        const flag = name.startsWith('--') ? `-l ${name.slice(2)}` : `-s ${name.slice(1)}`
+        return `${start} ${flag}${takesValue ? value : ''} -d ${fishQuoted(description)}`
+      })
+    ]
+  })
+  return `# In ~/.config/fish/config.fish: millpond completion fish | source
+function __millpond_is
+  set -l at millpond
+  for word in (commandline -opc)[2..]
+    if contains -- "$at $word" ${commands.map(({ path }) => fishQuoted(path)).join(' ')}
+      set at "$at $word"
+    end
+  end
+  test "$at" = "$argv[1]"
+end
+complete -c millpond -e
+${lines.join('\n')}
+`
+}

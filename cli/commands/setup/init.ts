@@ -1,0 +1,52 @@
+/**
+ * `millpond init [DIR]`: writes a starting project (SPEC I14). A file that is there is kept, and
+ * the others are written: the directory often has a package.json, from installing Millpond.
+ */
+import { mkdir, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { errorCodeOf, messageOf } from '../../../engine/base/thrown.js'
+import { describe } from '../../../engine/checks/plain.js'
+import { ConfigError } from '../../../engine/errors.js'
+import { EXIT } from '../../failure.js'
+import { writeNdjson, writeText } from '../../output.js'
+import { PROJECT_FILES } from './project-files.js'
+
+export async function runInit (
+  directory: string,
+  { json = false }: { readonly json?: boolean }
+): Promise<number> {
+  const [written, kept] = [[] as string[], [] as string[]]
+  try {
+    await mkdir(directory, { recursive: true })
+    for (const [name, text] of Object.entries(PROJECT_FILES)) {
+      if (await create(join(directory, name), text)) written.push(name)
+      else kept.push(name)
+    }
+  } catch (error) {
+    throw new ConfigError(
+      `directory ${describe(directory)}: ${messageOf(error)}; give one that this user may write`,
+      error
+    )
+  }
+  const lines = [
+    ...written.map(name => `wrote ${join(directory, name)}`),
+    ...kept.map(name => `kept ${join(directory, name)}: it was there`),
+    '',
+    `Next${directory === '.' ? '' : `, in ${directory}`}:`,
+    '  npm install <the tarball of millpond>   unless it is installed there',
+    '  node start.mjs                          needs no server; its head says how to go on'
+  ]
+  await (json ? writeNdjson([{ directory, written, kept }]) : writeText(`${lines.join('\n')}\n`))
+  return EXIT.ok
+}
+
+/** The system refuses a name that is taken, also by a link that leads nowhere. */
+async function create (path: string, text: string): Promise<boolean> {
+  try {
+    await writeFile(path, text, { flag: 'wx' })
+    return true
+  } catch (error) {
+    if (errorCodeOf(error) === 'EEXIST') return false
+    throw error
+  }
+}

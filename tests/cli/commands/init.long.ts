@@ -1,0 +1,83 @@
+/** The project that `millpond init` writes, run as its user would. */
+import { execFile } from 'node:child_process'
+import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync,
+  writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import test, { type ExecutionContext } from 'ava'
+import { fileOf } from '../../../chaos/machines/millpond.js'
+import type { NodeConfig } from '../../../node/config.js'
+import { openNode } from '../../../node/open-node.js'
+import { waitFor } from '../../../testing/wait-for.js'
+import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
+import { output } from '../../support/millpond-process.js'
+import { startNatsServer } from '../../support/nats-server.js'
+import { scriptOf } from '../../support/script.js'
+
+const LAST = ['sku-0 9.99 France', 'sku-1 10 Germany', 'sku-2 9.98 Spain']
+
+/** With this tree in the place of the installed package. */
+async function project (t: ExecutionContext): Promise<string> {
+  const folder = join(temporaryFolder(t), 'new', 'shop')
+  await output(t, ['init', folder])
+  const installed = join(folder, 'node_modules', 'millpond')
+  mkdirSync(installed, { recursive: true })
+  writeFileSync(join(installed, 'package.json'), '{"type":"module","exports":"./index.js"}')
+  writeFileSync(join(installed, 'index.js'), `export * from '${fileOf('../../index.js').href}'`)
+  return folder
+}
+
+/** Runs the program of a script of the project's package.json. */
+function runScript (t: ExecutionContext, folder: string, name: string) {
+  const text = readFileSync(join(folder, 'package.json'), 'utf8')
+  const { scripts } = JSON.parse(text) as { scripts: Record<string, string> }
+  const file = join(folder, scripts[name]?.replace(/^node /, '') ?? '')
+  const running = promisify(execFile)(process.execPath, [...scriptOf('index.js').slice(0, -1),
+    file])
+  t.teardown(() => void running.child.kill('SIGKILL'))
+  return running
+}
+
+/** The last line of each key. */
+function recordsIn (stdout: string): string[] {
+  const lines = [...stdout.matchAll(/^(\S+) (.*)\n/gm)].map(([, key, json = '']) => {
+    const { price, country } = JSON.parse(json) as { price: number, country: string }
+    return [key, `${key} ${price} ${country}`] as const
+  })
+  return [...new Map(lines).values()].sort()
+}
+
+test.serial('the project runs without a server (SPEC I14)', async t => {
+  const { stdout } = await runScript(t, await project(t), 'start')
+  t.deepEqual(recordsIn(stdout), LAST)
+})
+
+test.serial('its producer and consumer run beside a node of its settings (SPEC I14)', async t => {
+  const [folder, nats] = await Promise.all([project(t), startNatsServer()])
+  t.teardown(() => nats.stop())
+  const file = join(folder, 'millpond.config.json')
+  writeFileSync(file, readFileSync(file, 'utf8').replace('nats://127.0.0.1:4222', nats.url))
+  const config = JSON.parse(readFileSync(file, 'utf8')) as NodeConfig
+  const node = await openNode({ ...config, dataDir: join(folder, config.dataDir ?? '') })
+  t.teardown(() => node.close())
+  await node.whenReady()
+  const consumer = runScript(t, folder, 'consume')
+  let printed = ''
+  consumer.child.stdout?.on('data', (text: string) => void (printed += text))
+  await runScript(t, folder, 'produce')
+  await waitFor(() => recordsIn(printed).join() === LAST.join(), 'the last prices', 60_000)
+  consumer.child.kill('SIGINT')
+  t.is((await consumer).stderr, '')
+})
+
+test.serial('no file is overwritten, and no link is followed (SPEC I14)', async t => {
+  const folder = temporaryFolder(t)
+  writeFileSync(join(folder, 'package.json'), 'mine')
+  symlinkSync(join(folder, 'elsewhere'), join(folder, 'start.mjs'))
+  const first = await output(t, ['init', folder, '--json'])
+  t.like(JSON.parse(first), { kept: ['package.json', 'start.mjs'] })
+  t.is(readFileSync(join(folder, 'package.json'), 'utf8'), 'mine')
+  t.false(existsSync(join(folder, 'elsewhere')))
+  const again = JSON.parse(await output(t, ['init', folder, '--json'])) as { kept: string[] }
+  t.deepEqual(again.kept.sort(), readdirSync(folder).sort())
+})
