@@ -129,26 +129,29 @@ function hungUp (): never {
   process.exit(EXIT.unusable)
 }
 
-/** Only a storm knows how long it takes; its last fault and the verdict come after 100 %. */
+/**
+ * Shows the calls while the faults go on. Only a storm knows how long that is; its last fault may
+ * end after 100 %.
+ */
 function withProgress (
   scenario: Scenario,
   { minutes = USUAL_MINUTES }: ChaosFlags
-): { readonly scenario: Scenario, readonly progress: Progress } {
-  let running: { readonly truth: Arena['truth'], readonly sinceMs: number } | undefined
-  const progress = startProgress({
-    label: 'calls',
-    stream: process.stderr,
-    count: () => running?.truth.calls,
-    share: () =>
-      running && scenario.name === 'storm'
-        ? (performance.now() - running.sinceMs) / (minutes * 60_000)
-        : undefined
-  })
+): { readonly scenario: Scenario, readonly progress: Pick<Progress, 'say' | 'stop'> } {
+  let shown: Progress | undefined
   const run = async (arena: Arena): Promise<void> => {
-    running = { truth: arena.truth, sinceMs: performance.now() }
-    await scenario.run(arena)
+    const [before, sinceMs] = [arena.truth.calls, performance.now()]
+    shown = startProgress({
+      label: 'calls',
+      stream: process.stderr,
+      count: () => arena.truth.calls - before,
+      share: () =>
+        scenario.name === 'storm' ? (performance.now() - sinceMs) / (minutes * 60_000) : undefined
+    })
+    await scenario.run(arena).finally(() => shown?.stop())
   }
-  return { scenario: { ...scenario, run }, progress }
+  const say = (line: string): void =>
+    shown ? shown.say(line) : void process.stderr.write(`${line}\n`)
+  return { scenario: { ...scenario, run }, progress: { say, stop: () => shown?.stop() } }
 }
 
 async function judgeAndReport (

@@ -51,7 +51,7 @@ export async function runStatus (flags: StatusFlags): Promise<number> {
   } else {
     await writeText(describeStatus(status))
   }
-  const problems = problemsOf(status)
+  const problems = statusProblems(status)
   if (problems.length === 0) return EXIT.ok
   throw new CommandError(EXIT.no, problems.join('; '))
 }
@@ -61,13 +61,13 @@ async function watchStatus (flags: StatusFlags, everyMs: number): Promise<number
   await withClient(flags, client =>
     showLive(async () => {
       const facts = await askStatus(client, flags, true)
-      const problems = problemsOf(facts).map(problem => `${problem}\n`)
+      const problems = statusProblems(facts).map(problem => `${problem}\n`)
       return { facts, text: [describeStatus(facts), ...problems].join('') }
     }, { ...flags, everyMs }))
   return EXIT.ok
 }
 
-export function problemsOf ({ nodes, unanswered, lagProblems = [] }: ClusterStatus): string[] {
+export function statusProblems ({ nodes, unanswered, lagProblems = [] }: ClusterStatus): string[] {
   const silent = unanswered.map(({ node }) => node).join(', ')
   if (silent !== '') return [`no answer from ${silent}`, ...lagProblems]
   return nodes.length === 0 ? ['no node is heard'] : [...lagProblems]

@@ -7,7 +7,7 @@ import { EXIT } from '../../failure.js'
 import { describeLags } from '../../status/status-consumers.js'
 import { describeTopRows, topRowsOf, type TimedNodes } from '../../status/top-rows.js'
 import { showLive } from '../../terminal/live.js'
-import { askStatus, problemsOf, type StatusFlags } from '../status.js'
+import { askStatus, statusProblems, type StatusFlags } from '../status.js'
 
 export interface TopFlags extends Omit<StatusFlags, 'watch'> {
   readonly every: number
@@ -21,7 +21,7 @@ export async function runTop (flags: TopFlags): Promise<number> {
       const atMs = performance.now()
       const status = await askStatus(client, flags, true)
       const { cluster, nodes, consumerGroups } = status
-      const [rows, problems] = [topRowsOf({ nodes, atMs }, before), problemsOf(status)]
+      const [rows, problems] = [topRowsOf({ nodes, atMs }, before), statusProblems(status)]
       before = { nodes, atMs }
       const heads = [`cluster ${cluster}: ${nodes.length} of its nodes answer`, ...problems]
       return {

@@ -34,7 +34,7 @@ export async function runInit (
     '',
     `Next${directory === '.' ? '' : `, in ${directory}`}:`,
     '  npm install <the tarball of millpond>   unless it is installed there',
-    '  node start.mjs                          needs no server; its head says how to go on'
+    '  node start.mjs                          needs no server; README.md says how to go on'
   ]
   await (json ? writeNdjson([{ directory, written, kept }]) : writeText(`${lines.join('\n')}\n`))
   return EXIT.ok

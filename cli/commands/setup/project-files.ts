@@ -27,6 +27,22 @@ export const PROJECT_FILES: Readonly<Record<string, string>> = {
   'package.json': `${JSON.stringify(PACKAGE, null, 2)}\n`,
   '.gitignore': 'node_modules/\ndata/\n',
 
+  'README.md': `# A project on Millpond
+
+The settings are in millpond.config.json, and the work is in offers.mjs.
+All in one process, without a server:
+
+    node start.mjs
+
+As a cluster, each in a terminal of its own, in this directory:
+
+    nats-server
+    npx millpond node
+    node consume.mjs
+    node produce.mjs
+    npx millpond top
+`,
+
   'offers.mjs': `// The settings, the producer and the consumer. Put your own work here.
 import { readFileSync } from 'node:fs'
 
@@ -58,13 +74,6 @@ export async function consume (offers, options) {
 `,
 
   'start.mjs': `// A node, the producer and the consumer in one process, without server or disk.
-// The same as a cluster, each in a terminal of its own, in this directory:
-//
-//   nats-server
-//   npx millpond node
-//   node consume.mjs
-//   node produce.mjs
-//   npx millpond top
 import { openNode } from 'millpond'
 import { cacheName, config, consume, produce } from './offers.mjs'
 

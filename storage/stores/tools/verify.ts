@@ -16,7 +16,7 @@ import { SCHEMA } from '../sqlite-schema.js'
 import { blobChecksum, blockChecksum, cursorChecksum, settingChecksum,
   type BlobRow } from '../stored-blobs.js'
 import type { BeginStep } from './copy-files.js'
-import { countingRows } from './steps.js'
+import { countingRows } from './counted-rows.js'
 import { bytesOrNone, livePlaces, namedBlocks, readFoldedNumbers,
   rowsOfQuery } from './stored-rows.js'
 import { advising, isDamageError, pragmaNumber, withUnchangedStore,
