@@ -5,7 +5,7 @@ import type { LogLevel } from '../node/observe/logger.js'
 import { format, logLevel, names, wholeNumber, positiveNumber } from './flags.js'
 import { limits } from '../engine/limits.js'
 import { intervals } from '../engine/timing.js'
-import { clusterFlagsOf, observationOf } from './settings/command-settings.js'
+import { clusterFlagsOf, observationOf, ofClient } from './settings/command-settings.js'
 import { Settings, USUAL, USUAL_CACHE, type GivenFlags } from './settings/sources.js'
 
 export { Command, CommanderError, Option } from 'commander'
@@ -50,7 +50,7 @@ export function typedFlags (command: Command): GivenFlags {
 export function withCluster (command: Command, hasCache = false): Command {
   return withSources(command).hook('preAction', async () => {
     const settings = await Settings.of(typedFlags(command))
-    const values = { ...clusterFlagsOf(settings), ...observationOf(settings) }
+    const values = { ...clusterFlagsOf(ofClient(settings)), ...observationOf(ofClient(settings)) }
     for (const [name, value] of Object.entries(values)) command.setOptionValue(name, value)
     if (hasCache) command.setOptionValue('cache', settings.cache)
   })

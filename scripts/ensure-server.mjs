@@ -50,7 +50,12 @@ function install (name) {
   for (
     const args of [['update', '-qq'], ['install', '-y', '-qq', '--no-install-recommends', name]]
   ) {
-    const done = spawnSync(apt, args, { env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] })
+    // Two files of tests may install at once, and apt does not wait for its lock.
+    const done = spawnSync('flock', [apt, apt, ...args], {
+      env,
+      encoding: 'utf8',
+      stdio: ['ignore', 'pipe', 'pipe']
+    })
     if (done.status !== 0) {
       console.error(`${done.stdout ?? ''}${done.stderr ?? ''}`)
       return `apt-get ${args[0]} failed`

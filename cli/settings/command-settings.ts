@@ -7,14 +7,19 @@ import type { ClusterFlags } from '../cluster.js'
 import { oneOf, wholeNumber } from '../flags.js'
 import type { ObservationFlags } from '../observation.js'
 import { table } from '../table.js'
-import { shownValue, type GivenSetting } from './layers.js'
-import type { Settings } from './sources.js'
+import { isAt, shownValue, type GivenSetting } from './layers.js'
+import { Settings } from './sources.js'
 
-/** A client takes no `timing` that is given with `caches`: that is the timing of a node. */
+/** In a file with `caches`, the timing and the port are those of a node. */
+export function ofClient (settings: Settings): Settings {
+  const ofNodes = new Set(settings.all.filter(it => isAt(it, 'caches')).map(it => it.source))
+  const isOfNode = (it: GivenSetting): boolean =>
+    ofNodes.has(it.source) && (isAt(it, 'timing') || isAt(it, 'metrics'))
+  return new Settings(settings.all.filter(it => !isOfNode(it)))
+}
+
 export function clusterFlagsOf (settings: Settings): ClusterFlags {
-  const isOfNode = settings.cacheNames.length > 0
-  const names = Object.keys(ClientConfig.entries).filter(name => name !== 'timing' || !isOfNode)
-  const client = settings.pick(names) as ClientConfig
+  const client = settings.pick(Object.keys(ClientConfig.entries)) as ClientConfig
   const { cluster } = settings.checked(() => checkClientConfig(client))
   return { cluster, client, limits: settings.limits }
 }

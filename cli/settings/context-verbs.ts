@@ -5,7 +5,7 @@ import { writeNdjson, writeText } from '../output.js'
 import { cacheOption, typedFlags, withConnection, withSources,
   type Command } from '../shared-options.js'
 import { table } from '../table.js'
-import { clusterFlagsOf, textOfSettings } from './command-settings.js'
+import { clusterFlagsOf, ofClient, textOfSettings } from './command-settings.js'
 import { withAbsolutePaths } from './config-file.js'
 import { contextNames, readContext, removeContext, saveContext, selectContext,
   selectedContext } from './contexts.js'
@@ -40,7 +40,7 @@ export function withContextVerbs (context: Command): void {
   verb('remove', 'forget it').argument('<name>', 'of the context').action(thenList(removeContext))
   withSources(verb('show', 'print the settings that a client has here, with their sources'))
     .addOption(cacheOption()).action(async ({ json }: VerbFlags, command: Command) => {
-      const settings = await Settings.of(typedFlags(command))
+      const settings = ofClient(await Settings.of(typedFlags(command)))
       const used = [...Object.keys(clusterFlagsOf(settings).client), 'cache', 'limits']
       const shown = settings.all.filter(({ path: [name = ''] }) => used.includes(name))
       await writeText(textOfSettings(shown, json))

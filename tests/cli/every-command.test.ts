@@ -41,9 +41,7 @@ function withoutJson (program: Command): string[] {
 test('every command takes --json, and one that does not is found (SPEC I12)', t => {
   const program = createProgram(() => {})
   program.commands.find(command => command.name() === 'store')?.command('grow')
-  t.deepEqual(withoutJson(program).filter(path => path !== 'millpond node'), [
-    'millpond store grow'
-  ])
+  t.deepEqual(withoutJson(program), ['millpond store grow'])
 })
 
 test('each help and the document have each exit status (SPEC I12)', t => {

@@ -112,6 +112,10 @@ test('the file of the docs is one that a node takes', async t => {
   const text = /```json\n([^`]+)/.exec(readFileSync('docs/configuration.md', 'utf8'))?.[1] ?? ''
   place.file('millpond.config.json', { ...JSON.parse(text) as object, nats: {} })
   t.like(settingsOf(await place.run(CHECK)), { 'caches.offers.indexes.price': { value: 'range' } })
+  t.like(settingsOf(await place.run(['context', 'show', '--json'])), {
+    cache: { value: 'offers' },
+    'timing.heartbeatMs': undefined
+  })
 })
 
 test.serial('a node runs all caches of its file, with its bounds (SPEC N1)', async t => {
