@@ -92,15 +92,14 @@ test.serial('a joiner refuses while its only holder stands still (SPEC R18, R20,
   const reads = await Promise.all(KEYS.map(key => outcomeOf(cache.get(key, BRIEF))))
   t.deepEqual(unrefused(reads).filter(({ value }) => value === undefined), [], 'not found')
   // Copies of the increments that are under way: they count once.
+  const copy = (key: string) =>
+    outcomeOf(cache.increment(key, 'n', 1, { ...BRIEF, id: 'meanwhile' }))
+  await Promise.all(KEYS.map(copy))
+  // An attempt that ends with one call leaves all calls of its batch in doubt. So one at a time.
+  let tries = 0
   await until(async () => {
-    // A call that ends during an attempt is in doubt. With one time for all, all may end so.
-    const options = (i: number) => ({ timeoutMs: BRIEF.timeoutMs + 3 * i, id: 'meanwhile' })
-    const tried = await Promise.all(
-      KEYS.map((key, i) => outcomeOf(cache.increment(key, 'n', 1, options(i))))
-    )
-    return tried.some(({ changed, message }) =>
-      changed === 'no' && message?.includes('takes no operation')
-    )
+    const { changed, message = '' } = await copy(KEYS[tries++ % KEYS.length] as string)
+    return changed === 'no' && message.includes('takes no operation')
   }, 'the joiner to refuse an increment')
   await isNotReady()
   cluster.signal('a', 'SIGCONT')
