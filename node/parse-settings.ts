@@ -24,7 +24,7 @@ export interface Described {
 }
 
 /** Settings whose value is not to stand in a log. */
-const SECRETS: ReadonlySet<unknown> = new Set(['pass', 'token', 'authenticator'])
+const SECRETS: ReadonlySet<unknown> = new Set(['nats', 'pass', 'token', 'authenticator'])
 
 /** @throws ConfigError naming the setting, its value and what is allowed */
 export function parseSettings<T extends v.GenericSchema> (

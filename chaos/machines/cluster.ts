@@ -80,13 +80,10 @@ export class Cluster {
   static async start (scope: Scope, options: ClusterOptions): Promise<Cluster> {
     const folder = mkdtempSync(join(tmpdir(), 'millpond-chaos-'))
     removeInTheEnd(scope, () => rmSync(folder, { recursive: true, force: true }))
-    const nats = await NatsCluster.start(scope, options.servers ?? 1, usersOf(options))
+    const { nodes, smallDisks = [], cabled, clients = USUAL_CLIENTS, servers = 1 } = options
+    const network = cabled === undefined ? undefined : await OwnNetwork.make(scope)
+    const nats = await NatsCluster.start(scope, servers, usersOf(options), network?.host)
     const cluster = new Cluster(scope, options, folder, nats)
-    const { nodes, smallDisks = [], cabled, clients = USUAL_CLIENTS } = options
-    // No certificate names the address of a cable.
-    const network = cabled === undefined || options.isSecure === true
-      ? undefined
-      : await OwnNetwork.make(scope)
     if (cabled !== undefined && network !== undefined) cluster.#networks.set(cabled, network)
     for (const name of smallDisks) await cluster.disks.make(scope, name)
     await Promise.all(nodes.map(name => cluster.startNode(name, nodes.length)))

@@ -24,8 +24,7 @@ policy = subject
 [subject]
 commonName = supplied
 [server]
-subjectAltName = IP:127.0.0.1,DNS:localhost
-`
+subjectAltName = IP:127.0.0.1,DNS:localhost`
 const DATES = {
   good: '-days 2',
   expired: '-startdate 20200101000000Z -enddate 20200102000000Z'
@@ -40,13 +39,17 @@ export class Certificates {
     this.#folder = folder
   }
 
-  /** They are gone when the scope is. @returns undefined where there is no openssl */
-  static async make (scope: Scope): Promise<Certificates | undefined> {
+  /**
+   * They are gone when the scope is.
+   * @param address at which servers are reached, beside the loopback
+   * @returns undefined where there is no openssl
+   */
+  static async make (scope: Scope, address = '127.0.0.1'): Promise<Certificates | undefined> {
     const cwd = mkdtempSync(join(tmpdir(), 'millpond-certificates-'))
     removeInTheEnd(scope, () => rmSync(cwd, { recursive: true, force: true }))
     const openssl = (args: string): Promise<unknown> => runTool('openssl', args.split(' '), { cwd })
     try {
-      await writeFile(join(cwd, 'authority.conf'), AUTHORITY)
+      await writeFile(join(cwd, 'authority.conf'), `${AUTHORITY},IP:${address}\n`)
       await writeFile(join(cwd, 'signed.txt'), '')
       await openssl(
         `req -x509 ${KEY} -keyout authority.key -out authority.pem -subj /CN=chaos -days 2`

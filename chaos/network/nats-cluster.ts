@@ -43,7 +43,12 @@ export class NatsCluster {
   }
 
   /** They end with the scope. @param users with them, each server demands TLS and a login */
-  static async start (scope: Scope, count: number, users?: Users): Promise<NatsCluster> {
+  static async start (
+    scope: Scope,
+    count: number,
+    users?: Users,
+    address?: string
+  ): Promise<NatsCluster> {
     const routePorts = await Promise.all(Array.from({ length: count }, () => freePort()))
     const ports = await Promise.all(Array.from({ length: count }, () => freePort()))
     const routes = new Map<string, Link>()
@@ -62,7 +67,7 @@ export class NatsCluster {
               advertise: "${NOWHERE}", routes: [${urls.join(', ')}] }`
       )
     }
-    const certificates = count === 1 && !users ? undefined : await Certificates.make(scope)
+    const certificates = count === 1 && !users ? undefined : await Certificates.make(scope, address)
     if (users && !certificates) throw new Mishap('TLS needs certificates: install openssl')
     const cluster = new NatsCluster(ports, configs, routes, certificates, users)
     for (let n = 0; n < count; n++) {

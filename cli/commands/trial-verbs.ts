@@ -70,7 +70,7 @@ export function withTrialVerbs (program: Command, end: (status: number) => void)
       '--scenario <name>',
       'one scenario of --list instead; a single fault takes the flags above, but for --minutes'
     )
-    .option('--secure', 'with TLS, and the least permissions for each process; no cable is pulled')
+    .option('--secure', 'with TLS, and the least permissions for each process')
     .option('--list', 'print the scenarios, and what each shows')
     .option(
       '--seed <n>',

@@ -185,7 +185,8 @@ export class Messenger {
     return this.transport.subscribe(pattern, message => {
       const { replyTo } = message
       const value = this.#open(message, 'request', listener)
-      if (value === undefined || replyTo === undefined) return
+      // An asker must not have this process publish on a subject that the asker is denied.
+      if (value === undefined || replyTo === undefined || replyTo.startsWith('mp.')) return
       const { subject } = message
       const inbox = replyTo.slice(0, replyTo.lastIndexOf('.'))
       this.#answer(subject, replyTo, () => handle(value, subject, inbox, message.traceparent))

@@ -1,7 +1,8 @@
 /**
- * Three patches of the NATS client: a dial that it gives up is closed (SPEC K2), a reset before TLS
- * ends no process, and the option `onEnded` hears why each socket has ended (SPEC N4). All use its
- * internals: after an upgrade, try their tests without them.
+ * Patches of the NATS client: a dial that it gives up is closed (SPEC K2), a reset before TLS ends
+ * no process, a certificate has to name the address that was dialled (SPEC N3), and the option
+ * `onEnded` hears why each socket has ended (SPEC N4). All use its internals: after an upgrade, try
+ * their tests without them.
  *
  * The client (nats 2.29.3) ignores the close of a socket that the server has not greeted yet. Where
  * the greeting comes late, and that socket ends, the client takes this for the end of its present
@@ -16,7 +17,9 @@ import { HUNG_UP } from './nats-errors.js'
 /** The part of the client's class of sockets that is changed. */
 interface ClientDial {
   readonly connected: boolean
+  options?: { readonly tls?: unknown }
   readonly socket?: {
+    readonly remoteAddress?: string | undefined,
     readonly destroy: () => unknown,
     readonly on: (event: 'error' | 'data', listener: () => void) => unknown
   }
@@ -60,6 +63,9 @@ export function patchClient (prototype: ClientDial): void {
   prototype.startTLS = function (this: ClientDial): unknown {
     // The client has no listener while it reads certificates: a reset would end the process.
     this.socket?.on('error', () => {})
+    // Without a name it gives Node no host, and Node asks the certificate for localhost.
+    const tls = { host: this.socket?.remoteAddress, ...this.options?.tls as object | undefined }
+    this.options = { ...this.options, tls }
     return startTLS.call(this)
   }
   prototype.close = function (this: ClientDial, error?: Error): Promise<void> {

@@ -156,7 +156,7 @@ function read (name: string, file: string): string {
   } catch (error) {
     const { code } = error as { readonly code?: string }
     // A secret that was given in the place of its file must not be printed.
-    const shown = SEED.test(file) || /^eyJ[\w-]+\./m.test(file) ? 'a secret, not a path' : file
+    const shown = /SU[A-Z2-7]{56}|eyJ[\w-]{20,}\./.test(file) ? 'a secret, not a path' : file
     throw faultOf(name, shown, code === 'ENOENT' ? 'does not exist' : `cannot be read (${code})`)
   }
 }

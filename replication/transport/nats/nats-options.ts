@@ -127,8 +127,13 @@ export function messageRoom (
 
 const EXAMPLE = 'nats://127.0.0.1:4222'
 
+/** A password may have any character, so all up to the last @ goes. */
+export function withoutLogin (servers: string): string {
+  return servers.replace(/^(\w+:\/\/)?.*@/s, '$1***@')
+}
+
 /** The servers asked for. An error quotes a refused server without the secrets it may hold. */
-function serverList (servers: unknown): string[] {
+export function serverList (servers: unknown): string[] {
   const list = [servers].flat().map(server => {
     if (typeof server === 'string') return server.trim()
     throw new ConfigError(
@@ -142,13 +147,17 @@ function serverList (servers: unknown): string[] {
     if (server.includes('@')) {
       throw new ConfigError(
         `credentials in a NATS server URL are not used (${
-          shortened(server.replace(/[^/]*@/, '***@'), 200)
+          shortened(withoutLogin(server), 200)
         }): pass them as user and pass, or token`
       )
     }
-    if (!URL.canParse(server.includes('://') ? server : `nats://${server}`)) {
+    // The client takes any scheme, and would send the login to wss:// in the clear.
+    const url = server.includes('://') ? server : `nats://${server}`
+    if (!/^(?:nats|tls):/i.test(url) || !URL.canParse(url)) {
       throw new ConfigError(
-        `not a NATS server URL: ${shortened(server, 200)}; it should look like ${EXAMPLE}`
+        `not a NATS server URL: ${
+          shortened(server, 200)
+        }; it should look like ${EXAMPLE}, or tls://`
       )
     }
   }

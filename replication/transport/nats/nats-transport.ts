@@ -25,7 +25,8 @@ import { patchClient } from './client-patches.js'
 import { assertCredentials, type NatsCredentials } from './credentials.js'
 import { Dials } from './dials.js'
 import { Flushes } from './flushes.js'
-import { checkNatsOptions, clientOptions, messageRoom, type NatsOptions } from './nats-options.js'
+import { checkNatsOptions, clientOptions, messageRoom, serverList,
+  type NatsOptions } from './nats-options.js'
 import { RefusedSubscriptions } from './refused-subscriptions.js'
 import { settledWithin } from '../../../engine/base/settled-within.js'
 import { assertMessage } from '../message-checks.js'
@@ -49,7 +50,7 @@ const TRACE_HEADER_BYTES = 128
  */
 export async function connectNats (options: NatsOptions): Promise<Transport> {
   const { servers, inboxPrefix } = checkNatsOptions(options)
-  assertNatsFiles(options)
+  assertCredentials(options, nkeyAuthenticator)
   const gate = new Dials(options, servers, nkeyAuthenticator)
   const { random, timers, name, connectTimeoutMs = intervals.natsConnectTimeoutMs } = options
   const fraction = (): number => random.uint32() / 2 ** 32
@@ -84,8 +85,10 @@ export async function connectNats (options: NatsOptions): Promise<Transport> {
 }
 
 /** Reads the files of a login, and dials nothing. @throws ConfigError naming the setting */
-export function assertNatsFiles (credentials: NatsCredentials): void {
-  assertCredentials(credentials, nkeyAuthenticator)
+export function assertDiallable (nats?: NatsCredentials & Pick<NatsOptions, 'servers'>): void {
+  if (nats === undefined) return
+  serverList(nats.servers)
+  assertCredentials(nats, nkeyAuthenticator)
 }
 
 const LOGIN_ERRORS: readonly string[] = [ErrorCode.AuthorizationViolation,

@@ -3,6 +3,7 @@ import { copyFileSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { Certificates } from '../../../chaos/network/certificates.js'
+import { Link } from '../../../chaos/network/link.js'
 import { connect, permissionsOf, type ClientConfig } from '../../../index.js'
 import { waitFor } from '../../../testing/wait-for.js'
 import { startNatsServer } from '../../support/nats-server.js'
@@ -18,6 +19,8 @@ interface Trial {
   readonly wrong: Access
   /** Default: the same server. */
   readonly wrongServer?: string
+  /** At which the wrong one is reached. Default: that of the server. */
+  readonly address?: string
 }
 
 const PATIENCE_MS = 120_000
@@ -117,6 +120,11 @@ const TRIALS: Record<string, (t: ExecutionContext, place: Place) => Trial | Prom
     const [server, wrongServer] = [made.configOf('good'), made.configOf('expired')]
     return { server, right: { tls: { caFile } }, wrong: { tls: { caFile } }, wrongServer }
   },
+  async "the server's address" (t) {
+    const { made, tls: { caFile } } = await certificates(t)
+    const trusting = { tls: { caFile } }
+    return { server: made.configOf('good'), right: trusting, wrong: trusting, address: '127.0.0.2' }
+  },
   'client certificate': mutually(() => ({ certFile: undefined, keyFile: undefined })),
   'its date': mutually(own => ({ certFile: own.fileOf('expired.pem') })),
   'its authority': mutually((_, other) => ({
@@ -155,13 +163,15 @@ for (const [, credential = '', , , , prints = ''] of ROWS) {
     t.timeout(PATIENCE_MS)
     const place = newPlace(t)
     const trial = await TRIALS[credential]?.(t, place) as Trial
-    const { url } = await newServer(t, trial.server)
+    const { url, port } = await newServer(t, trial.server)
     const [{ name: _, ...right }, { name, ...wrong }] = [trial.right, trial.wrong]
     await nodeWithRecord(t, { servers: url, ...right })
     const got = await place.run(['get', 'k', ...argsOf(trial.right, url, place)])
     t.like(got, { status: 0, stdout: '{"n":1}\n', stderr: '' })
 
-    const servers = trial.wrongServer === undefined
+    const servers = trial.address !== undefined
+      ? (await Link.to(t, port, trial.address)).url
+      : trial.wrongServer === undefined
       ? url
       : (await newServer(t, trial.wrongServer)).url
     const error = await t.throwsAsync(

@@ -137,9 +137,18 @@ test.serial('no user speaks for another, hears it, or asks past its role (SPEC N
   const { transport } = await open('reader')
   const messenger = new Messenger({ transport, limits, ports: systemPorts, onEvent () {} })
   t.teardown(() => messenger.close())
+  const overheard: string[] = []
+  const { transport: ofB } = await open('b')
+  ofB.subscribe(subjects.writes('b'), ({ subject }) => overheard.push(subject))
+  await ofB.flush()
+  const publish = transport.publish.bind(transport)
+  transport.publish = (subject, bytes, replyTo) =>
+    publish(subject, bytes, subjects.writes('b')) && publish(subject, bytes, replyTo)
   const request = { op: 'forget', cache: 'default', store: 'b' }
   const kind = { what: 'it', changes: true }
   await t.throwsAsync(messenger.request(subjects.requests('a'), request, 30_000, kind), {
     message: /asked on mp\.millpond\.adm\.a/
   })
+  await ofB.flush()
+  t.deepEqual(overheard, [], 'no answer goes where its asker may not publish')
 })
