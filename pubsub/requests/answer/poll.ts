@@ -55,7 +55,8 @@ export function poll (
   const work = (place: number, until?: StateVector): boolean => {
     const cursor = cursorAt(place)
     const { shard } = cursor
-    const isAnew = cursor.generation > 0 && isStart(cursor)
+    // A group has waited for a proven holder to tell its cursors. A watch has none to wait for.
+    const isAnew = (cursor.generation > 0 || asked.consumerGroup === undefined) && isStart(cursor)
     const unproven = !isProvenHere(replicator, shard)
     const isMerging = replicator.shards.longMerges.has(shard)
     const large = { bytes: limits.largeRecordBytes, isBehindOthers: left < limit }

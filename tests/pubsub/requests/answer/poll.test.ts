@@ -20,6 +20,7 @@ function pollIn (phase: Phase, hasSharedTime: boolean): number | undefined {
   const replicator = parts as unknown as Replicator
   const [page] = withoutWaiting(poll)(replicator, {
     cache: 'prices',
+    consumerGroup: 'g',
     shards: [[0, null]],
     limit: 10
   }, limits)
