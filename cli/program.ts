@@ -47,7 +47,10 @@ export async function run (args: readonly string[]): Promise<number> {
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error
     if (error.exitCode === 0) return EXIT.ok
-    const message = error.message.replace(/^error: /, '').replaceAll(/\s*\n\s*/g, ' ')
+    const message = error.message.replace(/^error: /, '').replace(
+      /^(unknown option '[^=']*)=.*'/,
+      "$1'"
+    ).replaceAll(/\s*\n\s*/g, ' ')
     throw new ConfigError(
       `${message.replace(/\.$/, '')}; see millpond ${commandOf(program, args)}--help`
     )
@@ -97,7 +100,7 @@ export function createProgram (end: (status: number) => void): Command {
     )
     .option(
       '--until-idle <ms>',
-      'end when nothing new came for so long (default: never)',
+      'end when nothing new came for so long, once all shards had a ready node (default: never)',
       wholeNumber('--until-idle', 1)
     )
     .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(logLevelOption('warn'))

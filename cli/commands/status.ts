@@ -69,8 +69,12 @@ async function watchStatus (flags: StatusFlags, everyMs: number): Promise<number
 
 export function statusProblems ({ nodes, unanswered, lagProblems = [] }: ClusterStatus): string[] {
   const silent = unanswered.map(({ node }) => node).join(', ')
-  if (silent !== '') return [`no answer from ${silent}`, ...lagProblems]
-  return nodes.length === 0 ? ['no node is heard'] : [...lagProblems]
+  const failing = nodes.flatMap(({ node, caches }) =>
+    Object.keys(caches).filter(cache => caches[cache]?.isStoreFailing === true)
+      .map(cache => `${node} cannot write its store of ${cache}: see its log, and do not stop it`)
+  )
+  if (silent !== '') return [`no answer from ${silent}`, ...failing, ...lagProblems]
+  return nodes.length === 0 ? ['no node is heard'] : [...failing, ...lagProblems]
 }
 
 /** @param isLive whether it is asked again and again: the nodes then count their records seldom */

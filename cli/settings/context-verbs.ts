@@ -1,6 +1,6 @@
 /** The commands below `millpond context` (SPEC N2). */
 import { ConfigError } from '../../engine/errors.js'
-import { assertNatsFiles } from '../../replication/transport/nats/nats-transport.js'
+import { assertDiallable } from '../../replication/transport/nats/nats-transport.js'
 import { writeNdjson, writeText } from '../output.js'
 import { cacheOption, typedFlags, withConnection, withSources,
   type Command } from '../shared-options.js'
@@ -53,7 +53,7 @@ async function add (name: string, flags: VerbFlags, command: Command): Promise<v
   }
   const given = withAbsolutePaths(settingsOfFlags(typedFlags(command)), '.')
   const { client } = clusterFlagsOf(new Settings(overlaid(settingsIn(USUAL, BY_DEFAULT), given)))
-  assertNatsFiles(client.nats ?? {})
+  assertDiallable(client.nats)
   saveContext(name, treeOf(given))
   if (flags.select === true) selectContext(name)
   await list(flags)

@@ -36,6 +36,7 @@ export function variableOf (setting: string): string {
 
 /** An empty variable is not set. @throws ConfigError */
 export function settingsOfEnvironment (env: Environment): GivenSetting[] {
+  assertNoneMistyped(env)
   return [...SETTING_TYPES].flatMap(([name, type]) => {
     const variable = variableOf(name)
     const text = env[variable] ?? ''
@@ -47,6 +48,17 @@ export function settingsOfEnvironment (env: Environment): GivenSetting[] {
 export function unusedVariables (env: Environment): string[] {
   const known = new Set(['config', 'context', ...SETTING_TYPES.keys()].map(variableOf))
   return Object.keys(env).filter(name => name.startsWith('MILLPOND_') && !known.has(name))
+}
+
+/** Without its MILLPOND_NATS_TLS_CA_FILE a command would send its login in the clear. */
+function assertNoneMistyped (env: Environment): void {
+  const letters = (name: string): string => name.replaceAll('_', '')
+  for (const name of unusedVariables(env)) {
+    const meant = [...SETTING_TYPES.keys()].map(variableOf).find(it =>
+      letters(it) === letters(name)
+    )
+    if (meant !== undefined) throw new ConfigError(`${name} is no setting: write ${meant}`)
+  }
 }
 
 function valueOf (text: string, type: string, variable: string): unknown {

@@ -4,6 +4,7 @@
  */
 import { isPlainObject } from '../../engine/checks/plain.js'
 import { LOGIN_SECRETS } from '../../replication/transport/nats/credentials.js'
+import { withoutLogin } from '../../replication/transport/nats/nats-options.js'
 
 export type SettingTree = Record<string, unknown>
 
@@ -73,5 +74,5 @@ export function shownValue ({ path, value }: GivenSetting): unknown {
   if (typeof value === 'function') return '(a function)'
   if (path[0] !== 'nats') return value
   if (path[1] === 'pass' || path[1] === 'token') return '(hidden)'
-  return path[1] === 'servers' ? [value].flat().join().replaceAll(/[^/,]*@/g, '***@') : value
+  return path[1] === 'servers' ? withoutLogin([value].flat().join()) : value
 }

@@ -2,7 +2,7 @@
 import { ConfigError } from '../../engine/errors.js'
 import { limits, type Limits } from '../../engine/limits.js'
 import { checkNodeConfig, nodeConfig, type NodeConfig } from '../../node/config.js'
-import { assertNatsFiles } from '../../replication/transport/nats/nats-transport.js'
+import { assertDiallable } from '../../replication/transport/nats/nats-transport.js'
 import { BY_DEFAULT, isAt, overlaid, settingsIn, type GivenSetting } from './layers.js'
 import { Settings, settingsOfFlags, type GivenFlags } from './sources.js'
 
@@ -32,7 +32,7 @@ export function nodeSetUpOf (given: Settings, flags: GivenFlags): NodeSetUp {
   const config = settings.pick(Object.keys(nodeConfig(limits).entries)) as NodeConfig
   if (config.dataDir === undefined) assertNeedsNoDisk(settings, flags)
   const checked = settings.checked(() => checkNodeConfig(config, settings.limits))
-  settings.checked(() => assertNatsFiles(checked.nats ?? {}))
+  settings.checked(() => assertDiallable(checked.nats))
   const others = settings.all.filter(it =>
     ['limits', 'metrics', 'logLevel'].some(of => isAt(it, of))
   )

@@ -81,13 +81,26 @@ async function baseOf ({ config, context }: GivenFlags, isNode: boolean): Promis
   return selected === undefined ? [] : await readContext(selected)
 }
 
+/** A later layer may name other servers and keep the login, which must not go out in the clear. */
+function keepingTls (layer: readonly GivenSetting[]): GivenSetting[] {
+  const secure = layer.filter(it => isAt(it, 'nats', 'servers') && /\btls:/i.test(String(it.value)))
+  return [...secure.map(({ source }) => ({ path: ['nats', 'tls'], value: {}, source })), ...layer]
+}
+
 export class Settings {
   constructor (readonly all: readonly GivenSetting[]) {}
 
   /** @throws ConfigError */
   static async of (flags: GivenFlags, isNode = false): Promise<Settings> {
     const [base, env] = [await baseOf(flags, isNode), settingsOfEnvironment(process.env)]
-    return new Settings(overlaid(settingsIn(USUAL, BY_DEFAULT), base, env, settingsOfFlags(flags)))
+    return new Settings(
+      overlaid(
+        settingsIn(USUAL, BY_DEFAULT),
+        keepingTls(base),
+        keepingTls(env),
+        settingsOfFlags(flags)
+      )
+    )
   }
 
   /** These settings, unchecked, as the library takes them. @throws ConfigError */
@@ -95,7 +108,9 @@ export class Settings {
     const tree = treeOf(this.all.filter(({ path: [name = ''] }) => names.includes(name)))
     const nats = tree['nats'] as SettingTree | undefined
     if (typeof nats?.['servers'] !== 'string') return tree
-    const servers = nats['servers'].split(',').map(it => it.trim()).filter(it => it !== '')
+    // With a login in it, the text is refused whole: a part of a password would be printed.
+    const parts = nats['servers'].includes('@') ? [nats['servers']] : nats['servers'].split(',')
+    const servers = parts.map(it => it.trim()).filter(it => it !== '')
     if (servers.length > 0) return { ...tree, nats: { ...nats, servers } }
     throw new ConfigError(
       `--nats ${JSON.stringify(nats['servers'])}: give a NATS server, such as ${USUAL.nats.servers}`

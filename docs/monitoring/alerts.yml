@@ -171,13 +171,22 @@ groups:
             writes of {{ $labels.instance }} to {{ $labels.cache }} fail
       - alert: MillpondConsumerUnheld
         expr: |
-          millpond_consumer_unheld_groups > 0
+          millpond_consumer_unheld_groups > 0 or millpond_consumer_behind_shards > 0
         for: 2m
         labels:
           severity: critical
         annotations:
           summary: >-
-            {{ $labels.consumer_group }} on {{ $labels.instance }} has no node for a part of {{ $labels.cache }}
+            {{ $labels.consumer_group }} on {{ $labels.instance }} has no ready node for some of {{ $labels.cache }}
+      - alert: MillpondConsumerStuck
+        expr: |
+          millpond_consumer_uncommitted_records > 0 and millpond_consumer_silent_seconds > 900
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            {{ $labels.consumer_group }} on {{ $labels.instance }} does not commit what it has of {{ $labels.cache }}
       - alert: MillpondGroupBehind
         expr: |
           millpond_group_lag_seconds > 900

@@ -219,6 +219,7 @@ export class CacheReplica {
       lag: inbox.lag,
       ...this.replicator.exchange.progress.figures,
       unstoredBytes: this.#persister.unstoredBytes,
+      ...this.#persister.isFailing && { isStoreFailing: true },
       held: held.all.map(group => ({
         group,
         phase: held.phase(group) ?? 'syncing',

@@ -101,6 +101,8 @@ const CacheStatus = v.object({
     []
   ),
   unstoredBytes: v.count,
+  /** True while the last commit to the store has failed. */
+  isStoreFailing: v.optional(v.boolean()),
   /** The placement groups held here. */
   held: v.array(
     v.object({

@@ -1,7 +1,8 @@
 /** The status of a cluster as text, where something is wrong that no command could bring about. */
 import test from 'ava'
-import { describeStatus } from '../../cli/commands/status.js'
+import { describeStatus, statusProblems } from '../../cli/commands/status.js'
 import type { CacheStatus, NodeStatus } from '../../pubsub/requests/status-protocol.js'
+import { ColdCluster } from '../storage/spilling/cold-cluster.js'
 
 const CACHE: CacheStatus = {
   shards: 4,
@@ -82,4 +83,17 @@ test('consumers that are not listed are said to be of all caches (SPEC B1)', t =
 test('replicas are not called identical while a node lacks something (SPEC R24)', t => {
   t.regex(text({}), /replicas are identical/)
   t.regex(text({ waitsFor: 'n1 waits for n2' }), /replicas; 1 of 1 nodes are not ready\n/)
+})
+
+test('a store that fails is a problem of the status until it works again (SPEC I4)', async t => {
+  const cluster = new ColdCluster(t, { expect: ['store-commit-failed'] })
+  const cache = await cluster.up('a', 2 ** 30)
+  const problems = () =>
+    statusProblems({ cluster: 'c', nodes: [cluster.node('a').status()], unanswered: [] })
+  cluster.isFull = true
+  await cluster.time.wait(cache.put('k', { n: 1 }))
+  await cluster.time.until(() => problems().length > 0, 'the failure')
+  t.regex(problems().join(), /^a cannot write its store of /)
+  cluster.isFull = false
+  await cluster.time.until(() => problems().length === 0, 'the recovery')
 })

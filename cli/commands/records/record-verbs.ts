@@ -14,7 +14,8 @@ export function withRecordVerbs (program: Command, end: (status: number) => void
     verb(name, description).argument('<key>', 'the key of the record', keyArgument)
       .option(
         '--at <time>',
-        'the event time, such as 2027-01-04T09:00Z; the later event wins (default: now)',
+        'the event time, such as 2027-01-04T09:00Z, or a number since 1970; the ' +
+          'later event wins (default: now)',
         eventTime('--at')
       )
       .option('--ack <concern>', 'who must hold the write, as for ingest', writeConcern)

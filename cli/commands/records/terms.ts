@@ -48,7 +48,8 @@ export function whereOfTerms (terms: readonly string[]): Where {
 function comparisons (terms: readonly string[]): Fields {
   const byField = new Map<string, Fields>()
   for (const term of terms) {
-    const [, field, sign = '', text = ''] = /^([^=<>!{]+)([<>]=?|=)(?!=)(.*)$/s.exec(term) ?? []
+    const [, field, sign = '', text = ''] =
+      /^([^=<>!{]+)(<=|>=|[<>](?!=)|=)(?![=<>])(.+)$/s.exec(term) ?? []
     const operator = OPERATOR_OF[sign]
     if (field === undefined || operator === undefined) {
       throw new ConfigError(

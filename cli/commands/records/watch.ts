@@ -3,8 +3,10 @@
  * group: the cluster remembers nothing of it (SPEC I9).
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../../../engine/base/thrown.js'
 import { ConfigError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
+import type { MillpondEvent } from '../../../node/events.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { EXIT } from '../../failure.js'
 import { LineWriter } from '../../output.js'
@@ -44,10 +46,20 @@ export async function runWatch (key: string | undefined, flags: WatchFlags): Pro
         left -= changes.length
         if (left <= 0) return
       }
-    })
+    }, { onEvent: tellOutage })
   } finally {
     interrupt.end()
     stopWatching()
   }
   return EXIT.ok
+}
+
+/** A cluster that is away would look like a quiet one. */
+function tellOutage (event: MillpondEvent): void {
+  const tell = (line: string): void => void process.stderr.write(`millpond: ${line}\n`)
+  if (event.type === 'connection-problem') tell(messageOf(event.error))
+  if (event.type === 'connection') tell(`NATS is ${event.connected ? 'back' : 'away'}`)
+  if (event.type === 'consumer-unheld') tell('no node holds a part of the cache')
+  if (event.type === 'consumer-held') tell('nodes hold all of the cache again')
+  if (event.type === 'consumer-behind') tell('some shards wait for a node that is ready')
 }

@@ -25,7 +25,7 @@ const PACKAGE = {
 export const PROJECT_FILES: Readonly<Record<string, string>> = {
   'millpond.config.json': `${JSON.stringify(CONFIG, null, 2)}\n`,
   'package.json': `${JSON.stringify(PACKAGE, null, 2)}\n`,
-  '.gitignore': 'node_modules/\ndata/\n',
+  '.gitignore': 'node_modules/\ndata*/\n',
 
   'README.md': `# A project on Millpond
 
@@ -41,6 +41,10 @@ As a cluster, each in a terminal of its own, in this directory:
     node consume.mjs
     node produce.mjs
     npx millpond top
+
+Each further node needs a name and a directory of its own:
+
+    npx millpond node --name node-2 --data data-2
 `,
 
   'offers.mjs': `// The settings, the producer and the consumer. Put your own work here.

@@ -94,6 +94,10 @@ const WRONG: ReadonlyArray<readonly [file: string | object, told: RegExp, ...var
     [{}, /MILLPOND_WEIGHT "x": give a number/, 'MILLPOND_WEIGHT=x'],
     [{}, /expectNodes must be .*\(from MILLPOND_EXPECT_NODES\)/, 'MILLPOND_EXPECT_NODES=0'],
     [{}, /MILLPOND_CACHES: .* give JSON/, 'MILLPOND_CACHES=a'],
+    [{}, /write MILLPOND_NATS_TLS_CA_FILE/, 'MILLPOND_NATS_TLS_CAFILE=x'],
+    [{ nats: { servers: 'wss://a' } }, /not a NATS server URL/],
+    [{ nats: { servers: 'u:hush,x/y@a' } }, /URL are not used \(\*\*\*@a\)/],
+    [{ nats: 'nats://u:hush@a' }, /nats must be an object .* got a string/],
     [{}, /there is no context "none"/, 'MILLPOND_CONTEXT=none']
   ]
 
@@ -103,9 +107,16 @@ for (const [file, told, ...variables] of WRONG) {
     place.file('millpond.config.json', file)
     const { status, stderr } = await place.run(CHECK, ...variables)
     t.regex(stderr, told)
+    t.notRegex(stderr, /hush/)
     t.is(status, 2)
   })
 }
+
+test('other servers get the login of a file with tls:// over TLS only (SPEC N1)', async t => {
+  const [place, { url }] = [newPlace(t), await newServer(t, '')]
+  place.file('millpond.config.json', { nats: { servers: 'tls://a', token: 'hush' } })
+  t.regex((await place.run(['get', 'k', '--nats', url])).stderr, /does not offer TLS/)
+})
 
 test('the file of the docs is one that a node takes', async t => {
   const place = newPlace(t)

@@ -75,7 +75,15 @@ const COURSES: Readonly<Record<string, readonly Course[]>> = {
   MillpondClockDiffers: [['millpond_clock_differs_total', ZERO, ONCE]],
   MillpondUpgradeNeeded: [['millpond_unreadable_shards', ZERO, ONE]],
   MillpondWritesFailing: [['millpond_writes_failed_total', ONCE, GROWS]],
-  MillpondConsumerUnheld: [['millpond_consumer_unheld_groups', ZERO, ONE]],
+  MillpondConsumerUnheld: [['millpond_consumer_unheld_groups', ZERO], [
+    'millpond_consumer_behind_shards',
+    ZERO,
+    ONE
+  ]],
+  MillpondConsumerStuck: [['millpond_consumer_uncommitted_records', ZERO, ONE], [
+    'millpond_consumer_silent_seconds',
+    GROWS
+  ]],
   MillpondGroupBehind: [['millpond_group_lag_seconds', GROWS], ['millpond_group_paused_shards', ONE,
     ZERO]],
   MillpondLagUnknown: [['millpond_lag_look_timestamp_seconds', GROWS, ZERO]]
