@@ -48,7 +48,7 @@ export async function run (args: readonly string[]): Promise<number> {
     if (!(error instanceof CommanderError)) throw error
     if (error.exitCode === 0) return EXIT.ok
     const message = error.message.replace(/^error: /, '').replace(
-      /^(unknown option '[^=']*)=.*'/,
+      /^(unknown option '(?:--[^=']*|-.)).*?'(?= |\n|$)/s,
       "$1'"
     ).replaceAll(/\s*\n\s*/g, ' ')
     throw new ConfigError(

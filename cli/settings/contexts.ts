@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { messageOf } from '../../engine/base/thrown.js'
 import { ConfigError } from '../../engine/errors.js'
 import { checkToken } from '../../replication/messages/subjects.js'
+import { withoutLogin } from '../../replication/transport/nats/nats-options.js'
 import { readConfigFile } from './config-file.js'
 import type { GivenSetting, SettingTree } from './layers.js'
 
@@ -36,7 +37,7 @@ export function readContext (name: string): Promise<GivenSetting[]> {
 
 /** @throws ConfigError */
 export function saveContext (name: string, settings: SettingTree): void {
-  write(`${checkToken('context name', name)}.json`, JSON.stringify(settings, null, 2))
+  write(`${checkToken('context name', withoutLogin(name))}.json`, JSON.stringify(settings, null, 2))
 }
 
 /** @param name undefined for none. @throws ConfigError */

@@ -49,7 +49,7 @@ function comparisons (terms: readonly string[]): Fields {
   const byField = new Map<string, Fields>()
   for (const term of terms) {
     const [, field, sign = '', text = ''] =
-      /^([^=<>!{]+)(<=|>=|[<>](?!=)|=)(?![=<>])(.+)$/s.exec(term) ?? []
+      /^([^=<>!{]+)(<=|>=|[<>](?!=)|=)(?!\s*[=<>])(.+)$/s.exec(term) ?? []
     const operator = OPERATOR_OF[sign]
     if (field === undefined || operator === undefined) {
       throw new ConfigError(

@@ -1,8 +1,8 @@
 /**
  * Patches of the NATS client: a dial that it gives up is closed (SPEC K2), a reset before TLS ends
- * no process, a certificate has to name the address that was dialled (SPEC N3), and the option
- * `onEnded` hears why each socket has ended (SPEC N4). All use its internals: after an upgrade, try
- * their tests without them.
+ * no process, a certificate has to name the address that was dialled (SPEC N3), the option
+ * `onEnded` hears why each socket has ended (SPEC N4), and little is believed that came before TLS
+ * (SPEC N7). All use its internals: after an upgrade, try their tests without them.
  *
  * The client (nats 2.29.3) ignores the close of a socket that the server has not greeted yet. Where
  * the greeting comes late, and that socket ends, the client takes this for the end of its present
@@ -17,7 +17,9 @@ import { HUNG_UP } from './nats-errors.js'
 /** The part of the client's class of sockets that is changed. */
 interface ClientDial {
   readonly connected: boolean
-  options?: { readonly tls?: unknown }
+  options?: { readonly tls?: unknown, readonly onEnded?: unknown }
+  /** All that was received, and not parsed yet. */
+  yields: Uint8Array[]
   readonly socket?: {
     readonly remoteAddress?: string | undefined,
     readonly destroy: () => unknown,
@@ -56,8 +58,13 @@ export function patchClient (prototype: ClientDial): void {
     return dialled
   }
   prototype.peekInfo = async function (this: ClientDial): Promise<unknown> {
-    const info = await peekInfo.call(this) as { readonly tls_verify?: boolean }
-    if (info.tls_verify === true) verified.add(this)
+    const { connect_urls: _, ...info } = await peekInfo.call(this) as Record<string, unknown>
+    if (info['tls_verify'] === true) verified.add(this)
+    // The client reads all that came before the handshake as if it had come within TLS. Anybody on
+    // the way could add messages there, or name a server of their own to be given the login.
+    if ((info['tls_required'] || info['tls_available']) && this.options?.onEnded !== undefined) {
+      this.yields = [Buffer.from(`INFO ${JSON.stringify(info)}\r\n`)]
+    }
     return info
   }
   prototype.startTLS = function (this: ClientDial): unknown {

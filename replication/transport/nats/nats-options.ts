@@ -129,7 +129,7 @@ const EXAMPLE = 'nats://127.0.0.1:4222'
 
 /** A password may have any character, so all up to the last @ goes. */
 export function withoutLogin (servers: string): string {
-  return servers.replace(/^(\w+:\/\/)?.*@/s, '$1***@')
+  return servers.replace(/^(\w+:\/\/)?.*@/s, '$1***@').replace(/\?.*/s, '?***')
 }
 
 /** The servers asked for. An error quotes a refused server without the secrets it may hold. */
@@ -144,7 +144,7 @@ export function serverList (servers: unknown): string[] {
     throw new ConfigError('no NATS server given: pass at least one, such as ' + EXAMPLE)
   }
   for (const server of list) {
-    if (server.includes('@')) {
+    if (/[@?]/.test(server)) {
       throw new ConfigError(
         `credentials in a NATS server URL are not used (${
           shortened(withoutLogin(server), 200)

@@ -1,11 +1,12 @@
 /** Servers that take a connection, and then greet too late or reset it. */
 import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { createServer, type AddressInfo, type Socket } from 'node:net'
+import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { rootCertificates } from 'node:tls'
 import test from 'ava'
+import { Certificates } from '../../../../chaos/network/certificates.js'
 import { Link } from '../../../../chaos/network/link.js'
 import { limits } from '../../../../engine/limits.js'
 import { systemPorts } from '../../../../node/system-ports.js'
@@ -72,4 +73,46 @@ test('a reset while certificates are read fails the dial, and not the process', 
     }),
     { code: 'CONNECTION' }
   )
+})
+
+test('no message and no server is believed that is named before TLS (SPEC N7)', async t => {
+  const certificates = await Certificates.make(t) as Certificates
+  const server = await startNatsServer({ config: certificates.configOf('good') })
+  t.teardown(() => server.kill())
+  const listening = async (onSocket: (socket: Socket) => void): Promise<number> => {
+    const listener = createServer(onSocket).listen(0, '127.0.0.1')
+    t.teardown(() => void listener.close())
+    await once(listener, 'listening')
+    return (listener.address() as AddressInfo).port
+  }
+  const heard: string[] = []
+  const evilPort = await listening(socket => heard.push('a dial') && socket.destroy())
+  const sockets: Socket[] = []
+  const port = await listening(client => {
+    const upstream = connect(server.port, '127.0.0.1')
+    for (const socket of [client, upstream]) sockets.push(socket.on('error', () => {}))
+    upstream.once('data', info => {
+      const named = String(info).replace('{', `{"connect_urls":["127.0.0.1:${evilPort}"],`)
+      client.write(`${named}MSG a 1 1\r\nx\r\n`)
+      client.pipe(upstream).pipe(client)
+    })
+  })
+  const transport = await connectNats({
+    servers: `nats://127.0.0.1:${port}`,
+    tls: { caFile: certificates.fileOf('authority.pem') },
+    connectTimeoutMs: 60_000,
+    limits,
+    name: 'test',
+    timers: systemPorts.timers,
+    random: seededRandom(1)
+  })
+  t.teardown(() => transport.close())
+  transport.subscribe('a', () => heard.push('a message'))
+  let returns = 0
+  transport.onConnection(connected => returns += Number(connected))
+  for (const times of [1, 2]) {
+    for (const socket of sockets.splice(0)) socket.destroy()
+    await waitFor(() => returns >= times, 'the connection to come back')
+  }
+  t.deepEqual(heard, [])
 })
