@@ -51,36 +51,36 @@ const TRACE_HEADER_BYTES = 128
 export async function connectNats (options: NatsOptions): Promise<Transport> {
   const { servers, inboxPrefix } = checkNatsOptions(options)
   assertCredentials(options, nkeyAuthenticator)
-  const gate = new Dials(options, servers, nkeyAuthenticator)
+  const dials = new Dials(options, servers, nkeyAuthenticator)
   const { random, timers, name, connectTimeoutMs = intervals.natsConnectTimeoutMs } = options
   const fraction = (): number => random.uint32() / 2 ** 32
   patchClient(NodeTransport.prototype)
   const dialling = connect(clientOptions(options, servers, fraction, {
     authenticator (nonce) {
-      if (gate.leaving) throw new ClosedError(name)
-      return gate.proof(nonce)
+      if (dials.leaving) throw new ClosedError(name)
+      return dials.proof(nonce)
     },
-    onEnded: error => gate.ended(error)
+    onEnded: error => dials.ended(error)
   }) as ConnectionOptions)
   // The client waits for its time where a server has hung up on a certificate.
   if (
-    !await settledWithin(Promise.race([dialling, gate.refusal]), timers, connectTimeoutMs) ||
-    gate.isHopeless
+    !await settledWithin(Promise.race([dialling, dials.refusal]), timers, connectTimeoutMs) ||
+    dials.isHopeless
   ) {
-    gate.leaving = true
+    dials.leaving = true
     dialling.then(late => late.close()).catch(() => undefined)
-    throw gate.errorOf(new Error(`no answer within ${connectTimeoutMs} ms`))
+    throw dials.errorOf(new Error(`no answer within ${connectTimeoutMs} ms`))
   }
   try {
     const connection = await dialling
     const { maxBytes, isEnough } = messageRoom(connection, options)
-    if (isEnough) return new NatsTransport(connection, options, inboxPrefix, gate)
-    gate.leaving = true
+    if (isEnough) return new NatsTransport(connection, options, inboxPrefix, dials)
+    dials.leaving = true
     await connection.close()
     throw messagesTooSmall(servers, maxBytes, options.limits.minMessageBytes)
   } catch (error) {
-    if (error instanceof NatsError && LOGIN_ERRORS.includes(error.code)) gate.refused(error)
-    throw error instanceof ConnectionError ? error : gate.errorOf(error)
+    if (error instanceof NatsError && LOGIN_ERRORS.includes(error.code)) dials.refused(error)
+    throw error instanceof ConnectionError ? error : dials.errorOf(error)
   }
 }
 
@@ -123,7 +123,7 @@ class NatsTransport implements Transport {
   #dropped = 0
   #leaving: Promise<void> | undefined
   readonly #nc: NatsConnection
-  readonly #gate: Dials
+  readonly #dials: Dials
   readonly #options: NatsOptions
   readonly #flushes: Flushes
   #reported = 0
@@ -131,11 +131,11 @@ class NatsTransport implements Transport {
   readonly #subscriptions = new Set<Subscription>()
   readonly #refused: RefusedSubscriptions
 
-  constructor (nc: NatsConnection, options: NatsOptions, inboxPrefix: string, gate: Dials) {
+  constructor (nc: NatsConnection, options: NatsOptions, inboxPrefix: string, dials: Dials) {
     this.#nc = nc
-    this.#gate = gate
-    gate.succeeded()
-    gate.onFailure = error => this.#report(error)
+    this.#dials = dials
+    dials.succeeded()
+    dials.onFailure = error => this.#report(error)
     this.#options = options
     this.#flushes = new Flushes(
       options.maxUnflushedBytes ?? options.limits.maxUnflushedBytes,
@@ -234,7 +234,7 @@ class NatsTransport implements Transport {
   }
 
   async #leave (): Promise<void> {
-    this.#gate.leaving = true
+    this.#dials.leaving = true
     this.#refused.close()
     for (const subscription of this.#subscriptions) subscription.close()
     if (this.#up) {
@@ -269,7 +269,7 @@ class NatsTransport implements Transport {
 
   /** A server refuses each message by itself: a few a second say enough. */
   #reportedByServer (status: ServerError): void {
-    if (LOGIN_ERRORS.includes(status.data as string)) return this.#gate.refused(status.data)
+    if (LOGIN_ERRORS.includes(status.data as string)) return this.#dials.refused(status.data)
     const { operation, subject } = status.permissionContext ?? {}
     if (subject !== undefined && operation !== 'publish' && !this.#refused.noteRefusal(subject)) {
       return
@@ -286,7 +286,7 @@ class NatsTransport implements Transport {
     if (up === this.#up) return
     this.#up = up
     if (up) {
-      this.#gate.succeeded()
+      this.#dials.succeeded()
       this.#checkRoom()
       this.#refused.retry()
     } else {
