@@ -11,6 +11,7 @@ import { growthTable, runGrowth } from './growth/growth.js'
 import { targetsTable } from './measure.js'
 import { metricsTable, runMetrics } from './metrics/metrics.js'
 import { pipelineTable, runPipeline } from './pipeline/pipeline.js'
+import { repairTable, runRepair } from './repair/repair.js'
 import { runStorage, storageTable } from './storage/storage.js'
 import { runTurns, turnsTable } from './turns/turns.js'
 import { runVersions, versionsTable } from './versions/versions.js'
@@ -56,6 +57,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
     })
     return { report, text: pipelineTable(report) }
   },
+  repair: async ({ quick, only }) => {
+    const report = await runRepair(quick, only)
+    return { report, text: repairTable(report) }
+  },
   storage: async ({ quick, only }) => {
     const report = await runStorage(quick, only)
     return { report, text: storageTable(report) }
@@ -82,7 +87,8 @@ await new Command('bench')
   .option('--base <commit>', 'the commit that `versions` holds this tree against', 'HEAD')
   .option(
     '--only <text>',
-    'measure only what has this text in its name (`versions`, `storage`, `pipeline`, `growth`)',
+    'measure only what has this text in its name (`versions`, `storage`, `pipeline`, `growth`, ' +
+      '`repair`)',
     ''
   )
   .option('--plain', 'leave 2 feeds and 50 shapes out (`pipeline`)', false)

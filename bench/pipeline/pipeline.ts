@@ -2,12 +2,11 @@
  * The whole way, from a writer's process through a node to a consumer's process, beside JetStream
  * KV and Redis. The sides of a row take turns, round by round; figures are medians.
  */
-import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { startNatsServer } from '../../chaos/network/nats-server.js'
+import { ensureServer } from '../ensure-server.js'
 import { atLeast, atMost, median, medianRatio, quantile, short, table, targetsTable,
   type Target } from '../measure.js'
 import { CONNECTOR_SCENES } from './connectors/connector-scenes.js'
@@ -17,7 +16,6 @@ import { ROWS, type PipelineRow } from './rows.js'
 import { playSides, VARIED, type Servers, type SidesOptions } from './sides.js'
 import type { Figures } from './trials.js'
 
-const ENSURE_SERVER = fileURLToPath(new URL('../../scripts/ensure-server.mjs', import.meta.url))
 const SCENES = [...GROUP_SCENES, ...CONNECTOR_SCENES]
 const COLUMNS = ['perSecond', 'changesPerSecond', 'entries', 'waiting', 'nodeUs', 'writerUs',
   'turnMs', 'ownTurnMs', 'p50Ms', 'p95Ms', 'p99Ms'] as const
@@ -66,14 +64,6 @@ export async function runPipeline (options: PipelineOptions): Promise<PipelineRe
     await nats.stop()
     rmSync(folder, { recursive: true })
   }
-}
-
-/** @returns its path. @throws Error that says in one line what is missing */
-function ensureServer (name: string): string {
-  const done = spawnSync(process.execPath, [ENSURE_SERVER, name], { encoding: 'utf8' })
-  const lastLine = (text: string): string => text.trim().split('\n').at(-1) ?? ''
-  if (done.status !== 0) throw new Error(lastLine(done.stderr))
-  return lastLine(done.stdout)
 }
 
 async function measure (row: PipelineRow, servers: Servers, options: PipelineOptions) {
