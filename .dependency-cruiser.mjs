@@ -5,11 +5,11 @@ const LAYERS = ['engine', 'storage', 'replication', 'pubsub', 'node', 'connector
   'sim', 'chaos', 'cli']
 /** The folders of each layer: each may import itself and those before it. */
 const ROOMS = {
-  engine: ['bytes', 'checks', 'base', 'calls', 'topology', 'row', 'fields', 'record', 'garbage',
-    'log', 'write', 'collection', 'merge', 'query', 'blocks', 'cold', 'walks'],
+  engine: ['bytes', 'checks', 'base', 'calls', 'topology', 'sketch', 'row', 'fields', 'record',
+    'garbage', 'log', 'write', 'collection', 'merge', 'query', 'blocks', 'cold', 'walks'],
   storage: ['stores', 'residency', 'write-behind', 'budget', 'spilling', 'oversize', 'start'],
   replication: ['transport', 'tracing', 'messages', 'membership', 'roster', 'groups', 'deltas',
-    'peers', 'repair', 'writes', 'moves', 'upkeep'],
+    'sketch', 'peers', 'rounds', 'repair', 'writes', 'moves', 'upkeep'],
   pubsub: ['groups', 'requests', 'consumer-state', 'hints', 'cursors', 'member', 'consumer',
     'handling', 'views', 'admin', 'portable'],
   node: ['observe', 'guards', 'cache', 'tracing', 'replica', 'life'],
