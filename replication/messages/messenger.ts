@@ -54,6 +54,7 @@ export class Messenger {
   readonly #clock: Ports['clock']
   #otherRelease: { readonly words: string, readonly atMs: number } | undefined
   #nextId: number
+  #requests = 0
   /** Each listener puts parts together by itself: two on one subject both get the whole message. */
   #nextListener = REPLIES + 1
   #closed = false
@@ -151,7 +152,7 @@ export class Messenger {
     kind: RequestKind
   ): Promise<unknown> {
     this.#pending.assertRoom(kind)
-    const token = String(this.#nextId++)
+    const token = (this.#requests++).toString(36)
     const replyTo = `${this.transport.inbox}.${token}`
     const publish = (message: unknown): boolean =>
       this.#publish(subject, message, replyTo, kind.traceparent)

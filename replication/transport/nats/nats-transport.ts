@@ -13,9 +13,9 @@
  *   A client closed while it looks up a server still connects, and stays connected: that attempt is
  *     made to fail.
  */
-import { connect, createInbox, DebugEvents, ErrorCode, Events, headers, NatsError,
-  nkeyAuthenticator, type ConnectionOptions, type Msg, type NatsConnection,
-  type PublishOptions } from 'nats'
+import { randomBytes } from 'node:crypto'
+import { connect, DebugEvents, ErrorCode, Events, headers, NatsError, nkeyAuthenticator,
+  type ConnectionOptions, type Msg, type NatsConnection, type PublishOptions } from 'nats'
 import { NodeTransport } from 'nats/lib/src/node_transport.js'
 import { ClosedError, ConnectionError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
@@ -32,6 +32,9 @@ import { settledWithin } from '../../../engine/base/settled-within.js'
 import { assertMessage } from '../message-checks.js'
 import { assertPattern } from '../subjects-match.js'
 import type { IncomingMessage, Subscription, Transport } from '../transport.js'
+
+/** They tell connections of one name apart. Each request and each answer carries the inbox. */
+const INBOX_BYTES = 6
 
 /** The command and the separators around subject, reply subject and size. */
 const COMMAND_BYTES = 32
@@ -149,7 +152,7 @@ class NatsTransport implements Transport {
       flush: () => this.flush(),
       onAllowed: pattern => this.#tell(() => options.onAllowed?.(pattern))
     })
-    this.inbox = createInbox(inboxPrefix)
+    this.inbox = `${inboxPrefix}.${randomBytes(INBOX_BYTES).toString('base64url')}`
     this.#watch().catch((error: unknown) => this.#report(error))
     nc.closed().then(error => this.#ended(error)).catch((error: unknown) => this.#report(error))
   }
