@@ -6,6 +6,8 @@
 import { ensureServer } from '../ensure-server.js'
 import { short, table, targetsTable, type Target } from '../measure.js'
 import { bootstrap, narrowBootstrap } from './bootstrap.js'
+import { decoding } from './decoding.js'
+import { differences, zoneBack } from './differences.js'
 import { inSync } from './in-sync.js'
 import type { RepairRun } from './repair-run.js'
 
@@ -19,6 +21,9 @@ export interface RepairReport {
 }
 
 const PARTS: { readonly [name: string]: (run: RepairRun) => Promise<void> } = {
+  differences,
+  decoding,
+  'zone back': zoneBack,
   'in sync': inSync,
   bootstrap,
   'narrow link': narrowBootstrap
