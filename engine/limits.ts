@@ -273,6 +273,15 @@ const usual = Object.freeze({
   maxVainPasses: 4,
   /** A larger diff is fetched after the other placement groups, or beside their repairs. */
   maxPromptDiffBytes: 4 * MIB,
+  /**
+   * Trips of one round for symbols of the sketch. Under heavy writes no number of them may do: the
+   * next trip asks for the value of each shard.
+   */
+  maxSymbolTrips: 3,
+  /** Elements of all state vectors that a peer tries to save a second trip: a millisecond. */
+  maxGuessedVectorElements: 4096,
+  /** The last repairs that the status of a cache lists. */
+  maxRepairNotes: 16,
   /** Transfers that broke off and are kept, to go on later: each may have most of a shard. */
   maxBrokenTransfers: 4,
   /** Small diffs or batches that a repair merges at once: a quarter of the largest delta ... */

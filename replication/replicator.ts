@@ -53,6 +53,8 @@ import { PeerServer } from './peers/peer-server.js'
 import { Repairs } from './repair/repairs.js'
 import { RepairRest } from './repair/repair-rest.js'
 import { Salvage } from './repair/salvage.js'
+import { PeerTrips } from './rounds/peer-trips.js'
+import { RepairTally, type RepairFigures } from './rounds/repair-tally.js'
 import { RecordTraces } from './tracing/record-traces.js'
 import { Upkeep } from './upkeep/upkeep.js'
 import { LocalWrites } from './writes/local-writes.js'
@@ -81,6 +83,8 @@ export class Replicator {
   readonly salvage: Salvage
   readonly upkeep: Upkeep
   readonly exchange: Pick<Exchange, 'progress' | 'transfers'>
+  readonly #tally: RepairTally
+  readonly #repairs: Repairs
   readonly #store: OwnStore
   readonly #persister: Persister
   readonly #watch: RosterWatch
@@ -131,6 +135,7 @@ export class Replicator {
       onLoss: shard => {
         const group = this.topology.groupOf(shard)
         acks.damaged(group, shard)
+        digests.lost(group)
         inbox.forgetPlacementGroup(group)
         held.damaged(group)
         moves.step()
@@ -148,19 +153,24 @@ export class Replicator {
     const merging = { shards, held, confirmations, stored, gaps: rest, traces }
     const inbox = this.inbox = new Inbox(context, merging)
     const stores = { shards, persister }
-    const exchange = new Exchange(context, { ...stores, client, held, inbox, rest, named })
+    const tally = this.#tally = new RepairTally(context)
+    const trips = new PeerTrips(context, { client, shards, held, tally })
+    const asking = { client, trips, tally }
+    const exchange = new Exchange(context, { ...stores, ...asking, held, inbox, rest, named })
     this.exchange = exchange
     const coverage = new Coverage(context, client, shards)
-    const brought = this.#brought = new Brought(context, client)
+    const brought = this.#brought = new Brought(context, client, trips)
     const readiness = this.readiness = new CacheReadiness(context, { held, brought, persister })
     const digests = new DigestWatch()
     const repairs = new Repairs(context, { client, inbox, exchange, rest, digests, held, shards })
+    this.#repairs = repairs
     const feed = new DeltaFeed(context, { peers, inbox, repairs })
     held.listen({
       taken: group => feed.follow(group),
       dropped: group => {
         feed.unfollow(group)
         shards.drop(group)
+        digests.lost(group)
         inbox.forgetPlacementGroup(group)
         brought.forget(group)
       },
@@ -211,7 +221,7 @@ export class Replicator {
       held,
       moves,
       comparison,
-      remembering: [repairs, rest, digests, inbox, named, acks],
+      remembering: [repairs, rest, digests, inbox, named, acks, trips],
       watch,
       flush
     })
@@ -244,7 +254,7 @@ export class Replicator {
     this.upkeep = new Upkeep(context, { shards, held, peers, roster, coverage, writes })
     this.salvage = new Salvage(context, { ...stores, client, held, peers, roster, exchange })
     this.#closing = [this.writes, flushes, this.upkeep, this.#members, repairs, exchange, moves,
-      acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage]
+      acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage, trips]
   }
 
   /** Whether the time is that of several nodes, and not of this one's own clock. */
@@ -320,6 +330,11 @@ export class Replicator {
           ...phaseSaid(held.phase(group) ?? 'syncing')]
       )
     }
+  }
+
+  /** The figures of anti-entropy, for the status. */
+  get repairFigures (): RepairFigures & { readonly waitingGroups: number } {
+    return { ...this.#tally.figures, waitingGroups: this.#repairs.waitingGroups }
   }
 
   /** How full the queues are, for checks that they stay within bounds and run empty. */

@@ -3,14 +3,15 @@
  * state. They ride on every heartbeat, so they are kept until something in the group changes.
  *
  * A root is a hash over the digests of a group's shards. These rest in one buffer, so a new root
- * looks only at the shards that have changed.
+ * looks only at the shards that have changed. A group has a sketch from its first round on.
  *
  *   invariants   at most limits.maxItemsPerStep shards wait for their place in a buffer
  */
-import { digest64 } from '../engine/base/hash.js'
+import { digest64, hexOf } from '../engine/base/hash.js'
 import { digestOf } from '../engine/base/state-vector.js'
 import type { Topology } from '../engine/topology/topology.js'
 import type { Limits } from '../engine/limits.js'
+import { GroupSketch, type ItemKind } from '../engine/sketch/group-sketch.js'
 
 export interface GroupDigestsOptions {
   readonly topology: Topology
@@ -20,7 +21,9 @@ export interface GroupDigestsOptions {
   readonly ofCursors: (shards: readonly number[]) => string
 }
 
-const DIGEST_LENGTH = digestOf(new Map()).length
+const NO_ENTRIES = digestOf(new Map())
+const NO_CURSORS = hexOf(0n)
+const DIGEST_LENGTH = NO_ENTRIES.length
 
 export class GroupDigests {
   readonly #options: GroupDigestsOptions
@@ -29,6 +32,7 @@ export class GroupDigests {
   readonly #buffers = new Map<number, Buffer>()
   readonly #outdated = new Set<number>()
   readonly #cursorRoots = new Map<number, string>()
+  readonly #sketches = new Map<number, GroupSketch>()
 
   constructor (options: GroupDigestsOptions) {
     this.#options = options
@@ -67,10 +71,28 @@ export class GroupDigests {
     return root
   }
 
+  /** The sketch of a group, up to date until its next change. */
+  sketch (group: number): GroupSketch {
+    const { topology, ofShard, ofCursors } = this.#options
+    const sketch = this.#sketches.get(group) ?? new GroupSketch(topology.shardsOf(group))
+    this.#sketches.set(group, sketch)
+    sketch.update((shard, kind) => {
+      const digest = kind === 'entries' ? ofShard(shard) : ofCursors([shard])
+      return digest === NO_ENTRIES || digest === NO_CURSORS ? null : digest
+    })
+    return sketch
+  }
+
+  #mark (shard: number, kind: ItemKind): void {
+    const { topology } = this.#options
+    this.#sketches.get(topology.groupOf(shard))?.mark(topology.placeInGroup(shard), kind)
+  }
+
   /** A shard has seen more. */
   changed (shard: number): void {
     const { topology, limits } = this.#options
     this.#roots.delete(topology.groupOf(shard))
+    this.#mark(shard, 'entries')
     if (this.#outdated.has(shard)) return
     if (this.#outdated.size >= limits.maxItemsPerStep) this.#update()
     this.#outdated.add(shard)
@@ -78,12 +100,14 @@ export class GroupDigests {
 
   cursorMoved (shard: number): void {
     this.#cursorRoots.delete(this.#options.topology.groupOf(shard))
+    this.#mark(shard, 'cursors')
   }
 
   forget (group: number): void {
     this.#roots.delete(group)
     this.#buffers.delete(group)
     this.#cursorRoots.delete(group)
+    this.#sketches.delete(group)
   }
 }
 
@@ -94,7 +118,7 @@ function bufferOf (digests: readonly string[]): Buffer {
 
 /** The digest of a placement group of which no shard has anything. */
 export function emptyRoot (shards: number): string {
-  return rootOf(Array<string>(shards).fill(digestOf(new Map())))
+  return rootOf(Array<string>(shards).fill(NO_ENTRIES))
 }
 
 /** The digest of a placement group, from those of its shards in ascending order. */

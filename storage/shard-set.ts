@@ -17,6 +17,7 @@ import { asOneUpdate } from '../engine/blocks/transfer.js'
 import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
 import type { CollectOptions } from '../engine/garbage/garbage.js'
 import type { Shard, MergeResult, UpdateOrRuns } from '../engine/shard.js'
+import type { GroupSketch } from '../engine/sketch/group-sketch.js'
 import type { Topology } from '../engine/topology/topology.js'
 import { DecodedRecords } from '../engine/record/decoded-records.js'
 import { RecentOperations } from '../engine/write/recent-operations.js'
@@ -315,7 +316,13 @@ export class ShardSet extends ShardTable {
     return this.digests.root(group)
   }
 
-  /** The same without what waits for the next flush: heartbeats do not flush all there is. */
+  /** The sketch of a group, buffered writes included (they are logged). */
+  sketch (group: number): GroupSketch {
+    for (const shard of this.topology.shardsOf(group)) this.queue.log(shard)
+    return this.digests.sketch(group)
+  }
+
+  /** The root without what waits for the next flush: heartbeats do not flush all there is. */
   loggedRoot (group: number): string {
     return this.digests.root(group)
   }

@@ -22,6 +22,7 @@ import { table } from '../table.js'
 import { showLive } from '../terminal/live.js'
 import { describeConsumerGroups, describeConsumers,
   describeLags } from '../status/status-consumers.js'
+import { describeRepairs } from '../status/status-repairs.js'
 import { describeResidency } from '../status/status-residency.js'
 
 export interface StatusFlags extends ClusterFlags {
@@ -200,6 +201,7 @@ function describeCache (cache: string, nodes: readonly Held[]): string {
       ) => [owners, String(groups)])
     ),
     describeResidency(nodes),
+    describeRepairs(nodes),
     ...nodes.flatMap(({ node, status }) => proof(node, status)),
     ...nodes.flatMap(({ node, status }) => fetches(node, status)),
     ...nodes.flatMap(({ node, status }) => unreadable(node, status)),

@@ -14,7 +14,7 @@ import { SharedLook, type Looked } from './shared-look.js'
 
 /** Without the lists that grow with the cache, and without the keys of `unreadable`. */
 export type CacheFigures =
-  & Pick<CacheStatus, 'records' | 'lag' | 'shardsToFetch' | 'fetchedBytes' | 'transfers'>
+  & Pick<CacheStatus, 'records' | 'lag' | 'shardsToFetch' | 'fetchedBytes' | 'transfers' | 'repair'>
   & Pick<CacheStatus, 'unstoredBytes' | 'residency' | 'waitsFor' | 'away' | 'isStoreFailing'>
   & { readonly lostGroups: number, readonly unreadableShards: number }
 
@@ -118,6 +118,7 @@ function figuresOf ({ caches }: NodeStatus): Record<string, CacheFigures> {
         shardsToFetch,
         fetchedBytes,
         transfers,
+        repair: status.repair,
         unstoredBytes,
         residency,
         waitsFor,

@@ -54,6 +54,48 @@ function* workOf (phases, figures) {
 const moved = ({ shards, tookMs }) =>
   shards === 0 ? '0' : html`${count(shards)} <small>${duration(tookMs / shards)} each</small>`
 
+const CAUSES = {
+  'lost-batches': 'batches were lost, and the peer kept them no longer',
+  'no-gap': 'the peer had writes of another node, or of an earlier life',
+  offered: 'the peer offered them, or hands them over',
+  'cut-off': 'the node had been cut off',
+  syncing: 'the node joined, restarted or found damage'
+}
+
+/** Rounds of anti-entropy since the start of each node, and what they repaired last. */
+function Repairs ({ all }) {
+  const known = all.filter(it => it.figures?.repair)
+  const rounds = known.map(({ name, cache, figures: { repair: of, shardsToFetch } }) => [
+    name,
+    cache,
+    count(of.rounds),
+    bytes(Object.values(of.bytes).reduce((a, b) => a + b, 0)),
+    bytes(of.boundBytes),
+    count(of.waitingGroups),
+    count(shardsToFetch)
+  ])
+  const last = known
+    .flatMap(({ name, cache, figures }) =>
+      figures.repair.recent.map(it => ({ name, cache, ...it }))
+    )
+    .sort((a, b) => b.atMs - a.atMs).slice(0, 20).map(it => [
+      it.name,
+      it.cache,
+      new Date(it.atMs).toLocaleString(),
+      html`${count(it.shards)} <small>${it.examples.join(', ')}${
+        it.shards > it.examples.length ? ', …' : ''
+      }</small>`,
+      it.peer,
+      CAUSES[it.cause] ?? it.cause
+    ])
+  return html`<${Card} title="Anti-entropy">
+    <${Table} label="Table of rounds" rows=${rounds} empty="No node tells of its rounds."
+      heads=${['Node', 'Cache', 'Rounds#', 'Bytes#', 'Bound#', 'Groups waiting#',
+    'Shards to go#']} />
+    <${Table} label="Table of repairs" rows=${last} empty="No shard has lacked anything."
+      heads=${['Node', 'Cache', 'When', 'Shards', 'From', 'Why they differed']} /><//>`
+}
+
 export function Activity ({ overview: { nodes, events, node: self } }) {
   const { kind = 'all' } = state.form
   const all = nodes.flatMap(({ name, phases, status }) =>
@@ -102,6 +144,7 @@ export function Activity ({ overview: { nodes, events, node: self } }) {
       <${Table} label="Table of residency" rows=${memory}
         heads=${['Node', 'Cache', 'Resident#', 'Cold#', 'Hydrated#', 'Spilled#', 'Hits#']} /><//>`
   }
+    <${Repairs} all=${all} />
     <${Card} title="Events of node ${self}" aside=${html`<${Choice} label="Kind of events"
       options=${Object.keys(KINDS)} value=${kind} onPick=${picked => update({ kind: picked })} />`}>
       <${Table} label="Table of events" rows=${rows} empty="None."

@@ -126,6 +126,10 @@ export const COUNTERS = {
     ['cache']
   ],
   millpond_fetched_bytes_total: ['bytes fetched from peers, to join and to repair', ['cache']],
+  millpond_repair_rounds_total: ['rounds of anti-entropy that this node asked for', ['cache']],
+  millpond_repair_bytes_total: ['bytes of these rounds and of their diffs', ['cache', 'part']],
+  millpond_repair_bound_bytes_total: ['the least bytes in which they could be done', ['cache']],
+  millpond_repaired_shards_total: ['shards that lacked something, and why', ['cache', 'cause']],
   millpond_published_batches_total: ['batches of deltas that this node published', ['cache']],
   millpond_shard_uses_total: ['gets, writes and deltas: hit a resident shard, or miss', ['cache',
     'outcome']],

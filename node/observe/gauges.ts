@@ -22,6 +22,7 @@ export const GAUGES = {
   millpond_store_wal_size_bytes: ['the size of its write-ahead log', ['cache']],
   millpond_store_free_bytes: ['the room that is left on the disk of that file', ['cache']],
   millpond_shards_to_fetch: ['shards that the fetches under way have yet to get', ['cache']],
+  millpond_repair_waiting_groups: ['placement groups that wait for a repair', ['cache']],
   millpond_transfer_bytes: ['bytes that have come of shards which are not whole yet', ['cache']],
   millpond_unstored_bytes: ['bytes waiting to be stored', ['cache']],
   millpond_shards: ['shards that are resident or cold; some cold ones are hydrating', ['cache',
@@ -135,6 +136,7 @@ export function setStatus (shown: Shown, set: SetGauge): void {
     set('millpond_replicas', { cache }, of.replicas)
     set('millpond_away_nodes', { cache }, of.away?.length ?? 0)
     set('millpond_shards_to_fetch', { cache }, of.shardsToFetch)
+    set('millpond_repair_waiting_groups', { cache }, of.repair?.waitingGroups ?? 0)
     const transferBytes = of.transfers.reduce((sum, { bytes }) => sum + bytes, 0)
     set('millpond_transfer_bytes', { cache }, transferBytes)
     set('millpond_unstored_bytes', { cache }, of.unstoredBytes)

@@ -3,6 +3,7 @@
  * `increase` would miss the first failure; and none goes down while its process lives (SPEC H3).
  */
 import { PHASES } from '../../replication/membership/phase-names.js'
+import { REPAIR_CAUSES, REPAIR_PARTS } from '../../replication/rounds/repair-tally.js'
 import type { MillpondEvent } from '../events.js'
 import { COUNTERS, type Count, type CounterName } from './counters.js'
 import type { Shown } from './gauges.js'
@@ -33,6 +34,8 @@ const VALUES: { readonly [name in CounterName]?: readonly string[] } = {
     groups: 0,
     incarnations: 0
   }),
+  millpond_repair_bytes_total: REPAIR_PARTS,
+  millpond_repaired_shards_total: REPAIR_CAUSES,
   millpond_shard_moves_total: SHARD_MOVES,
   millpond_shard_move_entries_total: SHARD_MOVES,
   millpond_shard_uses_total: ['hit', 'miss'],
@@ -71,7 +74,7 @@ export function beginAtZero (count: Count, cache?: string): void {
 /** Counts by how much the sums in a status have grown since the last scrape. */
 export class StatusTotals {
   readonly #count: Count
-  /** At most one for each placement group, and three for each cache. */
+  /** At most one for each placement group, and a few for each cache. */
   readonly #last = new Map<string, number>()
 
   constructor (count: Count) {
@@ -79,11 +82,21 @@ export class StatusTotals {
   }
 
   follow ({ caches = {} }: Shown): void {
-    for (const [cache, { fetchedBytes, held, residency }] of Object.entries(caches)) {
+    for (const [cache, { fetchedBytes, held, residency, repair }] of Object.entries(caches)) {
       this.#grown('millpond_fetched_bytes_total', { cache }, fetchedBytes)
       // One by one: their sum falls when a placement group moves away.
       for (const { group, sequence } of held) {
         this.#grown('millpond_published_batches_total', { cache }, sequence, group)
+      }
+      if (repair !== undefined) {
+        this.#grown('millpond_repair_rounds_total', { cache }, repair.rounds)
+        this.#grown('millpond_repair_bound_bytes_total', { cache }, repair.boundBytes)
+        for (const [part, bytes] of Object.entries(repair.bytes)) {
+          this.#grown('millpond_repair_bytes_total', { cache, part }, bytes)
+        }
+        for (const [cause, shards] of Object.entries(repair.repairedShards)) {
+          this.#grown('millpond_repaired_shards_total', { cache, cause }, shards)
+        }
       }
       if (residency === undefined) continue
       this.#grown('millpond_shard_uses_total', { cache, outcome: 'hit' }, residency.hits)

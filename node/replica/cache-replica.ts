@@ -229,6 +229,7 @@ export class CacheReplica {
       lostGroups,
       lag: inbox.lag,
       ...this.replicator.exchange.progress.figures,
+      repair: this.replicator.repairFigures,
       unstoredBytes: this.#persister.unstoredBytes,
       ...this.isStoreFailing && { isStoreFailing: true },
       held: held.all.map(group => ({

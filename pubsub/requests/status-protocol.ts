@@ -74,6 +74,30 @@ const ResidencyStatus = v.object({
 })
 export type ResidencyStatus = v.InferOutput<typeof ResidencyStatus>
 
+/** Anti-entropy on one cache, since the node started. */
+const RepairStatus = v.object({
+  /** Comparisons with a peer, each with the diffs that followed. */
+  rounds: v.count,
+  /** By `sketches`, `vectors` and `diffs`: the contents of questions and answers. */
+  bytes: v.record(v.string(), v.count),
+  /** The entries that were lacking, and the bits that name their shards. */
+  boundBytes: v.count,
+  /** Placement groups that wait for a round. */
+  waitingGroups: v.count,
+  /** By cause (docs/operations.md). */
+  repairedShards: v.record(v.string(), v.count),
+  /** The last repairs, the newest first, each with up to three of its shards. */
+  recent: v.array(
+    v.object({
+      atMs: v.number(),
+      peer: v.string(),
+      cause: v.string(),
+      shards: v.count,
+      examples: v.array(v.count)
+    })
+  )
+})
+
 const CacheStatus = v.object({
   shards: v.count,
   groups: v.count,
@@ -95,6 +119,8 @@ const CacheStatus = v.object({
    * those that wait for their turn are `syncing` in `held`.
    */
   shardsToFetch: v.optional(v.count, 0),
+  /** Absent at a node of an older release. */
+  repair: v.optional(RepairStatus),
   /** Large shards that are on their way here in blocks. The percentage is an estimate. */
   transfers: v.optional(
     v.array(v.object({ shard: v.count, node: v.string(), bytes: v.count, percent: v.count })),

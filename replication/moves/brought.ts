@@ -8,6 +8,8 @@
  *                    ^                | no: the holder fetches it
  *                    +-- next step ---+
  *
+ * A round comes first: only shards that differ are offered with their state vectors.
+ *
  * Holders that are not proven fetch from each other, and nobody is asked.
  *
  * A holder may be unable to take it. Where it answers, and has taken nothing more of any group for
@@ -20,6 +22,7 @@ import type { CacheContext } from '../contexts.js'
 import type { KnownByShard } from '../../storage/residency/residency.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import type { PeerClient } from '../peers/peer-client.js'
+import type { Trips } from '../rounds/comparison.js'
 
 interface BroughtGroup {
   /** By shard, the state vector that the store had. */
@@ -37,11 +40,17 @@ interface BroughtGroup {
 export class Brought {
   readonly #context: CacheContext
   readonly #client: Pick<PeerClient, 'ask' | 'life'>
+  readonly #trips: Pick<Trips, 'compare'>
   readonly #groups = new Map<number, BroughtGroup>()
 
-  constructor (context: CacheContext, client: Pick<PeerClient, 'ask' | 'life'>) {
+  constructor (
+    context: CacheContext,
+    client: Pick<PeerClient, 'ask' | 'life'>,
+    trips: Pick<Trips, 'compare'>
+  ) {
     this.#context = context
     this.#client = client
+    this.#trips = trips
   }
 
   /** Whether each group that was brought is proven, or held no longer. */
@@ -66,13 +75,16 @@ export class Brought {
   async takenBy (holder: string, groups: readonly number[]): Promise<number[]> {
     const asked = this.#client.life(holder)
     const brought = groups.flatMap(group => this.#groups.get(group) ?? [])
-    for (const group of brought) {
-      if (group.holder?.incarnation === asked.incarnation) continue
+    const anew = groups.filter(number => {
+      const group = this.#groups.get(number)
+      if (group === undefined || group.holder?.incarnation === asked.incarnation) return false
       group.holder = asked
       group.lacking = new Map(group.shards)
       group.idleMs = 0
       group.answeredMs = this.#context.ports.clock.monotonicMs()
-    }
+      return true
+    })
+    await this.#leaveOutEqual(asked, anew)
     const waiting = brought.filter(({ lacking }) => lacking.size > 0)
     if (waiting.length > 0) {
       const hasTaken = await this.#offer(asked, waiting)
@@ -80,6 +92,22 @@ export class Brought {
       this.#giveUp(holder, groups)
     }
     return groups.filter(group => !this.#waits(group))
+  }
+
+  /** A shard that is the same at the holder as here has all that was brought. */
+  async #leaveOutEqual (holder: NodeLife, groups: readonly number[]): Promise<void> {
+    for (let open = groups; open.length > 0;) {
+      const { facts, unlike, left } = await this.#trips.compare(holder, open)
+      if (unlike === undefined) return
+      const differing = new Set(unlike)
+      for (
+        const { lacking, holder: of } of [...facts.keys()].flatMap(at => this.#groups.get(at) ?? [])
+      ) {
+        if (of !== holder) continue
+        for (const shard of lacking.keys()) if (!differing.has(shard)) lacking.delete(shard)
+      }
+      open = left
+    }
   }
 
   /** @returns whether the holder has taken something since it was asked last */

@@ -2,10 +2,11 @@
  * The questions of nodes among themselves, and their answers. Every question is harmless to repeat.
  *
  *   resend    batches that are missing here           cheap, while the sender still keeps them
- *   digests   where do our groups differ?             first trip: a root per group,
- *                                                     then one digest per shard
- *   diffs     everything above these state vectors    second trip; answered up to a size,
+ *   round     where do our groups differ?             first trip: a sketch (round-answer.ts)
+ *   pull      everything above these state vectors    second trip; answered up to a size,
  *                                                     the rest is asked for again
+ *   digests, diffs                                    the same two, between releases of which one
+ *                                                     has no sketches
  *   blocks    the next blocks of one diff             for a diff that is too large for an answer
  *   covers    do you have all of this?                the proof that lets a node give up a group
  *   takes     do you have all of this? If not,      for what a node brings from its last life
@@ -47,6 +48,10 @@ export function peerQuestionWithin (limits: Limits) {
       maxBytes,
       groups: few(v.tuple([group, v.count]))
     }),
+    /** `q` is the question, as sketch/round-bytes.ts has it. */
+    v.object({ op: v.literal('round'), cache, to, q: v.bytes }),
+    /** As packed-diffs.ts has it. */
+    v.object({ op: v.literal('pull'), cache, to, maxBytes, packed: v.bytes }),
     v.object({
       op: v.literal('digests'),
       cache,
@@ -95,6 +100,8 @@ export function peerQuestionWithin (limits: Limits) {
       cache,
       to,
       groups: few(group),
+      /** Of these shards of the groups only. Default: of all. */
+      shards: v.optional(few(shard)),
       /** How many of them the asker has. A node that does not say so is older, and gets all. */
       from: v.optional(v.count)
     }),
@@ -167,6 +174,8 @@ export const PeerAnswers = {
    * answer; groups that did not fit are left out.
    */
   resend: v.array(v.tuple([group, v.nullable(v.array(DeltaBatch))])),
+  round: v.bytes,
+  pull: v.bytes,
   /** With all committed cursors of the groups, where they were asked for and fit. */
   digests: v.union([HeldDigests, v.object({ digests: HeldDigests, cursors: ShardCursors })]),
   /**

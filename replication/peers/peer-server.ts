@@ -22,6 +22,9 @@ import { peerQuestionWithin, type HeldDigests, type PeerAnswer, type PeerOp,
 import { bytesOfBatches } from './answer-bytes.js'
 import { blocksOfDiff, decodePosition, needOfBlocks } from './shard-diffs.js'
 import { answerDiffs } from './diffs-answer.js'
+import { packDiffs, unpackVectors } from './packed-diffs.js'
+import { answerRound } from './round-answer.js'
+import { decodeRoundQuestion, encodeRoundAnswer, shaped } from '../sketch/round-bytes.js'
 
 export interface PeerServerParts {
   readonly shards: ShardSet
@@ -72,6 +75,10 @@ export class PeerServer {
     switch (question.op) {
       case 'resend':
         return this.#resend(question.groups, this.#limitsFor(question))
+      case 'round':
+        return this.#round(question)
+      case 'pull':
+        return this.#pull(question)
       case 'digests':
         return shards.withCursors(
           question.groups.map(([group]) => group),
@@ -111,10 +118,25 @@ export class PeerServer {
     return wanted < limits.maxDiffReplyBytes ? { ...limits, maxDiffReplyBytes: wanted } : limits
   }
 
-  #cursors ({ groups, from }: Extract<PeerQuestion, { op: 'cursors' }>): PeerAnswer<'cursors'> {
+  async #round (
+    { q: packed }: Extract<PeerQuestion, { op: 'round' }>
+  ): Promise<PeerAnswer<'round'>> {
+    const question = shaped('the question', () => decodeRoundQuestion(packed, this.#context.limits))
+    return encodeRoundAnswer(await answerRound(this.#context, this.#parts, question))
+  }
+
+  async #pull (question: Extract<PeerQuestion, { op: 'pull' }>): Promise<PeerAnswer<'pull'>> {
+    const limits = this.#limitsFor(question)
+    const asked = shaped('the question', () => unpackVectors(question.packed, limits))
+    return packDiffs(await answerDiffs(this.#context, this.#parts, asked, limits), asked, limits)
+  }
+
+  #cursors (question: Extract<PeerQuestion, { op: 'cursors' }>): PeerAnswer<'cursors'> {
+    const { groups, from } = question
     const { topology, limits } = this.#context
     const { cursors } = this.#parts.shards
-    const shards = groups.flatMap(group => topology.shardsOf(group))
+    const shards = question.shards?.filter(shard => groups.includes(topology.groupOf(shard))) ??
+      groups.flatMap(group => topology.shardsOf(group))
     return from === undefined ? cursors.of(shards) : asManyAsFit(cursors.each(shards, from), limits)
   }
 

@@ -6,6 +6,8 @@
  *   keeps moving              deltas may mend it: repaired after intervals.movingBeats all the same
  *   is as a repair left it    the peer lacks something, or this node cannot take what the peer has:
  *                             repaired again after intervals.movingBeats
+ *   is on this side only      the peer's root is the last one that both had. The peer will ask, and
+ *                             this node does after intervals.movingBeats
  */
 import { intervals } from '../../engine/timing.js'
 import type { HeldGroup } from '../membership/heartbeat.js'
@@ -20,6 +22,8 @@ interface Seen {
 
 export class DigestWatch {
   readonly #seen = new Map<string, Map<number, Seen>>()
+  /** By peer and placement group, the last root that both had. This node has only gained since. */
+  readonly #agreed = new Map<string, Map<number, string>>()
 
   /** Takes a peer's heartbeat for one group; true when the difference should be repaired now. */
   differs (
@@ -31,6 +35,8 @@ export class DigestWatch {
   ): boolean {
     let groups = this.#seen.get(peer)
     if (groups === undefined) this.#seen.set(peer, groups = new Map<number, Seen>())
+    const agreed = this.#agreed.get(peer) ?? new Map<number, string>()
+    if (theirs.root === root) this.#agreed.set(peer, agreed.set(group, root))
     if (theirs.root === root && theirs.cursorRoot === cursorRoot) {
       groups.delete(group)
       return false
@@ -40,7 +46,8 @@ export class DigestWatch {
     const repaired = before?.repaired === difference ? difference : null
     const still = before?.difference === difference ? before.still + 1 : 1
     const moving = (before?.moving ?? 0) + 1
-    const isStill = repaired === null && still >= intervals.stillBeats
+    const isBehind = theirs.cursorRoot === cursorRoot && theirs.root === agreed.get(group)
+    const isStill = repaired === null && !isBehind && still >= intervals.stillBeats
     if (!isStill && moving < intervals.movingBeats) {
       groups.set(group, { difference, still, moving, repaired })
       return false
@@ -55,7 +62,13 @@ export class DigestWatch {
     for (const [group, seen] of groups) groups.set(group, { ...seen, repaired: null })
   }
 
+  /** This node has lost something of a placement group, or all of it. */
+  lost (group: number): void {
+    for (const agreed of this.#agreed.values()) agreed.delete(group)
+  }
+
   forgetPeer (peer: string): void {
+    this.#agreed.delete(peer)
     this.#seen.delete(peer)
   }
 }

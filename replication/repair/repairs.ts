@@ -21,7 +21,8 @@ import type { Inbox } from '../deltas/inbox.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import type { DigestWatch } from './digest-watch.js'
-import { hasNothingOf, type Exchange } from './exchange.js'
+import { hasNothingOf } from './diff-fetch.js'
+import type { Exchange } from './exchange.js'
 import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
 import type { PeerAnswer } from '../peers/peer-protocol.js'
 import type { RepairRest } from './repair-rest.js'
@@ -107,6 +108,12 @@ export class Repairs {
     }
     await this.#resend(peer, work)
     if (work.differing.size > 0) await this.#parts.exchange.exchange(peer, [...work.differing])
+  }
+
+  /** How many placement groups wait for a repair by some peer. */
+  get waitingGroups (): number {
+    const works = [...this.#peers.values()]
+    return new Set(works.flatMap(work => [...work.missing, ...work.differing, ...work.large])).size
   }
 
   forgetPeer (peer: string): void {

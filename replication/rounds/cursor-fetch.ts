@@ -1,6 +1,6 @@
 /**
- * The committed cursors of an exchange (exchange.ts). A few come with the digests, and many take
- * trips of their own. They are joined piece by piece: a cache may have hundreds of thousands.
+ * Fetches the committed cursors of a round. They are joined piece by piece: a cache may have
+ * hundreds of thousands.
  */
 import { piecesOf } from '../../engine/base/pieces.js'
 import { turnsOf } from '../../engine/turns.js'
@@ -28,14 +28,25 @@ export class CursorFetch {
     this.#parts = parts
   }
 
-  /** In as many requests as that takes, and no more than there can be cursors. */
-  async fetch (peer: NodeLife, groups: number[]): Promise<void> {
+  /** Those of some shards. */
+  async fetchOf (peer: NodeLife, shards: readonly number[]): Promise<void> {
+    const { topology, limits } = this.#context
+    for (const some of piecesOf(shards, limits.maxItemsPerRequest)) {
+      await this.fetch(peer, [...new Set(some.map(shard => topology.groupOf(shard)))], some)
+    }
+  }
+
+  /**
+   * In as many requests as that takes, and no more than there can be cursors.
+   * @param shards of these groups. Default: all
+   */
+  async fetch (peer: NodeLife, groups: number[], shards?: number[]): Promise<void> {
     const { client } = this.#parts
     const { topology, limits } = this.#context
     const most = groups.flatMap(group => topology.shardsOf(group)).length *
       (limits.maxConsumerGroups + limits.maxForgottenGroups)
     for (let from = 0; from < most;) {
-      const cursors = await client.ask(peer, 'cursors', { groups, from })
+      const cursors = await client.ask(peer, 'cursors', { groups, from, ...shards && { shards } })
       await this.take(cursors)
       if (this.#closed || !mayGoOn(cursors, limits)) return
       from += cursors.length

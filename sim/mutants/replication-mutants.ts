@@ -76,8 +76,8 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     from: 12,
     plant: () =>
       patch(
-        ShardSet.prototype,
-        'digest',
+        ShardSet.prototype as unknown as { loggedDigest: (shard: number) => string },
+        'loggedDigest',
         original =>
           function (this: ShardSet, shard: number): string {
             return shard === 0 ? EMPTY_DIGEST : original.call(this, shard)

@@ -30,6 +30,12 @@ import { decodeChanges, encodeChanges } from '../../pubsub/requests/change-bytes
 import { Assembler } from '../../replication/messages/assembler.js'
 import { decodePart, encodeParts, MESSAGE_KINDS,
   type MessageKind } from '../../replication/messages/envelope.js'
+import { PROBE_BYTES } from '../../engine/sketch/probes.js'
+import { noSymbols, PRIME, type Symbols } from '../../engine/sketch/symbols.js'
+import { packDiffs, packVectors, unpackDiffs,
+  unpackVectors } from '../../replication/peers/packed-diffs.js'
+import { decodeRoundAnswer, decodeRoundQuestion, encodeRoundAnswer, encodeRoundQuestion,
+  type Finding } from '../../replication/sketch/round-bytes.js'
 import type { SimRandom } from '../../sim/random.js'
 import { byteMutations } from './byte-mutations.js'
 import { HOSTILE_ITEMS } from './cbor-mutations.js'
@@ -95,7 +101,78 @@ function drawFolded (random: SimRandom): FoldedShard {
   return foldWhole(shard, { ...limits, maxBlockBytes: 1024 })
 }
 
+const drawSymbols = (random: SimRandom, count: number): Symbols =>
+  noSymbols(count).map(() => random.int(0, PRIME - 1))
+const ASKED = [[3, encodeStateVector(new Map([[7, 2], [9, 1]]))]] as const
+
 export const decoders: readonly Decoder[] = [
+  {
+    name: 'the question of a round',
+    sample: random =>
+      encodeRoundQuestion({
+        groups: [1, 200, 3],
+        first: drawSymbols(random, 1),
+        probes: random.pick([null, new Uint8Array(PROBE_BYTES)]),
+        had: random.pick([null, { count: 12, first: drawSymbols(random, 1) }]),
+        wantsValues: false
+      }),
+    take (bytes) {
+      const decode = (some = bytes) => decodeRoundQuestion(Uint8Array.from(some), limits)
+      return attempt(decode, encodeRoundQuestion, decode, RangeError)
+    }
+  },
+  {
+    name: 'the answer of a round',
+    sample: random =>
+      encodeRoundAnswer({
+        facts: [null, { sequence: near(random, 300), isProven: true }],
+        finding: random.pick<Finding>([
+          { kind: 'same' },
+          { kind: 'one', shard: 5, update: Uint8Array.of(1, 2, 3) },
+          { kind: 'symbols', from: 0, symbols: drawSymbols(random, 5) },
+          { kind: 'values', groups: [{ bits: Uint8Array.of(7), values: drawSymbols(random, 2) }] }
+        ])
+      }),
+    take (bytes) {
+      const decode = (some = bytes) => decodeRoundAnswer(Uint8Array.from(some))
+      return attempt(decode, encodeRoundAnswer, decode, RangeError)
+    }
+  },
+  {
+    name: 'packed state vectors',
+    sample: random => packVectors([...ASKED, [1, encodeStateVector(drawVector(random))]]),
+    take (bytes) {
+      const decode = (some = bytes) => unpackVectors(some, limits)
+      return attempt(decode, packVectors, decode, RangeError)
+    }
+  },
+  {
+    name: 'packed diffs',
+    sample (random) {
+      const known = encodeStateVector(drawVector(random))
+      const diffs = drawUpdates(random, [3, 2]).map((update, shard) => (
+        {
+          shard,
+          update,
+          known,
+          floor: random.pick([null, known]),
+          retired: [...drawVector(random)]
+        }
+      ))
+      const answer = { diffs, rest: [9, 4], gone: [1], unproven: [], tooLarge: [] }
+      return packDiffs(answer, ASKED, limits)
+    },
+    take (bytes) {
+      try {
+        const { diffs } = unpackDiffs(bytes, ASKED, limits)
+        demand(diffs.length <= bytes.length, 'it has more diffs than bytes')
+        return 'understood'
+      } catch (error) {
+        demand(error instanceof RangeError, `it threw ${String(error)}`)
+        return 'refused'
+      }
+    }
+  },
   {
     name: 'a snapshot',
     sample: random => drawFolded(random).snapshot,

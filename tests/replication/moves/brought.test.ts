@@ -46,7 +46,8 @@ function bringing () {
         ? Promise.reject(new TimeoutError('takes at b', 3000))
         : server.answer({ op, cache: 'prices', to: 1, ...question })
   } as unknown as PeerClient
-  const brought = new Brought(context, client)
+  const untold = { facts: new Map(), shards: [], left: [] }
+  const brought = new Brought(context, client, { compare: () => Promise.resolve(untold) })
   /** Asks b with every heartbeat. @returns the groups that do not wait at the end */
   const askFor = async (ms: number): Promise<number[]> => {
     for (let left = ms; left > PACE.heartbeatMs; left -= PACE.heartbeatMs) {

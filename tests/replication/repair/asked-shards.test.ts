@@ -7,7 +7,8 @@ import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import { NamedShards } from '../../../replication/peers/named-shards.js'
 import { AskedShards } from '../../../replication/repair/asked-shards.js'
-import { Exchange, type ExchangeParts } from '../../../replication/repair/exchange.js'
+import type { ExchangeParts } from '../../../replication/repair/exchange.js'
+import { digestExchange } from './digest-exchange.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
@@ -47,7 +48,7 @@ function fetcher (phase: string | undefined, floorOfPeers?: Floor) {
     timing: { requestTimeoutMs: TIMEOUT_MS },
     onEvent () {}
   }
-  const exchange = new Exchange(context as unknown as CacheContext, {
+  const exchange = digestExchange(context as unknown as CacheContext, {
     persister: { unstoredBytes: 0 },
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),

@@ -53,3 +53,12 @@ test('a difference that keeps moving is repaired now and then', t => {
   }
   t.deepEqual(found, [intervals.movingBeats, 2 * intervals.movingBeats])
 })
+
+test('a peer that still has the last common root is left to ask itself (SPEC R4)', t => {
+  const watch = new DigestWatch()
+  beats(watch, 1, 'x', 'x')
+  t.deepEqual(beats(watch, intervals.movingBeats), [intervals.movingBeats])
+  beats(watch, 1, 'x', 'x')
+  watch.lost(0)
+  t.deepEqual(beats(watch, 2), [2], 'this node may have less than then')
+})

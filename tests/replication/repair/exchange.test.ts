@@ -8,7 +8,8 @@ import { Topology } from '../../../engine/topology/topology.js'
 import { intervals } from '../../../engine/timing.js'
 import { systemPorts } from '../../../node/system-ports.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import { Exchange, type ExchangeParts } from '../../../replication/repair/exchange.js'
+import type { Exchange, ExchangeParts } from '../../../replication/repair/exchange.js'
+import { digestExchange } from './digest-exchange.js'
 import { NamedShards } from '../../../replication/peers/named-shards.js'
 import { PeerServer, type PeerServerParts } from '../../../replication/peers/peer-server.js'
 import { CommittedCursors } from '../../../storage/committed-cursors.js'
@@ -36,7 +37,7 @@ const persister = { unstoredBytes: 0 }
 
 test('an exchange closed half-way claims nothing that it did not fetch (SPEC R3)', async t => {
   const caughtUp: number[] = []
-  const exchange: Exchange = new Exchange(contextOf(), {
+  const exchange: Exchange = digestExchange(contextOf(), {
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
@@ -79,7 +80,7 @@ async function merging (bytes: number, retired: Array<[life: number, end: number
     floor: null,
     retired
   }
-  const exchange: Exchange = new Exchange(contextOf(), {
+  const exchange: Exchange = digestExchange(contextOf(), {
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
@@ -165,7 +166,7 @@ test('all committed cursors are fetched, in answers of a bounded size (SPEC C3)'
     { shards: { ...NEVER_SPILLED, cursors: theirs } } as unknown as PeerServerParts
   )
   const sizes: number[] = []
-  const exchange = new Exchange(context, {
+  const exchange = digestExchange(context, {
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
@@ -191,7 +192,7 @@ test('all committed cursors are fetched, in answers of a bounded size (SPEC C3)'
 test('cursors are merged turn by turn, none once the exchange is closed (SPEC C3, B6)', async t => {
   const context = contextOf()
   const merged: number[] = []
-  const exchange: Exchange = new Exchange(context, {
+  const exchange: Exchange = digestExchange(context, {
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
@@ -219,7 +220,7 @@ test('cursors are merged turn by turn, none once the exchange is closed (SPEC C3
 test('a group that is fetched has the floors of equal shards, too (SPEC E21)', async t => {
   for (const [phase, expected] of [['syncing', [0, 1, 2, 3]], ['ready', []]] as const) {
     const asked: number[] = []
-    const exchange = new Exchange(contextOf(), {
+    const exchange = digestExchange(contextOf(), {
       persister,
       client: {
         life: (id: string) => ({ id, incarnation: 7 }),
@@ -256,7 +257,7 @@ async function fetchAll (answer: object, blocks: object | null = null) {
   const heard: Array<[group: number, wasProven: boolean]> = []
   const failed: number[] = []
   let waits = 0
-  const exchange = new Exchange({
+  const exchange = digestExchange({
     ...contextOf(),
     topology: new Topology({ shards: 4, groups: 4 })
   }, {
@@ -315,7 +316,7 @@ test('nothing more is fetched than the store keeps up with: writes wait behind i
 
 test('a peer that may have what was deleted has to fetch first (SPEC E21)', async t => {
   const told: string[] = []
-  const exchange = new Exchange({ ...contextOf(), self: { id: 'a', incarnation: 1 } }, {
+  const exchange = digestExchange({ ...contextOf(), self: { id: 'a', incarnation: 1 } }, {
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),

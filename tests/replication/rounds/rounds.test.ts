@@ -1,0 +1,198 @@
+/** Rounds between whole nodes: their trips and bytes, and what the status says of them. */
+import test, { type ExecutionContext } from 'ava'
+import { decodeCbor, encodeCbor } from '../../../engine/bytes/cbor.js'
+import { startOf } from '../../../engine/cursor.js'
+import { EnvelopeError } from '../../../engine/errors.js'
+import { limits, limitsWith } from '../../../engine/limits.js'
+import type { PeerQuestion } from '../../../replication/peers/peer-protocol.js'
+import { decodeRoundAnswer } from '../../../replication/sketch/round-bytes.js'
+import { CACHE, startCluster, type ClusterOptions } from '../../support/cluster.js'
+
+const SHARDS = 1000
+const FIELDS = { text: 'x'.repeat(180) }
+
+/** Three nodes with a record in each shard. */
+async function together (t: ExecutionContext, options: ClusterOptions = {}) {
+  const shape = { shards: SHARDS, groups: 16, replicas: 3, expectNodes: 3 }
+  const cluster = await startCluster(t, ['a', 'b', 'c'], { seed: 1, ...shape, ...options })
+  const replicator = (name: string) => {
+    const found = cluster.insides.get(name)?.replicas.get(CACHE)?.replicator
+    if (found === undefined) throw new Error(`${name} does not run`)
+    return found
+  }
+  const { topology } = replicator('a')
+  const keys = new Map<number, string>()
+  for (let i = 0; keys.size < SHARDS; i++) keys.set(topology.shardOf(`k${i}`), `k${i}`)
+  const put = (name: string, k: number) =>
+    cluster.time.wait(
+      cluster.cache(name).putMany([...keys.values()].slice(0, k).map(key => [key, FIELDS])),
+      'the puts'
+    )
+  const roots = (name: string): string =>
+    replicator(name).describe().held.map(([, , root, , phase]) => root + phase).join()
+  /** Until all are the same, and have heard that of each other. */
+  const settle = async (): Promise<void> => {
+    await cluster.time.until(() => new Set(['a', 'b', 'c'].map(roots)).size === 1, 'equal roots')
+    await cluster.time.advance(2000)
+  }
+  await put('a', SHARDS)
+  await settle()
+  /** The operations that a and b answer from now on; of a round, its finding. */
+  const trips: string[] = []
+  const hooks = { before: (_: PeerQuestion): unknown => undefined }
+  for (const name of ['a', 'b']) {
+    const server = replicator(name).peerServer
+    const answer = server.answer.bind(server)
+    server.answer = async value => {
+      const { op } = value as PeerQuestion
+      await hooks.before(value as PeerQuestion)
+      const given = decodeCbor(Buffer.from(encodeCbor(await answer(value))))
+      const kind = op === 'round' ? decodeRoundAnswer(given as Uint8Array).finding.kind : op
+      if (op !== 'vectors') trips.push(`${kind} at ${name}`)
+      return given
+    }
+  }
+  const lose = (name: string, subjects: RegExp): void => {
+    const transport = cluster.transports.get(name)
+    const publish = transport?.publish.bind(transport)
+    if (transport === undefined || publish === undefined) throw new Error(`${name} does not run`)
+    transport.publish = (subject, ...rest) => subjects.test(subject) || publish(subject, ...rest)
+  }
+  const figures = (name: string) => replicator(name).repairFigures
+  /** Writes at c that reach a alone, and waits until b has them. */
+  const differ = async (k: number): Promise<void> => {
+    await put('c', k)
+    await settle()
+  }
+  return { cluster, replicator, trips, hooks, figures, differ, put, keys, settle, lose }
+}
+
+/** Node b hears only the heartbeats of c, and has to find the writes of c at a. */
+async function apart (t: ExecutionContext, options: ClusterOptions = {}) {
+  const nodes = await together(t, options)
+  nodes.replicator('b').inbox.receive = () => 'whole'
+  nodes.lose('b', /\.ae\.c\./)
+  nodes.lose('c', /\.ae\.b\./)
+  return nodes
+}
+
+test('one shard is repaired in one trip, by the node that lacks it (SPEC R32)', async t => {
+  const { trips, differ } = await apart(t)
+  await differ(1)
+  t.deepEqual(trips, ['one at a'])
+})
+
+test('50 shards take one round and their diffs, near the bound (SPEC R32, R33, R34)', async t => {
+  const { trips, differ, figures, keys } = await apart(t)
+  const before = figures('b')
+  await differ(50)
+  t.deepEqual(trips, ['symbols at a', 'pull at a'])
+  const { bytes, boundBytes, rounds, repairedShards, recent: [last] } = figures('b')
+  t.is(rounds - before.rounds, 1)
+  t.is(repairedShards['no-gap'], 50)
+  t.like(last, { peer: 'a', cause: 'no-gap', shards: 50, examples: { length: 3 } })
+  t.true(last?.examples.every(shard => [...keys.keys()].slice(0, 50).includes(shard)))
+  const spent = (part: keyof typeof bytes): number => bytes[part] - before.bytes[part]
+  const entryBytes = [...keys.values()].slice(0, 50)
+    .reduce((sum, key) => sum + key.length + FIELDS.text.length + 8, 0)
+  const framing = (spent('vectors') + spent('diffs') - entryBytes) / 50
+  t.true(framing > 0 && framing <= 40, `${framing} bytes for each shard`)
+  const all = spent('sketches') + spent('vectors') + spent('diffs')
+  t.true(all <= 1.5 * entryBytes, `${all} bytes for ${entryBytes}`)
+  const bound = boundBytes - before.boundBytes
+  t.true(bound > entryBytes && bound < all, `a bound of ${bound}`)
+})
+
+test('where most shards differ their values travel, in bounded rounds (SPEC R32)', async t => {
+  const few = limitsWith({
+    maxItemsPerRequest: 256,
+    maxKeysPerGet: 256,
+    maxCursorsPerCommit: 256,
+    maxShardsPerCollection: Math.min(256, limits.maxShardsPerCollection)
+  })
+  const { trips, figures, cluster, keys, settle } = await apart(t, { limits: few })
+  const some = [...keys.values()].slice(0, 900)
+  await cluster.time.wait(Promise.all(some.map(key => cluster.cache('c').put(key, FIELDS))), 'puts')
+  await settle()
+  const rounds = trips.filter(trip => trip !== 'pull at a')
+  t.true(rounds.length >= 3 && rounds.every(trip => trip === 'values at a'), rounds.join())
+  t.is(figures('b').repairedShards['no-gap'], 900)
+})
+
+test('symbols that are too few are followed by further ones (SPEC R32)', async t => {
+  const { trips, cluster, keys, replicator, figures, settle } = await apart(t, { groups: 4 })
+  const { topology } = replicator('a')
+  const ofOneGroup = [...keys].filter(([shard]) => topology.groupOf(shard) === 3).slice(0, 15)
+  const puts = ofOneGroup.map(([, key]) => [key, FIELDS] as const)
+  await cluster.time.wait(cluster.cache('c').putMany(puts), 'the puts')
+  await settle()
+  t.deepEqual(trips, ['symbols at a', 'symbols at a', 'pull at a'])
+  t.is(figures('b').repairedShards['no-gap'], 15)
+})
+
+test('a round ends with values where no symbols keep up with the writes (SPEC R32)', async t => {
+  const { trips, hooks, differ, cluster, keys, replicator } = await apart(t, {
+    limits: limitsWith({ maxSymbolTrips: 1 })
+  })
+  hooks.before = async () => {
+    // The probes of the question know nothing of these, and a does not get them in time.
+    const some = trips.length > 0 ? [] : [...keys.values()].slice(0, 300)
+    await Promise.all(some.map(key => cluster.cache('b').put(key, FIELDS)))
+  }
+  const { inbox } = replicator('a')
+  const receive = inbox.receive.bind(inbox)
+  inbox.receive = (node, ...rest) => node === 'b' ? 'whole' : receive(node, ...rest)
+  await differ(5)
+  t.deepEqual(trips.filter(trip => trip.endsWith('at a')).slice(0, 2), ['symbols at a',
+    'values at a'])
+})
+
+test('a node that restarts sends no state vector of an equal shard (SPEC R32)', async t => {
+  const { cluster, trips, put, figures, settle } = await together(t)
+  cluster.kill('c')
+  await put('a', 100)
+  await cluster.time.advance(5000)
+  await cluster.start('c')
+  await settle()
+  const { bytes, repairedShards } = figures('c')
+  t.is(repairedShards.syncing, 100)
+  t.true(bytes.vectors < 100 * 10 && bytes.sketches < SHARDS * 8, JSON.stringify(bytes))
+  t.false(trips.some(trip => trip.startsWith('takes')))
+})
+
+test('a node that has nothing is sent a filter, and no values (SPEC R32)', async t => {
+  const { cluster, trips, settle } = await together(t)
+  cluster.kill('c')
+  cluster.disks.delete('c')
+  await cluster.start('c')
+  await settle()
+  t.true(trips.some(trip => trip.startsWith('filter')), trips.join())
+  t.false(trips.some(trip => /^(values|symbols)/.test(trip)), trips.join())
+})
+
+test('only the committed cursors that differ are fetched (SPEC R32, C3)', async t => {
+  const { cluster, replicator, hooks } = await apart(t)
+  const commit = (name: string, shard: number, group: string) =>
+    replicator(name).shards.cursors.commit(group, startOf(shard))
+  for (let shard = 0; shard < SHARDS; shard++) for (const at of 'abc') commit(at, shard, 'all')
+  const asked: number[] = []
+  hooks.before = question => question.op === 'cursors' && asked.push(...question.shards ?? [-1])
+  for (const shard of [7, 8]) commit('a', shard, 'one')
+  const has = () => replicator('b').shards.cursors.consumerGroups().get('one') === 2
+  await cluster.time.until(has, 'the cursors')
+  t.deepEqual(new Set(asked), new Set([7, 8]))
+})
+
+test('a peer that knows no sketches is asked for digests from then on (SPEC R32)', async t => {
+  const { trips, hooks, differ } = await apart(t)
+  let refusals = 0
+  hooks.before = ({ op }) => {
+    if (op !== 'round' && op !== 'pull') return
+    refusals++
+    throw new EnvelopeError('shape', 'the question is not shaped as it should be')
+  }
+  await differ(5)
+  await differ(6)
+  t.deepEqual(trips, ['digests at a', 'diffs at a', 'digests at a', 'diffs at a'])
+  t.is(refusals, 1)
+})
