@@ -1,4 +1,4 @@
-/** What replicas that are the same cost on the network, with few shards and with many. */
+/** The bytes that replicas send while they are the same, with few shards and with many. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { atMost } from '../measure.js'
 import { untilInSync, withProxiedCluster } from './proxied-cluster.js'

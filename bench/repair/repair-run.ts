@@ -1,4 +1,4 @@
-/** What each part of the repair benchmark is given, and adds its results to. */
+/** Each part of the repair benchmark is given this, and adds its results to it. */
 import type { Target } from '../measure.js'
 
 export interface RepairRun {

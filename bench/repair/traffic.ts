@@ -1,4 +1,4 @@
-/** What went through the socket of one node, by direction and by kind of subject. */
+/** The bytes that went through the socket of one node, by direction and by kind of subject. */
 
 /** As the node sees it. */
 export type Way = 'sent' | 'received'
