@@ -282,6 +282,11 @@ const usual = Object.freeze({
   maxGuessedVectorElements: 4096,
   /** The last repairs that the status of a cache lists. */
   maxRepairNotes: 16,
+  /**
+   * Questions that wait for the limits of repair. A cache has about three for each peer that it
+   * lacks something of. A further one fails, and a later heartbeat has it asked again.
+   */
+  maxRepairWaiters: 4096,
   /** Transfers that broke off and are kept, to go on later: each may have most of a shard. */
   maxBrokenTransfers: 4,
   /** Small diffs or batches that a repair merges at once: a quarter of the largest delta ... */

@@ -602,6 +602,10 @@ export const intervals = Object.freeze({
    * long: one usual heartbeat, of the six after which a node counts as gone.
    */
   answerOnLinkMs: 500,
+  /** A question that waits for a limit of repair is looked at so often: it may be urgent by now. */
+  rateLookMs: 100,
+  /** A diff that takes longer under a limit of repair is fetched after the other groups. */
+  promptDiffMs: 2000,
   /** The speed of a link that was not used for so long is measured anew. */
   linkMemoryMs: 30_000,
   /**

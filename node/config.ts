@@ -160,6 +160,18 @@ export const nodeConfig = (limits: Limits) =>
      * than there ever are, a new placement group never becomes ready. Default 1.
      */
     expectNodes: v.optional(wholeNumber(1, limits.maxMembers), usualSettings.expectNodes),
+    /**
+     * Bytes per second that this node fetches to join and to repair, over all its caches, from
+     * limits.minAnswerBytes (32,768) up. Less leaves more of a link to others, and leaves records
+     * with fewer copies for longer. Live deltas do not count, and the limits give way where a
+     * caller would fail (docs/operations.md). Default: no limit.
+     */
+    repair: v.optional(v.strictObject({
+      /** From each peer. */
+      peerBytesPerSecond: v.optional(wholeNumber(limits.minAnswerBytes, Number.MAX_SAFE_INTEGER)),
+      /** From all peers of one other zone together. A node without a zone is a zone of its own. */
+      zoneBytesPerSecond: v.optional(wholeNumber(limits.minAnswerBytes, Number.MAX_SAFE_INTEGER))
+    })),
     /** Intervals, all with a default (engine/timing.ts). */
     timing: v.optional(TimingConfig, {})
   })

@@ -17,6 +17,7 @@ import type { LeftFor } from './membership/members.js'
 import type { Place } from './membership/placement.js'
 import type { Messenger } from './messages/messenger.js'
 import type { Subjects } from './messages/subjects.js'
+import type { RepairRates } from './peers/repair-rates.js'
 import type { Tracing } from './tracing/tracing.js'
 
 /** The things that all parts of a node or client share: built once when it is opened. */
@@ -100,4 +101,6 @@ export interface CacheContext extends CacheAccess {
   /** Nodes in view, this one included, without which no placement group begins anew. */
   readonly expectNodes: number
   readonly membership: View
+  /** The limits of repair and bootstrap, for all caches of the node. Default: none. */
+  readonly rates?: RepairRates | undefined
 }

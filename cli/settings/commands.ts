@@ -111,6 +111,16 @@ function withNodeFlags (node: Command): Command {
       wholeNumber('--expect-nodes', 1, limits.maxMembers),
       usualSettings.expectNodes
     )
+    .option(
+      '--repair-peer-rate <bytes>',
+      'bytes per second that it fetches from each peer, to join and to repair (default: no limit)',
+      wholeNumber('--repair-peer-rate', 1)
+    )
+    .option(
+      '--repair-zone-rate <bytes>',
+      'the same from all peers of one other zone together (default: no limit)',
+      wholeNumber('--repair-zone-rate', 1)
+    )
     .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(lagEveryOption())
     .option(
       '--dashboard <what>',

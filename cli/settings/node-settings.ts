@@ -20,7 +20,9 @@ const OF_NODE = {
   memoryMib: 'memoryBudgetBytes',
   zone: 'zone',
   weight: 'weight',
-  expectNodes: 'expectNodes'
+  expectNodes: 'expectNodes',
+  repairPeerRate: 'repair.peerBytesPerSecond',
+  repairZoneRate: 'repair.zoneBytesPerSecond'
 }
 const OF_CACHE = { shards: 'shards', replicas: 'replicas', groups: 'groups', index: 'indexes' }
 

@@ -190,6 +190,11 @@ export class IncomingDiff implements TransferPosition {
     return this.#blockBytes
   }
 
+  /** Whether the first pass is over: all that comes now was written while the shard travelled. */
+  get isInRest (): boolean {
+    return this.#lastPassBytes !== Infinity
+  }
+
   /** How much of the pass has come, from 0 to 1. It goes by clocks, and so is an estimate. */
   get share (): number {
     const { known = new Map<number, number>(), below = known } = this.#first ?? {}

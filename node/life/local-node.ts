@@ -10,6 +10,7 @@ import { HybridClock } from '../../engine/base/hlc.js'
 import { Topology } from '../../engine/topology/topology.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 import { Membership } from '../../replication/membership/membership.js'
+import { repairRatesOf } from '../../replication/peers/repair-rates.js'
 import type { SalvagedShard } from '../../replication/repair/salvage.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { NodeStatus } from '../../pubsub/requests/status-protocol.js'
@@ -233,6 +234,7 @@ export class LocalNode implements MillpondNode {
   #makeReplicas (): void {
     const shards = [...this.#stores.values()].reduce((sum, { shape }) => sum + shape.shards, 0)
     const shared = new MemoryBudget(this.#config.memoryBudgetBytes ?? defaultBudgetBytes(), shards)
+    const rates = repairRatesOf(this.#context, this.#config.repair)
     for (const [cache, { shape, store, identity }] of this.#stores) {
       const context = {
         ...this.#context,
@@ -248,7 +250,8 @@ export class LocalNode implements MillpondNode {
         self: this.#self,
         store: identity,
         expectNodes: this.#config.expectNodes,
-        membership: this.#membership
+        membership: this.#membership,
+        rates
       }
       const indexes = this.#config.caches[cache]?.indexes
       const budget = identity.durable ? shared : undefined

@@ -130,6 +130,10 @@ export const COUNTERS = {
   millpond_repair_bytes_total: ['bytes of these rounds and of their diffs', ['cache', 'part']],
   millpond_repair_bound_bytes_total: ['the least bytes in which they could be done', ['cache']],
   millpond_repaired_shards_total: ['shards that lacked something, and why', ['cache', 'cause']],
+  millpond_repair_wait_seconds_total: ['time that questions waited for the limits of repair', [
+    'cache'
+  ]],
+  millpond_repair_urgent_bytes_total: ['bytes that passed the limits of repair', ['cache']],
   millpond_published_batches_total: ['batches of deltas that this node published', ['cache']],
   millpond_shard_uses_total: ['gets, writes and deltas: hit a resident shard, or miss', ['cache',
     'outcome']],

@@ -84,6 +84,9 @@ export class StatusTotals {
   follow ({ caches = {} }: Shown): void {
     for (const [cache, { fetchedBytes, held, residency, repair }] of Object.entries(caches)) {
       this.#grown('millpond_fetched_bytes_total', { cache }, fetchedBytes)
+      const { waitedMs = 0, urgentBytes = 0 } = caches[cache]?.repairLimits ?? {}
+      this.#grown('millpond_repair_wait_seconds_total', { cache }, waitedMs / 1000)
+      this.#grown('millpond_repair_urgent_bytes_total', { cache }, urgentBytes)
       // One by one: their sum falls when a placement group moves away.
       for (const { group, sequence } of held) {
         this.#grown('millpond_published_batches_total', { cache }, sequence, group)

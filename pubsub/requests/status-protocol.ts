@@ -126,6 +126,11 @@ const CacheStatus = v.object({
     v.array(v.object({ shard: v.count, node: v.string(), bytes: v.count, percent: v.count })),
     []
   ),
+  /**
+   * Absent where the node has no limits of repair. Since it started: the sum of the times that
+   * questions have waited for them, and the bytes that passed them because they were urgent.
+   */
+  repairLimits: v.optional(v.object({ waitedMs: v.number(), urgentBytes: v.count })),
   unstoredBytes: v.count,
   /** True while the last commit to the store has failed. */
   isStoreFailing: v.optional(v.boolean()),

@@ -33,6 +33,8 @@ interface Waiter {
 
 interface Batch {
   readonly sequence: number
+  /** On the monotonic clock. */
+  readonly publishedMs: number
   /** Whether one of its writers waited for stores. */
   readonly isDurable: boolean
   readonly waiters: Set<Waiter>
@@ -145,7 +147,9 @@ export class Acks {
       const isDue = ready.length > 0 || nowMs - askedMs >= intervals.minReminderMs
       if (isDue) waiters.askedMs = nowMs
       const isDurable = [...ready, ...published].some(waiting => waiting.isDurable)
-      yield { group, isDurable, isDue }
+      const [oldest] = published
+      const isOverdue = nowMs - (oldest?.publishedMs ?? nowMs) >= intervals.minReminderMs
+      yield isOverdue ? { group, isDurable, isDue, isOverdue } : { group, isDurable, isDue }
     }
   }
 
@@ -155,7 +159,8 @@ export class Acks {
     const waiters = new Set([...unpublished].filter(({ shard }) => isLogged(shard)))
     if (waiters.size === 0) return
     const isDurable = [...waiters].some(waiter => waiter.isDurable)
-    const batch: Batch = { sequence, waiters, isDurable }
+    const publishedMs = this.#context.ports.clock.monotonicMs()
+    const batch: Batch = { sequence, publishedMs, waiters, isDurable }
     for (const waiter of waiters) {
       waiter.batch = batch
       unpublished.delete(waiter)

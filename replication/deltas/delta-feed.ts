@@ -13,6 +13,8 @@ import type { Inbox } from './inbox.js'
 export interface LossListener {
   /** @param isWaitedFor whether a writer waits until this node has the last one */
   missing(peer: string, group: number, isWaitedFor: boolean): void
+  /** That writer has waited for long. */
+  overdue(peer: string, group: number): void
 }
 
 export interface DeltaFeedParts {
@@ -71,7 +73,8 @@ export class DeltaFeed {
     // another shard. Its heartbeat will show which of its batches were missed.
     if (!peers.has(node)) return
     const received = inbox.receive(node, group, value)
-    if (received !== 'whole') repairs.missing(node, group, received === 'waited for')
+    if (received === 'overdue') repairs.overdue(node, group)
+    if (received !== 'whole') repairs.missing(node, group, received !== 'missing')
   }
 
   close (): void {

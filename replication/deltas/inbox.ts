@@ -65,6 +65,9 @@ export type MissingBatches =
   /** The position is not known, so asking for batches would not do: a whole exchange is needed. */
   | { readonly state: 'unknown' }
 
+/** `overdue`: the writer has waited for long (SPEC R43). */
+type ReceivedBatch = 'whole' | 'missing' | 'waited for' | 'overdue'
+
 export class Inbox {
   readonly #context: InboxContext
   readonly #parts: InboxParts
@@ -105,7 +108,7 @@ export class Inbox {
    * Takes a batch as it came off the wire.
    * @returns whether batches of the group are missing, and a writer waits until they are here
    */
-  receive (node: string, group: number, value: unknown): 'whole' | 'missing' | 'waited for' {
+  receive (node: string, group: number, value: unknown): ReceivedBatch {
     if (!this.#parts.held.has(group)) return 'whole'
     const parsed = v.safeParse(DeltaBatch, value)
     if (!parsed.success) {
@@ -116,6 +119,7 @@ export class Inbox {
     void this.merge(node, group, batch)
     const { merged, heard } = this.#position(node, batch.incarnation, group)
     if (merged === heard) return 'whole'
+    if (batch.overdue === true) return 'overdue'
     return batch.ack || batch.store === true ? 'waited for' : 'missing'
   }
 

@@ -17,6 +17,8 @@ export const DeltaBatch = v.object({
   ack: v.boolean(),
   /** Whether they are to confirm as well that their stores have it. */
   store: v.optional(v.boolean()),
+  /** Whether a writer has waited for long: limits of repair give way then (SPEC R43). */
+  overdue: v.optional(v.boolean()),
   deltas: v.array(v.tuple([v.count, v.bytes])),
   heads: v.optional(SharedHeads),
   cursors: v.array(v.tuple([v.count, v.string(), v.bytes])),
@@ -31,6 +33,7 @@ interface WaitingBatch {
   cursors: Array<[shard: number, consumerGroup: string, cursor: Uint8Array]>
   ack: boolean
   store: boolean
+  overdue?: boolean | undefined
   /** They go with the first batch: no delta is merged before its notes are there. */
   traces?: TraceNote[] | undefined
 }
@@ -42,6 +45,8 @@ export interface WantedAck {
   readonly isDurable: boolean
   /** Whether receivers are asked now, by an empty batch where there is nothing to publish. */
   readonly isDue: boolean
+  /** Set where one has waited for intervals.minReminderMs. */
+  readonly isOverdue?: true
 }
 
 export class Outbox {
@@ -100,26 +105,27 @@ export class Outbox {
    * @returns for each of these groups the last sequence published
    */
   publish (wanted: readonly WantedAck[] = []): Map<number, number> {
-    for (const { group, isDurable, isDue } of wanted) {
+    for (const { group, isDurable, isDue, isOverdue } of wanted) {
       const waiting = isDue ? this.#of(group) : this.#waiting.get(group)
       if (waiting === undefined) continue
       waiting.ack = true
       waiting.store ||= isDurable
+      if (isOverdue) waiting.overdue = true
     }
     const { maxPartBytes, maxBatchOverheadBytes, maxCursorsPerCommit } = this.#context.limits
     const room = { maxBytes: maxPartBytes - maxBatchOverheadBytes, maxItems: Infinity }
     const few = { maxBytes: room.maxBytes, maxItems: maxCursorsPerCommit }
     for (const [group, waiting] of this.#waiting) {
       this.#waiting.delete(group)
-      const { deltas, cursors, ack, store } = waiting
+      const { deltas, cursors, ack, store, overdue } = waiting
       if (deltas.length + cursors.length === 0) this.#send(group, waiting, 0)
       for (const { items, bytes } of packed(deltas, ([, delta]) => delta.length, room)) {
         const { traces } = waiting
-        this.#send(group, { deltas: items, cursors: [], ack, store, traces }, bytes)
+        this.#send(group, { deltas: items, cursors: [], ack, store, overdue, traces }, bytes)
         if (traces !== undefined) waiting.traces = undefined
       }
       for (const { items, bytes } of packed(cursors, ([, , cursor]) => cursor.length, few)) {
-        this.#send(group, { deltas: [], cursors: items, ack, store }, bytes)
+        this.#send(group, { deltas: [], cursors: items, ack, store, overdue }, bytes)
       }
     }
     this.#waiting = new Map()
@@ -137,6 +143,7 @@ export class Outbox {
     const batch: DeltaBatch = { incarnation, sequence, ack, deltas, cursors }
     // Not spread: V8 makes such an object in its runtime, name by name.
     if (store) batch.store = true
+    if (waiting.overdue === true) batch.overdue = true
     if (heads !== undefined) batch.heads = heads
     if (traces !== undefined) batch.traces = traces
     const subject = isUnshared ? '' : subjects.deltas(cache, id, group)

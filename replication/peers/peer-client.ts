@@ -10,6 +10,7 @@ import type { NodeLife } from '../membership/heartbeat.js'
 import { answerSizesOf, type AnswerSizes } from './answer-size.js'
 import { BYTES_OF, type SizedOp } from './answer-bytes.js'
 import { PeerAnswers, type PeerAnswer, type PeerOp, type PeerQuestion } from './peer-protocol.js'
+import { RatedQuestions } from './rated-questions.js'
 
 /** A question without its operation, the cache, and the life that is asked. */
 type QuestionBody<Op extends PeerOp> = Omit<
@@ -27,7 +28,19 @@ export function isOutOfReach (error: unknown): boolean {
     (error.code === 'UNAVAILABLE' || error.code === 'CONNECTION')
 }
 
+interface AskOptions {
+  /**
+   * Whether the question is asked again while no answer comes: for one that costs little to answer.
+   * Its caller bounds how many wait.
+   */
+  readonly isRepeated?: boolean
+  /** Whether it passes the limits of repair. */
+  readonly isUrgent?: boolean
+}
+
 export class PeerClient {
+  /** Undefined where the node has no limits of repair. */
+  readonly rated: RatedQuestions | undefined
   readonly #context: CacheContext
   readonly #sizes: AnswerSizes
   #fetchedBytes = 0
@@ -35,6 +48,7 @@ export class PeerClient {
   constructor (context: CacheContext) {
     this.#context = context
     this.#sizes = answerSizesOf(context)
+    this.rated = context.rates && new RatedQuestions(context, context.rates)
   }
 
   /** Bytes of the batches, diffs and blocks that peers have answered with, in this life. */
@@ -44,7 +58,13 @@ export class PeerClient {
 
   /** How many bytes of these the peer would be asked for now. */
   roomAt (peer: NodeLife): number {
-    return this.#sizes.next(peer.id)
+    return Math.min(this.#sizes.next(peer.id), this.rated?.answerBytes(peer) ?? Infinity)
+  }
+
+  /** A larger diff of this peer is fetched after the other placement groups (SPEC R31, R42). */
+  promptBytesAt (peer: NodeLife): number {
+    const { maxPromptDiffBytes } = this.#context.limits
+    return Math.min(maxPromptDiffBytes, this.rated?.promptBytes(peer) ?? Infinity)
   }
 
   /** The life under this name, as last heard. @throws UnavailableError when it has left */
@@ -55,19 +75,32 @@ export class PeerClient {
   }
 
   /**
-   * @param isRepeated whether the question is asked again while no answer comes: for one that costs
-   *   little to answer. Its caller bounds how many wait
+   * Waits for the limits of repair first, where the node has some.
    * @throws EnvelopeError when the answer is not shaped as it should be; TimeoutError,
    *   UnavailableError, BusyError, RemoteError as Messenger.request does
    */
-  async ask<Op extends PeerOp> (
+  ask<Op extends PeerOp> (
     peer: NodeLife,
     op: Op,
     question: QuestionBody<Op>,
-    isRepeated = false
+    { isRepeated = false, isUrgent = false }: AskOptions = {}
+  ): Promise<PeerAnswer<Op>> {
+    const send = (mostBytes: number) => this.#sized(peer, op, question, isRepeated, mostBytes)
+    if (this.rated?.applyTo(peer, op) !== true) return send(Infinity)
+    const bytes = Object.hasOwn(BYTES_OF, op) ? this.roomAt(peer) : 0
+    return this.rated.inTurn(peer, { bytes, isUrgent }, send)
+  }
+
+  async #sized<Op extends PeerOp> (
+    peer: NodeLife,
+    op: Op,
+    question: QuestionBody<Op>,
+    isRepeated: boolean,
+    mostBytes: number
   ): Promise<PeerAnswer<Op>> {
     if (!Object.hasOwn(BYTES_OF, op)) return await this.#ask(peer, op, question, isRepeated)
-    const { maxBytes, answered, failed } = this.#sizes.begin(peer.id)
+    const { answered, failed, ...onLink } = this.#sizes.begin(peer.id)
+    const maxBytes = Math.min(onLink.maxBytes, mostBytes)
     try {
       const answer = await this.#ask(peer, op, { ...question, maxBytes }, isRepeated)
       const bytes = BYTES_OF[op as SizedOp](answer as never)

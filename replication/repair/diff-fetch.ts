@@ -149,7 +149,7 @@ export class DiffFetch {
       answered = page
       for (const group of now.gone) failed.add(group)
       for (const [shard, size] of now.tooLarge) {
-        if (putOff && size > limits.maxPromptDiffBytes) putOff.add(topology.groupOf(shard))
+        if (putOff && size > client.promptBytesAt(peer)) putOff.add(topology.groupOf(shard))
         else large.add(shard, Math.max(size, roomBytes))
       }
       for (const group of now.unproven) unproven.add(group)

@@ -54,7 +54,7 @@ export class Exchange {
    *   soon as it was: what was fetched stays fetched where the rest fails. It is told whether the
    *   peer had all that was acknowledged of the group, by its own word when it was asked: the
    *   heartbeat by which it was chosen may have been an old one
-   * @param putOff is given the groups with a diff above limits.maxPromptDiffBytes, which is not
+   * @param putOff is given the groups with a diff above PeerClient.promptBytesAt, which is not
    *   fetched then. Default: all are fetched
    * @returns how much came, in full answers (limits.maxDiffReplyBytes); it may be a fraction
    * @throws UnavailableError when the peer has left; as PeerClient.ask does; in the end as

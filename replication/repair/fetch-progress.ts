@@ -1,5 +1,6 @@
 /** How far the fetches of a cache are, for its status: one that takes minutes is seen to move. */
 import type { PeerClient } from '../peers/peer-client.js'
+import type { RateFigures } from '../peers/rated-questions.js'
 import type { TransferProgress, Transfers } from './transfers.js'
 
 /** A fetch keeps it up to date. */
@@ -11,14 +12,18 @@ export interface FetchFigures {
   readonly fetchedBytes: number
   readonly shardsToFetch: number
   readonly transfers: TransferProgress[]
+  readonly repairLimits?: RateFigures
 }
 
 export class FetchProgress {
-  readonly #client: Pick<PeerClient, 'fetchedBytes'>
+  readonly #client: Pick<PeerClient, 'fetchedBytes' | 'rated'>
   readonly #transfers: Pick<Transfers, 'progress'>
   readonly #fetches = new Set<ShardsLeft>()
 
-  constructor (client: Pick<PeerClient, 'fetchedBytes'>, transfers: Pick<Transfers, 'progress'>) {
+  constructor (
+    client: Pick<PeerClient, 'fetchedBytes' | 'rated'>,
+    transfers: Pick<Transfers, 'progress'>
+  ) {
     this.#client = client
     this.#transfers = transfers
   }
@@ -35,6 +40,7 @@ export class FetchProgress {
 
   get figures (): FetchFigures {
     return {
+      ...this.#client.rated && { repairLimits: { ...this.#client.rated.figures } },
       fetchedBytes: this.#client.fetchedBytes,
       shardsToFetch: [...this.#fetches].reduce((sum, { shards }) => sum + shards, 0),
       transfers: this.#transfers.progress

@@ -26,6 +26,7 @@ import type { Exchange } from './exchange.js'
 import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
 import type { PeerAnswer } from '../peers/peer-protocol.js'
 import type { RepairRest } from './repair-rest.js'
+import { Urgency, type UrgencyParts } from '../peers/urgency.js'
 
 /** Groups of one peer that wait for their repair. */
 interface RepairWork {
@@ -42,7 +43,9 @@ export interface RepairsParts {
   readonly exchange: Exchange
   readonly rest: RepairRest
   readonly digests: DigestWatch
-  readonly held: Pick<HeldGroups, 'phase' | 'isDeferred' | 'isWithItsOwners' | 'isFragment'>
+  readonly held:
+    & UrgencyParts['held']
+    & Pick<HeldGroups, 'phase' | 'isDeferred' | 'isWithItsOwners' | 'isFragment'>
   readonly shards: Pick<ShardSet, 'stateVector'>
 }
 
@@ -50,11 +53,19 @@ export class Repairs {
   readonly #context: CacheContext
   readonly #parts: RepairsParts
   readonly #peers = new Map<string, RepairWork>()
+  readonly #urgency: Urgency
   #closed = false
 
   constructor (context: CacheContext, parts: RepairsParts) {
     this.#context = context
     this.#parts = parts
+    const urgency = this.#urgency = new Urgency(context, parts)
+    if (parts.client.rated !== undefined) parts.client.rated.isUrgent = () => urgency.isUrgent
+  }
+
+  /** A writer at this peer has waited for long for batches of the group that are missing here. */
+  overdue (peer: string, group: number): void {
+    this.#urgency.overdue(this.#parts.client.life(peer), group)
   }
 
   /**
@@ -220,7 +231,7 @@ export class Repairs {
     let batches = 0
     const question = { groups: ask.slice(0, limits.maxItemsPerRequest) }
     const isRepeated = missed <= limits.maxBatchesToRepeat
-    const answer = await client.ask(life, 'resend', question, isRepeated).catch(
+    const answer = await client.ask(life, 'resend', question, { isRepeated }).catch(
       (error: unknown): PeerAnswer<'resend'> => {
         if (!(error instanceof RemoteError)) throw error
         return ask.map(([group]) => [group, null]) // the peer is there, and another way may work
@@ -259,5 +270,6 @@ export class Repairs {
 
   close (): void {
     this.#closed = true
+    this.#parts.client.rated?.close()
   }
 }

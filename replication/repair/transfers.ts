@@ -236,7 +236,9 @@ export class Transfers {
 
   #ask ({ peer, shard }: TransferOrder, incoming: IncomingDiff): Promise<ShardBlocks | null> {
     incoming.cutsRest = this.#isSlow(peer)
-    return this.#parts.client.ask(peer, 'blocks', { shard, ...encodePosition(incoming) })
+    const question = { shard, ...encodePosition(incoming) }
+    // Under a limit below the pace of its writers, a shard would never be caught up with.
+    return this.#parts.client.ask(peer, 'blocks', question, { isUrgent: incoming.isInRest })
   }
 
   #isSlow (peer: NodeLife): boolean {

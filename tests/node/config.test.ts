@@ -63,6 +63,8 @@ const wrong: ReadonlyArray<readonly [title: string, config: unknown, message: Re
   ['an unknown setting', { ...good, dataDirectory: 'x' }, /dataDirectory/],
   ['an unknown cache setting', { ...good, caches: { prices: { replica: 3 } } }, /replica/],
   ['an unknown durability', { ...good, durability: 'fsync' }, /durability.*"fsync"/],
+  ['a limit of repair below one answer', { ...good, repair: { peerBytesPerSecond: 100 } },
+    /repair.peerBytesPerSecond.*32768.*100/],
   ['a weight of nothing', { ...good, weight: 0 }, /weight.*0/],
   ['a failure timeout near the heartbeat', {
     ...good,
@@ -149,7 +151,8 @@ const words: ReadonlyArray<readonly [config: object | undefined, message: string
     'nats.servers must be a string, or an array of 1 or more, each a string, got an array'],
   [{ nats: { servers: 'x', pass: 1234 } }, 'nats.pass must be a string, got a number'],
   [undefined, 'configuration must be an object of cluster, name, caches, nats, dataDir, ' +
-    'durability, memoryBudgetBytes, zone, host, weight, expectNodes, timing, got undefined'],
+    'durability, memoryBudgetBytes, zone, host, weight, expectNodes, repair, timing, ' +
+    'got undefined'],
   [{ timing: { failureTimeoutMs: 1000 } },
     'failureTimeoutMs 1000 is less than three times heartbeatMs 500 (the default): one lost ' +
     'heartbeat would look like a dead node; set heartbeatMs to at most 333 too, or ' +

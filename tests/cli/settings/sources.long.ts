@@ -27,9 +27,11 @@ test('flags win over the environment, and that over the file (SPEC N1)', async t
     caches: { one: { shards: 8 }, two: {} }
   })
   const checked = await place.run(
-    [...CHECK, '--cluster', 'flag', '--cache', 'two', '--shards', '4'],
+    [...CHECK, '--cluster', 'flag', '--cache', 'two', '--shards', '4', '--repair-peer-rate',
+      '50000'],
     'MILLPOND_CLUSTER=env',
     'MILLPOND_ZONE=env',
+    'MILLPOND_REPAIR_ZONE_BYTES_PER_SECOND=70000',
     'MILLPOND_NATS_TOKEN=hush',
     'MILLPOND_TIMING_HEARTBEAT_MS=100',
     'MILLPOND_CLUSTR=x'
@@ -39,6 +41,8 @@ test('flags win over the environment, and that over the file (SPEC N1)', async t
     cluster: { value: 'flag', source: '--cluster' },
     zone: { value: 'env', source: 'MILLPOND_ZONE' },
     weight: { value: 2, source },
+    'repair.peerBytesPerSecond': { value: 50_000, source: '--repair-peer-rate' },
+    'repair.zoneBytesPerSecond': { value: 70_000 },
     dataDir: { value: join(place.folder, 'data'), source },
     'caches.one.shards': { value: 8, source },
     'caches.one.replicas': { value: 2, source: 'default' },
