@@ -139,6 +139,8 @@ export interface Plan {
   readonly limits: 'usual' | 'small'
   /** Whether takeovers, eras and diffs that are put off come early. Default: no. */
   readonly hasShortVectors?: boolean
+  /** Of every node. Default: no limit. */
+  readonly repair?: { readonly peerBytesPerSecond?: number, readonly zoneBytesPerSecond?: number }
   /** Of nodes with a disk. Default: no shard is ever cold. */
   readonly spilling?: { readonly budgetBytes: number, readonly idleMs: number }
   readonly maxMessageBytes: number

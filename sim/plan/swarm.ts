@@ -46,6 +46,7 @@ export function planOf (seed: number, safetyMs: number): Plan {
     settleMs: SETTLE_MS + behindPatienceMs(slowestPace(timing)),
     limits: small ? 'small' : 'usual',
     hasShortVectors: !PINNED.has(seed) && new SimRandom(seed).fork('short vectors').chance(1 / 3),
+    ...repairLimits(seed, small),
     maxMessageBytes: random.chance(0.4) ? (small ? 12 : 64) * 1024 : 900 * 1024,
     clusters: fields.clusters.map((cluster, i) => i > 0 ? cluster : withMix(cluster, mix)),
     writes: [...clusters.flatMap(cluster => writesOf(random, cluster)), ...mix.writes,
@@ -64,6 +65,16 @@ export function planOf (seed: number, safetyMs: number): Plan {
     slowStarts: slowStarts(new SimRandom(seed).fork('slow starts'), clusters[0] as ClusterPlan)
   }
   return withSpilling(plan, mix.isCalm)
+}
+
+/** In one seed of five repair is limited, to a few of the smallest answers per second. */
+function repairLimits (seed: number, isSmall: boolean): Pick<Plan, 'repair'> {
+  const random = new SimRandom(seed).fork('repair limits')
+  if (PINNED.has(seed) || !random.chance(0.2)) return {}
+  const rate = 1024 * random.pick(isSmall ? [8, 16, 32] : [32, 64])
+  return {
+    repair: random.chance(0.5) ? { peerBytesPerSecond: rate } : { zoneBytesPerSecond: rate }
+  }
 }
 
 /** In one seed of three the processes that stand still do so because their machine is suspended. */

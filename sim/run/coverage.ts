@@ -9,6 +9,7 @@ export const REPAIR_PATHS = [
   'gap-repaired',
   'digest-repaired',
   'repair-failed',
+  'repair waited',
   'bootstrap',
   'hand-over',
   'shard-damaged',

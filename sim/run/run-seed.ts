@@ -66,6 +66,7 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
     await runUntil(world, plan.safetyMs)
     world.heal()
     await settle(world, plan)
+    if (plan.repair !== undefined) noteRepairWaits(world, plan)
     await rest(world, plan)
     await readEverywhere(world, plan)
     kept = new Map(
@@ -100,6 +101,14 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
     kept,
     delivered: world.consumers.reduce((sum, { deliveries }) => sum + deliveries.count, 0),
     last: trace.last
+  }
+}
+
+function noteRepairWaits (world: World, plan: Plan): void {
+  const nodes = plan.clusters.flatMap(({ name }) => world.nodesOf(name))
+  const caches = nodes.flatMap(({ node }) => Object.values(node?.status().caches ?? {}))
+  if (caches.some(({ repairLimits }) => (repairLimits?.waitedMs ?? 0) > 0)) {
+    world.coverage.hit('repair waited')
   }
 }
 

@@ -86,6 +86,7 @@ export class Machines {
         caches: cluster.caches,
         expectNodes: cluster.nodes.length,
         timing,
+        ...this.#plan.repair && { repair: this.#plan.repair },
         ...spilling &&
           {
             memoryBudgetBytes: spilling.budgetBytes,
