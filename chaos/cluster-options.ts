@@ -38,6 +38,8 @@ export interface StartOptions {
   readonly folder?: string
   /** For so long the process gets a tenth of a processor. Default 0. */
   readonly slowMs?: number
+  /** Bytes per second that it fetches from each peer. Default: no limit. */
+  readonly repairPeerRate?: number
 }
 
 export const USUAL_CLIENTS: readonly ClientOptions[] = [{ name: 'client' }]

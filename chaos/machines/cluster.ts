@@ -154,7 +154,7 @@ export class Cluster {
   async startNode (
     name: string,
     expectNodes = 1,
-    { folder = name, slowMs = 0 }: StartOptions = {}
+    { folder = name, slowMs = 0, repairPeerRate }: StartOptions = {}
   ): Promise<MillpondProcess> {
     const { inMemory = false, durability = 'async', clocks = {}, imports = [] } = this.options
     this.onFault(`start ${name}`, 'mend')
@@ -167,6 +167,7 @@ export class Cluster {
         access: this.nats.accessOf(name, 'nodes'),
         expectNodes,
         data: inMemory ? undefined : this.dataOf(name, folder),
+        'repair-peer-rate': repairPeerRate,
         'memory-mib': inMemory ? undefined : this.options.memoryMib,
         durability: this.disks.has(name) ? 'sync' : durability
       })

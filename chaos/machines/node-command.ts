@@ -18,6 +18,7 @@ export interface NodeSettings {
   /** Left out where the node keeps its data in memory. */
   readonly data?: string | undefined
   readonly 'memory-mib'?: number | undefined
+  readonly 'repair-peer-rate'?: number | undefined
   readonly durability?: 'sync' | 'async'
 }
 

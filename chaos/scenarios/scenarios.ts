@@ -10,6 +10,7 @@ import { cycles } from './cycles.js'
 import { deaths } from './deaths.js'
 import { disks } from './disks.js'
 import { members } from './members.js'
+import { narrow } from './narrow.js'
 import { programs } from './programs.js'
 import { servers } from './servers.js'
 import { silences } from './silence.js'
@@ -17,7 +18,7 @@ import { alone, joinAfterOutage, schedule } from './storm.js'
 
 /** Several faults in an order that matters: the tests run each of them. */
 export const STORIES: readonly Scenario[] = Object.freeze([...changes, ...deaths, ...silences,
-  ...clocks, ...disks, ...servers, ...programs, ...members, ...cycles])
+  ...clocks, ...disks, ...servers, ...programs, ...members, ...cycles, ...narrow])
 
 export const SCENARIOS: readonly Scenario[] = Object.freeze([...STORIES, schedule, joinAfterOutage,
   ...FAULTS.map(fault => alone(fault))])

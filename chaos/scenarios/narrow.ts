@@ -1,0 +1,41 @@
+/** A node that has missed much is repaired over a narrow link, under limits (SPEC R30, R42). */
+import { writeBallast } from '../faults/ballast.js'
+import type { Scenario } from '../scenario.js'
+
+const LINK = { latencyMs: 20, bytesPerSecond: 1_000_000 }
+const PEER_BYTES_PER_SECOND = 500_000
+/** Records of 200,000 bytes. */
+const MISSED_RECORDS = 25
+/** The repair is under way by then, and not over. */
+const BREAK_AFTER_BYTES = 2_000_000
+const PATIENCE_MS = 60_000
+
+export const narrow: readonly Scenario[] = [{
+  name: 'narrow-repair',
+  shows: 'a node catches up over a narrow link that breaks off, under a limit (SPEC R30, R42)',
+  nodes: ['a', 'b', 'c'],
+  replicas: 3,
+  ack: 'majority',
+  run: async arena => {
+    const { cluster, until, expect } = arena
+    await cluster.kill('c')
+    const deleteBallast = await writeBallast(arena, MISSED_RECORDS, () => false)
+    const links = cluster.linksOf('c')
+    cluster.onFault('1 MB/s to c')
+    for (const link of links) link.slow(LINK)
+    const traffic = links.map(link => link.watch())
+    const bytes = (): number => traffic.reduce((sum, each) => sum + each.bytes.back, 0)
+    let isReady = false
+    const breakOff = async (): Promise<void> => {
+      await until(() => bytes() > BREAK_AFTER_BYTES, 'the repair to be under way', PATIENCE_MS)
+      expect(!isReady, 'the link breaks off before c is ready')
+      cluster.onFault('the connections of c break off')
+      for (const link of links) link.reset()
+    }
+    const starting = cluster.startNode('c', 1, { repairPeerRate: PEER_BYTES_PER_SECOND })
+    await Promise.all([starting.then(() => isReady = true), breakOff()])
+    await deleteBallast()
+    for (const link of links) link.mend()
+    cluster.onFault('no more: 1 MB/s to c', 'mend')
+  }
+}]
