@@ -52,10 +52,12 @@ export async function answerRound (
   const all = new SketchSum(1)
   const facts = await factsOf(context, parts, groups, sketch => all.add(sketch))
   const difference = differenceOf(all.symbols, question.first)
-  if (isBlank(difference)) return { facts, finding: { kind: 'same' } }
-  const heldGroups = groups.filter((_, place) => facts[place] !== null)
-  const one = await onlyDiff(context, parts, heldGroups, difference)
-  if (one !== null) return { facts, finding: one }
+  if (!question.wantsValues) {
+    if (isBlank(difference)) return { facts, finding: { kind: 'same' } }
+    const heldGroups = groups.filter((_, place) => facts[place] !== null)
+    const one = await onlyDiff(context, parts, heldGroups, difference)
+    if (one !== null) return { facts, finding: one }
+  }
 
   const isEmpty = isBlank(question.first)
   const differing = isEmpty || question.wantsValues

@@ -88,8 +88,8 @@ export class SketchTrips implements Trips {
     const { client, tally } = this.#parts
     const { symbols: first, probes, places } = await this.#sum(groups, 1)
     const isFew = places * VALUE_BYTES <= PROBE_BYTES
-    const wantsValues = isFew || trip === this.#context.limits.maxSymbolTrips
-    const hasProbes = !wantsValues && !isBlank(first) && (groups.length > 1 || trip > 0)
+    const wantsValues = trip === this.#context.limits.maxSymbolTrips
+    const hasProbes = !wantsValues && !isFew && !isBlank(first) && (groups.length > 1 || trip > 0)
     const packed = encodeRoundQuestion({
       groups,
       first,
