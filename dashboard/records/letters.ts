@@ -8,6 +8,7 @@
  *
  *   invariants   a letter goes only after the replay is durable
  *                only the letter that the viewer has seen goes
+ *                no stamp of a replacement reaches that of a later event of equal time
  */
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { limits } from '../../engine/limits.js'
@@ -104,7 +105,18 @@ async function writeAgain (cache: Cache, key: string): Promise<void> {
       `only plain registers without an expiry can be written again unchanged: ${FROM_SOURCE}`
     )
   }
+  if (again.some(write => wouldEndLater(write, head))) {
+    throw new RefusedRequest(409, `a replay would remove fields of a later event: ${FROM_SOURCE}`)
+  }
   await writes.sendAll(again, { ack: 'durable' })
+}
+
+/** Each replay moves a replacement one stamp on, and a field that expires stays where it is. */
+function wouldEndLater ({ version, stamp, clears }: Write, head: Entry | undefined): boolean {
+  return clears === true &&
+    entriesOf(head).some(other =>
+      !other.clears && other.shape.set > 0 && other.version === version && other.stamp <= stamp
+    )
 }
 
 /** A stamp that equals the version would let the write be dated anew. */

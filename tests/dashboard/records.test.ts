@@ -5,7 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
 import type { BrowsedPage, ListedRecord } from '../../dashboard/records/browse.js'
 import type { DetailedRecord } from '../../dashboard/records/one-record.js'
-import { limits, limitsWith, type Cache } from '../../index.js'
+import { checkBody } from '../../engine/write/write.js'
+import { limits, limitsWith, type Cache, type Fields } from '../../index.js'
 import { consumerPartsOf, type ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
 import { readEntries } from '../../pubsub/views/field-versions.js'
 import { waitFor } from '../../testing/wait-for.js'
@@ -242,4 +243,27 @@ test('a replacement is still one after its replay (SPEC W8)', async t => {
   // A bare tombstone beside the fields would be dropped one day, and hide no old event any more.
   const { readers } = consumerPartsOf.get(cache) as ConsumerParts
   t.like(await readEntries(readers, 'k', {}), { clears: true, next: null })
+})
+
+test('no replay of a replacement passes a later event of equal time (SPEC W8)', async t => {
+  const { node, cache, admin } = await served(t, { adminToken: TOKEN })
+  const { writes } = consumerPartsOf.get(cache) as ConsumerParts
+  const [letters, stamp] = [node.cache('letters'), Date.now() * 1000]
+  const event = (fields: Fields) => ({
+    key: 'k',
+    row: checkBody({ fields }, limits).row,
+    version: stamp - 5e6
+  })
+  // So close are the stamps of a writer whose clock is a little ahead.
+  await writes.sendAll([
+    { ...event({ n: 1 }), stamp, clears: true },
+    { ...event({ brief: 1 }), stamp: stamp + 2, expires: stamp + 3600e6 }
+  ], {})
+  for (const status of [200, 409]) {
+    await failAll(cache, letters, 'refused')
+    const answer = await settle(admin, 'replay', 'k')
+    t.deepEqual(await cache.get('k'), { n: 1, brief: 1 })
+    t.like(answer, { status })
+  }
+  t.true(await letters.has('k'))
 })
