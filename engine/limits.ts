@@ -753,6 +753,10 @@ const usual = Object.freeze({
   lagRestFactor: 19,
   /** Connections to the port of the metrics. Each takes a file, which the stores need too. */
   maxMetricsConnections: 256,
+  /** Of one request to that port. Node.js takes 16 KiB of headers, and a body has 8 KiB at most. */
+  maxHttpRequestBytes: 64 * KIB,
+  /** Bytes of a request that are parsed at a time. They hold 28 of the shortest requests. */
+  httpPieceBytes: 512,
   /** Reads of records and actions that a dashboard has under way. Each may load a cold shard. */
   maxDashboardCalls: 8,
   /**

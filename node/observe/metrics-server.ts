@@ -13,7 +13,7 @@ import { assertCalls } from '../../engine/checks/has-calls.js'
 import { assertKnown } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
-import { limits } from '../../engine/limits.js'
+import { guardedServer } from './port-connections.js'
 import type { Metrics } from './process-metrics.js'
 
 export interface MetricsServerOptions {
@@ -59,14 +59,7 @@ export async function serveMetrics (
   if (typeof host !== 'string' || host === '') {
     throw new ConfigError(`host must be an address such as 0.0.0.0, got ${describe(host)}`)
   }
-  const { createServer } = await import('node:http') // most programs never need it
-  const lastResponses = new WeakMap<object, ServerResponse>()
-  const server = createServer((request, response) => {
-    // Node.js hands over thousands of requests that were sent in a row, and keeps their answers.
-    if (lastResponses.get(request.socket)?.writableEnded === false) {
-      return void request.socket.destroy()
-    }
-    lastResponses.set(request.socket, response)
+  const server = await guardedServer((request, response) => {
     if (dashboard?.handle(request, response) === true) return
     answerTo((request.url ?? '/').replace(/\?.*$/, ''), metrics)
       .catch((error: unknown): HttpAnswer => [500, PLAIN, `${String(error)}\n`])
@@ -77,7 +70,6 @@ export async function serveMetrics (
         response.destroy()
       })
   })
-  server.maxConnections = limits.maxMetricsConnections
   await new Promise<void>((resolve, reject) => {
     // It stays: a later error, such as a lack of files for a connection, ends no process.
     server.on('error', (error: NodeJS.ErrnoException) => {
