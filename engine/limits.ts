@@ -802,6 +802,11 @@ const usual = Object.freeze({
    * so the cache refuses none for their number; where it does for their bytes, `ingest` waits.
    */
   maxUnconfirmedRows: 8192,
+  /**
+   * Consumers of one `consume --until-idle`. Each lost connection takes another one, and a link
+   * that is lost more often than once in the idle time would keep a script waiting for ever.
+   */
+  maxUntilIdleRounds: 5,
   /** Events that a sink keeps under overload, by default: about a second of a firehose. */
   maxWaitingEvents: 131_072,
   /** Their keys and rows. Events may be a thousand times as large as usual. */

@@ -52,8 +52,16 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
     printing.end()
     await server?.close()
   }
-  if (ending.unread === undefined) return EXIT.ok
-  throw new CommandError(EXIT.no, `changes may be unread: ${ending.unread}`)
+  if (ending.unread !== undefined) {
+    throw new CommandError(EXIT.no, `changes may be unread: ${ending.unread}`)
+  }
+  if (ending.isInDoubt) {
+    process.stderr.write(
+      'millpond: the link to NATS was slow at the end, twice: the last changes may be left for ' +
+        'the next run\n'
+    )
+  }
+  return EXIT.ok
 }
 
 async function printAll (

@@ -9,6 +9,7 @@
  *                the patience is never shorter than --until-idle
  */
 import { messageOf } from '../../engine/base/thrown.js'
+import { limits } from '../../engine/limits.js'
 import { intervals, outagePatienceMs } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { MillpondClient } from '../../node/client.js'
@@ -87,12 +88,17 @@ export class Outage {
 export class EndOfConsumer {
   /** Why a consumer that has ended by itself may not have all changes. */
   unread: string | undefined
+  /** Its last answer was slow, and no round followed: a stall may have hidden changes. */
+  isInDoubt = false
+  #rounds = 0
   #isIdle = false
   #wasCutOff = false
   #wasHeldUp = false
   #isConnected = true
   #isHeld = true
   #lastError = 'no holder answers for some shards'
+
+  constructor (private readonly nowMs = (): number => performance.now()) {}
 
   hear (event: MillpondEvent): void {
     if (event.type === 'connection') this.#isConnected = event.connected
@@ -110,25 +116,32 @@ export class EndOfConsumer {
   /**
    * Call it behind each consumer. A link may be silent without being known for lost, so questions
    * have to be answered. Hints are lost while a link is away, and come too late over one that has
-   * held the first question up. Both take a new consumer.
+   * held the first question up. Both take a new consumer, up to limits.maxUntilIdleRounds.
    */
   async needsAnother (cache: Pick<Cache, 'has'>, signal: AbortSignal): Promise<boolean> {
+    this.isInDoubt = false
     if (!this.#isIdle || this.unread !== undefined) return false
     const answerMs = async (): Promise<number> => {
-      const askedMs = performance.now()
+      const askedMs = this.nowMs()
       await cache.has('any key', { signal })
-      return performance.now() - askedMs
+      return this.nowMs() - askedMs
     }
     try {
-      const heldUpMs = await answerMs() - await answerMs()
+      const isHeldUp = await answerMs() - await answerMs() > intervals.heldUpAnswerMs
       // Not twice in a row: on a narrow link each first question waits behind its consumer.
-      this.#wasHeldUp = heldUpMs > intervals.heldUpAnswerMs && !this.#wasHeldUp
+      this.isInDoubt = isHeldUp && this.#wasHeldUp
+      this.#wasHeldUp = isHeldUp && !this.#wasHeldUp
       this.#wasCutOff ||= this.#wasHeldUp
     } catch (error) {
       if (!signal.aborted) this.unread = messageOf(error)
     }
     const wasCutOff = this.#wasCutOff
     this.#wasCutOff = this.#isIdle = false
-    return wasCutOff && this.unread === undefined && !signal.aborted
+    if (!wasCutOff || this.unread !== undefined || signal.aborted) return false
+    if (++this.#rounds < limits.maxUntilIdleRounds) return true
+    this.unread =
+      `the link to NATS was lost or stalled in each of ${this.#rounds} rounds; run it ` +
+      'again, perhaps with a shorter --until-idle'
+    return false
   }
 }
