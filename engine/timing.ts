@@ -490,7 +490,7 @@ export const intervals = Object.freeze({
    * have expired before: then its tombstone is as old as that.
    */
   clockMarginMs: 60_000,
-  /** How often the command that runs a node says what the node waits for before it is ready. */
+  /** How often the command that runs a node says what the node waits for while it is not ready. */
   readyReportMs: 5000,
   /**
    * Signals that follow each other within this time are one: npm passes Ctrl-C on to a command that

@@ -20,6 +20,7 @@ import { observe } from '../observation.js'
 import type { NodeFlags } from '../settings/commands.js'
 import { aborted, onInterrupt } from '../signals.js'
 import { keepHeapTight } from '../../node/tight-heap.js'
+import { logWaits } from './node-waits.js'
 
 export async function runNode (flags: NodeFlags): Promise<number> {
   const interrupt = onInterrupt()
@@ -79,7 +80,8 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
       const facts = { node: node.name, cluster, cache, ...metrics !== undefined && { metrics } }
       const words = Object.entries(facts).map(fact => fact.join('=')).join(' ')
       process.stdout.write(`${flags.json === true ? JSON.stringify(facts) : `ready ${words}`}\n`)
-      await Promise.race([aborted(signal), node.ended])
+      const endLooks = logWaits(node, logger)
+      await Promise.race([aborted(signal), node.ended]).finally(endLooks)
     }
   } finally {
     logger.info({}, 'stopping')

@@ -31,6 +31,7 @@ export interface LoggerOptions {
 export interface Logger {
   onEvent(event: MillpondEvent): void
   info(facts: Readonly<Record<string, unknown>>, message: string): void
+  warn(facts: Readonly<Record<string, unknown>>, message: string): void
   error(facts: Readonly<Record<string, unknown>>, message: string): void
 }
 
@@ -49,6 +50,7 @@ export function createLogger ({ level, facts = {}, stream }: LoggerOptions): Log
       if (log.isLevelEnabled(severity)) unlessFull(() => log[severity](rest, type))
     },
     info: (more, message) => unlessFull(() => log.info(more, message)),
+    warn: (more, message) => unlessFull(() => log.warn(more, message)),
     error: (more, message) => unlessFull(() => log.error(more, message))
   }
 }
