@@ -179,7 +179,8 @@ class CsvReader {
     const bytes = frame.broken === undefined ? this.#bytes(frame.from, frame.to) : Buffer.alloc(0)
     const records = frame.broken ?? (isUtf8(bytes) ? parseRecords(bytes) : 'it is not UTF-8')
     if (typeof records === 'string') {
-      throw new ConfigError(`the header row of ${this.#name} cannot be read: ${records}`)
+      const hint = separatorHint(bytes.toString())
+      throw new ConfigError(`the header row of ${this.#name} cannot be read: ${records}${hint}`)
     }
     const columns = records[0]!
     const twice = columns.find((column, i) => columns.indexOf(column) !== i)
@@ -202,6 +203,14 @@ class CsvReader {
     if (to - from === 1) return this.#queue[from]!.bytes!
     return Buffer.concat(this.#queue.slice(from, to).map(({ bytes }) => bytes!))
   }
+}
+
+/** For the end of a refusal of this header. Many spreadsheets write semicolons. */
+export function separatorHint (header: string): string {
+  const other = header.includes(';') ? 'semicolons' : header.includes('\t') ? 'tabs' : undefined
+  return other === undefined
+    ? ''
+    : `; the file seems to be separated by ${other}: convert it to commas, or to NDJSON`
 }
 
 /**

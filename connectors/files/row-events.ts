@@ -19,6 +19,7 @@ import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { ConfigError } from '../../engine/errors.js'
 import type { Fields, Value } from '../../engine/base/values.js'
 import { limits } from '../../engine/limits.js'
+import { separatorHint } from './csv-rows.js'
 import { parseEventTime } from './event-time.js'
 import { fieldsOfJson } from './json-fields.js'
 import { readsBack } from './numbers.js'
@@ -122,8 +123,9 @@ function toKey (value: Value | undefined, column: string): string | NoEvent {
 function read (row: GoodRow, column: string): Value | undefined {
   if (Object.hasOwn(row.value, column)) return row.value[column]
   if (row.columns !== undefined) {
+    const names = row.columns.join(', ')
     throw new ConfigError(
-      `there is no column '${column}'; the columns are ${row.columns.join(', ')}`
+      `there is no column '${column}'; the columns are ${names}${separatorHint(names)}`
     )
   }
   return undefined

@@ -143,3 +143,10 @@ test('any text at all is read to its end, and alike however the chunks fall', as
     { numRuns: 1000 }
   )
 })
+
+test('a header with semicolons between its quoted names gets a hint (SPEC I4)', async t => {
+  await t.throwsAsync(csv('"id";"price"\n1;2\n'), {
+    instanceOf: ConfigError,
+    message: /cannot be read: .*separated by semicolons/
+  })
+})

@@ -239,3 +239,12 @@ test('the times that Java prints of UTC and of a double are read (SPEC I2)', t =
     t.like(toEvent(row, { key: 'key', at: 'at' }), { at: 1_676_040_331_000 })
   }
 })
+
+test('a column that is missing in a header with semicolons or tabs gets a hint (SPEC I4)', t => {
+  const refusal = (header: string): string | undefined =>
+    t.throws(() => toEvent(csvRow({ [header]: '1' }), { key: 'id' }), { instanceOf: ConfigError })
+      ?.message
+  t.regex(String(refusal('id;price')), /separated by semicolons: convert it to commas/)
+  t.regex(String(refusal('id\tprice')), /separated by tabs/)
+  t.is(refusal('sku'), "there is no column 'id'; the columns are sku")
+})
