@@ -7,14 +7,15 @@
  *        on the way, a node in memory that could not hand over
  *   2    the command could not start: an unreachable server or cluster, a store that cannot be
  *        opened, settings that contradict the cluster's or the data directory's; or a flag cannot
- *        be, which may show only when the cluster was asked
+ *        be, which may show only when the cluster was asked; or NATS denies it a subject, whenever
+ *        that shows
  *   3    another process began later under the name of this node, which handed over and closed
  *   70   a mistake in this program; only that comes with a stack trace
  *
  * The same error may stop a command at its start or on the way, so each command says where it
  * begins: it awaits its node or client with `starting`.
  */
-import { MillpondError } from '../engine/errors.js'
+import { MillpondError, PermissionError } from '../engine/errors.js'
 import { withFlagNames } from './settings/sources.js'
 
 export const EXIT = { ok: 0, no: 1, unusable: 2, replaced: 3, internal: 70 } as const
@@ -24,7 +25,7 @@ export const EXIT_HELP = `
 Exit status:
   ${EXIT.ok}         done
   ${EXIT.no}         the command ran, and the answer is no; or it broke off on the way
-  ${EXIT.unusable}         it could not start: a wrong flag, no cluster, an unusable store
+  ${EXIT.unusable}         it could not start: a wrong flag, no cluster or permission, a bad store
   ${EXIT.replaced}         another process took the name of this node
   ${EXIT.internal}        a mistake in Millpond, with a stack trace
   130, 143  ended at once by SIGINT or SIGTERM`
@@ -51,17 +52,25 @@ export async function starting<T> (begun: Promise<T>): Promise<T> {
 
 /** The line to print and the status to end with. */
 export function failureOf (error: unknown): { readonly line: string, readonly status: number } {
-  if (error instanceof CommandError) return { line: oneLine(error.message), status: error.status }
+  if (error instanceof CommandError) {
+    const isUnusable = error.status === EXIT.no && isDenial(error)
+    return { line: oneLine(error.message), status: isUnusable ? EXIT.unusable : error.status }
+  }
   if (error instanceof MillpondError) {
     return {
       line: oneLine(inFlags(error.message)),
-      status: SETTINGS.has(error.code) ? EXIT.unusable : EXIT.no
+      status: SETTINGS.has(error.code) || isDenial(error) ? EXIT.unusable : EXIT.no
     }
   }
   return {
     line: error instanceof Error ? error.stack ?? error.message : String(error),
     status: EXIT.internal
   }
+}
+
+/** To run the command again does not help then, and 1 would read as "no such record". */
+function isDenial (error: unknown): boolean {
+  return error instanceof PermissionError || (error instanceof Error && isDenial(error.cause))
 }
 
 /**
@@ -75,7 +84,18 @@ const FLAGS: ReadonlyArray<readonly [setting: string | RegExp, flag: string]> = 
   ['not a NATS server URL:', '--nats: not a NATS server URL:']
 ]
 
-function inFlags (message: string): string {
+/** The refusal of a write concern beyond the replicas (replication/deltas/write-concern.ts). */
+const TOO_MANY = /^write concern (durable )?(\d+) cannot be reached: .* from 1 to (\d+) .*$/
+
+/** @param ackFlag by which the command is told how many replicas must have a write */
+export function inFlags (message: string, ackFlag: '--ack' | '--stores' = '--ack'): string {
+  const [, durable, count, most] = TOO_MANY.exec(message) ?? []
+  if (most !== undefined) {
+    const has = `the cache has ${most} replica${most === '1' ? '' : 's'}`
+    if (ackFlag === '--stores') return `--stores ${count}: ${has}; give ${most} at most`
+    const of = durable === undefined ? '' : 'durable:'
+    return `--ack ${of}${count}: ${has}; give ${of}majority, ${of}all, or ${of}${most} at most`
+  }
   return FLAGS.reduce(
     (text, [setting, flag]) => text.replaceAll(setting, flag),
     withFlagNames(message)

@@ -3,8 +3,11 @@
  * node, and a node that died is still a member for some seconds; so each node is also asked whom it
  * sees, until no new node is named.
  */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../engine/base/thrown.js'
+import { PermissionError } from '../engine/errors.js'
 import { intervals } from '../engine/timing.js'
+import { consumerPartsOf, type ConsumerParts } from '../node/cache/reading/consumer-parts.js'
 import type { StatusOptions } from '../node/caches.js'
 import type { MillpondClient } from '../node/client.js'
 import type { NodeStatus } from '../pubsub/requests/status-protocol.js'
@@ -16,26 +19,26 @@ export interface MembersAnswer {
   readonly unanswered: ReadonlyArray<{ readonly node: string, readonly problem: string }>
 }
 
+/** @returns with a `denial` where NATS does not let this user ask, as with the role `writer` */
 export async function askMembers (
   client: MillpondClient,
   options?: StatusOptions
-): Promise<MembersAnswer> {
+): Promise<MembersAnswer & { readonly denial: PermissionError | undefined }> {
   const nodes: NodeStatus[] = []
   const unanswered: Array<{ node: string, problem: string }> = []
+  let denial: PermissionError | undefined
   const asked = new Set<string>()
   for (let names = [...client.nodes]; names.length > 0;) {
     for (const name of names) asked.add(name)
     const answers = await Promise.allSettled(names.map(name => client.statusOf(name, options)))
     answers.forEach((answer, i) => {
-      if (answer.status === 'fulfilled') nodes.push(answer.value)
-      else {unanswered.push({
-          node: names[i] ?? '',
-          problem: messageOf(answer.reason)
-        })}
+      if (answer.status === 'fulfilled') return void nodes.push(answer.value)
+      unanswered.push({ node: names[i] ?? '', problem: messageOf(answer.reason) })
+      if (answer.reason instanceof PermissionError) denial = answer.reason
     })
     names = [...new Set(nodes.flatMap(({ members }) => members))].filter(name => !asked.has(name))
   }
-  return { nodes: nodes.sort((a, b) => a.node < b.node ? -1 : 1), unanswered }
+  return { nodes: nodes.sort((a, b) => a.node < b.node ? -1 : 1), unanswered, denial }
 }
 
 /**
@@ -44,8 +47,23 @@ export async function askMembers (
  * that took it.
  */
 export async function mostReplicas (client: MillpondClient, cache: string): Promise<number> {
-  const { nodes } = await askMembers(client, { maxCountAgeMs: intervals.liveCountAgeMs })
+  const { nodes, denial } = await askMembers(client, { maxCountAgeMs: intervals.liveCountAgeMs })
+  if (denial !== undefined) return await mostOfHeard(client, cache)
   const running = nodes.map(({ caches }) => caches[cache]).filter(found => found !== undefined)
-  const copies = Math.min(running.length, running[0]?.replicas ?? 1)
-  return Math.max(1, Math.floor(copies / 2) + 1)
+  return majorityOf(Math.min(running.length, running[0]?.replicas ?? 1))
+}
+
+const majorityOf = (copies: number): number => Math.floor(copies / 2) + 1
+
+/** The role `writer` may ask no node for its status, and has only the heartbeats to go by. */
+async function mostOfHeard (client: MillpondClient, cache: string): Promise<number> {
+  const { router } = (consumerPartsOf.get(client.cache(cache)) as ConsumerParts).readers
+  const { groups, replicas } = router.shape
+  const most = (): number => {
+    const held = Array.from({ length: groups }, (_, group) => router.holders(group).length)
+    return majorityOf(Math.min(replicas, ...held))
+  }
+  // The client may not have heard every node yet.
+  if (most() < majorityOf(replicas)) await sleep(client.timing.heartbeatMs)
+  return most()
 }

@@ -84,10 +84,11 @@ export async function askStatus (
   { cluster, cache, lag = false }: StatusFlags,
   isLive: boolean
 ): Promise<ClusterStatus> {
-  const { nodes, unanswered } = await askMembers(
+  const { nodes, unanswered, denial } = await askMembers(
     client,
     isLive ? { maxCountAgeMs: intervals.liveCountAgeMs } : undefined
   )
+  if (denial !== undefined && nodes.length === 0) throw denial
   const consumerGroups: Record<string, MonitoredGroup[]> = {}
   const lagProblems: string[] = []
   for (const name of lag ? cachesRunBy(nodes) : []) {

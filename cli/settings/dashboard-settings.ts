@@ -20,7 +20,15 @@ export function dashboardOptionsOf (settings: Settings): DashboardOptions | unde
   const adminToken = tokenOf(settings)
   const options = { show, hosts, ...adminToken !== undefined && { adminToken } } as DashboardOptions
   checkAccess(options)
+  assertHasPort(settings)
   return options
+}
+
+/** Only flags are refused: a file or a variable may be shared with nodes that have a port. */
+function assertHasPort (settings: Settings): void {
+  const flag = settings.all.find(it => isAt(it, 'dashboard') && it.source.startsWith('--'))
+  if (flag === undefined || settings.at('metrics', 'port') !== undefined) return
+  throw new ConfigError(`${flag.source}: without a port no page is served; give --metrics-port too`)
 }
 
 /** Of the token and its file, that of the later source counts. */

@@ -238,7 +238,7 @@ test.serial('ingest waits for as many replicas as --ack names, or says it could 
   )
   t.is(status, 2)
   t.is(stdout, '')
-  t.regex(stderr, /^millpond: write concern 2 cannot be reached: [^\n]*\n$/)
+  t.regex(stderr, /^millpond: --ack 2: the cache has 1 replica; give [^\n]*\n$/)
 })
 
 test.serial('status tells of every node, for people and for programs', async t => {

@@ -52,6 +52,8 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['node', '--name', 'a.b'], /node name.*a\.b/],
   [['node', '--metrics-port', '70000'],
     /--metrics-port "70000": give a whole number from 0 to 65535/],
+  [['node', '--check', '--dashboard', 'records'], /^--dashboard: .*give --metrics-port too/],
+  [['node', '--check', '--dashboard-hosts', 'a'], /^--dashboard-hosts: .*give --metrics-port too/],
   [['ingest', 'x.csv'], /'--key <field>' not specified.*see millpond ingest --help/],
   [['ingest', '--key', 'k'], /missing required argument 'file'/],
   [['ingest', 'x.csv', '--key', 'k', '--ack', 'most'],
@@ -288,4 +290,21 @@ test.serial('the version is that of the package alone, and help goes to stdout',
   const bare = await millpond(t, [])
   t.is(bare.status, 2)
   t.regex(bare.stderr, /^Usage: millpond /)
+})
+
+test.serial('too many replicas, and a file behind --cursors, are told in flags', async t => {
+  const where = place()
+  await startNode(t, [...where, '--shards', '4', '--replicas', '2'])
+  const told: Array<[args: string[], line: RegExp]> = [
+    [['put', 'k', 'n=1', '--ack', '5'], /^--ack 5: the cache has 2 replicas; give .* 2 at most$/],
+    [['delete', 'k', '--ack', 'durable:5'], /^--ack durable:5: the cache has 2 replicas; give/],
+    [['import', '-', '--stores', '5'], /^--stores 5: the cache has 2 replicas; give 2 at most$/],
+    [['export', '--cursors', 'out.ndjson'],
+      /^--cursors "out.ndjson": no such .*name it first: millpond export out.ndjson --cursors$/]
+  ]
+  for (const [args, line] of told) {
+    const { status, stderr } = await millpond(t, [...args, ...where])
+    t.is(status, 2, stderr)
+    t.regex(stderr.replace(/^millpond: (.*)\n$/, '$1'), line)
+  }
 })

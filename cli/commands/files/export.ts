@@ -34,7 +34,8 @@ export async function runExport (file: string, flags: ExportFlags): Promise<numb
     return await withClient(flags, async client => {
       const cache = client.cache(flags.cache)
       const { after } = flags
-      const options = { ...PATIENT, signal: interrupt.signal, groups: await groupsOf(cache, flags) }
+      const groups = await groupsOf(cache, file, flags)
+      const options = { ...PATIENT, signal: interrupt.signal, groups }
       const all = cache.export(after === undefined ? options : { ...options, after })
       const walk = { label: 'entries', cache: flags.cache, isPrinting: file === '-' }
       const items = shown(all, () => startWalkProgress(client, { ...walk, order: 'shards' }))
@@ -63,13 +64,25 @@ async function* shown (
 }
 
 /** @throws ConfigError for a name that no group has */
-async function groupsOf (cache: Cache, { cursors }: ExportFlags): Promise<readonly string[]> {
+async function groupsOf (
+  cache: Cache,
+  file: string,
+  { cursors }: ExportFlags
+): Promise<readonly string[]> {
   if (cursors === undefined) return []
   const all = (await cache.consumerGroups(PATIENT)).map(({ name }) => name)
   const unknown = cursors === true ? undefined : cursors.find(name => !all.includes(name))
   if (unknown === undefined) return cursors === true ? all : cursors
+  // It is not taken for the file: a misspelled group would make one.
+  const mayBeFile = file === '-' && cursors !== true && unknown === cursors.at(-1)
+  const ofFile = mayBeFile
+    ? `. If it is the file, name it first: millpond export ${unknown} ${
+      ['--cursors', ...cursors.slice(0, -1)].join(' ')
+    }`
+    : ''
   throw new ConfigError(
-    `--cursors ${JSON.stringify(unknown)}: no such consumer group; millpond groups lists them`
+    `--cursors ${JSON.stringify(unknown)}: no such consumer group; millpond groups lists them` +
+      ofFile
   )
 }
 

@@ -7,7 +7,7 @@ import { messageOf } from '../../../engine/base/thrown.js'
 import { ConfigError } from '../../../engine/errors.js'
 import type { IfForgotten } from '../../../node/cache/dating.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
-import { CommandError, EXIT } from '../../failure.js'
+import { CommandError, EXIT, inFlags } from '../../failure.js'
 import { writeNdjson } from '../../output.js'
 import { startProgress } from '../../terminal/progress.js'
 import { shareOfFile } from '../../terminal/shares.js'
@@ -30,24 +30,30 @@ export async function runImport (file: string, flags: ImportFlags): Promise<numb
   let last: string | undefined
   const result = await withClient(
     flags,
-    client =>
-      client.cache(flags.cache).import(readExport(file, onBytes), {
-        signal,
-        ifForgotten,
-        ...after === undefined ? {} : { after },
-        ...stores === undefined ? {} : { stores },
-        onStored: ({ entries, lastKey }) => {
-          last = lastKey
-          progress.update(entries)
-        },
-        onLeftOut: (key, why) => {
-          progress.say(`millpond: left out of ${JSON.stringify(key)}: ${why}`)
+    async client => {
+      try {
+        return await client.cache(flags.cache).import(readExport(file, onBytes), {
+          signal,
+          ifForgotten,
+          ...after === undefined ? {} : { after },
+          ...stores === undefined ? {} : { stores },
+          onStored: ({ entries, lastKey }) => {
+            last = lastKey
+            progress.update(entries)
+          },
+          onLeftOut: (key, why) => {
+            progress.say(`millpond: left out of ${JSON.stringify(key)}: ${why}`)
+          }
+        })
+      } catch (error) {
+        if (error instanceof ConfigError) {
+          throw new ConfigError(inFlags(error.message, '--stores'), error)
         }
-      }).catch((error: unknown) => {
-        if (error instanceof ConfigError) throw error
         const why = signal.aborted ? 'interrupted' : messageOf(error)
-        throw new CommandError(EXIT.no, last === undefined ? why : `${why}; ${adviceAfter(last)}`)
-      })
+        const line = last === undefined ? why : `${why}; ${adviceAfter(last)}`
+        throw new CommandError(EXIT.no, line, error)
+      }
+    }
   ).finally(() => {
     progress.stop()
     interrupt.end()

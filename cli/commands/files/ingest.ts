@@ -193,14 +193,14 @@ class Ingest {
         : 'to ingest the file again writes all its rows anew, over later ones: --at names the ' +
           'column with their event time, which prevents that'
       const unsure = 'rows that do not count as written may stand all the same'
-      this.#endsAt(line, `line ${line}: ${messageOf(error)}; ${unsure}; ${again}`)
+      this.#endsAt(line, `line ${line}: ${messageOf(error)}; ${unsure}; ${again}`, error)
     }
   }
 
   /** Writes fail in any order. */
-  #endsAt (line: number, message: string): void {
+  #endsAt (line: number, message: string, cause?: unknown): void {
     if (this.#failure !== undefined && this.#failure.line <= line) return
-    this.#failure = { line, error: new CommandError(EXIT.no, message) }
+    this.#failure = { line, error: new CommandError(EXIT.no, message, cause) }
   }
 
   #reject (line: number, problem: string): void {

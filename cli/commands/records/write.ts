@@ -1,7 +1,7 @@
 /**
  * `millpond put KEY FIELD...` and `millpond delete KEY`: one write (SPEC I7). Status 2 says that it
- * was refused before anything was sent. Status 1 says that it failed later, and its line says
- * whether the write may stand.
+ * was refused before anything was sent, or that NATS has denied it. Status 1 says that it failed
+ * later, and its line says whether the write may stand.
  */
 import { isUtf8 } from 'node:buffer'
 import { readBytes } from '../../../connectors/files/input.js'
@@ -13,7 +13,7 @@ import type { IfForgotten } from '../../../node/cache/dating.js'
 import type { WriteOptions } from '../../../node/cache/write-options.js'
 import type { WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
-import { CommandError, EXIT } from '../../failure.js'
+import { CommandError, EXIT, inFlags } from '../../failure.js'
 import { mostReplicas } from '../../members.js'
 import { writeNdjson } from '../../output.js'
 import { fieldsOfTerms } from './terms.js'
@@ -68,7 +68,7 @@ async function writeOne (
       written = send(client.cache(cache), { ack, ...at !== undefined && { at, ifForgotten } })
     } catch (error) {
       if (!(error instanceof MillpondError || error instanceof TypeError)) throw error
-      throw new CommandError(EXIT.unusable, messageOf(error), error)
+      throw new CommandError(EXIT.unusable, inFlags(messageOf(error)), error)
     }
     await written
     return ack

@@ -101,6 +101,8 @@ test.serial('nodes, clients and commands do no more than their roles (SPEC N5, N
   t.like(await place.run([...ingest, ...flags('writer')]), { status: 0 })
   t.like(await place.run(['get', 'k2', ...flags('reader')]), { stdout: '{"n":2}\n', stderr: '' })
   t.like(await place.run(['status', ...flags('reader')]), { status: 0, stderr: '' })
+  // It may ask for no status, and waits for most of the replicas all the same (SPEC I7).
+  t.like(JSON.parse(await output(t, ['put', 'k3', 'n=1', ...flags('writer')])), { ack: 2 })
   const denied = await place.run(['get', 'k2', ...flags('writer')])
   t.regex(denied.stderr, /^millpond: NATS refused publishing on mp\.millpond\.q\.[ab]: .*\n$/)
   const intruder = await place.run(['node', '--log-level', 'silent', ...flags('admin')])
@@ -109,6 +111,25 @@ test.serial('nodes, clients and commands do no more than their roles (SPEC N5, N
   for (const node of nodes) {
     t.like(await node.end(), { status: 0 })
     t.notRegex(node.stderr, /connection-problem/)
+  }
+})
+
+test.serial('each command that NATS denies ends with 2, and says so (SPEC N6)', async t => {
+  const [{ flags }, place] = [await secured(t), newPlace(t)]
+  await startNode(t, [...flags('a'), '--shards', '4'])
+  await output(t, ['put', 'k', 'n=1', ...flags('admin')])
+  const exported = place.file('all.ndjson', await output(t, ['export', ...flags('admin')]))
+  const denied = {
+    reader: [['put', 'k', 'n=1'], ['import', exported], ['ingest',
+      place.file('rows.csv', 'id,n\nk,2\n'), '--key', 'id']],
+    writer: [['dump'], ['status'], ['top', '--count', '1'], ['consume', '--group', 'g']]
+  }
+  for (const [user, commands] of Object.entries(denied)) {
+    for (const args of commands) {
+      const { status, stderr } = await place.run([...args, ...flags(user)])
+      t.is(status, 2, `${args[0]}: ${stderr}`)
+      t.regex(stderr, /^millpond: .*NATS refused /m)
+    }
   }
 })
 
