@@ -1,7 +1,9 @@
 /**
- * The cost of the dashboard to a node of 30,000 shards (ADR 73), all in memory and most of them
- * cold. Each second has 1,000 puts, and then one piece of work after the other. The figures are
- * processor time, so that other programs on the machine matter less. HTTP is left out.
+ * The cost of the dashboard to a node of 30,000 shards (ADR 73): once with all of them in memory,
+ * and once with most of them cold. Each round has 1,000 puts, a second of rest, and then one piece
+ * of work after the other. The figures are processor time of all threads, so that other programs on
+ * the machine matter less. A wait within a piece counts too: the look for long turns keeps the
+ * event loop busy. HTTP is left out.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -10,6 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Journal } from '../../dashboard/figures/journal.js'
 import { Observed } from '../../dashboard/figures/observed.js'
 import { RateHistory, totalsOf } from '../../dashboard/figures/rate-history.js'
+import type { ShardHeat } from '../../dashboard/figures/shard-heat.js'
 import { intervals } from '../../engine/timing.js'
 import { limits, openNode, type NodeConfig } from '../../index.js'
 import type { LocalNode } from '../../node/life/local-node.js'
@@ -20,6 +23,7 @@ import { atMost, median, short, table, targetsTable, type Target } from '../meas
 const RECORDS_PER_SHARD = 4
 const PUTS = 1000
 const MOST_SAMPLE_MS = 20
+const SAMPLE = 'a sample of the heat map'
 
 /** In all, and of the longest turn of the event loop. */
 interface Cost {
@@ -79,7 +83,7 @@ async function costsOf (shards: number, rounds: number, more: Partial<NodeConfig
   const observed = new Observed(node as LocalNode, { clock, limits, metrics, journal, recent })
   const work: Record<string, () => unknown> = {
     'a point of the history': () => recent.note(totalsOf(metrics.histograms, 0), clock),
-    'a sample of the heat map': () => observed.heat.get('c')?.sample(),
+    [SAMPLE]: () => (observed.heat.get('c') as ShardHeat).sample(),
     'a status': () => node.statusOf(node.name, { maxCountAgeMs: intervals.dashboardCountAgeMs }),
     'a status that counts records': () => node.statusOf(node.name),
     'the lag of one group': () => cache.describeGroup('g', { timeoutMs: 120_000 })
@@ -106,7 +110,7 @@ export async function runDashboard (quick: boolean): Promise<DashboardReport> {
       resident: medianOf(costs),
       cold: medianOf(spilled.costs.get(name))
     }))
-    const targets = rows.filter(({ name }) => name.includes('heat')).map(row =>
+    const targets = rows.filter(({ name }) => name === SAMPLE).map(row =>
       atMost(`ms of ${row.name}`, Math.max(row.resident.ms, row.cold.ms), MOST_SAMPLE_MS)
     )
     const pass = quick || targets.every(it => it.pass)

@@ -4,6 +4,7 @@ import { clock, duration, html } from './parts.mjs'
 
 const [WIDTH, HEIGHT] = [600, 100]
 
+/** The top of an axis, whose half is round too. Long durations are round in their own unit. */
 function roundedUp (most, format) {
   const size = format === duration && [86_400_000, 3_600_000, 60_000].find(it => most > it) || 1
   const unit = size * 10 ** Math.floor(Math.log10(most / size))

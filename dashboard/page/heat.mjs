@@ -2,10 +2,13 @@
 import { address, go, state, TICK_MS, update, use } from './data.mjs'
 import { Card, Choice, count, Failure, html, Note } from './parts.mjs'
 
+/** In the order of SHARD_STATES there. */
 const STATES = ['elsewhere', 'empty', 'resident', 'cold']
 const BAD_FIRST = ['stale', 'syncing', 'stray', 'leaving', 'ready']
 const LEVELS = ['h1', 'h2', 'h3', 'h4', 'h5', 'h6']
 const KEYS = 'Arrow keys choose one, Enter opens its records.'
+/** The scale of heat ends here at least, so that a quiet cache does not look hot. */
+const LEAST_TOP_HEAT = 20
 const UNITS = { heat: 'changes/s', records: 'records' }
 
 async function readSample (response) {
@@ -28,9 +31,9 @@ function phaseOf (holders = []) {
 /** @returns the colour of each shard, as the name of a variable of the style sheet */
 function coloursOf (sample, mode, holders, most) {
   const phases = holders.map(phaseOf)
-  // Heat spans powers of ten. Shards have about as many records each.
+  // Heat spans powers of ten, so its scale is logarithmic. Records are spread evenly.
   const shareOf = value =>
-    mode === 'heat' ? Math.log1p(value) / Math.log1p(Math.max(most, 20)) : value / most
+    mode === 'heat' ? Math.log1p(value) / Math.log1p(Math.max(most, LEAST_TOP_HEAT)) : value / most
   return Array.from(sample.places, (place, shard) => {
     if (mode === 'phase') return phases[place >> 2] ?? 'elsewhere'
     if (mode === 'memory' || place % 4 === 0) return STATES[place % 4]
@@ -39,7 +42,7 @@ function coloursOf (sample, mode, holders, most) {
   })
 }
 
-/** About three times as wide as high, in cells of whole pixels. */
+/** Cells are whole pixels. Their `size` and `columns` stay on the canvas, for pointer and keys. */
 function paint (canvas, colours, picked) {
   const width = Math.floor(canvas.clientWidth * devicePixelRatio)
   const area = width * Math.max(width / 3.2, 300 * devicePixelRatio)
@@ -111,7 +114,7 @@ function Cells ({ cache, sample, mode, holders }) {
     UNITS[mode] && html`<li>0 <span class="ramp">${
       ['empty', ...LEVELS].map(name => html`<i class=${name} />`)
     }</span>
-        ${count(mode === 'heat' ? Math.max(most, 20) : most)} ${UNITS[mode]}</li>`
+        ${count(mode === 'heat' ? Math.max(most, LEAST_TOP_HEAT) : most)} ${UNITS[mode]}</li>`
   }
       ${
     named.map(([name, shards]) => html`<li><i class=${name} />${name} <b>${count(shards)}</b></li>`)
