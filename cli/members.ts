@@ -60,8 +60,9 @@ async function mostOfHeard (client: MillpondClient, cache: string): Promise<numb
   const { router } = (consumerPartsOf.get(client.cache(cache)) as ConsumerParts).readers
   const { groups, replicas } = router.shape
   const most = (): number => {
-    const held = Array.from({ length: groups }, (_, group) => router.holders(group).length)
-    return majorityOf(Math.min(replicas, ...held))
+    // Nodes count, as with a status: a placement group that has lost a holder soon has another.
+    const holders = Array.from({ length: groups }, (_, group) => router.holders(group))
+    return majorityOf(Math.min(replicas, new Set(holders.flat()).size))
   }
   // The client may not have heard every node yet.
   if (most() < majorityOf(replicas)) await sleep(client.timing.heartbeatMs)
