@@ -3,8 +3,9 @@
  * all of it is there: the import broke off, or parts were left out.
  */
 import { readExport } from '../../../connectors/files/export-lines.js'
-import { messageOf } from '../../../engine/base/thrown.js'
+import { errorCodeOf, messageOf } from '../../../engine/base/thrown.js'
 import { ConfigError } from '../../../engine/errors.js'
+import { intervals } from '../../../engine/timing.js'
 import type { IfForgotten } from '../../../node/cache/dating.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { CommandError, EXIT, inFlags } from '../../failure.js'
@@ -49,8 +50,7 @@ export async function runImport (file: string, flags: ImportFlags): Promise<numb
         if (error instanceof ConfigError) {
           throw new ConfigError(inFlags(error.message, '--stores'), error)
         }
-        const why = signal.aborted ? 'interrupted' : messageOf(error)
-        const line = last === undefined ? why : `${why}; ${adviceAfter(last)}`
+        const line = lineOfBreak(signal.aborted ? 'interrupted' : error, last)
         throw new CommandError(EXIT.no, line, error)
       }
     }
@@ -65,6 +65,22 @@ export async function runImport (file: string, flags: ImportFlags): Promise<numb
   }
   if (result.leftOut === 0) return EXIT.ok
   throw new CommandError(EXIT.no, `${result.leftOut} parts were left out; the lines above say why`)
+}
+
+/** @param last the key up to which all is stored, where there is one */
+export function lineOfBreak (error: unknown, last: string | undefined): string {
+  const isOfStores = errorCodeOf(error) === 'WRITE_CONCERN'
+  const why = isOfStores ? tooFewStores(messageOf(error)) : messageOf(error)
+  if (last !== undefined) return `${why}; ${adviceAfter(last)}`
+  return isOfStores ? `${why}, and import all again` : why
+}
+
+/** The words of the holder are about one attempt at one batch, and say that it stands. */
+function tooFewStores (message: string): string {
+  const [count] = / \d+ of \d+ confirmed/.exec(message) ?? []
+  return `the import broke off: too few stores had a batch within ${
+    intervals.importTimeoutMs / 1000
+  } s${count === undefined ? '' : ` (${count.trim()})`}; start more nodes or give fewer --stores`
 }
 
 /** The key is quoted for a shell: another key would pass over records without a word. */

@@ -1,0 +1,20 @@
+/** The line with which an import breaks off. The wait for stores is too long for a real one. */
+import test from 'ava'
+import { lineOfBreak } from '../../../cli/commands/files/import.js'
+import { RemoteError, WriteConcernError } from '../../../engine/errors.js'
+
+const own = new WriteConcernError('durable 2', 1, 2, 1617)
+const fewStores = new RemoteError(own.code, own.message, { changed: 'yes', retryable: true })
+
+test('an import that finds too few stores does not say that it stands (SPEC I6)', t => {
+  const line = lineOfBreak(fewStores, undefined)
+  t.notRegex(line, /stands|1617/)
+  t.regex(line, /^the import broke off: .* 30 s \(1 of 2 confirmed\); .*--stores.*import all again/)
+  t.regex(lineOfBreak(fewStores, 'k'), /1 of 2 confirmed.*--after='k'/)
+  t.notRegex(lineOfBreak(fewStores, 'k'), /stands|all again/)
+})
+
+test('any other break keeps its words (SPEC I6)', t => {
+  t.is(lineOfBreak(new Error('the export is cut off'), undefined), 'the export is cut off')
+  t.regex(lineOfBreak('interrupted', 'k'), /^interrupted; a part is stored\. .*--after='k'/)
+})
