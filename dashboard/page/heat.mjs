@@ -114,7 +114,9 @@ function Cells ({ cache, sample, mode, holders }) {
     UNITS[mode] && html`<li>0 <span class="ramp">${
       ['empty', ...LEVELS].map(name => html`<i class=${name} />`)
     }</span>
-        ${count(mode === 'heat' ? Math.max(most, LEAST_TOP_HEAT) : most)} ${UNITS[mode]}</li>`
+        ${count(mode === 'heat' ? Math.max(most, LEAST_TOP_HEAT) : most)} ${UNITS[mode]}${
+      mode === 'heat' && ', logarithmic'
+    }</li>`
   }
       ${
     named.map(([name, shards]) => html`<li><i class=${name} />${name} <b>${count(shards)}</b></li>`)
