@@ -7,6 +7,7 @@
  */
 import type { Writable } from 'node:stream'
 import { OutputError } from '../connectors/files/output-error.js'
+import { errorCodeOf } from '../engine/base/thrown.js'
 
 const CHUNK_CHARS = 64 * 1024
 
@@ -27,18 +28,16 @@ export class LineWriter {
   #pending: string[] = []
   #pendingChars = 0
   #isOpen = true
+  /** The first error of the stream, until a call has thrown it. */
+  #failure: Error | undefined
   #stopWaiting: (() => void) | undefined
 
   constructor (stream: Writable = process.stdout) {
     this.#stream = stream
     // A failed write also raises this event, and unheard it would end the process with a stack
-    // trace. The caller that awaits the write decides what follows.
-    stream.on('error', () => {
-      this.#isOpen = false
-    })
-    stream.on('close', () => {
-      this.#isOpen = false
-    })
+    // trace. A stream in a pipeline that is destroyed never answers the write that it holds.
+    stream.on('error', error => this.#close(error))
+    stream.on('close', () => this.#close())
   }
 
   /** Whether anybody still reads. */
@@ -60,7 +59,7 @@ export class LineWriter {
   async writeText (text: string): Promise<boolean> {
     this.#pending.push(text)
     this.#pendingChars += text.length
-    return this.#pendingChars < CHUNK_CHARS ? this.#isOpen : this.flush()
+    return this.#pendingChars < CHUNK_CHARS ? this.#goesOn() : this.flush()
   }
 
   /**
@@ -71,22 +70,32 @@ export class LineWriter {
     const text = this.#pending.join('')
     this.#pending = []
     this.#pendingChars = 0
-    if (text === '' || !this.#isOpen) return this.#isOpen
-    const error = await new Promise<Error | null | undefined>(resolve => {
-      this.#stopWaiting = () => resolve(undefined)
-      this.#stream.write(text, resolve)
+    if (text === '' || !this.#isOpen) return this.#goesOn()
+    await new Promise<void>(resolve => {
+      this.#stopWaiting = resolve
+      this.#stream.write(text, error => error ? this.#close(error) : resolve())
     })
-    if (error === null || error === undefined) return this.#isOpen
-    this.#isOpen = false
-    if ('code' in error && READER_GONE.has(String(error.code))) return false
-    throw new OutputError(`writing the output failed: ${error.message}`, error)
+    return this.#goesOn()
   }
 
   /** Waits for the reader no longer, as if it had gone. Its last line may be cut off. */
   abandon (): void {
-    this.#isOpen = false
     abandoned.add(this.#stream)
+    this.#close()
+  }
+
+  #close (error?: Error): void {
+    if (this.#isOpen && !READER_GONE.has(errorCodeOf(error))) this.#failure = error
+    this.#isOpen = false
     this.#stopWaiting?.()
+  }
+
+  /** @throws OutputError, once */
+  #goesOn (): boolean {
+    const error = this.#failure
+    if (error === undefined) return this.#isOpen
+    this.#failure = undefined
+    throw new OutputError(`writing the output failed: ${error.message}`, error)
   }
 }
 

@@ -4,7 +4,7 @@
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { Writable } from 'node:stream'
+import { PassThrough, Writable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { callbackify } from 'node:util'
@@ -101,6 +101,23 @@ test('writing on after the reader has left is harmless', async t => {
   t.false(lines.isOpen)
   t.false(await lines.write('x'.repeat(70_000)))
   t.false(await lines.flush())
+})
+
+test('a stream that is destroyed ends the wait for a write that it never answers', async t => {
+  for (const error of [failure('ENOSPC'), undefined]) {
+    const stream = new PassThrough()
+    const waiting = new LineWriter(stream).write('x'.repeat(200_000))
+    stream.destroy(error)
+    if (error === undefined) t.false(await waiting)
+    else await t.throwsAsync(waiting, { instanceOf: OutputError, message: /ENOSPC/ })
+  }
+})
+
+test('a failure between two writes is not taken for a reader that has left', async t => {
+  const stream = new PassThrough()
+  const lines = new LineWriter(stream)
+  await once(stream.destroy(failure('ENOSPC')), 'error')
+  await t.throwsAsync(lines.write(1), { instanceOf: OutputError, message: /ENOSPC/ })
 })
 
 test('any other failure is an error with its cause', async t => {

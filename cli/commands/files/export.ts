@@ -8,13 +8,13 @@ import { PassThrough, type Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
 import { exportLineOf } from '../../../connectors/files/export-lines.js'
-import { asError, messageOf } from '../../../engine/base/thrown.js'
+import { asError, errorCodeOf, messageOf } from '../../../engine/base/thrown.js'
 import { ConfigError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { Exported } from '../../../pubsub/portable/exported.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
-import { CommandError, EXIT } from '../../failure.js'
+import { CommandError, EXIT, failureOf } from '../../failure.js'
 import { OutputError } from '../../../connectors/files/output-error.js'
 import { LineWriter, writeNdjson } from '../../output.js'
 import { onInterrupt } from '../../signals.js'
@@ -92,7 +92,11 @@ async function writeFile (
   signal: AbortSignal
 ): Promise<number> {
   const handle = await open(file, 'wx').catch((error: unknown) => {
-    throw new ConfigError(`cannot make ${file}: ${messageOf(error)}`, error)
+    const why = errorCodeOf(error) === 'EEXIST'
+      ? 'it exists already, and no export writes over a file: remove it, or name another file, ' +
+        'as for the rest of an export with --after'
+      : messageOf(error)
+    throw new ConfigError(`cannot make ${file}: ${why}`, error)
   })
   const disk = handle.createWriteStream({ flush: true })
   const stream = /\.gz$/i.test(file) ? createGzip() : new PassThrough()
@@ -101,10 +105,21 @@ async function writeFile (
   stream.end()
   const failure = await ended
   if (failure !== undefined) {
-    throw new OutputError(`writing ${file} failed: ${messageOf(failure)}`, failure)
+    throw leftBehind(
+      file,
+      new OutputError(`writing ${file} failed: ${messageOf(failure)}`, failure)
+    )
   }
-  if (written instanceof Error) throw written
+  if (written instanceof Error) throw leftBehind(file, written)
   return written
+}
+
+/** The file stays: only its import can tell the last key that is whole in it. */
+function leftBehind (file: string, error: Error): Error {
+  const { line, status } = failureOf(error)
+  if (status === EXIT.internal) return error
+  const advice = 'remove it and export again, or import it, which names the key for export --after'
+  return new CommandError(status, `${line}; ${file} is incomplete: ${advice}`, error)
 }
 
 /** @returns how many entries were written */
@@ -127,5 +142,6 @@ async function write (
     await lines.flush()
   }
   if (signal.aborted) throw new CommandError(EXIT.no, `interrupted after ${entries} entries`)
+  if (!lines.isOpen) throw new CommandError(EXIT.no, 'the export is cut off: its reader has left')
   return entries
 }

@@ -38,8 +38,11 @@ export function withFileVerbs (program: Command, end: (status: number) => void):
     program.command('export').description('write all records with their kinds, times and deletes')
       .argument('[file]', 'a new file, gzip where it ends with .gz; - is standard output', '-')
   )
-    .option('--after <key>', 'go on behind this key', keyArgument)
-    .option('--cursors [group...]', 'with the positions of these consumer groups, or of all')
+    .option('--after <key>', 'go on behind this key, in the order of an export', keyArgument)
+    .option(
+      '--cursors [group...]',
+      'with the positions of these consumer groups, or of all; name the file before it'
+    )
     .addOption(jsonAnywayOption())
     .action(async (file: string, flags: ExportFlags) => end(await runExport(file, flags)))
 
@@ -47,7 +50,7 @@ export function withFileVerbs (program: Command, end: (status: number) => void):
     program.command('import').description('merge an export into a cache of any name and size')
       .argument('<file>', 'the file, plain or gzip; - is standard input')
   )
-    .option('--after <key>', 'go on behind this key', keyArgument)
+    .option('--after <key>', 'go on behind this key, which has to be in the file', keyArgument)
     .option(
       '--stores <n>',
       'replicas that must have stored a record (default: most of those that are there)',
