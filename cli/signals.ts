@@ -9,7 +9,7 @@ const SIGNALS = ['SIGINT', 'SIGTERM'] as const
 
 export interface Interrupt {
   readonly signal: AbortSignal
-  /** Stops listening. */
+  /** Stops listening, unless a signal has come: its copy would cut off the last line. */
   end(): void
 }
 
@@ -26,6 +26,7 @@ export function onInterrupt (): Interrupt {
   return {
     signal: controller.signal,
     end () {
+      if (controller.signal.aborted) return
       for (const name of SIGNALS) process.off(name, listener)
     }
   }
