@@ -70,7 +70,7 @@ export interface MillpondClient {
 export async function connect (config: ClientConfig, wiring: Wiring = {}): Promise<MillpondClient> {
   const { cluster, nats, connectTimeoutMs, timing, paceFloor, ...rest } = checkClientConfig(config)
   const surroundings = surroundingsOf(wiring, 'connect')
-  const { limits, ports, onEvent } = surroundings
+  const { limits, ports } = surroundings
   const name = rest.name ?? `client-${ports.random.uint32().toString(36)}`
   const { network, onInside } = wiring
   const context = await openContext({
@@ -95,7 +95,7 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
     open.unshift(() => caches.close())
     tellInside(onInside, { messenger, membership, caches, replicas: new Map() })
     messenger.transport.onConnection(connected => {
-      onEvent({ type: 'connection', connected })
+      context.onEvent({ type: 'connection', connected })
       if (connected) membership.hello()
     })
     const client = new Client(membership, caches, () => everyStepInTurn(open))

@@ -28,6 +28,11 @@ export interface Dial {
   readonly connectTimeoutMs?: number
 }
 
+interface TransportListeners {
+  readonly onDenied: (error: PermissionError) => void
+  readonly onSocket: (server: string, reason?: string) => void
+}
+
 /**
  * Connects, and puts the context of a node or client together. Where that fails, nothing stays
  * connected.
@@ -36,11 +41,20 @@ export interface Dial {
 export async function openContext (dial: Dial, surroundings: Surroundings): Promise<NodeContext> {
   const adapter = surroundings.isTraced ? await import('./tracing/open-telemetry.js') : undefined
   let messenger: Messenger | undefined
-  const transport = await openTransport(dial, surroundings, error => messenger?.denied(error))
+  let socket = {}
+  const transport = await openTransport(dial, surroundings, {
+    onDenied: error => messenger?.denied(error),
+    onSocket (server, reason) {
+      socket = { server, ...reason !== undefined && { reason } }
+    }
+  })
   try {
     messenger = new Messenger({ ...surroundings, transport })
     return {
       ...surroundings,
+      // The port of a transport tells only whether it is connected.
+      onEvent: event =>
+        surroundings.onEvent(event.type === 'connection' ? { ...event, ...socket } : event),
       timing: dial.timing,
       tracing: adapter?.openTelemetry(dial.cluster, dial.name, surroundings.limits),
       messenger,
@@ -60,7 +74,7 @@ export async function openContext (dial: Dial, surroundings: Surroundings): Prom
 async function openTransport (
   { cluster, nats, network, connectTimeoutMs = 0, name }: Dial,
   { limits, ports, onEvent }: Surroundings,
-  onDenied: (error: PermissionError) => void
+  { onDenied, onSocket }: TransportListeners
 ): Promise<Transport> {
   const onProblem = (error: unknown): void => {
     onEvent({ type: 'connection-problem', error })
@@ -75,6 +89,7 @@ async function openTransport (
       timers: ports.timers,
       random: ports.random,
       onProblem,
+      onSocket,
       onAllowed: subject => onEvent({ type: 'subscription-allowed', subject }),
       connectTimeoutMs: Math.max(connectTimeoutMs, intervals.natsConnectTimeoutMs)
     })

@@ -10,7 +10,14 @@ export type MillpondEvent =
   /** A write to the file of this cache has waited for the disk for more than a second. */
   | { readonly type: 'store-slow', readonly cache: string }
   /** The connection to the servers was lost, or is there again. The first one is not reported. */
-  | { readonly type: 'connection', readonly connected: boolean }
+  | {
+    readonly type: 'connection',
+    readonly connected: boolean,
+    /** Over NATS: the server that was lost, or reached. */
+    readonly server?: string,
+    /** Over NATS: how the connection was lost, in words. */
+    readonly reason?: string
+  }
   /** A trouble of the connection that no call reports: a refused permission, a failed login. */
   | { readonly type: 'connection-problem', readonly error: unknown }
   /** The server takes a subscription again that it had refused for a missing permission. */

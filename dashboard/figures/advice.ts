@@ -7,8 +7,9 @@ export const ADVICE = {
     'Open the page of that node, or ask its `/livez`, and read the end of its log. With ' +
     'PERMISSION_DENIED, give this node the block of `millpond permissions --role node`.'],
   MillpondDisconnected: ['critical',
-    'Look at the NATS servers, the network, and `connection-problem` in the log. Do not restart ' +
-    'the node: it connects again by itself.'],
+    'Look at the NATS servers and the network. In the log, `connection` names the lost server ' +
+    'and the reason, and `connection-problem` a refused login, certificate or permission. Do ' +
+    'not restart the node: it connects again by itself.'],
   MillpondNotReady: ['warning',
     'While it fetches, wait: Activity shows how far it is. Else start the node that it names. ' +
     'Stop no other node meanwhile.'],

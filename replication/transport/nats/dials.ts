@@ -4,6 +4,7 @@
  *
  * A refusal names the server that has refused. That may be one which another server has advertised.
  */
+import { messageOf } from '../../../engine/base/thrown.js'
 import { ConfigError, type ConnectionError } from '../../../engine/errors.js'
 import type { DialledServer, DialListener } from './client-patches.js'
 import { expiredOf, proofOf, type NatsProof, type SignerOf } from './credentials.js'
@@ -53,6 +54,7 @@ export class Dials implements DialListener {
   reached (server: DialledServer): void {
     this.#reached = this.#nameOf(server)
     if (server.tlsName !== '') this.hostName = server.tlsName
+    this.options.onSocket?.(this.#reached)
   }
 
   succeeded (): void {
@@ -60,10 +62,11 @@ export class Dials implements DialListener {
     this.#told.clear()
   }
 
-  /** That a server is away is no news. */
+  /** That a server is away is no problem of its own: the loss of the connection tells it. */
   ended (server: DialledServer, cause: unknown): void {
-    if (!isOfTls(cause)) return
     const name = this.#nameOf(server)
+    this.options.onSocket?.(name, cause ? messageOf(cause) : 'the socket was closed')
+    if (!isOfTls(cause)) return
     this.#note(name, cannotConnect([name], cause, this.options.tls, this.#expired))
     this.isHopeless = this.servers.length === 1 && isOfOwnCertificate(cause)
     if (this.isHopeless) this.#giveUp()

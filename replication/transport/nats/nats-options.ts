@@ -59,6 +59,11 @@ export interface NatsOptions extends NatsCredentials {
    * is told.
    */
   readonly onAllowed?: (subject: string) => void
+  /**
+   * Hears of each server that greets, and with a reason of each socket that ends. It is called
+   * before the listeners of `onConnection`, and must not throw. Default: nobody is told.
+   */
+  readonly onSocket?: (server: string, reason?: string) => void
 }
 
 const KEPT = ['maxPartBytes', 'minMessageBytes', 'maxUnflushedBytes', 'maxSubjectBytes']
