@@ -68,7 +68,9 @@ function* ofCluster (figures: ClusterFigures): Generator<Suspicion> {
   const { node: self, nodes, gone, missed, losses } = figures
   const caches = [...figures.caches, ...figures.otherCaches]
   if (nodes.length === 1 && missed.length > 1) {
-    yield ['MillpondDisconnected', `node ${self} hears none of the others: it may be cut off`]
+    yield ['MillpondNodeAway',
+      `node ${self} is connected to NATS, and hears none of the others: see whether they run. If ` +
+      'they do, forget none: its NATS server may be cut off from theirs']
   }
   // A node that others have replaced is no trouble any more.
   for (const name of caches.some(it => it.unheld + it.short > 0) ? gone : missed) {

@@ -141,7 +141,7 @@ test('a trouble is blamed on its cause, and ends with it (SPEC W7)', t => {
   t.deepEqual(judged({ ...alone, ...unheld, health: { isHealthy: false } }), [
     'MillpondDisconnected'
   ])
-  t.is(judged(alone)[0], 'MillpondDisconnected')
+  t.deepEqual([...new Set(judged(alone))], ['MillpondNodeAway'], 'its connection is well')
   t.deepEqual(judged({ gone: ['b'] }), [])
   t.true(judged({ gone: ['b'], ...unheld }).includes('MillpondNodeAway'))
 })
