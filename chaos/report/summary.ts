@@ -33,6 +33,8 @@ export interface Summary extends Omit<Verdict, 'samples'> {
   readonly quietMs: number
   /** How long 99 of 100 writes of a crew took then: the median of the samples. */
   readonly p99QuietMs: number
+  /** The highest of the samples. */
+  readonly peakLoadPerProcessor: number
   /** Acknowledged writes of firehoses that are gone, and whose level allowed that; by level. */
   readonly allowedLosses: Readonly<Record<string, number>>
 }
@@ -84,6 +86,7 @@ export function summaryOf ({ samples, ...verdict }: Verdict): Summary {
     }),
     allowedLosses: added(verdict.crew.map(({ allowedLosses }) => allowedLosses)),
     failedBetween: failedIn(samples.filter(isOutside(lived))),
+    peakLoadPerProcessor: samples.reduce((most, it) => Math.max(most, it.loadPerProcessor ?? 0), 0),
     quietMs: msOf(quiet),
     writtenPerSecond: rateOf(written),
     writtenPerQuietSecond: rateOf(quiet),

@@ -1,20 +1,32 @@
 /** A report for a terminal. */
 import { groupedBy } from '../../engine/base/grouped.js'
 import type { Verdict } from '../scenario.js'
+import type { Problem } from '../work/problem.js'
 import type { Summary } from './summary.js'
 
 /** Of each class of checks: wrong reads come first, and would hide the loss that they are of. */
 const MOST_PROBLEMS = 8
+/** Beyond this load per processor, a process waits longer for its turn than it runs. */
+const HIGH_LOAD = 2
+
+/** The gravest first. */
+const FAILED: ReadonlyArray<readonly [Problem['check'], string]> = [
+  ['at the end', 'final records are wrong'],
+  ['always', 'something happened that never may'],
+  ['eventually', 'something came late or never']
+]
 
 export function reportText (summary: Summary): string {
   const { scenario, shows, seed, problems, calls, errors, faultKinds, crew, settledMs, rests } =
     summary
   return [
-    `${outcomeOf(summary)}: ${shows} (scenario ${scenario}, seed ${seed})`,
+    `${outcomeOf(summary)}: ${failedText(summary) ?? shows} (scenario ${scenario}, seed ${seed})`,
     ...[...groupedBy(problems, ({ check }) => check)].flatMap(([check, found]) => [
       ...found.slice(0, MOST_PROBLEMS).map(({ what }) => `  ${check}: ${what}`),
       ...found.length > MOST_PROBLEMS ? [`  and ${found.length - MOST_PROBLEMS} more`] : []
     ]),
+    ...loadText(summary),
+    ...problems.length === 0 ? [] : [`  the scenario was to show: ${shows}`],
     ...summary.doubts.map(doubt => `  in doubt: ${doubt}`),
     `  ${calls} calls; writes acknowledged per second: ${summary.writtenPerSecond}` +
     quietRate(summary),
@@ -81,6 +93,24 @@ export function outcomeOf (
   if (problems.length > 0) return 'BROKEN'
   if (impossible.length > 0 && spans.length === 0) return 'NOT TRIED'
   return doubts.length > 0 ? 'NO VERDICT' : 'held'
+}
+
+/** The promise of the scenario would read as the thing that failed, also after a mere timeout. */
+function failedText ({ problems }: Summary): string | undefined {
+  if (problems.length === 0) return undefined
+  const failed = FAILED.filter(([kind]) => problems.some(({ check }) => check === kind))
+  const isOnlyLate = problems.every(({ check }) => check === 'eventually')
+  return failed.map(([, words]) => words).join('; ') +
+    (isOnlyLate ? '; no check found a wrong answer or a lost write' : '')
+}
+
+/** Load excuses no wrong record, so it is named only beside something late. */
+function loadText ({ problems, peakLoadPerProcessor: load }: Summary): string[] {
+  if (load <= HIGH_LOAD || !problems.some(({ check }) => check === 'eventually')) return []
+  return [
+    `  a possible cause of lateness: the load average reached ${load.toFixed(1)} per processor, ` +
+    'with this run; repeat the seed on a quiet machine'
+  ]
 }
 
 /** A story does not say when its faults begin and end. */

@@ -2,6 +2,7 @@
  * How a run went, once a second: writes that were acknowledged, calls that failed, how far
  * consumers were behind, and whether the cluster was whole.
  */
+import { availableParallelism, loadavg } from 'node:os'
 import type { Outlook } from '../machines/outlook.js'
 import type { Truth } from '../work/truth.js'
 
@@ -26,6 +27,8 @@ export interface LoadSample {
   readonly askedMs: number
   /** Shards that may have news for consumer groups. */
   readonly behind: number
+  /** The load average of the last minute, with the run's own share. Windows has 0. */
+  readonly loadPerProcessor?: number
 }
 
 export interface TimelineParts {
@@ -72,7 +75,8 @@ export class Timeline {
       p99Ms: truth.takeP99(),
       // A node that stands still does not answer.
       isWhole: this.#last.isWhole && nowMs - this.#openMs < ANSWERED_MS,
-      behind: behind()
+      behind: behind(),
+      loadPerProcessor: (loadavg()[0] ?? 0) / availableParallelism()
     })
     this.#atMs = nowMs
     this.#written = written

@@ -124,3 +124,16 @@ test('a run that shows too little has neither held nor broken a promise', t => {
   const problems = [{ check: 'always', what: 'not found: k' }] as const
   t.regex(reportText(summaryOf({ ...thin, problems })), /^BROKEN: /)
 })
+
+test('a broken run says which kind of check failed, and names a high load', t => {
+  const late = { check: 'eventually', what: 'no answer within 3000 ms' } as const
+  const lost = { check: 'at the end', what: 'k is gone' } as const
+  const textOf = (problems: Verdict['problems'], loadPerProcessor: number): string =>
+    reportText(summaryOf({ ...verdict([sample(500, { loadPerProcessor })], []), problems }))
+  t.regex(textOf([late], 1), /^BROKEN: something came late or never; no check found a wrong/)
+  t.regex(textOf([late, lost], 1), /^BROKEN: final records are wrong; something came [^;]*\(/)
+  t.regex(textOf([late], 9), /possible cause.*load average reached 9.0 per processor/)
+  for (const text of [textOf([late], 1), textOf([lost], 9), textOf([], 9)]) {
+    t.notRegex(text, /load average/)
+  }
+})
