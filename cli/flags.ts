@@ -4,7 +4,7 @@
  */
 import { describe } from '../engine/checks/plain.js'
 import { checkKey } from '../engine/base/values.js'
-import { ConfigError } from '../engine/errors.js'
+import { ConfigError, FutureVersionError } from '../engine/errors.js'
 import { limits } from '../engine/limits.js'
 import { messageOf } from '../engine/base/thrown.js'
 import type { IndexDeclaration } from '../engine/query/query.js'
@@ -21,7 +21,8 @@ type Durability = NonNullable<NodeConfig['durability']>
 export function wholeNumber (
   flag: string,
   min: number,
-  max: number = Number.MAX_SAFE_INTEGER
+  max: number = Number.MAX_SAFE_INTEGER,
+  unit?: string
 ): Parse<number> {
   return text => {
     const value = /^\d+$/.test(text) ? Number(text) : NaN
@@ -29,11 +30,15 @@ export function wholeNumber (
       throw new ConfigError(
         `${flag} ${describe(text)}: give a whole number ${
           max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`
-        }`
+        }${unit === undefined ? '' : `, in ${unit}`}`
       )
     }
     return value
   }
+}
+
+export function milliseconds (flag: string, min: number, max?: number): Parse<number> {
+  return wholeNumber(flag, min, max, 'milliseconds')
 }
 
 /**
@@ -62,6 +67,28 @@ export function beginningOf (flag: string): Parse<'earliest' | 'latest' | number
     if (from !== undefined) return from
     throw new ConfigError(
       `${flag} ${describe(text)}: give earliest, latest, or a time such as 2027-01-04T09:00Z`
+    )
+  }
+}
+
+/**
+ * Only the cluster knows its time, so a beginning in the future shows in the call that takes it.
+ * @throws ConfigError in place of the refusal of an event time, which blames a source's clock
+ */
+export async function notInFuture<T> (
+  flag: string,
+  beginning: 'earliest' | 'latest' | number | undefined,
+  call: () => Promise<T>
+): Promise<T> {
+  try {
+    return await call()
+  } catch (error) {
+    if (!(error instanceof FutureVersionError) || typeof beginning !== 'number') throw error
+    const date = new Date(beginning)
+    const time = Number.isNaN(date.getTime()) ? beginning : date.toISOString()
+    throw new ConfigError(
+      `${flag} ${time} lies in the future: give a time that has passed, or latest`,
+      error
     )
   }
 }
@@ -149,6 +176,11 @@ export const groupArgument: Parse<string> = text => {
 export const memberName: Parse<string> = text => {
   if (text !== '') return text
   throw new ConfigError('--member "": give a name, or leave it out')
+}
+
+export const zoneName: Parse<string> = text => {
+  if (text !== '') return text
+  throw new ConfigError('--zone "": give a name, or leave it out')
 }
 
 export const storeArgument: Parse<string> = text => {

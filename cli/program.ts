@@ -5,9 +5,6 @@
  * Commands with many modules of their own are loaded when they run: a node that starts again
  * should not wait for the chaos suite to be compiled.
  */
-import { knownNames } from '../engine/checks/known.js'
-import { describe } from '../engine/checks/plain.js'
-import { ConfigError } from '../engine/errors.js'
 import { readVersion } from '../node/observe/version.js'
 import type { ConsumeFlags } from './commands/consume.js'
 import { withFileVerbs } from './commands/files/file-verbs.js'
@@ -23,10 +20,11 @@ import { withSettingsCommands } from './settings/commands.js'
 import type { CacheFlags, ClusterFlags } from './cluster.js'
 import { EXIT, EXIT_HELP } from './failure.js'
 import { leastRatePerSecond } from '../engine/timing.js'
-import { beginningOf, groupArgument, memberName, positiveNumber, storeArgument,
-  wholeNumber } from './flags.js'
+import { beginningOf, groupArgument, memberName, milliseconds, positiveNumber,
+  storeArgument } from './flags.js'
 import { Command, CommanderError, jsonAnywayOption, logLevelOption, metricsPortOption, withCache,
   withCluster, metricsHostOption } from './shared-options.js'
+import { assertCommand, objectionOf } from './usage.js'
 
 /**
  * Runs the command the arguments name. @returns the exit status @throws what failureOf knows how to
@@ -47,13 +45,7 @@ export async function run (args: readonly string[]): Promise<number> {
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error
     if (error.exitCode === 0) return EXIT.ok
-    const message = error.message.replace(/^error: /, '').replace(
-      /^(unknown option '(?:--[^=']*|-.)).*?'(?= |\n|$)/s,
-      "$1'"
-    ).replaceAll(/\s*\n\s*/g, ' ')
-    throw new ConfigError(
-      `${message.replace(/\.$/, '')}; see millpond ${commandOf(program, args)}--help`
-    )
+    throw objectionOf(program, args, error.message)
   }
   return status
 }
@@ -102,7 +94,7 @@ export function createProgram (end: (status: number) => void): Command {
       '--until-idle <ms>',
       'end when nothing new came for so long; with status 1 where the cluster cannot tell, as ' +
         'after 30 s of an outage (default: never)',
-      wholeNumber('--until-idle', 1)
+      milliseconds('--until-idle', 1)
     )
     .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(logLevelOption('warn'))
     .addOption(jsonAnywayOption())
@@ -135,21 +127,4 @@ export function createProgram (end: (status: number) => void): Command {
   withSetupVerbs(program, end)
   withTrialVerbs(program, end)
   return program
-}
-
-/** Of a command that is none commander prints its help, as if that had been asked for. */
-function assertCommand (program: Command, [first, second]: readonly string[]): void {
-  if (first !== 'help' || second === undefined) return
-  const commands = program.commands.map(command => command.name())
-  if (commands.includes(second)) return
-  throw new ConfigError(
-    `help ${describe(second)}: there is no such command; ${knownNames(second, commands)}; see ` +
-      'millpond --help'
-  )
-}
-
-/** The command the arguments begin with, for pointing at its help. */
-function commandOf (program: Command, args: readonly string[]): string {
-  const found = program.commands.find(command => command.name() === args[0])
-  return found === undefined ? '' : `${found.name()} `
 }

@@ -2,7 +2,7 @@
 import { Option, type Command } from 'commander'
 import { IF_FORGOTTEN } from '../node/cache/dating.js'
 import type { LogLevel } from '../node/observe/logger.js'
-import { format, logLevel, names, wholeNumber, positiveNumber } from './flags.js'
+import { format, logLevel, milliseconds, names, wholeNumber, positiveNumber } from './flags.js'
 import { limits } from '../engine/limits.js'
 import { intervals } from '../engine/timing.js'
 import { clusterFlagsOf, observationOf, ofClient } from './settings/command-settings.js'
@@ -80,7 +80,7 @@ export const lagEveryOption = (): Option =>
     '--lag-every <ms>',
     'the shortest pause between two counts of the lag of consumer groups for /metrics; 0 for ' +
       `none (default: ${intervals.monitorMs})`
-  ).argParser(wholeNumber('--lag-every', 0))
+  ).argParser(milliseconds('--lag-every', 0))
 export const logLevelOption = (usual: LogLevel): Option =>
   new Option(
     '--log-level <level>',

@@ -10,6 +10,7 @@ import type { MillpondClient } from '../../node/client.js'
 import type { MetricsServer } from '../../node/observe/metrics-server.js'
 import { withClient, type CacheFlags } from '../cluster.js'
 import { CommandError, EXIT } from '../failure.js'
+import { notInFuture } from '../flags.js'
 import { observe, type ObservationFlags } from '../observation.js'
 import { atRate } from '../rate.js'
 import { beginPrinting, type Printing } from '../terminal/printing.js'
@@ -36,7 +37,7 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
     if (server !== undefined) process.stderr.write(`millpond: metrics at ${server.url}\n`)
     await withClient(flags, async client => {
       try {
-        do await printAll(client, flags, printing)
+        do await notInFuture('--from', flags.from, () => printAll(client, flags, printing))
         while (await ending.needsAnother(client.cache(flags.cache), printing.signal))
       } finally {
         isEnding = true

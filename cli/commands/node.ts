@@ -16,6 +16,7 @@ import type { Logger } from '../../node/observe/logger.js'
 import { openNode } from '../../node/open-node.js'
 import { optimizeLate } from '../../node/optimize-late.js'
 import { CommandError, EXIT, starting } from '../failure.js'
+import { DenialsOfStart } from '../denials.js'
 import { observe } from '../observation.js'
 import type { NodeFlags } from '../settings/commands.js'
 import { aborted, onInterrupt } from '../signals.js'
@@ -42,17 +43,19 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
   )
   let isHandedOver = true
   const server = await serveMetrics()
+  const denials = new DenialsOfStart(onEvent, limits)
   const node = await starting(openNode(config, {
     limits,
     ...measured,
     onEvent (event) {
       if (event.type === 'drain-ended') isHandedOver = false
-      return onEvent(event)
+      return denials.hear(event)
     }
   })).catch(async (error: unknown) => {
     await server?.close()
     throw error
   })
+  denials.started()
   if (config.memoryBudgetBytes !== undefined) keepHeapTight(config.memoryBudgetBytes)
   try {
     const hasAll = await isReady(node, logger, signal)

@@ -1,5 +1,6 @@
 /** The commands below `millpond context` (SPEC N2). */
 import { ConfigError } from '../../engine/errors.js'
+import { checkToken } from '../../replication/messages/subjects.js'
 import { assertDiallable } from '../../replication/transport/nats/nats-transport.js'
 import { writeNdjson, writeText } from '../output.js'
 import { cacheOption, typedFlags, withConnection, withSources,
@@ -52,8 +53,9 @@ async function add (name: string, flags: VerbFlags, command: Command): Promise<v
     throw new ConfigError(`there is a context ${name} already: give --force to replace it`)
   }
   const given = withAbsolutePaths(settingsOfFlags(typedFlags(command)), '.')
-  const { client } = clusterFlagsOf(new Settings(overlaid(settingsIn(USUAL, BY_DEFAULT), given)))
-  assertDiallable(client.nats)
+  const settings = new Settings(overlaid(settingsIn(USUAL, BY_DEFAULT), given))
+  assertDiallable(clusterFlagsOf(settings).client.nats)
+  checkToken('cache name', settings.cache)
   saveContext(name, treeOf(given))
   if (flags.select === true) selectContext(name)
   await list(flags)

@@ -49,11 +49,13 @@ export function checkAccess (
     throw new ConfigError(`show of the dashboard must be status or records, got ${describe(show)}`)
   }
   const given: unknown = hosts
-  if (!Array.isArray(given) || !given.every(it => typeof it === 'string' && /^[\w.-]+$/.test(it))) {
+  const wrong: unknown[] = Array.isArray(given)
+    ? given.filter(it => typeof it !== 'string' || !/^[\w.-]+$/.test(it))
+    : [given]
+  if (wrong.length > 0) {
     throw new ConfigError(
-      `hosts of the dashboard must be names without a port, such as a.example, got ${
-        describe(hosts)
-      }`
+      `hosts of the dashboard must be a list of names without a scheme or port, such as ` +
+        `a.example, got ${describe(wrong[0])}`
     )
   }
   if (

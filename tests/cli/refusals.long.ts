@@ -113,7 +113,7 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['store', 'mend', 'data'], /^store "mend": give inspect, verify, compact or backup/],
   [['store', 'verify', 'nowhere'], /^directory "nowhere": ENOENT.*that the node has as --data/],
   [['store', 'inspect', '.', '--cache', 'x'], /^directory ".": it has no store of --cache "x"/],
-  [['store', 'backup', '.'], /'--to <target>' not specified.*see millpond store --help/],
+  [['store', 'backup', '.'], /'--to <target>' not specified.*see millpond store backup --help/],
   [['help', 'stauts'], /^help "stauts": there is no such command; known are status, .*--help$/],
   [['help', 'x'.repeat(100_000)], /^help "x{40}…": there is no such command/],
   [['grow'], /unknown command 'grow'.*see millpond --help/],

@@ -1,7 +1,7 @@
 /** The commands below `millpond groups`, and their flags. */
 import { intervals } from '../../../engine/timing.js'
 import type { MonitorFlags } from './monitor.js'
-import { beginningOf, groupArgument, wholeNumber } from '../../flags.js'
+import { beginningOf, groupArgument, milliseconds } from '../../flags.js'
 import { jsonAnywayOption, logLevelOption, metricsHostOption, metricsPortOption, withCache,
   type Command } from '../../shared-options.js'
 import { runDescribeGroup, runGroups, runPauseGroup, runResetGroup,
@@ -19,7 +19,7 @@ export function withGroupVerbs (groups: Command, end: (status: number) => void):
   about('describe', 'print its members, its lag and the trend of that; exit status 1 for no group')
     .action(async (name: string, flags: CacheFlags) => end(await runDescribeGroup(name, flags)))
   withCache(groups.command('monitor').description('describe all again and again, also as metrics'))
-    .option('--every <ms>', 'between two looks', wholeNumber('--every', 100), intervals.monitorMs)
+    .option('--every <ms>', 'between two looks', milliseconds('--every', 100), intervals.monitorMs)
     .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(logLevelOption('warn'))
     .addOption(jsonAnywayOption())
     .action(async (flags: MonitorFlags) => {

@@ -3,6 +3,7 @@ import type { Cache } from '../../../node/cache/cache.js'
 import type { MonitoredGroup } from '../../../pubsub/admin/monitor-groups.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { CommandError, EXIT, starting } from '../../failure.js'
+import { notInFuture } from '../../flags.js'
 import { writeNdjson } from '../../output.js'
 
 /** Between the two looks at a lag. */
@@ -73,7 +74,7 @@ export async function runResetGroup (group: string, flags: ResetFlags): Promise<
     // A mistyped name would make a group, which holds back deletes for days.
     const all = await starting(cache.consumerGroups())
     if (!all.some(({ name }) => name === group)) throw noSuchGroup(group, flags.cache)
-    return await starting(cache.resetGroup(group, to, { preview }))
+    return await starting(notInFuture('--to', to, () => cache.resetGroup(group, to, { preview })))
   })
   await writeNdjson([{ group, isReset: !preview, lag }])
   return EXIT.ok

@@ -1,11 +1,11 @@
 /** The commands that show how a cluster is, `status` and `top`, and their flags. */
 import { intervals } from '../../../engine/timing.js'
-import { wholeNumber } from '../../flags.js'
+import { milliseconds, wholeNumber } from '../../flags.js'
 import { Option, withCluster, type Command } from '../../shared-options.js'
 import { runStatus, type StatusFlags } from '../status.js'
 import { runTop, type TopFlags } from './top.js'
 
-const pause = (flag: string) => wholeNumber(flag, 100, 3_600_000)
+const pause = (flag: string) => milliseconds(flag, 100, 3_600_000)
 
 export function withLiveVerbs (program: Command, end: (status: number) => void): void {
   const verb = (name: string, description: string): Command =>

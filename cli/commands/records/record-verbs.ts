@@ -1,5 +1,6 @@
 /** The commands that read, write and watch single records, and their flags. */
-import { eventTime, keyArgument, names, oneOf, wholeNumber, writeConcern } from '../../flags.js'
+import { eventTime, keyArgument, milliseconds, names, oneOf, wholeNumber,
+  writeConcern } from '../../flags.js'
 import { ifForgottenOption, jsonAnywayOption, withCache,
   type Command } from '../../shared-options.js'
 import { runGet, type GetFlags } from './get.js'
@@ -41,7 +42,7 @@ export function withRecordVerbs (program: Command, end: (status: number) => void
     .option(
       '--ttl <ms>',
       'the fields are gone so long after their time (default: never)',
-      wholeNumber('--ttl', 1)
+      milliseconds('--ttl', 1)
     )
     .action(async (key: string, terms: string[], flags: PutFlags) =>
       end(await runPut(key, terms, flags))
