@@ -20,6 +20,8 @@ export function withConnection (command: Command): Command {
       'of this process, as its permissions have it; of a node unique, and kept over restarts ' +
         '(default: a random one)'
     )
+    .option('--zone <zone>', 'of this process: replicas are spread over zones, near ones are asked')
+    .option('--host <host>', 'its machine, likewise within the zone; no address')
     .option('--nats-user <user>', 'login, with a password')
     .option('--nats-pass <password>', 'other users can see it: better MILLPOND_NATS_PASS')
     .option('--nats-pass-file <file>', 'each file is read anew for each connection')

@@ -189,7 +189,7 @@ const usual = Object.freeze({
    * disk and in each commit.
    */
   maxConsumerGroupBytes: 256,
-  /** Bytes of a node's zone: it travels in every heartbeat. */
+  /** Bytes of a node's zone, and of its host: each travels in every heartbeat. */
   maxZoneBytes: 256,
   /** A write whose version lies further ahead than this is refused where it enters (D2). */
   maxFutureMs: 60_000,

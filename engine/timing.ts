@@ -314,6 +314,14 @@ export function broughtPatienceMs ({ heartbeatMs }: Pace): number {
   return Math.max(heartbeatMs * BEATS_TO_TAKE, intervals.refusedRestMs * 2)
 }
 
+/**
+ * After so long a silence no node is preferred for being near (SPEC R41): two heartbeats have
+ * failed to come, or more where the failure timeout says that they often do.
+ */
+export function lateBeatMs ({ heartbeatMs, failureTimeoutMs }: Pace): number {
+  return Math.max(heartbeatMs * 2, failureTimeoutMs / 2)
+}
+
 /** How long a gap may close by itself: a batch that the next one overtook is a flush behind. */
 export function gapPatienceMs ({ flushIntervalMs }: Pick<Timing, 'flushIntervalMs'>): number {
   return flushIntervalMs * 4
@@ -525,6 +533,16 @@ export const intervals = Object.freeze({
   stillBeats: 2,
   /** Heartbeats in a row with any difference before it is repaired: at 500 ms, every 10 s. */
   movingBeats: 20,
+  /**
+   * Heartbeats of a peer for which its repair lets that of another peer go first: at 500 ms, 10 s.
+   * Then both may send the same, but a slow peer keeps back no longer what only this one has.
+   */
+  turnBeats: 20,
+  /**
+   * A consumer that has left a near holder which could not answer tries it again after so long. A
+   * try may cost the time of a request.
+   */
+  nearAgainMs: 30_000,
   /** So many things in one message earn a pause of the whole interval (gatherPauseMs). */
   manyGathered: 128,
   /** Fewer count as so many: an interval has 16 messages at most. */

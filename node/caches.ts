@@ -25,6 +25,8 @@ import type { Pace } from '../engine/timing.js'
 import { AskingSlots } from '../pubsub/consumer-state/asking-slots.js'
 import { KeepAlive } from '../pubsub/consumer/keep-alive.js'
 import type { ConsumerContext } from '../pubsub/context.js'
+import { Distances } from '../replication/places/distances.js'
+import { isPlaced, type Whereabouts } from '../replication/places/nearness.js'
 import { CacheWatch } from '../pubsub/hints/cache-watch.js'
 
 export interface StatusOptions extends CallOptions {
@@ -67,6 +69,7 @@ export class Caches {
   readonly #membership: Membership
   readonly #clock: HybridClock
   readonly #self: CachesNode | undefined
+  readonly #distances: Distances | undefined
   readonly #caches = new Map<
     string,
     { readonly cache: Cache, readonly forwarder: WriteForwarder, readonly kinds: FieldKinds }
@@ -83,6 +86,7 @@ export class Caches {
     context: NodeContext,
     membership: Membership,
     clock: HybridClock,
+    place: Whereabouts,
     self?: CachesNode
   ) {
     this.#context = context
@@ -90,6 +94,7 @@ export class Caches {
     this.#membership = membership
     this.#clock = clock
     this.#self = self
+    if (isPlaced(place)) this.#distances = new Distances(place, membership, context.ports.clock)
     this.#writer = self?.incarnation ?? drawIncarnation(context.ports)
     const { messenger, subjects, ports, timing, limits } = context
     this.requests = new RequestClient({
@@ -194,7 +199,8 @@ export class Caches {
 
   #route (name: string, local: Replicator | undefined): Router {
     const { transport } = this.#context.messenger
-    const common = { membership: this.#membership, cache: name, transport }
+    const distances = this.#distances
+    const common = { membership: this.#membership, cache: name, transport, distances }
     const self = this.#self
     if (local === undefined || self === undefined) return new Router(common)
     return new Router({

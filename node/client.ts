@@ -68,9 +68,10 @@ export interface MillpondClient {
  *   within connectTimeoutMs
  */
 export async function connect (config: ClientConfig, wiring: Wiring = {}): Promise<MillpondClient> {
-  const { cluster, nats, connectTimeoutMs, timing, paceFloor, ...rest } = checkClientConfig(config)
   const surroundings = surroundingsOf(wiring, 'connect')
   const { limits, ports } = surroundings
+  const checked = checkClientConfig(config, limits)
+  const { cluster, nats, connectTimeoutMs, timing, paceFloor, ...rest } = checked
   const name = rest.name ?? `client-${ports.random.uint32().toString(36)}`
   const { network, onInside } = wiring
   const context = await openContext({
@@ -91,7 +92,7 @@ export async function connect (config: ClientConfig, wiring: Wiring = {}): Promi
     const membership = new Membership(context, { paceFloor })
     open.unshift(() => membership.close())
     const clock = new HybridClock(ports.clock, limits, membership.time)
-    const caches = new Caches(context, membership, clock)
+    const caches = new Caches(context, membership, clock, rest)
     open.unshift(() => caches.close())
     tellInside(onInside, { messenger, membership, caches, replicas: new Map() })
     messenger.transport.onConnection(connected => {

@@ -10,6 +10,7 @@ import * as v from '../engine/checks/schema.js'
 import { clientTimingOf, intervals, paceFloor, timingOf, TimingConfig, type Pace,
   type Timing } from '../engine/timing.js'
 import { checkName, checkText } from '../engine/base/values.js'
+import type { Whereabouts } from '../replication/places/nearness.js'
 import { checkToken } from '../replication/messages/subjects.js'
 import type { NatsAuthenticator } from '../replication/transport/nats/credentials.js'
 import { parseSettings } from './parse-settings.js'
@@ -145,7 +146,11 @@ export const nodeConfig = (limits: Limits) =>
      * none.
      */
     zone: v.optional(v.string()),
-    /** Its machine, bounded as `zone`: members there are given its shards first. Default: none. */
+    /**
+     * Its machine, bounded as `zone`: replicas that have to share a zone are spread over distinct
+     * hosts. A change moves data. A node asks holders on its host first, then those in its zone.
+     * Default: none, and the node counts as a host of its own.
+     */
     host: v.optional(v.string()),
     /**
      * This node's share of the data, relative to the others', 0.001 to 1,000. A change moves data.
@@ -190,6 +195,13 @@ export const ClientConfig = v.strictObject({
    */
   name: v.optional(v.string()),
   /**
+   * Where the client runs, in the words that the nodes were given, each of at most
+   * limits.maxZoneBytes (256). Calls and consumers ask a ready holder on this host first, then one
+   * in this zone. Default: none, and all nodes share the calls.
+   */
+  zone: v.optional(v.string()),
+  host: v.optional(v.string()),
+  /**
    * How long to look for the cluster's nodes once there is a connection, 10 to 3,600,000 ms. The
    * connection itself may take as long, and 3 s at least over NATS. Longer waits for a cluster that
    * is being started, shorter fails sooner where there is none. Default 3000.
@@ -222,9 +234,7 @@ export function checkNodeConfig (config: unknown, limits: Limits): CheckedNodeCo
   const checked = parseSettings(nodeConfig(limits), config)
   checkToken('cluster name', checked.cluster)
   if (checked.name !== undefined) checkToken('node name', checked.name)
-  for (const [name, text] of Object.entries({ zone: checked.zone, host: checked.host })) {
-    if (text !== undefined) asSetting(name, () => checkText(text, name, limits.maxZoneBytes))
-  }
+  checkWhereabouts(checked, limits)
   for (const [name, { shards, groups, indexes = {} }] of Object.entries(checked.caches)) {
     checkToken('cache name', name)
     checkIndexes(name, Object.keys(indexes), limits)
@@ -235,6 +245,12 @@ export function checkNodeConfig (config: unknown, limits: Limits): CheckedNodeCo
     }
   }
   return { ...checked, timing: timingOf(checked.timing) }
+}
+
+function checkWhereabouts ({ zone, host }: Whereabouts, { maxZoneBytes }: Limits): void {
+  for (const [name, text] of Object.entries({ zone, host })) {
+    if (text !== undefined) asSetting(name, () => checkText(text, name, maxZoneBytes))
+  }
 }
 
 function checkIndexes (cache: string, fields: readonly string[], limits: Limits): void {
@@ -293,10 +309,11 @@ function partOf (value: unknown, name: string): unknown {
 }
 
 /** @throws ConfigError naming the setting, its value and what is allowed */
-export function checkClientConfig (config: unknown): CheckedClientConfig {
+export function checkClientConfig (config: unknown, limits: Limits): CheckedClientConfig {
   const checked = parseSettings(ClientConfig, config)
   checkToken('cluster name', checked.cluster)
   if (checked.name !== undefined) checkToken('client name', checked.name)
+  checkWhereabouts(checked, limits)
   return {
     ...checked,
     timing: clientTimingOf(checked.timing),

@@ -31,6 +31,7 @@ import { Drain } from './moves/drain.js'
 import { GroupMoves } from './moves/group-moves.js'
 import { HandOver } from './moves/hand-over.js'
 import { HeldGroups } from './groups/held-groups.js'
+import { NearHolders } from './groups/near-holders.js'
 import type { OwnStore } from './roster/node-stores.js'
 import { Roster } from './roster/roster.js'
 import { RosterWatch } from './moves/roster-watch.js'
@@ -50,6 +51,7 @@ import { Exchange } from './repair/exchange.js'
 import { NamedShards } from './peers/named-shards.js'
 import { PeerClient } from './peers/peer-client.js'
 import { PeerServer } from './peers/peer-server.js'
+import { RepairTurns } from './peers/repair-turns.js'
 import { Repairs } from './repair/repairs.js'
 import { RepairRest } from './repair/repair-rest.js'
 import { Salvage } from './repair/salvage.js'
@@ -162,7 +164,9 @@ export class Replicator {
     const brought = this.#brought = new Brought(context, client, trips)
     const readiness = this.readiness = new CacheReadiness(context, { held, brought, persister })
     const digests = new DigestWatch()
-    const repairs = new Repairs(context, { client, inbox, exchange, rest, digests, held, shards })
+    const near = new NearHolders(context, peers)
+    const repairing = { client, inbox, exchange, rest, digests, held, shards }
+    const repairs = new Repairs(context, { ...repairing, turns: new RepairTurns(near, held) })
     this.#repairs = repairs
     const feed = new DeltaFeed(context, { peers, inbox, repairs })
     held.listen({
@@ -192,30 +196,12 @@ export class Replicator {
     this.#rollCall = rollCall
     const flush = (): void => this.flush()
     const handOver = new HandOver(context, { held, peers, coverage, watch, flush })
-    const moves = this.#moves = new GroupMoves(context, {
-      shards,
-      held,
-      peers,
-      exchange,
-      catchUp: new CatchUp(context, { peers, inbox, repairs, rest }),
-      handOver,
-      brought,
-      rollCall,
-      roster,
-      watch
-    })
-    const comparison = new BeatComparison({
-      shards,
-      peers,
-      held,
-      inbox,
-      outbox,
-      acks,
-      digests,
-      named,
-      repairs,
-      flushes
-    })
+    const catchUp = new CatchUp(context, { peers, inbox, repairs, rest })
+    const fetching = { shards, held, peers, near, exchange, catchUp }
+    const proving = { handOver, brought, rollCall, roster, watch }
+    const moves = this.#moves = new GroupMoves(context, { ...fetching, ...proving })
+    const compared = { shards, peers, held, inbox, outbox, acks, digests, named, repairs, flushes }
+    const comparison = new BeatComparison(compared)
     this.#members = new MemberWatch(context, {
       peers,
       held,
@@ -248,7 +234,7 @@ export class Replicator {
       named,
       salvages: shard => this.salvage.salvages(shard),
       written: () => watch.written(),
-      fetch: (peer, group) => repairs.differing(peer, group)
+      fetch: (peer, group) => repairs.differing(peer, group, true)
     })
     const { writes } = this
     this.upkeep = new Upkeep(context, { shards, held, peers, roster, coverage, writes })

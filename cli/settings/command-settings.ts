@@ -20,7 +20,7 @@ export function ofClient (settings: Settings): Settings {
 
 export function clusterFlagsOf (settings: Settings): ClusterFlags {
   const client = settings.pick(Object.keys(ClientConfig.entries)) as ClientConfig
-  const { cluster } = settings.checked(() => checkClientConfig(client))
+  const { cluster } = settings.checked(() => checkClientConfig(client, settings.limits))
   return { cluster, client, limits: settings.limits }
 }
 

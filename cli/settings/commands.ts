@@ -3,7 +3,7 @@ import { limits } from '../../engine/limits.js'
 import { usualSettings } from '../../node/config.js'
 import { ROLES } from '../../replication/messages/permissions.js'
 import { EXIT } from '../failure.js'
-import { durability, indexes, positiveNumber, wholeNumber, zoneName } from '../flags.js'
+import { durability, indexes, positiveNumber, wholeNumber } from '../flags.js'
 import { writeText } from '../output.js'
 import { cacheOption, lagEveryOption, logLevelOption, memoryOption, metricsHostOption,
   metricsPortOption, typedFlags, withSources, type Command } from '../shared-options.js'
@@ -99,7 +99,6 @@ function withNodeFlags (node: Command): Command {
       indexes
     )
     .addOption(memoryOption())
-    .option('--zone <zone>', 'replicas are spread over distinct zones first', zoneName)
     .option(
       '--weight <n>',
       'its share of the data, beside that of the others (default: 1)',

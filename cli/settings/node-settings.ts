@@ -18,7 +18,6 @@ const OF_NODE = {
   data: 'dataDir',
   durability: 'durability',
   memoryMib: 'memoryBudgetBytes',
-  zone: 'zone',
   weight: 'weight',
   expectNodes: 'expectNodes',
   repairPeerRate: 'repair.peerBytesPerSecond',

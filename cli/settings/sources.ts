@@ -18,6 +18,8 @@ const OF_FLAGS = {
   cluster: 'cluster',
   cache: 'cache',
   name: 'name',
+  zone: 'zone',
+  host: 'host',
   nats: 'nats.servers',
   natsUser: 'nats.user',
   natsPass: 'nats.pass',

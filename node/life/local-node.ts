@@ -146,6 +146,7 @@ export class LocalNode implements MillpondNode {
         weight: self.weight,
         ...zone === undefined ? {} : { zone },
         ...host === undefined ? {} : { host },
+        placesByHost: true,
         ...shelved === undefined ? {} : { shelved },
         caches: Object.fromEntries(
           [...replicators].map(([cache, replicator]) => [cache, replicator.describe()])
@@ -161,7 +162,7 @@ export class LocalNode implements MillpondNode {
       ports: context.ports,
       limits
     })
-    const caches = this.#caches = new Caches(context, membership, clock, {
+    const caches = this.#caches = new Caches(context, membership, clock, config, {
       id: name,
       incarnation,
       replicators,

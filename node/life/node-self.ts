@@ -6,25 +6,28 @@
 import type { Limits } from '../../engine/limits.js'
 import type { NodeLife } from '../../replication/membership/heartbeat.js'
 import type { Place } from '../../replication/membership/placement.js'
+import type { Whereabouts } from '../../replication/places/nearness.js'
 
 export class NodeSelf implements Place, NodeLife {
   /** The name that its program gave it. */
   readonly name: string
   readonly incarnation: number
-  readonly zone?: string
+  readonly zone: string | undefined
+  readonly host: string | undefined
   #id: string
   #weight: number
 
   constructor (
     name: string,
     incarnation: number,
-    { weight, zone }: { readonly weight: number, readonly zone?: string | undefined }
+    { weight, zone, host }: Whereabouts & { readonly weight: number }
   ) {
     this.name = name
     this.incarnation = incarnation
     this.#id = name
     this.#weight = weight
-    if (zone !== undefined) this.zone = zone
+    this.zone = zone
+    this.host = host
   }
 
   get id (): string {

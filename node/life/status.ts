@@ -17,17 +17,19 @@ export interface StatusParts {
 /** Records are counted in steps (SPEC B13). */
 export function* nodeStatus (
   { limits: { maxStatusItems }, timing: configured }: NodeContext,
-  { self: { name, incarnation }, membership: { members, pace }, replicas, caches }: StatusParts,
+  { self, membership: { members, pace }, replicas, caches }: StatusParts,
   maxCountAgeMs?: number
 ): Steps<NodeStatus> {
   const ofCaches: Array<[string, CacheStatus]> = []
   for (const [cache, replica] of replicas) {
     ofCaches.push([cache, yield* replica.status(maxCountAgeMs)])
   }
-  const { consumers } = caches
+  const [{ consumers }, { name, incarnation, zone, host }] = [caches, self]
   return {
     node: name,
     incarnation,
+    ...zone !== undefined && { zone },
+    ...host !== undefined && { host },
     members: [name, ...members.keys()].sort(),
     timing: {
       heartbeatMs: pace.heartbeatMs,

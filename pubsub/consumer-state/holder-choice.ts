@@ -1,19 +1,25 @@
 /**
  * The holder that a consumer uses for each placement group. A consumer stays with its choice as
  * long as that node is a holder, so that cursors, hints and digests fit together. It goes to the
- * next holder when its choice cannot answer.
+ * next holder when its choice cannot answer, and back to a nearer one that is proven (SPEC R41).
  */
 import { groupedBy } from '../../engine/base/grouped.js'
+import type { Clock } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
 import type { Router } from '../../replication/membership/router.js'
 
 export class HolderChoice {
   readonly #router: Router
   /** By placement group. */
   readonly #chosen: Array<string | undefined> = []
+  /** By placement group, when a choice last could not answer, on the monotonic clock. */
+  readonly #movedOnMs: number[] = []
+  readonly #clock: Clock
   #moves = 0
 
-  constructor (router: Router) {
+  constructor (router: Router, clock: Clock) {
     this.#router = router
+    this.#clock = clock
   }
 
   /** How often a choice has changed. */
@@ -25,10 +31,17 @@ export class HolderChoice {
   of (group: number): string | undefined {
     const holders = this.#router.holders(group)
     const current = this.#chosen[group]
-    if (current !== undefined && holders.includes(current)) return current
     const [first] = holders
+    if (current !== undefined && holders.includes(current)) {
+      if (first === current || !this.#goesBack(group, first as string, current)) return current
+    }
     if (first !== current) this.#moves++
     return this.#chosen[group] = first
+  }
+
+  #goesBack (group: number, to: string, from: string): boolean {
+    return this.#router.isNearer(to, from) && this.#router.isProvenAt(to, group) &&
+      this.#clock.monotonicMs() - (this.#movedOnMs[group] ?? -Infinity) >= intervals.nearAgainMs
   }
 
   isInUse (group: number, node: string): boolean {
@@ -49,6 +62,7 @@ export class HolderChoice {
     const next = holders[(holders.indexOf(from) + 1) % Math.max(1, holders.length)]
     if (next === undefined || next === from || this.#chosen[group] !== from) return false
     this.#chosen[group] = next
+    this.#movedOnMs[group] = this.#clock.monotonicMs()
     this.#moves++
     return true
   }

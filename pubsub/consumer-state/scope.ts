@@ -30,7 +30,7 @@ export class ConsumerScope {
     this.consumerGroup = consumerGroup
     this.ending = ending
     this.report = new ConsumerReport(context, consumerGroup)
-    this.holders = new HolderChoice(context.router)
+    this.holders = new HolderChoice(context.router, context.ports.clock)
     this.unheld = new UnheldGroups(context.router, this.report)
     this.behindShards = new BehindShards(context, this.report)
   }

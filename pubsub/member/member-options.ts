@@ -20,7 +20,7 @@ export interface MemberOptions {
   readonly awayMs?: number
   /** It is given shards with a replica in its process first; else on this `host` of nodes ... */
   readonly host?: string
-  /** ... else in this zone. Default: neither. */
+  /** ... else in this zone. Default of both: those of its node or client. */
   readonly zone?: string
 }
 

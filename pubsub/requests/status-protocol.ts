@@ -196,6 +196,9 @@ const PaceStatus = v.object({ heartbeatMs: v.number(), failureTimeoutMs: v.numbe
 export const NodeStatus = v.object({
   node: v.string(),
   incarnation: v.count,
+  /** Absent where the node was given none, and in the answer of an earlier release. */
+  zone: v.optional(v.string()),
+  host: v.optional(v.string()),
   /** The members this node sees, itself included. */
   members: v.array(v.string()),
   /**

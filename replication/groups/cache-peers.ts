@@ -2,19 +2,22 @@
  * The other members, as far as they run this cache with the settings it has here. A member with
  * other settings puts the same key into another shard, so nothing is taken from it.
  */
+import { goneByMs } from '../../engine/ports.js'
 import type { CacheContext } from '../contexts.js'
 import { conflictBetween, sameShape } from '../membership/cache-shape.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
 import type { Phase } from '../membership/phase-names.js'
 import type { Place } from '../membership/placement.js'
+import { isPlaced } from '../places/nearness.js'
 import type { NodesWithout } from '../roster/roster-node.js'
 
 type CacheOfMember = Member['caches'][string]
+type PeersContext = Pick<CacheContext, 'cache' | 'shape' | 'self' | 'membership' | 'ports'>
 
 export class CachePeers {
-  readonly #context: Pick<CacheContext, 'cache' | 'shape' | 'self' | 'membership'>
+  readonly #context: PeersContext
 
-  constructor (context: Pick<CacheContext, 'cache' | 'shape' | 'self' | 'membership'>) {
+  constructor (context: PeersContext) {
     this.#context = context
   }
 
@@ -52,6 +55,20 @@ export class CachePeers {
     return this.cacheOf(this.#context.membership.members.get(node)) !== undefined
   }
 
+  /**
+   * Whether a member that has come within the last heartbeat hears more nodes than this one does. A
+   * zone that was cut off has taken groups over, and learns from these nodes that it has them to
+   * give back (SPEC R41). Never so at a node without zone and host.
+   */
+  get areMoreComing (): boolean {
+    const { self, membership: { members, pace }, ports } = this.#context
+    if (!isPlaced(self)) return false
+    const sinceMs = goneByMs(ports.clock) - pace.heartbeatMs
+    return [...members.values()].some(({ cameMs = -Infinity, heardNodes = 0, isDeaf }) =>
+      cameMs > sinceMs && heardNodes + Number(isDeaf === true) > members.size
+    )
+  }
+
   /** A group as the member's last heartbeat described it; undefined when it does not hold it. */
   groupAt (member: Member | undefined, group: number): HeldGroup | undefined {
     return this.cacheOf(member)?.held.get(group)
@@ -76,13 +93,14 @@ export class CachePeers {
     })
   }
 
-  /** All nodes that groups can be placed on, this one first. */
+  /**
+   * All nodes that groups can be placed on, this one first. Hosts count only while each of them
+   * places by hosts: with two rules, a node would wait for owners that do not know they are.
+   */
   places (): Place[] {
-    const others = this.all().map(({ id, weight, zone }) => ({
-      id,
-      weight,
-      ...zone === undefined ? {} : { zone }
-    }))
-    return [this.#context.self, ...others]
+    const others = this.all()
+    const all: Place[] = [this.#context.self, ...others]
+    if (others.every(({ placesByHost }) => placesByHost === true)) return all
+    return all.map(({ id, weight = 1, zone }) => ({ id, weight, zone }))
   }
 }

@@ -11,6 +11,7 @@ import type { Roster } from '../roster/roster.js'
 import { isLeavingOrStray, isProven, type Phase } from '../membership/phase-names.js'
 import { lackOf } from './lack.js'
 import { after, type GroupEvent, type HeldState } from './phases.js'
+import { RestartGrace } from './restart-grace.js'
 import { Reunions } from './reunions.js'
 
 /** Hears of groups that come and go. */
@@ -34,6 +35,7 @@ export class HeldGroups {
   readonly #parting = new Set<number>()
   readonly #fragments = new Set<number>()
   readonly #placement: Placement
+  readonly #grace: RestartGrace
   #owners: string[][] = []
   #contactLosses = 0
   /** Whether somebody was there who was not heard, when it was asked last. */
@@ -46,6 +48,7 @@ export class HeldGroups {
   ) {
     this.#context = context
     this.#placement = new Placement(context.cache, context.shape)
+    this.#grace = new RestartGrace(context, peers)
     this.#roster = roster
     this.#peers = peers
     this.reunions = new Reunions(context, {
@@ -53,6 +56,7 @@ export class HeldGroups {
       held: this.#held,
       tell: (group, event) => this.tell(group, event),
       isOwner: group => this.#isOwner(group),
+      isWithItsOwners: group => this.isWithItsOwners(group),
       missing: group => roster.missing(group).map(({ id }) => id)
     })
   }
@@ -105,11 +109,15 @@ export class HeldGroups {
   /**
    * Whether the group is not to be fetched yet. A node that was alone has taken every group, and
    * hears its peers again one by one: it would fetch groups whole that the next one takes back.
-   * With two replicas nothing waits: one peer that is dead leaves a single copy.
+   * With two replicas only peers that others hear are waited for, and for a heartbeat at most: one
+   * peer that is dead leaves a single copy.
    */
   isDeferred (group: number): boolean {
     const { shape, membership } = this.#context
-    return shape.replicas > 2 && this.phase(group) === 'syncing' && membership.isAwaited()
+    const phase = this.phase(group)
+    if (phase === 'syncing' && shape.replicas > 2 && membership.isAwaited()) return true
+    if (phase === 'syncing' && this.isFragment(group) && this.#grace.delays(group)) return true
+    return (phase === 'syncing' || phase === 'stale') && this.#peers.areMoreComing
   }
 
   /** Whether each owner is a peer that is ready in the group, or will be after a reunion. */
@@ -119,6 +127,11 @@ export class HeldGroups {
       return this.owners(group).includes(peer.id) && (phase === 'ready' || phase === 'stale')
     })
     return holders.length >= this.#context.shape.replicas
+  }
+
+  /** As Reunions.passesOver. */
+  passesOver (group: number): boolean {
+    return this.reunions.passesOver(group)
   }
 
   /** Whether the group is given up here once its owners have all of it. */
@@ -149,6 +162,7 @@ export class HeldGroups {
   /** Recomputes who owns what; call whenever the view changed. */
   reconcile (): void {
     const { self } = this.#context
+    this.#grace.placed()
     this.#owners = this.#placement.among(this.#peers.places())
     this.#owners.forEach((owners, group) =>
       this.tell(group, owners.includes(self.id) ? 'owned' : 'disowned')
@@ -164,6 +178,7 @@ export class HeldGroups {
     if (now.phase === 'dropped' || now.phase === 'ready') this.#fragments.delete(group)
     if (before.phase === 'dropped') {
       if (event === 'owned') this.#fragments.add(group)
+      else this.#grace.restored()
       for (const listener of this.#listeners) {
         listener.taken(group)
       }

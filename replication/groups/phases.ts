@@ -56,6 +56,8 @@ export interface StaleState {
    * clock, and what it may have of the group by its word. A stale holder has had a proof.
    */
   readonly apart: Map<string, { readonly untilMs: number, has: 'nothing' | 'anything' | 'a proof' }>
+  /** Whether an exchange was left out, because the group was about to be given up. */
+  isPassedOver?: true
   /** Set where this node has lost the network, or stood still, since it was proven. */
   outage?: {
     /** The stores of the group that were known to be absent when it came back, by id. */

@@ -10,6 +10,9 @@
  *            an absent store that is news here. Any other end of a wait leaves the group behind: it
  *            needs a proof as after a restart (R20, R22).
  *
+ * A group that has gone back to its owners is passed over: they fetch from here, and then it is
+ * given up. If a wait of such a group ends without an exchange, it is left behind (SPEC R41).
+ *
  * The doubt belongs to the group and not to a member: members join, start again and say goodbye.
  */
 import type { CacheContext } from '../contexts.js'
@@ -23,6 +26,7 @@ export interface ReunionsParts {
   readonly held: ReadonlyMap<number, HeldState>
   readonly tell: (group: number, event: GroupEvent) => void
   readonly isOwner: (group: number) => boolean
+  readonly isWithItsOwners: (group: number) => boolean
   /** The ids of the stores that may have something of a group, and are not there. */
   readonly missing: (group: number) => readonly string[]
 }
@@ -108,6 +112,7 @@ export class Reunions {
     const apart = new Map<string, number[]>()
     const nowMs = this.#context.ports.clock.monotonicMs()
     for (const group of this.#staleGroups) {
+      if (this.passesOver(group)) continue
       for (const [peer, { untilMs }] of [...this.#stale(group)?.apart ?? []]) {
         if (busy.has(peer)) continue
         if (nowMs >= untilMs && !this.#hasNoOtherWay(group)) this.#lose(group, peer)
@@ -117,6 +122,14 @@ export class Reunions {
       }
     }
     return apart
+  }
+
+  /** Whether a stale group is not to be fetched now. The group remembers a yes. */
+  passesOver (group: number): boolean {
+    const { isOwner, isWithItsOwners } = this.#parts
+    const state = this.#stale(group)
+    if (state === undefined || isOwner(group) || !isWithItsOwners(group)) return false
+    return state.isPassedOver = true
   }
 
   /** Left behind, the group would have to fetch from this very holder, and from all others anew. */
@@ -141,6 +154,12 @@ export class Reunions {
   /** Those of the groups that still wait for the peer. */
   waitingFor (peer: string, groups: readonly number[]): number[] {
     return groups.filter(group => this.#stale(group)?.apart.has(peer) === true)
+  }
+
+  /** The holders that a group waits for, and that may have something of it. */
+  awaitedIn (group: number): string[] {
+    return [...this.#stale(group)?.apart ?? []].filter(([, { has }]) => has !== 'nothing')
+      .map(([peer]) => peer)
   }
 
   /** All that the peer had of the group is here. */
@@ -176,13 +195,15 @@ export class Reunions {
   goOnWithout (peer: string): void {
     for (const group of this.#staleGroups) {
       if (!this.#endsLastWait(group, peer)) continue
-      this.#end(group, this.#hasNews(group) ? 'left-behind' : 'proven')
+      const isLacking = this.#stale(group)?.isPassedOver === true || this.#hasNews(group)
+      this.#end(group, isLacking ? 'left-behind' : 'proven')
     }
   }
 
   #lose (group: number, peer: string): void {
     const state = this.#stale(group)
-    if (state?.outage !== undefined && state.apart.has(peer)) this.#end(group, 'left-behind')
+    const isInDoubt = state?.outage !== undefined || state?.isPassedOver === true
+    if (isInDoubt && state.apart.has(peer)) this.#end(group, 'left-behind')
     else this.#release(group, peer)
   }
 

@@ -104,6 +104,8 @@ export function heartbeatSchema (limits: Limits) {
     hears: v.optional(v.pipe(v.bytes, v.maxLength(LIFE_BYTES * limits.maxMembers))),
     zone: v.optional(v.string()),
     host: v.optional(v.string()),
+    /** Whether its placement knows of hosts. Nodes of an older version leave it out. */
+    placesByHost: v.optional(v.boolean()),
     weight: v.number(),
     /** Nodes of an older version leave it out. Values out of range are brought into it. */
     timing: v.optional(
@@ -176,6 +178,7 @@ export function beganLater (a: NodeStart, b: NodeStart): boolean {
 export interface Member extends NodeLife, NodeStart {
   readonly zone?: string | undefined
   readonly host?: string | undefined
+  readonly placesByHost?: boolean | undefined
   readonly weight: number
   /** By the time that has gone by here (goneByMs). */
   readonly lastHeardMs: number
@@ -189,6 +192,8 @@ export interface Member extends NodeLife, NodeStart {
   readonly isApart?: boolean
   /** Whether it says that it does not hear the node which keeps this view. */
   readonly isDeaf?: boolean
+  /** How many nodes it says that it hears. */
+  readonly heardNodes?: number
   /** Of its heartbeats. */
   readonly count?: number | undefined
   /** The timing it is configured with, unless it is too old to say. */
@@ -213,8 +218,10 @@ export function memberOf (id: string, beat: Heartbeat, nowMs: number): Member {
     beganMs: beat.beganMs,
     zone: beat.zone,
     host: beat.host,
+    placesByHost: beat.placesByHost,
     weight: beat.weight,
     lastHeardMs: nowMs,
+    heardNodes: (beat.hears?.length ?? 0) / LIFE_BYTES,
     count: beat.count,
     pace: beat.timing,
     shelved: beat.shelved,

@@ -12,7 +12,10 @@ export interface OwnNode extends NodeLife {
   /** A process that began later runs under this name: this one is to give way. */
   readonly onNameLost?: (incarnation: number) => void
   /** The content of its heartbeats, beside name, timing and time. */
-  readonly describe: () => Pick<Heartbeat, 'zone' | 'host' | 'weight' | 'caches' | 'shelved'>
+  readonly describe: () => Pick<
+    Heartbeat,
+    'zone' | 'host' | 'placesByHost' | 'weight' | 'caches' | 'shelved'
+  >
 }
 
 /** A client sends no heartbeats. */

@@ -4,24 +4,20 @@
  * that it gains or loses.
  *
  * Weighted rendezvous hashing: each member draws a score for each group, the highest R own it;
- * distinct zones first. Sources: Thaler & Ravishankar, "A Name-Based Mapping Scheme for Rendezvous"
- * (1996); weights after Schindelhauer & Schomaker, "Weighted Distributed Hash Tables" (2005): score
- * = -weight / ln(hash).
+ * distinct zones first, then distinct hosts (SPEC R40). Sources: Thaler & Ravishankar, "A
+ * Name-Based Mapping Scheme for Rendezvous" (1996); weights after Schindelhauer & Schomaker,
+ * "Weighted Distributed Hash Tables" (2005): score = -weight / ln(hash).
  */
 import { hash32 } from '../../engine/base/hash.js'
+import { hostOf, zoneOf, type Whereabouts } from '../places/nearness.js'
 
-export interface Place {
+export interface Place extends Whereabouts {
   readonly id: string
   /**
    * Share of the placement groups, relative to other members; of 0, as of one that is about to
    * leave, none at all. Default 1.
    */
   readonly weight?: number
-  /**
-   * Replicas are spread over as many zones as there are. A member without one counts as a zone of
-   * its own.
-   */
-  readonly zone?: string
 }
 
 /** The draw of a member for one placement group: the smaller, the better. It never changes. */
@@ -41,6 +37,7 @@ interface Candidate {
   readonly id: string
   readonly weight: number
   readonly zone: string
+  readonly host: string
   /** By placement group. */
   readonly draws: Float64Array
 }
@@ -49,7 +46,7 @@ interface Candidate {
  * The owners of all placement groups of a cache, as members come and go. Of 200 members and 1,024
  * groups there are 200,000 draws. So those of a member are kept while it is there. Where all owners
  * of a group have stayed, only new members are compared with them: a member that lost against them
- * before loses now.
+ * before loses now. That holds only because each host lies within one zone (hostOf).
  */
 export class Placement {
   readonly #cache: string
@@ -78,20 +75,23 @@ export class Placement {
   }
 
   /** The same object as before where the member has not changed. */
-  #candidate ({ id, weight = 1, zone = `node ${id}` }: Place): Candidate {
+  #candidate ({ id, weight = 1, zone: inZone, host: onHost }: Place): Candidate {
+    const node = { id, zone: inZone, host: onHost }
+    const [zone, host] = [zoneOf(node), hostOf(node)]
     const known = this.#candidates.get(id)
-    if (known?.weight === weight && known.zone === zone) return known
+    if (known?.weight === weight && known.zone === zone && known.host === host) return known
     const draws = known?.draws ??
       Float64Array.from(this.#owners, (_, group) => drawOf(this.#cache, group, id))
-    return { id, weight, zone, draws }
+    return { id, weight, zone, host, draws }
   }
 }
 
-/** The best of each zone, and where there are too few zones, the best of the others behind them. */
+/** The best of each zone; where zones are too few, the best of each other host; then the others. */
 function pick (candidates: readonly Candidate[], group: number, most: number): Candidate[] {
   const picked: Candidate[] = []
   while (picked.length < Math.min(most, candidates.length)) {
     const next = best(candidates, group, ({ zone }) => picked.every(each => each.zone !== zone)) ??
+      best(candidates, group, ({ host }) => picked.every(each => each.host !== host)) ??
       best(candidates, group, candidate => !picked.includes(candidate))
     picked.push(next as Candidate)
   }

@@ -5,6 +5,8 @@
 import { UnavailableError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import { isSameTopology, Topology, type TopologyShape } from '../../engine/topology/topology.js'
+import type { Distances } from '../places/distances.js'
+import { DISTANCE, isPlaced, type Whereabouts } from '../places/nearness.js'
 import type { CacheShape } from './cache-shape.js'
 import { cachesRunBy } from './heartbeat.js'
 import { isProven, type Phase } from './phase-names.js'
@@ -34,6 +36,8 @@ export interface RouterOptions {
   readonly cache: string
   readonly shape?: CacheShape
   readonly self?: Self
+  /** Absent where this process was given neither zone nor host. */
+  readonly distances?: Distances | undefined
   /** For the words of errors. Default: one that is connected. */
   readonly transport?: { readonly connected: boolean }
 }
@@ -69,6 +73,7 @@ export class Router {
   /** By placement group, the phases in which the other members hold it; kept as long. */
   #phases: ReadonlyMap<number, ReadonlyMap<string, Phase>> = new Map()
   #viewVersion = -1
+  #distancesVersion: number | undefined
   #shape: CacheShape | undefined
   #topology: Topology | undefined
 
@@ -146,9 +151,9 @@ export class Router {
   }
 
   /**
-   * The nodes to ask about the placement group: ready ones first, among equals this one, then by
-   * placement. One that came from the other side of a cut is left out until it has heard the
-   * others.
+   * The nodes to ask about the placement group: ready ones first, among equals this one, then the
+   * nearest, then by placement. One that came from the other side of a cut is left out until it has
+   * heard the others.
    */
   holders (group: number): readonly string[] {
     this.#look()
@@ -164,6 +169,17 @@ export class Router {
     return isProven(node === self?.id ? self.phase(group) : this.#phases.get(group)?.get(node))
   }
 
+  /** Whether a node is on the host or in the zone of this process, and nearer than another. */
+  isNearer (node: string, than: string): boolean {
+    this.#look()
+    return this.#distanceTo(node) < Math.min(this.#distanceTo(than), DISTANCE.far)
+  }
+
+  #distanceTo (node: string): number {
+    const { distances, self } = this.#options
+    return distances?.to(node, node === self?.id) ?? DISTANCE.far
+  }
+
   /** The placement groups that no node in view holds, ascending. */
   groupsWithoutHolder (): number[] {
     this.#look()
@@ -176,6 +192,9 @@ export class Router {
   /** Takes the view as it is now. A thousand groups each looked for among all members take long. */
   #look (): void {
     const { viewVersion, members } = this.#options.membership
+    const version = this.#options.distances?.version
+    if (version !== this.#distancesVersion) this.#holders.clear()
+    this.#distancesVersion = version
     if (viewVersion === this.#viewVersion) return
     this.#viewVersion = viewVersion
     this.#holders.clear()
@@ -215,7 +234,9 @@ export class Router {
       group,
       [...holding.keys()].map(id => ({ id, weight: membership.members.get(id)?.weight ?? 1 }))
     )
-    return ranked.sort((a, b) => (holding.get(a) ?? 0) - (holding.get(b) ?? 0))
+    return ranked.sort((a, b) =>
+      (holding.get(a) ?? 0) - (holding.get(b) ?? 0) || this.#distanceTo(a) - this.#distanceTo(b)
+    )
   }
 
   /** Whether the node took writes in this life, or may have in its last one. */
@@ -238,9 +259,13 @@ export class Router {
     return [...self === undefined ? [] : [self], ...others].map(({ id }) => id)
   }
 
-  /** The placement groups that have a holder in this process; else on a host; else in a zone. */
-  groupsNear (place: Partial<Record<'host' | 'zone', string | undefined>>): number[] {
-    const { membership: { members }, self } = this.#options
+  /**
+   * The placement groups that have a holder in this process; else on a host; else in a zone.
+   * @param given where it names neither, the host and zone of this process count
+   */
+  groupsNear (given: Whereabouts): number[] {
+    const { membership: { members }, self, distances } = this.#options
+    const place = isPlaced(given) ? given : distances?.from ?? {}
     const isOn = (part: 'host' | 'zone') => (id: string): boolean =>
       place[part] !== undefined && members.get(id)?.[part] === place[part]
     for (const isNear of [(id: string) => id === self?.id, isOn('host'), isOn('zone')]) {

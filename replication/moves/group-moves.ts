@@ -5,7 +5,8 @@
  *   stale    from each holder that was met again (reunite.ts)
  *   syncing  from one proven holder, which takes what this node brought (brought.ts); where there
  *            is none, from every holder (joint-proof.ts)
- *   both     and then what holders published meanwhile (catch-up.ts)
+ *   both     before that from a nearer holder (groups/near-holders.ts), and then what holders
+ *            published meanwhile (catch-up.ts)
  *
  * One step runs at a time, however often one is asked for; a step that fails is reported, and taken
  * again with the next heartbeat, or as soon as it was asked for meanwhile. Stale groups have a lane
@@ -22,6 +23,7 @@ import { hasNothingOf } from '../repair/diff-fetch.js'
 import type { Exchange } from '../repair/exchange.js'
 import { isOutOfReach } from '../peers/peer-client.js'
 import type { CachePeers } from '../groups/cache-peers.js'
+import type { NearHolders } from '../groups/near-holders.js'
 import type { Brought } from './brought.js'
 import { Departures } from './departures.js'
 import type { HandOver } from './hand-over.js'
@@ -41,6 +43,7 @@ export interface GroupMovesParts {
   readonly held: HeldGroups
   readonly shards: Pick<ShardSet, 'stateVector'>
   readonly peers: CachePeers
+  readonly near: NearHolders
   readonly exchange: Exchange
   readonly catchUp: CatchUp
   readonly handOver: HandOver
@@ -87,11 +90,13 @@ export class GroupMoves {
     this.#reuniter = new Reuniter({
       held: parts.held,
       moving: parts.exchange.moving,
-      canAsk: peer => !this.#closed && parts.peers.has(peer),
+      canAsk: peer => !this.#closed && parts.peers.has(peer) && !parts.peers.areMoreComing,
       learnRoster: peer => this.#rosters.of(peer),
       fetch: async (peer, groups, grown, putOff) => {
         const fetched: number[] = []
-        await this.#exchange(peer, groups, group => fetched.push(group), grown, putOff)
+        const awaited = (group: number): string[] => parts.held.reunions.awaitedIn(group)
+        const left = await this.#fetchNear(peer, groups, putOff, awaited)
+        await this.#exchange(peer, left, group => fetched.push(group), grown, putOff)
         return fetched
       },
       whole: (fetched, contactLosses, again) => this.#whole(fetched, contactLosses, again),
@@ -148,10 +153,13 @@ export class GroupMoves {
       const empty = groups.filter(group => hasNothingOf(shards, topology.shardsOf(group)))
       if (empty.length > groups.length / 2) await Promise.all(proofs.splice(0))
       if (proofs.length === limits.maxPeersAtOnce) await proofs.shift()
+      const first = groups.filter(group => !this.#failures.has(group))
+      await this.#fetchNear(source, first, putOff)
+      const left = groups.filter(group => putOff?.has(group) !== true)
       const { contactLosses } = held
       const grown = { groups: 0 }
       const fetch: FetchAgain = some => this.#fetch(source, some, grown, putOff)
-      const proof = this.#prove(source, await fetch(groups), contactLosses, fetch)
+      const proof = this.#prove(source, await fetch(left), contactLosses, fetch)
       proofs.push(proof.catch((error: unknown) => this.#failed(self.id, error)))
     }
     await Promise.all(proofs)
@@ -265,16 +273,31 @@ export class GroupMoves {
 
   /** The syncing groups by the proven holder to fetch them from: after a failure the next one. */
   #sources (wanted: readonly number[]): Map<string, number[]> {
-    const { held, peers } = this.#parts
+    const { held, peers, near } = this.#parts
     const all = peers.all()
     const bySource = groupedBy(wanted, group => {
       if (held.isDeferred(group) || held.phase(group) !== 'syncing') return undefined
-      // One that came from the other side of a cut has to hear the others first.
-      const proven = peers.provenAt(group, all).filter(({ isApart }) => isApart !== true)
-      return proven[(this.#failures.get(group) ?? 0) % Math.max(1, proven.length)]?.id
+      const proven = near.sources(group, all)
+      return proven[(this.#failures.get(group) ?? 0) % Math.max(1, proven.length)]
     })
     bySource.delete(undefined)
     return bySource as Map<string, number[]>
+  }
+
+  /**
+   * Fetches groups from holders that are nearer than the peer. That proves nothing.
+   * @returns the groups that were not put off
+   */
+  async #fetchNear (
+    peer: string,
+    groups: readonly number[],
+    putOff?: Set<number>,
+    holdersOf?: (group: number) => readonly string[]
+  ): Promise<readonly number[]> {
+    for (const [nearer, some] of this.#parts.near.nearerThan(peer, groups, holdersOf)) {
+      await this.#exchange(nearer, some, () => {}, { groups: 0 }, putOff)
+    }
+    return groups.filter(group => putOff?.has(group) !== true)
   }
 
   async #exchange (

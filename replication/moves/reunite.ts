@@ -3,7 +3,8 @@
  *
  * Among busy nodes a trip takes up to half a second, so a few holders are asked side by side. One
  * of them is fetched from first: the others have mostly the same, and need not send it then.
- * Repairs that run beside this may still fetch it from each of them (repair/repairs.ts).
+ * Repairs that run beside this may still fetch it from each of them, unless this node has a zone or
+ * host (repair/asked-shards.ts).
  *
  *   first    roster -> fetch -> catch up
  *   others   roster ----------> fetch -> catch up
@@ -20,7 +21,7 @@ import type { PieceSize } from './whole-fetch.js'
 export interface ReuniteParts {
   readonly held: Pick<HeldGroups, 'reunions' | 'contactLosses'>
   readonly moving: Pick<MovingGroups, 'putOff'>
-  /** Whether the peer was heard, and this node is not closed. */
+  /** Whether the peer was heard, this node is not closed, and no more peers are about to be. */
   readonly canAsk: (peer: string) => boolean
   /** @returns whether the peer has told it */
   readonly learnRoster: (peer: string) => Promise<boolean>

@@ -1,7 +1,8 @@
 /**
- * The syncing shards for which a question is on its way. A diff is made for the state vector in the
- * question, so holders that are asked at once would each send all that the shard lacks. That is the
- * rule under load: each holder has writes that wait, and has its gap repaired beside the fetch.
+ * The syncing and stale shards for which a question is on its way. A diff is made for the state
+ * vector in the question, so holders that are asked at once would each send all that the shard
+ * lacks. That is the rule after a cut, and under load: each holder has its gap repaired beside the
+ * fetch.
  *
  *   free --asked of one holder--> taken --its answer is merged, or none came in time--> free
  *
@@ -12,6 +13,16 @@
  */
 import { settledWithin } from '../../engine/base/settled-within.js'
 import type { CacheContext } from '../contexts.js'
+import type { Phase } from '../membership/phase-names.js'
+import { isPlaced, type Whereabouts } from '../places/nearness.js'
+
+/**
+ * A proven holder or a stray waits for no silent holder: writes may depend on it. Turns cost a
+ * reunion about two trips, which is worth it where its bytes may cross zones or hosts.
+ */
+export function takesTurns (phase: Phase | undefined, self: Whereabouts): boolean {
+  return phase === 'syncing' || (phase === 'stale' && isPlaced(self))
+}
 
 export class AskedShards {
   readonly #context: Pick<CacheContext, 'ports' | 'timing'>

@@ -24,7 +24,7 @@ export interface BeatComparisonParts {
   readonly acks: Pick<Acks, 'confirm' | 'waiting'>
   readonly digests: Pick<DigestWatch, 'differs'>
   readonly named: Pick<NamedShards, 'of'>
-  readonly repairs: Pick<Repairs, 'missing' | 'differing' | 'isMoving' | 'isNeedless'>
+  readonly repairs: Pick<Repairs, 'missing' | 'differing' | 'heard' | 'isMoving' | 'isNeedless'>
   readonly flushes: Pick<FlushSchedule, 'soon'>
 }
 
@@ -40,6 +40,7 @@ export class BeatComparison {
     const { inbox, repairs, acks, flushes } = this.#parts
     for (const group of inbox.heard(member)) repairs.missing(member.id, group)
     this.#compare(member)
+    repairs.heard(member.id)
     if (acks.waiting > 0) flushes.soon() // confirmations are asked for again that got lost
   }
 
@@ -58,9 +59,8 @@ export class BeatComparison {
       const differs = !repairs.isMoving(group) && !repairs.isNeedless(group) &&
         shards.cursors.isRead(group) &&
         digests.differs(member.id, group, theirs, root, shards.cursorRoot(group))
-      if (differs || named.of(member.id, group).length > 0) {
-        repairs.differing(member.id, group)
-      }
+      const isNamed = named.of(member.id, group).length > 0
+      if (differs || isNamed) repairs.differing(member.id, group, isNamed)
     }
   }
 }

@@ -22,7 +22,7 @@ import type { PeerAnswer, ShardBlocks } from '../peers/peer-protocol.js'
 import type { Trips } from '../rounds/comparison.js'
 import type { RepairTally } from '../rounds/repair-tally.js'
 import { applyDiff, applyInPieces, retireAsSender, type FetchedDiff } from './apply-diff.js'
-import { AskedShards } from './asked-shards.js'
+import { AskedShards, takesTurns } from './asked-shards.js'
 import type { ShardsLeft } from './fetch-progress.js'
 import { LargeDiffs } from './large-diffs.js'
 import type { RepairRest } from './repair-rest.js'
@@ -199,10 +199,10 @@ export class DiffFetch {
       }
       const page = asManyAsFit(this.#vectors(free.slice(0, pageShards)), limits)
       const merging = mergePage(page)
-      const isSyncing = (shard: number): boolean =>
-        held.phase(topology.groupOf(shard)) === 'syncing'
+      const isInTurn = (shard: number): boolean =>
+        takesTurns(held.phase(topology.groupOf(shard)), this.#context.self)
       this.#asked.take(
-        free.slice(0, page.length).filter(isSyncing),
+        free.slice(0, page.length).filter(isInTurn),
         merging,
         () => answered === page
       )
@@ -238,6 +238,7 @@ export class DiffFetch {
     const { held, named, shards } = this.#parts
     const phase = held.phase(group)
     if (phase === undefined) return true
+    if (phase === 'stale') return named.of(peer, group).length === 0 && held.passesOver(group)
     return phase === 'stray' && named.of(peer, group).length === 0 &&
       hasNothingOf(shards, this.#context.topology.shardsOf(group))
   }

@@ -9,7 +9,7 @@
  * of gaps costs one round. A group that moves is fetched beside it (`now`). A failed round is
  * reported, unless the peer is out of reach; the next heartbeat that still shows a difference
  * starts another. Groups of which this node refuses what the peer has rest
- * (repair-rest.ts).
+ * (repair-rest.ts). Peers take turns in a group, the nearest first (peers/repair-turns.ts).
  */
 import { gapPatienceMs } from '../../engine/timing.js'
 import { asError } from '../../engine/base/thrown.js'
@@ -25,16 +25,26 @@ import { hasNothingOf } from './diff-fetch.js'
 import type { Exchange } from './exchange.js'
 import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
 import type { PeerAnswer } from '../peers/peer-protocol.js'
+import type { PeerWork, RepairTurns } from '../peers/repair-turns.js'
 import type { RepairRest } from './repair-rest.js'
 import { Urgency, type UrgencyParts } from '../peers/urgency.js'
 
 /** Groups of one peer that wait for their repair. */
-interface RepairWork {
+interface RepairWork extends PeerWork {
   readonly missing: Set<number>
-  readonly differing: Set<number>
-  /** Those with a large diff, which are fetched beside the others, the first one now. */
-  readonly large: Set<number>
   busy: boolean
+}
+
+function workOf (missing: readonly number[] = []): RepairWork {
+  return {
+    missing: new Set(missing),
+    differing: new Set(),
+    asked: new Set(),
+    large: new Set(),
+    urgent: new Set(),
+    waiting: new Map(),
+    busy: false
+  }
 }
 
 export interface RepairsParts {
@@ -43,9 +53,10 @@ export interface RepairsParts {
   readonly exchange: Exchange
   readonly rest: RepairRest
   readonly digests: DigestWatch
+  readonly turns: Pick<RepairTurns, 'sortOut' | 'withNearer'>
   readonly held:
     & UrgencyParts['held']
-    & Pick<HeldGroups, 'phase' | 'isDeferred' | 'isWithItsOwners' | 'isFragment'>
+    & Pick<HeldGroups, 'phase' | 'isDeferred' | 'isWithItsOwners' | 'isFragment' | 'passesOver'>
   readonly shards: Pick<ShardSet, 'stateVector'>
 }
 
@@ -77,14 +88,30 @@ export class Repairs {
     const isLeftOut = isWaitedFor ? moving.get(group) === 'is fetched' : moving.has(group)
     if (isLeftOut || rest.groupRests(peer, group)) return
     this.#work(peer).missing.add(group)
+    if (isWaitedFor) this.#work(peer).urgent.add(group)
     this.#start(peer, gapPatienceMs(this.#context.timing))
   }
 
-  /** The peer's state of a group differs from ours, and not because something is on its way. */
-  differing (peer: string, group: number): void {
+  /**
+   * The peer's state of a group differs from ours, and not because something is on its way.
+   * @param isWaitedFor whether the peer waits until this node has what it has
+   */
+  differing (peer: string, group: number, isWaitedFor = false): void {
     if (this.isMoving(group) || this.#parts.rest.groupRests(peer, group)) return
     this.#work(peer).differing.add(group)
+    if (isWaitedFor) this.#work(peer).urgent.add(group)
     this.#start(peer, 0)
+  }
+
+  /** A heartbeat of the peer has come: groups that wait for other peers may have their turn. */
+  heard (peer: string): void {
+    const work = this.#peers.get(peer)
+    if (work === undefined) return
+    for (const [group, beats] of work.waiting) {
+      if (!this.isNeedless(group)) this.differing(peer, group)
+      if (work.differing.has(group)) work.waiting.set(group, beats + 1)
+      else work.waiting.delete(group)
+    }
   }
 
   /** Whether the group is fetched whole. Heartbeats show what is missing then. */
@@ -101,6 +128,7 @@ export class Repairs {
   isNeedless (group: number): boolean {
     const { held, shards } = this.#parts
     if (held.isDeferred(group)) return true
+    if (held.phase(group) === 'stale') return held.passesOver(group)
     if (held.phase(group) !== 'stray') return false
     return held.isWithItsOwners(group) || held.isFragment(group) ||
       hasNothingOf(shards, this.#context.topology.shardsOf(group))
@@ -111,12 +139,7 @@ export class Repairs {
    * @throws UnavailableError when the peer has left; as PeerClient.ask does
    */
   async now (peer: string, groups: readonly number[]): Promise<void> {
-    const work: RepairWork = {
-      missing: new Set(groups),
-      differing: new Set(),
-      large: new Set(),
-      busy: true
-    }
+    const work = workOf(groups)
     await this.#resend(peer, work)
     if (work.differing.size > 0) await this.#parts.exchange.exchange(peer, [...work.differing])
   }
@@ -124,7 +147,8 @@ export class Repairs {
   /** How many placement groups wait for a repair by some peer. */
   get waitingGroups (): number {
     const works = [...this.#peers.values()]
-    return new Set(works.flatMap(work => [...work.missing, ...work.differing, ...work.large])).size
+    const sets = works.flatMap(it => [it.missing, it.differing, it.large, it.waiting.keys()])
+    return new Set(sets.flatMap(groups => [...groups])).size
   }
 
   forgetPeer (peer: string): void {
@@ -133,12 +157,7 @@ export class Repairs {
 
   #work (peer: string): RepairWork {
     let work = this.#peers.get(peer)
-    if (work === undefined) {
-      this.#peers.set(
-        peer,
-        work = { missing: new Set(), differing: new Set(), large: new Set(), busy: false }
-      )
-    }
+    if (work === undefined) this.#peers.set(peer, work = workOf())
     return work
   }
 
@@ -159,6 +178,7 @@ export class Repairs {
         work.missing.delete(group)
         work.differing.delete(group)
       }
+      this.#leaveLongGaps(peer, work)
       if (work.missing.size > 0) {
         await this.#resend(peer, work).catch((error: unknown) => {
           failure = asError(error)
@@ -166,10 +186,9 @@ export class Repairs {
       }
       // Also where no batch came again: that may fail for ever, and this is what mends it then.
       if (work.differing.size > 0 && !isOutOfReach(failure)) {
-        const groups = [...work.differing]
-        work.differing.clear()
+        this.#parts.turns.sortOut(peer, work, this.#peers, (...other) => this.differing(...other))
         const putOff = new Set<number>()
-        await this.#parts.exchange.exchange(peer, groups, undefined, putOff)
+        await this.#parts.exchange.exchange(peer, [...work.asked], undefined, putOff)
         void this.#fetchLarge(peer, work.large, putOff)
       } else if (failure !== undefined) throw failure
     } catch (error) {
@@ -178,8 +197,30 @@ export class Repairs {
       work.differing.clear()
     } finally {
       work.busy = false
+      work.asked.clear()
+      for (const group of work.urgent) {
+        if (!work.missing.has(group) && !work.differing.has(group)) work.urgent.delete(group)
+      }
     }
     if (work.missing.size + work.differing.size > 0) this.#start(peer, 0)
+  }
+
+  /**
+   * Only their author has batches by their numbers, but a nearer holder has what is in them. A few
+   * are asked of the author all the same: that takes one trip, and two exchanges take four.
+   */
+  #leaveLongGaps (peer: string, { missing, differing, urgent }: RepairWork): void {
+    const { membership: { members }, limits } = this.#context
+    const { inbox, turns } = this.#parts
+    const incarnation = members.get(peer)?.incarnation
+    if (incarnation === undefined) return
+    for (const group of turns.withNearer(peer, missing)) {
+      const gap = inbox.missing(peer, incarnation, group)
+      const isLong = gap.state === 'from' && gap.batches > limits.maxBatchesToRepeat
+      if (!isLong || urgent.has(group)) continue
+      missing.delete(group)
+      differing.add(group)
+    }
   }
 
   async #fetchLarge (peer: string, large: Set<number>, more: ReadonlySet<number>): Promise<void> {

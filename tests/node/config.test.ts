@@ -3,6 +3,7 @@ import test from 'ava'
 import { limits } from '../../engine/limits.js'
 import { checkClientConfig, checkNodeConfig } from '../../node/config.js'
 
+const checkClient = (config: unknown) => checkClientConfig(config, limits)
 const good = { cluster: 'c', caches: { prices: {} } }
 
 test('defaults stand in for what is left out', t => {
@@ -13,7 +14,7 @@ test('defaults stand in for what is left out', t => {
     caches: { prices: { shards: 64, replicas: 2 } },
     timing: { heartbeatMs: 500, failureTimeoutMs: 3000 }
   })
-  t.like(checkClientConfig({ cluster: 'c' }), { connectTimeoutMs: 3000 })
+  t.like(checkClient({ cluster: 'c' }), { connectTimeoutMs: 3000 })
 })
 
 test('indexes are declared by field and kind', t => {
@@ -82,28 +83,29 @@ for (const [title, config, message] of wrong) {
 }
 
 test('a client is checked alike', t => {
-  t.throws(() => checkClientConfig({ cluster: 'a.b' }), {
+  t.throws(() => checkClient({ cluster: 'a.b' }), {
     code: 'CONFIG_INVALID',
     message: /cluster name "a\.b"/
   })
-  t.throws(() => checkClientConfig({ cluster: 'a', connectTimeoutMs: -1 }), {
+  t.throws(() => checkClient({ cluster: 'a', host: 'h'.repeat(257) }), { message: /^host: .* 256/ })
+  t.throws(() => checkClient({ cluster: 'a', connectTimeoutMs: -1 }), {
     code: 'CONFIG_INVALID',
     message: /connectTimeoutMs.*-1/
   })
   t.throws(
-    () => checkClientConfig({ cluster: 'a', timing: { heartbeatMs: 500, failureTimeoutMs: 600 } }),
+    () => checkClient({ cluster: 'a', timing: { heartbeatMs: 500, failureTimeoutMs: 600 } }),
     { message: /failureTimeoutMs 600/ }
   )
 })
 
 test('a client may set only the least failure timeout: it sends no heartbeats', t => {
-  const { timing, paceFloor } = checkClientConfig({
+  const { timing, paceFloor } = checkClient({
     cluster: 'a',
     timing: { failureTimeoutMs: 1000 }
   })
   t.deepEqual(paceFloor, { heartbeatMs: 0, failureTimeoutMs: 1000 })
   t.like(timing, { heartbeatMs: 500, failureTimeoutMs: 3000 })
-  t.like(checkClientConfig({ cluster: 'a', timing: { failureTimeoutMs: 9000 } }).timing, {
+  t.like(checkClient({ cluster: 'a', timing: { failureTimeoutMs: 9000 } }).timing, {
     heartbeatMs: 500,
     failureTimeoutMs: 9000
   })

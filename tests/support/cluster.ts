@@ -67,6 +67,8 @@ export class Cluster {
   commitMs = 0
   /** Is given each store that is opened from now on. */
   onStore: (store: Store, node: string) => Store = store => store
+  /** Is given the parts of each node or client that opens from now on, before it asks anybody. */
+  onInside: (inside: Inside, node: string) => void = () => {}
   readonly #options: ClusterOptions
 
   constructor (t: ExecutionContext, options: ClusterOptions = {}) {
@@ -162,7 +164,10 @@ export class Cluster {
       ...config
     }, {
       ...wiring,
-      onInside: inside => void this.insides.set(name, inside),
+      onInside: inside => {
+        this.insides.set(name, inside)
+        this.onInside(inside, name)
+      },
       ...inMemory ? {} : { openStore }
     })
     const node = await this.time.wait(opening, `${name} to open`)
@@ -179,7 +184,7 @@ export class Cluster {
     const client = await this.time.wait(
       connect(
         { cluster: 'test', name, timing: this.#options.timing, ...config },
-        this.#wiring(name)
+        { ...this.#wiring(name), onInside: inside => this.onInside(inside, name) }
       ),
       `${name} to connect`
     )

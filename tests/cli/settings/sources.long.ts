@@ -55,6 +55,15 @@ test('flags win over the environment, and that over the file (SPEC N1)', async t
   t.is(checked.stderr, 'millpond: MILLPOND_CLUSTR is no setting, and is not used\n')
 })
 
+test('nodes and clients are told their zone and host alike (SPEC N1, R41)', async t => {
+  for (const command of [CHECK, ['context', 'show', '--json']]) {
+    t.like(settingsOf(await newPlace(t).run([...command, '--zone', 'west'], 'MILLPOND_HOST=h1')), {
+      zone: { value: 'west', source: '--zone' },
+      host: { value: 'h1', source: 'MILLPOND_HOST' }
+    })
+  }
+})
+
 test('a node can be set up by variables alone (SPEC N1)', async t => {
   const place = newPlace(t)
   const variables = ['MILLPOND_NATS_SERVERS=a:1,b:2', 'MILLPOND_DATA_DIR=d',

@@ -3,6 +3,7 @@ import test from 'ava'
 import { UnavailableError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
+import { systemPorts } from '../../../node/system-ports.js'
 import { HolderChoice } from '../../../pubsub/consumer-state/holder-choice.js'
 import type { ConsumerScope } from '../../../pubsub/consumer-state/scope.js'
 import { Positions } from '../../../pubsub/consumer-state/positions.js'
@@ -28,7 +29,8 @@ function looking (answer: (holder: string, groups: readonly number[]) => Promise
       }
     },
     holders: new HolderChoice(
-      { holders: (group: number) => [['a'], ['b']][group] } as unknown as Router
+      { holders: (group: number) => [['a'], ['b']][group] } as unknown as Router,
+      systemPorts.clock
     ),
     positions
   } as unknown as ConsumerScope)

@@ -69,6 +69,23 @@ test('a node without a zone is one of its own', t => {
   }
 })
 
+test('replicas that have to share a zone share no host while there are enough (SPEC R40)', t => {
+  const ids = ['x1a', 'x1b', 'x1c', 'x2a', 'y1a', 'y1b']
+  const count = (owners: string[], letters: number): number =>
+    new Set(owners.map(id => id.slice(0, letters))).size
+  const zoned = ids.map(id => ({ id, zone: id[0], host: id[1] }))
+  for (const owners of all(zoned, 2)) t.is(count(owners, 1), 2)
+  for (const owners of all(zoned, 3)) t.is(count(owners, 2), 3)
+  for (const owners of all(zoned, 4)) t.deepEqual([count(owners, 2), owners.length], [3, 4])
+  const hosted = ids.map(id => ({ id, host: id.slice(0, 2) }))
+  for (const owners of all(hosted, 3)) t.is(count(owners, 2), 3)
+})
+
+test('a host for each node places as no hosts do (SPEC R40)', t => {
+  const members = ['x1', 'x2', 'x3', 'y1', 'y2'].map(id => ({ id, zone: id[0] }))
+  t.deepEqual(all(members.map(each => ({ ...each, host: each.id })), 3), all(members, 3))
+})
+
 test('caches are placed independently', t => {
   const members = places('a', 'b', 'c', 'd')
   const same = Array.from(
@@ -78,16 +95,17 @@ test('caches are placed independently', t => {
   t.true(Math.abs(same / GROUPS - 1 / 4) < 0.06)
 })
 
-/** The owners of one group, as plainly as can be: the best of each zone, and then the others. */
+/** The owners of one group, as plainly as can be: the best of each zone, each host, and all. */
 function ownersOf (group: number, members: readonly Place[], replicas: number): string[] {
-  const zones = new Map(members.map(({ id, zone }) => [id, zone ?? `node ${id}`]))
+  const zones = new Map(members.map(({ id, zone, host }) => [id, zone ?? host ?? id]))
+  const hosts = new Map(members.map(({ id, zone, host }) => [id, `${zone} ${host ?? id}`]))
   const ranked = rank('prices', group, members.filter(({ weight = 1 }) => weight > 0))
-  const zonesOf = ranked.map(id => zones.get(id))
-  const first = ranked.filter((_, i) => zonesOf.indexOf(zonesOf[i]) === i)
-  return [...new Set([...first, ...ranked])].slice(0, replicas)
+  const bestOf = (names: Map<string, string>): string[] =>
+    ranked.filter(id => ranked.find(other => names.get(other) === names.get(id)) === id)
+  return [...new Set([...bestOf(zones), ...bestOf(hosts), ...ranked])].slice(0, replicas)
 }
 
-test('owners follow from the members alone, however these came, changed and went (SPEC R6)', t => {
+test('owners follow from the members alone, however they come, change and go (SPEC R6, R40)', t => {
   const seed = pickSeed()
   t.log(describeSeed(seed))
   const random = seededRandom(seed)
@@ -100,8 +118,10 @@ test('owners follow from the members alone, however these came, changed and went
       for (let changes = 1 + below(3); changes > 0; changes--) {
         const id = `n${below(15)}`
         const weight = below(4) / 2
+        const zone = below(4) === 0 ? undefined : `z${below(1 + run % 4)}`
+        const host = below(4) === 0 || run % 5 === 0 ? undefined : `h${below(3)}`
         if (below(5) < 2) members.delete(id)
-        else members.set(id, { id, weight, ...below(4) === 0 ? {} : { zone: `z${below(4)}` } })
+        else members.set(id, { id, weight, zone, host })
       }
       const now = [...members.values()]
       const expected = Array.from({ length: groups }, (_, group) => ownersOf(group, now, replicas))

@@ -6,8 +6,11 @@ import { intervals } from '../../../engine/timing.js'
 import { systemPorts } from '../../../node/system-ports.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { ReplicationEvent } from '../../../replication/events.js'
+import { RepairTurns } from '../../../replication/peers/repair-turns.js'
 import { Repairs, type RepairsParts } from '../../../replication/repair/repairs.js'
 import { VirtualTime } from '../../support/virtual-time.js'
+
+const NOBODY_NEAR = { nearerThan: () => new Map(), isOnTime: () => true, distanceTo: () => 2 }
 
 /** Of the groups, only 2 has entries here. */
 async function repairing (
@@ -53,7 +56,8 @@ async function repairing (
     },
     shards: { stateVector: (shard: number) => new Map(shard === 2 ? [[7, 1]] : []) },
     rest: { groupRests: () => false },
-    digests: { repairFailed: () => {} }
+    digests: { repairFailed: () => {} },
+    turns: new RepairTurns(NOBODY_NEAR, { phase: () => 'ready' })
   } as unknown as RepairsParts)
   repairs.missing('b', 1)
   repairs.missing('b', 2, true) // a writer waits, and its turn may be far away
