@@ -9,6 +9,7 @@ import { ConfigError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { MillpondClient } from '../../node/client.js'
 import { cachesRunBy } from '../../replication/membership/heartbeat.js'
+import type { Whereabouts } from '../../replication/places/nearness.js'
 import { groupsThatDiffer, type CacheStatus,
   type NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import type { MonitoredGroup } from '../../pubsub/admin/monitor-groups.js'
@@ -24,6 +25,7 @@ import { describeConsumerGroups, describeConsumers,
   describeLags } from '../status/status-consumers.js'
 import { describeRepairs } from '../status/status-repairs.js'
 import { describeResidency } from '../status/status-residency.js'
+import { describeSpread } from '../status/status-spread.js'
 
 export interface StatusFlags extends ClusterFlags {
   readonly cache?: string
@@ -142,8 +144,8 @@ export function describeStatus (all: ClusterStatus): string {
   for (const name of names) {
     parts.push(describeCache(
       name,
-      nodes.flatMap(({ node, members, caches }) =>
-        caches[name] === undefined ? [] : [{ node, members, status: caches[name] }]
+      nodes.flatMap(({ node, members, zone, host, caches }) =>
+        caches[name] === undefined ? [] : [{ node, members, zone, host, status: caches[name] }]
       )
     ))
   }
@@ -164,7 +166,7 @@ function describeTiming ({ node, timing }: NodeStatus): string {
       `${configured.failureTimeoutMs} ms\n`
 }
 
-interface Held {
+interface Held extends Whereabouts {
   readonly node: string
   readonly members: readonly string[]
   readonly status: CacheStatus
@@ -190,6 +192,7 @@ function describeCache (cache: string, nodes: readonly Held[]): string {
     `cache ${cache}: ${first?.shards} shards in ${first?.groups} groups, ` +
     `${first?.replicas} replicas; ${differing(nodes)}\n`,
     ...warnings(nodes),
+    describeSpread(nodes),
     table(
       ['node', 'sees', 'records', 'groups', 'not ready', 'lag', 'published', 'unstored bytes'],
       rows

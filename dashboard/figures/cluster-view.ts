@@ -9,7 +9,8 @@ import { isSameTopology } from '../../engine/topology/topology.js'
 import type { LocalNode } from '../../node/life/local-node.js'
 import type { CacheStatus, NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
-import type { Phase } from '../../replication/membership/phase-names.js'
+import { isProven, type Phase } from '../../replication/membership/phase-names.js'
+import { spreadOf, type Spread } from '../../replication/places/spread.js'
 import { SharedLook, type Looked } from './shared-look.js'
 
 /** Without the lists that grow with the cache, and without the keys of `unreadable`. */
@@ -90,6 +91,17 @@ export class ClusterView {
       for (const [group, { phase }] of theirs.held) all[group]?.push([id, phase])
     }
     return all
+  }
+
+  /** @param cache one that this node runs */
+  spread (cache: string): Spread | undefined {
+    const { name, config: { zone, host }, inside: { membership } } = this.node
+    const others = [...membership.members.values()].filter(({ caches }) => cache in caches)
+    const copies = this.holders(cache).map(all =>
+      all.filter(([, phase]) => isProven(phase)).map(([node]) => node)
+    )
+    const { replicas } = this.shapeOf(cache) as CacheShape
+    return spreadOf([{ id: name, zone, host }, ...others], copies, replicas)
   }
 
   #lookOf (name: string): SharedLook<Record<string, CacheFigures>> {

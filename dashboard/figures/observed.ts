@@ -110,8 +110,10 @@ export class Observed {
     const { config, inside: { replicas } } = this.node
     return [...replicas.keys()].map(name => {
       const looks = this.parts.metrics.lagEveryMs === 0 ? undefined : this.groups.get(name)
+      const spread = this.cluster.spread(name)
       return {
         ...this.#copies(name),
+        ...spread && { spread },
         indexes: config.caches[name]?.indexes ?? {},
         ...looks && { consumers: looks.look.peek() }
       }

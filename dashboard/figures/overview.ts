@@ -2,6 +2,7 @@
 import type { IndexDeclaration } from '../../engine/query/query.js'
 import type { Health } from '../../node/observe/health.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
+import type { Spread } from '../../replication/places/spread.js'
 import type { ViewedNode } from './cluster-view.js'
 import type { LookedGroups } from './group-looks.js'
 import type { JournalRow } from './journal.js'
@@ -16,6 +17,8 @@ export interface CacheCopies extends CacheShape {
 
 export interface ViewedCache extends CacheCopies {
   readonly indexes: IndexDeclaration
+  /** Absent where no node of the cache has a zone or host. */
+  readonly spread?: Spread
   /** Absent where the node is told not to look at the lag. */
   readonly consumers?: Looked<LookedGroups>
 }

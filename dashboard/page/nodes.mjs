@@ -86,6 +86,10 @@ export function Nodes ({ overview, cache: named }) {
     </div>
     <${HeatMap} cache=${cache.name} node=${overview.node} holders=${holders ?? []} />
     <${Card} title="Placement by zone"><${Failure} of=${error} />
+      ${cache.spread && html`<${Note}>${cache.spread.summary}<//>`}
+      ${
+    cache.spread?.warnings.map(text => html`<p><${Badge} tone="warning">warning<//> ${text}</p>`)
+  }
       ${holders && html`<${Placement} nodes=${nodes} holders=${holders} />`}<//>
     <${Card} title="Nodes"><${NodeTable} overview=${overview} /><//>`
 }

@@ -37,6 +37,10 @@ test('a node that is lost is shown as gone until it is back (SPEC W7)', async t 
     it => !it.isPartial && it.troubles.length === 0
   )
   t.like(well.nodes, [{ name: 'a' }, { name: 'b', zone: 'west', phases: { c: { ready: 4 } } }])
+  t.deepEqual(well.caches[0]?.spread, {
+    summary: '2 zones',
+    warnings: ['a has no zone, and counts as in another one than the others']
+  })
   t.deepEqual((await viewer.get<unknown[]>('placement', { cache: 'c' }))[0], [['a', 'ready'], ['b',
     'ready']])
   network.disconnect('b')
