@@ -1,4 +1,5 @@
 /** How a cluster of the suite is made. */
+import type { Whereabouts } from '../replication/places/nearness.js'
 import type { ClientOptions } from './machines/clients.js'
 import type { Users } from './network/logins.js'
 
@@ -10,6 +11,8 @@ export interface ClusterOptions {
   readonly groups?: number | undefined
   readonly memoryMib?: number | undefined
   readonly durability?: 'sync' | 'async' | undefined
+  /** The zone and host of each node. Default: none. */
+  readonly placeOf?: (name: string) => Whereabouts
   /** Whether nodes keep their data in memory only. */
   readonly inMemory?: boolean
   /**

@@ -163,6 +163,7 @@ export class Cluster {
       const args = nodeArgs({
         name,
         ...this.#cacheSettings,
+        ...this.options.placeOf?.(name),
         servers: await this.#linked(name),
         access: this.nats.accessOf(name, 'nodes'),
         expectNodes,

@@ -1,4 +1,5 @@
 /** The command line of a node, as its user would write it, and the modules that afflict it. */
+import type { Whereabouts } from '../../replication/places/nearness.js'
 import { INDEXES } from '../../sim/workloads/fields/dated.js'
 import { CHAOS, type NatsAccess } from '../network/logins.js'
 import { fileOf } from './millpond.js'
@@ -6,7 +7,7 @@ import { fileOf } from './millpond.js'
 /** A module that makes a node one of a later release. */
 export const OTHER_RELEASE = fileOf('./other-release.js').href
 
-export interface NodeSettings {
+export interface NodeSettings extends Whereabouts {
   readonly name: string
   readonly cache: string
   readonly servers: readonly string[]

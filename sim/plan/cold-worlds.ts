@@ -4,6 +4,7 @@
  */
 import type { ClusterPlan, Plan } from './plan.js'
 import { SimRandom } from '../random.js'
+import { FIRST_ZONED_SEED } from './zoned-worlds.js'
 
 export const FIRST_COLD_SEED = 100_001
 
@@ -13,6 +14,7 @@ const DISK_FAULTS = ['slow-disk', 'full-disk', 'unreadable-disk', 'rotting-disk'
 /** @param isCalm whether the checks of the plan rely on a world with few faults */
 export function withSpilling (plan: Plan, isCalm: boolean): Plan {
   if (plan.seed < FIRST_COLD_SEED) return plan
+  if (plan.seed >= FIRST_ZONED_SEED && plan.seed % 2 === 1) return plan
   const random = new SimRandom(plan.seed).fork('spilling')
   const spilling = {
     budgetBytes: random.pick([1, 32, 64, 128, 512]) * KIB,

@@ -8,6 +8,7 @@ import type { WritesPlan } from '../workloads/writes.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
 import type { Pace, Timing } from '../../engine/timing.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
+import type { Whereabouts } from '../../replication/places/nearness.js'
 
 export interface ClusterPlan {
   readonly name: string
@@ -143,6 +144,8 @@ export interface Plan {
   readonly repair?: { readonly peerBytesPerSecond?: number, readonly zoneBytesPerSecond?: number }
   /** Of nodes with a disk. Default: no shard is ever cold. */
   readonly spilling?: { readonly budgetBytes: number, readonly idleMs: number }
+  /** By node or client. Default: none has a zone or host. */
+  readonly places?: Readonly<Record<string, Whereabouts>>
   readonly maxMessageBytes: number
   readonly clusters: readonly ClusterPlan[]
   readonly writes: ReadonlyArray<WritesPlan & { readonly cluster: string }>

@@ -38,6 +38,7 @@ export class Machines {
       const machine = new ClientMachine(this.#world, cluster.name, name, {
         cluster: cluster.name,
         connectTimeoutMs: 1000,
+        ...this.#plan.places?.[name],
         timing: timingOf(this.#plan, name, true)
       }, Object.keys(cluster.caches))
       this.byName.set(name, machine)
@@ -85,6 +86,7 @@ export class Machines {
         cluster: cluster.name,
         caches: cluster.caches,
         expectNodes: cluster.nodes.length,
+        ...this.#plan.places?.[nodeName],
         timing,
         ...this.#plan.repair && { repair: this.#plan.repair },
         ...spilling &&

@@ -10,6 +10,7 @@ import { REGRESSIONS } from '../../../sim/run/regressions.js'
 import { runPlan } from '../../../sim/run/run-seed.js'
 import { holds } from '../holds.js'
 import { FIRST_COLD_SEED } from '../../../sim/plan/cold-worlds.js'
+import { FIRST_ZONED_SEED } from '../../../sim/plan/zoned-worlds.js'
 
 /** Each takes a processor 25 s on a slow day, and CI has an hour. `npm run sim` runs more. */
 const SEEDS = 16
@@ -52,6 +53,10 @@ test('seeds with other fields than registers keep every invariant', async t => {
 
 test('seeds whose nodes spill keep every invariant (SPEC S15, S16)', async t => {
   for (const place of SPILLING) await holds(t, pool, FIRST_COLD_SEED + place, SHORT_MS)
+})
+
+test('a seed with zones and hosts keeps every invariant (SPEC R41)', async t => {
+  await holds(t, pool, FIRST_ZONED_SEED, SHORT_MS)
 })
 
 test('a seed gives one run, also in another process', async t => {

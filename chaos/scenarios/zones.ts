@@ -1,0 +1,47 @@
+/** A whole zone is lost, and comes back (SPEC R40, R41). */
+import type { Arena, Scenario } from '../scenario.js'
+
+/** Zones a and b have a node each. Zone c has two, on two hosts, and a server of its own. */
+const LOST = ['c1', 'c2']
+/** Longer than the failure timeout: the others take the zone for gone, and so does the zone. */
+const AWAY_MS = 5000
+
+/** Each placement group has a copy in each zone, and no zone has two. */
+async function expectSpread ({ cluster, expect, restFor }: Arena, when: string): Promise<void> {
+  await restFor(cluster.outlook.settled())
+  const zones = new Map<number, string[]>()
+  for (const node of cluster.nodes.keys()) {
+    const { zone = 'none', caches } = await cluster.client.statusOf(node)
+    for (const { group } of caches[cluster.cache.name]?.held ?? []) {
+      zones.set(group, [...zones.get(group) ?? [], zone])
+    }
+  }
+  const found = [...new Set([...zones.values()].map(all => all.sort().join()))]
+  expect(found.join() === 'a,b,c', `${when}, placement groups lie in zones ${found.join('; ')}`)
+}
+
+export const zones: readonly Scenario[] = [{
+  name: 'zone-lost',
+  shows: 'a zone is killed, and later cut off: nothing is lost, and it gets its copies back',
+  nodes: ['a1', 'b1', ...LOST],
+  placeOf: name => ({ zone: name.slice(0, 1), host: name }),
+  servers: 2,
+  serverOf: name => LOST.includes(name) ? 1 : 0,
+  replicas: 3,
+  ack: 'durable',
+  run: async arena => {
+    const { cluster, sleep } = arena
+    await sleep(1500)
+    await Promise.all(LOST.map(name => cluster.kill(name)))
+    await sleep(AWAY_MS)
+    await Promise.all(LOST.map(name => cluster.startNode(name)))
+    await expectSpread(arena, 'after the restart')
+    const [route] = cluster.nats.routesOf(0)
+    cluster.onFault('cut zone c off', 'cut')
+    route?.cut()
+    await sleep(AWAY_MS)
+    route?.mend()
+    cluster.onFault('zone c is reached again', 'mend')
+    await expectSpread(arena, 'after the cut')
+  }
+}]
