@@ -6,10 +6,11 @@ const LAYERS = ['engine', 'storage', 'replication', 'pubsub', 'node', 'connector
 /** The folders of each layer: each may import itself and those before it. */
 const ROOMS = {
   engine: ['bytes', 'checks', 'base', 'calls', 'topology', 'sketch', 'row', 'fields', 'record',
-    'garbage', 'log', 'write', 'collection', 'merge', 'query', 'blocks', 'cold', 'walks'],
-  storage: ['stores', 'residency', 'write-behind', 'budget', 'spilling', 'oversize', 'start'],
+    'garbage', 'log', 'write', 'collection', 'merge', 'query', 'blocks', 'cold', 'walks', 'scrub'],
+  storage: ['stores', 'residency', 'write-behind', 'budget', 'spilling', 'oversize', 'start',
+    'scrubbing'],
   replication: ['transport', 'tracing', 'messages', 'places', 'membership', 'roster', 'groups',
-    'deltas', 'sketch', 'peers', 'rounds', 'repair', 'writes', 'moves', 'upkeep'],
+    'deltas', 'sketch', 'peers', 'rounds', 'repair', 'writes', 'moves', 'scrub', 'upkeep'],
   pubsub: ['groups', 'requests', 'consumer-state', 'hints', 'cursors', 'member', 'consumer',
     'handling', 'views', 'admin', 'portable'],
   node: ['observe', 'guards', 'cache', 'tracing', 'replica', 'life'],

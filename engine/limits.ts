@@ -338,6 +338,16 @@ const usual = Object.freeze({
   maxTakeoverBytesPerMs: 333,
   /** Entries that the copies of one delta are held against: an element may have one per life. */
   maxTakeoverMeetings: 4096,
+  /** The speed of the scrub of a cache. An entry counts for 128 bytes more than it has. */
+  maxScrubBytesPerMs: 16 * KIB,
+  /** Sums of one shard, of 8 bytes each. With more, fewer of them are spoilt by writes. */
+  maxScrubBuckets: 16_384,
+  /** Records that are written during one pass of the scrub: it looks at them in one turn. */
+  maxScrubMovedKeys: 4096,
+  /** Passes over a shard in one comparison. Then the status says that it was not compared. */
+  maxScrubAttempts: 8,
+  /** Records that the scrub replaces in one turn. */
+  maxMendedRecords: 256,
   /** So many retired incarnations become one element of state vectors, the last era among them. */
   membersPerEra: 17,
   /**

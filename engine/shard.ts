@@ -49,6 +49,7 @@ import { eachInSteps, finish, type Steps } from './steps.js'
 import type { KeyOrder } from './query/key-order.js'
 import { crowdOf } from './record/crowds.js'
 import { eachLogged } from './log/walking.js'
+import { mendRecords, type Mending } from './scrub/mending.js'
 
 export type { MergeResult, UpdateOrRuns } from './merge/merging.js'
 
@@ -247,6 +248,11 @@ export class Shard {
     const runs = readUpdate(state, diff)
     if (!Array.isArray(runs)) return runs
     return yield* floor === null ? mergeUpdate(state, runs, false) : resetTo(state, runs, floor)
+  }
+
+  /** As mendRecords in scrub/mending.ts. */
+  mend (mending: Mending): boolean {
+    return mendRecords(this.#state, mending)
   }
 
   /** Drops tombstones that no replica and no consumer needs any more. @returns how many */

@@ -167,6 +167,13 @@ export const TimingConfig = v.strictObject({
    */
   consumerGroupAbandonedMs: v.optional(interval(1000, 3660 * DAY_MS), 3 * DAY_MS),
   /**
+   * A node compares each of its shards with the other holders and with its store once in so long,
+   * and mends what the majority has otherwise (docs/scrub.md). Up to 366 days; 0 turns that off,
+   * and the node still answers others. Shorter finds damage sooner, longer spares processor and
+   * disk. Default 1 day.
+   */
+  scrubPeriodMs: v.optional(interval(0, 366 * DAY_MS), DAY_MS),
+  /**
    * How long another node may take to answer one question, or to take a write that others could
    * take too, 10 to 3,600,000: then the next one is asked, or the same one again with twice the
    * time. Also the time of a read, commit or status whose caller gives no
@@ -592,6 +599,10 @@ export const intervals = Object.freeze({
   firstLivesLookMs: 1000,
   /** The shortest pause by which takeovers keep to limits.maxTakeoverBytesPerMs. */
   takeoverRestMs: 50,
+  /** The shortest rest of a scrub, and its pause while it waits for a delta or a fold. */
+  scrubRestMs: 10,
+  /** A holder that has not added a shard up by then has no vote: 10 GB at the scrub's speed. */
+  scrubPassMs: 600_000,
   /**
    * How often it is told again that a shard cannot read what a newer release wrote, and that a
    * peer is asked for such a shard again: it may have become history meanwhile.

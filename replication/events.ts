@@ -9,6 +9,13 @@ export interface TimingOfNodes {
   readonly nodes: readonly string[]
 }
 
+/**
+ * `outvoted`: a majority agrees against this node, which mends itself. `peer-outvoted`: the same of
+ * another node. `no-majority`: nothing is changed. `store`: this node has one thing in memory and
+ * another in its store.
+ */
+export type ScrubVerdict = 'outvoted' | 'peer-outvoted' | 'no-majority' | 'store'
+
 export type ReplicationEvent =
   | ShardSetEvent & { readonly cache: string }
   /** A message was not understood: damaged, of another version, or not shaped as it should be. */
@@ -128,13 +135,37 @@ export type ReplicationEvent =
    * Work that a node does on its own shards failed, and is tried with the next round: `expiry`
    * unsets what has expired, `tombstones` drops what no replica or consumer needs any more,
    * `roster` writes down which stores hold what, `groups` forgets idle consumer groups,
-   * `incarnations` takes ended ones out of state vectors.
+   * `incarnations` takes ended ones out of state vectors, `scrub` compares contents.
    */
   | {
     readonly type: 'upkeep-failed',
     readonly cache: string,
-    readonly work: 'expiry' | 'tombstones' | 'roster' | 'groups' | 'incarnations',
+    readonly work: 'expiry' | 'tombstones' | 'roster' | 'groups' | 'incarnations' | 'scrub',
     readonly error: unknown
+  }
+  /**
+   * Replicas that have seen the same writes have other contents (docs/scrub.md). `nodes` are those
+   * that are outvoted, or all that were compared where there is no majority.
+   */
+  | {
+    readonly type: 'scrub-differs',
+    readonly cache: string,
+    readonly shard: number,
+    readonly verdict: ScrubVerdict,
+    readonly nodes: readonly string[]
+  }
+  /**
+   * So many records were taken from `node`, and are stored. Where that is this node, its store was
+   * written anew from its memory, and no record has changed.
+   */
+  | {
+    readonly type: 'scrub-repaired',
+    readonly cache: string,
+    readonly shard: number,
+    readonly node: string,
+    readonly records: number,
+    /** Whether consumers are given these records again. */
+    readonly isDeliveredAgain: boolean
   }
   /** Entries of ended incarnations were copied. Consumers are given their records again. */
   | {

@@ -14,7 +14,7 @@
 import { everyStep } from '../engine/base/every-step.js'
 import type { Topology } from '../engine/topology/topology.js'
 import type { ShardSet } from '../storage/shard-set.js'
-import type { ShardSetListener } from '../storage/shard-set-context.js'
+import type { ReplicatorParts } from './replicator-parts.js'
 import type { Persister } from '../storage/write-behind/persister.js'
 import type { CacheContext } from './contexts.js'
 import { Acks } from './deltas/acks.js'
@@ -61,14 +61,6 @@ import { RecordTraces } from './tracing/record-traces.js'
 import { Upkeep } from './upkeep/upkeep.js'
 import { LocalWrites } from './writes/local-writes.js'
 
-export interface ReplicatorParts {
-  /** Writes the roster down, for the next life of this node. @throws StoreError */
-  readonly saveRoster: (text: string) => void
-  readonly persister: Persister
-  /** Makes the shards, which tell the replicator of deltas and of writes that wait for a flush. */
-  readonly createShards: (listener: Omit<ShardSetListener, 'onChange'>) => ShardSet
-}
-
 export class Replicator {
   readonly cache: string
   readonly shape: CacheShape
@@ -103,7 +95,8 @@ export class Replicator {
   readonly #closing: ReadonlyArray<{ close(): void }>
   #closed = false
 
-  constructor (context: CacheContext, { persister, createShards, saveRoster }: ReplicatorParts) {
+  constructor (context: CacheContext, parts: ReplicatorParts) {
+    const { persister, createShards, saveRoster, sources } = parts
     this.cache = context.cache
     this.shape = context.shape
     this.topology = context.topology
@@ -154,7 +147,7 @@ export class Replicator {
     const named = new NamedShards(context.topology)
     const merging = { shards, held, confirmations, stored, gaps: rest, traces }
     const inbox = this.inbox = new Inbox(context, merging)
-    const stores = { shards, persister }
+    const stores = { shards, persister, sources }
     const tally = this.#tally = new RepairTally(context)
     const trips = new PeerTrips(context, { client, shards, held, tally })
     const asking = { client, trips, tally }
@@ -233,11 +226,12 @@ export class Replicator {
       persister,
       named,
       salvages: shard => this.salvage.salvages(shard),
+      scrub: question => this.upkeep.scrub.answer(question),
       written: () => watch.written(),
       fetch: (peer, group) => repairs.differing(peer, group, true)
     })
     const { writes } = this
-    this.upkeep = new Upkeep(context, { shards, held, peers, roster, coverage, writes })
+    this.upkeep = new Upkeep(context, { ...stores, held, peers, roster, coverage, writes, client })
     this.salvage = new Salvage(context, { ...stores, client, held, peers, roster, exchange })
     this.#closing = [this.writes, flushes, this.upkeep, this.#members, repairs, exchange, moves,
       acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage, trips]

@@ -45,11 +45,11 @@ export class ShardSet extends ShardTable {
   readonly indexes: ShardIndexes
   readonly journals: Journals
   readonly longMerges: LongMerges
-  protected readonly context: ShardSetContext
+  readonly context: ShardSetContext
+  readonly folds: Folds
   protected readonly listener: ShardSetListener
   protected readonly digests: GroupDigests
   protected readonly queue: FlushQueue
-  protected readonly folds: Folds
   protected readonly decoded: DecodedRecords
   protected readonly shared: SharedShardOptions
   readonly #clock: ClockFollowing

@@ -12,7 +12,7 @@
 import { visitEach } from './spilling/visit-series.js'
 import { BlockWork } from './oversize/block-work.js'
 import { expireCold } from './oversize/cold-expiry.js'
-import { foldCold } from './oversize/cold-fold.js'
+import { foldCold, foldMended, type ColdFoldParts } from './oversize/cold-fold.js'
 import { BusyError } from '../engine/errors.js'
 import type { ColdShard, Need, Visitor } from './residency/residency.js'
 import { ColdShards } from './spilling/cold-shards.js'
@@ -33,6 +33,7 @@ import { decodeUpdate } from '../engine/log/update.js'
 import { deltaOfBlind, isBlindMerge, isBlindWrite, plainRuns } from '../engine/cold/blind-writes.js'
 import { freshRuns, rowAfter, type ColdRow } from '../engine/cold/shard-row.js'
 import { turnsOf } from '../engine/turns.js'
+import type { Mending } from '../engine/scrub/mending.js'
 import { VERSION_UNITS_PER_MS } from '../engine/base/hlc.js'
 
 /** Expiry is written down a millisecond later for so many stored bytes: it hydrates. */
@@ -293,17 +294,26 @@ export class SpillingShardSet extends ShardSet {
   }
 
   #foldCold (shard: number, order?: TidyOrder): Promise<boolean> {
-    const parts = {
-      begin: (onEvent: (event: EngineEvent) => void) =>
-        makeShard(this.shared, shard, this.incarnationOf(shard), { onEvent }),
-      onFolded: () => this.digests.changed(shard)
+    const fold = (work: BlockWork) => foldCold(work, this.#foldParts(shard), order)
+    return BlockWork.run(this.cold, shard, order?.isWanted ?? (() => true), fold)
+  }
+
+  /** @returns whether an oversize shard was mended; undefined where that takes the whole shard */
+  async mendCold (shard: number, mending: Mending): Promise<boolean | undefined> {
+    let isMended = false
+    const parts = this.#foldParts(shard, () => isMended = true)
+    const fold = (work: BlockWork) => foldMended(work, parts, mending)
+    return await BlockWork.run(this.cold, shard, () => true, fold) ? isMended : undefined
+  }
+
+  #foldParts (shard: number, onFolded?: () => void): ColdFoldParts {
+    return {
+      begin: onEvent => makeShard(this.shared, shard, this.incarnationOf(shard), { onEvent }),
+      onFolded: () => {
+        this.digests.changed(shard)
+        onFolded?.()
+      }
     }
-    return BlockWork.run(
-      this.cold,
-      shard,
-      order?.isWanted ?? (() => true),
-      work => foldCold(work, parts, order)
-    )
   }
 
   override withCursors<T> (groups: readonly number[], work: () => T | Promise<T>): T | Promise<T> {

@@ -15,6 +15,8 @@ import type { ColdReads } from './cold-reads.js'
 
 /** The name of the setting that lists the stores which have each placement group. */
 export const ROSTER = 'roster'
+/** The name of the setting that lists the nodes from which shards were copied lately. */
+export const COPIED = 'copied'
 
 /** The changes of one commit. Every blob is the caller's again once commit has returned. */
 export interface StoreBatch {
@@ -95,7 +97,8 @@ export interface Store {
    * and is rewritten at every start. `roster` lists the stores that have each placement group:
    * hundreds of kilobytes in the largest cluster, and rewritten while nodes come and go, up to ten
    * times a second. A store that knows that the last roster was not kept gives '' for it: then the
-   * node waits for stores that it has no name for.
+   * node waits for stores that it has no name for. `copied` is a few names of nodes, and is
+   * rewritten a few times a day.
    */
   getMeta(name: string): string | undefined
   /**

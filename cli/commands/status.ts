@@ -225,10 +225,16 @@ function warnings (nodes: readonly Held[]): string[] {
   ]
 }
 
-/** The stores that a node waits for, and those that it had to go on without. */
-function proof (node: string, { waitsFor, lostGroups }: CacheStatus): string[] {
+/** The stores that a node waits for or went on without, and the doubts of its scrub. */
+function proof (node: string, { waitsFor, lostGroups, scrub }: CacheStatus): string[] {
   return [
     ...waitsFor === undefined ? [] : [`${node} is not ready: ${waitsFor}\n`],
+    ...scrub === undefined || scrub.differingShards === 0
+      ? []
+      : [`${node} has found other contents in replicas of shards ${scrub.differing.join(', ')}\n`],
+    ...scrub === undefined || scrub.uncomparedShards === 0
+      ? []
+      : [`${node} could not compare ${scrub.uncomparedShards} shards with all their replicas\n`],
     ...lostGroups.length === 0
       ? []
       : [`${node} went on without stores that had held placement groups ${lostGroups.join(', ')}\n`]

@@ -120,6 +120,12 @@ function withNodeFlags (node: Command): Command {
       'the same from all peers of one other zone together (default: no limit)',
       wholeNumber('--repair-zone-rate', 1)
     )
+    .option(
+      '--scrub-period-ms <ms>',
+      'each shard is compared with its other replicas once in so long; 0 for never (default: ' +
+        '86400000, a day)',
+      wholeNumber('--scrub-period-ms', 0, Number.MAX_SAFE_INTEGER)
+    )
     .addOption(metricsHostOption()).addOption(metricsPortOption()).addOption(lagEveryOption())
     .option(
       '--dashboard <what>',

@@ -30,7 +30,11 @@ export function nodeSetUpOf (given: Settings, flags: GivenFlags): NodeSetUp {
   const { memoryMib } = flags
   const bytes = typeof memoryMib === 'number' ? Math.ceil(memoryMib * 2 ** 20) : undefined
   const ofNode = settingsOfFlags({ ...flags, memoryMib: bytes }, OF_NODE)
-  const settings = new Settings(overlaid(given.all, ofNode, settingsOfCache(given, flags)))
+  const ofTiming = settingsOfFlags(flags, { scrubPeriodMs: 'scrubPeriodMs' })
+    .map(it => ({ ...it, path: ['timing', ...it.path] }))
+  const settings = new Settings(
+    overlaid(given.all, [...ofNode, ...ofTiming], settingsOfCache(given, flags))
+  )
   const config = settings.pick(Object.keys(nodeConfig(limits).entries)) as NodeConfig
   if (config.dataDir === undefined) assertNeedsNoDisk(settings, flags)
   const checked = settings.checked(() => checkNodeConfig(config, settings.limits))

@@ -24,6 +24,12 @@ export const ADVICE = {
   MillpondStoreDamaged: ['critical',
     'Check the disk. With other replicas the node fetches the shard again. Without any, restore ' +
     'a backup, or start it with `--salvage`.'],
+  MillpondReplicasDiffer: ['critical',
+    'The log line `scrub-differs` names the shard and the nodes. Without a majority nothing is ' +
+    'changed: compare the records of each node, and start the wrong one with an empty directory.'],
+  MillpondSilentDamage: ['warning',
+    'The node mends itself. Check its memory and disk, and replace the machine if it happens ' +
+    'again.'],
   MillpondStoreFailing: ['critical',
     'Its log has the cause, most often a full disk. Make room, and do not stop the node: it has ' +
     'these writes in memory only, and tries again by itself.'],

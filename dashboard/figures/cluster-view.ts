@@ -18,6 +18,7 @@ export type CacheFigures =
   & Pick<CacheStatus, 'records' | 'lag' | 'shardsToFetch' | 'fetchedBytes' | 'transfers' | 'repair'>
   & Pick<CacheStatus, 'unstoredBytes' | 'residency' | 'waitsFor' | 'away' | 'isStoreFailing'>
   & { readonly lostGroups: number, readonly unreadableShards: number }
+  & { readonly differingShards: number }
 
 export interface ViewedNode {
   readonly name: string
@@ -137,6 +138,7 @@ function figuresOf ({ caches }: NodeStatus): Record<string, CacheFigures> {
         away,
         isStoreFailing,
         lostGroups: status.lostGroups.length,
+        differingShards: status.scrub?.differingShards ?? 0,
         unreadableShards: status.unreadable.length + status.unlistedUnreadable
       }]
     })

@@ -25,6 +25,7 @@ const OF_EVENTS: {
   'data-lost': [LASTING, 'MillpondDataLost', 'goes on without a store that had data'],
   'shard-damaged': [LASTING, 'MillpondStoreDamaged', 'found damage in its store'],
   'cold-work-failed': [RECENT, 'MillpondStoreDamaged', 'cannot read or move a cold shard'],
+  'scrub-repaired': [LASTING, 'MillpondSilentDamage', 'had wrong contents, and has mended them'],
   'store-slow': [RECENT, 'MillpondStoreSlow', 'waits for its disk for over a second'],
   'repair-failed': [RECENT, 'MillpondRepairsFailing', 'could not repair'],
   'write-failed': [RECENT, 'MillpondWritesFailing', 'has writes that fail'],
@@ -101,6 +102,10 @@ function* ofNode ({ name, status }: ViewedNode, isSelf: boolean): Generator<Susp
     }
     if (of.residency?.isPressed === true) {
       yield ['MillpondMemoryPressure', `node ${name} slows writers of ${cache} for lack of memory`]
+    }
+    if (of.differingShards > 0) {
+      yield ['MillpondReplicasDiffer',
+        `node ${name} finds other contents in replicas of ${of.differingShards} shards of ${cache}`]
     }
     if (of.unreadableShards > 0) {
       yield ['MillpondUpgradeNeeded',

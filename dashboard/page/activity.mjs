@@ -9,7 +9,7 @@ const KINDS = {
   repairs: /repair|shard-reset/,
   moves: /^member|group-phase|drain/,
   memory: /spilled|hydrated|cold/,
-  damage: /damaged|data-lost|store-|refused|newer-release/
+  damage: /damaged|data-lost|scrub-|store-|refused|newer-release/
 }
 const MOVES = {
   syncing: 'fetches, or waits for',

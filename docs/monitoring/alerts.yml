@@ -67,6 +67,22 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }} found damage in its store of {{ $labels.cache }}
+      - alert: MillpondReplicasDiffer
+        expr: |
+          millpond_scrub_shards{outcome="differing"} > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            {{ $labels.instance }} finds other contents in replicas of {{ $labels.cache }}
+      - alert: MillpondSilentDamage
+        expr: |
+          increase(millpond_scrub_repairs_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            {{ $labels.instance }} had wrong contents in {{ $labels.cache }}, and has mended them
       - alert: MillpondStoreFailing
         expr: |
           rate(millpond_store_failures_total[2m]) > 0

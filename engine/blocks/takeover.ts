@@ -97,7 +97,7 @@ function nextOriginals ({ log, index }: Shard, lives: Left, limits: Limits): Ent
   return originals
 }
 
-function premiseOf (originals: readonly Entry[]): Map<number, number> {
+export function premiseOf (originals: readonly Entry[]): Map<number, number> {
   const premise = new Map<number, number>()
   const later = originals.flatMap(entry => entry.clears ? entriesOf(entry) : [])
   for (const { incarnation, clock } of originals.concat(later.filter(it => !it.hasClaims))) {
@@ -106,7 +106,7 @@ function premiseOf (originals: readonly Entry[]): Map<number, number> {
   return premise
 }
 
-function copyOf (original: Entry): Entry {
+export function copyOf (original: Entry): Entry {
   const { of, clock, copies } = original.lineage
   const copy = twinOf(original)
   copy.copied = { of, clock, copies: Math.min(copies + 1, Number.MAX_SAFE_INTEGER) }

@@ -159,6 +159,11 @@ export class ShardLog {
     this.#slots(entry.incarnation).replace(entry)
   }
 
+  /** Puts an entry back at its dot, which has no live one. Only a mend does (scrub/mending.ts). */
+  insert (entry: Entry): void {
+    this.#holes -= this.#slots(entry.incarnation).insert(entry)
+  }
+
   /** Takes all holes out. @returns how many */
   pack (): number {
     let taken = 0

@@ -64,6 +64,25 @@ export class Slots {
     this.#chunks[this.#chunkAt(entry.clock)]?.replace(entry)
   }
 
+  /**
+   * Puts an entry at a clock whose entry was superseded, in a chunk that is made anew.
+   * @returns how many holes were taken out for it
+   */
+  insert (entry: Entry): number {
+    const at = this.#chunkAt(entry.clock)
+    const entries = [entry]
+    const old = this.#chunks[at]
+    old?.each(0, each => entries.push(each) > 0)
+    const made: Chunk[] = []
+    for (const each of entries.sort((a, b) => a.clock - b.clock)) {
+      const last = made.at(-1)
+      if (last?.takes(each.clock, this.#limits) === true) last.push(each, each.clock)
+      else made.push(new Chunk(each.clock, [each]))
+    }
+    this.#chunks.splice(Math.max(0, at), old === undefined ? 0 : 1, ...made)
+    return old?.holes ?? 0
+  }
+
   /** Takes all holes out. @returns how many */
   pack (): number {
     let taken = 0

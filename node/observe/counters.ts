@@ -67,6 +67,13 @@ export const COUNTERS = {
   millpond_incarnations_retired_total: ['incarnations taken out of state vectors', ['cache']],
   millpond_compacted_entries_total: ['superseded entries taken out of logs', ['cache']],
   millpond_damaged_blobs_total: ['stored blobs that were damaged and set aside', ['cache']],
+  millpond_scrub_differences_total: [
+    'times the scrub found other contents under the same writes: outvoted, peer-outvoted, ' +
+    'no-majority or store',
+    ['cache', 'verdict']
+  ],
+  millpond_scrub_repairs_total: ['times the scrub mended a shard here', ['cache']],
+  millpond_scrub_comparisons_total: ['comparisons of a shard that came to an end', ['cache']],
   millpond_messages_refused_total: ['messages that were not understood', ['reason']],
   millpond_handler_failures_total: ['messages that were dropped because of a bug here', []],
   millpond_store_commits_total: ['commits to the store', ['cache']],
@@ -235,6 +242,13 @@ export function countEvent (event: MillpondEvent, count: Count): void {
       return count('millpond_cold_failures_total', { cache: event.cache })
     case 'shard-damaged':
       return count('millpond_damaged_blobs_total', { cache: event.cache }, event.blobs)
+    case 'scrub-differs':
+      return count(
+        'millpond_scrub_differences_total',
+        { cache: event.cache, verdict: event.verdict }
+      )
+    case 'scrub-repaired':
+      return count('millpond_scrub_repairs_total', { cache: event.cache })
     case 'message-refused':
       return count('millpond_messages_refused_total', { reason: event.reason })
     case 'handler-failed':

@@ -41,6 +41,10 @@ export const GAUGES = {
     'shards that stay behind until this node is upgraded: a newer release wrote to them',
     ['cache']
   ],
+  millpond_scrub_shards: [
+    'shards by the outcome of their last scrub: differing, uncompared or partly-compared',
+    ['cache', 'outcome']
+  ],
   millpond_consumers: [
     'consumers that run in this process',
     OF_GROUP
@@ -150,6 +154,14 @@ export function setStatus (shown: Shown, set: SetGauge): void {
       { cache },
       of.unreadable.length + of.unlistedUnreadable
     )
+    const scrubbed = {
+      differing: of.scrub?.differingShards,
+      uncompared: of.scrub?.uncomparedShards,
+      'partly-compared': of.scrub?.partlyComparedShards
+    }
+    for (const [outcome, shards = 0] of Object.entries(scrubbed)) {
+      set('millpond_scrub_shards', { cache, outcome }, shards)
+    }
     if (of.residency !== undefined) setResidency(cache, of.residency, set)
     const phases = new Map<string, number>(PHASES.map(phase => [phase, 0]))
     for (const { phase } of of.held) phases.set(phase, (phases.get(phase) ?? 0) + 1)

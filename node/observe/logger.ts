@@ -73,6 +73,7 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'own-incarnation':
     case 'config-conflict':
     case 'shard-damaged':
+    case 'scrub-differs':
     case 'cold-work-failed':
     case 'handler-failed':
     case 'store-commit-failed':
@@ -102,6 +103,7 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'timing-agrees':
     case 'clock-agrees':
     case 'consumer-held':
+    case 'scrub-repaired':
     case 'store-recovered':
       return 'warn'
     case 'member-left':

@@ -32,7 +32,14 @@ const VALUES: { readonly [name in CounterName]?: readonly string[] } = {
     tombstones: 0,
     roster: 0,
     groups: 0,
-    incarnations: 0
+    incarnations: 0,
+    scrub: 0
+  }),
+  millpond_scrub_differences_total: all<ValueOf<'scrub-differs', 'verdict'>>({
+    outvoted: 0,
+    'peer-outvoted': 0,
+    'no-majority': 0,
+    store: 0
   }),
   millpond_repair_bytes_total: REPAIR_PARTS,
   millpond_repaired_shards_total: REPAIR_CAUSES,
@@ -87,6 +94,7 @@ export class StatusTotals {
       const { waitedMs = 0, urgentBytes = 0 } = caches[cache]?.repairLimits ?? {}
       this.#grown('millpond_repair_wait_seconds_total', { cache }, waitedMs / 1000)
       this.#grown('millpond_repair_urgent_bytes_total', { cache }, urgentBytes)
+      this.#grown('millpond_scrub_comparisons_total', { cache }, caches[cache]?.scrub?.compared ?? 0)
       // One by one: their sum falls when a placement group moves away.
       for (const { group, sequence } of held) {
         this.#grown('millpond_published_batches_total', { cache }, sequence, group)

@@ -17,11 +17,12 @@ import type { CacheStatus } from '../../pubsub/requests/status-protocol.js'
 import type { CacheContext } from '../../replication/contexts.js'
 import type { SalvagedShard } from '../../replication/repair/salvage.js'
 import { Replicator } from '../../replication/replicator.js'
+import { CopySources } from '../../replication/scrub/copy-sources.js'
 import { unknownRoster } from '../../replication/roster/roster-text.js'
 import { Persister } from '../../storage/write-behind/persister.js'
 import type { KnownByShard, ShardCounts } from '../../storage/residency/residency.js'
 import { ShardSet } from '../../storage/shard-set.js'
-import { ROSTER, type Store } from '../../storage/store.js'
+import { COPIED, ROSTER, type Store } from '../../storage/store.js'
 import type { OnMillpondEvent } from '../events.js'
 import { drawIncarnation } from '../incarnation.js'
 import type { ColdShards } from '../../storage/spilling/cold-shards.js'
@@ -51,6 +52,7 @@ export class CacheReplica {
   onChange: ((shard: number) => void) | undefined
   readonly #store: Store
   readonly #persister: Persister
+  readonly #sources: CopySources
   readonly #hints: HintPublisher
   readonly #limits: Limits
   readonly #incarnation: number
@@ -87,8 +89,14 @@ export class CacheReplica {
       onEvent: event => onEvent({ ...event, cache })
     })
     this.#hints = new HintPublisher(context, onEvent)
+    const sources = this.#sources = new CopySources(
+      context.store.durable
+        ? { read: () => store.getMeta(COPIED), write: text => store.setMeta(COPIED, text) }
+        : undefined
+    )
     this.replicator = new Replicator(withinBudget(context, budget), {
       persister,
+      sources,
       saveRoster: text => store.setMeta(ROSTER, text),
       createShards: given => {
         const ofShards: ShardSetContext = {
@@ -180,6 +188,7 @@ export class CacheReplica {
 
   /** Takes its placement groups back, whose shards were loaded. */
   hold (): void {
+    this.#sources.restore(this.#loaded.keys())
     this.replicator.restore(this.#loaded)
     this.#loaded = new Map()
     this.#cold?.start()
@@ -227,6 +236,7 @@ export class CacheReplica {
       ...away.size === 0 ? {} : { away: [...away].slice(0, maxStatusItems) },
       ...this.#cold === undefined ? {} : { residency: this.#cold.status },
       lostGroups,
+      scrub: this.replicator.upkeep.scrub.status,
       lag: inbox.lag,
       ...this.replicator.exchange.progress.figures,
       repair: this.replicator.repairFigures,

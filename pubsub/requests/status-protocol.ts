@@ -169,6 +169,21 @@ const CacheStatus = v.object({
   ),
   /** ... and how many more there are. */
   unlistedUnreadable: v.optional(v.count, 0),
+  /** The scrub of this node, since its start (docs/scrub.md). Absent from an earlier release. */
+  scrub: v.optional(v.object({
+    /** As timing.scrubPeriodMs. */
+    periodMs: v.number(),
+    rounds: v.count,
+    /** Comparisons of a shard that have come to an end. */
+    compared: v.count,
+    /** Shards whose last comparison left out records that were being written. */
+    partlyComparedShards: v.count,
+    /** Shards that could not be compared with all their owners the last time. */
+    uncomparedShards: v.count,
+    /** Shards that differ and are not mended, and the first limits.maxStatusItems of them. */
+    differingShards: v.count,
+    differing: v.array(v.count)
+  })),
   /** The reason for which the node does not have all that it should hold, in words. */
   waitsFor: v.optional(v.string()),
   /** Nodes that are not heard, and whose stores no other node has replaced. */

@@ -23,6 +23,7 @@
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 import { DeltaBatch } from '../deltas/outbox.js'
+import { ScrubAnswers, scrubQuestionsWithin } from './scrub-protocol.js'
 
 const group = v.count
 const shard = v.count
@@ -114,6 +115,7 @@ export function peerQuestionWithin (limits: Limits) {
       from: v.string(),
       incarnation: v.count
     }),
+    ...scrubQuestionsWithin(limits),
     v.object({ op: v.literal('salvages'), cache, to, shard }),
     v.object({ op: v.literal('vectors'), cache, to, shards: few(shard) })
   ])
@@ -194,6 +196,7 @@ export const PeerAnswers = {
   /** Null where the shard is held no longer. */
   blocks: v.nullable(ShardBlocks),
   vectors: v.array(v.tuple([shard, v.bytes])),
+  ...ScrubAnswers,
   salvages: v.boolean(),
   covers: v.object({ lacking: v.array(shard) }),
   takes: v.object({ lacking: v.array(shard) }),

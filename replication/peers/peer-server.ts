@@ -16,6 +16,7 @@ import type { HeldGroups } from '../groups/held-groups.js'
 import type { Roster } from '../roster/roster.js'
 import { isProven } from '../membership/phase-names.js'
 import type { NamedShards } from './named-shards.js'
+import type { ScrubQuestion } from './scrub-protocol.js'
 import { NO_ANSWER } from '../messages/request-reply.js'
 import { peerQuestionWithin, type HeldDigests, type PeerAnswer, type PeerOp,
   type PeerQuestion } from './peer-protocol.js'
@@ -37,6 +38,7 @@ export interface PeerServerParts {
   readonly written: () => Promise<void>
   /** Whether this node is salvaging the shard now. */
   readonly salvages: (shard: number) => boolean
+  readonly scrub: (question: ScrubQuestion) => Promise<PeerAnswer<ScrubQuestion['op']>>
   /** Fetches what a peer has of a placement group and is lacking here. */
   readonly fetch: (peer: string, group: number) => void
 }
@@ -97,6 +99,9 @@ export class PeerServer {
         return { lacking: this.#takes(question) }
       case 'vectors':
         return question.shards.map(shard => [shard, encodeStateVector(shards.known(shard))])
+      case 'sums':
+      case 'outvoted':
+        return this.#parts.scrub(question)
       case 'salvages':
         return this.#parts.salvages(question.shard)
       case 'roster':

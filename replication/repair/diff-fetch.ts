@@ -36,6 +36,8 @@ export interface DiffFetchParts {
   readonly held: HeldGroups
   readonly rest: RepairRest
   readonly named: NamedShards
+  /** Hears of each shard that has taken entries from a peer, for the votes of the scrub. */
+  readonly sources?: { add(shard: number, peer: string): void }
   readonly transfers: Transfers
   readonly persister: Pick<Persister, 'unstoredBytes' | 'synced'>
 }
@@ -118,6 +120,7 @@ export class DiffFetch {
       if (!givenBack.has(group) && this.#isGivenBack(peer.id, group)) givenBack.add(group)
       return !givenBack.has(group)
     }
+    const { sources } = this.#parts
     const merged: number[] = []
     let [bytes, entryBytes, blockBytes, pageShards] = [0, 0, 0, Infinity]
     const isClosed = (): boolean => this.#closed
@@ -127,6 +130,7 @@ export class DiffFetch {
       if (isClosed() || !isWanted(diff.shard)) return
       const group = topology.groupOf(diff.shard)
       const outcome = yield* applyDiff(shards, diff, held.phase(group), limits)
+      if (outcome === 'merged') sources?.add(diff.shard, peer.id)
       unmerged.delete(diff.shard)
       if (outcome !== 'below' && !isClosed()) yield* retireAsSender(shards, diff)
       if (outcome === 'merged') {

@@ -1,6 +1,8 @@
 /** All work that a node does on a cache as time goes by, begun and ended together. */
 import { everyStep } from '../../engine/base/every-step.js'
 import type { CacheContext } from '../contexts.js'
+import type { ScrubParts } from '../scrub/scrub-context.js'
+import { Scrub } from '../scrub/scrub.js'
 import { EndedLives, type EndedLivesParts } from './ended-lives.js'
 import { ExpirySweep, type ExpirySweepParts } from './expiry-sweep.js'
 import { IdleGroups, type IdleGroupsParts } from './idle-groups.js'
@@ -8,16 +10,18 @@ import { TombstoneCollector } from './tombstone-collector.js'
 
 export class Upkeep {
   readonly idleGroups: IdleGroups
+  readonly scrub: Scrub
   readonly #all: ReadonlyArray<{ close(): void }>
 
   constructor (
     context: CacheContext,
-    parts: ExpirySweepParts & EndedLivesParts & Pick<IdleGroupsParts, 'writes'>
+    parts: ExpirySweepParts & EndedLivesParts & Pick<IdleGroupsParts, 'writes'> & ScrubParts
   ) {
     this.#all = [
       new ExpirySweep(context, parts),
       new TombstoneCollector(context, parts),
       new EndedLives(context, parts),
+      this.scrub = new Scrub(context, parts),
       this.idleGroups = new IdleGroups(context, { ...parts, cursors: parts.shards.cursors })
     ]
   }

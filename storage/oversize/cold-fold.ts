@@ -24,6 +24,7 @@ import { eachInSteps } from '../../engine/steps.js'
 import { isMute } from '../../engine/garbage/garbage.js'
 import { mergeStored } from '../spilling/hydrating.js'
 import { sameVector } from '../../engine/base/state-vector.js'
+import { dotOf, type Mending } from '../../engine/scrub/mending.js'
 
 export interface ColdFoldParts {
   /** An empty shard that tells nobody else of anything. */
@@ -56,6 +57,26 @@ export async function foldCold (
   await rewrite(work, excerpt, mayFollow)
   parts.onFolded()
   for (const event of events) context.onEvent(event)
+}
+
+/** A fold in which some records are mended (SPEC R38). */
+export async function foldMended (
+  work: BlockWork,
+  parts: ColdFoldParts,
+  mending: Mending
+): Promise<void> {
+  const { records } = mending
+  const dots = new Set([...records.values()].flat().map(dotOf))
+  await work.eachOfTail(work.touch)
+  await eachStored(work.source, 'late', work.touch)
+  await eachStored(work.source, 'indexed', entry => {
+    if (records.has(entry.key) || dots.has(dotOf(entry))) work.touch(entry)
+  })
+  const excerpt = parts.begin(() => {})
+  await readTouched(work, excerpt)
+  if (!work.now(() => excerpt.mend(mending))) return
+  await rewrite(work, excerpt, () => true)
+  parts.onFolded()
 }
 
 /** As a hydration that takes all other entries for superseded. @returns the lives that have some */

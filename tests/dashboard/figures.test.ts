@@ -107,6 +107,8 @@ const CASES: ReadonlyArray<readonly [keyof typeof ADVICE, object, RatePoint[]?]>
   ['MillpondTooFewNodes', { caches: [{ ...CACHE, short: 1 }] }],
   ['MillpondDataLost', event('data-lost', 3_000_000)],
   ['MillpondStoreDamaged', event('shard-damaged')],
+  ['MillpondReplicasDiffer', peer({ value: { c: { differingShards: 1 } } })],
+  ['MillpondSilentDamage', event('scrub-repaired')],
   ['MillpondStoreFailing', peer({ value: { c: { isStoreFailing: true } } })],
   ['MillpondStoreSlow', event('store-slow')],
   ['MillpondMemoryPressure', peer({ value: { c: { residency: { isPressed: true } } } })],

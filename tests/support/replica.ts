@@ -16,6 +16,7 @@ import type { InProcessNetwork } from '../../replication/transport/in-process/ne
 import { Membership } from '../../replication/membership/membership.js'
 import { Messenger } from '../../replication/messages/messenger.js'
 import type { DeltaBatch } from '../../replication/deltas/outbox.js'
+import { CopySources } from '../../replication/scrub/copy-sources.js'
 import { Replicator } from '../../replication/replicator.js'
 import { subjectsOf } from '../../replication/messages/subjects.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
@@ -112,6 +113,7 @@ export function openReplica (
   }, {
     persister,
     saveRoster: () => {},
+    sources: new CopySources(undefined),
     createShards: listener =>
       new ShardSet({
         topology,

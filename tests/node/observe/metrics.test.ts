@@ -112,6 +112,14 @@ const EVENTS: {
     'millpond_cold_failures_total{cache="c"} 1'],
   'shard-damaged': [{ type: 'shard-damaged', cache: 'c', shard: 1, blobs: 2 },
     'millpond_damaged_blobs_total{cache="c"} 2'],
+  'scrub-differs': [
+    { type: 'scrub-differs', cache: 'c', shard: 1, verdict: 'no-majority', nodes: ['a', 'b'] },
+    'millpond_scrub_differences_total{cache="c",verdict="no-majority"} 1'
+  ],
+  'scrub-repaired': [
+    { type: 'scrub-repaired', cache: 'c', shard: 1, node: 'b', records: 2, isDeliveredAgain: true },
+    'millpond_scrub_repairs_total{cache="c"} 1'
+  ],
   'message-refused': [{ type: 'message-refused', subject: 's', reason: 'shape' },
     'millpond_messages_refused_total{reason="shape"} 1'],
   'handler-failed': [{ type: 'handler-failed', subject: 's', error: new Error('no') },

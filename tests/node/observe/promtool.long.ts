@@ -61,6 +61,8 @@ const COURSES: Readonly<Record<string, readonly Course[]>> = {
   MillpondDataLost: [['millpond_lost_groups_total', ZERO, ONCE]],
   // A start finds damage before the first scrape.
   MillpondStoreDamaged: [['millpond_damaged_blobs_total', ONE, '_x90 1+0x30']],
+  MillpondReplicasDiffer: [['millpond_scrub_shards{outcome="differing"}', ZERO, ONE]],
+  MillpondSilentDamage: [['millpond_scrub_repairs_total', ZERO, ONCE]],
   MillpondStoreFailing: [['millpond_store_failures_total', ONCE, GROWS]],
   MillpondStoreSlow: slow('millpond_store_commit_duration_seconds'),
   MillpondDiskFillsUp: [['millpond_store_free_bytes', '90000-10x120', '2000-10x120']],

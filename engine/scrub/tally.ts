@@ -1,0 +1,121 @@
+/**
+ * The contents of a shard as a few sums, which replicas can compare while writes go on (SPEC R37).
+ *
+ *   cut      a state vector that all of these replicas have seen
+ *   bucket   the records whose keys have one hash, modulo the number of buckets
+ *   sum      of the hashes of all that the entries of a bucket show, in any order
+ *   moved    a bucket with a live entry above the cut. Its sum says nothing
+ *
+ * Tombstones count for nothing, since each replica drops them at its own time. No clock is read: a
+ * field that has expired counts until it is unset.
+ *
+ *   invariants   replicas for which isComparable holds have the same sum in each bucket that has
+ *                moved at none of them
+ */
+import { digest64, hash53, hashOfText } from '../base/hash.js'
+import { covers, type StateVector } from '../base/state-vector.js'
+import { encodeCbor } from '../bytes/cbor.js'
+import { kindOf } from '../fields/lookup.js'
+import type { SeenAbove } from '../garbage/floor.js'
+import { isMute } from '../garbage/garbage.js'
+import type { Limits } from '../limits.js'
+import { tupleOf } from '../record/claim-tuples.js'
+import type { Entry } from '../record/entry.js'
+import { claimsOf } from '../record/record.js'
+
+export const SUM_BYTES = 8
+
+export interface TallyTerms {
+  readonly cut: StateVector
+  readonly buckets: number
+  /** Hashes of keys that are left out: a record that is always written would move its bucket. */
+  readonly leftOut: ReadonlySet<number>
+}
+
+export interface Sums {
+  /** SUM_BYTES for each bucket. */
+  readonly sums: Uint8Array
+  /** Hashes of the keys that have an entry above the cut. */
+  readonly moved: readonly number[]
+}
+
+/** A tombstone above the cut that was dropped would have moved its bucket without a trace. */
+export function isComparable ({ known, floor }: SeenAbove, cut: StateVector): boolean {
+  return covers(known, cut) && covers(cut, floor.below)
+}
+
+export function isAboveCut ({ incarnation, clock }: Entry, cut: StateVector): boolean {
+  return clock >= (cut.get(incarnation) ?? 0)
+}
+
+/** Of its dot, its dates and all that it shows; 0 for a tombstone. No value is decoded. */
+export function hashOfShown (entry: Entry): bigint {
+  if (isMute(entry)) return 0n
+  const { key, incarnation, clock, version, stamp, clears, shape, bytes, extra, copied } = entry
+  const claims = claimsOf(entry).filter(claim => !kindOf(claim).isMute(claim))
+  const head = [key, incarnation, clock, version, stamp, clears, extra?.expires ?? 0,
+    extra?.late ?? 0, copied && [copied.of, copied.clock, copied.copies],
+    shape.names.slice(0, shape.set), claims.length > 0 && digest64(encodeCbor(claims.map(tupleOf)))]
+  return hashOfText(JSON.stringify(head) + bytes)
+}
+
+export function sumAt ({ sums }: Pick<Sums, 'sums'>, bucket: number): bigint {
+  return new DataView(sums.buffer, sums.byteOffset, sums.length).getBigUint64(bucket * SUM_BYTES)
+}
+
+export function movedBuckets (all: readonly Sums[], buckets: number): Set<number> {
+  return new Set(all.flatMap(({ moved }) => moved.map(hash => hash % buckets)))
+}
+
+/** The buckets that have moved in none, and differ. */
+export function differingBuckets (a: Sums, b: Sums): number[] {
+  const buckets = a.sums.length / SUM_BYTES
+  const moved = movedBuckets([a, b], buckets)
+  return Array.from({ length: buckets }, (_, bucket) => bucket)
+    .filter(bucket => !moved.has(bucket) && sumAt(a, bucket) !== sumAt(b, bucket))
+}
+
+/** Has about four entries in each. */
+export function bucketsFor (entries: number, { maxScrubBuckets }: Limits): number {
+  return Math.min(maxScrubBuckets, Math.max(16, Math.ceil(entries / 4)))
+}
+
+export class Tally {
+  readonly #terms: TallyTerms
+  readonly #most: number
+  readonly #onCounted: ((entry: Entry, bucket: number) => void) | undefined
+  readonly #sums: DataView
+  readonly #moved = new Set<number>()
+
+  /** @param onCounted is shown each entry below the cut that is not left out, tombstones too */
+  constructor (
+    terms: TallyTerms,
+    limits: Limits,
+    onCounted?: (entry: Entry, bucket: number) => void
+  ) {
+    this.#terms = terms
+    this.#most = limits.maxScrubMovedKeys
+    this.#onCounted = onCounted
+    this.#sums = new DataView(new ArrayBuffer(terms.buckets * SUM_BYTES))
+  }
+
+  /** Takes each live entry below the cut once, and each one above it at least once. */
+  readonly take = (entry: Entry): void => {
+    const { cut, buckets, leftOut } = this.#terms
+    const hash = hash53(entry.key)
+    if (leftOut.has(hash)) return
+    if (isAboveCut(entry, cut)) {
+      if (this.#moved.size <= this.#most) this.#moved.add(hash)
+      return
+    }
+    const at = hash % buckets * SUM_BYTES
+    this.#sums.setBigUint64(at, this.#sums.getBigUint64(at) + hashOfShown(entry))
+    this.#onCounted?.(entry, hash % buckets)
+  }
+
+  /** Null where more records have moved than limits.maxScrubMovedKeys. */
+  get sums (): Sums | null {
+    if (this.#moved.size > this.#most) return null
+    return { sums: new Uint8Array(this.#sums.buffer), moved: [...this.#moved] }
+  }
+}

@@ -1,0 +1,154 @@
+/**
+ * One comparison of a shard with its other holders (SPEC R37, R38).
+ *
+ *   one sum --all equal--> done
+ *      +--moved, or differs--> a sum for each bucket, at a new cut each time, until none is open
+ *
+ *   an open bucket   has moved            stays open. A record that has moved twice is left out
+ *                    is equal at all      is closed
+ *                    outvotes this node   is mended, and stays open until it is found equal
+ *                    differs otherwise    is closed with an alarm
+ */
+import { pause } from '../../engine/base/pause.js'
+import { movedBuckets, sumAt, type Sums, type TallyTerms } from '../../engine/scrub/tally.js'
+import { eachInSteps, inTurns } from '../../engine/steps.js'
+import type { ScrubVerdict } from '../events.js'
+import type { NodeLife } from '../membership/heartbeat.js'
+import { askSums } from './ask-sums.js'
+import { mendBuckets } from './mend-buckets.js'
+import type { ScrubContext } from './scrub-context.js'
+import { Vote, type Ballot } from './vote.js'
+
+interface Voter extends Sums {
+  readonly node: string
+  readonly sources: readonly string[]
+}
+
+interface BucketDifference {
+  readonly verdict: ScrubVerdict
+  /** Those that are outvoted; all where there is no majority. */
+  readonly nodes: readonly string[]
+}
+
+export class Comparison {
+  /** By bucket, the differences that are left. */
+  readonly differences = new Map<number, BucketDifference>()
+  /** The holders that were compared in each bucket that is closed. */
+  readonly voters: Set<string>
+  readonly #context: ScrubContext
+  readonly #shard: number
+  readonly #vote: Vote
+  readonly #leftOut = new Set<number>()
+  readonly #told = new Set<ScrubVerdict>()
+  #peers: readonly NodeLife[]
+  #open = new Set([0])
+  #movedBefore = new Set<number>()
+  #buckets = 1
+
+  /** @param peers the other holders that are proven */
+  constructor (context: ScrubContext, shard: number, peers: readonly NodeLife[]) {
+    this.#context = context
+    this.#shard = shard
+    this.#peers = peers
+    this.#vote = new Vote(peers.length + 1)
+    this.voters = new Set(peers.map(({ id }) => id))
+  }
+
+  /** Whether each bucket was compared with one other holder at least. */
+  get isOver (): boolean {
+    return this.#open.size === 0
+  }
+
+  /** Whether records were left out, because they were written meanwhile. */
+  get isPartial (): boolean {
+    return this.#leftOut.size > 0
+  }
+
+  /** @throws as ShardContents.mend */
+  async run (): Promise<void> {
+    const { limits, ports, timing, pace } = this.#context
+    for (let left = limits.maxScrubAttempts; left > 0 && !this.isOver; left--) {
+      const wasAnswered = await this.#attempt(left === 1)
+      if (this.#peers.length === 0 || pace.isClosed) break
+      if (!wasAnswered) await pause(ports.timers, timing.heartbeatMs)
+    }
+    for (const difference of this.differences.values()) this.#tell(difference)
+  }
+
+  /** @returns whether this node and each holder that is asked could be compared */
+  async #attempt (isLast: boolean): Promise<boolean> {
+    const { shards, contents, sources, self } = this.#context
+    const shard = this.#shard
+    const cut = new Map(shards.known(shard))
+    const terms = { cut, buckets: this.#buckets, leftOut: new Set(this.#leftOut) }
+    const asked = this.#peers
+    const [own, ...answers] = await Promise.all([
+      contents.sums(shard, terms),
+      ...asked.map(peer => askSums(this.#context, peer, { shard, terms }))
+    ])
+    this.#peers = asked.filter((_, i) => answers[i] !== 'silent')
+    const others = asked.flatMap(({ id }, i): Voter[] => {
+      const answer = answers[i] ?? null
+      return answer === null || answer === 'silent' ? [] : [{ ...answer, node: id }]
+    })
+    const isWhole = others.length === this.#peers.length
+    if (own === null || others.length === 0 || !(isWhole || isLast)) return false
+    for (const { id } of asked) if (!others.some(({ node }) => node === id)) this.voters.delete(id)
+    const voters = [{ ...own, node: self.id, sources: sources.of(shard) }, ...others]
+    if (terms.buckets > 1) await this.#judge(voters, terms)
+    else this.#narrow(voters)
+    return true
+  }
+
+  #narrow (voters: readonly Voter[]): void {
+    const isSame = movedBuckets(voters, 1).size === 0 &&
+      new Set(voters.map(voter => sumAt(voter, 0))).size === 1
+    this.#buckets = isSame ? 0 : this.#context.contents.bucketsOf(this.#shard)
+    this.#open = new Set(Array.from({ length: this.#buckets }, (_, bucket) => bucket))
+  }
+
+  async #judge (voters: readonly Voter[], terms: TallyTerms): Promise<void> {
+    const { self, limits, pace } = this.#context
+    const moved = movedBuckets(voters, terms.buckets)
+    const outvoted = new Map<NodeLife, Map<number, bigint>>()
+    const judge = (bucket: number): void => {
+      const ballots = voters.map((voter): Ballot => (
+        { node: voter.node, sources: voter.sources, sum: sumAt(voter, bucket) }
+      ))
+      const isSame = ballots.every(({ sum }) => sum === ballots[0]?.sum)
+      const side = isSame ? ballots : this.#vote.majority(ballots)
+      const nodes = ballots.filter(it => side?.includes(it) !== true).map(({ node }) => node)
+      const isOwn = side !== null && nodes.includes(self.id)
+      const verdict = side === null ? 'no-majority' : isOwn ? 'outvoted' : 'peer-outvoted'
+      if (isSame) this.differences.delete(bucket)
+      else this.differences.set(bucket, { verdict, nodes })
+      const [right] = isOwn ? side : []
+      const peer = this.#peers.find(({ id }) => id === right?.node)
+      if (right === undefined || peer === undefined) return void this.#open.delete(bucket)
+      this.#tell({ verdict, nodes })
+      outvoted.set(peer, (outvoted.get(peer) ?? new Map<number, bigint>()).set(bucket, right.sum))
+    }
+    const still = [...this.#open].filter(bucket => !moved.has(bucket))
+    await inTurns(eachInSteps(still, limits, judge), pace, pace)
+    for (const hash of voters.flatMap(voter => voter.moved)) {
+      const isInTheWay = this.#open.has(hash % terms.buckets)
+      // A record that has moved once is likely to stand still the next time.
+      if (isInTheWay && this.#movedBefore.has(hash)) this.#leaveOut(hash)
+    }
+    this.#movedBefore = new Set(voters.flatMap(voter => voter.moved))
+    for (const [peer, sums] of outvoted) {
+      await mendBuckets(this.#context, { shard: this.#shard, terms, peer, sums })
+    }
+  }
+
+  #leaveOut (hash: number): void {
+    if (this.#leftOut.size < this.#context.limits.maxScrubMovedKeys) this.#leftOut.add(hash)
+  }
+
+  #tell ({ verdict, nodes }: BucketDifference): void {
+    const { cache, onEvent } = this.#context
+    if (this.#told.has(verdict)) return
+    this.#told.add(verdict)
+    onEvent({ type: 'scrub-differs', cache, shard: this.#shard, verdict, nodes })
+  }
+}

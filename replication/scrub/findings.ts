@@ -1,0 +1,35 @@
+/** The outcome of the last scrub of each shard, as far as the status tells of it (SPEC R37). */
+
+/**
+ * `partly`: records that were written meanwhile were left out.
+ * `uncompared`: a holder could not be compared, or too much was written meanwhile.
+ */
+export type ScrubOutcome = 'same' | 'partly' | 'uncompared' | 'differs'
+
+export class ScrubFindings {
+  /** Rounds that have ended in this life of the node. */
+  rounds = 0
+  /** Comparisons that have come to an end, and so were not `uncompared`. */
+  compared = 0
+  /** Of the held shards, those that are not `same`. */
+  readonly #byShard = new Map<number, ScrubOutcome>()
+
+  /** A difference stands until a comparison has found none. */
+  note (shard: number, outcome: ScrubOutcome): void {
+    if (outcome !== 'uncompared') this.compared++
+    if (outcome === 'same') this.#byShard.delete(shard)
+    else if (outcome !== 'uncompared' || this.#byShard.get(shard) !== 'differs') {
+      this.#byShard.set(shard, outcome)
+    }
+  }
+
+  forget (shard: number): void {
+    this.#byShard.delete(shard)
+  }
+
+  shards (outcome: ScrubOutcome): number[] {
+    const found: number[] = []
+    for (const [shard, each] of this.#byShard) if (each === outcome) found.push(shard)
+    return found
+  }
+}

@@ -1,0 +1,84 @@
+/**
+ * Takes the records of outvoted buckets from one holder of the majority (SPEC R38).
+ *
+ *   its entries --add up to the sum of the majority--> the records that differ here --> mended
+ */
+import { decodeStateVector } from '../../engine/base/state-vector.js'
+import { decodeEntry } from '../../engine/record/entry-bytes.js'
+import type { Entry } from '../../engine/record/entry.js'
+import { hashOfShown, movedBuckets, sumAt, Tally,
+  type TallyTerms } from '../../engine/scrub/tally.js'
+import { eachInSteps, inTurns } from '../../engine/steps.js'
+import type { NodeLife } from '../membership/heartbeat.js'
+import type { ShardSums } from '../peers/scrub-protocol.js'
+import { askSums } from './ask-sums.js'
+import type { ScrubContext } from './scrub-context.js'
+
+export interface MendOrder {
+  readonly shard: number
+  readonly terms: TallyTerms
+  readonly peer: NodeLife
+  /** By bucket, the sum of the majority. */
+  readonly sums: ReadonlyMap<number, bigint>
+}
+
+/** Some or all of them; the next comparison tells. @throws as ShardContents.mend */
+export async function mendBuckets (context: ScrubContext, order: MendOrder): Promise<void> {
+  const { cache, limits, topology, contents, held, writes, sources, onEvent } = context
+  const { shard, terms, peer } = order
+  const wanted = [...order.sums.keys()].slice(0, limits.maxMendedRecords)
+  const answer = await askSums(context, peer, { shard, terms, wanted })
+  if (answer === null || answer === 'silent') return
+  const { buckets, theirs } = await checked(context, order, answer)
+  const surplus = new Map<string, bigint>()
+  const own = await contents.sums(shard, terms, (entry, bucket) => {
+    if (!buckets.has(bucket)) return
+    surplus.set(entry.key, (surplus.get(entry.key) ?? 0n) + hashOfShown(entry))
+  })
+  const keys: string[] = []
+  const compare = (key: string): void => {
+    const sum = (theirs.get(key) ?? []).reduce((all, entry) => all + hashOfShown(entry), 0n)
+    if (sum !== (surplus.get(key) ?? 0n)) keys.push(key)
+  }
+  const all = new Set([...surplus.keys(), ...theirs.keys()])
+  await inTurns(eachInSteps(all, limits, compare), context, context.pace)
+  const records = new Map(
+    keys.slice(0, limits.maxMendedRecords).map(key => [key, theirs.get(key) ?? []])
+  )
+  if (own === null || records.size === 0 || held.phase(topology.groupOf(shard)) !== 'ready') return
+  sources.add(shard, peer.id)
+  const mending = { cut: terms.cut, records, below: decodeStateVector(answer.below, limits) }
+  const outcome = await contents.mend(shard, mending, delta => writes.takeUpdate(shard, delta))
+  if (outcome === null) return
+  onEvent({
+    type: 'scrub-repaired',
+    cache,
+    shard,
+    node: peer.id,
+    records: records.size,
+    isDeliveredAgain: outcome === 'delivered'
+  })
+}
+
+/** The buckets whose entries add up to the sum of the majority, and these entries by key. */
+async function checked (context: ScrubContext, { terms, sums }: MendOrder, answer: ShardSums) {
+  const { limits, pace } = context
+  const byBucket = new Map<number, Entry[]>(answer.entries.map(([bucket]) => [bucket, []]))
+  const tally = new Tally(terms, limits, (entry, bucket) => byBucket.get(bucket)?.push(entry))
+  const steps = eachInSteps(answer.entries.flatMap(([, some]) => some), limits, sent => {
+    const entry = decodeEntry(sent[2], { of: sent[0], clock: sent[1] }, limits)
+    if (entry !== null) tally.take(entry)
+  })
+  await inTurns(steps, context, pace)
+  const [came, moved] = [tally.sums, movedBuckets([answer], terms.buckets)]
+  const [buckets, theirs] = [new Set<number>(), new Map<string, Entry[]>()]
+  for (const [bucket, entries] of byBucket) {
+    if (came === null || !sums.has(bucket) || moved.has(bucket)) continue
+    if (sumAt(came, bucket) !== sums.get(bucket)) continue
+    buckets.add(bucket)
+    for (const entry of entries) {
+      if (theirs.get(entry.key)?.push(entry) === undefined) theirs.set(entry.key, [entry])
+    }
+  }
+  return { buckets, theirs }
+}

@@ -1,0 +1,28 @@
+/** All that the parts of a scrub share. */
+import type { ShardContents } from '../../storage/scrubbing/contents.js'
+import type { ScrubPace } from '../../storage/scrubbing/pace.js'
+import type { ShardSet } from '../../storage/shard-set.js'
+import type { CacheContext } from '../contexts.js'
+import type { CachePeers } from '../groups/cache-peers.js'
+import type { HeldGroups } from '../groups/held-groups.js'
+import type { PeerClient } from '../peers/peer-client.js'
+import type { Roster } from '../roster/roster.js'
+import type { LocalWrites } from '../writes/local-writes.js'
+import type { CopySources } from './copy-sources.js'
+
+export interface ScrubParts {
+  readonly shards: ShardSet
+  readonly held: Pick<HeldGroups, 'phase' | 'has' | 'owners'>
+  readonly peers: CachePeers
+  readonly roster: Pick<Roster, 'absent'>
+  readonly client: Pick<PeerClient, 'ask'>
+  readonly writes: Pick<LocalWrites, 'takeUpdate'>
+  readonly sources: CopySources
+}
+
+export interface ScrubContext extends CacheContext, ScrubParts {
+  readonly contents: ShardContents
+  readonly pace: ScrubPace
+  /** Tells a question from all others of this node. */
+  readonly nextId: () => string
+}

@@ -1,0 +1,171 @@
+/**
+ * The scrub of one cache on one node (SPEC R37 to R39, ADR 78). A round takes timing.scrubPeriodMs,
+ * and comes to each shard number once. Each holder makes its own rounds, and mends only itself.
+ *
+ *   a shard --> compared with the other holders (comparison.ts) --> held against its own store
+ *
+ * Shards that differ are looked at again several times in a period. The first round begins where
+ * the wall clock says, so that a node which restarts often does not see the same shards each time.
+ *
+ *   invariants   one shard at a time; the store is made equal to memory only where other holders
+ *                agree with memory
+ */
+import { hash32 } from '../../engine/base/hash.js'
+import type { Timer } from '../../engine/ports.js'
+import { ShardContents } from '../../storage/scrubbing/contents.js'
+import { ScrubPace } from '../../storage/scrubbing/pace.js'
+import type { CacheContext } from '../contexts.js'
+import { isOutOfReach } from '../peers/peer-client.js'
+import type { ScrubQuestion } from '../peers/scrub-protocol.js'
+import { Comparison } from './comparison.js'
+import { ScrubFindings, type ScrubOutcome } from './findings.js'
+import type { ScrubContext, ScrubParts } from './scrub-context.js'
+import { SumsServer } from './sums-server.js'
+
+/** A start, and a shard that differs, wait for one of so many parts of a period. */
+const LOOKS_PER_PERIOD = 24
+
+export class Scrub {
+  /** While it is true no shard is begun. The simulation sets it to listen for other messages. */
+  isPaused = false
+  readonly #context: ScrubContext
+  readonly #server: SumsServer
+  readonly #findings = new ScrubFindings()
+  /** Held shards that come before their turn. */
+  readonly #soon = new Set<number>()
+  readonly #first: number
+  #steps = 0
+  #timer: Timer | undefined
+
+  constructor (context: CacheContext, parts: ScrubParts) {
+    const { ports, limits, self, shape, timing: { scrubPeriodMs } } = context
+    const pace = new ScrubPace(ports, limits)
+    const contents = new ShardContents(parts.shards, pace)
+    let questions = 0
+    const nextId = (): string => `${self.incarnation} ${questions++}`
+    this.#context = { ...context, ...parts, contents, pace, nextId }
+    this.#server = new SumsServer(this.#context)
+    const share = scrubPeriodMs === 0 ? 0 : ports.clock.wallMs() / scrubPeriodMs % 1
+    this.#first = hash32(self.id) + Math.floor(share * shape.shards)
+    if (scrubPeriodMs > 0) this.#plan(scrubPeriodMs / LOOKS_PER_PERIOD)
+  }
+
+  /** Peers are answered also where the period is 0. @throws as SumsServer.answer */
+  async answer (question: ScrubQuestion) {
+    if (question.op === 'sums') return await this.#server.answer(question)
+    const isTaken = this.#context.timing.scrubPeriodMs > 0 && this.#isHeld(question.shard)
+    if (isTaken) this.#soon.add(question.shard)
+    return isTaken
+  }
+
+  #isHeld (shard: number): boolean {
+    const { topology, held } = this.#context
+    return topology.includes(shard) && held.has(topology.groupOf(shard))
+  }
+
+  #plan (delayMs: number): void {
+    const { pace, ports } = this.#context
+    if (!pace.isClosed) this.#timer = ports.timers.after(delayMs, () => void this.#step())
+  }
+
+  /** Never rejects. */
+  async #step (): Promise<void> {
+    const { shape: { shards }, timing, ports: { clock }, topology, held, sources } = this.#context
+    const stepMs = timing.scrubPeriodMs / shards
+    if (this.isPaused) return this.#plan(stepMs)
+    const fromMs = clock.monotonicMs()
+    const [early] = this.#soon
+    if (early !== undefined) await this.#visit(early)
+    await this.#visit((this.#first + this.#steps++) % shards)
+    if (this.#steps % Math.ceil(shards / LOOKS_PER_PERIOD) === 0) {
+      for (const shard of this.#findings.shards('differs')) this.#soon.add(shard)
+    }
+    if (this.#steps % shards === 0 && !this.#context.pace.isClosed) {
+      this.#findings.rounds++
+      sources.tidy(topology, group => held.has(group))
+    }
+    this.#plan(Math.max(1, stepMs - (clock.monotonicMs() - fromMs)))
+  }
+
+  async #visit (shard: number): Promise<void> {
+    const { cache, shards, pace, onEvent } = this.#context
+    this.#soon.delete(shard)
+    if (pace.isClosed) return
+    if (!this.#isHeld(shard) || shards.known(shard).size === 0) return this.#findings.forget(shard)
+    try {
+      this.#findings.note(shard, await this.#scrub(shard))
+    } catch (error) {
+      this.#findings.note(shard, 'uncompared')
+      if (this.#context.pace.isClosed || isOutOfReach(error)) return
+      onEvent({ type: 'upkeep-failed', cache, work: 'scrub', error })
+    }
+  }
+
+  async #scrub (shard: number): Promise<ScrubOutcome> {
+    const { self, topology, shards, held, peers, roster, sources, contents } = this.#context
+    const group = topology.groupOf(shard)
+    if (held.phase(group) !== 'ready') return 'uncompared'
+    const holders = peers.provenAt(group)
+    const comparison = new Comparison(this.#context, shard, holders)
+    const confirm = sources.watch(shard)
+    if (holders.length > 0) await comparison.run()
+    else if (shards.isSpilled(shard)) {
+      await contents.sums(shard, { cut: shards.known(shard), buckets: 1, leftOut: new Set() })
+    }
+    const { differences, voters, isOver, isPartial } = comparison
+    const verdicts = [...differences.values()]
+    const outvoted = verdicts.flatMap(it => it.verdict === 'peer-outvoted' ? it.nodes : [])
+    for (const peer of holders.filter(({ id }) => outvoted.includes(id))) {
+      // Its own round comes to the shard anyway.
+      await this.#context.client.ask(peer, 'outvoted', { shard }).catch(() => {})
+    }
+    const isRight = isOver && verdicts.every(({ verdict }) => verdict === 'peer-outvoted')
+    if (await this.#storeDiffers(shard, isRight) || differences.size > 0) return 'differs'
+    const others = held.owners(group).filter(owner => owner !== self.id)
+    if (others.length + holders.length === 0) return 'same'
+    if (!isOver || !others.every(owner => voters.has(owner))) return 'uncompared'
+    // A store that is away may have what all of these have lost.
+    if (roster.absent.length === 0) confirm()
+    return isPartial ? 'partly' : 'same'
+  }
+
+  /** @param isRight whether other holders agree with the shard in memory */
+  async #storeDiffers (shard: number, isRight: boolean): Promise<boolean> {
+    const { cache, self, shards, contents, onEvent } = this.#context
+    const finding = await contents.checkStore(shard)
+    if (finding === 'differs') {
+      onEvent({ type: 'scrub-differs', cache, shard, verdict: 'store', nodes: [self.id] })
+    }
+    if (!isRight) return finding === 'differs'
+    // A store that cannot be compared is overwritten instead.
+    if (finding === 'unknown') shards.folds.soon(shard)
+    if (finding !== 'differs') return false
+    await contents.storeAnew(shard)
+    const repair = { node: self.id, records: 0, isDeliveredAgain: false }
+    onEvent({ type: 'scrub-repaired', cache, shard, ...repair })
+    return false
+  }
+
+  /** As in the status of a cache. */
+  get status () {
+    const { timing, limits } = this.#context
+    const { rounds, compared } = this.#findings
+    const held = (outcome: ScrubOutcome): number[] =>
+      this.#findings.shards(outcome).filter(shard => this.#isHeld(shard))
+    const differing = held('differs')
+    return {
+      periodMs: timing.scrubPeriodMs,
+      rounds,
+      compared,
+      partlyComparedShards: held('partly').length,
+      uncomparedShards: held('uncompared').length,
+      differingShards: differing.length,
+      differing: differing.slice(0, limits.maxStatusItems)
+    }
+  }
+
+  close (): void {
+    this.#context.pace.isClosed = true
+    this.#timer?.cancel()
+  }
+}

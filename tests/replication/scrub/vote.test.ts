@@ -1,0 +1,26 @@
+/** Which replicas are believed. */
+import test from 'ava'
+import { Vote } from '../../../replication/scrub/vote.js'
+
+/** Each ballot is a node, its sum, and the nodes that it has copied from. */
+function believed (holders: number, ...ballots: string[]): string | undefined {
+  const given = ballots.map(([node = '', sum = '', ...sources]) => (
+    { node, sum: BigInt(sum), sources }
+  ))
+  return new Vote(holders).majority(given)?.map(({ node }) => node).join('')
+}
+
+test('a majority is more than half of all holders, also of silent ones (SPEC R38)', t => {
+  t.is(believed(3, 'a1', 'b2', 'c1'), 'ac')
+  t.is(believed(2, 'a1', 'b2'), undefined)
+  t.is(believed(4, 'a1', 'b2', 'c1', 'd2'), undefined)
+  t.is(believed(5, 'a1', 'b2', 'c1'), undefined)
+})
+
+test('copies of one replica have one vote, unless that replica differs now (SPEC R38)', t => {
+  t.is(believed(3, 'a1', 'b2', 'c1a'), undefined)
+  t.is(believed(3, 'a1x', 'b2', 'c1x'), undefined)
+  t.is(believed(3, 'a1b', 'b2', 'c1b'), 'ac')
+  t.is(believed(4, 'a1', 'b2', 'c1a', 'd1'), 'acd')
+  t.is(believed(4, 'a1', 'b2', 'd1', 'c1ad'), undefined)
+})
