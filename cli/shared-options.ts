@@ -20,7 +20,7 @@ export function withConnection (command: Command): Command {
       'of this process, as its permissions have it; of a node unique, and kept over restarts ' +
         '(default: a random one)'
     )
-    .option('--zone <zone>', 'of this process: replicas are spread over zones, near ones are asked')
+    .option('--zone <zone>', 'of this process: replicas are spread over zones, near ones are asked', zoneName)
     .option('--host <host>', 'its machine, likewise within the zone; no address')
     .option('--nats-user <user>', 'login, with a password')
     .option('--nats-pass <password>', 'other users can see it: better MILLPOND_NATS_PASS')

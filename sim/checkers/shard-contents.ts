@@ -43,6 +43,11 @@ export function noteDisk (shards: ShardSet, disk: SimDisk): void {
   }
 }
 
+/** For a shard whose contents may have changed behind its state vector. */
+export function forgetContents (shards: ShardSet, shard: number): void {
+  disks.get(shards)?.made.delete(shard)
+}
+
 /** Apart from the node: a look of a checker hydrates nothing. */
 function fromDisk (shards: SpillingShardSet, { shard, floor, stateVector }: ColdShard): Shard {
   const { limits, clock, persister } = shards.cold.context

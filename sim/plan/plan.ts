@@ -146,6 +146,8 @@ export interface Plan {
   readonly spilling?: { readonly budgetBytes: number, readonly idleMs: number }
   /** By node or client. Default: none has a zone or host. */
   readonly places?: Readonly<Record<string, Whereabouts>>
+  /** Of nodes. Default: no round begins within the run. */
+  readonly scrubPeriodMs?: number
   readonly maxMessageBytes: number
   readonly clusters: readonly ClusterPlan[]
   readonly writes: ReadonlyArray<WritesPlan & { readonly cluster: string }>

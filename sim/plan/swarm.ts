@@ -16,6 +16,7 @@ import type { ConsumerPlan } from '../workloads/consumer.js'
 import type { WritesPlan } from '../workloads/writes.js'
 import { withSpilling } from './cold-worlds.js'
 import { withZones } from './zoned-worlds.js'
+import { withScrub } from './scrub-worlds.js'
 
 const MAIN = 'alpha'
 const OTHER = 'beta'
@@ -65,7 +66,7 @@ export function planOf (seed: number, safetyMs: number): Plan {
     losesHints: true,
     slowStarts: slowStarts(new SimRandom(seed).fork('slow starts'), clusters[0] as ClusterPlan)
   }
-  return withZones(withSpilling(plan, mix.isCalm), mix.isCalm)
+  return withZones(withScrub(plan, each => withSpilling(each, mix.isCalm)), mix.isCalm)
 }
 
 /** In one seed of five repair is limited, to a few of the smallest answers per second. */

@@ -16,6 +16,7 @@ import { finalRecords, watchLogging } from '../checkers/truth.js'
 import type { Coverage } from './coverage.js'
 import { slowestPace, type Plan } from '../plan/plan.js'
 import { Trace } from './trace.js'
+import { damageSilently, pauseScrubs } from './silent-damage.js'
 import { stackOf, Violation } from '../violation.js'
 import { World } from '../world/world.js'
 
@@ -67,6 +68,7 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
     world.heal()
     await settle(world, plan)
     if (plan.repair !== undefined) noteRepairWaits(world, plan)
+    pauseScrubs(world, plan, true)
     await rest(world, plan)
     await readEverywhere(world, plan)
     kept = new Map(
@@ -74,7 +76,10 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
         machine => [machine.name, keptBy(machine)]
       )
     )
-    if (plan.losesHints) {
+    if (plan.scrubPeriodMs !== undefined) {
+      await damageSilently(world, plan)
+      await settle(world, plan)
+    } else if (plan.losesHints) {
       await runUntil(world, loseHints(world, plan, world.random.fork('lost hints')))
       await settle(world, plan)
     }

@@ -9,6 +9,7 @@ import { CursorWatch } from '../checkers/cursors.js'
 import { checkExpired } from '../checkers/expiry.js'
 import { LossWatch } from '../checkers/losses.js'
 import { checkHeard, lackAfterFetch } from '../checkers/ready.js'
+import { checkSums, NO_FALSE_ALARM } from '../checkers/sums.js'
 import { checkAcknowledged, checkOrigins } from '../checkers/truth.js'
 import type { HostileMessages } from '../hostile/hostile.js'
 import type { Op } from '../model.js'
@@ -36,6 +37,8 @@ export interface Watched extends Surroundings {
   readonly isCalm: boolean
   /** Whether records of this world expire. */
   readonly expires: boolean
+  /** Whether a replica has a value that nobody has written (run/silent-damage.ts). */
+  readonly hasSilentDamage: boolean
   nodesOf(cluster: string): NodeMachine[]
 }
 
@@ -76,9 +79,11 @@ export class Lookout {
   }
 
   #look (cluster: string, cache: string): void {
-    const { model, expires } = this.#world
+    const { model, expires, hasSilentDamage } = this.#world
+    if (hasSilentDamage) return
     const nodes = this.#world.nodesOf(cluster)
     checkEqualDigests(nodes, `${cluster}/${cache}`, cache, this.#right)
+    checkSums(nodes, `${cluster}/${cache}`, cache, this.#right)
     for (const node of nodes) {
       this.#cursors.check(node, cache)
       checkOrigins(model, `${cluster}/${cache}`, node, cache, this.#right)
@@ -113,6 +118,9 @@ export class Lookout {
       if (early !== undefined) {
         this.#world.fail('no store is declared lost early', `${host.name} gave up ${early}`)
       }
+    }
+    if (event.type === 'scrub-differs' && !this.#world.hasSilentDamage) {
+      this.#world.fail(NO_FALSE_ALARM, `${host.name}: ${JSON.stringify(event)}`)
     }
     const problem = problemOf(event)
     if (problem !== null) this.#world.fail(problem.invariant, `${host.name}: ${problem.detail}`)
@@ -172,6 +180,9 @@ function problemOf (event: MillpondEvent): Pick<Violation, 'invariant' | 'detail
           detail: stackOf(event.error)
         }
     case 'upkeep-failed':
+      if (event.work === 'scrub' && !(event.error instanceof StoreError)) {
+        return { invariant: 'only a disk makes a scrub fail', detail: stackOf(event.error) }
+      }
       return event.error instanceof RemoteError && event.error.code === 'ENVELOPE_REFUSED'
         ? { invariant: 'upkeep asks only what a peer can read', detail: stackOf(event.error) }
         : null

@@ -77,7 +77,11 @@ export class Machines {
   #node (cluster: ClusterPlan, name: string, nodeName = name): NodeMachine {
     const isInMemory = cluster.inMemory?.includes(nodeName) === true
     const spilling = isInMemory ? undefined : this.#plan.spilling
-    const timing = timingOf(this.#plan, nodeName, false)
+    const { scrubPeriodMs } = this.#plan
+    const timing = {
+      ...timingOf(this.#plan, nodeName, false),
+      ...scrubPeriodMs !== undefined && { scrubPeriodMs }
+    }
     return new NodeMachine(
       this.#world,
       cluster.name,

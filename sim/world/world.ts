@@ -43,6 +43,7 @@ export class World implements Stage, Watched {
   /** Subjects of the messages sent since the last call of `takeSubjects`. */
   #subjects = new Set<string>()
   winding = false
+  hasSilentDamage = false
   #failure: Violation | undefined
   #touched: Host | undefined
   readonly #plan: Plan

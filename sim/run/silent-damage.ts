@@ -1,0 +1,132 @@
+/**
+ * The last fault of a world that scrubs: a bit of a value turns at one holder, in memory and
+ * perhaps in its store (SPEC R38). It comes when all is at rest, because no other checker would
+ * bear a value that nobody has written.
+ *
+ *   three holders or more   the damaged one tells of it, and is mended for good: it is killed then
+ *   two                     both tell of it, and neither changes; the bit is turned back
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { fieldsOf } from '../../engine/record/reading.js'
+import { entriesOf } from '../../engine/record/record.js'
+import type { Replicator } from '../../replication/replicator.js'
+import { forgetContents, heldShard, heldShards } from '../checkers/shard-contents.js'
+import type { Plan } from '../plan/plan.js'
+import { Violation } from '../violation.js'
+import { flipValue, mayFlip } from '../world/flip-value.js'
+import type { NodeMachine } from '../world/node-machine.js'
+import type { World } from '../world/world.js'
+
+const MENDED = 'silent damage is told, and is mended from the majority alone'
+/** A round takes longer than its period where answers are slow. */
+const MOST_WAIT_MS = 60_000
+
+interface DamagedValue {
+  readonly machine: NodeMachine
+  readonly cache: string
+  readonly shard: number
+  readonly key: string
+  readonly isStored: boolean
+}
+
+function replicatorsOf (world: World, plan: Plan): Replicator[] {
+  return plan.clusters.flatMap(({ name }) => world.nodesOf(name))
+    .flatMap(({ inside }) => [...inside?.replicas.values() ?? []].map(it => it.replicator))
+}
+
+export function pauseScrubs (world: World, plan: Plan, isPaused: boolean): void {
+  for (const { upkeep } of replicatorsOf(world, plan)) upkeep.scrub.isPaused = isPaused
+}
+
+/** The caller lets the world settle afterwards. */
+export async function damageSilently (world: World, plan: Plan): Promise<void> {
+  const all = replicatorsOf(world, plan)
+  pauseScrubs(world, plan, false)
+  await until(world, 'stores to be given up', () => all.every(it => it.roster.absent.length === 0))
+  await rounds(world, all) // copies count as one vote until all holders have agreed
+  const damaged = pickValue(world, plan)
+  if (damaged === undefined) return
+  const { machine, cache, shard, key } = damaged
+  const holders = world.nodesOf(machine.cluster).flatMap(({ inside }) => {
+    const replicator = inside?.replicas.get(cache)?.replicator
+    return replicator?.held.has(replicator.topology.groupOf(shard)) === true ? [replicator] : []
+  })
+  const records = () =>
+    holders.map(({ shards }) => {
+      forgetContents(shards, shard)
+      const head = heldShard(shards, shard)?.index.get(key)
+      return head && fieldsOf(head)
+    })
+  const right = records()
+  world.hasSilentDamage = true
+  await flip(world, damaged)
+  const wrong = records()
+  await rounds(world, all)
+  const isMended = holders.length > 2
+  const told = isMended ? 'scrub-repaired' : 'scrub-differs'
+  const expected = isMended ? right : wrong
+  const isTold = world.coverage.counts.has(told)
+  if (!isDeepStrictEqual(records(), expected) || (holders.length > 1 && !isTold)) {
+    const [now, wanted] = [records(), expected].map(each => JSON.stringify(each))
+    throw new Violation(
+      MENDED,
+      `${key} was damaged on ${machine.name}; its holders have ${now}, and should have ${wanted} ` +
+        `and have said ${told}`
+    )
+  }
+  world.coverage.hit(`silent damage ${isMended ? 'mended' : 'kept'}`)
+  if (isMended) {
+    machine.crash()
+    machine.start()
+  } else {
+    await flip(world, damaged)
+    await rounds(world, all)
+    for (const { shards } of holders) forgetContents(shards, shard)
+  }
+  world.hasSilentDamage = false
+}
+
+function pickValue (world: World, plan: Plan): DamagedValue | undefined {
+  const random = world.random.fork('silent damage')
+  const isStored = random.chance(0.5) || plan.spilling !== undefined
+  const values = plan.clusters.flatMap(({ name }) => world.nodesOf(name)).flatMap(machine =>
+    [...machine.inside?.replicas ?? []].flatMap(([cache, { replicator }]) =>
+      [...heldShards(replicator.shards)].flatMap(found =>
+        [...found.index].filter(([, head]) => entriesOf(head).some(it => mayFlip(it, found)))
+          .map(([key]) => ({ machine, cache, shard: found.shard, key, isStored }))
+      )
+    )
+  )
+  return values.length === 0 ? undefined : random.pick(values)
+}
+
+async function flip (world: World, damaged: DamagedValue): Promise<void> {
+  const { machine, cache, shard, key, isStored } = damaged
+  const shards = machine.inside?.replicas.get(cache)?.replicator.shards
+  let isDone = false
+  machine.process?.enter(() => {
+    void shards?.during(shard, async () => {
+      const found = shards.open(shard)
+      const entry = entriesOf(found.index.get(key)).find(each => mayFlip(each, found))
+      if (entry !== undefined) flipValue(entry)
+      if (isStored) shards.folds.now(found)
+      await shards.context.persister.synced()
+      isDone = true
+    })
+  })
+  await until(world, `a bit of ${key} to turn`, () => isDone)
+}
+
+/** Until each node has made one whole round. */
+function rounds (world: World, all: readonly Replicator[]): Promise<void> {
+  const counts = () => all.map(({ upkeep }) => upkeep.scrub.status.rounds)
+  const before = counts()
+  return until(world, 'a round', () => counts().every((now, i) => now >= (before[i] ?? 0) + 2))
+}
+
+async function until (world: World, what: string, holds: () => boolean): Promise<void> {
+  const { scheduler } = world
+  const endMs = scheduler.nowMs + MOST_WAIT_MS
+  await scheduler.run(() => holds() || scheduler.nowMs >= endMs)
+  if (!holds()) throw new Violation(MENDED, `waited ${MOST_WAIT_MS} ms for ${what}`)
+}
