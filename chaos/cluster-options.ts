@@ -10,6 +10,8 @@ export interface ClusterOptions {
   readonly shards?: number | undefined
   readonly groups?: number | undefined
   readonly memoryMib?: number | undefined
+  /** Default: as `millpond node` has it, so that no round begins within a run. */
+  readonly scrubPeriodMs?: number
   readonly durability?: 'sync' | 'async' | undefined
   /** The zone and host of each node. Default: none. */
   readonly placeOf?: (name: string) => Whereabouts

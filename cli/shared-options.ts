@@ -2,7 +2,7 @@
 import { Option, type Command } from 'commander'
 import { IF_FORGOTTEN } from '../node/cache/dating.js'
 import type { LogLevel } from '../node/observe/logger.js'
-import { format, logLevel, milliseconds, names, wholeNumber, positiveNumber } from './flags.js'
+import { format, logLevel, milliseconds, names, wholeNumber, positiveNumber, zoneName } from './flags.js'
 import { limits } from '../engine/limits.js'
 import { intervals } from '../engine/timing.js'
 import { clusterFlagsOf, observationOf, ofClient } from './settings/command-settings.js'

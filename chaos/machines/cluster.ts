@@ -170,6 +170,7 @@ export class Cluster {
         data: inMemory ? undefined : this.dataOf(name, folder),
         'repair-peer-rate': repairPeerRate,
         'memory-mib': inMemory ? undefined : this.options.memoryMib,
+        'scrub-period-ms': this.options.scrubPeriodMs,
         durability: this.disks.has(name) ? 'sync' : durability
       })
       const modules = [afflictions({ clock, slow: slowMs }), ...imports]

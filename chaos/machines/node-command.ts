@@ -20,6 +20,7 @@ export interface NodeSettings extends Whereabouts {
   readonly data?: string | undefined
   readonly 'memory-mib'?: number | undefined
   readonly 'repair-peer-rate'?: number | undefined
+  readonly 'scrub-period-ms'?: number | undefined
   readonly durability?: 'sync' | 'async'
 }
 

@@ -14,12 +14,14 @@ import { narrow } from './narrow.js'
 import { programs } from './programs.js'
 import { servers } from './servers.js'
 import { silences } from './silence.js'
+import { silentDamage } from './silent-damage.js'
 import { alone, joinAfterOutage, schedule } from './storm.js'
 import { zones } from './zones.js'
 
 /** Several faults in an order that matters: the tests run each of them. */
 export const STORIES: readonly Scenario[] = Object.freeze([...changes, ...deaths, ...silences,
-  ...clocks, ...disks, ...servers, ...programs, ...members, ...cycles, ...narrow, ...zones])
+  ...clocks, ...disks, ...servers, ...programs, ...members, ...cycles, ...narrow, ...zones,
+  ...silentDamage])
 
 export const SCENARIOS: readonly Scenario[] = Object.freeze([...STORIES, schedule, joinAfterOutage,
   ...FAULTS.map(fault => alone(fault))])
