@@ -5,10 +5,13 @@
  * last step looks at all of those at once, and their buckets count as moved.
  */
 import type { StateVector } from '../base/state-vector.js'
-import type { Entry } from '../record/entry.js'
+import { twinOf, type Entry } from '../record/entry.js'
 import type { Shard } from '../shard.js'
-import type { Steps } from '../steps.js'
+import { eachInSteps, type Steps } from '../steps.js'
 import { isAboveCut, isComparable } from './tally.js'
+
+/** A step counts entries. One of more bytes counts for several. */
+const ITEM_BYTES = 256
 
 /** @returns false where the shard cannot be compared at this cut. @throws LogError */
 export function* passResident (
@@ -17,10 +20,19 @@ export function* passResident (
   take: (entry: Entry) => void
 ): Steps<boolean> {
   if (!isComparable(found, cut)) return false
-  yield* found.walking(entry => {
-    if (!isAboveCut(entry, cut)) take(entry)
+  const large: Entry[] = []
+  const walk = found.walking(entry => {
+    if (isAboveCut(entry, cut)) return true
+    if (entry.bytes.length > ITEM_BYTES) large.push(twinOf(entry))
+    else take(entry)
     return true
   })
+  const weightOf = ({ bytes }: Entry): number => bytes.length / ITEM_BYTES
+  for (let isOver = false; !isOver;) {
+    isOver = walk.next().done === true
+    yield* eachInSteps(large.splice(0), found.limits, take, weightOf)
+    if (!isOver) yield
+  }
   const { log } = found // it flushes
   let room = found.limits.maxScrubMovedKeys
   for (const life of log.stateVector.keys()) {

@@ -80,7 +80,7 @@ export function bucketsFor (entries: number, { maxScrubBuckets }: Limits): numbe
   return Math.min(maxScrubBuckets, Math.max(16, Math.ceil(entries / 4)))
 }
 
-export class Tally {
+export class ShardTally {
   readonly #terms: TallyTerms
   readonly #most: number
   readonly #onCounted: ((entry: Entry, bucket: number) => void) | undefined

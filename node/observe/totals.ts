@@ -94,7 +94,11 @@ export class StatusTotals {
       const { waitedMs = 0, urgentBytes = 0 } = caches[cache]?.repairLimits ?? {}
       this.#grown('millpond_repair_wait_seconds_total', { cache }, waitedMs / 1000)
       this.#grown('millpond_repair_urgent_bytes_total', { cache }, urgentBytes)
-      this.#grown('millpond_scrub_comparisons_total', { cache }, caches[cache]?.scrub?.compared ?? 0)
+      this.#grown(
+        'millpond_scrub_comparisons_total',
+        { cache },
+        caches[cache]?.scrub?.compared ?? 0
+      )
       // One by one: their sum falls when a placement group moves away.
       for (const { group, sequence } of held) {
         this.#grown('millpond_published_batches_total', { cache }, sequence, group)

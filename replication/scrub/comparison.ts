@@ -30,7 +30,7 @@ interface BucketDifference {
   readonly nodes: readonly string[]
 }
 
-export class Comparison {
+export class ShardComparison {
   /** By bucket, the differences that are left. */
   readonly differences = new Map<number, BucketDifference>()
   /** The holders that were compared in each bucket that is closed. */

@@ -6,7 +6,7 @@
 import { decodeStateVector } from '../../engine/base/state-vector.js'
 import { decodeEntry } from '../../engine/record/entry-bytes.js'
 import type { Entry } from '../../engine/record/entry.js'
-import { hashOfShown, movedBuckets, sumAt, Tally,
+import { hashOfShown, movedBuckets, sumAt, ShardTally,
   type TallyTerms } from '../../engine/scrub/tally.js'
 import { eachInSteps, inTurns } from '../../engine/steps.js'
 import type { NodeLife } from '../membership/heartbeat.js'
@@ -64,7 +64,7 @@ export async function mendBuckets (context: ScrubContext, order: MendOrder): Pro
 async function checked (context: ScrubContext, { terms, sums }: MendOrder, answer: ShardSums) {
   const { limits, pace } = context
   const byBucket = new Map<number, Entry[]>(answer.entries.map(([bucket]) => [bucket, []]))
-  const tally = new Tally(terms, limits, (entry, bucket) => byBucket.get(bucket)?.push(entry))
+  const tally = new ShardTally(terms, limits, (entry, bucket) => byBucket.get(bucket)?.push(entry))
   const steps = eachInSteps(answer.entries.flatMap(([, some]) => some), limits, sent => {
     const entry = decodeEntry(sent[2], { of: sent[0], clock: sent[1] }, limits)
     if (entry !== null) tally.take(entry)

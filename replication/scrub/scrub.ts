@@ -17,7 +17,7 @@ import { ScrubPace } from '../../storage/scrubbing/pace.js'
 import type { CacheContext } from '../contexts.js'
 import { isOutOfReach } from '../peers/peer-client.js'
 import type { ScrubQuestion } from '../peers/scrub-protocol.js'
-import { Comparison } from './comparison.js'
+import { ShardComparison } from './comparison.js'
 import { ScrubFindings, type ScrubOutcome } from './findings.js'
 import type { ScrubContext, ScrubParts } from './scrub-context.js'
 import { SumsServer } from './sums-server.js'
@@ -106,7 +106,7 @@ export class Scrub {
     const group = topology.groupOf(shard)
     if (held.phase(group) !== 'ready') return 'uncompared'
     const holders = peers.provenAt(group)
-    const comparison = new Comparison(this.#context, shard, holders)
+    const comparison = new ShardComparison(this.#context, shard, holders)
     const confirm = sources.watch(shard)
     if (holders.length > 0) await comparison.run()
     else if (shards.isSpilled(shard)) {

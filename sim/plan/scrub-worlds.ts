@@ -1,6 +1,6 @@
 /**
  * Worlds whose nodes scrub all the time, under every other fault, and in which a bit of a value
- * turns in the end (run/silent-damage.ts). They have seeds of their own, as cold worlds do. Every
+ * turns in the end (scrub/silent-damage.ts). They have seeds of their own, as cold worlds do. Every
  * second one has no cold shards. All have zones.
  */
 import { SimRandom } from '../random.js'

@@ -16,7 +16,7 @@ import { finalRecords, watchLogging } from '../checkers/truth.js'
 import type { Coverage } from './coverage.js'
 import { slowestPace, type Plan } from '../plan/plan.js'
 import { Trace } from './trace.js'
-import { damageSilently, pauseScrubs } from './silent-damage.js'
+import { damageSilently, pauseScrubs } from '../scrub/silent-damage.js'
 import { stackOf, Violation } from '../violation.js'
 import { World } from '../world/world.js'
 

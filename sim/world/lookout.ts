@@ -9,7 +9,7 @@ import { CursorWatch } from '../checkers/cursors.js'
 import { checkExpired } from '../checkers/expiry.js'
 import { LossWatch } from '../checkers/losses.js'
 import { checkHeard, lackAfterFetch } from '../checkers/ready.js'
-import { checkSums, NO_FALSE_ALARM } from '../checkers/sums.js'
+import { checkSums, NO_FALSE_ALARM } from '../scrub/sums.js'
 import { checkAcknowledged, checkOrigins } from '../checkers/truth.js'
 import type { HostileMessages } from '../hostile/hostile.js'
 import type { Op } from '../model.js'
@@ -37,7 +37,7 @@ export interface Watched extends Surroundings {
   readonly isCalm: boolean
   /** Whether records of this world expire. */
   readonly expires: boolean
-  /** Whether a replica has a value that nobody has written (run/silent-damage.ts). */
+  /** Whether a replica has a value that nobody has written (scrub/silent-damage.ts). */
   readonly hasSilentDamage: boolean
   nodesOf(cluster: string): NodeMachine[]
 }

@@ -15,7 +15,7 @@ import type { Entry } from '../../engine/record/entry.js'
 import type { Mending } from '../../engine/scrub/mending.js'
 import { redeliveries } from '../../engine/scrub/redelivery.js'
 import { passResident } from '../../engine/scrub/resident-pass.js'
-import { bucketsFor, differingBuckets, Tally, type Sums,
+import { bucketsFor, differingBuckets, ShardTally, type Sums,
   type TallyTerms } from '../../engine/scrub/tally.js'
 import { inTurns } from '../../engine/steps.js'
 import { intervals } from '../../engine/timing.js'
@@ -56,7 +56,7 @@ export class ShardContents {
     onCounted?: (entry: Entry, bucket: number) => void
   ): Promise<Sums | null> {
     const [shards, pace, cold] = [this.#shards, this.#pace, this.#spilling?.cold]
-    const tally = new Tally(terms, pace.limits, onCounted)
+    const tally = new ShardTally(terms, pace.limits, onCounted)
     const pass = this.#passOf(shard, terms, tally)
     const found = onlyIfResident(shards.at(shard))
     if (found !== undefined) {
@@ -69,7 +69,7 @@ export class ShardContents {
     return outcome === 'read' ? tally.sums : null
   }
 
-  #passOf (shard: number, { cut }: TallyTerms, tally: Tally) {
+  #passOf (shard: number, { cut }: TallyTerms, tally: ShardTally) {
     const pace = this.#pace
     const take = (entry: Entry): void => {
       pace.count(entry)
@@ -88,7 +88,7 @@ export class ShardContents {
     if (cold === undefined || found === undefined || persister.isFailing) return 'none'
     const isBehind = folds.concerns(shard)
     const terms = { cut: new Map(found.known), buckets: this.bucketsOf(shard), leftOut: NONE }
-    const tally = new Tally(terms, this.#pace.limits)
+    const tally = new ShardTally(terms, this.#pace.limits)
     const resume = folds.pause(shard)
     const outcome = await passStored(cold, this.#passOf(shard, terms, tally))
       .catch((error: unknown) => {

@@ -117,7 +117,7 @@ const words: ReadonlyArray<readonly [config: object | undefined, message: string
     'hintIntervalMs, storeIntervalMs, failureTimeoutMs, joinWaitMs, settleMs, ' +
     'memoryLostAfterMs, diskLostAfterMs, drainTimeoutMs, collectIntervalMs, shardIdleMs, ' +
     'tombstoneMinAgeMs, tombstoneMaxAgeMs, deleteMemoryMs, consumerGroupIdleMs, ' +
-    'consumerGroupAbandonedMs, requestTimeoutMs'],
+    'consumerGroupAbandonedMs, scrubPeriodMs, requestTimeoutMs'],
   [{ caches: { prices: { replica: 3 } } },
     'caches.prices.replica is not a setting; known are replicas, shards, groups, indexes'],
   [{ nats: { servers: 'x', tls: { ca: 'x' } } },

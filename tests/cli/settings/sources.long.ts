@@ -27,8 +27,8 @@ test('flags win over the environment, and that over the file (SPEC N1)', async t
     caches: { one: { shards: 8 }, two: {} }
   })
   const checked = await place.run(
-    [...CHECK, '--cluster', 'flag', '--cache', 'two', '--shards', '4', '--repair-peer-rate',
-      '50000'],
+    [...CHECK, '--cluster', 'flag', '--cache', 'two', '--shards', '4', '--scrub-period-ms', '0',
+      '--repair-peer-rate', '50000'],
     'MILLPOND_CLUSTER=env',
     'MILLPOND_ZONE=env',
     'MILLPOND_REPAIR_ZONE_BYTES_PER_SECOND=70000',
@@ -41,6 +41,7 @@ test('flags win over the environment, and that over the file (SPEC N1)', async t
     cluster: { value: 'flag', source: '--cluster' },
     zone: { value: 'env', source: 'MILLPOND_ZONE' },
     weight: { value: 2, source },
+    'timing.scrubPeriodMs': { value: 0, source: '--scrub-period-ms' },
     'repair.peerBytesPerSecond': { value: 50_000, source: '--repair-peer-rate' },
     'repair.zoneBytesPerSecond': { value: 70_000 },
     dataDir: { value: join(place.folder, 'data'), source },

@@ -4,6 +4,7 @@ import { twinOf } from '../../../engine/record/entry.js'
 import { claimsOf } from '../../../engine/record/record.js'
 import { rowOf } from '../../../engine/row/row.js'
 import type { Shard } from '../../../engine/shard.js'
+import { sumsDiffer } from '../../../sim/scrub/sums.js'
 import { CACHE } from '../../support/cluster.js'
 import { entryOf, flipping, replace, Scrubbed, THREE } from './scrubbed.js'
 
@@ -42,6 +43,7 @@ for (const [what, damage] of Object.entries(DAMAGE)) {
     const right = await cluster.scan(cache)
     await cluster.damage('c', damage, true)
     t.is(cluster.shards('c').digest(0), cluster.shards('a').digest(0))
+    t.true(sumsDiffer(cluster.shards('a').open(0), cluster.shards('c').open(0)))
     await cluster.time.until(() => cluster.eventsOf('scrub-repaired').length > 0, 'the repair')
     t.true(cluster.alarms.includes('c outvoted c'))
     t.like(cluster.eventsOf('scrub-repaired')[0], { shard: 0, isDeliveredAgain: true })

@@ -5,13 +5,13 @@
  */
 import { meet } from '../../engine/base/state-vector.js'
 import { passResident } from '../../engine/scrub/resident-pass.js'
-import { bucketsFor, differingBuckets, Tally, type Sums,
+import { bucketsFor, differingBuckets, ShardTally, type Sums,
   type TallyTerms } from '../../engine/scrub/tally.js'
 import type { Shard } from '../../engine/shard.js'
 import { finish } from '../../engine/steps.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
-import { heldShards } from './shard-contents.js'
+import { heldShards } from '../checkers/shard-contents.js'
 
 export const NO_FALSE_ALARM = 'replicas that are not damaged have the same sums'
 
@@ -52,6 +52,6 @@ export function sumsDiffer (a: Shard, b: Shard): boolean {
 }
 
 function sumsOf (found: Shard, terms: TallyTerms): Sums | null {
-  const tally = new Tally(terms, found.limits)
+  const tally = new ShardTally(terms, found.limits)
   return finish(passResident(found, terms.cut, tally.take)) ? tally.sums : null
 }

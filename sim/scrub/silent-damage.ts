@@ -13,7 +13,7 @@ import type { Replicator } from '../../replication/replicator.js'
 import { forgetContents, heldShard, heldShards } from '../checkers/shard-contents.js'
 import type { Plan } from '../plan/plan.js'
 import { Violation } from '../violation.js'
-import { flipValue, mayFlip } from '../world/flip-value.js'
+import { flipValue, mayFlip } from './flip-value.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import type { World } from '../world/world.js'
 
