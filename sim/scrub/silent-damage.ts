@@ -11,6 +11,7 @@ import { fieldsOf } from '../../engine/record/reading.js'
 import { entriesOf } from '../../engine/record/record.js'
 import type { Replicator } from '../../replication/replicator.js'
 import { forgetContents, heldShard, heldShards } from '../checkers/shard-contents.js'
+import { patch } from '../patch.js'
 import type { Plan } from '../plan/plan.js'
 import { Violation } from '../violation.js'
 import { flipValue, mayFlip } from './flip-value.js'
@@ -43,9 +44,19 @@ export async function damageSilently (world: World, plan: Plan): Promise<void> {
   const all = replicatorsOf(world, plan)
   pauseScrubs(world, plan, false)
   await until(world, 'stores to be given up', () => all.every(it => it.roster.absent.length === 0))
+  // A takeover would publish the value as it is, which no scrub can take back (SPEC R38).
+  const undos = all.map(({ shards }) => patch(shards, 'takeOver', () => function* () {}))
   await rounds(world, all) // copies count as one vote until all holders have agreed
   const damaged = pickValue(world, plan)
-  if (damaged === undefined) return
+  if (damaged !== undefined) await damageAndJudge(world, all, damaged)
+  for (const undo of undos) undo()
+}
+
+async function damageAndJudge (
+  world: World,
+  all: readonly Replicator[],
+  damaged: DamagedValue
+): Promise<void> {
   const { machine, cache, shard, key } = damaged
   const holders = world.nodesOf(machine.cluster).flatMap(({ inside }) => {
     const replicator = inside?.replicas.get(cache)?.replicator
