@@ -145,6 +145,7 @@ export class CacheReplica {
   async load (): Promise<void> {
     const { shards, roster, topology } = this.replicator
     const text = this.#store.getMeta(ROSTER)
+    this.#sources.load()
     try {
       roster.load(
         text === '' ? unknownRoster(topology.allGroups(), this.#clock.wallMs()) : text

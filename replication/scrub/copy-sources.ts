@@ -29,9 +29,13 @@ export class CopySources {
     this.#kept = kept
   }
 
-  /** @param shards those of which the store had something. @throws StoreError */
-  restore (shards: Iterable<number>): void {
+  /** @throws StoreError */
+  load (): void {
     this.#saved = (this.#kept?.read() ?? '').split(' ').filter(name => name !== '')
+  }
+
+  /** @param shards those of which the store had something */
+  restore (shards: Iterable<number>): void {
     for (const shard of this.#saved.length === 0 ? [] : shards) {
       this.#byShard.set(shard, this.#saved)
     }
