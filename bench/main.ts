@@ -8,6 +8,7 @@ import { runEngine } from './engine/engine.js'
 import { engineTable } from './engine/engine-table.js'
 import { formTable, runForm } from './form/form.js'
 import { growthTable, runGrowth } from './growth/growth.js'
+import { heartbeatsTable, runHeartbeats } from './heartbeats/heartbeats.js'
 import { targetsTable } from './measure.js'
 import { metricsTable, runMetrics } from './metrics/metrics.js'
 import { pipelineTable, runPipeline } from './pipeline/pipeline.js'
@@ -45,6 +46,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
   growth: async ({ quick, only }) => {
     const report = await runGrowth(quick, only)
     return { report, text: growthTable(report) }
+  },
+  heartbeats: async ({ quick }) => {
+    const report = await runHeartbeats(quick)
+    return { report, text: heartbeatsTable(report) }
   },
   metrics: async ({ quick }) => {
     const report = await runMetrics(quick)

@@ -143,7 +143,7 @@ const usual = Object.freeze({
   /** Shards per cache. Each costs a Y.Doc (about 2.5 KB when empty). */
   maxShards: 65_536,
   /**
-   * Placement groups per cache: each costs about 40 bytes in every heartbeat, which must fit one
+   * Placement groups per cache: each costs about 46 bytes in a plain heartbeat, which must fit one
    * message.
    */
   maxGroups: 1024,
@@ -431,6 +431,11 @@ const usual = Object.freeze({
    * hears each of them twice a second.
    */
   maxMembers: 512,
+  /**
+   * Process lives whose last heartbeat is kept as the base of their next partial one: those of a
+   * full view, and as many that have just ended.
+   */
+  maxBeatBases: 1024,
   /** Nodes that an error names where it says whose time it goes by: a person reads it. */
   maxNodesNamed: 8,
   /**
@@ -446,7 +451,7 @@ const usual = Object.freeze({
   /**
    * Names for which one heartbeat says when their last process began, up to 75 bytes each. Only
    * those that are about to join are told: a few nodes are replaced at a time, and the heartbeat
-   * must stay one message.
+   * must stay one message. A hello asks so many nodes by name, or else all.
    */
   maxNamesTold: 64,
   /**
@@ -893,6 +898,7 @@ export function assertLimits (l: Limits): void {
       'an answer must hold a record that two holders have filled'],
     [l.maxKeyBytes * 8 <= l.maxEntryBytes, 'a key must be small beside its entry'],
     [l.maxPartialBytes >= l.maxWholeMessageBytes, 'the parts of one message must find room'],
+    [l.maxBeatBases > l.maxMembers, 'each member and the node itself need a base for heartbeats'],
     [l.maxGroups <= l.maxShards, 'a placement group must hold at least one shard'],
     [l.maxEntryBytes * 2 <= l.maxRowBytes,
       'a row must hold an entry of the largest size, with every character of it a doubled quote'],

@@ -71,7 +71,7 @@ export interface View {
    * from these may be kept until then.
    */
   readonly viewVersion: number
-  /** For how long in all this node could hear nobody (membership/hearing.ts). */
+  /** For how long in all this node could hear nobody, or not read a node that it heard. */
   readonly deafMs: number
   /** Something that this node holds changed: tell the others soon. */
   selfChanged(): void

@@ -4,14 +4,15 @@
  */
 import { pause } from '../../engine/base/pause.js'
 import { ConfigConflictError } from '../../engine/errors.js'
-import { joinWaitMs } from '../../engine/timing.js'
+import { answerRestMs, joinWaitMs, plainEveryMs } from '../../engine/timing.js'
 import type { ClusterContext } from '../../replication/contexts.js'
 import { conflictBetween, sameShape,
   type CacheShape } from '../../replication/membership/cache-shape.js'
 import type { Membership } from '../../replication/membership/membership.js'
 
 /**
- * Says hello, and waits for as long as the heartbeats of the other nodes may be apart.
+ * Says hello, and waits for as long as the heartbeats of the other nodes may be apart. A node
+ * that has missed the hello is heard by a partial heartbeat: its whole one is waited for too.
  * @throws ConfigConflictError when one of them has another format
  */
 export async function listen (context: ClusterContext, membership: Membership): Promise<void> {
@@ -24,6 +25,10 @@ export async function listen (context: ClusterContext, membership: Membership): 
     leftMs = startedMs + joinWaitMs(timing, membership.pace) - clock.monotonicMs()
   } while (leftMs > 0)
   await membership.readAll(timing.requestTimeoutMs) // this process may have been busy meanwhile
+  const untilMs = clock.monotonicMs() + plainEveryMs(membership.pace)
+  while (membership.hasUnread && clock.monotonicMs() < untilMs) {
+    await pause(timers, answerRestMs(membership.pace))
+  }
   const otherRelease = context.messenger.otherRelease()
   if (otherRelease !== undefined) throw new ConfigConflictError(otherRelease)
 }

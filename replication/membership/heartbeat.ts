@@ -3,6 +3,7 @@
  * what its wall clock shows, and what it holds: per cache its settings, and per placement group a
  * sequence, digests and a phase. Repair and routing need no more than that. A heartbeat takes
  * O(groups) bytes, however many records there are. A hello asks every node to send a heartbeat now.
+ * This is the plain form of a heartbeat; most travel in a shorter one (beats/beat-wire.ts).
  */
 import { hash53 } from '../../engine/base/hash.js'
 import * as v from '../../engine/checks/schema.js'
@@ -11,7 +12,7 @@ import { boundedPace, type Pace } from '../../engine/timing.js'
 import { PHASES, type Phase } from './phase-names.js'
 
 /** The phases that every release knows: a heartbeat with another one in their place is refused. */
-const FIRST_PHASES = ['syncing', 'ready', 'leaving'] as const
+export const FIRST_PHASES = ['syncing', 'ready', 'leaving'] as const
 type FirstPhase = typeof FIRST_PHASES[number]
 
 /** The first phase that is nearest to each: a node or client of an older release goes by it. */
@@ -121,6 +122,11 @@ export function heartbeatSchema (limits: Limits) {
     wallMs: ClockTime,
     /** The time that all nodes agree on, as this one knows it. Left out as wallMs is. */
     timeMs: ClockTime,
+    /**
+     * For how long the node sends only plain heartbeats (beats/old-listeners.ts). Nodes of an older
+     * version leave it out: they read no others.
+     */
+    plainMs: v.optional(v.count),
     caches: v.record(v.string(), CacheState),
     /**
      * The caches that the node runs without, and of which it has a store that nobody uses, each
@@ -141,7 +147,11 @@ export type CacheState = Heartbeat['caches'][string]
 /** A node says its name, so that another process of that name hears of it; a client has none. */
 export const Hello = v.object({
   id: v.optional(v.string()),
-  incarnation: v.optional(v.number())
+  incarnation: v.optional(v.number()),
+  /** Whether its sender reads compact heartbeats. Those of an older version leave it out. */
+  compact: v.optional(v.boolean()),
+  /** The nodes that are asked. Left out where all are. */
+  of: v.optional(v.array(v.string()))
 })
 
 export interface HeldGroup {

@@ -23,6 +23,8 @@ export interface LostTouchOptions {
   readonly disregardLate: () => void
   /** The members in view that are silent for longer than the failure timeout. */
   readonly silent: () => readonly Member[]
+  /** Whether its heartbeats arrive and cannot be read yet: its time begins anew then. */
+  readonly isUnread: (member: Member) => boolean
   /** The network is back, and these were not heard since they were lost; at least one. */
   readonly onBack: (members: readonly Member[]) => void
   /** Calls back once everything that has arrived is read: heartbeats may be among it. */
@@ -102,6 +104,9 @@ export class LostTouch {
 
   #giveUp (): void {
     this.#countWait()
+    for (const lost of this.#lost.values()) {
+      if (this.#options.isUnread(lost.member)) lost.waitedMs = 0
+    }
     const gone = [...this.#lost.values()].filter(({ waitedMs }) =>
       waitedMs >= this.#options.patienceMs()
     )

@@ -21,6 +21,8 @@ export interface MembersOptions {
   readonly self: () => number | undefined
   /** By which members are judged now. */
   readonly pace: () => Pace
+  /** Whether its heartbeats arrive and cannot be read yet: it is not taken for gone then. */
+  readonly isUnread: (member: Member) => boolean
   readonly onEvent: OnEvent
   /** Called when a member has joined, left or changed its timing, before listeners hear of it. */
   readonly onChanged: () => void
@@ -93,15 +95,17 @@ export class Members {
     const isBack = before === undefined || nowMs - before.lastHeardMs > failureTimeoutMs
     const cameMs = isBack ? nowMs : before.cameMs ?? nowMs
     if (hears === undefined) return { cameMs, isApart: false, isDeaf: false }
-    const heard = new Set(namesOfLives(hears))
     const own = self()
-    const isDeaf = own !== undefined && !heard.has(nameOfLife(own))
-    const isApart = nowMs - cameMs < heartbeatMs &&
-      (isDeaf ||
-        [...this.#members.values()].some(other =>
-          other.id !== id && !heard.has(nameOfLife(other.incarnation))
-        ))
+    const isDeaf = own !== undefined && !namesOfLives(hears).includes(nameOfLife(own))
+    const isApart = nowMs - cameMs < heartbeatMs && (isDeaf || !this.#hearsAll(id, hears))
     return { cameMs, isApart, isDeaf }
+  }
+
+  #hearsAll (id: string, hears: Uint8Array): boolean {
+    const heard = new Set(namesOfLives(hears))
+    return [...this.#members.values()].every(other =>
+      other.id === id || heard.has(nameOfLife(other.incarnation))
+    )
   }
 
   /** No member counts as heard since then (goneByMs), until its next heartbeat. */
@@ -136,7 +140,8 @@ export class Members {
     const now = goneByMs(this.#options.clock)
     for (const member of this.silent(failureTimeoutMs)) {
       inTurn(() => {
-        if (this.#members.get(member.id) === member) this.#leave(member, 'silent')
+        if (this.#members.get(member.id) !== member || this.#options.isUnread(member)) return
+        this.#leave(member, 'silent')
       })
     }
     for (const [life, endedMs] of this.#ended) {

@@ -5,16 +5,14 @@
  * Messages and timers come in here, and are passed to these parts.
  */
 import { everyStep } from '../../engine/base/every-step.js'
-import * as v from '../../engine/checks/schema.js'
 import type { Timer } from '../../engine/ports.js'
 import { heardLatelyMs, reunionMs, sweepIntervalMs, type Pace } from '../../engine/timing.js'
 import type { BackListener, BeatListener, ClusterContext, LeftListener, View } from '../contexts.js'
-import { tokenFromEnd } from '../messages/subjects.js'
-import type { Subscription } from '../transport/transport.js'
+import { BeatWire } from './beats/beat-wire.js'
 import { ClusterPace } from './cluster-pace.js'
 import { ClusterTime } from './cluster-time.js'
 import { ClockWatch } from './clock-watch.js'
-import { bytesOfLives, Hello, heartbeatSchema, type Heartbeat, type Member } from './heartbeat.js'
+import { bytesOfLives, type Heartbeat, type Member, type NodeLife } from './heartbeat.js'
 import { Hearing } from './hearing.js'
 import { LostTouch } from './lost-touch.js'
 import { Members } from './members.js'
@@ -27,7 +25,7 @@ export class Membership implements View {
   readonly time: ClusterTime
   readonly #context: ClusterContext
   readonly #self: OwnNode | undefined
-  readonly #heartbeat: ReturnType<typeof heartbeatSchema>
+  readonly #wire: BeatWire
   readonly #members: Members
   readonly #starts: NameStarts
   readonly #pace: ClusterPace
@@ -45,7 +43,6 @@ export class Membership implements View {
   readonly #beatListeners = new Set<BeatListener>()
   readonly #leftListeners = new Set<LeftListener>()
   readonly #backListeners = new Set<BackListener>()
-  readonly #subscriptions: Subscription[]
   #sweepTimer: Timer | undefined
   /** When the next sweep is due, by the monotonic clock. */
   #sweepAtMs = Infinity
@@ -58,9 +55,9 @@ export class Membership implements View {
     const { messenger, subjects, limits, timing, ports, onEvent } = context
     this.#self = 'id' in self ? self : undefined
     this.#name = this.#ownName()
-    this.#heartbeat = heartbeatSchema(limits)
     this.#starts = new NameStarts({ clock: ports.clock, limits })
     const pace = (): Pace => this.pace
+    const isUnread = (life: NodeLife): boolean => this.#wire.unread.has(life)
     this.#hearing = new Hearing({
       transport: messenger.transport,
       ports,
@@ -89,6 +86,7 @@ export class Membership implements View {
       maxMembers: limits.maxMembers,
       self: () => this.#beats.beating ? this.#self?.incarnation : undefined,
       pace,
+      isUnread,
       onEvent,
       onChanged: () => {
         this.#pace.look(this.members.values())
@@ -98,6 +96,7 @@ export class Membership implements View {
         this.#lostTouch.heard(member.id)
         const joined = silentMs === Infinity
         const wasAway = silentMs > this.pace.failureTimeoutMs
+        if (wasAway) this.#wire.wholeNext()
         if (joined) this.#beats.soon() // so that the newcomer knows this node at once
         if (joined && this.#hearing.isWaking) tell('back')([member]) // it came meanwhile
         for (const listener of this.#beatListeners) listener(member, { joined, wasAway })
@@ -115,20 +114,19 @@ export class Membership implements View {
       patienceMs: () => reunionMs(timing, this.pace),
       disregardLate: () => this.#members.unheardSince(this.#hearing.dropDoubted()),
       silent: () => this.#members.silent(this.pace.failureTimeoutMs),
+      isUnread,
       afterAll: call => this.#hearing.afterAll(sweepIntervalMs(this.pace), call),
       onBack: tell('back'),
       onGone: tell('gone'),
       onAlone: tell('alone')
     })
-    this.#subscriptions = [
-      messenger.on(
-        subjects.heartbeats,
-        'heartbeat',
-        (value, subject) => this.#heard(tokenFromEnd(subject, 0), value),
-        work => this.#hearing.arrived(work)
-      ),
-      messenger.on(subjects.hello, 'hello', value => this.#greeted(value))
-    ]
+    this.#wire = new BeatWire(context, {
+      self: this.#self,
+      pace,
+      inTurn: work => this.#hearing.arrived(work),
+      onBeat: (id, beat) => this.#heard(id, beat),
+      onHello: from => this.#greeted(from)
+    })
     this.#sweepWithin(sweepIntervalMs(this.pace))
   }
 
@@ -194,9 +192,14 @@ export class Membership implements View {
     this.#beats.soon()
   }
 
-  /** As Hearing.deafMs. */
+  /** As Hearing.deafMs, and the time in which a node was there and could not be read. */
   get deafMs (): number {
-    return this.#hearing.deafMs
+    return this.#hearing.deafMs + this.#wire.unread.unreadMs
+  }
+
+  /** Whether a node is there of which a whole heartbeat has yet to come. */
+  get hasUnread (): boolean {
+    return this.#wire.unread.isAny
   }
 
   /** As Hearing.readAll. */
@@ -206,29 +209,21 @@ export class Membership implements View {
 
   /** Asks every node to send a heartbeat now. */
   hello (): void {
-    const { messenger, subjects } = this.#context
-    const self = this.#self
-    messenger.send(
-      subjects.hello,
-      'hello',
-      self === undefined ? {} : { id: self.id, incarnation: self.incarnation }
-    )
+    this.#wire.hello()
   }
 
-  #greeted (value: unknown): void {
-    const hello = v.safeParse(Hello, value)
-    const { id, incarnation = 0 } = hello.success ? hello.output : {}
-    if (id !== undefined) this.#starts.greeted({ id, incarnation }, this.members)
-    if (this.#name === undefined || this.#beats.beating || !this.#name.is(id)) this.#beats.answer()
-    else if (this.#name.heardHello(incarnation)) this.hello()
+  #greeted (from: NodeLife | undefined): void {
+    if (from !== undefined) this.#starts.greeted(from, this.members)
+    if (from === undefined || this.#beats.beating || !this.#name?.is(from.id)) this.#beats.answer()
+    else if (this.#name.heardHello(from.incarnation)) this.hello()
   }
 
   #send (leaving: boolean): void {
-    const { messenger, subjects, ports, timing: { heartbeatMs, failureTimeoutMs } } = this.#context
+    const { ports, timing: { heartbeatMs, failureTimeoutMs } } = this.#context
     const self = this.#self
     if (self === undefined) return
     const began = this.#starts.told(this.members, this.pace.failureTimeoutMs)
-    const beat: Heartbeat = {
+    this.#wire.send(self.id, {
       incarnation: self.incarnation,
       count: ++this.#beatCount,
       ...this.#beganMs === undefined ? {} : { beganMs: this.#beganMs },
@@ -239,18 +234,11 @@ export class Membership implements View {
       wallMs: ports.clock.wallMs(),
       timeMs: this.time.nowMs(),
       ...self.describe()
-    }
-    messenger.send(subjects.heartbeat(self.id), 'heartbeat', beat)
+    })
   }
 
-  #heard (id: string, value: unknown): void {
+  #heard (id: string, beat: Heartbeat): void {
     const { onEvent, subjects } = this.#context
-    const parsed = v.safeParse(this.#heartbeat, value)
-    if (!parsed.success) {
-      onEvent({ type: 'message-refused', subject: subjects.heartbeat(id), reason: 'shape' })
-      return
-    }
-    const beat = parsed.output
     if (this.#name?.is(id) === true) {
       if (!beat.leaving) this.#name.heardBeat(beat)
       return
@@ -305,6 +293,7 @@ export class Membership implements View {
 
   #judge (): void {
     this.#members.sweep(this.pace.failureTimeoutMs, work => this.#hearing.take(work))
+    this.#wire.sweep(this.members)
     this.#pace.look(this.members.values())
   }
 
@@ -341,7 +330,7 @@ export class Membership implements View {
     everyStep([
       () => this.#beats.close(),
       () => this.#lostTouch.close(),
-      ...this.#subscriptions.map(subscription => () => subscription.close())
+      () => this.#wire.close()
     ])
   }
 }

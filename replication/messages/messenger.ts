@@ -23,6 +23,7 @@ import { decodePart, encodeParts, type MessageKind } from './envelope.js'
 import { PendingRequests, type RequestKind } from './pending-requests.js'
 import { ReplyLane } from './reply-lane.js'
 import { ANSWER_WAITS, NO_ANSWER, refusalOf, replyOf, RequestReply } from './request-reply.js'
+import { isOfOldAsker, replyToken } from './subjects.js'
 
 /**
  * A message is nested as deep as a value, and as far as the values lie inside it: reply, page,
@@ -44,6 +45,8 @@ export class Messenger {
   readonly transport: Transport
   /** The first subject that the server has denied. No node or client starts after that. */
   denial: PermissionError | undefined
+  /** Is told of each request of a process that reads only plain heartbeats (SPEC R36). */
+  onOldAsker: (() => void) | undefined
   readonly #limits: Limits
   readonly #onEvent: OnEvent
   readonly #assembler: Assembler
@@ -112,19 +115,20 @@ export class Messenger {
   }
 
   /**
-   * Calls `handle` with every value of this kind sent to a matching subject.
+   * Calls `handle` with every value of this kind, or of these, sent to a matching subject.
    * @param inTurn is given the work on each message, and may put it off or drop it.
    *   Default: it is done at once
    */
   on (
     pattern: string,
-    kind: MessageKind,
+    kind: MessageKind | readonly MessageKind[],
     handle: (value: unknown, subject: string) => void,
     inTurn: (work: () => void, subject: string) => void = work => work()
   ): Subscription {
     const listener = this.#nextListener++
+    const kinds = [kind].flat()
     const take = (message: IncomingMessage): void => {
-      const value = this.#open(message, kind, listener)
+      const value = this.#open(message, kinds, listener)
       if (value === undefined) return
       try {
         handle(value, message.subject)
@@ -152,7 +156,7 @@ export class Messenger {
     kind: RequestKind
   ): Promise<unknown> {
     this.#pending.assertRoom(kind)
-    const token = (this.#requests++).toString(36)
+    const token = replyToken(this.#requests++)
     const replyTo = `${this.transport.inbox}.${token}`
     const publish = (message: unknown): boolean =>
       this.#publish(subject, message, replyTo, kind.traceparent)
@@ -185,9 +189,10 @@ export class Messenger {
     const listener = this.#nextListener++
     return this.transport.subscribe(pattern, message => {
       const { replyTo } = message
-      const value = this.#open(message, 'request', listener)
+      const value = this.#open(message, ['request'], listener)
       // An asker must not have this process publish on a subject that the asker is denied.
       if (value === undefined || replyTo === undefined || replyTo.startsWith('mp.')) return
+      if (isOfOldAsker(replyTo)) this.onOldAsker?.()
       const { subject } = message
       const inbox = replyTo.slice(0, replyTo.lastIndexOf('.'))
       this.#answer(subject, replyTo, () => handle(value, subject, inbox, message.traceparent))
@@ -286,14 +291,11 @@ export class Messenger {
     )
   }
 
-  /**
-   * The value of a message of this kind; undefined when it is refused, of another kind, or not
-   * complete yet.
-   */
-  #open (message: IncomingMessage, kind: MessageKind, listener: number): unknown {
+  /** The value of a message; undefined when it is refused, of another kind, or not complete yet. */
+  #open (message: IncomingMessage, kinds: readonly MessageKind[], listener: number): unknown {
     try {
       const part = decodePart(message.bytes, message.subject, this.#limits)
-      if (part.kind !== kind) return undefined
+      if (!kinds.includes(part.kind)) return undefined
       const content = this.#assembler.add(`${listener} ${message.replyTo ?? message.subject}`, part)
       if (content === null) return undefined
       if (!isPlainCbor(content, this.#limits.maxValueDepth + DEPTH_AROUND_VALUES)) {
@@ -301,7 +303,9 @@ export class Messenger {
       }
       return decodeCbor(content)
     } catch (error) {
-      if (kind === 'heartbeat' && error instanceof EnvelopeError && error.reason === 'version') {
+      if (
+        kinds[0] === 'heartbeat' && error instanceof EnvelopeError && error.reason === 'version'
+      ) {
         const words = `a node of another release runs in this cluster (${message.subject}: ` +
           `${error.message}); give this release another cluster name (UPGRADING.md)`
         this.#otherRelease = { words, atMs: this.#clock.monotonicMs() }
@@ -318,7 +322,7 @@ export class Messenger {
       return
     }
     if (!this.#pending.waitsFor(token)) return // too late
-    const value = this.#open(message, 'reply', REPLIES)
+    const value = this.#open(message, ['reply'], REPLIES)
     if (value === undefined) {
       this.#pending.progressed(token)
       return

@@ -1,6 +1,6 @@
 /**
- * `npm run bench`: pipeline, growth, storage and repair run compiled, as the package does. A loader
- * has a thread in each process, and names each closure when it is made.
+ * `npm run bench`: some suites run compiled, as the package does. A loader has a thread in each
+ * process, and names each closure when it is made.
  */
 import { join } from 'node:path'
 import { runNode } from '../child.mjs'
@@ -9,7 +9,8 @@ import { ensureInstalled, root } from '../install.mjs'
 
 const args = process.argv.slice(2)
 ensureInstalled()
-const program = ['pipeline', 'growth', 'storage', 'repair'].some(suite => args.includes(suite))
+const COMPILED = ['pipeline', 'growth', 'storage', 'repair', 'heartbeats']
+const program = COMPILED.some(suite => args.includes(suite))
   ? [join(compileTree('bench'), 'bench', 'main.js')]
   : ['--import', import.meta.resolve('tsx'), join(root, 'bench', 'main.ts')]
 runNode([...program, ...args])

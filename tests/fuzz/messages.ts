@@ -8,6 +8,7 @@ import { limits } from '../../engine/limits.js'
 import { encodeParts } from '../../replication/messages/envelope.js'
 import type { ReplicationEvent } from '../../replication/events.js'
 import { Messenger } from '../../replication/messages/messenger.js'
+import { replyToken } from '../../replication/messages/subjects.js'
 import type { IncomingMessage, Transport } from '../../replication/transport/transport.js'
 import type { SimRandom } from '../../sim/random.js'
 import { demand } from './round.js'
@@ -94,8 +95,9 @@ export function receiveAnswer (random: SimRandom, content: Uint8Array): string {
   const { messenger, events, deliver } = open()
   const asked = messenger.request('ask', 1, 100, { what: 'question', changes: false })
   asked.catch(() => {}) // its end is checked below
-  for (const bytes of random.shuffle(partsOf('reply', content, 'inbox.1'))) {
-    deliver('inbox.*', { subject: 'inbox.1', bytes })
+  const subject = `inbox.${replyToken(1)}`
+  for (const bytes of random.shuffle(partsOf('reply', content, subject))) {
+    deliver('inbox.*', { subject, bytes })
   }
   demand(
     messenger.requestsWaiting + (events.length === 0 ? 1 : 0) === 1,

@@ -14,6 +14,7 @@ function losing () {
   const busy: { waiting?: Array<() => void> } = {}
   const time = new VirtualTime(1)
   const told: string[] = []
+  const unread = new Set<string>()
   let tell = (_: boolean): void => {}
   const names = (members: readonly Member[]): string => members.map(({ id }) => id).join()
   const lostTouch = new LostTouch({
@@ -27,6 +28,7 @@ function losing () {
     patienceMs: () => PATIENCE_MS,
     disregardLate: () => {},
     silent: () => [],
+    isUnread: ({ id }) => unread.has(id),
     afterAll: call => {
       if (busy.waiting === undefined) call()
       else busy.waiting.push(call)
@@ -36,7 +38,7 @@ function losing () {
     onAlone: members => told.push(`alone ${names(members)}`)
   })
   const connection = (isThere: boolean): void => tell(isThere)
-  return { time, told, lostTouch, connection, busy }
+  return { time, told, lostTouch, connection, busy, unread }
 }
 
 test('a node that is heard in time is not gone, and the others are (SPEC R19)', async t => {
@@ -63,6 +65,18 @@ test('a heartbeat that has arrived counts, though this process is still busy (R1
   lostTouch.heard('b')
   for (const go of waiting) go()
   t.deepEqual(told, ['back b,c', 'gone c'])
+})
+
+test('a node is not gone while its heartbeats arrive without their base (SPEC R35)', async t => {
+  const { time, told, lostTouch, connection, unread } = losing()
+  for (const id of ['b', 'c']) lostTouch.add(member(id))
+  unread.add('b')
+  connection(true)
+  await time.advance(3 * PATIENCE_MS + 10)
+  t.deepEqual(told, ['back b,c', 'gone c'])
+  unread.clear()
+  await time.advance(PATIENCE_MS)
+  t.deepEqual(told, ['back b,c', 'gone c', 'gone b'])
 })
 
 test('each node has all its time, whatever others had of theirs before', async t => {

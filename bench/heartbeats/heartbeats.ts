@@ -1,0 +1,48 @@
+/**
+ * The cost of heartbeats at 1,024 placement groups with three replicas (ADR 77), compact beside
+ * plain. The bytes are exact. The processor time is the median of rounds that take turns.
+ */
+import { atMost, median, short, table, targetsTable, type Target } from '../measure.js'
+import { beatCost, type BeatCost, type BeatScene } from './beat-rig.js'
+
+/** The bounds of SPEC R35, for 200 nodes. */
+export const MOST_RECEIVED_BYTES_PER_SECOND = { idle: 50_000, busy: 200_000 } as const
+
+export interface HeartbeatsReport {
+  readonly rows: ReadonlyArray<BeatScene & BeatCost>
+  readonly targets: readonly Target[]
+  readonly pass: boolean
+}
+
+export async function runHeartbeats (quick: boolean): Promise<HeartbeatsReport> {
+  const scenes = [200, 3].flatMap(nodes =>
+    [false, true].flatMap(isBusy => [true, false].map(isPlain => ({ nodes, isBusy, isPlain })))
+  )
+  const measured = scenes.map(scene => ({ scene, costs: [] as BeatCost[] }))
+  for (let round = 0; round < (quick ? 1 : 5); round++) {
+    for (const { scene, costs } of measured) costs.push(await beatCost(scene, quick ? 20 : 60))
+  }
+  const rows = measured.map(({ scene, costs }) => ({
+    ...scene,
+    ...costs[0] as BeatCost,
+    heardUs: median(costs.map(({ heardUs }) => heardUs))
+  }))
+  const targets = rows.filter(({ nodes, isPlain }) => nodes === 200 && !isPlain).map(row => {
+    const load = row.isBusy ? 'busy' : 'idle'
+    const most = MOST_RECEIVED_BYTES_PER_SECOND[load]
+    return atMost(`200 nodes, ${load}: bytes/s received`, row.receivedBytesPerSecond, most)
+  })
+  return { rows, targets, pass: targets.every(({ pass }) => pass) }
+}
+
+export function heartbeatsTable ({ rows, targets }: HeartbeatsReport): string {
+  const lines = rows.map(row => [
+    String(row.nodes),
+    row.isBusy ? 'all change' : 'idle',
+    row.isPlain ? 'plain' : 'compact',
+    ...[row.sentBytesPerSecond, row.receivedBytesPerSecond].map(bytes => bytes.toFixed(0)),
+    short(row.heardUs)
+  ])
+  const head = ['nodes', 'placement groups', 'form', 'bytes/s sent', 'received', 'µs a beat heard']
+  return `${table([head, ...lines])}\n\n${targetsTable(targets)}`
+}

@@ -1,0 +1,216 @@
+/** The form in which heartbeats leave, and a listener that lacks the base of a partial one. */
+import test from 'ava'
+import { limits } from '../../../../engine/limits.js'
+import { answerRestMs, intervals, plainEveryMs } from '../../../../engine/timing.js'
+import { decodeCbor } from '../../../../engine/bytes/cbor.js'
+import { listen } from '../../../../node/life/joining.js'
+import { Membership } from '../../../../replication/membership/membership.js'
+import { decodePart } from '../../../../replication/messages/envelope.js'
+import { Messenger } from '../../../../replication/messages/messenger.js'
+import { subjectsOf } from '../../../../replication/messages/subjects.js'
+import { InProcessNetwork } from '../../../../replication/transport/in-process/network.js'
+import { timingWith } from '../../../support/timing.js'
+import { VirtualTime } from '../../../support/virtual-time.js'
+
+const subjects = subjectsOf('unit')
+
+function world (timing = timingWith()) {
+  const time = new VirtualTime(1)
+  const network = new InProcessNetwork({ limits, ...time.ports('network') })
+  let lives = 0
+  const open = (id: string, isNode = true) => {
+    const ports = time.ports(id)
+    const events: string[] = []
+    const onEvent = ({ type }: { type: string }): void => void events.push(type)
+    const transport = network.connect(id)
+    /** The form of each heartbeat that it has sent, and `hello`. */
+    const sent: string[] = []
+    const state = { root: 'first', isMute: false }
+    const publish = transport.publish.bind(transport)
+    transport.publish = (subject, bytes, replyTo) => {
+      const { kind, content } = decodePart(bytes, subject, limits)
+      const value = decodeCbor(content)
+      if (Array.isArray(value)) sent.push(value[2] === 0 ? 'whole' : 'partial')
+      else sent.push(kind === 'heartbeat' ? 'plain' : kind)
+      return state.isMute || publish(subject, bytes, replyTo)
+    }
+    const messenger = new Messenger({ transport, ports, limits, onEvent })
+    const context = { limits, timing, messenger, subjects, ports, onEvent }
+    const describe = () => ({
+      weight: 1,
+      caches: {
+        prices: {
+          shards: 1,
+          groups: 1,
+          replicas: 1,
+          held: [[0, 1, state.root, '', 'ready'] as [number, number, string, string, 'ready']]
+        }
+      }
+    })
+    const membership = new Membership(
+      context,
+      isNode ? { id, incarnation: ++lives, describe } : { paceFloor: timing }
+    )
+    const rootOf = (node: string) =>
+      membership.members.get(node)?.caches['prices']?.held.get(0)?.root
+    return { membership, context, messenger, events, sent, state, rootOf }
+  }
+  /** Nodes whose next ten heartbeats are partial. */
+  const start = async <Ids extends string[]>(...ids: Ids) => {
+    const nodes = ids.map(id => open(id))
+    for (const { membership } of nodes) membership.start()
+    await time.advance(plainEveryMs(timing) + 1.5 * timing.heartbeatMs)
+    for (const { sent, events } of nodes) sent.length = events.length = 0
+    return nodes as { [At in keyof Ids]: ReturnType<typeof open> }
+  }
+  return { time, network, timing, open, start }
+}
+
+const countOf = (sent: string[], form: string): number => sent.filter(it => it === form).length
+
+test('one heartbeat in twenty is plain, and the others are partial (SPEC R35)', async t => {
+  const { time, start } = world()
+  const [a, b] = await start('a', 'b')
+  a.state.root = 'second'
+  await time.advance(20_000)
+  t.deepEqual([countOf(a.sent, 'plain'), countOf(a.sent, 'partial'), a.sent.length], [2, 38, 40])
+  t.is(b.rootOf('a'), 'second')
+})
+
+test('a hello and a new member are each given a whole heartbeat (SPEC R35)', async t => {
+  const { time, open, start } = world()
+  const [a] = await start('a')
+  const client = open('client', false)
+  client.membership.hello()
+  await time.advance(100)
+  t.deepEqual([a.sent.splice(0), client.sent, client.rootOf('a')], [['whole'], ['hello'], 'first'])
+  const b = open('b')
+  b.membership.start()
+  await time.advance(100)
+  t.deepEqual([a.sent, countOf(b.sent, 'hello'), b.rootOf('a')], [['whole'], 0, 'first'])
+})
+
+test('heartbeats that are lost within the failure timeout need no hello (SPEC R35)', async t => {
+  const { time, timing, start } = world()
+  const [a, b] = await start('a', 'b')
+  Object.assign(a.state, { root: 'second', isMute: true })
+  await time.advance(timing.failureTimeoutMs - timing.heartbeatMs)
+  a.state.isMute = false
+  await time.advance(timing.heartbeatMs)
+  t.deepEqual([b.rootOf('a'), b.events, countOf(b.sent, 'hello')], ['second', [], 0])
+  t.deepEqual([...new Set(a.sent)], ['partial'])
+})
+
+test('a listener without the base asks that node, and no other (SPEC R35)', async t => {
+  const { time, network, timing, open, start } = world()
+  const [a, b] = await start('a', 'b')
+  const client = open('client', false)
+  network.partition('b', 'client', 'one-way')
+  await time.advance(timing.heartbeatMs + answerRestMs(timing))
+  t.deepEqual([client.sent, client.rootOf('a')], [['hello'], 'first'])
+  t.deepEqual([countOf(a.sent, 'whole'), countOf(b.sent, 'whole')], [1, 0])
+})
+
+/** A client that cannot ask, and to which the next heartbeats of `a` tell too little. */
+async function withoutBase () {
+  const { time, network, timing, open, start } = world()
+  const [a] = await start('a')
+  const client = open('client', false)
+  client.membership.hello()
+  await time.advance(100)
+  client.state.isMute = true
+  client.events.length = 0
+  const heard: Array<readonly [root: string | undefined, wasAway: boolean]> = []
+  client.membership.onBeat((_, { wasAway }) => heard.push([client.rootOf('a'), wasAway]))
+  a.state.root = 'second'
+  /** A partial heartbeat that tells only what changed after one that the client has missed. */
+  const beat = (count: number): boolean =>
+    a.messenger.send(subjects.heartbeat('a'), 'hint', [1, count, count - 1, null, null, [], []])
+  time.kill('a')
+  return { time, network, timing, a, client, heard, beat }
+}
+
+test('a member whose base is missing stays, and nothing old is told as new (SPEC R35)', async t => {
+  const { time, timing, a, client, heard, beat } = await withoutBase()
+  const before = client.membership.members.get('a')
+  for (let count = 1000; count < 1020; count++) {
+    beat(count)
+    await time.advance(timing.heartbeatMs)
+  }
+  t.is(client.membership.members.get('a'), before)
+  t.deepEqual([heard, client.events], [[], []])
+  t.is(client.membership.deafMs, 19 * timing.heartbeatMs, 'that time is no absence')
+  a.membership.hello()
+  a.membership.beatNow()
+  await time.advance(10)
+  t.deepEqual(heard, [['second', true]])
+})
+
+test('a single partial heartbeat keeps no dead node for long (SPEC R35)', async t => {
+  const { time, timing, client, beat } = await withoutBase()
+  beat(1000)
+  await time.advance(timing.failureTimeoutMs + 2 * timing.heartbeatMs)
+  t.deepEqual([client.events, client.membership.hasUnread], [['member-left'], false])
+})
+
+test('a node whose hellos are lost does not join past a node that it hears (SPEC R35)', async t => {
+  const { time, open, start } = world()
+  await start('a')
+  const b = open('b')
+  b.state.isMute = true
+  await time.wait(listen(b.context, b.membership), 'the end of listening')
+  t.is(b.rootOf('a'), 'first')
+})
+
+const OLD_SIGNS: Record<string, (old: Messenger) => void> = {
+  hello: old => old.send(subjects.hello, 'hello', {}),
+  heartbeat: old =>
+    old.send(subjects.heartbeat('old'), 'heartbeat', {
+      incarnation: 99,
+      leaving: false,
+      weight: 1,
+      caches: {}
+    }),
+  request (old) {
+    const publish = old.transport.publish.bind(old.transport)
+    old.transport.publish = (subject, bytes) => publish(subject, bytes, `${old.transport.inbox}.17`)
+    old.request(subjects.requests('a'), {}, 100, { what: 'get', changes: false }).catch(() => {})
+  }
+}
+
+for (const [sign, show] of Object.entries(OLD_SIGNS)) {
+  test(`a ${sign} of an earlier release makes all heartbeats plain (SPEC R36)`, async t => {
+    const { time, network, open, start } = world()
+    const [a, b] = await start('a', 'b')
+    a.messenger.serve(subjects.requests('a'), () => 1)
+    const old = open('old', false)
+    await time.wait(old.messenger.request(subjects.requests('a'), {}, 100, {
+      what: 'get',
+      changes: false
+    }))
+    old.membership.close()
+    t.false(a.sent.includes('plain'), 'a request of this release is no sign')
+    network.partition('old', 'b')
+    show(old.messenger)
+    await time.advance(200)
+    t.deepEqual([a.sent.at(-1), b.sent.at(-1)], ['plain', 'plain'])
+    const later = open('later')
+    await time.wait(listen(later.context, later.membership), 'the end of listening')
+    later.membership.start()
+    await time.advance(20_000)
+    t.deepEqual([...new Set(later.sent)], ['hello', 'plain'])
+  })
+}
+
+test('a day after the last such sign heartbeats are compact again (SPEC R36)', async t => {
+  const { time, network, timing, open, start } = world(timingWith({ heartbeatMs: 60_000 }))
+  const nodes = await start('a', 'b')
+  network.setFaults({ delayMs: [20_000, 20_000] })
+  const old = open('old', false)
+  old.membership.close()
+  OLD_SIGNS['hello']?.(old.messenger)
+  await time.advance(intervals.oldListenerMs)
+  for (const { sent } of nodes) t.deepEqual([...new Set(sent.splice(0).slice(1))], ['plain'])
+  await time.advance(3 * timing.heartbeatMs)
+  for (const { sent } of nodes) t.true(sent.includes('partial'), sent.join())
+})
