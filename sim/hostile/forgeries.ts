@@ -10,6 +10,7 @@ import { Entry } from '../../engine/record/entry.js'
 import * as v from '../../engine/checks/schema.js'
 import { encodeUpdate } from '../../engine/log/update.js'
 import { decodePart, encodeParts } from '../../replication/messages/envelope.js'
+import { decodeBeat, encodeBeat } from '../../replication/membership/beats/compact-beat.js'
 import { DeltaBatch } from '../../replication/deltas/outbox.js'
 import { requestWithin } from '../../pubsub/requests/request-protocol.js'
 import type { SentMessage } from '../network/network.js'
@@ -73,6 +74,16 @@ export function forge (
       })
     }
     case 'hb': {
+      const compact = decodeBeat(value, limits)
+      if (compact !== undefined) {
+        // A partial one has no base under that life. A whole one would vouch for real replicas.
+        return compact.since === 0
+          ? undefined
+          : sealed(
+            random.chance(0.5) ? replaced(subject, 3, NOBODY) : subject,
+            encodeBeat({ ...compact, incarnation: life() })
+          )
+      }
       const beat = v.safeParse(
         v.looseObject({
           incarnation: v.number(),

@@ -3,6 +3,8 @@
  * foreign subject, and forged ones (forgeries.ts). A message without a valid checksum must be
  * refused; one with a valid checksum must do no harm.
  */
+import { decodePart } from '../../replication/messages/envelope.js'
+import { replyToken } from '../../replication/messages/subjects.js'
 import type { Coverage } from '../run/coverage.js'
 import { forge, kindOfSubject } from './forgeries.js'
 import type { SentMessage, SimNetwork } from '../network/network.js'
@@ -95,17 +97,25 @@ export class HostileMessages {
     const kind = random.pick(['d', 'd', 'hb', 'ack', 'ae', 'q', 'n'])
     const samples = this.#recorded.filter(({ subject }) => kindOfSubject(subject) === kind)
     if (samples.length === 0) return
-    const sample = random.pick(samples)
+    // Few heartbeats are plain, and their forgeries are the ones that are believed.
+    const plain = kind === 'hb' && random.chance(0.7)
+      ? samples.filter(({ subject, bytes }) =>
+        decodePart(bytes, subject, this.network().limits).kind === 'heartbeat'
+      )
+      : []
+    const sample = random.pick(plain.length > 0 ? plain : samples)
     const forgery = forge(random, sample, this.#lives, this.network())
     const [, cluster = '', , sender = ''] = sample.subject.split('.')
     // A forged heartbeat says that a real store holds nothing. Only its node can put that right.
     if (forgery === undefined || (kind === 'hb' && this.isDown(cluster, sender))) return
     this.#coverage.hit(`forged ${kind}`)
+    // An asker of an earlier release makes the heartbeats plain for the rest of the run (SPEC R36).
+    const replyTo = `_INBOX_nobody.${random.chance(0.05) ? 1 : replyToken(1)}`
     for (const part of forgery.parts) {
       this.network().inject(
         forgery.subject,
         part,
-        kind === 'ae' || kind === 'q' ? '_INBOX_nobody.1' : undefined
+        kind === 'ae' || kind === 'q' ? replyTo : undefined
       )
     }
   }

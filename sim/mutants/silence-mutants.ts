@@ -4,6 +4,7 @@
  * over, or ready says nothing.
  */
 import { Acks } from '../../replication/deltas/acks.js'
+import { BeatReader } from '../../replication/membership/beats/beat-reader.js'
 import type { NodeStart } from '../../replication/membership/heartbeat.js'
 import { OwnName } from '../../replication/membership/own-name.js'
 import { Strangers } from '../../replication/membership/strangers.js'
@@ -26,6 +27,17 @@ export const SILENCE_MUTANTS: readonly Mutant[] = [
       all(
         patch(Strangers.prototype, 'find', () => () => Promise.resolve('nobody')),
         patch(HeldGroups.prototype, 'waits', () => () => false)
+      )
+  },
+  {
+    name: 'beat-over-wrong-base',
+    breaks: 'a partial heartbeat is laid over the last one that was heard, however old that is',
+    seeds: 60,
+    from: 14,
+    plant: () =>
+      all(
+        patch(BeatReader.prototype, 'fits', () => () => true),
+        patch(BeatReader.prototype, 'forget', () => () => {})
       )
   },
   {

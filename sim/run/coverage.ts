@@ -42,6 +42,8 @@ export const REPAIR_PATHS = [
   'successor in memory',
   'rolled',
   'suspended',
+  'partial-heartbeat',
+  'base-missing',
   'forged d',
   'forged hb',
   'forged ack',

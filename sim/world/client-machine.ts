@@ -38,9 +38,7 @@ export class ClientMachine extends Machine {
           limits: world.limits,
           ports: process.ports,
           onEvent: event => this.onEvent(event),
-          onInside: inside => {
-            this.inside = inside
-          }
+          onInside: inside => this.lookInside(inside)
         })
         if (this.#caches.every(cache => client.caches.includes(cache))) {
           this.cacheOf = name => client.cache(name)

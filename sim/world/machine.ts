@@ -5,6 +5,7 @@
 import type { Cache } from '../../node/cache/cache.js'
 import type { MillpondEvent } from '../../node/events.js'
 import type { Inside } from '../../node/inside.js'
+import { watchBeats } from '../checkers/heard-beats.js'
 import { MachineClock, SimProcess } from './process.js'
 import type { Host, Surroundings } from './surroundings.js'
 
@@ -77,6 +78,11 @@ export abstract class Machine implements Host {
 
   /** Notes which writes are about to be lost. */
   protected beforeCrash (): void {}
+
+  protected lookInside (inside: Inside): void {
+    this.inside = inside
+    watchBeats(this.world, this.name, inside)
+  }
 
   protected onEvent (event: MillpondEvent): void {
     this.world.reported(this, event)

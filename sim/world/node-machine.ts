@@ -106,9 +106,7 @@ export class NodeMachine extends Machine {
             ? {}
             : { openStore: cache => this.disk(cache).open(process, this.#spills) },
           onEvent: event => this.onEvent(event),
-          onInside: inside => {
-            this.inside = inside
-          }
+          onInside: inside => this.lookInside(inside)
         })
         this.node = node
         this.#upWallMs = Math.max(this.#upWallMs, this.clock.wallMs())
