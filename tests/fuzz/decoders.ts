@@ -37,6 +37,7 @@ import { packDiffs, packVectors, unpackDiffs,
 import { decodeRoundAnswer, decodeRoundQuestion, encodeRoundAnswer, encodeRoundQuestion,
   type Finding } from '../../replication/sketch/round-bytes.js'
 import type { SimRandom } from '../../sim/random.js'
+import { heartbeatDecoders } from './heartbeats.js'
 import { byteMutations } from './byte-mutations.js'
 import { HOSTILE_ITEMS } from './cbor-mutations.js'
 import { foreignMutations } from './foreign-mutations.js'
@@ -106,6 +107,7 @@ const drawSymbols = (random: SimRandom, count: number): Symbols =>
 const ASKED = [[3, encodeStateVector(new Map([[7, 2], [9, 1]]))]] as const
 
 export const decoders: readonly Decoder[] = [
+  ...heartbeatDecoders,
   {
     name: 'the question of a round',
     sample: random =>

@@ -13,6 +13,7 @@ import { startNatsServer, type NatsServer } from '../support/nats-server.js'
 import { runDockerSteps } from './dockerfile.js'
 import { nodeOfVersion, OTHER_NODES } from './other-nodes.js'
 import { outputOfProgram, runProgram, startInstalledNode, usersEnv } from './programs.js'
+import { HeardForms } from './heard-forms.js'
 import { NAMES, RollingCluster, RollingLoad, untilIdentical } from './rolling.js'
 import { commandIn, installInto, packInto } from './tarball.js'
 
@@ -157,10 +158,15 @@ async function recordsAt (client: MillpondClient): Promise<Record<string, Fields
   return records
 }
 
+function baselineInstalled (): string {
+  const baseline = join(directory, 'baseline')
+  if (!existsSync(baseline)) installInto(baseline, BASELINE)
+  return baseline
+}
+
 test.serial('a rolling upgrade and its way back lose no call or write (SPEC U7)', async t => {
   t.timeout(TEST_MS)
-  const baseline = join(directory, 'baseline')
-  installInto(baseline, BASELINE)
+  const baseline = baselineInstalled()
   const cluster = new RollingCluster(t, server.url, temporaryFolder(t))
   await Promise.all(NAMES.map(name => cluster.start(name, baseline)))
   const [oldClient, newClient] = [await cluster.connect(baseline), await cluster.connect(current)]
@@ -192,4 +198,40 @@ test.serial('a rolling upgrade and its way back lose no call or write (SPEC U7)'
     )
   )
   t.deepEqual(refusals, [])
+})
+
+test.serial('nodes with compact heartbeats serve a client of the baseline (SPEC R36)', async t => {
+  t.timeout(TEST_MS)
+  const cluster = new RollingCluster(t, server.url, temporaryFolder(t))
+  const startAll = () => Promise.all(NAMES.map(name => cluster.start(name, current)))
+  const heard = await HeardForms.open(t, server.url, 'rolling')
+  await startAll()
+  await heard.inARow('partial', NAMES, 2)
+  const oldClient = await cluster.connect(baselineInstalled())
+  const load = new RollingLoad()
+  await load.during(oldClient.cache('offers'), async () => {
+    await load.someRounds()
+    await heard.inARow('plain', NAMES, 8) // longer than the failure timeout
+  })
+  // No node is left that has heard its hello: they know the client by its requests.
+  await Promise.all(NAMES.map(name => cluster.stop(name)))
+  await load.during(oldClient.cache('offers'), async () => {
+    await startAll()
+    await load.someRounds()
+    await heard.inARow('plain', NAMES, 8)
+  })
+  await untilIdentical(oldClient)
+  t.deepEqual(await recordsAt(oldClient), Object.fromEntries(load.written))
+})
+
+test.serial('a node of the baseline joins a cluster of compact heartbeats (SPEC R36)', async t => {
+  t.timeout(TEST_MS)
+  const cluster = new RollingCluster(t, server.url, temporaryFolder(t))
+  const heard = await HeardForms.open(t, server.url, 'rolling')
+  await Promise.all(['a', 'b'].map(name => cluster.start(name, current)))
+  await heard.inARow('partial', ['a', 'b'], 2)
+  await cluster.start('c', baselineInstalled())
+  await heard.inARow('plain', NAMES, 8)
+  await untilIdentical(await cluster.connect(current))
+  t.notRegex(cluster.lives.map(({ log }) => log).join('\n'), /message-refused/)
 })

@@ -1,0 +1,97 @@
+/**
+ * Compact heartbeats, whole and partial, and the bytes of their placement groups. A reader that has
+ * the base must refuse a spoiled one, or hand out a heartbeat that the plain schema takes as it is.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { decodeCbor, encodeCbor, isPlainCbor } from '../../engine/bytes/cbor.js'
+import * as v from '../../engine/checks/schema.js'
+import { limits } from '../../engine/limits.js'
+import { BeatReader } from '../../replication/membership/beats/beat-reader.js'
+import { BeatWriter, type CountedBeat } from '../../replication/membership/beats/beat-writer.js'
+import { encodeBeat } from '../../replication/membership/beats/compact-beat.js'
+import { decodeHeld, encodeHeld } from '../../replication/membership/beats/held-bytes.js'
+import { heartbeatSchema, memberOf, phaseSaid,
+  type CacheState } from '../../replication/membership/heartbeat.js'
+import { PHASES } from '../../replication/membership/phase-names.js'
+import { SimRandom } from '../../sim/random.js'
+import { demand } from './round.js'
+
+const schema = heartbeatSchema(limits)
+
+function drawHeld (random: SimRandom): CacheState['held'] {
+  const root = (): string => random.pick(['', '0123456789abcdef', 'fedcba9876543210'])
+  return [0, 5, 300].map(
+    group => [group, random.pick([0, 1, 2 ** 40]), root(), root(),
+      ...phaseSaid(random.pick(PHASES))]
+  )
+}
+
+const drawBeat = (random: SimRandom, count: number): CountedBeat => ({
+  incarnation: 7,
+  count,
+  leaving: false,
+  hears: new Uint8Array([0, random.int(0, 1)]),
+  weight: random.int(0, 1),
+  timing: { heartbeatMs: 500, failureTimeoutMs: 3000 },
+  wallMs: 1000,
+  caches: {
+    c: {
+      shards: 512,
+      groups: 512,
+      replicas: 2,
+      isStored: random.chance(0.5),
+      held: drawHeld(random)
+    }
+  }
+})
+const BASE = drawBeat(new SimRandom(1), 1)
+
+function takeBeat (value: unknown): string {
+  const reader = new BeatReader(limits)
+  reader.read('a', BASE, 0)
+  const reading = reader.read('a', value, 0)
+  if (reading.is !== 'read') return 'refused'
+  const again = v.safeParse(schema, reading.beat)
+  demand(
+    again.success &&
+      isDeepStrictEqual(memberOf('a', again.output, 0), memberOf('a', reading.beat, 0)),
+    'the schema of a heartbeat does not take what was read'
+  )
+  return 'understood'
+}
+
+export const heartbeatDecoders = [
+  {
+    name: 'a compact heartbeat',
+    sample (random: SimRandom): Uint8Array {
+      const writer = new BeatWriter()
+      writer.write(BASE, true, 0, 1)
+      const beat = writer.write(drawBeat(random, 2), random.chance(0.3), 1, 1)
+      return Uint8Array.from(encodeCbor(encodeBeat(beat)))
+    },
+    take (bytes: Uint8Array): string {
+      let value: unknown
+      try {
+        if (!isPlainCbor(bytes, limits.maxValueDepth)) return 'refused'
+        value = decodeCbor(bytes)
+      } catch {
+        return 'refused' // by the messenger
+      }
+      return takeBeat(value)
+    }
+  },
+  {
+    name: 'the placement groups of a heartbeat',
+    sample: (random: SimRandom): Uint8Array => encodeHeld(drawHeld(random)),
+    take (bytes: Uint8Array, random: SimRandom): string {
+      const outcome = takeBeat([7, 2, 1, random.pick([null, 5]), null, [], [['c', [], bytes]]])
+      if (outcome === 'refused') return outcome
+      const groups = decodeHeld(bytes, limits.maxGroups)
+      demand(
+        isDeepStrictEqual(decodeHeld(encodeHeld(groups), limits.maxGroups), groups),
+        'it reads differently once written again'
+      )
+      return outcome
+    }
+  }
+]
