@@ -95,7 +95,7 @@ export function receiveAnswer (random: SimRandom, content: Uint8Array): string {
   const { messenger, events, deliver } = open()
   const asked = messenger.request('ask', 1, 100, { what: 'question', changes: false })
   asked.catch(() => {}) // its end is checked below
-  const subject = `inbox.${replyToken(1)}`
+  const subject = `inbox.${replyToken(0)}`
   for (const bytes of random.shuffle(partsOf('reply', content, subject))) {
     deliver('inbox.*', { subject, bytes })
   }
