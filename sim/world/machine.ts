@@ -5,7 +5,7 @@
 import type { Cache } from '../../node/cache/cache.js'
 import type { MillpondEvent } from '../../node/events.js'
 import type { Inside } from '../../node/inside.js'
-import { watchBeats } from '../checkers/heard-beats.js'
+import { watchBeats } from '../run/heard-beats.js'
 import { MachineClock, SimProcess } from './process.js'
 import type { Host, Surroundings } from './surroundings.js'
 
