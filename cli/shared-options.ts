@@ -2,7 +2,8 @@
 import { Option, type Command } from 'commander'
 import { IF_FORGOTTEN } from '../node/cache/dating.js'
 import type { LogLevel } from '../node/observe/logger.js'
-import { format, logLevel, milliseconds, names, wholeNumber, positiveNumber, zoneName } from './flags.js'
+import { format, logLevel, milliseconds, names, wholeNumber, positiveNumber,
+  zoneName } from './flags.js'
 import { limits } from '../engine/limits.js'
 import { intervals } from '../engine/timing.js'
 import { clusterFlagsOf, observationOf, ofClient } from './settings/command-settings.js'
@@ -20,7 +21,11 @@ export function withConnection (command: Command): Command {
       'of this process, as its permissions have it; of a node unique, and kept over restarts ' +
         '(default: a random one)'
     )
-    .option('--zone <zone>', 'of this process: replicas are spread over zones, near ones are asked', zoneName)
+    .option(
+      '--zone <zone>',
+      'of this process: replicas are spread over zones, near ones are asked',
+      zoneName
+    )
     .option('--host <host>', 'its machine, likewise within the zone; no address')
     .option('--nats-user <user>', 'login, with a password')
     .option('--nats-pass <password>', 'other users can see it: better MILLPOND_NATS_PASS')

@@ -32,7 +32,8 @@ export const NODE_FIELDS = {
   weight: 6,
   timing: 7,
   shelved: 8,
-  plainMs: 9
+  plainMs: 9,
+  placesByHost: 10
 } as const satisfies Record<Exclude<keyof Heartbeat, InEveryBeat | 'caches'>, number>
 
 export const CACHE_FIELDS = {
