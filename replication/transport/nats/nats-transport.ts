@@ -15,7 +15,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { connect, DebugEvents, ErrorCode, Events, headers, NatsError, nkeyAuthenticator,
-  type ConnectionOptions, type Msg, type NatsConnection, type PublishOptions } from 'nats'
+  type ConnectionOptions, type NatsConnection, type PublishOptions } from 'nats'
 import { NodeTransport } from 'nats/lib/src/node_transport.js'
 import { ClosedError, ConnectionError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
@@ -25,6 +25,7 @@ import { patchClient } from './client-patches.js'
 import { assertCredentials, type NatsCredentials } from './credentials.js'
 import { Dials } from './dials.js'
 import { Flushes } from './flushes.js'
+import { incoming } from './incoming.js'
 import { checkNatsOptions, clientOptions, messageRoom, serverList,
   type NatsOptions } from './nats-options.js'
 import { RefusedSubscriptions } from './refused-subscriptions.js'
@@ -38,8 +39,6 @@ const INBOX_BYTES = 6
 
 /** The command and the separators around subject, reply subject and size. */
 const COMMAND_BYTES = 32
-/** The subjects before a message that came alone. */
-const SPARE_BYTES = 256
 /** Worth a system call: the receiver can begin while the next message is made. */
 const LARGE_BYTES = 16_384
 /** Room for a `traceparent`: the server counts headers against its `max_payload`. */
@@ -97,19 +96,6 @@ export function assertDiallable (nats?: NatsCredentials & Pick<NatsOptions, 'ser
 const LOGIN_ERRORS: readonly string[] = [ErrorCode.AuthorizationViolation,
   ErrorCode.BadAuthentication, ErrorCode.AuthenticationExpired, ErrorCode.AuthenticationTimeout,
   ErrorCode.AccountExpired]
-
-function incoming ({ subject, reply, data, headers: head }: Msg): IncomingMessage {
-  if (data.length === 0 && head?.code === 503) {
-    return { subject, bytes: new Uint8Array(0), noResponders: true }
-  }
-  // The client uses no buffer twice. But a view that is kept would keep all that came with it.
-  const { buffer, byteOffset, length } = data
-  const bytes = buffer.byteLength <= length * 2 + SPARE_BYTES
-    ? new Uint8Array(buffer, byteOffset, length)
-    : new Uint8Array(data)
-  const message = reply ? { subject, bytes, replyTo: reply } : { subject, bytes }
-  return head?.has('traceparent') ? { ...message, traceparent: head.get('traceparent') } : message
-}
 
 /** The part of the NATS client that it does not export. */
 interface ClientProtocol {
