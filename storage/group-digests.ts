@@ -71,6 +71,15 @@ export class GroupDigests {
     return root
   }
 
+  /** Computes both roots of the groups of these shards, a group in each step. They are kept. */
+  *rooting (shards: readonly number[]): Generator<null, void, undefined> {
+    for (const group of new Set(shards.map(shard => this.#options.topology.groupOf(shard)))) {
+      this.root(group)
+      this.cursorRoot(group)
+      yield null
+    }
+  }
+
   /** The sketch of a group, up to date until its next change. */
   sketch (group: number): GroupSketch {
     const { topology, ofShard, ofCursors } = this.#options

@@ -134,11 +134,7 @@ export class ShardSet extends ShardTable {
       }
       yield shard
     }
-    for (const group of new Set(loaded.map(shard => this.topology.groupOf(shard)))) {
-      this.digests.root(group) // both are kept, as the digests are
-      this.digests.cursorRoot(group)
-      yield null
-    }
+    yield* this.digests.rooting(loaded)
     for (const shard of loaded) {
       this.folds.grown(shard, 0) // the last life may have ended before its fold
       if (this.at(shard).state !== 'absent') this.listener.onChange(shard)
