@@ -1,5 +1,5 @@
 /**
- * What it costs to find and to mend k differing shards of 30,000, beside the information bound:
+ * The cost of finding and mending k differing shards of 30,000, beside the information bound:
  *
  *   B = log2 C(shards, k) bits + the entries, each as CBOR of its key, version and fields
  *
