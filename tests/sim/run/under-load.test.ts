@@ -4,6 +4,7 @@
  */
 import test, { type ExecutionContext } from 'ava'
 import { GapBuffer } from '../../../replication/deltas/gap-buffer.js'
+import { SketchTrips } from '../../../replication/rounds/sketch-trips.js'
 import { Links } from '../../../sim/network/links.js'
 import { patch } from '../../../sim/patch.js'
 import { CACHE, CLUSTER, planFor } from '../../../sim/plan/scenario.js'
@@ -12,6 +13,8 @@ import { World } from '../../../sim/world/world.js'
 
 /** There and back takes longer than a sender keeps its batches. */
 const DISTANCE_MS = 180
+/** A diff comes in parts, or is merged in steps. The deltas that were sent after it overtake it. */
+const OVERTAKEN_MS = 30
 
 const STORY = planFor({
   ms: 4000,
@@ -27,6 +30,22 @@ const STORY = planFor({
 /** @returns the phase of the one placement group on each node, as the writes end */
 async function phasesUnderLoad (t: ExecutionContext): Promise<unknown> {
   let phases: unknown
+  let sleep: (ms: number) => Promise<void>
+  t.teardown(patch(World.prototype, 'wentUp', original =>
+    function (this: World, host) {
+      sleep = ms => new Promise(resolve => this.scheduler.after(ms, 'a diff is merged', resolve))
+      original.call(this, host)
+    }))
+  t.teardown(
+    patch(SketchTrips.prototype, 'diffs', original =>
+      async function (this: SketchTrips, peer, asked) {
+        const answer = await original.call(this, peer, asked)
+        if (phases === undefined) {
+          await sleep(OVERTAKEN_MS)
+        }
+        return answer
+      })
+  )
   t.teardown(
     patch(Links.prototype, 'arrivalMs', original =>
       function (this: Links, from, to, nowMs) {
