@@ -82,9 +82,9 @@ function Repairs ({ all }) {
       it.name,
       it.cache,
       new Date(it.atMs).toLocaleString(),
-      html`${count(it.shards)} <small>${it.examples.join(', ')}${
+      html`${count(it.shards)} <small>(no. ${it.examples.join(', ')}${
         it.shards > it.examples.length ? ', …' : ''
-      }</small>`,
+      })</small>`,
       it.peer,
       CAUSES[it.cause] ?? it.cause
     ])

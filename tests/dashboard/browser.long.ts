@@ -254,3 +254,23 @@ test.serial('a lost peer and a lost node are never shown as well (SPEC W7)', asy
   t.is(await page.getByText('All is well').count(), 0)
   t.deepEqual(faults, [])
 })
+
+test.serial('a repair is on the page and in the metrics, with its cause (SPEC R34)', async t => {
+  const caches = { c: { shards: 4, groups: 1, replicas: 2 } }
+  const { url, open, network, cache, server } = await served(t, {}, { caches })
+  await cache.put('first', { n: 0 })
+  const writer = await open('b')
+  network.disconnect('a')
+  await waitFor(() => writer.status().members.length === 1, 'b to be alone')
+  await writer.cache('c').put('k', { n: 1 })
+  network.reconnect('a')
+  const { page, faults } = await opened(t, `${url}#activity`)
+  await page.getByRole('group', { name: 'Table of repairs' })
+    .getByRole('row', { name: /^b c .* a the node joined, restarted or found damage$/ }).waitFor()
+  await page.getByRole('group', { name: 'Table of rounds' })
+    .getByRole('row', { name: /^a c [1-9]/ }).waitFor()
+  const text = await (await fetch(server.url)).text()
+  t.regex(text, /^millpond_repair_rounds_total\{cache="c"\} [1-9]/m)
+  t.regex(text, /^millpond_repair_bytes_total\{cache="c",part="sketches"\} [1-9]/m)
+  t.deepEqual(faults, [])
+})
