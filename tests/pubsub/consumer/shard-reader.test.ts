@@ -32,7 +32,12 @@ function reading (
   const asked: string[] = []
   const left = typeof answers === 'function' ? [] : [...answers]
   const topology = new Topology(SHAPE)
-  const router = { cache: 'prices', topology, holders: () => ['a', 'b'] } as unknown as Router
+  const router = {
+    cache: 'prices',
+    topology,
+    holders: () => ['a', 'b'],
+    isNearer: () => false
+  } as unknown as Router
   const requests = {
     begin: () => undefined,
     ask: (holder: string, _: string, poll: { shards: ReadonlyArray<readonly [number]> }) => {

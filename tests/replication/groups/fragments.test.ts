@@ -8,6 +8,7 @@ function isFragmentAfter (...events: ReadonlyArray<GroupEvent | 'fetched'>): boo
   const context = {
     cache: 'prices',
     shape: { shards: 1, groups: 1, replicas: 1 },
+    self: {},
     membership: { selfChanged () {} },
     onEvent () {}
   }

@@ -1,7 +1,7 @@
 /** `millpond status` on the zones and hosts of a cache. */
 import test from 'ava'
-import { describeStatus } from '../../cli/commands/status.js'
-import { startZones } from '../node/zones/zoned-cluster.js'
+import { describeStatus } from '../../../cli/commands/status.js'
+import { startZones } from '../../node/zones/zoned-cluster.js'
 
 test('status counts zones and hosts, and warns where all share one (SPEC R40)', async t => {
   const cluster = await startZones(t, ['a1', 'a1x', 'a2'], {})
