@@ -17,7 +17,7 @@ import type { LeftFor } from './membership/members.js'
 import type { Place } from './membership/placement.js'
 import type { Messenger } from './messages/messenger.js'
 import type { Subjects } from './messages/subjects.js'
-import type { RepairRates } from './peers/repair-rates.js'
+import type { RepairRates } from './peers/rates/repair-rates.js'
 import type { Tracing } from './tracing/tracing.js'
 
 /** The things that all parts of a node or client share: built once when it is opened. */

@@ -10,7 +10,7 @@ import type { NodeLife } from '../membership/heartbeat.js'
 import { answerSizesOf, type AnswerSizes } from './answer-size.js'
 import { BYTES_OF, type SizedOp } from './answer-bytes.js'
 import { PeerAnswers, type PeerAnswer, type PeerOp, type PeerQuestion } from './peer-protocol.js'
-import { RatedQuestions } from './rated-questions.js'
+import { RatedQuestions } from './rates/rated-questions.js'
 
 /** A question without its operation, the cache, and the life that is asked. */
 type QuestionBody<Op extends PeerOp> = Omit<

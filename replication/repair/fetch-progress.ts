@@ -1,6 +1,6 @@
 /** How far the fetches of a cache are, for its status: one that takes minutes is seen to move. */
 import type { PeerClient } from '../peers/peer-client.js'
-import type { RateFigures } from '../peers/rated-questions.js'
+import type { RateFigures } from '../peers/rates/rated-questions.js'
 import type { TransferProgress, Transfers } from './transfers.js'
 
 /** A fetch keeps it up to date. */

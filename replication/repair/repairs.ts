@@ -27,7 +27,7 @@ import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
 import type { PeerAnswer } from '../peers/peer-protocol.js'
 import type { PeerWork, RepairTurns } from '../peers/repair-turns.js'
 import type { RepairRest } from './repair-rest.js'
-import { Urgency, type UrgencyParts } from '../peers/urgency.js'
+import { Urgency, type UrgencyParts } from '../peers/rates/urgency.js'
 
 /** Groups of one peer that wait for their repair. */
 interface RepairWork extends PeerWork {

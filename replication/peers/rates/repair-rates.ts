@@ -15,10 +15,10 @@
  *                an account that rests saves nothing up
  *                at most limits.maxRepairWaiters questions wait, and a timer runs only for them
  */
-import { BusyError } from '../../engine/errors.js'
-import type { Limits } from '../../engine/limits.js'
-import type { Ports, Timer } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
+import { BusyError } from '../../../engine/errors.js'
+import type { Limits } from '../../../engine/limits.js'
+import type { Ports, Timer } from '../../../engine/ports.js'
+import { intervals } from '../../../engine/timing.js'
 
 export interface RepairRateSettings {
   readonly peerBytesPerSecond?: number | undefined

@@ -8,12 +8,12 @@
  * They give way for the whole cache. The fetch that is needed may stand behind any other one, and
  * may go to another peer than the one that waits.
  */
-import { intervals } from '../../engine/timing.js'
-import type { CacheContext } from '../contexts.js'
-import type { Inbox } from '../deltas/inbox.js'
-import { CachePeers } from '../groups/cache-peers.js'
-import type { HeldGroups } from '../groups/held-groups.js'
-import type { NodeLife } from '../membership/heartbeat.js'
+import { intervals } from '../../../engine/timing.js'
+import type { CacheContext } from '../../contexts.js'
+import type { Inbox } from '../../deltas/inbox.js'
+import { CachePeers } from '../../groups/cache-peers.js'
+import type { HeldGroups } from '../../groups/held-groups.js'
+import type { NodeLife } from '../../membership/heartbeat.js'
 
 /** One reminder may get lost. */
 const REMINDERS = 2

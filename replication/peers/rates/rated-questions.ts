@@ -2,12 +2,12 @@
  * The questions of one cache under the limits of its node (repair-rates.ts): which of them wait,
  * and what is counted. An answer counts with all its bytes as CBOR, whatever its operation.
  */
-import { encodeCbor } from '../../engine/bytes/cbor.js'
-import { TimeoutError, UnavailableError } from '../../engine/errors.js'
-import { intervals } from '../../engine/timing.js'
-import type { CacheContext } from '../contexts.js'
-import type { NodeLife } from '../membership/heartbeat.js'
-import type { PeerOp } from './peer-protocol.js'
+import { encodeCbor } from '../../../engine/bytes/cbor.js'
+import { TimeoutError, UnavailableError } from '../../../engine/errors.js'
+import { intervals } from '../../../engine/timing.js'
+import type { CacheContext } from '../../contexts.js'
+import type { NodeLife } from '../../membership/heartbeat.js'
+import type { PeerOp } from '../peer-protocol.js'
 import type { RatedPeer, RepairRates } from './repair-rates.js'
 
 /**

@@ -1,9 +1,9 @@
 /** The accounts of peers and zones, and whose turn it is. All times are virtual. */
 import test from 'ava'
-import { limits } from '../../../engine/limits.js'
+import { limits } from '../../../../engine/limits.js'
 import { RepairRates, repairRatesOf, type RatedPeer, type RatedQuestion,
-  type RepairRateSettings } from '../../../replication/peers/repair-rates.js'
-import { VirtualTime } from '../../support/virtual-time.js'
+  type RepairRateSettings } from '../../../../replication/peers/rates/repair-rates.js'
+import { VirtualTime } from '../../../support/virtual-time.js'
 
 const RATE = 100_000
 const SECONDS = 20
