@@ -37,14 +37,18 @@ async function phasesUnderLoad (t: ExecutionContext): Promise<unknown> {
       original.call(this, host)
     }))
   t.teardown(
-    patch(SketchTrips.prototype, 'diffs', original =>
-      async function (this: SketchTrips, peer, asked) {
-        const answer = await original.call(this, peer, asked)
-        if (phases === undefined) {
-          await sleep(OVERTAKEN_MS)
+    patch(
+      SketchTrips.prototype,
+      'diffs',
+      original =>
+        async function (this: SketchTrips, peer, asked) {
+          const answer = await original.call(this, peer, asked)
+          if (phases === undefined) {
+            await sleep(OVERTAKEN_MS)
+          }
+          return answer
         }
-        return answer
-      })
+    )
   )
   t.teardown(
     patch(Links.prototype, 'arrivalMs', original =>
