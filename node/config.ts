@@ -174,7 +174,7 @@ export const nodeConfig = (limits: Limits) =>
     repair: v.optional(v.strictObject({
       /** From each peer. */
       peerBytesPerSecond: v.optional(wholeNumber(limits.minAnswerBytes, Number.MAX_SAFE_INTEGER)),
-      /** From all peers of one other zone together. A node without a zone is a zone of its own. */
+      /** From all peers of one other zone together. A host without a zone is a zone of its own. */
       zoneBytesPerSecond: v.optional(wholeNumber(limits.minAnswerBytes, Number.MAX_SAFE_INTEGER))
     })),
     /** Intervals, all with a default (engine/timing.ts). */

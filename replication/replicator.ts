@@ -228,7 +228,8 @@ export class Replicator {
       salvages: shard => this.salvage.salvages(shard),
       scrub: question => this.upkeep.scrub.answer(question),
       written: () => watch.written(),
-      fetch: (peer, group) => repairs.differing(peer, group, true)
+      fetch: (peer, group) => repairs.differing(peer, group, true),
+      isFetching: peer => exchange.progress.isAtWorkWith(peer)
     })
     const { writes } = this
     this.upkeep = new Upkeep(context, { ...stores, held, peers, roster, coverage, writes, client })

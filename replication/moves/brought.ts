@@ -13,7 +13,8 @@
  * Holders that are not proven fetch from each other, and nobody is asked.
  *
  * A holder may be unable to take it. Where it answers, and has taken nothing more of any group for
- * `broughtPatienceMs`, the groups wait no longer, and that is told.
+ * `broughtPatienceMs`, the groups wait no longer, and that is told. The time does not count in
+ * which it is fetching: over a slow link, or under a limit of repair, one shard takes minutes.
  */
 import { encodeStateVector, type StateVector } from '../../engine/base/state-vector.js'
 import { broughtPatienceMs } from '../../engine/timing.js'
@@ -35,6 +36,13 @@ interface BroughtGroup {
   idleMs: number
   /** ... and when it answered last, on the monotonic clock. */
   answeredMs: number
+}
+
+interface HolderProgress {
+  /** Something of any group, since it was asked last: it gets to the others then. */
+  hasTaken: boolean
+  /** This only stops the clock: a holder fetches again and again what it has to refuse. */
+  isFetching: boolean
 }
 
 export class Brought {
@@ -87,8 +95,8 @@ export class Brought {
     await this.#leaveOutEqual(asked, anew)
     const waiting = brought.filter(({ lacking }) => lacking.size > 0)
     if (waiting.length > 0) {
-      const hasTaken = await this.#offer(asked, waiting)
-      for (const group of waiting) this.#count(group, hasTaken)
+      const progress = await this.#offer(asked, waiting)
+      for (const group of waiting) this.#count(group, progress)
       this.#giveUp(holder, groups)
     }
     return groups.filter(group => !this.#waits(group))
@@ -110,36 +118,38 @@ export class Brought {
     }
   }
 
-  /** @returns whether the holder has taken something since it was asked last */
-  async #offer (holder: NodeLife, brought: readonly BroughtGroup[]): Promise<boolean> {
+  async #offer (holder: NodeLife, brought: readonly BroughtGroup[]): Promise<HolderProgress> {
     const { limits, self } = this.#context
     const offered = brought.flatMap(({ lacking }) =>
       [...lacking].map(([shard, known]) =>
         [lacking, shard, encodeStateVector(known(shard))] as const
       )
     )
-    let hasTaken = false
+    const progress: HolderProgress = { hasTaken: false, isFetching: false }
+    let isFirst = true
     for (const page of questionsOf(offered, limits)) {
       const answer = await this.#client.ask(holder, 'takes', {
         from: self.id,
         shards: page.map(([, shard, known]) => [shard, known])
       })
+      // A later answer would tell of the fetch that the first question has set off.
+      if (isFirst) progress.isFetching = answer.isFetching === true
+      isFirst = false
       const lacks = new Set(answer.lacking)
       for (const [lacking, shard] of page) {
         if (lacks.has(shard)) continue
         lacking.delete(shard)
-        hasTaken = true
+        progress.hasTaken = true
       }
     }
-    return hasTaken
+    return progress
   }
 
-  /** @param hasTaken whether the holder took something of any group: it gets to the others then */
-  #count (group: BroughtGroup, hasTaken: boolean): void {
+  #count (group: BroughtGroup, { hasTaken, isFetching }: HolderProgress): void {
     const { ports: { clock }, membership: { pace } } = this.#context
     const nowMs = clock.monotonicMs()
     // Between two answers it may have been out of reach for long, and could take nothing.
-    const sinceMs = Math.min(nowMs - group.answeredMs, pace.failureTimeoutMs)
+    const sinceMs = isFetching ? 0 : Math.min(nowMs - group.answeredMs, pace.failureTimeoutMs)
     group.idleMs = hasTaken ? 0 : group.idleMs + sinceMs
     group.answeredMs = nowMs
   }

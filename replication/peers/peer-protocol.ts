@@ -199,7 +199,8 @@ export const PeerAnswers = {
   ...ScrubAnswers,
   salvages: v.boolean(),
   covers: v.object({ lacking: v.array(shard) }),
-  takes: v.object({ lacking: v.array(shard) }),
+  /** `isFetching`: as FetchProgress.isAtWorkWith the asker. Earlier releases do not say. */
+  takes: v.object({ lacking: v.array(shard), isFetching: v.optional(v.boolean()) }),
   cursors: ShardCursors,
   /** As roster-text.ts writes it. */
   roster: v.string(),

@@ -41,6 +41,8 @@ export interface PeerServerParts {
   readonly scrub: (question: ScrubQuestion) => Promise<PeerAnswer<ScrubQuestion['op']>>
   /** Fetches what a peer has of a placement group and is lacking here. */
   readonly fetch: (peer: string, group: number) => void
+  /** As FetchProgress.isAtWorkWith. */
+  readonly isFetching: (peer: string) => boolean
 }
 
 export class PeerServer {
@@ -96,7 +98,7 @@ export class PeerServer {
           () => this.#lacking(question)
         )
       case 'takes':
-        return { lacking: this.#takes(question) }
+        return { lacking: this.#takes(question), isFetching: this.#parts.isFetching(question.from) }
       case 'vectors':
         return question.shards.map(shard => [shard, encodeStateVector(shards.known(shard))])
       case 'sums':

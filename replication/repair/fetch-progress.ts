@@ -38,6 +38,12 @@ export class FetchProgress {
     }
   }
 
+  /** Whether a fetch from the peer goes on that may finish no shard for minutes. */
+  isAtWorkWith (peer: string): boolean {
+    return this.#client.rated?.hasWaiting(peer) === true ||
+      this.#transfers.progress.some(({ node }) => node === peer)
+  }
+
   get figures (): FetchFigures {
     return {
       ...this.#client.rated && { repairLimits: { ...this.#client.rated.figures } },

@@ -7,6 +7,7 @@ import { TimeoutError, UnavailableError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
 import type { CacheContext } from '../../contexts.js'
 import type { NodeLife } from '../../membership/heartbeat.js'
+import { zoneOf } from '../../places/nearness.js'
 import type { PeerOp } from '../peer-protocol.js'
 import type { RatedPeer, RepairRates } from './repair-rates.js'
 
@@ -52,6 +53,11 @@ export class RatedQuestions {
     return this.#rates.bytesPerSecond(this.#placed(peer)) * intervals.promptDiffMs / 1000
   }
 
+  /** Whether a question of any cache to this peer waits for the limits. */
+  hasWaiting (peer: string): boolean {
+    return this.#rates.hasWaiting(peer)
+  }
+
   /**
    * Sends a question when it has its turn.
    * @param bytes that its answer is asked to have at most; 0 where that cannot be asked
@@ -90,11 +96,11 @@ export class RatedQuestions {
     return answer
   }
 
-  /** A node without a zone is a zone of its own, as in placement. */
+  /** Zones are those of placement (SPEC R40). */
   #placed ({ id }: NodeLife): RatedPeer {
     const { membership, self } = this.#context
-    const zone = membership.members.get(id)?.zone ?? `node ${id}`
-    return { id, otherZone: zone === self.zone ? undefined : zone }
+    const zone = zoneOf(membership.members.get(id) ?? { id })
+    return { id, otherZone: zone === zoneOf(self) ? undefined : zone }
   }
 
   close (): void {

@@ -95,6 +95,10 @@ export class RepairRates {
     return Math.min(...this.#accountsOf(peer).map(([, rate]) => rate))
   }
 
+  hasWaiting (peer: string): boolean {
+    return this.#waiting.has(peer)
+  }
+
   /** Resolves when the question may be sent, or is wanted no longer. @throws BusyError */
   async turn (question: RatedQuestion): Promise<RatedTurn> {
     if (this.#waiters >= this.#context.limits.maxRepairWaiters) {

@@ -30,12 +30,14 @@ function bringing () {
     membership: { pace: PACE, members },
     onEvent: (event: ReplicationEvent) => events.push(event)
   } as unknown as CacheContext
+  const holder = { isFetching: false }
   const server = new PeerServer(context, {
     shards: {
       hasSeen: (shard: number, all: StateVector) => covers(theirs.get(shard) ?? new Map(), all)
     },
     held: { has: () => true },
     named: { add: () => {} },
+    isFetching: () => holder.isFetching,
     fetch: (peer: string, group: number) => fetched.push(`${group} of ${peer}`)
   } as unknown as PeerServerParts)
   let isAway = false
@@ -59,6 +61,7 @@ function bringing () {
   return {
     time,
     theirs,
+    holder,
     events,
     fetched,
     members,
@@ -123,4 +126,15 @@ test('another holder is asked for all of it again (SPEC R25)', async t => {
   t.regex(brought.lack(0) ?? '', /a waits until c has/)
   members.delete('c')
   t.is(brought.lack(0), undefined, 'c has left, and another one is asked next')
+})
+
+test('a holder that fetches stops the clock, and does not set it back (SPEC R25)', async t => {
+  const { holder, events, brought, askFor } = bringing()
+  const patienceMs = broughtPatienceMs(PACE)
+  brought.add(0, () => new Map([[7, 5]]))
+  t.deepEqual(await askFor(patienceMs * 0.75), [])
+  holder.isFetching = true
+  t.deepEqual([await askFor(patienceMs * 3), events], [[], []])
+  holder.isFetching = false
+  t.deepEqual(await askFor(patienceMs / 2), [0])
 })

@@ -76,6 +76,32 @@ for (const [zone, least, most] of [['east', 19, 23], ['west', 0, 2]] as const) {
   })
 }
 
+for (const [host, least, most] of [['other', 19, 23], ['same', 0, 2]] as const) {
+  test(`a host without a zone is one zone, to a node on the ${host} host (SPEC R42)`, async t => {
+    const cluster = new Cluster(t, { replicas: 3 })
+    await Promise.all(['a', 'b'].map(name => cluster.startNode(name, { host: 'same' })))
+    await cluster.untilSettled()
+    await fill(cluster, 20)
+    const { untilReady } = await join(cluster, { host, repair: { zoneBytesPerSecond: RATE } })
+    const took = await untilReady()
+    t.true(took >= least && took <= most, `${took} s`)
+  })
+}
+
+for (const narrow of ['limit', 'link'] as const) {
+  test(`a holder that is slow by its ${narrow} is waited for to the end (SPEC R25)`, async t => {
+    const cluster = await startCluster(t, ['new'], { shards: 1, groups: 1 })
+    await fill(cluster, 30, 'k', 'new')
+    await cluster.close('new')
+    if (narrow === 'link') cluster.slowLinks.set('a', slowLink(RATE))
+    await cluster.startNode('a', narrow === 'limit' ? PER_PEER : {})
+    await cluster.untilSettled()
+    await (await join(cluster)).untilReady()
+    t.is(cluster.node('a').status().caches[CACHE]?.records, 1200)
+    t.deepEqual(cluster.eventsOf('repair-failed'), [])
+  })
+}
+
 test('a shard that takes long under the limit keeps no other group waiting (SPEC R42)', async t => {
   const cluster = await startCluster(t, ['a'], { shards: 64, groups: 16 })
   await fill(cluster, 15, '{large}')
