@@ -11,7 +11,7 @@
  * An answer is about limits.maxItemsPerRequest differences at most, or one placement group. It
  * leaves the other groups to the next round.
  */
-import { encodeStateVector } from '../../engine/base/state-vector.js'
+import { covers, decodeStateVector, encodeStateVector } from '../../engine/base/state-vector.js'
 import { kindOfItem, shardOfItem, VALUE_BYTES,
   type GroupSketch } from '../../engine/sketch/group-sketch.js'
 import { onlyItemOf } from '../../engine/sketch/peeling.js'
@@ -120,7 +120,7 @@ async function onlyDiff (
   const item = onlyItemOf(difference, 0, isItemOf(context, groups))
   if (item === null || kindOfItem(item) !== 'entries') return null
   const shard = shardOfItem(item)
-  const known = parts.shards.known(shard)
+  const known = new Map(parts.shards.known(shard))
   if (known.size === 0) return null
   const [low, high] = valueOfItem(item, parts.shards.digest(shard))
   const theirs = [minus(low, difference[0] as number),
@@ -130,6 +130,8 @@ async function onlyDiff (
   const limits = { ...context.limits, maxDiffReplyBytes: context.limits.minAnswerBytes }
   const asked = [[shard, encodeStateVector(since)]] as const
   const { diffs: [diff] } = await answerDiffs(context, parts, asked, limits)
-  const isPlain = diff?.floor === null && diff.retired.length === 0
-  return isPlain ? { kind: 'one', shard, update: diff.update } : null
+  if (diff?.floor !== null || diff.retired.length > 0) return null
+  // The read of a cold shard may have found damage. The facts of before vouch for all that it had.
+  const isWhole = covers(decodeStateVector(diff.known, limits), known)
+  return isWhole ? { kind: 'one', shard, update: diff.update } : null
 }
