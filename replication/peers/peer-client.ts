@@ -56,6 +56,11 @@ export class PeerClient {
     return this.#fetchedBytes
   }
 
+  /** Of a diff that came in the answer to a round. */
+  countFetched (bytes: number): void {
+    this.#fetchedBytes += bytes
+  }
+
   /** How many bytes of these the peer would be asked for now. */
   roomAt (peer: NodeLife): number {
     return Math.min(this.#sizes.next(peer.id), this.rated?.answerBytes(peer) ?? Infinity)

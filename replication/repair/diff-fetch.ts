@@ -5,7 +5,7 @@
  */
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { asError } from '../../engine/base/thrown.js'
-import { TimeoutError } from '../../engine/errors.js'
+import { EnvelopeError, TimeoutError } from '../../engine/errors.js'
 import { headLengthOf } from '../../engine/log/update-heads.js'
 import type { Steps } from '../../engine/steps.js'
 import type { ShardSet } from '../../storage/shard-set.js'
@@ -17,6 +17,7 @@ import type { NodeLife } from '../membership/heartbeat.js'
 import { asManyAsFit, questionsOf } from '../messages/shard-lists.js'
 import { BYTES_OF } from '../peers/answer-bytes.js'
 import type { NamedShards } from '../peers/named-shards.js'
+import type { AskedVectors } from '../peers/packed-diffs.js'
 import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
 import type { PeerAnswer, ShardBlocks } from '../peers/peer-protocol.js'
 import type { Trips } from '../rounds/comparison.js'
@@ -42,12 +43,21 @@ export interface DiffFetchParts {
   readonly persister: Pick<Persister, 'unstoredBytes' | 'synced'>
 }
 
+/** A fetch keeps them up to date, so they are known also where it fails. */
+export interface FetchGains {
+  /** The shards that were given something new. */
+  readonly merged: number[]
+  /** Of the entries that were new. */
+  entryBytes: number
+}
+
 interface DiffOrder {
   readonly peer: NodeLife
   readonly wanted: readonly number[]
   /** The answer to the first question, where it came with the round. */
   readonly came: PeerAnswer<'diffs'> | undefined
   readonly left: ShardsLeft
+  readonly gains: FetchGains
   /** As Exchange.exchange has it. */
   readonly putOff: Set<number> | undefined
 }
@@ -57,11 +67,7 @@ const PAGE_GROWTH = 4
 const LEAST_PAGE_SHARDS = 64
 
 interface Fetched {
-  /** The shards that were given something new. */
-  readonly merged: number[]
   readonly bytes: number
-  /** Of the entries that were new. */
-  readonly entryBytes: number
   readonly failed: Set<number>
   readonly refused: Set<number>
   /** Groups that were left out, in whole or in part: they went back to their owners. */
@@ -84,6 +90,23 @@ export function hasNothingOf (
   return those.every(shard => shards.stateVector(shard).size === 0)
 }
 
+/**
+ * Another shard would be opened and stored, also one that the cache does not have. Another rest
+ * would be asked for without end.
+ * @throws EnvelopeError where the answer names a shard that was not asked for, or a rest twice
+ */
+function assertAsked (
+  peer: NodeLife,
+  page: AskedVectors,
+  { diffs, rest, tooLarge }: PeerAnswer<'diffs'>
+): void {
+  const asked = new Set(page.map(([shard]) => shard))
+  const named = [...diffs.map(({ shard }) => shard), ...tooLarge.map(([shard]) => shard)]
+  const other = named.find(shard => !asked.has(shard)) ?? rest.find(shard => !asked.delete(shard))
+  if (other === undefined) return
+  throw new EnvelopeError('shape', `the answer of ${peer.id} names shard ${other} unasked`)
+}
+
 export class DiffFetch {
   readonly #context: CacheContext
   readonly #parts: DiffFetchParts
@@ -101,7 +124,7 @@ export class DiffFetch {
    * @returns also the groups where one was not merged, or which the peer has given up; in those of
    *   `refused` it was refused, now or a short while ago
    */
-  async fetch ({ peer, wanted, came, left, putOff }: DiffOrder): Promise<Fetched> {
+  async fetch ({ peer, wanted, came, left, gains, putOff }: DiffOrder): Promise<Fetched> {
     const { client, trips, tally, shards, held, rest, transfers, persister } = this.#parts
     const { topology, limits } = this.#context
     const failed = new Set<number>()
@@ -121,8 +144,7 @@ export class DiffFetch {
       return !givenBack.has(group)
     }
     const { sources } = this.#parts
-    const merged: number[] = []
-    let [bytes, entryBytes, blockBytes, pageShards] = [0, 0, 0, Infinity]
+    let [bytes, blockBytes, pageShards] = [0, 0, Infinity]
     const isClosed = (): boolean => this.#closed
     const unmerged = new Set<number>()
     const merge = function* (diff: FetchedDiff): Steps {
@@ -135,8 +157,10 @@ export class DiffFetch {
       if (outcome !== 'below' && !isClosed()) yield* retireAsSender(shards, diff)
       if (outcome === 'merged') {
         const { shard, update } = diff
-        merged.push(shard)
-        entryBytes += Array.isArray(update) ? blockBytes : update.length - headLengthOf(update)
+        gains.merged.push(shard)
+        gains.entryBytes += Array.isArray(update)
+          ? blockBytes
+          : update.length - headLengthOf(update)
       } else if (outcome === 'below') below.push(diff.shard)
       else if (outcome === 'refused') {
         rest.refused(peer.id, diff.shard)
@@ -150,6 +174,7 @@ export class DiffFetch {
       const { diffs, rest: unsent, ...now } = answered === undefined && came !== undefined
         ? came
         : await trips.diffs(peer, page)
+      assertAsked(peer, page, { diffs, rest: unsent, ...now })
       answered = page
       for (const group of now.gone) failed.add(group)
       for (const [shard, size] of now.tooLarge) {
@@ -220,17 +245,7 @@ export class DiffFetch {
     for (const shard of [...waiting, ...large.all]) failed.add(topology.groupOf(shard)) // closed
     await this.#offer(peer, below)
     const groupsBelow = new Set(below.map(shard => topology.groupOf(shard)))
-    return {
-      merged,
-      bytes,
-      entryBytes,
-      failed,
-      refused,
-      givenBack,
-      unproven,
-      below: groupsBelow,
-      failure
-    }
+    return { bytes, failed, refused, givenBack, unproven, below: groupsBelow, failure }
   }
 
   /**

@@ -16,7 +16,7 @@ import type { Inbox } from '../deltas/inbox.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import { isProven } from '../membership/phase-names.js'
 import type { RepairCause } from '../rounds/repair-tally.js'
-import { DiffFetch, type DiffFetchParts } from './diff-fetch.js'
+import { DiffFetch, type DiffFetchParts, type FetchGains } from './diff-fetch.js'
 import { FetchProgress } from './fetch-progress.js'
 import { MovingGroups } from './moving-groups.js'
 import { Transfers } from './transfers.js'
@@ -80,13 +80,14 @@ export class Exchange {
       const offered = [...found.facts.keys()].flatMap(group => named.of(peer, group))
       const wanted = [...new Set([...found.shards, ...offered])]
       const came = wanted.length === found.shards.length ? found.diffs : undefined
-      const { merged, failed, refused, givenBack, unproven, below, ...rests } = await this.progress
-        .during(left => this.#diffs.fetch({ peer: asked, wanted, came, left, putOff }))
+      const gains: FetchGains = { merged: [], entryBytes: 0 }
+      const causeIn = (shard: number) => causes.get(topology.groupOf(shard)) ?? 'no-gap'
+      const { failed, refused, givenBack, unproven, below, ...rests } = await this.progress
+        .during(left => this.#diffs.fetch({ peer: asked, wanted, came, left, gains, putOff }))
+        .finally(() => tally.round(peer, groupedBy(gains.merged, causeIn), gains.entryBytes))
       const isLeft = (group: number): boolean => givenBack.has(group) || putOff?.has(group) === true
       named.fetched(peer, wanted.filter(shard => !isLeft(topology.groupOf(shard))))
-      const byCause = groupedBy(merged, shard => causes.get(topology.groupOf(shard)) ?? 'no-gap')
-      tally.round(peer, byCause, rests.entryBytes)
-      repaired += merged.length
+      repaired += gains.merged.length
       bytes += rests.bytes
       failure ??= rests.failure
       for (const [group, { sequence, isProven: wasProven }] of found.facts) {

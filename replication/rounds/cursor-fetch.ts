@@ -63,8 +63,9 @@ export class CursorFetch {
   #merge (cursors: readonly NamedCursor[]): void {
     if (this.#closed) return
     const { shards, held } = this.#parts
+    const { topology } = this.#context
     for (const [shard, consumerGroup, cursor] of cursors) {
-      if (!held.has(this.#context.topology.groupOf(shard))) continue
+      if (!topology.includes(shard) || !held.has(topology.groupOf(shard))) continue
       shards.cursors.merge(shard, consumerGroup, cursor)
     }
   }

@@ -7,17 +7,20 @@ import type { CacheContext } from '../contexts.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import { isProven } from '../membership/phase-names.js'
+import { BYTES_OF } from '../peers/answer-bytes.js'
 import type { AskedVectors } from '../peers/packed-diffs.js'
 import type { PeerClient } from '../peers/peer-client.js'
 import type { PeerAnswer } from '../peers/peer-protocol.js'
 import type { Comparison, Trips } from './comparison.js'
 import type { CursorFetch } from './cursor-fetch.js'
+import type { RepairTally } from './repair-tally.js'
 
 export interface TripParts {
   readonly client: PeerClient
   readonly shards: ShardSet
   readonly held: HeldGroups
   readonly cursors: CursorFetch
+  readonly tally: Pick<RepairTally, 'spent'>
 }
 
 export class DigestTrips implements Trips {
@@ -31,7 +34,7 @@ export class DigestTrips implements Trips {
 
   async compare (peer: NodeLife, groups: readonly number[]): Promise<Comparison> {
     const { topology, limits } = this.#context
-    const { client, shards, cursors } = this.#parts
+    const { client, shards, cursors, tally } = this.#parts
     const size = Math.max(1, Math.floor(limits.maxItemsPerRequest / topology.shardsOf(0).length))
     const page = groups.slice(0, size)
     await shards.withCursors(page, () => {})
@@ -40,6 +43,7 @@ export class DigestTrips implements Trips {
       withCursors: true
     })
     const answers = Array.isArray(answer) ? answer : answer.digests
+    tally.spent('sketches', answers.flatMap(([, , digests]) => digests ?? []).join('').length)
     const differing = answers.flatMap(([group, , digests]) => this.#differing(group, digests))
     // First: the answers with diffs say whether the peer still holds the groups.
     if (Array.isArray(answer)) await cursors.fetch(peer, answers.map(([group]) => group))
@@ -53,8 +57,12 @@ export class DigestTrips implements Trips {
     }
   }
 
-  diffs (peer: NodeLife, asked: AskedVectors): Promise<PeerAnswer<'diffs'>> {
-    return this.#parts.client.ask(peer, 'diffs', { shards: asked.map(pair => [...pair]) })
+  async diffs (peer: NodeLife, asked: AskedVectors): Promise<PeerAnswer<'diffs'>> {
+    const { client, tally } = this.#parts
+    const answer = await client.ask(peer, 'diffs', { shards: asked.map(pair => [...pair]) })
+    tally.spent('vectors', asked.reduce((sum, [, known]) => sum + known.length, 0))
+    tally.spent('diffs', BYTES_OF.diffs(answer))
+    return answer
   }
 
   /**

@@ -9,8 +9,8 @@ import type { AskedVectors } from '../peers/packed-diffs.js'
 import type { PeerAnswer } from '../peers/peer-protocol.js'
 import type { Comparison, Trips } from './comparison.js'
 import { CursorFetch } from './cursor-fetch.js'
-import { DigestTrips } from './digest-trips.js'
-import { SketchTrips, type SketchTripParts } from './sketch-trips.js'
+import { DigestTrips, type TripParts } from './digest-trips.js'
+import { SketchTrips } from './sketch-trips.js'
 
 export class PeerTrips implements Trips {
   readonly #cursors: CursorFetch
@@ -19,7 +19,7 @@ export class PeerTrips implements Trips {
   /** By peer, the life that knows no sketches. */
   readonly #older = new Map<string, number>()
 
-  constructor (context: CacheContext, parts: Omit<SketchTripParts, 'cursors'>) {
+  constructor (context: CacheContext, parts: Omit<TripParts, 'cursors'>) {
     const cursors = this.#cursors = new CursorFetch(context, parts)
     this.#sketches = new SketchTrips(context, { ...parts, cursors })
     this.#digests = new DigestTrips(context, { ...parts, cursors })

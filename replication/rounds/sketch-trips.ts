@@ -11,7 +11,7 @@
  */
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { EnvelopeError } from '../../engine/errors.js'
-import { ITEMS_PER_SHARD, kindOfItem, shardOfItem, VALUE_BYTES,
+import { itemOf, ITEMS_PER_SHARD, kindOfItem, shardOfItem, VALUE_BYTES,
   type ItemKind } from '../../engine/sketch/group-sketch.js'
 import { peel } from '../../engine/sketch/peeling.js'
 import { PROBE_BYTES } from '../../engine/sketch/probes.js'
@@ -29,17 +29,12 @@ import { decodeRoundAnswer, encodeRoundQuestion, shaped, type FilledItems, type 
 import { eachSketch, isItemOf, sumOfSketches } from '../sketch/sketch-sum.js'
 import type { Comparison, Trips } from './comparison.js'
 import type { TripParts } from './digest-trips.js'
-import type { RepairTally } from './repair-tally.js'
-
-export interface SketchTripParts extends TripParts {
-  readonly tally: Pick<RepairTally, 'spent'>
-}
 
 export class SketchTrips implements Trips {
   readonly #context: CacheContext
-  readonly #parts: SketchTripParts
+  readonly #parts: TripParts
 
-  constructor (context: CacheContext, parts: SketchTripParts) {
+  constructor (context: CacheContext, parts: TripParts) {
     this.#context = context
     this.#parts = parts
   }
@@ -104,6 +99,7 @@ export class SketchTrips implements Trips {
     const diffBytes = answer.finding.kind === 'one' ? answer.finding.update.length : 0
     tally.spent('sketches', packed.length + bytes.length - diffBytes)
     tally.spent('diffs', diffBytes)
+    client.countFetched(diffBytes)
     if (answer.facts.length === 0) throw refusal(peer, 'it compares no placement group')
     return { ...answer, first }
   }
@@ -123,9 +119,9 @@ export class SketchTrips implements Trips {
     finding: Extract<Finding, { kind: 'same' | 'one' }>
   ): Promise<Omit<Comparison, 'facts' | 'left'> | null> {
     const { held, shards } = this.#parts
-    const { topology } = this.#context
     const those = finding.kind === 'one' ? [finding.shard] : []
-    if (!those.every(shard => groups.includes(topology.groupOf(shard)))) return null
+    const isItem = isItemOf(this.#context, groups)
+    if (!those.every(shard => isItem(itemOf(shard, 'entries')))) return null
     const vectors = those.map(shard => encodeStateVector(shards.known(shard)))
     const isUnchanged = isBlank(differenceOf(asked, (await this.#sum(groups, 1)).symbols))
     const hasAll = isUnchanged || isBlank(asked) || groups.every(at => isProven(held.phase(at)))

@@ -6,10 +6,11 @@ import { DigestTrips } from '../../../replication/rounds/digest-trips.js'
 
 export function digestExchange (context: CacheContext, parts: ExchangeParts): Exchange {
   const cursors = new CursorFetch(context, parts)
+  const tally = { spent: () => {}, round: () => {} }
   const exchange = new Exchange(context, {
     ...parts,
-    trips: new DigestTrips(context, { ...parts, cursors }),
-    tally: { spent: () => {}, round: () => {} },
+    trips: new DigestTrips(context, { ...parts, cursors, tally }),
+    tally,
     inbox: Object.assign(parts.inbox, { missing: () => ({ state: 'none' }) })
   })
   const close = exchange.close.bind(exchange)

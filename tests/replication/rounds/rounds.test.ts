@@ -1,80 +1,9 @@
 /** Rounds between whole nodes: their trips and bytes, and what the status says of them. */
-import test, { type ExecutionContext } from 'ava'
-import { decodeCbor, encodeCbor } from '../../../engine/bytes/cbor.js'
+import test from 'ava'
 import { startOf } from '../../../engine/cursor.js'
-import { EnvelopeError } from '../../../engine/errors.js'
+import { BusyError, EnvelopeError } from '../../../engine/errors.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
-import type { PeerQuestion } from '../../../replication/peers/peer-protocol.js'
-import { decodeRoundAnswer } from '../../../replication/sketch/round-bytes.js'
-import { CACHE, startCluster, type ClusterOptions } from '../../support/cluster.js'
-
-const SHARDS = 1000
-const FIELDS = { text: 'x'.repeat(180) }
-
-/** Three nodes with a record in each shard. */
-async function together (t: ExecutionContext, options: ClusterOptions = {}) {
-  const shape = { shards: SHARDS, groups: 16, replicas: 3, expectNodes: 3 }
-  const cluster = await startCluster(t, ['a', 'b', 'c'], { seed: 1, ...shape, ...options })
-  const replicator = (name: string) => {
-    const found = cluster.insides.get(name)?.replicas.get(CACHE)?.replicator
-    if (found === undefined) throw new Error(`${name} does not run`)
-    return found
-  }
-  const { topology } = replicator('a')
-  const keys = new Map<number, string>()
-  for (let i = 0; keys.size < SHARDS; i++) keys.set(topology.shardOf(`k${i}`), `k${i}`)
-  const put = (name: string, k: number) =>
-    cluster.time.wait(
-      cluster.cache(name).putMany([...keys.values()].slice(0, k).map(key => [key, FIELDS])),
-      'the puts'
-    )
-  const roots = (name: string): string =>
-    replicator(name).describe().held.map(([, , root, , phase]) => root + phase).join()
-  /** Until all are the same, and have heard that of each other. */
-  const settle = async (): Promise<void> => {
-    await cluster.time.until(() => new Set(['a', 'b', 'c'].map(roots)).size === 1, 'equal roots')
-    await cluster.time.advance(2000)
-  }
-  await put('a', SHARDS)
-  await settle()
-  /** The operations that a and b answer from now on; of a round, its finding. */
-  const trips: string[] = []
-  const hooks = { before: (_: PeerQuestion): unknown => undefined }
-  for (const name of ['a', 'b']) {
-    const server = replicator(name).peerServer
-    const answer = server.answer.bind(server)
-    server.answer = async value => {
-      const { op } = value as PeerQuestion
-      await hooks.before(value as PeerQuestion)
-      const given = decodeCbor(Buffer.from(encodeCbor(await answer(value))))
-      const kind = op === 'round' ? decodeRoundAnswer(given as Uint8Array).finding.kind : op
-      if (op !== 'vectors') trips.push(`${kind} at ${name}`)
-      return given
-    }
-  }
-  const lose = (name: string, subjects: RegExp): void => {
-    const transport = cluster.transports.get(name)
-    const publish = transport?.publish.bind(transport)
-    if (transport === undefined || publish === undefined) throw new Error(`${name} does not run`)
-    transport.publish = (subject, ...rest) => subjects.test(subject) || publish(subject, ...rest)
-  }
-  const figures = (name: string) => replicator(name).repairFigures
-  /** Writes at c that reach a alone, and waits until b has them. */
-  const differ = async (k: number): Promise<void> => {
-    await put('c', k)
-    await settle()
-  }
-  return { cluster, replicator, trips, hooks, figures, differ, put, keys, settle, lose }
-}
-
-/** Node b hears only the heartbeats of c, and has to find the writes of c at a. */
-async function apart (t: ExecutionContext, options: ClusterOptions = {}) {
-  const nodes = await together(t, options)
-  nodes.replicator('b').inbox.receive = () => 'whole'
-  nodes.lose('b', /\.ae\.c\./)
-  nodes.lose('c', /\.ae\.b\./)
-  return nodes
-}
+import { apart, FIELDS, SHARDS, together } from './three-nodes.js'
 
 test('one shard is repaired in one trip, by the node that lacks it (SPEC R32)', async t => {
   const { trips, differ } = await apart(t)
@@ -195,4 +124,40 @@ test('a peer that knows no sketches is asked for digests from then on (SPEC R32)
   await differ(6)
   t.deepEqual(trips, ['digests at a', 'diffs at a', 'digests at a', 'diffs at a'])
   t.is(refusals, 1)
+})
+
+test('a diff that comes with its round counts as fetched (SPEC R30, R34)', async t => {
+  const { replicator, figures, differ } = await apart(t)
+  const fetched = (): number => replicator('b').exchange.progress.figures.fetchedBytes
+  const before = fetched() - figures('b').bytes.diffs
+  await differ(1)
+  t.is(fetched() - figures('b').bytes.diffs, before)
+})
+
+test('shards count as repaired also where their round fails later (SPEC R34)', async t => {
+  const { cluster, hooks, figures, keys, settle } = await apart(t, { expect: ['repair-failed'] })
+  let pulls = 0
+  hooks.before = ({ op }) => {
+    if (op === 'pull' && ++pulls === 2) throw new BusyError('busy')
+  }
+  const large = { text: 'y'.repeat(10_000) }
+  const puts = [...keys.values()].slice(0, 50).map(key => [key, large] as const)
+  await cluster.time.wait(cluster.cache('c').putMany(puts))
+  await settle()
+  t.true(pulls > 2)
+  t.is(figures('b').repairedShards['no-gap'], 50)
+  t.true(figures('b').boundBytes > 50 * large.text.length)
+})
+
+test('the bytes of a peer without sketches count beside their bound (SPEC R34)', async t => {
+  const { hooks, figures, differ } = await apart(t)
+  hooks.before = ({ op }) => {
+    if (op === 'round') throw new EnvelopeError('shape', 'no such question')
+  }
+  const before = figures('b')
+  await differ(50)
+  const { bytes, boundBytes } = figures('b')
+  t.true(bytes.sketches > before.bytes.sketches && bytes.vectors > before.bytes.vectors)
+  t.true(bytes.diffs - before.bytes.diffs > 50 * FIELDS.text.length)
+  t.true(bytes.sketches + bytes.vectors + bytes.diffs > boundBytes)
 })
