@@ -106,6 +106,12 @@ const drawSymbols = (random: SimRandom, count: number): Symbols =>
   noSymbols(count).map(() => random.int(0, PRIME - 1))
 const ASKED = [[3, encodeStateVector(new Map([[7, 2], [9, 1]]))]] as const
 
+/** A node packs only its own vectors, and these are in range. */
+function ownVector (random: SimRandom): Uint8Array {
+  const lives = [7, 9, 2 ** 32 - 1].slice(random.int(0, 3))
+  return encodeStateVector(new Map(lives.map(life => [life, random.pick([1, 2, 300, 2 ** 31])])))
+}
+
 export const decoders: readonly Decoder[] = [
   ...heartbeatDecoders,
   {
@@ -142,7 +148,7 @@ export const decoders: readonly Decoder[] = [
   },
   {
     name: 'packed state vectors',
-    sample: random => packVectors([...ASKED, [1, encodeStateVector(drawVector(random))]]),
+    sample: random => packVectors([...ASKED, [1, ownVector(random)]]),
     take (bytes) {
       const decode = (some = bytes) => unpackVectors(some, limits)
       return attempt(decode, packVectors, decode, RangeError)
@@ -151,7 +157,7 @@ export const decoders: readonly Decoder[] = [
   {
     name: 'packed diffs',
     sample (random) {
-      const known = encodeStateVector(drawVector(random))
+      const known = ownVector(random)
       const diffs = drawUpdates(random, [3, 2]).map((update, shard) => (
         {
           shard,
