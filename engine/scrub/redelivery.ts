@@ -10,7 +10,7 @@ import { endBelow } from '../garbage/floor.js'
 import { withPremise } from '../log/premise.js'
 import { encodeUpdate } from '../log/update.js'
 import { Entry } from '../record/entry.js'
-import { entriesOf } from '../record/record.js'
+import { entriesOf, fieldsClaimed } from '../record/record.js'
 import { NO_ROW } from '../row/row.js'
 import type { Shard } from '../shard.js'
 
@@ -24,7 +24,7 @@ export function redeliveries (found: Shard, keys: readonly string[], heir: numbe
   if (heir === found.incarnation || log.end(heir) + endBelow(floor, heir) > 0) return []
   const room = { maxBytes: limits.maxBlockBytes, maxItems: limits.maxPendingEntries }
   const all = keys.flatMap(key =>
-    index.has(key) ? entriesOf(index.get(key)) : [new Entry(key, 0, found.now, NO_ROW, true)]
+    index.has(key) ? namingAll(index.get(key)) : [new Entry(key, 0, found.now, NO_ROW, true)]
   )
   const isLogged = ({ incarnation }: Entry): boolean => incarnation !== 0
   let clock = 0
@@ -34,5 +34,15 @@ export function redeliveries (found: Shard, keys: readonly string[], heir: numbe
     clock += items.length
     const premise = premiseOf(items.filter(isLogged))
     return premise.size === 0 ? update : withPremise({ premise, update })
+  })
+}
+
+/** Enough entries to name each field. Every replica merges the copies, and a set may be huge. */
+function namingAll (head: Entry | undefined): Entry[] {
+  const named = new Set<string>()
+  return entriesOf(head).filter(entry => {
+    const { size } = named
+    for (const field of fieldsClaimed(entry)) named.add(field)
+    return !entry.hasClaims || named.size > size
   })
 }

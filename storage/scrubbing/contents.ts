@@ -110,7 +110,7 @@ export class ShardContents {
   /**
    * Resolves once the store has the mended shard.
    * @param publish merges a delta here, and sends it to the other holders
-   * @returns `unseen` where consumers are not given the records again; null where nothing changed
+   * @returns `unseen` where consumers are not given all records again; null where nothing changed
    * @throws StoreError, ClosedError, LogError; what `publish` throws
    */
   async mend (
@@ -131,10 +131,12 @@ export class ShardContents {
       const stored = this.storeAnew(shard)
       stored.catch(() => {}) // it is awaited unless `publish` throws
       const heir = shards.context.drawIncarnation()
-      const deltas = redeliveries(found, [...mending.records.keys()], heir)
+      // A key may have turned into that of a record of another shard. Consumers would delete it.
+      const keys = [...mending.records.keys()].filter(key => shards.topology.shardOf(key) === shard)
+      const deltas = redeliveries(found, keys, heir)
       deltas.forEach(publish)
       await stored
-      return deltas.length > 0 ? 'delivered' : 'unseen'
+      return deltas.length > 0 && keys.length === mending.records.size ? 'delivered' : 'unseen'
     })
   }
 
