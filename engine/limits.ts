@@ -346,6 +346,8 @@ const usual = Object.freeze({
   maxScrubMovedKeys: 4096,
   /** Passes over a shard in one comparison. Then the status says that it was not compared. */
   maxScrubAttempts: 8,
+  /** Records of a shard that count as copies by themselves. With more, all its records do. */
+  maxCopiedKeys: 64,
   /** Records that the scrub replaces in one turn. */
   maxMendedRecords: 256,
   /** So many retired incarnations become one element of state vectors, the last era among them. */

@@ -612,6 +612,8 @@ export const intervals = Object.freeze({
   firstLivesLookMs: 1000,
   /** The shortest pause by which takeovers keep to limits.maxTakeoverBytesPerMs. */
   takeoverRestMs: 50,
+  /** The first shard of a life is scrubbed by then: lives may be short, and a start is busy. */
+  firstScrubMs: 600_000,
   /** The shortest rest of a scrub, and its pause while it waits for a delta or a fold. */
   scrubRestMs: 10,
   /** A holder that has not added a shard up by then has no vote: 10 GB at the scrub's speed. */

@@ -92,7 +92,8 @@ export class CacheReplica {
     const sources = this.#sources = new CopySources(
       context.store.durable
         ? { read: () => store.getMeta(COPIED), write: text => store.setMeta(COPIED, text) }
-        : undefined
+        : undefined,
+      limits
     )
     this.replicator = new Replicator(withinBudget(context, budget), {
       persister,

@@ -35,6 +35,8 @@ const ShardSums = v.object({
   moved: v.array(v.count),
   /** The nodes that it has copied from since all holders last agreed (copy-sources.ts). */
   sources: v.array(v.string()),
+  /** Where only some records count as copied from them, the hashes of their keys. */
+  copiedKeys: v.optional(v.array(v.count)),
   /** Of its floor. */
   below: v.bytes,
   /** As many of the wanted buckets as fit, each with all its entries: dot and bytes. */

@@ -15,13 +15,13 @@ import { eachInSteps, inTurns } from '../../engine/steps.js'
 import type { ScrubVerdict } from '../events.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import { askSums } from './ask-sums.js'
+import type { Copied } from './copy-sources.js'
 import { mendBuckets } from './mend-buckets.js'
 import type { ScrubContext } from './scrub-context.js'
 import { Vote, type Ballot } from './vote.js'
 
-interface Voter extends Sums {
+interface Voter extends Sums, Copied {
   readonly node: string
-  readonly sources: readonly string[]
 }
 
 interface BucketDifference {
@@ -59,9 +59,9 @@ export class ShardComparison {
     return this.#open.size === 0
   }
 
-  /** Whether records were left out, because they were written meanwhile. */
-  get isPartial (): boolean {
-    return this.#leftOut.size > 0
+  /** Hashes of the keys that were left out, because they were written meanwhile. */
+  get leftOut (): ReadonlySet<number> {
+    return this.#leftOut
   }
 
   /** @throws as ShardContents.mend */
@@ -94,7 +94,7 @@ export class ShardComparison {
     const isWhole = others.length === this.#peers.length
     if (own === null || others.length === 0 || !(isWhole || isLast)) return false
     for (const { id } of asked) if (!others.some(({ node }) => node === id)) this.voters.delete(id)
-    const voters = [{ ...own, node: self.id, sources: sources.of(shard) }, ...others]
+    const voters = [{ ...own, node: self.id, ...sources.of(shard) }, ...others]
     if (terms.buckets > 1) await this.#judge(voters, terms)
     else this.#narrow(voters)
     return true
@@ -111,10 +111,9 @@ export class ShardComparison {
     const { self, limits, pace } = this.#context
     const moved = movedBuckets(voters, terms.buckets)
     const outvoted = new Map<NodeLife, Map<number, bigint>>()
+    const ballotsOf = voters.map(voter => balloting(voter, terms))
     const judge = (bucket: number): void => {
-      const ballots = voters.map((voter): Ballot => (
-        { node: voter.node, sources: voter.sources, sum: sumAt(voter, bucket) }
-      ))
+      const ballots = ballotsOf.map(ballotOf => ballotOf(bucket))
       const isSame = ballots.every(({ sum }) => sum === ballots[0]?.sum)
       const side = isSame ? ballots : this.#vote.majority(ballots)
       const nodes = ballots.filter(it => side?.includes(it) !== true).map(({ node }) => node)
@@ -151,4 +150,14 @@ export class ShardComparison {
     this.#told.add(verdict)
     onEvent({ type: 'scrub-differs', cache, shard: this.#shard, verdict, nodes })
   }
+}
+
+/** @returns gives the ballot of a voter for a bucket */
+function balloting (voter: Voter, { buckets, leftOut }: TallyTerms): (bucket: number) => Ballot {
+  const { node, sources, copiedKeys } = voter
+  const copied = copiedKeys &&
+    new Set(copiedKeys.filter(hash => !leftOut.has(hash)).map(hash => hash % buckets))
+  return bucket => (
+    { node, sum: sumAt(voter, bucket), sources: copied?.has(bucket) === false ? [] : sources }
+  )
 }

@@ -2,10 +2,12 @@
  * The nodes from which this one has fetched entries of each shard, since all its holders last
  * agreed. A copy of a damaged replica agrees with it, and must not make it the majority (SPEC R38).
  *
+ * An agreement says nothing of the records that it has left out, so these still count as copies.
  * The store keeps only the names. After a start each shard counts as a copy from all of them.
  *
  *   invariants   a name is in the store before any entry that came from that node
  */
+import type { Limits } from '../../engine/limits.js'
 import type { Topology } from '../../engine/topology/topology.js'
 
 /** A setting of the store. */
@@ -16,17 +18,27 @@ export interface KeptText {
   readonly write: (text: string) => void
 }
 
+export interface Copied {
+  readonly sources: readonly string[]
+  /** Hashes of the only keys of the shard that count as copies. Default: all do. */
+  readonly copiedKeys?: readonly number[] | undefined
+}
+
+const NOT_COPIED: Copied = { sources: [] }
+
 export class CopySources {
   readonly #kept: KeptText | undefined
-  /** Many shards share one list. */
-  readonly #byShard = new Map<number, readonly string[]>()
+  readonly #limits: Limits
+  /** Many shards share one object. */
+  readonly #byShard = new Map<number, Copied>()
   #saved: readonly string[] = []
   /** The shard that is being compared, until it is copied again. */
   #watched: number | undefined
 
   /** @param kept undefined for a store that ends with its process */
-  constructor (kept: KeptText | undefined) {
+  constructor (kept: KeptText | undefined, limits: Limits) {
     this.#kept = kept
+    this.#limits = limits
   }
 
   /** @throws StoreError */
@@ -36,35 +48,41 @@ export class CopySources {
 
   /** @param shards those of which the store had something */
   restore (shards: Iterable<number>): void {
-    for (const shard of this.#saved.length === 0 ? [] : shards) {
-      this.#byShard.set(shard, this.#saved)
-    }
+    const copied = { sources: this.#saved }
+    for (const shard of this.#saved.length === 0 ? [] : shards) this.#byShard.set(shard, copied)
   }
 
-  of (shard: number): readonly string[] {
-    return this.#byShard.get(shard) ?? []
+  of (shard: number): Copied {
+    return this.#byShard.get(shard) ?? NOT_COPIED
   }
 
   /** Call it in the turn of the merge. */
   add (shard: number, node: string): void {
     if (this.#watched === shard) this.#watched = undefined
-    if (!this.of(shard).includes(node)) this.#byShard.set(shard, [...this.of(shard), node])
+    const { sources } = this.of(shard)
+    this.#byShard.set(shard, { sources: sources.includes(node) ? sources : [...sources, node] })
     if (!this.#saved.includes(node)) this.#save([...this.#saved, node])
   }
 
   /** A comparison begins. @returns is to be called where it has found that all holders agree */
-  watch (shard: number): () => void {
+  watch (shard: number): (leftOut: ReadonlySet<number>) => void {
     this.#watched = shard
-    return () => {
-      if (this.#watched === shard) this.#byShard.delete(shard)
+    return leftOut => {
+      if (this.#watched !== shard) return
+      const { sources, copiedKeys: before = [...leftOut] } = this.of(shard)
+      const copiedKeys = before.filter(hash => leftOut.has(hash))
+      if (sources.length === 0 || copiedKeys.length === 0) this.#byShard.delete(shard)
+      else if (copiedKeys.length <= this.#limits.maxCopiedKeys) {
+        this.#byShard.set(shard, { sources, copiedKeys })
+      }
     }
   }
 
   /** After a round: forgets shards that are held no longer, and names that no shard has. */
   tidy (topology: Topology, isHeld: (group: number) => boolean): void {
     const names = new Set<string>()
-    for (const [shard, nodes] of this.#byShard) {
-      if (isHeld(topology.groupOf(shard))) nodes.forEach(node => names.add(node))
+    for (const [shard, { sources }] of this.#byShard) {
+      if (isHeld(topology.groupOf(shard))) sources.forEach(node => names.add(node))
       else this.#byShard.delete(shard)
     }
     if (names.size !== this.#saved.length) this.#save([...names])

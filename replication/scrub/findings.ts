@@ -18,9 +18,13 @@ export class ScrubFindings {
   note (shard: number, outcome: ScrubOutcome): void {
     if (outcome !== 'uncompared') this.compared++
     if (outcome === 'same') this.#byShard.delete(shard)
-    else if (outcome !== 'uncompared' || this.#byShard.get(shard) !== 'differs') {
+    else if (outcome !== 'uncompared' || !this.differs(shard)) {
       this.#byShard.set(shard, outcome)
     }
+  }
+
+  differs (shard: number): boolean {
+    return this.#byShard.get(shard) === 'differs'
   }
 
   forget (shard: number): void {

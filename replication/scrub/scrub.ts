@@ -4,14 +4,16 @@
  *
  *   a shard --> compared with the other holders (comparison.ts) --> held against its own store
  *
- * Shards that differ are looked at again several times in a period. The first round begins where
- * the wall clock says, so that a node which restarts often does not see the same shards each time.
+ * Shards that differ are looked at again several times in a period. Each life begins at a shard of
+ * its own: by the wall clock, a node that restarts each night would leave out the same ones.
  *
  *   invariants   one shard at a time; the store is made equal to memory only where other holders
  *                agree with memory
  */
 import { hash32 } from '../../engine/base/hash.js'
+import { Semaphore } from '../../engine/calls/semaphore.js'
 import type { Timer } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
 import { ShardContents } from '../../storage/scrubbing/contents.js'
 import { ScrubPace } from '../../storage/scrubbing/pace.js'
 import type { CacheContext } from '../contexts.js'
@@ -33,21 +35,23 @@ export class Scrub {
   readonly #findings = new ScrubFindings()
   /** Held shards that come before their turn. */
   readonly #soon = new Set<number>()
+  /** The round and the takeovers wait here. A peer keeps one question of this node. */
+  readonly #line = new Semaphore(1)
   readonly #first: number
   #steps = 0
   #timer: Timer | undefined
 
   constructor (context: CacheContext, parts: ScrubParts) {
-    const { ports, limits, self, shape, timing: { scrubPeriodMs } } = context
+    const { ports, limits, self, timing: { scrubPeriodMs } } = context
     const pace = new ScrubPace(ports, limits)
     const contents = new ShardContents(parts.shards, pace)
     let questions = 0
     const nextId = (): string => `${self.incarnation} ${questions++}`
     this.#context = { ...context, ...parts, contents, pace, nextId }
     this.#server = new SumsServer(this.#context)
-    const share = scrubPeriodMs === 0 ? 0 : ports.clock.wallMs() / scrubPeriodMs % 1
-    this.#first = hash32(self.id) + Math.floor(share * shape.shards)
-    if (scrubPeriodMs > 0) this.#plan(scrubPeriodMs / LOOKS_PER_PERIOD)
+    this.#first = hash32(self.id, self.incarnation)
+    const firstMs = Math.min(scrubPeriodMs / LOOKS_PER_PERIOD, intervals.firstScrubMs)
+    if (scrubPeriodMs > 0) this.#plan(firstMs)
   }
 
   /** Peers are answered also where the period is 0. @throws as SumsServer.answer */
@@ -56,6 +60,16 @@ export class Scrub {
     const isTaken = this.#context.timing.scrubPeriodMs > 0 && this.#isHeld(question.shard)
     if (isTaken) this.#soon.add(question.shard)
     return isTaken
+  }
+
+  /**
+   * Gives a shard a turn now, before its entries are copied for all replicas. Never rejects.
+   * @returns false while it differs. It is looked at again anyway then, so it gets no turn
+   */
+  async mayCopy (shard: number): Promise<boolean> {
+    const isOn = this.#context.timing.scrubPeriodMs > 0 && !this.isPaused
+    if (isOn && !this.#findings.differs(shard)) await this.#visit(shard)
+    return !this.#findings.differs(shard)
   }
 
   #isHeld (shard: number): boolean {
@@ -87,7 +101,11 @@ export class Scrub {
     this.#plan(Math.max(1, stepMs - (clock.monotonicMs() - fromMs)))
   }
 
-  async #visit (shard: number): Promise<void> {
+  #visit (shard: number): Promise<void> {
+    return this.#line.run(() => this.#visitNow(shard))
+  }
+
+  async #visitNow (shard: number): Promise<void> {
     const { cache, shards, pace, onEvent } = this.#context
     this.#soon.delete(shard)
     if (pace.isClosed) return
@@ -112,7 +130,7 @@ export class Scrub {
     else if (shards.isSpilled(shard)) {
       await contents.sums(shard, { cut: shards.known(shard), buckets: 1, leftOut: new Set() })
     }
-    const { differences, voters, isOver, isPartial } = comparison
+    const { differences, voters, isOver, leftOut } = comparison
     const verdicts = [...differences.values()]
     const outvoted = verdicts.flatMap(it => it.verdict === 'peer-outvoted' ? it.nodes : [])
     for (const peer of holders.filter(({ id }) => outvoted.includes(id))) {
@@ -125,8 +143,8 @@ export class Scrub {
     if (others.length + holders.length === 0) return 'same'
     if (!isOver || !others.every(owner => voters.has(owner))) return 'uncompared'
     // A store that is away may have what all of these have lost.
-    if (roster.absent.length === 0) confirm()
-    return isPartial ? 'partly' : 'same'
+    if (roster.absent.length === 0) confirm(leftOut)
+    return leftOut.size > 0 ? 'partly' : 'same'
   }
 
   /** @param isRight whether other holders agree with the shard in memory */

@@ -92,10 +92,12 @@ export class SumsServer {
       }
     }
     const found = await contents.sums(shard, { cut, buckets, leftOut: new Set(leftOut) }, gather)
+    const { sources: nodes, copiedKeys } = sources.of(shard)
     return found && {
       sums: found.sums,
       moved: [...found.moved],
-      sources: [...sources.of(shard)],
+      sources: [...nodes],
+      ...copiedKeys && { copiedKeys: [...copiedKeys] },
       below: encodeStateVector(shards.floor(shard).below),
       entries: [...gathered].map(([bucket, { entries }]) => [bucket, entries])
     }

@@ -7,6 +7,9 @@
  * make needless copies, and no more. Each step waits for the replicas and consumer groups that it
  * would reset, until a shard names more than limits.maxWaitingIncarnations.
  *
+ * A copy takes the place of its original everywhere, also a damaged one. So a takeover waits for
+ * the scrub of its shard, within the same bound (SPEC R38).
+ *
  * The first rounds of a life come early: a node that keeps crashing is the one that needs them.
  * Each life begins at another shard, so that short lives come to all of them.
  */
@@ -30,18 +33,26 @@ export interface EndedLivesParts extends StabilityParts {
   readonly writes: Pick<LocalWrites, 'takeUpdate'>
 }
 
+/** As Scrub.mayCopy. */
+type MayCopy = (shard: number) => Promise<boolean>
+
+/** `unscrubbed`: a takeover is due, and is left until the shard was scrubbed. */
+type Shortened = 'done' | 'unscrubbed'
+
 export class EndedLives {
   readonly #context: CacheContext
   readonly #parts: EndedLivesParts
+  readonly #mayCopy: MayCopy
   readonly #stability: Stability
   readonly #looks = new ColdLooks()
   #timer: Timer | undefined
   #owedRestMs = 0
   #closed = false
 
-  constructor (context: CacheContext, parts: EndedLivesParts) {
+  constructor (context: CacheContext, parts: EndedLivesParts, mayCopy: MayCopy) {
     this.#context = context
     this.#parts = parts
+    this.#mayCopy = mayCopy
     this.#stability = new Stability(context, parts)
     parts.held.listen({ taken: () => {}, dropped: () => {}, proven: group => this.#ready(group) })
     this.#plan(intervals.firstLivesLookMs)
@@ -78,8 +89,15 @@ export class EndedLives {
         const seen = await this.#stability.seenByReplicas(group, page).catch(this.#failed)
         for (const shard of page) {
           if (this.#parts.shards.isPutOff(shard)) continue
-          const shorten = () => this.#shorten(shard, seen?.get(shard))
-          await this.#parts.shards.during(shard, shorten).catch(this.#failed)
+          const shorten = (isScrubbed: boolean) =>
+            this.#parts.shards.during(
+              shard,
+              () => this.#shorten(shard, seen?.get(shard), isScrubbed)
+            )
+              .catch(this.#failed)
+          // Not within `during`: the scrub waits for peers, and may need a guest of its own.
+          if (await shorten(false) !== 'unscrubbed' || !await this.#mayCopy(shard)) continue
+          if (this.#isInCharge(group)) await shorten(true)
         }
       }
       if (turns.isOver()) await turns.next()
@@ -120,16 +138,24 @@ export class EndedLives {
       (found.loggedIncarnations > maxEndedIncarnations || found.floor.below.size >= membersPerEra)
   }
 
-  async #shorten (shard: number, byReplicas: StateVector | undefined): Promise<void> {
+  async #shorten (
+    shard: number,
+    byReplicas: StateVector | undefined,
+    isScrubbed: boolean
+  ): Promise<Shortened> {
     const { ports, topology, limits } = this.#context
     const { shards, writes } = this.#parts
     const found = onlyIfResident(shards.at(shard))
-    const deltas = this.#deltas(shard, byReplicas)
+    const deltas = this.#deltas(shard, byReplicas, isScrubbed)
+    let outcome: Shortened = 'done'
     const step = (): boolean => {
       const isSame = onlyIfResident(shards.at(shard)) === found // not dropped and fetched again
       if (!isSame || !this.#isInCharge(topology.groupOf(shard))) return false
       const { done, value: delta } = deltas.next()
-      if (done === true) return false
+      if (done === true) {
+        outcome = delta
+        return false
+      }
       writes.takeUpdate(shard, delta)
       this.#owedRestMs += delta.length / limits.maxTakeoverBytesPerMs
       return true
@@ -139,24 +165,32 @@ export class EndedLives {
       await pause(ports.timers, Math.ceil(this.#owedRestMs))
       this.#owedRestMs = 0
     }
+    return outcome
   }
 
   /** @param byReplicas undefined while a replica is missing */
-  *#deltas (shard: number, byReplicas: StateVector | undefined): Generator<Uint8Array, void> {
+  *#deltas (
+    shard: number,
+    byReplicas: StateVector | undefined,
+    isScrubbed: boolean
+  ): Generator<Uint8Array, Shortened> {
     const { cache, onEvent } = this.#context
     const { shards } = this.#parts
-    const seen = this.#isCrowded(shard) ? shards.known(shard) : byReplicas
-    if (seen === undefined) return
+    const isCrowded = this.#isCrowded(shard)
+    const seen = isCrowded ? shards.known(shard) : byReplicas
+    if (seen === undefined) return 'done'
     const inUse = this.#stability.inUse(shard)
     const ended = new Map(
       [...this.#stability.retirable(shard, seen)].filter(([id]) => !inUse.has(id))
     )
     yield* this.#eras(shard, ended) // the last life may have ended within its takeover
     for (const { delta, entries } of shards.takeOver(shard, ended)) {
+      if (!isScrubbed && !isCrowded) return 'unscrubbed'
       onEvent({ type: 'entries-taken-over', cache, shard, entries })
       yield delta
     }
     yield* this.#eras(shard, ended)
+    return 'done'
   }
 
   *#eras (shard: number, ended: StateVector): Generator<Uint8Array, void> {

@@ -20,7 +20,7 @@ export class Upkeep {
     this.#all = [
       new ExpirySweep(context, parts),
       new TombstoneCollector(context, parts),
-      new EndedLives(context, parts),
+      new EndedLives(context, parts, shard => this.scrub.mayCopy(shard)),
       this.scrub = new Scrub(context, parts),
       this.idleGroups = new IdleGroups(context, { ...parts, cursors: parts.shards.cursors })
     ]

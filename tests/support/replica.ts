@@ -113,7 +113,7 @@ export function openReplica (
   }, {
     persister,
     saveRoster: () => {},
-    sources: new CopySources(undefined),
+    sources: new CopySources(undefined, limits),
     createShards: listener =>
       new ShardSet({
         topology,
