@@ -15,12 +15,12 @@ import { eachInSteps, inTurns } from '../../engine/steps.js'
 import type { ScrubVerdict } from '../events.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import { askSums } from './ask-sums.js'
-import type { Copied } from './copy-sources.js'
+import type { CopiedFrom } from './copy-sources.js'
 import { mendBuckets } from './mend-buckets.js'
 import type { ScrubContext } from './scrub-context.js'
 import { Vote, type Ballot } from './vote.js'
 
-interface Voter extends Sums, Copied {
+interface Voter extends Sums, CopiedFrom {
   readonly node: string
 }
 

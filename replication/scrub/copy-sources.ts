@@ -18,19 +18,19 @@ export interface KeptText {
   readonly write: (text: string) => void
 }
 
-export interface Copied {
+export interface CopiedFrom {
   readonly sources: readonly string[]
   /** Hashes of the only keys of the shard that count as copies. Default: all do. */
   readonly copiedKeys?: readonly number[] | undefined
 }
 
-const NOT_COPIED: Copied = { sources: [] }
+const NOT_COPIED: CopiedFrom = { sources: [] }
 
 export class CopySources {
   readonly #kept: KeptText | undefined
   readonly #limits: Limits
   /** Many shards share one object. */
-  readonly #byShard = new Map<number, Copied>()
+  readonly #byShard = new Map<number, CopiedFrom>()
   #saved: readonly string[] = []
   /** The shard that is being compared, until it is copied again. */
   #watched: number | undefined
@@ -52,7 +52,7 @@ export class CopySources {
     for (const shard of this.#saved.length === 0 ? [] : shards) this.#byShard.set(shard, copied)
   }
 
-  of (shard: number): Copied {
+  of (shard: number): CopiedFrom {
     return this.#byShard.get(shard) ?? NOT_COPIED
   }
 
