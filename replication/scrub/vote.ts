@@ -27,7 +27,8 @@ export class Vote {
 
 /**
  * Replicas count once where one has copied from the other, or both from a third. A third that
- * differs from them now has not given them this sum.
+ * differs from them now has not given them this sum. A third that does not vote cannot say whom it
+ * had copied, so its copies add no witness to the others.
  */
 function witnesses (side: readonly Ballot[], against: readonly string[]): number {
   let families: string[][] = []
@@ -36,5 +37,6 @@ function witnesses (side: readonly Ballot[], against: readonly string[]): number
     const isKin = (family: readonly string[]): boolean => family.some(name => names.includes(name))
     families = [...families.filter(it => !isKin(it)), [...names, ...families.filter(isKin).flat()]]
   }
-  return families.length
+  const isKnown = (name: string): boolean => side.some(({ node }) => node === name)
+  return Math.max(1, families.filter(family => family.every(isKnown)).length)
 }

@@ -24,3 +24,9 @@ test('copies of one replica have one vote, unless that replica differs now (SPEC
   t.is(believed(4, 'a1', 'b2', 'c1a', 'd1'), 'acd')
   t.is(believed(4, 'a1', 'b2', 'd1', 'c1ad'), undefined)
 })
+
+test('a copy of a node that has left may descend from any other (SPEC R38)', t => {
+  t.is(believed(3, 'a1x', 'b2', 'c1y'), undefined)
+  t.is(believed(3, 'a1x', 'b2', 'c1'), undefined)
+  t.is(believed(4, 'a1x', 'b2', 'c1', 'd1'), 'acd')
+})
