@@ -10,6 +10,9 @@ import { encodeFloor, floorOf, joinFloors, NO_FLOOR } from '../../engine/garbage
 import { limits } from '../../engine/limits.js'
 import { Entry } from '../../engine/record/entry.js'
 import { foldWhole } from '../../engine/blocks/fold.js'
+import { hashOfShown } from '../../engine/scrub/tally.js'
+import { GroupSketch } from '../../engine/sketch/group-sketch.js'
+import { noSymbols } from '../../engine/sketch/symbols.js'
 import { intervals } from '../../engine/timing.js'
 import { enteredAs } from '../../engine/write/write.js'
 import { openNode } from '../../index.js'
@@ -125,6 +128,31 @@ test('the grave of a removal has the same bytes for ever', t => {
   t.is(
     hex(encodeFloor(floorOf([removal]))),
     '03010705091c1b4bbcea3bdec75440220000000000004022000000000000000000010001e7c5cbdbfaefeb070309'
+  )
+})
+
+test('the scrub has the same hash of an entry for ever: another one raises alarms', t => {
+  const add = {
+    kind: 'add',
+    field: 'tags',
+    epoch: 9,
+    element: 'x',
+    writer: 5,
+    sequence: 3
+  } as const
+  const extra = { expires: 70, late: 0, claims: [add] }
+  const entry = new Entry('k', 9, 10, rowOf({ price: 2.5 }), false, 7, 4, extra)
+  t.is(hashOfShown(entry).toString(16), '5e2f739b9a0520cc')
+})
+
+test('a sketch has the same symbols for ever', t => {
+  const [sketch, symbols] = [new GroupSketch([1, 5, 9]), noSymbols(4)]
+  sketch.update((shard, kind) => kind === 'entries' || shard === 5 ? digestOf(SEEN) : null)
+  sketch.addTo(symbols)
+  t.is(
+    symbols.join(' '),
+    '1311073868 2839856271 2241296259 3244810204 3247315940 3747537976 ' +
+      '2865882831 2695896801 2912166297 378927373 551419139 835371679'
   )
 })
 
