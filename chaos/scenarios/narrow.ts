@@ -18,6 +18,7 @@ export const narrow: readonly Scenario[] = [{
   ack: 'majority',
   run: async arena => {
     const { cluster, until, expect } = arena
+    await arena.sleep(1500)
     await cluster.kill('c')
     const deleteBallast = await writeBallast(arena, MISSED_RECORDS, () => false)
     const links = cluster.linksOf('c')
@@ -37,5 +38,7 @@ export const narrow: readonly Scenario[] = [{
     await deleteBallast()
     for (const link of links) link.mend()
     cluster.onFault('no more: 1 MB/s to c', 'mend')
+    await cluster.outlook.settled()
+    await arena.sleep(2000) // reads are judged by their age only outside faults
   }
 }]
