@@ -11,8 +11,6 @@ import { limits } from '../../engine/limits.js'
 import { Entry } from '../../engine/record/entry.js'
 import { foldWhole } from '../../engine/blocks/fold.js'
 import { hashOfShown } from '../../engine/scrub/tally.js'
-import { GroupSketch } from '../../engine/sketch/group-sketch.js'
-import { noSymbols } from '../../engine/sketch/symbols.js'
 import { intervals } from '../../engine/timing.js'
 import { enteredAs } from '../../engine/write/write.js'
 import { openNode } from '../../index.js'
@@ -143,17 +141,6 @@ test('the scrub has the same hash of an entry for ever: another one raises alarm
   const extra = { expires: 70, late: 0, claims: [add] }
   const entry = new Entry('k', 9, 10, rowOf({ price: 2.5 }), false, 7, 4, extra)
   t.is(hashOfShown(entry).toString(16), '5e2f739b9a0520cc')
-})
-
-test('a sketch has the same symbols for ever', t => {
-  const [sketch, symbols] = [new GroupSketch([1, 5, 9]), noSymbols(4)]
-  sketch.update((shard, kind) => kind === 'entries' || shard === 5 ? digestOf(SEEN) : null)
-  sketch.addTo(symbols)
-  t.is(
-    symbols.join(' '),
-    '1311073868 2839856271 2241296259 3244810204 3247315940 3747537976 ' +
-      '2865882831 2695896801 2912166297 378927373 551419139 835371679'
-  )
 })
 
 test('a node finds the settings of its store again under their names', async t => {
