@@ -9,7 +9,7 @@ export const SCRUB_MUTANTS: readonly Mutant[] = [
     name: 'scrub-believes-the-damaged',
     breaks: 'the scrub takes the records of the replica that stands alone',
     seeds: 10,
-    from: FIRST_SCRUB_SEED,
+    from: FIRST_SCRUB_SEED + 1,
     plant: () =>
       patch(Vote.prototype, 'majority', () => ballots => {
         const alone = ballots.find(it => ballots.filter(({ sum }) => sum === it.sum).length === 1)
