@@ -26,7 +26,7 @@ export function withConnection (command: Command): Command {
       'of this process: replicas are spread over zones, near ones are asked',
       zoneName
     )
-    .option('--host <host>', 'its machine, likewise within the zone; no address')
+    .option('--host <host>', 'a name for its machine, used like --zone; nothing listens on it')
     .option('--nats-user <user>', 'login, with a password')
     .option('--nats-pass <password>', 'other users can see it: better MILLPOND_NATS_PASS')
     .option('--nats-pass-file <file>', 'each file is read anew for each connection')

@@ -231,10 +231,12 @@ function proof (node: string, { waitsFor, lostGroups, scrub }: CacheStatus): str
     ...waitsFor === undefined ? [] : [`${node} is not ready: ${waitsFor}\n`],
     ...scrub === undefined || scrub.differingShards === 0
       ? []
-      : [`${node} has found other contents in replicas of shards ${scrub.differing.join(', ')}\n`],
+      : [`the scrub of ${node} has found other contents in replicas of shards ` +
+        `${scrub.differing.join(', ')}\n`],
     ...scrub === undefined || scrub.uncomparedShards === 0
       ? []
-      : [`${node} could not compare ${scrub.uncomparedShards} shards with all their replicas\n`],
+      : [`the scrub of ${node} could not compare ${scrub.uncomparedShards} shards with all their ` +
+        'replicas, and tries again\n'],
     ...lostGroups.length === 0
       ? []
       : [`${node} went on without stores that had held placement groups ${lostGroups.join(', ')}\n`]
@@ -245,7 +247,7 @@ function proof (node: string, { waitsFor, lostGroups, scrub }: CacheStatus): str
 function fetches (node: string, status: CacheStatus): string[] {
   const { waitsFor, fetchedBytes, shardsToFetch, transfers } = status
   const lines = transfers.map(({ shard, node: from, bytes, percent }) =>
-    `${node} has ${bytes} bytes of shard ${shard} from ${from}, about ${percent} %\n`
+    `${node} has ${bytes} bytes of shard ${shard} from ${from}, about ${percent} % of its entries\n`
   )
   return waitsFor === undefined || shardsToFetch === 0
     ? lines

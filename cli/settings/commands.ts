@@ -113,12 +113,12 @@ function withNodeFlags (node: Command): Command {
     .option(
       '--repair-peer-rate <bytes>',
       'bytes per second that it fetches from each peer, to join and to repair (default: no limit)',
-      wholeNumber('--repair-peer-rate', 1)
+      wholeNumber('--repair-peer-rate', limits.minAnswerBytes)
     )
     .option(
       '--repair-zone-rate <bytes>',
       'the same from all peers of one other zone together (default: no limit)',
-      wholeNumber('--repair-zone-rate', 1)
+      wholeNumber('--repair-zone-rate', limits.minAnswerBytes)
     )
     .option(
       '--scrub-period-ms <ms>',

@@ -13,7 +13,7 @@ export function describeRepairs (
     return [[
       node,
       ...[of.rounds, Object.values(of.bytes).reduce((a, b) => a + b, 0), of.boundBytes].map(String),
-      `${of.waitingGroups} groups, ${shardsToFetch} shards`,
+      `${of.waitingGroups} groups, ${shardsToFetch} shards asked for`,
       causes.map(([cause, shards]) => `${shards} ${cause}`).join(', ') || '-',
       last === undefined ? '-' : `${new Date(last.atMs).toISOString()} from ${last.peer}`
     ]]

@@ -118,7 +118,8 @@ async function writeFile (
 function leftBehind (file: string, error: Error): Error {
   const { line, status } = failureOf(error)
   if (status === EXIT.internal) return error
-  const advice = 'remove it and export again, or import it, which names the key for export --after'
+  const advice = 'remove it and export again. If it is not empty, you can import it instead, ' +
+    'which names the key for export --after'
   return new CommandError(status, `${line}; ${file} is incomplete: ${advice}`, error)
 }
 

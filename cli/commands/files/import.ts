@@ -72,6 +72,9 @@ export function lineOfBreak (error: unknown, last: string | undefined): string {
   const isOfStores = errorCodeOf(error) === 'WRITE_CONCERN'
   const why = isOfStores ? tooFewStores(messageOf(error)) : messageOf(error)
   if (last !== undefined) return `${why}; ${adviceAfter(last)}`
+  if (error === 'interrupted') {
+    return 'interrupted before a part was sure to be stored; import again'
+  }
   return isOfStores ? `${why}, and import all again` : why
 }
 
@@ -86,5 +89,6 @@ function tooFewStores (message: string): string {
 /** The key is quoted for a shell: another key would pass over records without a word. */
 function adviceAfter (key: string): string {
   const flag = `--after='${key.replaceAll("'", String.raw`'\''`)}'`
-  return `a part is stored. Go on with ${flag}: of import where the file is whole, else of export`
+  return `a part is stored. Go on with ${flag}: give that to import where the file is whole. ` +
+    'Where it is cut off, give it to export for a file of the rest, and import that'
 }

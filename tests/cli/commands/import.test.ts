@@ -17,4 +17,5 @@ test('an import that finds too few stores does not say that it stands (SPEC I6)'
 test('any other break keeps its words (SPEC I6)', t => {
   t.is(lineOfBreak(new Error('the export is cut off'), undefined), 'the export is cut off')
   t.regex(lineOfBreak('interrupted', 'k'), /^interrupted; a part is stored\. .*--after='k'/)
+  t.regex(lineOfBreak('interrupted', undefined), /^interrupted before .*; import again$/)
 })
