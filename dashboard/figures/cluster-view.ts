@@ -18,6 +18,7 @@ export type CacheFigures =
   & Pick<CacheStatus, 'records' | 'lag' | 'shardsToFetch' | 'fetchedBytes' | 'transfers' | 'repair'>
   & Pick<CacheStatus, 'unstoredBytes' | 'residency' | 'waitsFor' | 'away' | 'isStoreFailing'>
   & { readonly lostGroups: number, readonly unreadableShards: number }
+  & Pick<CacheStatus, 'scrub'>
   & { readonly differingShards: number }
 
 export interface ViewedNode {
@@ -132,6 +133,7 @@ function figuresOf ({ caches }: NodeStatus): Record<string, CacheFigures> {
         fetchedBytes,
         transfers,
         repair: status.repair,
+        scrub: status.scrub,
         unstoredBytes,
         residency,
         waitsFor,

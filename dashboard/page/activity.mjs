@@ -27,7 +27,7 @@ function* workOf (phases, figures) {
   const { shardsToFetch, transfers, lag, residency, unreadableShards, lostGroups } = figures
   if (shardsToFetch > 0) {
     yield ['fetch',
-      `${count(shardsToFetch)} shards to go; ${bytes(figures.fetchedBytes)} fetched so far`]
+      `${count(shardsToFetch)} shards are asked for; ${bytes(figures.fetchedBytes)} fetched so far`]
   }
   for (const { shard, node, percent, bytes: come } of transfers) {
     yield ['fetch',
@@ -59,7 +59,7 @@ const CAUSES = {
   'no-gap': 'the peer had writes of another node, or of an earlier life',
   offered: 'the peer offered them, or hands them over',
   'cut-off': 'the node had been cut off',
-  syncing: 'the node joined, restarted or found damage'
+  syncing: 'the node joined, restarted, took over, or found damage'
 }
 
 /** Rounds of anti-entropy since the start of each node, and what they repaired last. */
@@ -91,9 +91,26 @@ function Repairs ({ all }) {
   return html`<${Card} title="Anti-entropy">
     <${Table} label="Table of rounds" rows=${rounds} empty="No node tells of its rounds."
       heads=${['Node', 'Cache', 'Rounds#', 'Bytes#', 'Bound#', 'Groups waiting#',
-    'Shards to go#']} />
+    'Shards asked for#']} />
+    <h3>Last repairs</h3>
     <${Table} label="Table of repairs" rows=${last} empty="No shard has lacked anything."
       heads=${['Node', 'Cache', 'When', 'Shards', 'From', 'Why they differed']} /><//>`
+}
+
+/** The comparison of contents, since the start of each node. */
+function Scrub ({ all }) {
+  const rows = all.filter(it => it.figures?.scrub).map(({ name, cache, figures: { scrub } }) => [
+    name,
+    cache,
+    scrub.periodMs === 0 ? 'off' : duration(scrub.periodMs),
+    ...[scrub.rounds, scrub.compared, scrub.uncomparedShards, scrub.differingShards].map(it =>
+      count(it)
+    )
+  ])
+  return html`<${Card} title="Scrub">
+    <${Table} label="Table of the scrub" rows=${rows} empty="No node tells of its scrub."
+      heads=${['Node', 'Cache', 'Period', 'Rounds#', 'Comparisons#', 'Shards not compared#',
+    'Shards that differ#']} /><//>`
 }
 
 export function Activity ({ overview: { nodes, events, node: self } }) {
@@ -145,6 +162,7 @@ export function Activity ({ overview: { nodes, events, node: self } }) {
         heads=${['Node', 'Cache', 'Resident#', 'Cold#', 'Hydrated#', 'Spilled#', 'Hits#']} /><//>`
   }
     <${Repairs} all=${all} />
+    <${Scrub} all=${all} />
     <${Card} title="Events of node ${self}" aside=${html`<${Choice} label="Kind of events"
       options=${Object.keys(KINDS)} value=${kind} onPick=${picked => update({ kind: picked })} />`}>
       <${Table} label="Table of events" rows=${rows} empty="None."

@@ -82,7 +82,7 @@ const RepairStatus = v.object({
   bytes: v.record(v.string(), v.count),
   /** The entries that were lacking, and the bits that name their shards. */
   boundBytes: v.count,
-  /** Placement groups that wait for a round. */
+  /** Placement groups that wait for a round, or are not proven yet. */
   waitingGroups: v.count,
   /** By cause (docs/operations.md). */
   repairedShards: v.record(v.string(), v.count),

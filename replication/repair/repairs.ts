@@ -56,7 +56,10 @@ export interface RepairsParts {
   readonly turns: Pick<RepairTurns, 'sortOut' | 'withNearer'>
   readonly held:
     & UrgencyParts['held']
-    & Pick<HeldGroups, 'phase' | 'isDeferred' | 'isWithItsOwners' | 'isFragment' | 'passesOver'>
+    & Pick<
+      HeldGroups,
+      'in' | 'phase' | 'isDeferred' | 'isWithItsOwners' | 'isFragment' | 'passesOver'
+    >
   readonly shards: Pick<ShardSet, 'stateVector'>
 }
 
@@ -144,11 +147,12 @@ export class Repairs {
     if (work.differing.size > 0) await this.#parts.exchange.exchange(peer, [...work.differing])
   }
 
-  /** How many placement groups wait for a repair by some peer. */
+  /** How many placement groups wait for a repair by some peer, or for their first fetch. */
   get waitingGroups (): number {
     const works = [...this.#peers.values()]
     const sets = works.flatMap(it => [it.missing, it.differing, it.large, it.waiting.keys()])
-    return new Set(sets.flatMap(groups => [...groups])).size
+    const unproven = (['syncing', 'stale'] as const).map(phase => this.#parts.held.in(phase))
+    return new Set([...sets, ...unproven].flatMap(groups => [...groups])).size
   }
 
   forgetPeer (peer: string): void {
