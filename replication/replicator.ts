@@ -229,7 +229,7 @@ export class Replicator {
       scrub: question => this.upkeep.scrub.answer(question),
       written: () => watch.written(),
       fetch: (peer, group) => repairs.differing(peer, group, true),
-      isFetching: peer => exchange.progress.isAtWorkWith(peer)
+      isFetching: peer => exchange.isTakingFrom(peer)
     })
     const { writes } = this
     this.upkeep = new Upkeep(context, { ...stores, held, peers, roster, coverage, writes, client })

@@ -26,6 +26,12 @@ export class NamedShards {
       : this.#topology.shardsOf(group).filter(shard => named.has(shard))
   }
 
+  /** The placement groups in which the peer has named some. */
+  groups (peer: string): number[] {
+    const named = [...this.#byPeer.get(peer) ?? []]
+    return [...new Set(named.map(shard => this.#topology.groupOf(shard)))]
+  }
+
   /** The peer was asked for them; one that was refused is named again. */
   fetched (peer: string, shards: readonly number[]): void {
     const named = this.#byPeer.get(peer)

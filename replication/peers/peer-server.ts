@@ -41,7 +41,7 @@ export interface PeerServerParts {
   readonly scrub: (question: ScrubQuestion) => Promise<PeerAnswer<ScrubQuestion['op']>>
   /** Fetches what a peer has of a placement group and is lacking here. */
   readonly fetch: (peer: string, group: number) => void
-  /** As FetchProgress.isAtWorkWith. */
+  /** As Exchange.isTakingFrom. */
   readonly isFetching: (peer: string) => boolean
 }
 

@@ -109,6 +109,16 @@ export class Exchange {
     return bytes / limits.maxDiffReplyBytes
   }
 
+  /**
+   * Whether what the peer has offered may be on its way. What is refused is fetched again and
+   * again: under a limit of repair, or over a slow link, that work has no pause.
+   */
+  isTakingFrom (peer: string): boolean {
+    const { named, held, rest } = this.#parts
+    return this.progress.isAtWorkWith(peer) &&
+      named.groups(peer).some(group => held.has(group) && !rest.isInVain(peer, group))
+  }
+
   close (): void {
     this.#diffs.close()
     this.transfers.close()

@@ -34,6 +34,8 @@ interface Resting {
   readonly failed: Set<number>
   /** Groups in which the peer has yet to fetch from here, and since when. */
   readonly below: Map<number, number>
+  /** Groups that have had to rest, and were not fetched whole since. */
+  readonly inVain: Set<number>
 }
 
 export class RepairRest {
@@ -61,6 +63,12 @@ export class RepairRest {
   /** Nothing of the group is left to be fetched from the peer but shards that rest. */
   begin (peer: string, group: number): void {
     this.#of(peer).groups.set(group, this.#clock.monotonicMs() + intervals.refusedRestMs)
+    this.#of(peer).inVain.add(group)
+  }
+
+  /** Whether the group has had to rest, and is likely to again after its next fetch. */
+  isInVain (peer: string, group: number): boolean {
+    return this.#peers.get(peer)?.inVain.has(group) === true
   }
 
   /** The group was not fetched whole, and not because of refusals. */
@@ -86,6 +94,7 @@ export class RepairRest {
   fetched (peer: string, group: number): void {
     this.#peers.get(peer)?.failed.delete(group)
     this.#peers.get(peer)?.below.delete(group)
+    this.#peers.get(peer)?.inVain.delete(group)
   }
 
   /** A delta of the peer left a gap. In a shard that could go on, it ends the rest of its group. */
@@ -117,10 +126,14 @@ export class RepairRest {
   #of (peer: string): Resting {
     let resting = this.#peers.get(peer)
     if (resting === undefined) {
-      this.#peers.set(
-        peer,
-        resting = { groups: new Map(), shards: new Map(), failed: new Set(), below: new Map() }
-      )
+      resting = {
+        groups: new Map(),
+        shards: new Map(),
+        failed: new Set(),
+        below: new Map(),
+        inVain: new Set()
+      }
+      this.#peers.set(peer, resting)
     }
     return resting
   }

@@ -102,6 +102,19 @@ for (const narrow of ['limit', 'link'] as const) {
   })
 }
 
+test('a holder that fetches only what it refuses holds nothing up for ever (SPEC R25)', async t => {
+  const cluster = await startCluster(t, ['new'], { shards: 8, groups: 4 })
+  await fill(cluster, 30, 'k', 'new')
+  await cluster.close('new')
+  await cluster.startNode('a', PER_PEER)
+  await cluster.untilSettled()
+  const { shards } = cluster.insides.get('a')?.replicas.get(CACHE)?.replicator ?? t.fail()
+  shards.merge = () => ({ outcome: 'refused', reason: 'damaged' })
+  await (await join(cluster)).untilReady()
+  t.is(cluster.node('new').waitsFor, undefined)
+  t.not(cluster.eventsOf('repair-failed').length, 0)
+})
+
 test('a shard that takes long under the limit keeps no other group waiting (SPEC R42)', async t => {
   const cluster = await startCluster(t, ['a'], { shards: 64, groups: 16 })
   await fill(cluster, 15, '{large}')
