@@ -37,6 +37,8 @@ const ShardSums = v.object({
   sources: v.array(v.string()),
   /** Where only some records count as copied from them, the hashes of their keys. */
   copiedKeys: v.optional(v.array(v.count)),
+  /** Where the shard differs there, the holders that may be right (findings.ts). */
+  opponents: v.optional(v.array(v.string())),
   /** Of its floor. */
   below: v.bytes,
   /** As many of the wanted buckets as fit, each with all its entries: dot and bytes. */

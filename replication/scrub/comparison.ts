@@ -22,6 +22,7 @@ import { Vote, type Ballot } from './vote.js'
 
 interface Voter extends Sums, CopiedFrom {
   readonly node: string
+  readonly opponents?: readonly string[] | undefined
 }
 
 interface BucketDifference {
@@ -35,6 +36,8 @@ export class ShardComparison {
   readonly differences = new Map<number, BucketDifference>()
   /** The holders that were compared in each bucket that is closed. */
   readonly voters: Set<string>
+  /** The nodes with which the other holders have found a difference before. */
+  readonly opponents = new Set<string>()
   readonly #context: ScrubContext
   readonly #shard: number
   readonly #vote: Vote
@@ -91,6 +94,7 @@ export class ShardComparison {
       const answer = answers[i] ?? null
       return answer === null || answer === 'silent' ? [] : [{ ...answer, node: id }]
     })
+    for (const node of others.flatMap(it => it.opponents ?? [])) this.opponents.add(node)
     const isWhole = others.length === this.#peers.length
     if (own === null || others.length === 0 || !(isWhole || isLast)) return false
     for (const { id } of asked) if (!others.some(({ node }) => node === id)) this.voters.delete(id)

@@ -13,6 +13,18 @@ export class ScrubFindings {
   compared = 0
   /** Of the held shards, those that are not `same`. */
   readonly #byShard = new Map<number, ScrubOutcome>()
+  /** Of the shards that differ, the other holders that may be right. */
+  readonly #opponents = new Map<number, readonly string[]>()
+
+  /** Call it at once: the rest of the turn may fail. */
+  found (shard: number, opponents: readonly string[]): void {
+    this.#byShard.set(shard, 'differs')
+    this.#opponents.set(shard, opponents)
+  }
+
+  opponentsOf (shard: number): readonly string[] {
+    return this.#opponents.get(shard) ?? []
+  }
 
   /** A difference stands until a comparison has found none. */
   note (shard: number, outcome: ScrubOutcome): void {
@@ -21,6 +33,7 @@ export class ScrubFindings {
     else if (outcome !== 'uncompared' || !this.differs(shard)) {
       this.#byShard.set(shard, outcome)
     }
+    if (!this.differs(shard)) this.#opponents.delete(shard)
   }
 
   differs (shard: number): boolean {
@@ -29,6 +42,7 @@ export class ScrubFindings {
 
   forget (shard: number): void {
     this.#byShard.delete(shard)
+    this.#opponents.delete(shard)
   }
 
   shards (outcome: ScrubOutcome): number[] {

@@ -48,15 +48,10 @@ export async function mendBuckets (context: ScrubContext, order: MendOrder): Pro
   if (own === null || records.size === 0 || held.phase(topology.groupOf(shard)) !== 'ready') return
   sources.add(shard, peer.id)
   const mending = { cut: terms.cut, records, below: decodeStateVector(answer.below, limits) }
-  const outcome = await contents.mend(shard, mending, delta => writes.takeUpdate(shard, delta))
-  if (outcome === null) return
-  onEvent({
-    type: 'scrub-repaired',
-    cache,
-    shard,
-    node: peer.id,
-    records: records.size,
-    isDeliveredAgain: outcome === 'delivered'
+  const repair = { cache, shard, node: peer.id, records: records.size }
+  await contents.mend(shard, mending, {
+    publish: delta => writes.takeUpdate(shard, delta),
+    onStored: isDeliveredAgain => onEvent({ type: 'scrub-repaired', ...repair, isDeliveredAgain })
   })
 }
 

@@ -9,6 +9,7 @@ import type { PeerClient } from '../peers/peer-client.js'
 import type { Roster } from '../roster/roster.js'
 import type { LocalWrites } from '../writes/local-writes.js'
 import type { CopySources } from './copy-sources.js'
+import type { ScrubFindings } from './findings.js'
 
 export interface ScrubParts {
   readonly shards: ShardSet
@@ -22,6 +23,7 @@ export interface ScrubParts {
 
 export interface ScrubContext extends CacheContext, ScrubParts {
   readonly contents: ShardContents
+  readonly findings: Pick<ScrubFindings, 'opponentsOf'>
   readonly pace: ScrubPace
   /** Tells a question from all others of this node. */
   readonly nextId: () => string

@@ -17,6 +17,7 @@ import { intervals } from '../../engine/timing.js'
 import { ShardContents } from '../../storage/scrubbing/contents.js'
 import { ScrubPace } from '../../storage/scrubbing/pace.js'
 import type { CacheContext } from '../contexts.js'
+import type { NodeLife } from '../membership/heartbeat.js'
 import { isOutOfReach } from '../peers/peer-client.js'
 import type { ScrubQuestion } from '../peers/scrub-protocol.js'
 import { ShardComparison } from './comparison.js'
@@ -47,7 +48,7 @@ export class Scrub {
     const contents = new ShardContents(parts.shards, pace)
     let questions = 0
     const nextId = (): string => `${self.incarnation} ${questions++}`
-    this.#context = { ...context, ...parts, contents, pace, nextId }
+    this.#context = { ...context, ...parts, contents, findings: this.#findings, pace, nextId }
     this.#server = new SumsServer(this.#context)
     this.#first = hash32(self.id, self.incarnation)
     const firstMs = Math.min(scrubPeriodMs / LOOKS_PER_PERIOD, intervals.firstScrubMs)
@@ -120,15 +121,17 @@ export class Scrub {
   }
 
   async #scrub (shard: number): Promise<ScrubOutcome> {
-    const { self, topology, shards, held, peers, roster, sources, contents } = this.#context
+    const { self, shape, topology, held, peers, roster, sources } = this.#context
     const group = topology.groupOf(shard)
     if (held.phase(group) !== 'ready') return 'uncompared'
     const holders = peers.provenAt(group)
     const comparison = new ShardComparison(this.#context, shard, holders)
     const confirm = sources.watch(shard)
-    if (holders.length > 0) await comparison.run()
-    else if (shards.isSpilled(shard)) {
-      await contents.sums(shard, { cut: shards.known(shard), buckets: 1, leftOut: new Set() })
+    let isDiffering: boolean
+    try {
+      await this.#compare(shard, comparison, holders)
+    } finally {
+      isDiffering = this.#noteDifference(shard, comparison, holders)
     }
     const { differences, voters, isOver, leftOut } = comparison
     const verdicts = [...differences.values()]
@@ -137,14 +140,46 @@ export class Scrub {
       // Its own round comes to the shard anyway.
       await this.#context.client.ask(peer, 'outvoted', { shard }).catch(() => {})
     }
-    const isRight = isOver && verdicts.every(({ verdict }) => verdict === 'peer-outvoted')
-    if (await this.#storeDiffers(shard, isRight) || differences.size > 0) return 'differs'
+    const isRight = isOver && !(isDiffering && this.#findings.opponentsOf(shard).length > 0)
+    if (await this.#storeDiffers(shard, isRight) || isDiffering) return 'differs'
     const others = held.owners(group).filter(owner => owner !== self.id)
+    // Owners are chosen among the nodes in view, so one that is away is not among them.
+    if (others.length + 1 < shape.replicas && roster.absent.length > 0) return 'uncompared'
     if (others.length + holders.length === 0) return 'same'
     if (!isOver || !others.every(owner => voters.has(owner))) return 'uncompared'
     // A store that is away may have what all of these have lost.
     if (roster.absent.length === 0) confirm(leftOut)
     return leftOut.size > 0 ? 'partly' : 'same'
+  }
+
+  /** A cold shard that has no other holder is only read, for its checksums. */
+  async #compare (shard: number, comparison: ShardComparison, holders: readonly NodeLife[]) {
+    const { shards, contents } = this.#context
+    if (holders.length > 0) await comparison.run()
+    else if (shards.isSpilled(shard)) {
+      await contents.sums(shard, { cut: shards.known(shard), buckets: 1, leftOut: new Set() })
+    }
+  }
+
+  /**
+   * A holder that may be right is not refuted by going away. The node that takes its place agrees
+   * with the one that it has copied, and its takeover would reach the other on its return.
+   * @returns whether the shard differs
+   */
+  #noteDifference (shard: number, comparison: ShardComparison, holders: readonly NodeLife[]) {
+    const { cache, self, roster, onEvent } = this.#context
+    const { differences, opponents } = comparison
+    const named = [...this.#findings.opponentsOf(shard), ...opponents]
+    const away = roster.absent.map(({ node }) => node).filter(node => named.includes(node))
+    if (differences.size + away.length === 0) return false
+    if (differences.size === 0 && !this.#findings.differs(shard)) {
+      const nodes = [self.id, ...away]
+      onEvent({ type: 'scrub-differs', cache, shard, verdict: 'no-majority', nodes })
+    }
+    const mayBeWrong = [...differences.values()].some(it => it.verdict !== 'peer-outvoted')
+    const present = mayBeWrong ? holders.map(({ id }) => id) : []
+    this.#findings.found(shard, [...new Set([...away, ...present])])
+    return true
   }
 
   /** @param isRight whether other holders agree with the shard in memory */
@@ -158,9 +193,11 @@ export class Scrub {
     // A store that cannot be compared is overwritten instead.
     if (finding === 'unknown') shards.folds.soon(shard)
     if (finding !== 'differs') return false
-    await contents.storeAnew(shard)
     const repair = { node: self.id, records: 0, isDeliveredAgain: false }
-    onEvent({ type: 'scrub-repaired', cache, shard, ...repair })
+    await contents.storeAnew(
+      shard,
+      () => onEvent({ type: 'scrub-repaired', cache, shard, ...repair })
+    )
     return false
   }
 

@@ -71,7 +71,7 @@ export class SumsServer {
   }
 
   async #sums (question: SumsQuestion, cut: StateVector): Promise<ShardSums | null> {
-    const { shards, contents, sources, limits } = this.#context
+    const { shards, contents, sources, findings, limits } = this.#context
     const { shard, buckets, leftOut, wanted } = question
     const gathered = new Map(
       wanted.map(bucket => [bucket, { bytes: 0, entries: [] as ShardSums['entries'][number][1] }])
@@ -93,11 +93,13 @@ export class SumsServer {
     }
     const found = await contents.sums(shard, { cut, buckets, leftOut: new Set(leftOut) }, gather)
     const { sources: nodes, copiedKeys } = sources.of(shard)
+    const opponents = [...findings.opponentsOf(shard)]
     return found && {
       sums: found.sums,
       moved: [...found.moved],
       sources: [...nodes],
       ...copiedKeys && { copiedKeys: [...copiedKeys] },
+      ...opponents.length > 0 && { opponents },
       below: encodeStateVector(shards.floor(shard).below),
       entries: [...gathered].map(([bucket, { entries }]) => [bucket, entries])
     }

@@ -10,7 +10,7 @@
  *                before, or whole
  */
 import { pause } from '../../engine/base/pause.js'
-import { UpdateRefusedError } from '../../engine/errors.js'
+import { StoreError, UpdateRefusedError } from '../../engine/errors.js'
 import type { Entry } from '../../engine/record/entry.js'
 import type { Mending } from '../../engine/scrub/mending.js'
 import { redeliveries } from '../../engine/scrub/redelivery.js'
@@ -27,6 +27,13 @@ import { passStored } from './stored-pass.js'
 
 /** `unknown`: its checksums hold, or it is being stored anew. `none`: it is not read. */
 export type StoreFinding = 'same' | 'differs' | 'unknown' | 'none'
+
+interface MendListener {
+  /** Merges a delta here, and sends it to the other holders. */
+  readonly publish: (delta: Uint8Array) => void
+  /** Is not called where nothing changed. It is told whether consumers get all records again. */
+  readonly onStored: (isDeliveredAgain: boolean) => void
+}
 
 export class ShardContents {
   readonly #shards: ShardSet
@@ -107,48 +114,64 @@ export class ShardContents {
     return differingBuckets(stored, inMemory).length === 0 ? 'same' : 'differs'
   }
 
-  /**
-   * Resolves once the store has the mended shard.
-   * @param publish merges a delta here, and sends it to the other holders
-   * @returns `unseen` where consumers are not given all records again; null where nothing changed
-   * @throws StoreError, ClosedError, LogError; what `publish` throws
-   */
-  async mend (
-    shard: number,
-    mending: Mending,
-    publish: (delta: Uint8Array) => void
-  ): Promise<'delivered' | 'unseen' | null> {
+  /** Resolves as storeAnew. @throws StoreError, ClosedError, LogError; what `publish` throws */
+  async mend (shard: number, mending: Mending, { publish, onStored }: MendListener): Promise<void> {
     const shards = this.#shards
     if (shards.isOversize(shard)) {
       // Each replica would take the shard as a guest for the copies.
       const isMended = await this.#spilling?.mendCold(shard, mending)
-      if (isMended === true) await shards.context.persister.synced()
-      if (isMended !== undefined) return isMended ? 'unseen' : null
+      if (isMended === true) await this.#whenStored(shard, () => onStored(false))
+      if (isMended !== undefined) return
     }
-    return await shards.during(shard, async () => {
+    await shards.during(shard, async () => {
       const found = onlyIfResident(shards.at(shard))
-      if (this.#pace.isClosed || found?.mend(mending) !== true) return null
-      const stored = this.storeAnew(shard)
+      if (this.#pace.isClosed || found?.mend(mending) !== true) return
+      let isDeliveredAgain = false
+      const stored = this.storeAnew(shard, () => onStored(isDeliveredAgain))
       stored.catch(() => {}) // it is awaited unless `publish` throws
       const heir = shards.context.drawIncarnation()
       // A key may have turned into that of a record of another shard. Consumers would delete it.
       const keys = [...mending.records.keys()].filter(key => shards.topology.shardOf(key) === shard)
       const deltas = redeliveries(found, keys, heir)
       deltas.forEach(publish)
+      isDeliveredAgain = deltas.length > 0 && keys.length === mending.records.size
       await stored
-      return deltas.length > 0 && keys.length === mending.records.size ? 'delivered' : 'unseen'
     })
   }
 
-  /** Resolves once the store has a resident shard as it is now. @throws StoreError, ClosedError */
-  async storeAnew (shard: number): Promise<void> {
-    const { folds, context: { persister } } = this.#shards
+  /**
+   * Resolves once the store has a resident shard as it is now. Where that may take hours, because
+   * the store fails or a transfer keeps the fold back, it resolves at once: the scrub and all
+   * takeovers of the cache wait for it. `onStored` is called later then.
+   * @throws ClosedError
+   */
+  storeAnew (shard: number, onStored: () => void): Promise<void> {
+    const { folds } = this.#shards
     folds.restart(shard)
     folds.soon(shard)
+    return this.#whenStored(shard, onStored)
+  }
+
+  #whenStored (shard: number, onStored: () => void): Promise<void> {
+    return new Promise((goOn, fail) => {
+      this.#untilStored(shard, goOn).then(onStored).then(goOn, fail)
+    })
+  }
+
+  async #untilStored (shard: number, onHeldUp: () => void): Promise<void> {
+    const { folds, context: { persister } } = this.#shards
     while (await this.#pace.inTurn(() => folds.concerns(shard))) {
+      if (folds.isHeld(shard)) onHeldUp()
       await pause(this.#pace.ports.timers, intervals.scrubRestMs)
     }
-    await persister.synced()
+    for (;;) {
+      try {
+        return await persister.synced()
+      } catch (error) {
+        if (!(error instanceof StoreError)) throw error
+        onHeldUp() // the persister has told of it, and tries again after a pause
+      }
+    }
   }
 }
 
