@@ -10,6 +10,8 @@ export type { SalvagedShard } from './replication/repair/salvage.js'
 export type { Wiring } from './node/wiring.js'
 export { connect, type MillpondClient } from './node/client.js'
 export type { ForgottenStore } from './node/caches.js'
+export type { PlaceChange } from './pubsub/requests/place-protocol.js'
+export type { NodePlace } from './pubsub/requests/status-protocol.js'
 export type { ClientConfig, NodeConfig } from './node/config.js'
 export { permissionsOf, type Grantee, type Permissions,
   type Role } from './replication/messages/permissions.js'

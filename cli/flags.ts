@@ -12,6 +12,7 @@ import type { NodeConfig } from '../node/config.js'
 import { LOG_LEVELS, type LogLevel } from '../node/observe/logger.js'
 import { checkGroup } from '../pubsub/consumer/options.js'
 import type { WriteConcern } from '../replication/deltas/write-concern.js'
+import { checkToken } from '../replication/messages/subjects.js'
 import { parseEventTime } from '../connectors/files/event-time.js'
 import type { RowFormat } from '../connectors/files/rows.js'
 
@@ -182,6 +183,8 @@ export const zoneName: Parse<string> = text => {
   if (text !== '') return text
   throw new ConfigError('--zone "": give a name, or leave it out')
 }
+
+export const nodeArgument: Parse<string> = text => checkToken('node name', text)
 
 export const storeArgument: Parse<string> = text => {
   if (text !== '') return text

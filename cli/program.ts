@@ -12,6 +12,7 @@ import { runForget } from './commands/forget.js'
 import { runForgetGroup } from './commands/groups/forget-group.js'
 import { withGroupVerbs } from './commands/groups/group-verbs.js'
 import { withLiveVerbs } from './commands/live/live-verbs.js'
+import { withPlaceVerbs } from './commands/placing/place-verbs.js'
 import { withRecordVerbs } from './commands/records/record-verbs.js'
 import { withSetupVerbs } from './commands/setup/setup-verbs.js'
 import { withStoreVerbs } from './commands/store/store-verbs.js'
@@ -123,6 +124,7 @@ export function createProgram (end: (status: number) => void): Command {
     .addOption(jsonAnywayOption())
     .action(async (group: string, flags: CacheFlags) => end(await runForgetGroup(group, flags)))
 
+  withPlaceVerbs(program, end)
   withStoreVerbs(program.command('store'), end)
   withSetupVerbs(program, end)
   withTrialVerbs(program, end)

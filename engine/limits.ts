@@ -191,6 +191,8 @@ const usual = Object.freeze({
   maxConsumerGroupBytes: 256,
   /** Bytes of a node's zone, and of its host: each travels in every heartbeat. */
   maxZoneBytes: 256,
+  /** The weight of a node, and one over the least: that gets about one of 1,024 groups. */
+  maxWeight: 1000,
   /** A write whose version lies further ahead than this is refused where it enters (D2). */
   maxFutureMs: 60_000,
   /**

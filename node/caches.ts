@@ -14,9 +14,11 @@ import { Router } from '../replication/membership/router.js'
 import { WriteForwarder } from '../replication/writes/write-forwarder.js'
 import { LiveConsumers } from '../pubsub/consumer/live-consumers.js'
 import { assertNodeName, RequestClient } from '../pubsub/requests/ask/request-client.js'
-import type { NodeStatus } from '../pubsub/requests/status-protocol.js'
+import type { PlaceChange } from '../pubsub/requests/place-protocol.js'
+import type { NodePlace, NodeStatus } from '../pubsub/requests/status-protocol.js'
 import { Cache } from './cache/cache.js'
 import { FieldKinds, type Schema } from './cache/cache-schema.js'
+import { checkPlaceChange } from './config.js'
 import { drawIncarnation } from './incarnation.js'
 import type { NodeContext } from './node-context.js'
 import { WriteFailures } from './observe/write-failures.js'
@@ -26,7 +28,7 @@ import { AskingSlots } from '../pubsub/consumer-state/asking-slots.js'
 import { KeepAlive } from '../pubsub/consumer/keep-alive.js'
 import type { ConsumerContext } from '../pubsub/context.js'
 import { Distances } from '../replication/places/distances.js'
-import { isPlaced, type Whereabouts } from '../replication/places/nearness.js'
+import type { Whereabouts } from '../replication/places/nearness.js'
 import { CacheWatch } from '../pubsub/hints/cache-watch.js'
 
 export interface StatusOptions extends CallOptions {
@@ -69,7 +71,7 @@ export class Caches {
   readonly #membership: Membership
   readonly #clock: HybridClock
   readonly #self: CachesNode | undefined
-  readonly #distances: Distances | undefined
+  readonly #distances: Distances
   readonly #caches = new Map<
     string,
     { readonly cache: Cache, readonly forwarder: WriteForwarder, readonly kinds: FieldKinds }
@@ -94,7 +96,7 @@ export class Caches {
     this.#membership = membership
     this.#clock = clock
     this.#self = self
-    if (isPlaced(place)) this.#distances = new Distances(place, membership, context.ports.clock)
+    this.#distances = new Distances(place, membership, context.ports.clock)
     this.#writer = self?.incarnation ?? drawIncarnation(context.ports)
     const { messenger, subjects, ports, timing, limits } = context
     this.requests = new RequestClient({
@@ -118,6 +120,16 @@ export class Caches {
     const { maxCountAgeMs } = options
     const request = maxCountAgeMs === undefined ? {} : { maxCountAgeMs }
     return await this.requests.ask(node, 'status', request, this.requests.begin(options))
+  }
+
+  /** As MillpondClient.place. */
+  place (node: string, change: PlaceChange, options: CallOptions = {}): Promise<NodePlace> {
+    assertNodeName(node)
+    checkCallOptions(options, 'place')
+    const asked = { change: checkPlaceChange(change, this.#context.limits) }
+    const { requests } = this
+    const ask = async () => await requests.ask(node, 'place', asked, requests.begin(options))
+    return turnsOf(this.#context.ports).atEnd(ask())
   }
 
   /** @throws TypeError at once; rejects with ClosedError, TimeoutError, UnavailableError */

@@ -11,7 +11,8 @@ import { checkToken } from '../replication/messages/subjects.js'
 import { isProven } from '../replication/membership/phase-names.js'
 import { cachesRunBy } from '../replication/membership/heartbeat.js'
 import { Membership } from '../replication/membership/membership.js'
-import type { ConsumerStatus, NodeStatus } from '../pubsub/requests/status-protocol.js'
+import type { PlaceChange } from '../pubsub/requests/place-protocol.js'
+import type { ConsumerStatus, NodePlace, NodeStatus } from '../pubsub/requests/status-protocol.js'
 import type { Cache } from './cache/cache.js'
 import type { Schema } from './cache/cache-schema.js'
 import { assertUsableCacheName, checkClientConfig, type ClientConfig } from './config.js'
@@ -57,6 +58,16 @@ export interface MillpondClient {
    *   answer: others may have given the store up, and forget can be called again
    */
   forget(store: string, options?: CallOptions): Promise<ForgottenStore[]>
+  /**
+   * Changes the weight, zone or host of a running node, or drains it. It resolves before any data
+   * has moved; `held` in the status of the node shows the rest. The change ends with the process of
+   * the node, which starts with its settings again (docs/runbook.md, "Resize").
+   * @param change an empty one only asks
+   * @returns the place of the node as it is now
+   * @throws TypeError, ConfigError at once; rejects with TimeoutError or UnavailableError, after
+   *   which the call can be repeated; with RemoteError where the node refuses, with nothing changed
+   */
+  place(node: string, change: PlaceChange, options?: CallOptions): Promise<NodePlace>
   /** Waits for writes on their way, then disconnects. A second call waits for the first. */
   close(none?: never): Promise<void>
 }
@@ -168,6 +179,10 @@ class Client implements MillpondClient {
 
   forget (store: string, options?: CallOptions): Promise<ForgottenStore[]> {
     return this.#caches.forget(store, options)
+  }
+
+  place (node: string, change: PlaceChange, options?: CallOptions): Promise<NodePlace> {
+    return this.#caches.place(node, change, options)
   }
 
   get isClosed (): boolean {

@@ -13,6 +13,8 @@ import { checkName, checkText } from '../engine/base/values.js'
 import type { Whereabouts } from '../replication/places/nearness.js'
 import { checkToken } from '../replication/messages/subjects.js'
 import type { NatsAuthenticator } from '../replication/transport/nats/credentials.js'
+import { placeChangeWithin, weightWithin,
+  type PlaceChange } from '../pubsub/requests/place-protocol.js'
 import { parseSettings } from './parse-settings.js'
 
 /** Defaults that the command line has in common with a program. */
@@ -156,7 +158,7 @@ export const nodeConfig = (limits: Limits) =>
      * This node's share of the data, relative to the others', 0.001 to 1,000. A change moves data.
      * Default 1.
      */
-    weight: v.optional(v.pipe(v.number(), v.minValue(0.001), v.maxValue(1000)), 1),
+    weight: v.optional(weightWithin(limits), 1),
     /**
      * Nodes with the cache that must be in view, this one included, before a new placement group
      * begins empty: one that no known store has ever had. 1 to limits.maxMembers (512). With the
@@ -245,6 +247,13 @@ export function checkNodeConfig (config: unknown, limits: Limits): CheckedNodeCo
     }
   }
   return { ...checked, timing: timingOf(checked.timing) }
+}
+
+/** @throws ConfigError naming the setting, its value and what is allowed */
+export function checkPlaceChange (change: unknown, limits: Limits): PlaceChange {
+  const checked = parseSettings(placeChangeWithin(limits), change)
+  checkWhereabouts({ zone: checked.zone ?? undefined, host: checked.host ?? undefined }, limits)
+  return checked
 }
 
 function checkWhereabouts ({ zone, host }: Whereabouts, { maxZoneBytes }: Limits): void {

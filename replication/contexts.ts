@@ -66,9 +66,9 @@ export interface View {
   /** The time that the nodes agree on. */
   readonly time: Pick<SharedTime, 'nowMs' | 'isShared'>
   /**
-   * Grows whenever a node joined, left, had heard all others, entered another phase of a
-   * placement group, this one included, or published its first writes in one. Anything computed
-   * from these may be kept until then.
+   * Grows whenever a node joined, left, changed its place, had heard all others, entered another
+   * phase of a placement group, this one included, or published its first writes in one. Anything
+   * computed from these may be kept until then.
    */
   readonly viewVersion: number
   /** For how long in all this node could hear nobody, or not read a node that it heard. */
@@ -92,7 +92,7 @@ export interface CacheContext extends CacheAccess {
   readonly shape: CacheShape
   readonly topology: Topology
   /**
-   * This node, in this process life. Its name and weight change when it gives way or leaves
+   * This node, in this process life. Its name changes when it gives way, and its place at any time
    * (node/life/node-self.ts): read them at each use.
    */
   readonly self: Place & NodeLife

@@ -89,6 +89,14 @@ export type ReplicationEvent =
    * all of these placement groups. They wait for this node's store, unless it was in memory.
    */
   | { readonly type: 'drain-ended', readonly cache: string, readonly groups: readonly number[] }
+  /** The place of this node was changed while it runs. This is how it stands now. */
+  | {
+    readonly type: 'place-changed',
+    readonly weight: number,
+    readonly zone?: string | undefined,
+    readonly host?: string | undefined,
+    readonly isDrained: boolean
+  }
   /**
    * The transport took no more messages, and so many confirmations were dropped within a second.
    * Writes that wait for them are confirmed by equal digests in a heartbeat instead.

@@ -283,6 +283,11 @@ export class Replicator {
     this.#confirmations.mute()
   }
 
+  /** The weight, zone or host of this node has changed. */
+  placeGroups (): void {
+    this.#members.placeGroups()
+  }
+
   /**
    * Hands the placement groups over, once the weight of this node is 0.
    * @param waitsForTakers as in Drain.run

@@ -140,7 +140,7 @@ export function describeStatus (all: ClusterStatus): string {
   const names = cachesRunBy(nodes)
   const parts = [`cluster ${cluster}: ${nodes.map(({ node }) => node).join(', ')}\n`]
   for (const { node, problem } of unanswered) parts.push(`${node} does not answer: ${problem}\n`)
-  parts.push(nodes.map(describeTiming).join(''))
+  parts.push(nodes.map(describeTiming).join(''), nodes.map(describeDrain).join(''))
   for (const name of names) {
     parts.push(describeCache(
       name,
@@ -151,6 +151,10 @@ export function describeStatus (all: ClusterStatus): string {
   }
   parts.push(describeConsumers(nodes), describeLags(consumerGroups))
   return parts.filter(part => part !== '').join('\n')
+}
+
+function describeDrain ({ node, isDrained }: NodeStatus): string {
+  return isDrained === true ? `${node} is drained: it takes only what no other node can\n` : ''
 }
 
 /** A line where a node does not go by its own timing; nothing where it does, or does not say. */

@@ -46,14 +46,19 @@ export class ClusterView {
 
   /** This node first, then by name. Begins the looks that are due. */
   nodes (): ViewedNode[] {
-    const { node, node: { config, inside: { membership, replicas } } } = this
+    const { node, node: { inside: { self: place, membership, replicas } } } = this
     const others = [...membership.members.values()].sort((a, b) => a.id < b.id ? -1 : 1)
     const asked = [node.name, ...others.map(({ id }) => id)].slice(0, this.limits.maxDashboardNodes)
     for (const name of this.#statuses.keys()) if (!asked.includes(name)) this.#statuses.delete(name)
     const own = [...replicas].map(([cache, { replicator: { held } }]) =>
       [cache, counted(held.all.map(group => held.phase(group) ?? 'syncing'))] as const
     )
-    const self = { name: node.name, zone: config.zone, host: config.host, weight: config.weight }
+    const self = {
+      name: node.name,
+      zone: place?.zone,
+      host: place?.host,
+      weight: place?.weight ?? 1
+    }
     return [
       { ...self, phases: Object.fromEntries(own) },
       ...others.map(({ id, zone, host, weight, caches }) => ({

@@ -7,6 +7,8 @@ import { ago, Badge, Bar, bytes, Card, Choice, count, Failure, html, Note, sum,
 const PHASES = ['ready', 'syncing', 'stale', 'leaving', 'stray']
 /** An answer that is older belongs to a node that is slow to give the next one. */
 const OLD_MS = 5000
+/** As in replication/membership/placement.ts. */
+const DRAINED_WEIGHT = 2 ** -100
 
 function stateOf ({ status, weight }) {
   if (status === undefined) return ['', 'heard, not asked']
@@ -15,6 +17,7 @@ function stateOf ({ status, weight }) {
   const all = Object.values(status.value)
   if (all.some(it => it.isStoreFailing)) return ['critical', 'store fails']
   if (weight === 0) return ['warning', 'leaving']
+  if (weight === DRAINED_WEIGHT) return ['warning', 'drained']
   if (all.some(it => it.waitsFor !== undefined)) return ['warning', 'not ready']
   return status.ageMs > OLD_MS ? ['', `ready ${ago(status.ageMs)}`] : ['good', 'ready']
 }

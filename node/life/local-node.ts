@@ -28,6 +28,7 @@ import { assertFits, listen } from './joining.js'
 import type { NodeContext } from '../node-context.js'
 import { Leaving } from './leaving.js'
 import { NodeSelf } from './node-self.js'
+import { changePlace } from './placing.js'
 import { Readiness } from './readiness.js'
 import { replicatorOf, Serving } from './serving.js'
 import { finish, type Steps } from '../../engine/steps.js'
@@ -127,7 +128,7 @@ export class LocalNode implements MillpondNode {
     context: NodeContext
   ) {
     const { limits, ports } = context
-    const { zone, host, shelved } = config
+    const { shelved } = config
     this.name = name
     this.#config = config
     this.#stores = stores
@@ -144,8 +145,8 @@ export class LocalNode implements MillpondNode {
       onNameLost: other => this.#leaving.giveWay(other),
       describe: () => ({
         weight: self.weight,
-        ...zone === undefined ? {} : { zone },
-        ...host === undefined ? {} : { host },
+        ...self.zone !== undefined && { zone: self.zone },
+        ...self.host !== undefined && { host: self.host },
         placesByHost: true,
         ...shelved === undefined ? {} : { shelved },
         caches: Object.fromEntries(
@@ -159,10 +160,11 @@ export class LocalNode implements MillpondNode {
     const requests = new RequestServer({
       replicatorOf: cache => replicatorOf(replicators, name, cache),
       status: maxCountAgeMs => this.#status(maxCountAgeMs),
+      place: change => changePlace(context, { self, membership, replicators }, change),
       ports: context.ports,
       limits
     })
-    const caches = this.#caches = new Caches(context, membership, clock, config, {
+    const caches = this.#caches = new Caches(context, membership, clock, self, {
       id: name,
       incarnation,
       replicators,
@@ -186,6 +188,7 @@ export class LocalNode implements MillpondNode {
 
   get inside (): Inside {
     return {
+      self: this.#self,
       messenger: this.#context.messenger,
       membership: this.#membership,
       caches: this.#caches,

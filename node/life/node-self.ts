@@ -1,21 +1,25 @@
 /**
- * This node as the others know it. Its weight and its id change when it leaves: placement gives
- * nothing to a node of weight 0, and a node whose name another process has goes on under an id that
- * no other process has.
+ * This node as the others know it. An operator may change its place (placing.ts). Its weight and
+ * its id change when it leaves: placement gives nothing to a node of weight 0, and a node whose
+ * name another process has goes on under an id that no other process has.
  */
 import type { Limits } from '../../engine/limits.js'
+import type { PlaceChange } from '../../pubsub/requests/place-protocol.js'
+import type { NodePlace } from '../../pubsub/requests/status-protocol.js'
 import type { NodeLife } from '../../replication/membership/heartbeat.js'
-import type { Place } from '../../replication/membership/placement.js'
+import { DRAINED_WEIGHT, type Place } from '../../replication/membership/placement.js'
 import type { Whereabouts } from '../../replication/places/nearness.js'
 
 export class NodeSelf implements Place, NodeLife {
   /** The name that its program gave it. */
   readonly name: string
   readonly incarnation: number
-  readonly zone: string | undefined
-  readonly host: string | undefined
+  zone: string | undefined
+  host: string | undefined
   #id: string
   #weight: number
+  #isDrained = false
+  #isLeaving = false
 
   constructor (
     name: string,
@@ -34,13 +38,33 @@ export class NodeSelf implements Place, NodeLife {
     return this.#id
   }
 
+  /** As placement and heartbeats have it. */
   get weight (): number {
-    return this.#weight
+    if (this.#isLeaving) return 0
+    return this.#isDrained ? DRAINED_WEIGHT : this.#weight
+  }
+
+  /** As an operator has it. */
+  get place (): NodePlace {
+    const { zone, host } = this
+    return {
+      weight: this.#weight,
+      ...zone !== undefined && { zone },
+      ...host !== undefined && { host },
+      isDrained: this.#isDrained
+    }
+  }
+
+  change ({ weight, zone, host, isDrained }: PlaceChange): void {
+    this.#weight = weight ?? this.#weight
+    this.#isDrained = isDrained ?? this.#isDrained
+    if (zone !== undefined) this.zone = zone ?? undefined
+    if (host !== undefined) this.host = host ?? undefined
   }
 
   /** Takes no placement group from now on. */
   takeNoMore (): void {
-    this.#weight = 0
+    this.#isLeaving = true
   }
 
   /** Leaves the name to another process. */

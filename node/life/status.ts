@@ -30,6 +30,7 @@ export function* nodeStatus (
     incarnation,
     ...zone !== undefined && { zone },
     ...host !== undefined && { host },
+    ...self.place.isDrained && { isDrained: true },
     members: [name, ...members.keys()].sort(),
     timing: {
       heartbeatMs: pace.heartbeatMs,

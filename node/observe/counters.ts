@@ -313,6 +313,7 @@ export function countEvent (event: MillpondEvent, count: Count): void {
       return event.connected ? undefined : count('millpond_connection_losses_total')
     case 'connection-problem':
       return count('millpond_connection_problems_total')
+    case 'place-changed':
     case 'subscription-allowed':
       return
   }

@@ -106,6 +106,8 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'scrub-repaired':
     case 'store-recovered':
       return 'warn'
+    case 'place-changed':
+      return 'info'
     case 'member-left':
       return event.why === 'silent' ? 'warn' : 'info'
     case 'consumer-retrying':

@@ -10,7 +10,7 @@ import type { Limits } from '../../engine/limits.js'
 import type { Where } from '../../engine/query/query.js'
 import { intervals } from '../../engine/timing.js'
 import { Assignment, SeatedMember, beatWithin, termsWithin } from '../groups/member-protocol.js'
-import { NodeStatus } from './status-protocol.js'
+import { NodePlace, NodeStatus } from './status-protocol.js'
 import { ChangeTraces } from './change-traces.js'
 
 const cache = v.string()
@@ -193,6 +193,7 @@ export function requestWithin (limits: Limits) {
     v.object({ op: v.literal('held'), cache, shape }),
     /** A store will not come back, by its id or the name of its node: nothing waits for it. */
     v.object({ op: v.literal('forget'), cache, store: v.string() }),
+    v.object({ op: v.literal('place'), change: v.unknown() }), // node/life/placing.ts checks it
     v.object({ op: v.literal('status'), maxCountAgeMs: v.optional(v.count) })
   ])
 }
@@ -224,6 +225,7 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   find: false,
   held: false,
   forget: true,
+  place: true,
   status: false
 }
 
@@ -342,6 +344,7 @@ export const ReadReplies = {
   held: v.array(group),
   /** The stores that the node had waited for: their ids, and the names of their nodes. */
   forget: v.array(v.object({ id: v.string(), node: v.string() })),
+  place: NodePlace,
   status: NodeStatus
 }
 export type ReadReply<Op extends ReadRequest['op']> = v.InferOutput<typeof ReadReplies[Op]>

@@ -214,6 +214,8 @@ export const NodeStatus = v.object({
   /** Absent where the node was given none, and in the answer of an earlier release. */
   zone: v.optional(v.string()),
   host: v.optional(v.string()),
+  /** Present while the node is drained. */
+  isDrained: v.optional(v.boolean()),
   /** The members this node sees, itself included. */
   members: v.array(v.string()),
   /**
@@ -231,3 +233,13 @@ export const NodeStatus = v.object({
   unlistedConsumers: v.optional(v.count, 0)
 })
 export type NodeStatus = v.InferOutput<typeof NodeStatus>
+
+/** The answer to a change of its place (SPEC R44). */
+export const NodePlace = v.object({
+  /** Of a drained node, the one that it has again afterwards. */
+  weight: v.number(),
+  zone: v.optional(v.string()),
+  host: v.optional(v.string()),
+  isDrained: v.boolean()
+})
+export type NodePlace = v.InferOutput<typeof NodePlace>

@@ -7,7 +7,7 @@ import type { CacheContext } from '../contexts.js'
 import { conflictBetween, sameShape } from '../membership/cache-shape.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
 import type { Phase } from '../membership/phase-names.js'
-import type { Place } from '../membership/placement.js'
+import { DRAINED_WEIGHT, type Place } from '../membership/placement.js'
 import { isPlaced } from '../places/nearness.js'
 import type { NodesWithout } from '../roster/roster-node.js'
 
@@ -94,13 +94,16 @@ export class CachePeers {
   }
 
   /**
-   * All nodes that groups can be placed on, this one first. Hosts count only while each of them
-   * places by hosts: with two rules, a node would wait for owners that do not know they are.
+   * All nodes that groups can be placed on, this one first. Hosts count, and drained nodes come
+   * last, only while each of them places so: with two rules, a node would wait for owners that do
+   * not know they are.
    */
   places (): Place[] {
     const others = this.all()
     const all: Place[] = [this.#context.self, ...others]
-    if (others.every(({ placesByHost }) => placesByHost === true)) return all
-    return all.map(({ id, weight = 1, zone }) => ({ id, weight, zone }))
+    const areNew = others.every(({ placesByHost }) => placesByHost === true)
+    return all.map(({ id, weight = 1, zone, host }) =>
+      areNew ? { id, weight, zone, host, isLast: weight === DRAINED_WEIGHT } : { id, weight, zone }
+    )
   }
 }

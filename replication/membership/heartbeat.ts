@@ -105,7 +105,10 @@ export function heartbeatSchema (limits: Limits) {
     hears: v.optional(v.pipe(v.bytes, v.maxLength(LIFE_BYTES * limits.maxMembers))),
     zone: v.optional(v.string()),
     host: v.optional(v.string()),
-    /** Whether its placement knows of hosts. Nodes of an older version leave it out. */
+    /**
+     * Whether its placement knows of hosts and of drained nodes, and follows a change of zone or
+     * host. Nodes of an older version leave it out.
+     */
     placesByHost: v.optional(v.boolean()),
     weight: v.number(),
     /** Nodes of an older version leave it out. Values out of range are brought into it. */

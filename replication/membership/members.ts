@@ -11,6 +11,7 @@ import type { Pace } from '../../engine/timing.js'
 import type { OnEvent } from '../events.js'
 import { beganLater, memberOf, nameOfLife, namesOfLives, type Heartbeat,
   type Member } from './heartbeat.js'
+import { isSamePlace } from './placement.js'
 
 export type LeftFor = 'goodbye' | 'silent' | 'replaced'
 
@@ -47,8 +48,8 @@ export class Members {
   }
 
   /**
-   * How often a member joined, left, had heard all others, entered another phase of a
-   * placement group, or published its first writes in one.
+   * How often a member joined, left, changed its place, had heard all others, entered another phase
+   * of a placement group, or published its first writes in one.
    */
   get changes (): number {
     return this.#changes
@@ -74,9 +75,8 @@ export class Members {
     const nowMs = goneByMs(clock)
     const member = { ...memberOf(id, beat, nowMs), ...this.#contactOf(id, beat, before, nowMs) }
     this.#members.set(id, member)
-    if (joined || before.isApart !== member.isApart || !sameHoldings(before, member)) {
-      this.#changes++
-    }
+    const isSame = !joined && before.isApart === member.isApart && isSamePlace(before, member)
+    if (!isSame || !sameHoldings(before, member)) this.#changes++
     if (joined) onEvent({ type: 'member-joined', node: id, incarnation: member.incarnation })
     if (joined || !samePace(before, member)) onChanged()
     onBeat(member, joined ? Infinity : member.lastHeardMs - before.lastHeardMs)

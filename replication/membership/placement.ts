@@ -18,6 +18,19 @@ export interface Place extends Whereabouts {
    * leave, none at all. Default 1.
    */
   readonly weight?: number
+  /** Whether it is chosen after all others, whatever its zone and host. */
+  readonly isLast?: boolean
+}
+
+/**
+ * The weight that a drained node tells (SPEC R45). It loses against every other one, also at a node
+ * of an earlier release, and it is not 0: the node stays, and takes what nobody else can.
+ */
+export const DRAINED_WEIGHT = 2 ** -100
+
+/** Whether two heartbeats of a node give it the same placement groups. */
+export function isSamePlace (a: Place | undefined, b: Place): boolean {
+  return a !== undefined && a.weight === b.weight && a.zone === b.zone && a.host === b.host
 }
 
 /** The draw of a member for one placement group: the smaller, the better. It never changes. */
@@ -38,6 +51,7 @@ interface Candidate {
   readonly weight: number
   readonly zone: string
   readonly host: string
+  readonly isLast: boolean
   /** By placement group. */
   readonly draws: Float64Array
 }
@@ -68,31 +82,37 @@ export class Placement {
     const fresh = now.filter(each => before.get(each.id) !== each)
     this.#candidates = new Map(now.map(each => [each.id, each]))
     this.#owners = this.#owners.map((owners, group) => {
-      const haveStayed = owners.every(each => this.#candidates.get(each.id) === each)
+      // Which of the last ones is best depends on the zones of all who come before.
+      const haveStayed = owners.every(each =>
+        !each.isLast && this.#candidates.get(each.id) === each
+      )
       return pick(haveStayed ? [...owners, ...fresh] : now, group, this.#replicas)
     })
     return this.#owners.map(owners => owners.map(({ id }) => id))
   }
 
   /** The same object as before where the member has not changed. */
-  #candidate ({ id, weight = 1, zone: inZone, host: onHost }: Place): Candidate {
+  #candidate ({ id, weight = 1, zone: inZone, host: onHost, isLast = false }: Place): Candidate {
     const node = { id, zone: inZone, host: onHost }
     const [zone, host] = [zoneOf(node), hostOf(node)]
     const known = this.#candidates.get(id)
-    if (known?.weight === weight && known.zone === zone && known.host === host) return known
+    const isThere = known?.zone === zone && known.host === host
+    if (isThere && known.weight === weight && known.isLast === isLast) return known
     const draws = known?.draws ??
       Float64Array.from(this.#owners, (_, group) => drawOf(this.#cache, group, id))
-    return { id, weight, zone, host, draws }
+    return { id, weight, zone, host, isLast, draws }
   }
 }
 
 /** The best of each zone; where zones are too few, the best of each other host; then the others. */
 function pick (candidates: readonly Candidate[], group: number, most: number): Candidate[] {
   const picked: Candidate[] = []
+  const first = candidates.filter(({ isLast }) => !isLast)
   while (picked.length < Math.min(most, candidates.length)) {
-    const next = best(candidates, group, ({ zone }) => picked.every(each => each.zone !== zone)) ??
-      best(candidates, group, ({ host }) => picked.every(each => each.host !== host)) ??
-      best(candidates, group, candidate => !picked.includes(candidate))
+    const open = picked.length < first.length ? first : candidates
+    const next = best(open, group, ({ zone }) => picked.every(each => each.zone !== zone)) ??
+      best(open, group, ({ host }) => picked.every(each => each.host !== host)) ??
+      best(open, group, candidate => !picked.includes(candidate))
     picked.push(next as Candidate)
   }
   return picked

@@ -7,6 +7,7 @@ import type { BackListener, BeatListener, CacheContext } from '../contexts.js'
 import { conflictBetween } from '../membership/cache-shape.js'
 import type { Member } from '../membership/heartbeat.js'
 import type { LeftFor } from '../membership/members.js'
+import { isSamePlace, type Place } from '../membership/placement.js'
 import type { BeatComparison } from '../repair/beat-comparison.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import type { GroupMoves } from './group-moves.js'
@@ -28,8 +29,8 @@ export interface MemberWatchParts {
 export class MemberWatch {
   readonly #context: CacheContext
   readonly #parts: MemberWatchParts
-  /** The share of placement groups that each member last said it takes. */
-  readonly #weights = new Map<string, number>()
+  /** Each member as it was heard last. */
+  readonly #places = new Map<string, Place>()
   #state: 'loading' | 'running' | 'closed' = 'loading'
 
   constructor (context: CacheContext, parts: MemberWatchParts) {
@@ -74,8 +75,8 @@ export class MemberWatch {
       }
       return
     }
-    const isOther = this.#weights.get(member.id) !== member.weight
-    this.#weights.set(member.id, member.weight)
+    const isOther = !isSamePlace(this.#places.get(member.id), member)
+    this.#places.set(member.id, member)
     if (joined || isOther) this.placeGroups()
     watch.heard(member) // before a goodbye that follows: it may have handed its groups over
     held.heard(member)
@@ -116,7 +117,7 @@ export class MemberWatch {
     if (this.#state !== 'running') return
     held.lostContact(member)
     for (const each of remembering) each.forgetPeer(id)
-    this.#weights.delete(id)
+    this.#places.delete(id)
     // Before held.left: otherwise this node would look ready for a moment, until it gets the groups
     // of the one that left. Where the node is back at once, others would fetch all its groups only
     // to drop them.

@@ -4,7 +4,7 @@
  */
 import { goneByMs, type Clock } from '../../engine/ports.js'
 import type { Pace } from '../../engine/timing.js'
-import { DISTANCE, distanceBetween, distanceTo, lateFromMs, type HeardNode,
+import { DISTANCE, distanceBetween, distanceTo, isPlaced, lateFromMs, type HeardNode,
   type Whereabouts } from './nearness.js'
 
 interface HeardNodes {
@@ -14,7 +14,7 @@ interface HeardNodes {
 }
 
 export class Distances {
-  readonly from: Whereabouts
+  readonly #from: Whereabouts
   readonly #view: HeardNodes
   readonly #clock: Clock
   #distances: ReadonlyMap<string, number> = new Map()
@@ -22,14 +22,20 @@ export class Distances {
   #untilMs = -Infinity
   #version = 0
 
-  constructor ({ zone, host }: Whereabouts, view: HeardNodes, clock: Clock) {
-    this.from = { zone, host }
+  /** @param from that of a node may change, and the version of the view grows then */
+  constructor (from: Whereabouts, view: HeardNodes, clock: Clock) {
+    this.#from = from
     this.#view = view
     this.#clock = clock
   }
 
-  /** Looks at the view. The number grows whenever a distance has changed. */
+  get from (): Whereabouts {
+    return { zone: this.#from.zone, host: this.#from.host }
+  }
+
+  /** Looks at the view. The number changes whenever a distance has changed. */
   get version (): number {
+    if (!isPlaced(this.#from)) return -1
     const { members, pace, viewVersion } = this.#view
     const nowMs = goneByMs(this.#clock)
     if (viewVersion === this.#viewVersion && nowMs < this.#untilMs) return this.#version
@@ -37,7 +43,7 @@ export class Distances {
     this.#untilMs = nowMs + pace.heartbeatMs // a late node may be heard again
     const distances = new Map<string, number>()
     for (const [id, node] of members) {
-      const distance = distanceTo(node, this.from, pace, nowMs)
+      const distance = distanceTo(node, this.#from, pace, nowMs)
       distances.set(id, distance)
       if (distance !== this.#distances.get(id)) this.#version++
       if (distance === DISTANCE.late) continue
@@ -49,7 +55,8 @@ export class Distances {
 
   /** As of the last look. @param isSelf whether the node runs in this process */
   to (node: string, isSelf: boolean): number {
-    if (isSelf) return distanceBetween(this.from, this.from)
+    if (!isPlaced(this.#from)) return DISTANCE.far
+    if (isSelf) return distanceBetween(this.#from, this.#from)
     return this.#distances.get(node) ?? DISTANCE.late
   }
 }

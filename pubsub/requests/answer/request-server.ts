@@ -28,9 +28,10 @@ import type { Topology } from '../../../engine/topology/topology.js'
 export interface RequestServerOptions extends PageContext {
   readonly replicatorOf: (cache: string) => Replicator
   readonly status: (maxCountAgeMs?: number) => Steps<NodeStatus>
+  readonly place: (change: unknown) => ReadReply<'place'>
 }
 
-type CacheRequest = Exclude<ReadRequest, { op: 'status' }>
+type CacheRequest = Exclude<ReadRequest, { op: 'status' | 'place' }>
 type AnyReply = ReadReply<ReadRequest['op']>
 
 export class RequestServer {
@@ -58,6 +59,7 @@ export class RequestServer {
       throw new EnvelopeError('shape', 'the request is not shaped as it should be')
     }
     const request = parsed.output
+    if (request.op === 'place') return this.#options.place(request.change)
     if (request.op === 'status') {
       const steps = status(request.maxCountAgeMs)
       const first = steps.next()

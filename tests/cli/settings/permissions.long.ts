@@ -71,6 +71,7 @@ const USES: ReadonlyArray<readonly [what: string, roles: string, use: Use]> = [
     await it.forgetGroup('paused')
   }],
   ['forget', 'admin', (_, client) => client.forget('nobody')],
+  ['place', 'admin', (_, client) => client.place(client.nodes[0] ?? '', {})],
   ['import', 'admin', (it, _, admin) => it.import(admin.export())]
 ]
 

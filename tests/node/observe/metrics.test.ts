@@ -140,6 +140,7 @@ const EVENTS: {
   connection: [{ type: 'connection', connected: false }, 'millpond_connection_losses_total 1'],
   'connection-problem': [{ type: 'connection-problem', error: new Error('no') },
     'millpond_connection_problems_total 1'],
+  'place-changed': [{ type: 'place-changed', weight: 2, isDrained: false }, null],
   'subscription-allowed': [{ type: 'subscription-allowed', subject: 's' }, null],
   'hint-dropped': [{ type: 'hint-dropped', cache: 'c', count: 3 },
     'millpond_hints_dropped_total{cache="c"} 3'],

@@ -3,7 +3,8 @@
  * must.
  */
 import test from 'ava'
-import { Placement, rank, type Place } from '../../../replication/membership/placement.js'
+import { DRAINED_WEIGHT, Placement, rank,
+  type Place } from '../../../replication/membership/placement.js'
 import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
 
 const GROUPS = 1024
@@ -142,4 +143,26 @@ test('a change of membership does not go through all members for each group (SPE
   placement.among(members)
   placement.among(members.slice(1))
   t.true(looked <= 2 * members.length, `${looked} looks`)
+})
+
+test('owners do not depend on the places that nodes had before (SPEC R44, R45)', t => {
+  const seed = pickSeed()
+  t.log(describeSeed(seed))
+  const random = seededRandom(seed)
+  const shape = { groups: 32, replicas: 3 }
+  const kept = new Placement('prices', shape)
+  const members = new Map<string, Place>()
+  for (let change = 0; change < 500; change++) {
+    const below = (n: number): number => random.uint32() % n
+    const [id, isLast] = [`n${below(7)}`, below(2) === 0]
+    const weight = isLast ? DRAINED_WEIGHT : 1 + below(2)
+    if (below(5) === 0) members.delete(id)
+    else members.set(id, { id, weight, isLast, zone: `z${below(3)}`, host: `h${below(2)}` })
+    const now = [...members.values()]
+    const owners = kept.among(now)
+    t.deepEqual(owners, new Placement('prices', shape).among(now))
+    const others = now.filter(each => each.isLast !== true).length
+    const drained = Math.max(0, Math.min(shape.replicas, now.length) - others)
+    t.true(owners.every(ids => ids.filter(it => members.get(it)?.isLast).length === drained))
+  }
 })

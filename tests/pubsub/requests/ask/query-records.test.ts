@@ -46,6 +46,7 @@ async function open (
     const server = new RequestServer({
       ports: time.ports('server'),
       replicatorOf: () => replica.replicator,
+      place: () => ({ weight: 1, isDrained: false }),
       status: () => {
         throw new Error('nobody asks')
       },
@@ -318,6 +319,7 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
   const server = new RequestServer({
     ports: new VirtualTime(1).ports('server'),
     replicatorOf: () => replicator,
+    place: () => ({ weight: 1, isDrained: false }),
     status: () => {
       throw new Error('nobody asks')
     },
@@ -373,6 +375,7 @@ test('a reply ends after the shard that cost enough, and the query goes on from 
   const server = new RequestServer({
     ports: time.ports('server'),
     replicatorOf: () => a.replicator,
+    place: () => ({ weight: 1, isDrained: false }),
     status: () => {
       throw new Error('nobody asks')
     },

@@ -1,0 +1,42 @@
+/** The commands that move data between running nodes, `place` and `drain`, and their flags. */
+import { limits } from '../../../engine/limits.js'
+import { withClient, type ClusterFlags } from '../../cluster.js'
+import { EXIT } from '../../failure.js'
+import { nodeArgument, positiveNumber } from '../../flags.js'
+import { writeNdjson } from '../../output.js'
+import { jsonAnywayOption, withCluster, type Command } from '../../shared-options.js'
+import { placeAt, runDrain, type DrainFlags } from './drain.js'
+
+interface PlaceFlags extends ClusterFlags {
+  readonly toWeight?: number
+  readonly toZone?: string
+  readonly toHost?: string
+}
+
+export function withPlaceVerbs (program: Command, end: (status: number) => void): void {
+  const verb = (name: string, description: string): Command =>
+    withCluster(
+      program.command(name).description(description).argument('<node>', 'its name', nodeArgument)
+    ).addOption(jsonAnywayOption())
+
+  verb('place', 'print the weight, zone and host of a node, or change them until it restarts')
+    .option(
+      '--to-weight <n>',
+      'its share of the data, beside that of the others',
+      positiveNumber('--to-weight', 1 / limits.maxWeight, limits.maxWeight)
+    )
+    .option('--to-zone <zone>', `its zone; '' for none`)
+    .option('--to-host <host>', `its host; '' for none`)
+    .action(async (node: string, flags: PlaceFlags) => end(await runPlace(node, flags)))
+
+  verb('drain', 'move all data off a node that keeps running, and wait until it has none')
+    .option('--undo', 'the node takes its share again; this does not wait')
+    .action(async (node: string, flags: DrainFlags) => end(await runDrain(node, flags)))
+}
+
+async function runPlace (node: string, flags: PlaceFlags): Promise<number> {
+  const orNone = (name?: string) => name === '' ? null : name
+  const change = { weight: flags.toWeight, zone: orNone(flags.toZone), host: orNone(flags.toHost) }
+  await writeNdjson([await withClient(flags, client => placeAt(client, node, change))])
+  return EXIT.ok
+}

@@ -1,0 +1,44 @@
+/**
+ * Changes the weight, zone or host of a running node, or drains it (SPEC R44, R45, ADR 81). The
+ * node tells its place in each heartbeat, and all compute placement from that. So a change is one
+ * more heartbeat, and placement groups move as after a join.
+ *
+ *   invariants   a change is taken whole or not at all, and ends with the process
+ */
+import { ConfigError, UnavailableError } from '../../engine/errors.js'
+import type { NodePlace } from '../../pubsub/requests/status-protocol.js'
+import type { View } from '../../replication/contexts.js'
+import type { Replicator } from '../../replication/replicator.js'
+import { checkPlaceChange } from '../config.js'
+import type { NodeContext } from '../node-context.js'
+import type { NodeSelf } from './node-self.js'
+
+export interface PlacingParts {
+  readonly self: NodeSelf
+  readonly membership: Pick<View, 'members' | 'selfChanged'>
+  readonly replicators: ReadonlyMap<string, Pick<Replicator, 'placeGroups'>>
+}
+
+/** @throws ConfigError; UnavailableError where the node is leaving. Nothing has changed then */
+export function changePlace (
+  { limits, onEvent }: NodeContext,
+  { self, membership, replicators }: PlacingParts,
+  given: unknown
+): NodePlace {
+  const change = checkPlaceChange(given, limits)
+  if (Object.values(change).every(value => value === undefined)) return self.place
+  if (self.weight === 0) throw new UnavailableError(`${self.name} is leaving`)
+  // Such a node computes placement anew for another weight only, and would keep the old owners.
+  const older = [...membership.members.values()].find(({ placesByHost }) => placesByHost !== true)
+  if (older !== undefined && (change.zone !== undefined || change.host !== undefined)) {
+    throw new ConfigError(
+      `${older.id} is of an earlier release: upgrade it, or restart ${self.name} with the new ` +
+        'zone and host'
+    )
+  }
+  self.change(change)
+  membership.selfChanged()
+  for (const replicator of replicators.values()) replicator.placeGroups()
+  onEvent({ type: 'place-changed', ...self.place })
+  return self.place
+}
