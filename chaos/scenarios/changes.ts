@@ -1,4 +1,4 @@
-/** Changes that operators make to nodes in memory (SPEC R23, R24). */
+/** Changes that operators make to nodes in memory (SPEC R23, R24), and to the places of nodes. */
 import type { Scenario } from '../scenario.js'
 
 const NAMES = ['a', 'b', 'c']
@@ -31,6 +31,27 @@ export const changes: readonly Scenario[] = [
       await Promise.all([cluster.startNode('d'), cluster.startNode('e')])
       await sleep(2000)
       await Promise.all(NAMES.map(name => cluster.stop(name)))
+      await sleep(2000)
+    }
+  },
+  {
+    name: 'drained',
+    shows: 'weights and zones change, and a node that was drained is not missed (SPEC R44, R45)',
+    nodes: NAMES,
+    replicas: 2,
+    ack: 'majority',
+    run: async ({ cluster, sleep, until }) => {
+      await sleep(1500)
+      await cluster.client.place('c', { weight: 10, zone: 'west' })
+      await sleep(1500)
+      await cluster.client.place('c', { isDrained: true })
+      await until(async () => {
+        const { caches } = await cluster.client.statusOf('c')
+        return Object.values(caches).every(({ held }) => held.length === 0)
+      }, 'c to hold nothing')
+      await cluster.kill('c')
+      await cluster.wipe('c')
+      await cluster.startNode('c')
       await sleep(2000)
     }
   }

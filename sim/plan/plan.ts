@@ -8,6 +8,7 @@ import type { WritesPlan } from '../workloads/writes.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
 import type { Pace, Timing } from '../../engine/timing.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
+import type { PlaceChange } from '../../pubsub/requests/place-protocol.js'
 import type { Whereabouts } from '../../replication/places/nearness.js'
 
 export interface ClusterPlan {
@@ -208,6 +209,12 @@ export type Fault =
     | { readonly kind: 'clock-freeze', readonly machine: string }
     | { readonly kind: 'leave', readonly machine: string }
     | { readonly kind: 'join', readonly machine: string }
+    | {
+      readonly kind: 'place',
+      readonly machine: string,
+      readonly change: PlaceChange,
+      readonly isTakenBack: boolean
+    }
     /** Another process runs under the name of a node for a while. */
     | { readonly kind: 'twin', readonly machine: string }
     /** The same, for good: the first process stands still or is cut off, and then goes on. */

@@ -15,6 +15,7 @@ import { SimRandom } from '../random.js'
 import type { ConsumerPlan } from '../workloads/consumer.js'
 import type { WritesPlan } from '../workloads/writes.js'
 import { withSpilling } from './cold-worlds.js'
+import { withPlaceChanges } from './placed-worlds.js'
 import { withZones } from './zoned-worlds.js'
 import { withScrub } from './scrub-worlds.js'
 
@@ -66,7 +67,8 @@ export function planOf (seed: number, safetyMs: number): Plan {
     losesHints: true,
     slowStarts: slowStarts(new SimRandom(seed).fork('slow starts'), clusters[0] as ClusterPlan)
   }
-  return withZones(withScrub(plan, each => withSpilling(each, mix.isCalm)), mix.isCalm)
+  const zoned = withZones(withScrub(plan, each => withSpilling(each, mix.isCalm)), mix.isCalm)
+  return withPlaceChanges(zoned, mix.isCalm)
 }
 
 /** In one seed of five repair is limited, to a few of the smallest answers per second. */

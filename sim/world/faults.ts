@@ -129,6 +129,8 @@ export function applyFault (
         if (machine instanceof NodeMachine) machine.leaveForGood()
       }
     }
+    case 'place':
+      return changePlace(stage, fault)
     case 'roll':
       roll(stage, fault.machines, fault.downMs)
       return undefined
@@ -143,6 +145,24 @@ export function applyFault (
       return undefined
     }
   }
+}
+
+/** A node that is down or leaving is not changed. */
+function changePlace (
+  stage: Stage,
+  { machine: name, change, isTakenBack }: Extract<Fault, { kind: 'place' }>
+): () => void {
+  const machine = machineOf(stage, name)
+  const ask = (asked: typeof change): void => {
+    machine.process?.enter(() => {
+      const { self, caches } = machine.inside ?? {}
+      if (!machine.up || self?.id !== name || self.weight === 0) return
+      caches?.place(name, asked).then(() => stage.coverage.hit('place-changed'), () => {})
+    })
+  }
+  const { zone = null, host = null } = machine.inside?.self ?? {}
+  ask(change)
+  return () => isTakenBack ? ask({ weight: 1, zone, host, isDrained: false }) : undefined
 }
 
 function cut (

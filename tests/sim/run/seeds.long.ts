@@ -11,6 +11,7 @@ import { runPlan } from '../../../sim/run/run-seed.js'
 import { holds } from '../holds.js'
 import { FIRST_COLD_SEED } from '../../../sim/plan/cold-worlds.js'
 import { FIRST_ZONED_SEED } from '../../../sim/plan/zoned-worlds.js'
+import { FIRST_PLACED_SEED } from '../../../sim/plan/placed-worlds.js'
 import { FIRST_SCRUB_SEED } from '../../../sim/plan/scrub-worlds.js'
 
 /** Each takes a processor 25 s on a slow day, and CI has an hour. `npm run sim` runs more. */
@@ -58,6 +59,10 @@ test('seeds whose nodes spill keep every invariant (SPEC S15, S16)', async t => 
 
 test('a seed with zones and hosts keeps every invariant (SPEC R41)', async t => {
   await holds(t, pool, FIRST_ZONED_SEED, SHORT_MS)
+})
+
+test('a seed in which places change keeps every invariant (SPEC R44, R45)', async t => {
+  await holds(t, pool, FIRST_PLACED_SEED, SHORT_MS)
 })
 
 test('seeds whose nodes scrub keep every invariant (SPEC R37, R38)', async t => {
