@@ -253,7 +253,8 @@ export function checkNodeConfig (config: unknown, limits: Limits): CheckedNodeCo
 export function checkPlaceChange (change: unknown, limits: Limits): PlaceChange {
   const checked = parseSettings(placeChangeWithin(limits), change)
   checkWhereabouts({ zone: checked.zone ?? undefined, host: checked.host ?? undefined }, limits)
-  return checked
+  // No message carries undefined.
+  return Object.fromEntries(Object.entries(checked).filter(([, value]) => value !== undefined))
 }
 
 function checkWhereabouts ({ zone, host }: Whereabouts, { maxZoneBytes }: Limits): void {

@@ -26,7 +26,7 @@ export function changePlace (
   given: unknown
 ): NodePlace {
   const change = checkPlaceChange(given, limits)
-  if (Object.values(change).every(value => value === undefined)) return self.place
+  if (Object.keys(change).length === 0) return self.place
   if (self.weight === 0) throw new UnavailableError(`${self.name} is leaving`)
   // Such a node computes placement anew for another weight only, and would keep the old owners.
   const older = [...membership.members.values()].find(({ placesByHost }) => placesByHost !== true)

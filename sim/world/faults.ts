@@ -157,7 +157,7 @@ function changePlace (
     machine.process?.enter(() => {
       const { self, caches } = machine.inside ?? {}
       if (!machine.up || self?.id !== name || self.weight === 0) return
-      caches?.place(name, asked).then(() => stage.coverage.hit('place-changed'), () => {})
+      caches?.place(name, asked).catch(() => stage.coverage.hit('place-refused'))
     })
   }
   const { zone = null, host = null } = machine.inside?.self ?? {}

@@ -12,7 +12,7 @@ test('a node is given a place, is drained, and is not missed (SPEC R44, R45)', a
   const node = (name: string) => startNode(t, [...where, ...shape, '--name', name])
   const [, b] = await Promise.all([node('a'), node('b')])
   const placed = await run(['place', 'b', '--to-weight', '1000', '--to-zone', 'east'])
-  t.is(placed.stdout, '{"node":"b","weight":1000,"zone":"east","isDrained":false}\n')
+  t.is(placed.stdout, '{"node":"b","weight":1000,"zone":"east","isDrained":false}\n', placed.stderr)
   t.is((await run(['put', 'k', 'n=1'])).status, 0)
   t.regex((await run(['drain', 'x'])).stderr, /no node "x" is heard; there are a, b\n/)
 

@@ -111,6 +111,6 @@ test('a change that cannot be is refused whole, by its value (SPEC R44)', async 
   members.set = (id, member) => set(id, { ...member, placesByHost: undefined })
   await cluster.time.advance(1000)
   await t.throwsAsync(ask('a1', { weight: 2, zone: 'x' }), { message: /b1 is of an earlier/ })
-  t.like(await ask('a1', {}), { weight: 1, zone: 'a' })
+  t.like(await ask('a1', { zone: undefined }), { weight: 1, zone: 'a' })
   t.deepEqual(cluster.eventsOf('place-changed'), [])
 })

@@ -62,7 +62,7 @@ test('a seed with zones and hosts keeps every invariant (SPEC R41)', async t => 
 })
 
 test('a seed in which places change keeps every invariant (SPEC R44, R45)', async t => {
-  await holds(t, pool, FIRST_PLACED_SEED, SHORT_MS)
+  await holds(t, pool, FIRST_PLACED_SEED + 1, SHORT_MS) // the first one is calm, and has none
 })
 
 test('seeds whose nodes scrub keep every invariant (SPEC R37, R38)', async t => {
