@@ -108,7 +108,7 @@ export interface LocalNodeConfig extends CheckedNodeConfig {
 
 export class LocalNode implements MillpondNode {
   readonly name: string
-  readonly #config: CheckedNodeConfig
+  readonly #config: LocalNodeConfig
   readonly #stores: NodeCaches
   readonly #context: NodeContext
   readonly #self: NodeSelf
@@ -286,7 +286,8 @@ export class LocalNode implements MillpondNode {
       self: this.#self,
       membership: this.#membership,
       replicas: this.#replicas,
-      caches: this.#caches
+      caches: this.#caches,
+      shelved: this.#config.shelved?.map(([cache]) => cache) ?? []
     }, maxCountAgeMs)
   }
 

@@ -12,12 +12,13 @@ export interface StatusParts {
   readonly membership: Pick<Membership, 'members' | 'pace'>
   readonly replicas: ReadonlyMap<string, CacheReplica>
   readonly caches: Pick<Caches, 'consumers'>
+  readonly shelved: readonly string[]
 }
 
 /** Records are counted in steps (SPEC B13). */
 export function* nodeStatus (
   { limits: { maxStatusItems }, timing: configured }: NodeContext,
-  { self, membership: { members, pace }, replicas, caches }: StatusParts,
+  { self, membership: { members, pace }, replicas, caches, shelved }: StatusParts,
   maxCountAgeMs?: number
 ): Steps<NodeStatus> {
   const ofCaches: Array<[string, CacheStatus]> = []
@@ -31,6 +32,7 @@ export function* nodeStatus (
     ...zone !== undefined && { zone },
     ...host !== undefined && { host },
     ...self.place.isDrained && { isDrained: true },
+    ...shelved.length > 0 && { shelved: [...shelved] },
     members: [name, ...members.keys()].sort(),
     timing: {
       heartbeatMs: pace.heartbeatMs,

@@ -216,6 +216,8 @@ export const NodeStatus = v.object({
   host: v.optional(v.string()),
   /** Present while the node is drained. */
   isDrained: v.optional(v.boolean()),
+  /** Caches that it runs without, and had files of when it started. Absent where none is known. */
+  shelved: v.optional(v.array(v.string())),
   /** The members this node sees, itself included. */
   members: v.array(v.string()),
   /**

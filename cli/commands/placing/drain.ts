@@ -9,7 +9,10 @@ import type { PlaceChange } from '../../../pubsub/requests/place-protocol.js'
 import type { NodeStatus } from '../../../pubsub/requests/status-protocol.js'
 import { withClient, type ClusterFlags } from '../../cluster.js'
 import { CommandError, EXIT } from '../../failure.js'
+import { askMembers } from '../../members.js'
 import { writeNdjson } from '../../output.js'
+
+const LOOK = { maxCountAgeMs: intervals.liveCountAgeMs }
 
 export interface DrainFlags extends ClusterFlags {
   readonly undo?: boolean
@@ -19,16 +22,67 @@ export async function runDrain (node: string, flags: DrainFlags): Promise<number
   await withClient(flags, async client => {
     const place = await placeAt(client, node, { isDrained: flags.undo !== true })
     if (!place.isDrained) return await writeNdjson([place])
-    for (let told = '';; await sleep(intervals.liveViewMs)) {
-      const status = await client.statusOf(node, { maxCountAgeMs: intervals.liveCountAgeMs })
-      const groupsLeft = groupsLeftAt(status)
-      const line = JSON.stringify(groupsLeft)
-      if (line !== told) await writeNdjson([{ node, groupsLeft }])
-      told = line
-      if (Object.values(groupsLeft).every(groups => groups === 0)) return
-    }
+    assertIsSpare(await untilEmpty(client, node), (await askMembers(client, LOOK)).nodes)
   })
   return EXIT.ok
+}
+
+async function untilEmpty (client: MillpondClient, node: string): Promise<NodeStatus> {
+  let told = ''
+  let toldMs = 0
+  let reasons: string[] = []
+  for (;; await sleep(intervals.liveViewMs)) {
+    const status = await client.statusOf(node, LOOK)
+    const groupsLeft = groupsLeftAt(status)
+    const line = JSON.stringify(groupsLeft)
+    if (line !== told) {
+      await writeNdjson([{ node, groupsLeft }])
+      told = line
+      toldMs = performance.now()
+    } else if (performance.now() - toldMs > client.timing.failureTimeoutMs) {
+      // An owner may wait for a store that only an operator can bring back or give up.
+      const before = reasons
+      reasons = reasonsToWait(status, (await askMembers(client, LOOK)).nodes)
+      for (const it of reasons) if (!before.includes(it)) process.stderr.write(`millpond: ${it}\n`)
+      toldMs = performance.now()
+    }
+    if (Object.values(groupsLeft).every(groups => groups === 0)) return status
+  }
+}
+
+/** What the owners of its placement groups say that they lack. */
+function reasonsToWait ({ caches }: NodeStatus, all: readonly NodeStatus[]): string[] {
+  return Object.entries(caches).flatMap(([cache, { held }]) =>
+    all.filter(({ node }) => held.some(({ owners }) => owners.includes(node))).flatMap(owner => {
+      const { isStoreFailing, waitsFor = [] } = owner.caches[cache] ?? {}
+      return isStoreFailing === true ? `the store of ${cache} at ${owner.node} fails` : waitsFor
+    })
+  )
+}
+
+/**
+ * Who is told 0 removes the node and its disk, and those of nodes that were drained before.
+ * @throws CommandError where that may lose something, although the node holds nothing
+ */
+function assertIsSpare ({ node, caches, shelved }: NodeStatus, all: readonly NodeStatus[]): void {
+  if (shelved !== undefined) {
+    throw new CommandError(
+      EXIT.no,
+      `${node} has files of caches that it does not run, and these were not moved: ` +
+        `${shelved.join(', ')}. Start it with them and drain it again, unless they are not needed`
+    )
+  }
+  for (const { node: other, caches: theirs } of all.filter(({ isDrained }) => isDrained === true)) {
+    const cache = Object.keys(caches).find(name =>
+      theirs[name]?.held.some(({ owners }) => owners.includes(other))
+    )
+    if (cache === undefined) continue
+    throw new CommandError(
+      EXIT.no,
+      `${other} is drained and has to keep placement groups of ${cache}: too few nodes are not ` +
+        `drained. ${node} stays drained: start a node, or give --undo`
+    )
+  }
 }
 
 export async function placeAt (client: MillpondClient, node: string, change: PlaceChange) {
@@ -54,7 +108,8 @@ export function groupsLeftAt ({ node, isDrained, caches }: NodeStatus): Record<s
       throw new CommandError(
         EXIT.no,
         `${node} keeps ${kept} placement groups of ${cache}: it hears too few other nodes for ` +
-          `${replicas} replicas. It stays drained: start a node, or give --undo`
+          `${replicas} replicas, and those that are drained take data again. It stays drained: ` +
+          'start a node, or give --undo'
       )
     })
   )

@@ -1,10 +1,11 @@
 /** The commands that move data between running nodes, `place` and `drain`, and their flags. */
+import { ConfigError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { withClient, type ClusterFlags } from '../../cluster.js'
 import { EXIT } from '../../failure.js'
 import { nodeArgument, positiveNumber } from '../../flags.js'
 import { writeNdjson } from '../../output.js'
-import { jsonAnywayOption, withCluster, type Command } from '../../shared-options.js'
+import { jsonAnywayOption, typedFlags, withCluster, type Command } from '../../shared-options.js'
 import { placeAt, runDrain, type DrainFlags } from './drain.js'
 
 interface PlaceFlags extends ClusterFlags {
@@ -27,7 +28,14 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
     )
     .option('--to-zone <zone>', `its zone; '' for none`)
     .option('--to-host <host>', `its host; '' for none`)
-    .action(async (node: string, flags: PlaceFlags) => end(await runPlace(node, flags)))
+    .action(async (node: string, flags: PlaceFlags, command: Command) => {
+      // They would be taken, change nothing at the node, and end with 0.
+      const own = ['zone', 'host'].find(name => name in typedFlags(command))
+      if (own !== undefined) {
+        throw new ConfigError(`--${own} is that of this command: for the node give --to-${own}`)
+      }
+      end(await runPlace(node, flags))
+    })
 
   verb('drain', 'move all data off a node that keeps running, and wait until it has none')
     .option('--undo', 'the node takes its share again; this does not wait')

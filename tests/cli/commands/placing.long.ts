@@ -1,6 +1,9 @@
 /** `place` and `drain` as operators run them. */
-import test from 'ava'
-import { millpond, startNode } from '../../support/millpond-process.js'
+import { setTimeout as sleep } from 'node:timers/promises'
+import test, { type ExecutionContext } from 'ava'
+import { Placement } from '../../../replication/membership/placement.js'
+import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
+import { millpond, startMillpond, startNode } from '../../support/millpond-process.js'
 import { startNatsServer } from '../../support/nats-server.js'
 
 test('a node is given a place, is drained, and is not missed (SPEC R44, R45)', async t => {
@@ -33,4 +36,63 @@ test('the only node stays drained, keeps its data, and says so (SPEC R45)', asyn
   t.is(status, 1)
   t.regex(stderr, /a keeps 8 placement groups of default: it hears too few other nodes/)
   t.regex((await millpond(t, ['drain', 'a', '--undo', ...where])).stdout, /"isDrained":false/)
+})
+
+/** Nodes with one replica on a server of their own. */
+async function clusterOf (t: ExecutionContext, shards = '8') {
+  const server = await startNatsServer()
+  t.teardown(() => server.stop())
+  const where = ['--cluster', 'e', '--nats', server.url]
+  const shape = ['--shards', shards, '--replicas', '1']
+  return {
+    where,
+    run: (...args: string[]) => millpond(t, [...args, ...where]),
+    node: (name: string, ...more: string[]) =>
+      startNode(t, [...where, ...shape, '--name', name, ...more])
+  }
+}
+
+test('a drain ends with 1 for files of a cache that the node does not run (SPEC R45)', async t => {
+  const { run, node } = await clusterOf(t)
+  const data = ['--data', temporaryFolder(t)]
+  const before = await node('b', ...data, '--cache', 'old')
+  t.is((await run('put', 'k', 'n=1', '--cache', 'old')).status, 0)
+  await before.end()
+  await Promise.all([node('a', '--expect-nodes', '2'), node('b', '--expect-nodes', '2', ...data)])
+  const { status, stdout, stderr } = await run('drain', 'b')
+  t.is(status, 1)
+  t.regex(stdout, /"default":0/)
+  t.regex(stderr, /b has files of caches that it does not run, and these were not moved: old\./)
+})
+
+test('no drain ends with 0 that has filled a drained node again (SPEC R45)', async t => {
+  const { run, node } = await clusterOf(t, '1')
+  await Promise.all(['a', 'b'].map(name => node(name, '--expect-nodes', '2')))
+  const [winner = ''] = new Placement('default', { groups: 1, replicas: 1 })
+    .among([{ id: 'a' }, { id: 'b' }]).flat()
+  t.is((await run('drain', winner)).status, 0)
+  const { status, stderr } = await run('drain', winner === 'a' ? 'b' : 'a')
+  t.is(status, 1)
+  t.regex(stderr, new RegExp(`${winner} is drained and has to keep placement groups of default`))
+})
+
+test('a drain that stands still tells what the new owners wait for (SPEC R45)', async t => {
+  const { where, run, node } = await clusterOf(t, '32')
+  const start = async (name: string) =>
+    await node(name, '--expect-nodes', '3', '--data', temporaryFolder(t))
+  const [a] = await Promise.all([start('a'), start('b'), start('c')])
+  await a.end('SIGKILL')
+  // Only then has b taken placement groups of the lost node.
+  while (!(await run('status')).stdout.includes('b waits for a')) await sleep(50)
+  const drain = startMillpond(t, ['drain', 'b', ...where])
+  while (!drain.stderr.includes('c waits for a') && drain.child.exitCode === null) await sleep(50)
+  t.regex(drain.stderr, /c waits for a, .* millpond forget\n/)
+})
+
+test('place refuses the zone and host of the command itself (SPEC R44)', async t => {
+  for (const flag of ['zone', 'host']) {
+    const { status, stderr } = await millpond(t, ['place', 'a', `--${flag}`, 'west'])
+    t.is(status, 2)
+    t.regex(stderr, new RegExp(`for the node give --to-${flag}`))
+  }
 })
