@@ -23,7 +23,7 @@ async function running (t: ExecutionContext, names: string[], options: ClusterOp
     ask,
     groupsAt: (node: string) => cluster.node(node).status().caches[CACHE]?.held.length,
     /** Counts on in each record while the placement groups move, and finds each count after it. */
-    async place (node: string, change: PlaceChange) {
+    place: async (node: string, change: PlaceChange) => {
       const place = await ask(node, change)
       for (let i = 0; i < 5; i++, counted++) {
         await cluster.time.wait(Promise.all(KEYS.map(key => cache.increment(key, 'n', 1))))
