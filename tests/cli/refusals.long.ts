@@ -112,7 +112,7 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['place', 'a', '--to-weight', '5000'], /^--to-weight "5000": give a number of at most 1000/],
   [['forget-group', ''], /^group "": group must be the name of the consumer group/],
   [['store'], /^store "": give inspect, verify, compact or backup/],
-  [['store', 'mend', 'data'], /^store "mend": give inspect, verify, compact or backup/],
+  [['store', 'mend', 'data'], /^unknown command 'mend'; known are inspect, verify, compact, backup/],
   [['store', 'verify', 'nowhere'], /^directory "nowhere": ENOENT.*that the node has as --data/],
   [['store', 'inspect', '.', '--cache', 'x'], /^directory ".": it has no store of --cache "x"/],
   [['store', 'backup', '.'], /'--to <target>' not specified.*see millpond store backup --help/],
