@@ -278,11 +278,11 @@ export class Roster {
 
   /**
    * An operator says that a store will not come back, by its id or the name of its node.
-   * @returns the stores that this is said of
+   * @returns the stores that this is said of. Also one that others cover: the scrub waits for it
    */
   giveUp (named: string): NodeStore[] {
-    const given = this.#away().filter(({ id, node, groups }) =>
-      (id === named || node === named) && (groups.size > 0 || this.#near.has(id))
+    const given = this.#away().filter(({ id, node, groups, isLost }) =>
+      (id === named || node === named) && (!isLost || groups.size > 0 || this.#near.has(id))
     )
     for (const store of given) this.#put({ ...store, told: lastWordOn(store), isLost: true })
     return given

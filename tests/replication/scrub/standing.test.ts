@@ -122,3 +122,41 @@ test('the scrub goes on beside a transfer into a damaged shard (SPEC R37)', asyn
   t.like(cluster.eventsOf('scrub-repaired'), [{ records: 1 }])
   t.deepEqual(await cluster.recordAt('c', 'k7'), { n: 14 })
 })
+
+test('a difference ends where a store that was replaced is given up (SPEC R38)', async t => {
+  const cluster = await Scrubbed.open(t, ['a', 'b'])
+  await cluster.damage('b', flipping('k7'), true)
+  await cluster.round()
+  await cluster.close('b')
+  await cluster.start('c')
+  const away = () => cluster.node('a').status().caches[CACHE]?.away ?? []
+  await cluster.time.until(() => away().length === 0, 'the store to be replaced')
+  await cluster.round()
+  t.like(cluster.scrubOf('a'), { differing: [0] })
+  const operator = await cluster.connect('operator')
+  t.like(await cluster.time.wait(operator.forget('b')), [{ node: 'b' }])
+  await cluster.round()
+  for (const name of ['a', 'c']) t.like(cluster.scrubOf(name), { differingShards: 0 })
+  t.deepEqual(cluster.eventsOf('data-lost'), [])
+})
+
+test('a store without its cache, once given up, keeps no replica a copy (SPEC R38)', async t => {
+  const cluster = await Scrubbed.open(t, THREE)
+  await cluster.close('c')
+  const without = await cluster.startNode('c', { caches: { other: { shards: 1, groups: 1 } } })
+  cluster.nodes.delete('c') // it makes no rounds
+  await cluster.start('d')
+  const away = () => cluster.node('a').status().caches[CACHE]?.away ?? []
+  await cluster.time.wait(cluster.node('d').whenReady())
+  await cluster.time.until(() => away().length === 0, 'the store to be replaced')
+  await cluster.round()
+  const operator = await cluster.connect('operator')
+  t.like(await cluster.time.wait(operator.forget('c')), [{ cache: CACHE, node: 'c' }])
+  for (const name of ['a', 'b']) {
+    await cluster.round()
+    await cluster.damage(name, flipping('k7'), true)
+    await cluster.round()
+    t.deepEqual(await cluster.recordAt(name, 'k7'), { n: 14 })
+  }
+  cluster.nodes.set('c', without)
+})
