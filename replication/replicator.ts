@@ -33,6 +33,7 @@ import { HandOver } from './moves/hand-over.js'
 import { HeldGroups } from './groups/held-groups.js'
 import { NearHolders } from './groups/near-holders.js'
 import type { OwnStore } from './roster/node-stores.js'
+import { giveUp, type GivenUpStore } from './give-up.js'
 import { Roster } from './roster/roster.js'
 import { RosterWatch } from './moves/roster-watch.js'
 import { MemberWatch } from './moves/member-watch.js'
@@ -263,14 +264,11 @@ export class Replicator {
     this.#members.start()
   }
 
-  /**
-   * An operator says that a store will not come back, by its id or the name of its node.
-   * @returns the stores that this node had waited for
-   */
-  giveUpStore (named: string): Array<{ readonly id: string, readonly node: string }> {
-    const given = [...this.#watch.giveUp(named), ...this.#rollCall.giveUp(named)]
+  /** As giveUp. */
+  giveUpStore (named: string): GivenUpStore[] {
+    const given = giveUp(named, [this.#watch, this.#rollCall, this.upkeep.scrub])
     this.#moves.step()
-    return given.map(({ id, node }) => ({ id, node }))
+    return given
   }
 
   /** The groups that began without a store that had held them, in this life of the node. */

@@ -22,6 +22,11 @@ export class ScrubFindings {
     this.#opponents.set(shard, opponents)
   }
 
+  /** Whether this node may be right in any shard that differs. */
+  isOpponent (node: string): boolean {
+    return [...this.#opponents.values()].some(nodes => nodes.includes(node))
+  }
+
   opponentsOf (shard: number): readonly string[] {
     return this.#opponents.get(shard) ?? []
   }

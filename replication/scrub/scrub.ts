@@ -38,6 +38,8 @@ export class Scrub {
   readonly #soon = new Set<number>()
   /** The round and the takeovers wait here. A peer keeps one question of this node. */
   readonly #line = new Semaphore(1)
+  /** Opponents that were given up, until they are heard again: peers may still name them. */
+  readonly #givenUp = new Set<string>()
   readonly #first: number
   #steps = 0
   #timer: Timer | undefined
@@ -71,6 +73,16 @@ export class Scrub {
     const isOn = this.#context.timing.scrubPeriodMs > 0 && !this.isPaused
     if (isOn && !this.#findings.differs(shard)) await this.#visit(shard)
     return !this.#findings.differs(shard)
+  }
+
+  /**
+   * A node will not come back, so no difference stands for its sake.
+   * @returns whether one has stood
+   */
+  giveUp (node: string): boolean {
+    if (this.#context.membership.members.has(node) || !this.#findings.isOpponent(node)) return false
+    this.#givenUp.add(node)
+    return true
   }
 
   #isHeld (shard: number): boolean {
@@ -167,10 +179,15 @@ export class Scrub {
    * @returns whether the shard differs
    */
   #noteDifference (shard: number, comparison: ShardComparison, holders: readonly NodeLife[]) {
-    const { cache, self, roster, onEvent } = this.#context
+    const { cache, self, roster, membership: { members }, onEvent } = this.#context
     const { differences, opponents } = comparison
     const named = [...this.#findings.opponentsOf(shard), ...opponents]
-    const away = roster.absent.map(({ node }) => node).filter(node => named.includes(node))
+    for (const node of this.#givenUp) if (members.has(node)) this.#givenUp.delete(node)
+    // A store that is lost by time alone may still come back, with the right records.
+    const isUnheard = (node: string): boolean =>
+      node !== self.id && !members.has(node) && !this.#givenUp.has(node)
+    const away = [...new Set(named)]
+      .filter(node => isUnheard(node) || roster.absent.some(store => store.node === node))
     if (differences.size + away.length === 0) return false
     if (differences.size === 0 && !this.#findings.differs(shard)) {
       const nodes = [self.id, ...away]

@@ -160,3 +160,21 @@ test('a store without its cache, once given up, keeps no replica a copy (SPEC R3
   }
   cluster.nodes.set('c', without)
 })
+
+test('a difference outlasts the time for which a store is waited for (SPEC R38)', async t => {
+  const cluster = await Scrubbed.open(t, THREE, {
+    replicas: 2,
+    timing: { diskLostAfterMs: 30_000 }
+  })
+  const [damaged = '', right = ''] = cluster.holders(0)
+  await cluster.damage(damaged, flipping('k7'), true)
+  await cluster.round()
+  cluster.kill(right)
+  await cluster.time.advance(40_000)
+  await cluster.round()
+  for (const name of cluster.nodes.keys()) t.like(cluster.scrubOf(name), { differing: [0] })
+  const operator = await cluster.connect('operator')
+  t.like(await cluster.time.wait(operator.forget(right)), [{ node: right }])
+  await cluster.round()
+  for (const name of cluster.nodes.keys()) t.like(cluster.scrubOf(name), { differingShards: 0 })
+})
