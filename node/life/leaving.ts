@@ -3,7 +3,7 @@
  *
  *   end its own program's calls -> hand over -> publish -> goodbye -> make durable -> disconnect
  *
- * The writes of others are taken until the hand-over refuses them (drain.ts).
+ * The writes of others are taken until the hand-over refuses them (moves/drain.ts).
  */
 import { everyStepAtOnce, everyStepInTurn } from '../../engine/base/every-step.js'
 import { NameTakenError } from '../../engine/errors.js'

@@ -110,7 +110,7 @@ export class Exchange {
   }
 
   /**
-   * Whether what the peer has offered may be on its way. What is refused is fetched again and
+   * Whether what the peer has offered may be on its way. A refused diff is fetched again and
    * again: under a limit of repair, or over a slow link, that work has no pause.
    */
   isTakingFrom (peer: string): boolean {

@@ -50,7 +50,7 @@ async function untilEmpty (client: MillpondClient, node: string): Promise<NodeSt
   }
 }
 
-/** What the owners of its placement groups say that they lack. */
+/** The reasons for which the owners of its placement groups are not ready. */
 function reasonsToWait ({ caches }: NodeStatus, all: readonly NodeStatus[]): string[] {
   return Object.entries(caches).flatMap(([cache, { held }]) =>
     all.filter(({ node }) => held.some(({ owners }) => owners.includes(node))).flatMap(owner => {
@@ -61,7 +61,7 @@ function reasonsToWait ({ caches }: NodeStatus, all: readonly NodeStatus[]): str
 }
 
 /**
- * Who is told 0 removes the node and its disk, and those of nodes that were drained before.
+ * After status 0 an operator removes the disk of the node, and those of nodes drained before.
  * @throws CommandError where that may lose something, although the node holds nothing
  */
 function assertIsSpare ({ node, caches, shelved }: NodeStatus, all: readonly NodeStatus[]): void {
