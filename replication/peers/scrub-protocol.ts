@@ -4,7 +4,7 @@
  *
  *   sums       the contents of a shard at a cut, as engine/scrub/tally.ts adds them up; also the
  *              entries of some buckets. It is asked again while the answer is `later`
- *   outvoted   others agree against your replica of this shard: compare it soon
+ *   outvoted   your replica of this shard differs from others: compare it soon
  */
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'

@@ -22,9 +22,14 @@ export class ScrubFindings {
     this.#opponents.set(shard, opponents)
   }
 
-  /** Whether this node may be right in any shard that differs. */
-  isOpponent (node: string): boolean {
-    return [...this.#opponents.values()].some(nodes => nodes.includes(node))
+  /**
+   * Peers are told of this node no longer: one that had not heard of it would wait for it anew.
+   * @returns whether it may have been right in any shard that differs
+   */
+  dropOpponent (node: string): boolean {
+    const named = [...this.#opponents].filter(([, nodes]) => nodes.includes(node))
+    for (const [shard, nodes] of named) this.#opponents.set(shard, nodes.filter(it => it !== node))
+    return named.length > 0
   }
 
   opponentsOf (shard: number): readonly string[] {

@@ -80,7 +80,8 @@ export class Scrub {
    * @returns whether one has stood
    */
   giveUp (node: string): boolean {
-    if (this.#context.membership.members.has(node) || !this.#findings.isOpponent(node)) return false
+    const { members } = this.#context.membership
+    if (members.has(node) || !this.#findings.dropOpponent(node)) return false
     this.#givenUp.add(node)
     return true
   }
@@ -139,6 +140,7 @@ export class Scrub {
     const holders = peers.provenAt(group)
     const comparison = new ShardComparison(this.#context, shard, holders)
     const confirm = sources.watch(shard)
+    const known = this.#findings.opponentsOf(shard)
     let isDiffering: boolean
     try {
       await this.#compare(shard, comparison, holders)
@@ -148,7 +150,10 @@ export class Scrub {
     const { differences, voters, isOver, leftOut } = comparison
     const verdicts = [...differences.values()]
     const outvoted = verdicts.flatMap(it => it.verdict === 'peer-outvoted' ? it.nodes : [])
-    for (const peer of holders.filter(({ id }) => outvoted.includes(id))) {
+    // A new opponent has to know as well, or the difference ends with this node. It is told once,
+    // for it tells this node in turn.
+    const fresh = this.#findings.opponentsOf(shard).filter(node => !known.includes(node))
+    for (const peer of holders.filter(({ id }) => outvoted.includes(id) || fresh.includes(id))) {
       // Its own round comes to the shard anyway.
       await this.#context.client.ask(peer, 'outvoted', { shard }).catch(() => {})
     }

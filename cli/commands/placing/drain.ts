@@ -20,11 +20,29 @@ export interface DrainFlags extends ClusterFlags {
 
 export async function runDrain (node: string, flags: DrainFlags): Promise<number> {
   await withClient(flags, async client => {
+    if (flags.undo !== true) {
+      await placeAt(client, node, {}) // says who is there, where this node is not
+      assertIsUndisputed(await client.statusOf(node, LOOK))
+    }
     const place = await placeAt(client, node, { isDrained: flags.undo !== true })
     if (!place.isDrained) return await writeNdjson([place])
     assertIsSpare(await untilEmpty(client, node), (await askMembers(client, LOOK)).nodes)
   })
   return EXIT.ok
+}
+
+/**
+ * A hand-over compares writes, not contents: it would delete what may be the only right records.
+ * @throws CommandError where the scrub of the node has found a difference that is not mended
+ */
+export function assertIsUndisputed ({ node, caches }: NodeStatus): void {
+  const cache = Object.keys(caches).find(name => (caches[name]?.scrub?.differingShards ?? 0) > 0)
+  if (cache === undefined) return
+  throw new CommandError(
+    EXIT.no,
+    `${node} has shards of ${cache} whose contents differ, and a drain would delete records that ` +
+      'may be the right ones. Nothing was changed: mend them first (docs/scrub.md)'
+  )
 }
 
 async function untilEmpty (client: MillpondClient, node: string): Promise<NodeStatus> {
