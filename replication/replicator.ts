@@ -189,7 +189,8 @@ export class Replicator {
     const rollCall = new RollCall(context, { held, peers, roster, strangers, watch })
     this.#rollCall = rollCall
     const flush = (): void => this.flush()
-    const handOver = new HandOver(context, { held, peers, coverage, watch, flush })
+    const keepsBack = (group: number): boolean => this.upkeep.scrub.keepsBack(group)
+    const handOver = new HandOver(context, { held, peers, coverage, watch, flush, keepsBack })
     const catchUp = new CatchUp(context, { peers, inbox, repairs, rest })
     const fetching = { shards, held, peers, near, exchange, catchUp }
     const proving = { handOver, brought, rollCall, roster, watch }

@@ -24,6 +24,8 @@ export interface HandOverParts {
   readonly watch: Pick<RosterWatch, 'isSaved' | 'saves'>
   /** Logs and publishes what is buffered. */
   readonly flush: () => void
+  /** As Scrub.keepsBack. */
+  readonly keepsBack: (group: number) => boolean
 }
 
 export class HandOver {
@@ -48,7 +50,8 @@ export class HandOver {
    * @throws UnavailableError when an owner has left; as PeerClient.ask does
    */
   async ifCovered (group: number, giveUp: () => void): Promise<void> {
-    const { held, flush } = this.#parts
+    const { held, flush, keepsBack } = this.#parts
+    if (keepsBack(group)) return
     const { ports: { timers }, timing } = this.#context
     const owners = this.#owners(group)?.join()
     if (!this.#isWrittenDown(group, owners) || !await this.#areGiven(group)) return
@@ -58,7 +61,7 @@ export class HandOver {
       // Deletes that others have taken are on their way, and may end what was counted here.
       await pause(timers, flushedMs(timing))
       if (
-        await this.#areGiven(group) && held.isGoing(group) &&
+        await this.#areGiven(group) && held.isGoing(group) && !keepsBack(group) &&
         this.#owners(group)?.join() === owners
       ) {
         this.#seen.delete(group)

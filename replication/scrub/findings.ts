@@ -11,13 +11,17 @@ export class ScrubFindings {
   rounds = 0
   /** Comparisons that have come to an end, and so were not `uncompared`. */
   compared = 0
+  /** The shards that differ, and in which this node may be right. */
+  readonly disputed = new Set<number>()
   /** Of the held shards, those that are not `same`. */
   readonly #byShard = new Map<number, ScrubOutcome>()
   /** Of the shards that differ, the other holders that may be right. */
   readonly #opponents = new Map<number, readonly string[]>()
 
   /** Call it at once: the rest of the turn may fail. */
-  found (shard: number, opponents: readonly string[]): void {
+  found (shard: number, opponents: readonly string[], mayBeRight: boolean): void {
+    if (mayBeRight) this.disputed.add(shard)
+    else this.disputed.delete(shard)
     this.#byShard.set(shard, 'differs')
     this.#opponents.set(shard, opponents)
   }
@@ -43,7 +47,9 @@ export class ScrubFindings {
     else if (outcome !== 'uncompared' || !this.differs(shard)) {
       this.#byShard.set(shard, outcome)
     }
-    if (!this.differs(shard)) this.#opponents.delete(shard)
+    if (this.differs(shard)) return
+    this.#opponents.delete(shard)
+    this.disputed.delete(shard)
   }
 
   differs (shard: number): boolean {
@@ -53,6 +59,7 @@ export class ScrubFindings {
   forget (shard: number): void {
     this.#byShard.delete(shard)
     this.#opponents.delete(shard)
+    this.disputed.delete(shard)
   }
 
   shards (outcome: ScrubOutcome): number[] {

@@ -86,6 +86,13 @@ export class Scrub {
     return true
   }
 
+  /** Whether a leaving group may have the only right records: a hand-over compares no contents. */
+  keepsBack (group: number): boolean {
+    const { topology, held } = this.#context
+    return held.phase(group) === 'leaving' &&
+      [...this.#findings.disputed].some(shard => topology.groupOf(shard) === group)
+  }
+
   #isHeld (shard: number): boolean {
     const { topology, held } = this.#context
     return topology.includes(shard) && held.has(topology.groupOf(shard))
@@ -136,7 +143,8 @@ export class Scrub {
   async #scrub (shard: number): Promise<ScrubOutcome> {
     const { self, shape, topology, held, peers, roster, sources } = this.#context
     const group = topology.groupOf(shard)
-    if (held.phase(group) !== 'ready') return 'uncompared'
+    // A group that is kept back has to find out when its difference is over.
+    if (held.phase(group) !== 'ready' && !this.keepsBack(group)) return 'uncompared'
     const holders = peers.provenAt(group)
     const comparison = new ShardComparison(this.#context, shard, holders)
     const confirm = sources.watch(shard)
@@ -199,8 +207,9 @@ export class Scrub {
       onEvent({ type: 'scrub-differs', cache, shard, verdict: 'no-majority', nodes })
     }
     const mayBeWrong = [...differences.values()].some(it => it.verdict !== 'peer-outvoted')
+    const mayBeRight = [...differences.values()].some(it => it.verdict !== 'outvoted')
     const present = mayBeWrong ? holders.map(({ id }) => id) : []
-    this.#findings.found(shard, [...new Set([...away, ...present])])
+    this.#findings.found(shard, [...new Set([...away, ...present])], mayBeRight)
     return true
   }
 
