@@ -36,6 +36,8 @@ export class Scrub {
   readonly #findings = new ScrubFindings()
   /** Held shards that come before their turn. */
   readonly #soon = new Set<number>()
+  /** Shards in which a peer has found a difference, until they were compared here. */
+  readonly #reported = new Set<number>()
   /** The round and the takeovers wait here. A peer keeps one question of this node. */
   readonly #line = new Semaphore(1)
   /** Opponents that were given up, until they are heard again: peers may still name them. */
@@ -61,8 +63,10 @@ export class Scrub {
   async answer (question: ScrubQuestion) {
     if (question.op === 'sums') return await this.#server.answer(question)
     const isTaken = this.#context.timing.scrubPeriodMs > 0 && this.#isHeld(question.shard)
-    if (isTaken) this.#soon.add(question.shard)
-    return isTaken
+    if (!isTaken) return false
+    this.#soon.add(question.shard)
+    this.#reported.add(question.shard)
+    return true
   }
 
   /**
@@ -89,8 +93,9 @@ export class Scrub {
   /** Whether a leaving group may have the only right records: a hand-over compares no contents. */
   keepsBack (group: number): boolean {
     const { topology, held } = this.#context
+    const isOfGroup = (shard: number): boolean => topology.groupOf(shard) === group
     return held.phase(group) === 'leaving' &&
-      [...this.#findings.disputed].some(shard => topology.groupOf(shard) === group)
+      [...this.#findings.disputed, ...this.#reported].some(isOfGroup)
   }
 
   #isHeld (shard: number): boolean {
@@ -113,7 +118,9 @@ export class Scrub {
     if (early !== undefined) await this.#visit(early)
     await this.#visit((this.#first + this.#steps++) % shards)
     if (this.#steps % Math.ceil(shards / LOOKS_PER_PERIOD) === 0) {
-      for (const shard of this.#findings.shards('differs')) this.#soon.add(shard)
+      for (const shard of [...this.#findings.shards('differs'), ...this.#reported]) {
+        this.#soon.add(shard)
+      }
     }
     if (this.#steps % shards === 0 && !this.#context.pace.isClosed) {
       this.#findings.rounds++
@@ -130,9 +137,15 @@ export class Scrub {
     const { cache, shards, pace, onEvent } = this.#context
     this.#soon.delete(shard)
     if (pace.isClosed) return
-    if (!this.#isHeld(shard) || shards.known(shard).size === 0) return this.#findings.forget(shard)
+    if (!this.#isHeld(shard) || shards.known(shard).size === 0) {
+      this.#reported.delete(shard)
+      return this.#findings.forget(shard)
+    }
     try {
-      this.#findings.note(shard, await this.#scrub(shard))
+      const outcome = await this.#scrub(shard)
+      this.#findings.note(shard, outcome)
+      // A report that has come meanwhile may be of later damage.
+      if (outcome !== 'uncompared' && !this.#soon.has(shard)) this.#reported.delete(shard)
     } catch (error) {
       this.#findings.note(shard, 'uncompared')
       if (this.#context.pace.isClosed || isOutOfReach(error)) return
@@ -207,7 +220,9 @@ export class Scrub {
       onEvent({ type: 'scrub-differs', cache, shard, verdict: 'no-majority', nodes })
     }
     const mayBeWrong = [...differences.values()].some(it => it.verdict !== 'peer-outvoted')
-    const mayBeRight = [...differences.values()].some(it => it.verdict !== 'outvoted')
+    const mayBeRight = differences.size === 0
+      ? this.#findings.disputed.has(shard)
+      : [...differences.values()].some(it => it.verdict !== 'outvoted')
     const present = mayBeWrong ? holders.map(({ id }) => id) : []
     this.#findings.found(shard, [...new Set([...away, ...present])], mayBeRight)
     return true

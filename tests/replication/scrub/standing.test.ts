@@ -178,21 +178,3 @@ test('a difference outlasts the time for which a store is waited for (SPEC R38)'
   await cluster.round()
   for (const name of cluster.nodes.keys()) t.like(cluster.scrubOf(name), { differingShards: 0 })
 })
-
-test('a holder that may be right keeps its group until the replicas agree (SPEC R38)', async t => {
-  const cluster = await Scrubbed.open(t, ['a', 'b'])
-  await cluster.damage('b', flipping('k7'), true)
-  await cluster.round()
-  await cluster.start('c')
-  const operator = await cluster.connect('operator')
-  await cluster.time.wait(operator.place('a', { isDrained: true }))
-  const phaseAtA = () => cluster.node('a').status().caches[CACHE]?.held[0]?.phase
-  await cluster.time.advance(10_000)
-  await cluster.round()
-  t.is(phaseAtA(), 'leaving')
-  t.deepEqual(await cluster.recordAt('a', 'k7'), { n: 14 })
-  t.like(cluster.scrubOf('b'), { differing: [0] })
-  await cluster.time.wait(cluster.cache('a').put('k7', { n: 14 }))
-  await cluster.time.until(() => phaseAtA() === undefined, 'the hand-over', 600_000)
-  for (const name of ['b', 'c']) t.deepEqual(await cluster.recordAt(name, 'k7'), { n: 14 })
-})

@@ -1,0 +1,81 @@
+/** A placement group that moves away stays with a holder that may have the only right records. */
+import test from 'ava'
+import { CACHE } from '../../support/cluster.js'
+import { flipping, PERIOD_MS, Scrubbed } from './scrubbed.js'
+
+const phaseAt = (cluster: Scrubbed, name: string) =>
+  cluster.node(name).status().caches[CACHE]?.held[0]?.phase
+
+async function drain (cluster: Scrubbed, name: string) {
+  const operator = await cluster.connect('operator')
+  await cluster.time.wait(operator.place(name, { isDrained: true }))
+  return operator
+}
+
+function scrubAt (cluster: Scrubbed, name: string) {
+  const scrub = cluster.insides.get(name)?.replicas.get(CACHE)?.replicator.upkeep.scrub
+  if (scrub === undefined) throw new Error(`${name} does not run`)
+  return scrub
+}
+
+test('a holder that may be right keeps its group until the replicas agree (SPEC R38)', async t => {
+  const cluster = await Scrubbed.open(t, ['a', 'b'])
+  await cluster.damage('b', flipping('k7'), true)
+  await cluster.round()
+  await cluster.start('c')
+  await drain(cluster, 'a')
+  await cluster.time.advance(10_000)
+  await cluster.round()
+  t.is(phaseAt(cluster, 'a'), 'leaving')
+  t.deepEqual(await cluster.recordAt('a', 'k7'), { n: 14 })
+  t.like(cluster.scrubOf('b'), { differing: [0] })
+  await cluster.time.wait(cluster.cache('a').put('k7', { n: 14 }))
+  await cluster.time.until(() => phaseAt(cluster, 'a') === undefined, 'the hand-over', 600_000)
+  for (const name of ['b', 'c']) t.deepEqual(await cluster.recordAt(name, 'k7'), { n: 14 })
+})
+
+test('a group stays while the other side is away, until that is given up (SPEC R38)', async t => {
+  const cluster = await Scrubbed.open(t, ['a', 'b'])
+  await cluster.damage('b', flipping('k7'), true)
+  await cluster.round()
+  cluster.kill('b')
+  await cluster.untilSettled()
+  await cluster.round()
+  await Promise.all([cluster.start('c'), cluster.start('d')])
+  const operator = await drain(cluster, 'a')
+  await cluster.time.advance(10_000)
+  await cluster.round()
+  t.is(phaseAt(cluster, 'a'), 'leaving')
+  await cluster.time.wait(operator.forget('b'))
+  await cluster.time.until(() => phaseAt(cluster, 'a') === undefined, 'the hand-over', 600_000)
+  for (const name of ['c', 'd']) t.deepEqual(await cluster.recordAt(name, 'k7'), { n: 14 })
+})
+
+test('a group stays from when a peer tells of a difference, before a look (SPEC R38)', async t => {
+  const cluster = await Scrubbed.open(t, ['a', 'b'])
+  scrubAt(cluster, 'a').isPaused = true
+  await cluster.damage('b', flipping('k7'), true)
+  await cluster.time.until(() => cluster.scrubOf('b')?.differingShards === 1, 'the finding')
+  await cluster.time.advance(PERIOD_MS)
+  await cluster.start('c')
+  await drain(cluster, 'a')
+  await cluster.time.advance(10_000)
+  t.is(phaseAt(cluster, 'a'), 'leaving')
+  scrubAt(cluster, 'a').isPaused = false
+  await cluster.round()
+  t.like(cluster.scrubOf('a'), { differing: [0] })
+  t.deepEqual(await cluster.recordAt('a', 'k7'), { n: 14 })
+})
+
+test('a group goes once the difference that a peer told of is found over (SPEC R38)', async t => {
+  const cluster = await Scrubbed.open(t, ['a', 'b'])
+  scrubAt(cluster, 'a').isPaused = true
+  await cluster.damage('b', flipping('k7'), true)
+  await cluster.time.until(() => cluster.scrubOf('b')?.differingShards === 1, 'the finding')
+  await cluster.time.wait(cluster.cache('a').put('k7', { n: 14 }, { ack: 'all' }))
+  await cluster.start('c')
+  await drain(cluster, 'a')
+  scrubAt(cluster, 'a').isPaused = false
+  await cluster.time.until(() => phaseAt(cluster, 'a') === undefined, 'the hand-over', 600_000)
+  for (const name of ['b', 'c']) t.deepEqual(await cluster.recordAt(name, 'k7'), { n: 14 })
+})
