@@ -4,7 +4,8 @@
  *   B = log2 C(shards, k) bits + the entries, each as CBOR of its key, version and fields
  *
  * Every byte of questions and answers counts, both ways and with the lines of the NATS protocol.
- * So does a round that the node which lacks nothing begins.
+ * So does a round that the node which lacks nothing begins. Each case begins where heartbeats have
+ * told that the replicas are equal. Before that neither side knows which one lacks something.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { encodeCbor } from '../../engine/bytes/cbor.js'
@@ -20,7 +21,7 @@ import type { RepairRun } from './repair-run.js'
 
 const GROUPS = 64
 const RECORDS_PER_SHARD = 2
-/** Long enough for the rounds that follow a repair. */
+/** Long enough for the heartbeats and rounds that follow a change. */
 const AFTERWARDS_MS = 2000
 const ROUND_OPS = ['round', 'pull', 'cursors', 'digests', 'diffs', 'blocks']
 /** Microseconds since 1970. */
@@ -31,6 +32,7 @@ export async function differences ({ quick, figures, targets }: RepairRun): Prom
   const shards = quick ? 1000 : 30_000
   await withProxiedCluster({ shards, groups: GROUPS, replicas: 3 }, async cluster => {
     const [a, b, c] = await filled(cluster, shards)
+    await sleep(AFTERWARDS_MS)
     b.proxy.drops = ({ kind, subject }) => kind === 'deltas' || /\.ae\.(b\.c|c\.b)$/.test(subject)
     for (const k of quick ? [1, 50] : [1, 5, 50, 500]) {
       const { writes, boundBytes } = oneInEach(k, shards)
