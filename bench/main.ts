@@ -12,6 +12,7 @@ import { heartbeatsTable, runHeartbeats } from './heartbeats/heartbeats.js'
 import { targetsTable } from './measure.js'
 import { metricsTable, runMetrics } from './metrics/metrics.js'
 import { pipelineTable, runPipeline } from './pipeline/pipeline.js'
+import { placementTable, runPlacement } from './placement/placement.js'
 import { repairTable, runRepair } from './repair/repair.js'
 import { runStorage, storageTable } from './storage/storage.js'
 import { runTurns, turnsTable } from './turns/turns.js'
@@ -61,6 +62,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
       onRow: targets => console.error(targetsTable(targets))
     })
     return { report, text: pipelineTable(report) }
+  },
+  placement: ({ quick }) => {
+    const report = runPlacement(quick)
+    return Promise.resolve({ report, text: placementTable(report) })
   },
   repair: async ({ quick, only }) => {
     const report = await runRepair(quick, only)
