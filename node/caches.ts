@@ -132,6 +132,29 @@ export class Caches {
     return turnsOf(this.#context.ports).atEnd(ask())
   }
 
+  /** As MillpondClient.setReplicas. */
+  setReplicas (cache: string, replicas: number, options: CallOptions = {}): Promise<void> {
+    assertCacheName(cache)
+    checkCallOptions(options, 'setReplicas')
+    const { limits: { maxReplicas }, ports } = this.#context
+    if (!Number.isInteger(replicas) || replicas < 1 || replicas > maxReplicas) {
+      throw new TypeError(
+        `setReplicas takes a whole number from 1 to ${maxReplicas}, got ${describe(replicas)}`
+      )
+    }
+    return turnsOf(ports).atEnd(this.#setReplicas(cache, replicas, options))
+  }
+
+  async #setReplicas (cache: string, replicas: number, options: CallOptions): Promise<void> {
+    this.requests.assertOpen()
+    const running = [...this.#membership.members.values()].filter(({ caches }) => cache in caches)
+    // One that was heard last is the least likely to be dead, and one that leaves tells nobody.
+    const [node] = running.filter(({ weight }) => weight > 0)
+      .sort((a, b) => b.lastHeardMs - a.lastHeardMs)
+    if (node === undefined) throw this.#route(cache, undefined).unheard()
+    await this.requests.ask(node.id, 'replicas', { cache, replicas }, this.requests.begin(options))
+  }
+
   /** @throws TypeError at once; rejects with ClosedError, TimeoutError, UnavailableError */
   forget (store: string, options: CallOptions = {}): Promise<ForgottenStore[]> {
     if (typeof store !== 'string' || store === '') {

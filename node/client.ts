@@ -68,6 +68,15 @@ export interface MillpondClient {
    *   which the call can be repeated; with RemoteError where the node refuses, with nothing changed
    */
   place(node: string, change: PlaceChange, options?: CallOptions): Promise<NodePlace>
+  /**
+   * Changes the number of replicas of a running cache. It resolves once one node has stored the
+   * change; the others follow within a heartbeat, and then data moves. From now on the number
+   * counts in place of the setting `replicas`, also after restarts (docs/runbook.md, "Resize").
+   * @param replicas 1 to limits.maxReplicas; more than before only up to the nodes that there are
+   * @throws TypeError at once; rejects with TimeoutError or UnavailableError, after which the call
+   *   can be repeated; with RemoteError where the node refuses, with nothing changed
+   */
+  setReplicas(cache: string, replicas: number, options?: CallOptions): Promise<void>
   /** Waits for writes on their way, then disconnects. A second call waits for the first. */
   close(none?: never): Promise<void>
 }
@@ -183,6 +192,10 @@ class Client implements MillpondClient {
 
   place (node: string, change: PlaceChange, options?: CallOptions): Promise<NodePlace> {
     return this.#caches.place(node, change, options)
+  }
+
+  setReplicas (cache: string, replicas: number, options?: CallOptions): Promise<void> {
+    return this.#caches.setReplicas(cache, replicas, options)
   }
 
   get isClosed (): boolean {

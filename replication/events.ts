@@ -89,6 +89,13 @@ export type ReplicationEvent =
    * all of these placement groups. They wait for this node's store, unless it was in memory.
    */
   | { readonly type: 'drain-ended', readonly cache: string, readonly groups: readonly number[] }
+  /** This node goes by another number of replicas. At a start, `before` is that of its settings. */
+  | {
+    readonly type: 'replicas-changed',
+    readonly cache: string,
+    readonly replicas: number,
+    readonly before: number
+  }
   /** The place of this node was changed while it runs. This is how it stands now. */
   | {
     readonly type: 'place-changed',

@@ -142,7 +142,8 @@ export class Replicator {
         if (!flushes.running) flushes.soon()
       }
     })
-    const held = this.held = new HeldGroups(context, peers, roster)
+    const keepsBack = (group: number): boolean => this.upkeep.scrub.keepsBack(group)
+    const held = this.held = new HeldGroups(context, peers, roster, keepsBack)
     const firstWrites = new FirstWrites(context, held)
     const rest = new RepairRest(context, shards)
     const named = new NamedShards(context.topology)
@@ -189,7 +190,6 @@ export class Replicator {
     const rollCall = new RollCall(context, { held, peers, roster, strangers, watch })
     this.#rollCall = rollCall
     const flush = (): void => this.flush()
-    const keepsBack = (group: number): boolean => this.upkeep.scrub.keepsBack(group)
     const handOver = new HandOver(context, { held, peers, coverage, watch, flush, keepsBack })
     const catchUp = new CatchUp(context, { peers, inbox, repairs, rest })
     const fetching = { shards, held, peers, near, exchange, catchUp }

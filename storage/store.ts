@@ -17,6 +17,16 @@ import type { ColdReads } from './cold-reads.js'
 export const ROSTER = 'roster'
 /** The name of the setting that lists the nodes from which shards were copied lately. */
 export const COPIED = 'copied'
+/** The name of the setting with the last change of the number of replicas. */
+export const REPLICAS = 'replicas'
+
+/** A setting of a store. */
+export interface KeptText {
+  /** @throws StoreError */
+  readonly read: () => string | undefined
+  /** @throws StoreError */
+  readonly write: (text: string) => void
+}
 
 /** The changes of one commit. Every blob is the caller's again once commit has returned. */
 export interface StoreBatch {

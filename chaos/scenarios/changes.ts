@@ -1,4 +1,5 @@
 /** Changes that operators make to nodes in memory (SPEC R23, R24), and to the places of nodes. */
+import { CHAOS_CACHE } from '../machines/cluster.js'
 import type { Scenario } from '../scenario.js'
 
 const NAMES = ['a', 'b', 'c']
@@ -53,6 +54,28 @@ export const changes: readonly Scenario[] = [
       await cluster.wipe('c')
       await cluster.startNode('c')
       await sleep(2000)
+    }
+  },
+  {
+    name: 'replicas-changed',
+    shows: 'two replicas become three and two again, and a node is killed in each move (SPEC R46)',
+    nodes: NAMES,
+    replicas: 2,
+    ack: 'majority',
+    run: async ({ cluster, sleep, until }) => {
+      const followed = (replicas: number) =>
+        until(async () => {
+          const statuses = await Promise.all(NAMES.map(name => cluster.client.statusOf(name)))
+          return statuses.every(({ caches }) => caches[CHAOS_CACHE]?.replicas === replicas)
+        }, `${replicas} replicas`)
+      for (const [replicas, killed] of [[3, 'b'], [2, 'c']] as const) {
+        await sleep(1500)
+        await cluster.client.setReplicas(CHAOS_CACHE, replicas)
+        await cluster.kill(killed)
+        await cluster.startNode(killed)
+        await followed(replicas)
+      }
+      await sleep(1500)
     }
   }
 ]

@@ -253,7 +253,7 @@ export class WriteDispatcher {
     }
     if (!this.#isTakenHere(local, shard, dated)) return forwarder.forward(shard, dated, terms, call)
     const here = local.writes.take(shard, dated, concern, timeoutMs, this.#onTakenHere)
-    const taken = demandOf(concern, router.shape.replicas).isDurable
+    const taken = demandOf(concern, router.shape.replicas, Infinity).isDurable
       ? this.#elsewhereIfStoreFails(here, shard, dated, terms)
       : here
     call.follow(write, signal === undefined ? taken : unlessAborted(taken, signal, 'maybe'))

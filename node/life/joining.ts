@@ -56,7 +56,7 @@ export function assertFits (
         'another name or stop that one'
     )
   }
-  for (const { id, caches } of members.values()) {
+  for (const { id, caches, placesByHost } of members.values()) {
     for (const [cache, store] of stores) {
       if (id === name || caches[cache]?.store?.id !== store) continue
       throw new ConfigConflictError(
@@ -68,7 +68,7 @@ export function assertFits (
     }
     for (const [cache, mine] of shapes) {
       const theirs = caches[cache]
-      if (theirs !== undefined && !sameShape(mine, theirs)) {
+      if (theirs !== undefined && !sameShape(mine, theirs, placesByHost)) {
         throw new ConfigConflictError(
           `cache ${cache}: ${
             conflictBetween(mine, theirs)

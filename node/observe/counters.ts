@@ -314,6 +314,7 @@ export function countEvent (event: MillpondEvent, count: Count): void {
     case 'connection-problem':
       return count('millpond_connection_problems_total')
     case 'place-changed':
+    case 'replicas-changed':
     case 'subscription-allowed':
       return
   }

@@ -107,6 +107,7 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'store-recovered':
       return 'warn'
     case 'place-changed':
+    case 'replicas-changed':
       return 'info'
     case 'member-left':
       return event.why === 'silent' ? 'warn' : 'info'

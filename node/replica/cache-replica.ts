@@ -17,12 +17,13 @@ import type { CacheStatus } from '../../pubsub/requests/status-protocol.js'
 import type { CacheContext } from '../../replication/contexts.js'
 import type { SalvagedShard } from '../../replication/repair/salvage.js'
 import { Replicator } from '../../replication/replicator.js'
+import { ReplicaChanges } from '../../replication/moves/replica-changes.js'
 import { CopySources } from '../../replication/scrub/copy-sources.js'
 import { unknownRoster } from '../../replication/roster/roster-text.js'
 import { Persister } from '../../storage/write-behind/persister.js'
 import type { KnownByShard, ShardCounts } from '../../storage/residency/residency.js'
 import { ShardSet } from '../../storage/shard-set.js'
-import { COPIED, ROSTER, type Store } from '../../storage/store.js'
+import { COPIED, REPLICAS, ROSTER, type KeptText, type Store } from '../../storage/store.js'
 import type { OnMillpondEvent } from '../events.js'
 import { drawIncarnation } from '../incarnation.js'
 import type { ColdShards } from '../../storage/spilling/cold-shards.js'
@@ -48,6 +49,7 @@ export interface CacheReplicaContext extends CacheContext {
 
 export class CacheReplica {
   readonly replicator: Replicator
+  readonly replicaChanges: ReplicaChanges
   /** Hears of each write and each merged delta, in the middle of them: it may only count. */
   onChange: ((shard: number) => void) | undefined
   readonly #store: Store
@@ -89,12 +91,13 @@ export class CacheReplica {
       onEvent: event => onEvent({ ...event, cache })
     })
     this.#hints = new HintPublisher(context, onEvent)
-    const sources = this.#sources = new CopySources(
-      context.store.durable
-        ? { read: () => store.getMeta(COPIED), write: text => store.setMeta(COPIED, text) }
-        : undefined,
-      limits
+    const kept = (name: string): KeptText => (
+      { read: () => store.getMeta(name), write: text => store.setMeta(name, text) }
     )
+    const sources = new CopySources(context.store.durable ? kept(COPIED) : undefined, limits)
+    this.#sources = sources
+    const place = (): void => this.replicator.placeGroups()
+    this.replicaChanges = new ReplicaChanges(context, kept(REPLICAS), place)
     this.replicator = new Replicator(withinBudget(context, budget), {
       persister,
       sources,
@@ -132,8 +135,12 @@ export class CacheReplica {
     })
   }
 
-  /** Begins the part of `load` that changes nothing, while the node listens for others. */
+  /**
+   * Begins the part of `load` that changes nothing, while the node listens for others.
+   * @throws StoreError
+   */
   readRows (): void {
+    this.replicaChanges.load()
     this.#rows = this.#cold && readStartRows(this.#cold.context)
     this.#rows?.catch(() => {}) // `load` throws it
   }
@@ -190,6 +197,7 @@ export class CacheReplica {
 
   /** Takes its placement groups back, whose shards were loaded. */
   hold (): void {
+    this.replicaChanges.start()
     this.#sources.restore(this.#loaded.keys())
     this.replicator.restore(this.#loaded)
     this.#loaded = new Map()
@@ -224,7 +232,8 @@ export class CacheReplica {
 
   /** @param maxCountAgeMs as in StatusOptions */
   *status (maxCountAgeMs = 0): Steps<CacheStatus> {
-    const { shards, held, shape, inbox, outbox } = this.replicator
+    const { shards, held, inbox, outbox } = this.replicator
+    const { revision: _, ...shape } = this.replicator.shape
     const { maxStatusItems } = this.#limits
     const counts = yield* this.#counts(maxCountAgeMs)
     const unreadable = yield* shards.unreadable(this.#limits)

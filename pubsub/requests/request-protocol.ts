@@ -194,40 +194,11 @@ export function requestWithin (limits: Limits) {
     /** A store will not come back, by its id or the name of its node: nothing waits for it. */
     v.object({ op: v.literal('forget'), cache, store: v.string() }),
     v.object({ op: v.literal('place'), change: v.unknown() }), // node/life/placing.ts checks it
+    v.object({ op: v.literal('replicas'), cache, replicas: v.count }),
     v.object({ op: v.literal('status'), maxCountAgeMs: v.optional(v.count) })
   ])
 }
 export type ReadRequest = v.InferOutput<ReturnType<typeof requestWithin>>
-
-/** Whether a request changes something at the node that is asked. */
-export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
-  get: false,
-  poll: false,
-  seek: false,
-  lag: false,
-  members: false,
-  starts: false,
-  beginning: true,
-  pause: true,
-  paused: false,
-  ends: false,
-  getAfter: false,
-  digests: false,
-  cursors: false,
-  commit: true,
-  alive: true,
-  beat: true,
-  groups: false,
-  export: false,
-  standing: false,
-  import: true,
-  scan: false,
-  find: false,
-  held: false,
-  forget: true,
-  place: true,
-  status: false
-}
 
 /** A request with its operation left out. */
 export type Asked<Op extends ReadRequest['op']> = Omit<Extract<ReadRequest, { op: Op }>, 'op'>
@@ -345,6 +316,7 @@ export const ReadReplies = {
   /** The stores that the node had waited for: their ids, and the names of their nodes. */
   forget: v.array(v.object({ id: v.string(), node: v.string() })),
   place: NodePlace,
+  replicas: v.null(),
   status: NodeStatus
 }
 export type ReadReply<Op extends ReadRequest['op']> = v.InferOutput<typeof ReadReplies[Op]>

@@ -182,7 +182,9 @@ const CacheStatus = v.object({
     uncomparedShards: v.count,
     /** Shards that differ and are not mended, and the first limits.maxStatusItems of them. */
     differingShards: v.count,
-    differing: v.array(v.count)
+    differing: v.array(v.count),
+    /** Placement groups that are not handed over, because of a difference. Absent for none. */
+    keptBackGroups: v.optional(v.count)
   })),
   /** The reason for which the node does not have all that it should hold, in words. */
   waitsFor: v.optional(v.string()),

@@ -70,7 +70,8 @@ export class Acks {
     timeoutMs: number,
     writes = 1
   ): Promise<void> {
-    const { replicas: needed, isDurable } = demandOf(concern, this.#context.shape.replicas)
+    const { shape } = this.#context
+    const { replicas: needed, isDurable } = demandOf(concern, shape.replicas, Infinity)
     if (needed <= 1) return
     this.assertRoom()
     const waiters = this.#of(group)

@@ -34,8 +34,11 @@ export interface Demand {
   readonly isDurable: boolean
 }
 
-/** @throws ConfigError when there is no such write concern, or the cache has fewer replicas */
-export function demandOf (concern: WriteConcern, replicas: number): Demand {
+/**
+ * @param most Infinity for a write that was taken: the cache may have fewer replicas since
+ * @throws ConfigError when there is no such write concern, or the cache has fewer replicas
+ */
+export function demandOf (concern: WriteConcern, replicas: number, most = replicas): Demand {
   if (concern === 'buffered' || concern === 'durable') {
     return { replicas: 1, isDurable: concern === 'durable' }
   }
@@ -46,7 +49,7 @@ export function demandOf (concern: WriteConcern, replicas: number): Demand {
     : count === 'all'
     ? replicas
     : count
-  if (!Number.isInteger(needed) || needed < 1 || needed > replicas) {
+  if (!Number.isInteger(needed) || needed < 1 || needed > most) {
     throw new ConfigError(
       `write concern ${textOf(concern)} cannot be reached: use 'buffered', 'durable', ` +
         `'majority', 'all' or a number from 1 to ${replicas} (the cache's replicas), or one of ` +

@@ -39,15 +39,18 @@ export class CachePeers {
   /** The members that run this cache with other settings, each with the difference in words. */
   conflicts (): Array<readonly [node: string, difference: string]> {
     const { cache, shape, membership: { members } } = this.#context
-    return [...members.values()].flatMap(({ id, caches: { [cache]: theirs } }) =>
-      theirs === undefined || sameShape(theirs, shape) ? [] : [[id, conflictBetween(shape, theirs)]]
+    return [...members.values()].flatMap(({ id, placesByHost, caches: { [cache]: theirs } }) =>
+      theirs === undefined || sameShape(theirs, shape, placesByHost)
+        ? []
+        : [[id, conflictBetween(shape, theirs)]]
     )
   }
 
   /** The cache as the member's last heartbeat described it; undefined unless settings agree. */
   cacheOf (member: Member | undefined): CacheOfMember | undefined {
-    const theirs = member?.caches[this.#context.cache]
-    return theirs !== undefined && sameShape(theirs, this.#context.shape) ? theirs : undefined
+    const { cache, shape } = this.#context
+    const theirs = member?.caches[cache]
+    return theirs && sameShape(theirs, shape, member?.placesByHost) ? theirs : undefined
   }
 
   /** Whether a node is such a member now. */

@@ -44,7 +44,8 @@ export class HeldGroups {
   constructor (
     context: CacheContext,
     peers: CachePeers,
-    roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived'>
+    roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived'>,
+    keepsBack: (group: number) => boolean = () => false
   ) {
     this.#context = context
     this.#placement = new Placement(context.cache, context.shape)
@@ -56,7 +57,8 @@ export class HeldGroups {
       held: this.#held,
       tell: (group, event) => this.tell(group, event),
       isOwner: group => this.#isOwner(group),
-      isWithItsOwners: group => this.isWithItsOwners(group),
+      // A group that the scrub keeps back has to be proven again: else it is never compared.
+      isWithItsOwners: group => this.isWithItsOwners(group) && !keepsBack(group),
       missing: group => roster.missing(group).map(({ id }) => id)
     })
   }

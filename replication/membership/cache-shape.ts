@@ -1,17 +1,35 @@
 /**
  * The settings of a cache that all its nodes must share. With different shards, nodes would put a
  * key into different shards; with different placement groups, a shard into different ones; and with
- * different replicas, they would not agree on who holds a placement group.
+ * different replicas, they would not agree on who holds a placement group. The replicas of a
+ * running cache can change (moves/replica-changes.ts): read them at each use.
  */
-export interface CacheShape {
+export interface CacheShape extends ReplicaRevision {
   readonly shards: number
   /** Placement groups. */
   readonly groups: number
-  readonly replicas: number
 }
 
-export function sameShape (a: CacheShape, b: CacheShape): boolean {
-  return a.shards === b.shards && a.groups === b.groups && a.replicas === b.replicas
+export interface ReplicaRevision {
+  readonly replicas: number
+  /** Of the last change of the replicas. Absent while they are those of the settings. */
+  readonly revision?: number | undefined
+}
+
+/** Of two changes with one revision, that to more replicas counts. */
+export function isLaterShape (a: ReplicaRevision, b: ReplicaRevision): boolean {
+  if (a.revision === undefined) return false
+  return a.revision === b.revision ? a.replicas > b.replicas : a.revision > (b.revision ?? -1)
+}
+
+/**
+ * Whether two nodes can replicate: they have the same shape, or one of them is about to follow the
+ * replicas of the other.
+ * @param follows whether the other node is of a release that does so
+ */
+export function sameShape (a: CacheShape, b: CacheShape, follows = false): boolean {
+  return a.shards === b.shards && a.groups === b.groups &&
+    (a.replicas === b.replicas || (follows && (a.revision ?? b.revision) !== undefined))
 }
 
 /**

@@ -50,6 +50,8 @@ export function heartbeatSchema (limits: Limits) {
     shards: v.number(),
     groups: v.number(),
     replicas: v.number(),
+    /** As in CacheShape. Nodes of an older version leave it out. */
+    revision: ClockTime,
     /**
      * Where the node keeps the cache, and when it opened that. Nodes of an older version leave it
      * out.
@@ -106,8 +108,8 @@ export function heartbeatSchema (limits: Limits) {
     zone: v.optional(v.string()),
     host: v.optional(v.string()),
     /**
-     * Whether its placement knows of hosts and of drained nodes, and follows a change of zone or
-     * host. Nodes of an older version leave it out.
+     * Whether its placement knows of hosts and of drained nodes, and follows a change of zone,
+     * host or replicas. Nodes of an older version leave it out.
      */
     placesByHost: v.optional(v.boolean()),
     weight: v.number(),

@@ -10,6 +10,7 @@
  */
 import { hash32 } from '../../engine/base/hash.js'
 import { hostOf, zoneOf, type Whereabouts } from '../places/nearness.js'
+import type { CacheShape } from './cache-shape.js'
 
 export interface Place extends Whereabouts {
   readonly id: string
@@ -64,29 +65,30 @@ interface Candidate {
  */
 export class Placement {
   readonly #cache: string
-  readonly #replicas: number
+  readonly #shape: Pick<CacheShape, 'replicas'>
   #candidates: ReadonlyMap<string, Candidate> = new Map()
   /** By placement group, best first. */
   #owners: ReadonlyArray<readonly Candidate[]>
 
-  constructor (cache: string, { groups, replicas }: { groups: number, replicas: number }) {
+  /** @param shape its replicas may change */
+  constructor (cache: string, shape: Omit<CacheShape, 'shards'>) {
     this.#cache = cache
-    this.#replicas = replicas
-    this.#owners = Array.from({ length: groups }, () => [])
+    this.#shape = shape
+    this.#owners = Array.from({ length: shape.groups }, () => [])
   }
 
   /** By placement group, the members that own it: as many as replicas, if there are, best first. */
   among (members: readonly Place[]): string[][] {
     const before = this.#candidates
+    const { replicas } = this.#shape
     const now = members.filter(({ weight = 1 }) => weight > 0).map(each => this.#candidate(each))
     const fresh = now.filter(each => before.get(each.id) !== each)
     this.#candidates = new Map(now.map(each => [each.id, each]))
     this.#owners = this.#owners.map((owners, group) => {
       // Which of the last ones is best depends on the zones of all who come before.
-      const haveStayed = owners.every(each =>
-        !each.isLast && this.#candidates.get(each.id) === each
-      )
-      return pick(haveStayed ? [...owners, ...fresh] : now, group, this.#replicas)
+      const haveStayed = owners.length >= replicas &&
+        owners.every(each => !each.isLast && this.#candidates.get(each.id) === each)
+      return pick(haveStayed ? [...owners, ...fresh] : now, group, replicas)
     })
     return this.#owners.map(owners => owners.map(({ id }) => id))
   }

@@ -7,7 +7,7 @@ import { intervals } from '../../engine/timing.js'
 import { isSameTopology, Topology, type TopologyShape } from '../../engine/topology/topology.js'
 import type { Distances } from '../places/distances.js'
 import { DISTANCE, isPlaced, type Whereabouts } from '../places/nearness.js'
-import type { CacheShape } from './cache-shape.js'
+import { isLaterShape, type CacheShape } from './cache-shape.js'
 import { cachesRunBy } from './heartbeat.js'
 import { isProven, type Phase } from './phase-names.js'
 import type { Membership } from './membership.js'
@@ -65,6 +65,10 @@ export function noHolder (
   )
 }
 
+function shapeIn ({ shards, groups, replicas }: CacheShape): CacheShape {
+  return { shards, groups, replicas }
+}
+
 export class Router {
   readonly cache: string
   readonly #options: RouterOptions
@@ -107,11 +111,12 @@ export class Router {
   }
 
   /**
-   * The cache's settings, as the first node heard of runs it.
+   * The cache's settings, as the first node heard of runs it, with the latest replicas.
    * @throws UnavailableError when no node that runs the cache was heard of
    */
   get shape (): CacheShape {
     this.#shape ??= this.#heardShape()
+    if (this.#options.self === undefined) this.#look()
     if (this.#shape === undefined) throw this.unheard()
     return this.#shape
   }
@@ -143,9 +148,7 @@ export class Router {
   #heardShape (): CacheShape | undefined {
     for (const { caches } of this.#options.membership.members.values()) {
       const found = caches[this.cache]
-      if (found !== undefined) {
-        return { shards: found.shards, groups: found.groups, replicas: found.replicas }
-      }
+      if (found !== undefined) return shapeIn(found)
     }
     return undefined
   }
@@ -199,11 +202,13 @@ export class Router {
     this.#viewVersion = viewVersion
     this.#holders.clear()
     const phases = new Map<number, Map<string, Phase>>()
+    let latest: CacheShape | undefined
     this.#shape ??= this.#heardShape()
     for (const { id, caches } of members.values()) {
       const theirs = caches[this.cache]
       // A cluster that has begun anew with other settings has records in other places.
       if (theirs === undefined || !this.#isOurs(theirs)) continue
+      if (latest === undefined || isLaterShape(theirs, latest)) latest = theirs
       for (const [group, { phase }] of theirs.held) {
         const holding = phases.get(group)
         if (holding === undefined) phases.set(group, new Map([[id, phase]]))
@@ -211,6 +216,7 @@ export class Router {
       }
     }
     this.#phases = phases
+    if (this.#options.self === undefined && latest !== undefined) this.#shape = shapeIn(latest)
   }
 
   #rankHolders (group: number): string[] {

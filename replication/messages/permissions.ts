@@ -46,7 +46,7 @@ export function permissionsOf ({ cluster, name, roles }: Grantee): Permissions {
   }
 }
 
-const OF_ADMINS: readonly unknown[] = ['import', 'forget', 'pause', 'place']
+const OF_ADMINS: readonly unknown[] = ['import', 'forget', 'pause', 'place', 'replicas']
 
 /** Whether a request is taken on the subject `administration` only. */
 export function needsAdmin (request: unknown): boolean {

@@ -9,14 +9,7 @@
  */
 import type { Limits } from '../../engine/limits.js'
 import type { Topology } from '../../engine/topology/topology.js'
-
-/** A setting of the store. */
-export interface KeptText {
-  /** @throws StoreError */
-  readonly read: () => string | undefined
-  /** @throws StoreError */
-  readonly write: (text: string) => void
-}
+import type { KeptText } from '../../storage/store.js'
 
 export interface CopiedFrom {
   readonly sources: readonly string[]

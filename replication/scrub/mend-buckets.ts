@@ -10,6 +10,7 @@ import { hashOfShown, movedBuckets, sumAt, ShardTally,
   type TallyTerms } from '../../engine/scrub/tally.js'
 import { eachInSteps, inTurns } from '../../engine/steps.js'
 import type { NodeLife } from '../membership/heartbeat.js'
+import { isProven } from '../membership/phase-names.js'
 import type { ShardSums } from '../peers/scrub-protocol.js'
 import { askSums } from './ask-sums.js'
 import type { ScrubContext } from './scrub-context.js'
@@ -45,7 +46,10 @@ export async function mendBuckets (context: ScrubContext, order: MendOrder): Pro
   const records = new Map(
     keys.slice(0, limits.maxMendedRecords).map(key => [key, theirs.get(key) ?? []])
   )
-  if (own === null || records.size === 0 || held.phase(topology.groupOf(shard)) !== 'ready') return
+  const group = topology.groupOf(shard)
+  // Also one that is leaving: two such holders would keep the group for each other's damage.
+  const mayChange = isProven(held.phase(group)) && !held.isParting(group)
+  if (own === null || records.size === 0 || !mayChange) return
   sources.add(shard, peer.id)
   const mending = { cut: terms.cut, records, below: decodeStateVector(answer.below, limits) }
   const repair = { cache, shard, node: peer.id, records: records.size }

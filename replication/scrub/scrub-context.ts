@@ -13,7 +13,7 @@ import type { ScrubFindings } from './findings.js'
 
 export interface ScrubParts {
   readonly shards: ShardSet
-  readonly held: Pick<HeldGroups, 'phase' | 'has' | 'owners'>
+  readonly held: Pick<HeldGroups, 'phase' | 'has' | 'owners' | 'isGoing' | 'isParting'>
   readonly peers: CachePeers
   readonly roster: Pick<Roster, 'absent'>
   readonly client: Pick<PeerClient, 'ask'>

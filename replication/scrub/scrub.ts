@@ -94,7 +94,8 @@ export class Scrub {
   keepsBack (group: number): boolean {
     const { topology, held } = this.#context
     const isOfGroup = (shard: number): boolean => topology.groupOf(shard) === group
-    return held.phase(group) === 'leaving' &&
+    // A stray is never compared, so it would stay for ever.
+    return held.isGoing(group) && held.phase(group) !== 'stray' &&
       [...this.#findings.disputed, ...this.#reported].some(isOfGroup)
   }
 
@@ -157,7 +158,8 @@ export class Scrub {
     const { self, shape, topology, held, peers, roster, sources } = this.#context
     const group = topology.groupOf(shard)
     // A group that is kept back has to find out when its difference is over.
-    if (held.phase(group) !== 'ready' && !this.keepsBack(group)) return 'uncompared'
+    const isKept = held.phase(group) === 'leaving' && this.keepsBack(group)
+    if (held.phase(group) !== 'ready' && !isKept) return 'uncompared'
     const holders = peers.provenAt(group)
     const comparison = new ShardComparison(this.#context, shard, holders)
     const confirm = sources.watch(shard)
@@ -184,7 +186,10 @@ export class Scrub {
     // Owners are chosen among the nodes in view, so one that is away is not among them.
     if (others.length + 1 < shape.replicas && roster.absent.length > 0) return 'uncompared'
     if (others.length + holders.length === 0) return 'same'
-    if (!isOver || !others.every(owner => voters.has(owner))) return 'uncompared'
+    // Without a holder that is no owner, a copy and its source would pass for two witnesses.
+    const holding = peers.all().filter(peer => peers.groupAt(peer, group) !== undefined)
+    const needed = [...others, ...holding.map(({ id }) => id)]
+    if (!isOver || !needed.every(node => voters.has(node))) return 'uncompared'
     // A store that is away may have what all of these have lost.
     if (roster.absent.length === 0) confirm(leftOut)
     return leftOut.size > 0 ? 'partly' : 'same'
@@ -249,11 +254,13 @@ export class Scrub {
 
   /** As in the status of a cache. */
   get status () {
-    const { timing, limits } = this.#context
+    const { timing, limits, topology } = this.#context
     const { rounds, compared } = this.#findings
     const held = (outcome: ScrubOutcome): number[] =>
       this.#findings.shards(outcome).filter(shard => this.#isHeld(shard))
     const differing = held('differs')
+    const open = [...this.#findings.disputed, ...this.#reported].map(it => topology.groupOf(it))
+    const keptBackGroups = [...new Set(open)].filter(group => this.keepsBack(group)).length
     return {
       periodMs: timing.scrubPeriodMs,
       rounds,
@@ -261,7 +268,8 @@ export class Scrub {
       partlyComparedShards: held('partly').length,
       uncomparedShards: held('uncompared').length,
       differingShards: differing.length,
-      differing: differing.slice(0, limits.maxStatusItems)
+      differing: differing.slice(0, limits.maxStatusItems),
+      ...keptBackGroups > 0 && { keptBackGroups }
     }
   }
 

@@ -213,7 +213,7 @@ export class LocalWrites {
     { concern, timeoutMs, writes }: Omit<SharedWait, 'reached'>
   ): Promise<void> {
     const { shape, topology } = this.#context
-    return demandOf(concern, shape.replicas).isDurable
+    return demandOf(concern, shape.replicas, Infinity).isDurable
       ? this.durable(shard, concern, timeoutMs, writes)
       : this.#parts.acks.confirmed(topology.groupOf(shard), shard, concern, timeoutMs, writes)
   }

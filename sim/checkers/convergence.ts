@@ -49,6 +49,9 @@ export function notConverged (machines: readonly NodeMachine[], cache: string): 
       if (replicator.held.owners(group).join() !== owners.join()) {
         return `${name} sees other owners of group ${group} than ${first.name}`
       }
+      if (replicator.shape.replicas !== shape.replicas) {
+        return `${name} goes by another number of replicas than ${first.name}`
+      }
       const phase = replicator.held.phase(group)
       if (phase !== (owners.includes(name) ? 'ready' : undefined)) {
         return `${name} has group ${group} as ${phase ?? 'not held'}, owners are ${

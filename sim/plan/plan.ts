@@ -215,6 +215,13 @@ export type Fault =
       readonly change: PlaceChange,
       readonly isTakenBack: boolean
     }
+    /** Each cache gets one replica more than its settings say, where the nodes suffice. */
+    | {
+      readonly kind: 'replicas',
+      readonly machine: string,
+      readonly caches: ClusterPlan['caches'],
+      readonly isTakenBack: boolean
+    }
     /** Another process runs under the name of a node for a while. */
     | { readonly kind: 'twin', readonly machine: string }
     /** The same, for good: the first process stands still or is cut off, and then goes on. */

@@ -131,6 +131,8 @@ export function applyFault (
     }
     case 'place':
       return changePlace(stage, fault)
+    case 'replicas':
+      return changeReplicas(stage, fault)
     case 'roll':
       roll(stage, fault.machines, fault.downMs)
       return undefined
@@ -163,6 +165,25 @@ function changePlace (
   const { zone = null, host = null } = machine.inside?.self ?? {}
   ask(change)
   return () => isTakenBack ? ask({ weight: 1, zone, host, isDrained: false }) : undefined
+}
+
+/** No cache gets fewer than its settings say: the checks of write concerns count on these. */
+function changeReplicas (
+  stage: Stage,
+  { machine: name, caches, isTakenBack }: Extract<Fault, { kind: 'replicas' }>
+): () => void {
+  const machine = machineOf(stage, name)
+  const ask = (more: number): void => {
+    machine.process?.enter(() => {
+      if (!machine.up || machine.inside?.self?.weight === 0) return
+      for (const [cache, { replicas }] of Object.entries(caches)) {
+        machine.inside?.caches.setReplicas(cache, replicas + more)
+          .catch(() => stage.coverage.hit('place-refused'))
+      }
+    })
+  }
+  ask(1)
+  return () => isTakenBack ? ask(0) : undefined
 }
 
 function cut (

@@ -12,7 +12,7 @@ import { CommandError, EXIT } from '../../failure.js'
 import { askMembers } from '../../members.js'
 import { writeNdjson } from '../../output.js'
 
-const LOOK = { maxCountAgeMs: intervals.liveCountAgeMs }
+export const LOOK = { maxCountAgeMs: intervals.liveCountAgeMs }
 
 export interface DrainFlags extends ClusterFlags {
   readonly undo?: boolean
@@ -35,12 +35,12 @@ export async function runDrain (node: string, flags: DrainFlags): Promise<number
  * A hand-over compares writes, not contents: it would delete what may be the only right records.
  * @throws CommandError where the scrub of the node has found a difference that is not mended
  */
-export function assertIsUndisputed ({ node, caches }: NodeStatus): void {
+export function assertIsUndisputed ({ node, caches }: NodeStatus, step = 'a drain'): void {
   const cache = Object.keys(caches).find(name => (caches[name]?.scrub?.differingShards ?? 0) > 0)
   if (cache === undefined) return
   throw new CommandError(
     EXIT.no,
-    `${node} has shards of ${cache} whose contents differ, and a drain would delete records that ` +
+    `${node} has shards of ${cache} whose contents differ, and ${step} would delete records that ` +
       'may be the right ones. Nothing was changed: mend them first (docs/scrub.md)'
   )
 }
@@ -68,14 +68,18 @@ async function untilEmpty (client: MillpondClient, node: string): Promise<NodeSt
   }
 }
 
-/** The reasons for which the owners of its placement groups are not ready. */
-function reasonsToWait ({ caches }: NodeStatus, all: readonly NodeStatus[]): string[] {
-  return Object.entries(caches).flatMap(([cache, { held }]) =>
-    all.filter(({ node }) => held.some(({ owners }) => owners.includes(node))).flatMap(owner => {
+/** The reasons for which a node keeps placement groups, or their owners are not ready. */
+export function reasonsToWait (status: NodeStatus, all: readonly NodeStatus[]): string[] {
+  return Object.entries(status.caches).flatMap(([cache, { held, scrub }]) => [
+    ...scrub?.keptBackGroups === undefined ? [] : [
+      `${status.node} keeps placement groups of ${cache} in which the contents of replicas have ` +
+      'differed, until its scrub finds them equal (docs/scrub.md)'
+    ],
+    ...all.filter(({ node }) => held.some(({ owners }) => owners.includes(node))).flatMap(owner => {
       const { isStoreFailing, waitsFor = [] } = owner.caches[cache] ?? {}
       return isStoreFailing === true ? `the store of ${cache} at ${owner.node} fails` : waitsFor
     })
-  )
+  ])
 }
 
 /**

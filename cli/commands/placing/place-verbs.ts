@@ -1,12 +1,14 @@
-/** The commands that move data between running nodes, `place` and `drain`, and their flags. */
+/** The commands that move data between running nodes, `place`, `drain` and `replicas`. */
 import { ConfigError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { withClient, type ClusterFlags } from '../../cluster.js'
 import { EXIT } from '../../failure.js'
-import { nodeArgument, positiveNumber } from '../../flags.js'
+import { nodeArgument, positiveNumber, wholeNumber } from '../../flags.js'
 import { writeNdjson } from '../../output.js'
-import { jsonAnywayOption, typedFlags, withCluster, type Command } from '../../shared-options.js'
+import { jsonAnywayOption, typedFlags, withCache, withCluster,
+  type Command } from '../../shared-options.js'
 import { placeAt, runDrain, type DrainFlags } from './drain.js'
+import { runReplicas, type ReplicasFlags } from './replicas.js'
 
 interface PlaceFlags extends ClusterFlags {
   readonly toWeight?: number
@@ -40,6 +42,13 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
   verb('drain', 'move all data off a node that keeps running, and wait until it has none')
     .option('--undo', 'the node takes its share again; this does not wait')
     .action(async (node: string, flags: DrainFlags) => end(await runDrain(node, flags)))
+
+  withCache(
+    program.command('replicas')
+      .description('change the number of replicas of a running cache, and wait until it has them')
+      .argument('<n>', 'how many', wholeNumber('replicas', 1, limits.maxReplicas))
+  ).addOption(jsonAnywayOption())
+    .action(async (count: number, flags: ReplicasFlags) => end(await runReplicas(count, flags)))
 }
 
 async function runPlace (node: string, flags: PlaceFlags): Promise<number> {

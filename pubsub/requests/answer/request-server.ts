@@ -29,6 +29,7 @@ export interface RequestServerOptions extends PageContext {
   readonly replicatorOf: (cache: string) => Replicator
   readonly status: (maxCountAgeMs?: number) => Steps<NodeStatus>
   readonly place: (change: unknown) => ReadReply<'place'>
+  readonly setReplicas: (cache: string, replicas: number) => void
 }
 
 type CacheRequest = Exclude<ReadRequest, { op: 'status' | 'place' }>
@@ -138,6 +139,9 @@ export class RequestServer {
         return replicaGroups(replicator)
       case 'forget':
         return replicator.giveUpStore(request.store)
+      case 'replicas':
+        this.#options.setReplicas(request.cache, request.replicas)
+        return null
     }
   }
 

@@ -20,8 +20,8 @@ import { noHolder, type Router } from '../../../replication/membership/router.js
 import { isToken } from '../../../engine/checks/names.js'
 import { needsAdmin } from '../../../replication/messages/permissions.js'
 import type { Subjects } from '../../../replication/messages/subjects.js'
-import { CHANGES, ReadReplies, type Asked, type ReadRequest,
-  type ReadReply } from '../request-protocol.js'
+import { CHANGES } from '../changing-requests.js'
+import { ReadReplies, type Asked, type ReadRequest, type ReadReply } from '../request-protocol.js'
 import { AwaitedNodes } from './awaited-nodes.js'
 import { ReplySizes, type ReplyLimits } from './reply-sizes.js'
 

@@ -44,7 +44,8 @@ export const CACHE_FIELDS = {
   isStored: 4,
   keepsFetched: 5,
   aliveMs: 6,
-  broughtWithout: 7
+  broughtWithout: 7,
+  revision: 8
 } as const satisfies Record<Exclude<keyof CacheState, 'held'>, number>
 
 /** By name. The values of one that was decoded are not checked yet. */

@@ -96,3 +96,23 @@ test('place refuses the zone and host of the command itself (SPEC R44)', async t
     t.regex(stderr, new RegExp(`for the node give --to-${flag}`))
   }
 })
+
+test('a cache is given a second replica, and then outlives a node (SPEC R46)', async t => {
+  const server = await startNatsServer()
+  t.teardown(() => server.stop())
+  const where = ['--cluster', 'r', '--nats', server.url]
+  const run = (args: string[]) => millpond(t, [...args, ...where])
+  const shape = ['--shards', '8', '--replicas', '1', '--expect-nodes', '2']
+  const node = (name: string) => startNode(t, [...where, ...shape, '--name', name])
+  const [, b] = await Promise.all([node('a'), node('b')])
+  t.is((await run(['place', 'b', '--to-weight', '1000'])).status, 0)
+  t.is((await run(['put', 'k', 'n=1'])).status, 0)
+  const refused = await run(['replicas', '3'])
+  t.is(refused.status, 1)
+  t.regex(refused.stderr, /3 replicas of default need as many nodes/)
+  const raised = await run(['replicas', '2'])
+  t.is(raised.status, 0, raised.stderr)
+  t.regex(raised.stdout, /\{"cache":"default","replicas":2,"groupsLeft":0\}\n$/)
+  await b.end('SIGKILL')
+  t.regex((await run(['get', 'k'])).stdout, /"n":1/)
+})

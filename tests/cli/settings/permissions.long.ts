@@ -72,6 +72,7 @@ const USES: ReadonlyArray<readonly [what: string, roles: string, use: Use]> = [
   }],
   ['forget', 'admin', (_, client) => client.forget('nobody')],
   ['place', 'admin', (_, client) => client.place(client.nodes[0] ?? '', {})],
+  ['setReplicas', 'admin', (it, client) => client.setReplicas(it.name, 2)],
   ['import', 'admin', (it, _, admin) => it.import(admin.export())]
 ]
 

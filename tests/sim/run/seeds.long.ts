@@ -11,7 +11,7 @@ import { runPlan } from '../../../sim/run/run-seed.js'
 import { holds } from '../holds.js'
 import { FIRST_COLD_SEED } from '../../../sim/plan/cold-worlds.js'
 import { FIRST_ZONED_SEED } from '../../../sim/plan/zoned-worlds.js'
-import { FIRST_PLACED_SEED } from '../../../sim/plan/placed-worlds.js'
+import { FIRST_PLACED_SEED, FIRST_REPLICAS_SEED } from '../../../sim/plan/placed-worlds.js'
 import { FIRST_SCRUB_SEED } from '../../../sim/plan/scrub-worlds.js'
 
 /** Each takes a processor 25 s on a slow day, and CI has an hour. `npm run sim` runs more. */
@@ -63,6 +63,10 @@ test('a seed with zones and hosts keeps every invariant (SPEC R41)', async t => 
 
 test('a seed in which places change keeps every invariant (SPEC R44, R45)', async t => {
   await holds(t, pool, FIRST_PLACED_SEED + 1, SHORT_MS) // the first one is calm, and has none
+})
+
+test('a seed in which the number of replicas changes keeps every invariant (SPEC R46)', async t => {
+  await holds(t, pool, FIRST_REPLICAS_SEED + 1, SHORT_MS)
 })
 
 test('seeds whose nodes scrub keep every invariant (SPEC R37, R38)', async t => {

@@ -47,6 +47,7 @@ async function open (
       ports: time.ports('server'),
       replicatorOf: () => replica.replicator,
       place: () => ({ weight: 1, isDrained: false }),
+      setReplicas: () => {},
       status: () => {
         throw new Error('nobody asks')
       },
@@ -320,6 +321,7 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
     ports: new VirtualTime(1).ports('server'),
     replicatorOf: () => replicator,
     place: () => ({ weight: 1, isDrained: false }),
+    setReplicas: () => {},
     status: () => {
       throw new Error('nobody asks')
     },
@@ -376,6 +378,7 @@ test('a reply ends after the shard that cost enough, and the query goes on from 
     ports: time.ports('server'),
     replicatorOf: () => a.replicator,
     place: () => ({ weight: 1, isDrained: false }),
+    setReplicas: () => {},
     status: () => {
       throw new Error('nobody asks')
     },

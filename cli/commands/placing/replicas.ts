@@ -1,0 +1,84 @@
+/**
+ * `millpond replicas N` (SPEC R46). The nodes do the work, so it goes on where this command is
+ * ended, and the command can be given again.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { intervals } from '../../../engine/timing.js'
+import type { MillpondClient } from '../../../node/client.js'
+import type { NodeStatus } from '../../../pubsub/requests/status-protocol.js'
+import { withClient, type ClusterFlags } from '../../cluster.js'
+import { CommandError, EXIT } from '../../failure.js'
+import { askMembers } from '../../members.js'
+import { writeNdjson } from '../../output.js'
+import { assertIsUndisputed, LOOK, reasonsToWait } from './drain.js'
+
+export interface ReplicasFlags extends ClusterFlags {
+  readonly cache: string
+}
+
+export async function runReplicas (replicas: number, flags: ReplicasFlags): Promise<number> {
+  const { cache } = flags
+  await withClient(flags, async client => {
+    for (const node of (await askMembers(client, LOOK)).nodes) {
+      const status = node.caches[cache]
+      if (status === undefined || status.replicas <= replicas) continue
+      assertIsUndisputed({ ...node, caches: { [cache]: status } }, 'fewer replicas')
+    }
+    await client.setReplicas(cache, replicas)
+    await untilMoved(client, cache, replicas)
+  })
+  return EXIT.ok
+}
+
+async function untilMoved (client: MillpondClient, cache: string, replicas: number): Promise<void> {
+  const { failureTimeoutMs } = client.timing
+  const told = new Set<string>()
+  let last = -1
+  let movedMs = performance.now()
+  for (;; await sleep(intervals.liveViewMs)) {
+    const { nodes: all, unanswered } = await askMembers(client, LOOK)
+    const nodes = all.filter(({ caches }) => cache in caches)
+    const groupsLeft = groupsToMove(nodes, cache, replicas)
+    if (groupsLeft !== last) {
+      await writeNdjson([{ cache, replicas, groupsLeft }])
+      last = groupsLeft
+      movedMs = performance.now()
+    }
+    if (groupsLeft === 0 && unanswered.length === 0) return
+    if (performance.now() - movedMs <= failureTimeoutMs) continue
+    assertCanEnd(nodes, cache, replicas)
+    const reasons = [
+      ...nodes.flatMap(node => reasonsToWait(node, nodes)),
+      ...unanswered.map(({ node }) => `${node} does not answer`)
+    ]
+    for (const reason of reasons) {
+      if (!told.has(reason)) process.stderr.write(`millpond: ${reason}\n`)
+      told.add(reason)
+    }
+  }
+}
+
+/** The placement groups that are not held by so many nodes exactly, each of them ready. */
+export function groupsToMove (nodes: readonly NodeStatus[], cache: string, replicas: number) {
+  const statuses = nodes.flatMap(({ caches }) => caches[cache] ?? [])
+  const groups = statuses[0]?.groups ?? 1
+  if (statuses.some(status => status.replicas !== replicas)) return groups
+  const ready = new Array<number>(groups).fill(0)
+  for (const { group, phase } of statuses.flatMap(({ held }) => held)) {
+    ready[group] = (ready[group] ?? 0) + (phase === 'ready' ? 1 : Infinity)
+  }
+  return ready.filter(count => count !== replicas).length
+}
+
+/** @throws CommandError where waiting does not help */
+function assertCanEnd (nodes: readonly NodeStatus[], cache: string, replicas: number): void {
+  const counts = nodes.map(({ caches }) => caches[cache]?.replicas)
+  if (nodes.length > 0 && !counts.includes(replicas)) {
+    throw new CommandError(EXIT.no, `${cache} has ${counts[0]} replicas by now: another change won`)
+  }
+  if (nodes.length >= replicas) return
+  throw new CommandError(
+    EXIT.no,
+    `${cache} is to have ${replicas} replicas, and ${nodes.length} nodes answer: start more`
+  )
+}
