@@ -108,7 +108,7 @@ test('a cache is given a second replica, and then outlives a node (SPEC R46)', a
   t.is((await run(['place', 'b', '--to-weight', '1000'])).status, 0)
   t.is((await run(['put', 'k', 'n=1'])).status, 0)
   const refused = await run(['replicas', '3'])
-  t.is(refused.status, 1)
+  t.is(refused.status, 2)
   t.regex(refused.stderr, /3 replicas of default need as many nodes/)
   const raised = await run(['replicas', '2'])
   t.is(raised.status, 0, raised.stderr)
