@@ -44,7 +44,7 @@ async function untilMoved (client: MillpondClient, cache: string, replicas: numb
       last = groupsLeft
       movedMs = performance.now()
     }
-    if (groupsLeft === 0 && unanswered.length === 0) return
+    if (unanswered.length === 0 && isChanged(nodes, cache, replicas)) return
     if (performance.now() - movedMs <= failureTimeoutMs) continue
     assertCanEnd(nodes, cache, replicas)
     const reasons = [
@@ -58,8 +58,14 @@ async function untilMoved (client: MillpondClient, cache: string, replicas: numb
   }
 }
 
+/** Whether each placement group has so many copies in stores. A ready one may be in memory. */
+export function isChanged (nodes: readonly NodeStatus[], cache: string, replicas: number): boolean {
+  return groupsToMove(nodes, cache, replicas) === 0 &&
+    nodes.every(({ caches }) => caches[cache]?.waitsFor === undefined)
+}
+
 /** The placement groups that are not held by so many nodes exactly, each of them ready. */
-export function groupsToMove (nodes: readonly NodeStatus[], cache: string, replicas: number) {
+function groupsToMove (nodes: readonly NodeStatus[], cache: string, replicas: number) {
   const statuses = nodes.flatMap(({ caches }) => caches[cache] ?? [])
   const groups = statuses[0]?.groups ?? 1
   if (statuses.some(status => status.replicas !== replicas)) return groups

@@ -1,5 +1,6 @@
 /** The number of replicas of a cache is changed while it runs, and is written to. */
 import test, { type ExecutionContext } from 'ava'
+import { isChanged } from '../../../cli/commands/placing/replicas.js'
 import { StoreError } from '../../../engine/errors.js'
 import type { Member } from '../../../replication/membership/heartbeat.js'
 import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
@@ -45,6 +46,25 @@ test('replicas rise and fall, and each increment counts once (SPEC R46)', async 
   const records = [...(await cluster.scan(cache)).values()]
   t.is(records.filter(({ n }) => n === counted).length, KEYS.length)
   t.deepEqual(cluster.eventsOf('config-conflict'), [])
+})
+
+test('the command does not end while the new copies are in memory only (SPEC R46)', async t => {
+  const { cluster, cache, set, untilAt } = await running(t, { replicas: 1 })
+  await cluster.time.wait(
+    Promise.all(KEYS.map(key => cache.put(key, { n: 1 }, { ack: 'durable' })))
+  )
+  const isDone = () => isChanged([...cluster.nodes.values()].map(node => node.status()), CACHE, 2)
+  cluster.commitMs = 3000
+  await set(2)
+  await untilAt(2)
+  t.false(isDone())
+  await cluster.time.until(isDone, 'the stores')
+  for (const name of NAMES) cluster.kill(name)
+  cluster.disks.delete('a')
+  cluster.commitMs = 0
+  await cluster.start(...NAMES)
+  await untilAt(2)
+  t.is((await cluster.scan(cache)).size, KEYS.length)
 })
 
 test('the write concerns of a client that runs follow the replicas (SPEC R46)', async t => {
