@@ -191,6 +191,14 @@ const usual = Object.freeze({
   maxConsumerGroupBytes: 256,
   /** Bytes of a node's zone, and of its host: each travels in every heartbeat. */
   maxZoneBytes: 256,
+  /** Other regions that a cache is linked to: each is sent every offer, and keeps a backlog. */
+  maxRegions: 8,
+  /** Bytes of diffs in one answer to another region: they are compressed in one turn (ADR 86). */
+  maxRegionAnswerBytes: 512 * KIB,
+  /** Questions of one other region that a node works on. Each of its nodes has four at most. */
+  maxRegionQuestions: 1024,
+  /** A shorter message to another region is not compressed: it would save a few bytes (ADR 86). */
+  minCompressedBytes: 256,
   /** The weight of a node, and one over the least: that gets about one of 1,024 groups. */
   maxWeight: 1000,
   /** A write whose version lies further ahead than this is refused where it enters (D2). */

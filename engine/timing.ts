@@ -379,6 +379,16 @@ export function attemptMs (
   return Math.min(requestTimeoutMs * 2 ** silences, leftMs / Math.max(1, nodes))
 }
 
+/** The time between two offers of a node to other regions while nothing changes. */
+export function regionBeatMs ({ heartbeatMs }: Pick<Timing, 'heartbeatMs'>): number {
+  return 2 * heartbeatMs
+}
+
+/** The longest wait for an answer of another region. By default 256 KiB come at 25 kbit/s in it. */
+export function regionAnswerMs ({ requestTimeoutMs }: Pick<Timing, 'requestTimeoutMs'>): number {
+  return 30 * requestTimeoutMs
+}
+
 /** Pause before a write is tried elsewhere, after so many attempts. */
 export function writeRetryMs (attempts: number): number {
   return Math.min(intervals.maxWriteRetryMs, intervals.minWriteRetryMs * 2 ** (attempts - 1))
@@ -610,6 +620,10 @@ export const intervals = Object.freeze({
   coldReplyMs: 100,
   /** The first look for ended incarnations. Each wait doubles, up to collectIntervalMs. */
   firstLivesLookMs: 1000,
+  /** Changes are offered to other regions so long after the first. Longer makes larger batches. */
+  regionBatchMs: 50,
+  /** No offer of another region counts for longer than three of these, whatever it says. */
+  maxRegionBeatMs: 120_000,
   /** The shortest pause by which takeovers keep to limits.maxTakeoverBytesPerMs. */
   takeoverRestMs: 50,
   /** The first shard of a life is scrubbed by then: lives may be short, and a start is busy. */
