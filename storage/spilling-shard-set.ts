@@ -30,7 +30,8 @@ import { makeShard, type ShardSetContext, type ShardSetListener } from './shard-
 import type { TidyOrder, VisitSeries, VisitTerms } from './residency/shard-access.js'
 import type { Write } from '../engine/write/write.js'
 import { decodeUpdate } from '../engine/log/update.js'
-import { deltaOfBlind, isBlindMerge, isBlindWrite, plainRuns } from '../engine/cold/blind-writes.js'
+import { deltaOfBlind, isBlindMerge, isBlindWrite, plainParts,
+  plainRuns } from '../engine/cold/blind-writes.js'
 import { freshRuns, rowAfter, type ColdRow } from '../engine/cold/shard-row.js'
 import { turnsOf } from '../engine/turns.js'
 import type { Mending } from '../engine/scrub/mending.js'
@@ -218,7 +219,10 @@ export class SpillingShardSet extends ShardSet {
     return !this.isSpilled(shard) || this.#blindRuns(shard, update) !== undefined
   }
 
-  override merge (shard: number, update: UpdateOrRuns): MergeResult {
+  override merge (shard: number, given: UpdateOrRuns): MergeResult {
+    const parts = Array.isArray(given) ? undefined : plainParts(given, this.context.limits)
+    if (parts?.premise.size && !this.hasSeen(shard, parts.premise)) return GAP
+    const update = parts?.update ?? given
     const result = this.#mergeBlind(shard, update) ?? super.merge(shard, update)
     this.#excerptOf(shard)?.flush()
     return result
@@ -240,9 +244,11 @@ export class SpillingShardSet extends ShardSet {
     if (this.cold.spills.isStuck) return GAP
     this.cold.use(shard)
     if (!this.mustWait(shard)) return this.merge(shard, delta)
-    const blind = this.#hasChanges(shard) ? undefined : this.#mergeBlind(shard, delta)
+    const { premise, update } = plainParts(delta, limits)
+    const mayBeBlind = !this.#hasChanges(shard) && this.hasSeen(shard, premise)
+    const blind = mayBeBlind ? this.#mergeBlind(shard, update) : undefined
     if (blind !== undefined || this.#waitingBytes >= limits.maxColdWaitBytes) return blind ?? GAP
-    const runs = this.isSpilled(shard) ? plainRuns(this.floor(shard), delta, limits) : null
+    const runs = this.isSpilled(shard) ? plainRuns(this.floor(shard), update, limits) : null
     const keys = runs && entriesIn(runs).map(({ key }) => key)
     const need: Need = keys === null ? WHOLE_CHANGE : { kind: 'keys', keys, isChange: true }
     const own = new Uint8Array(delta) // a view would keep its whole message

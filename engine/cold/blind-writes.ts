@@ -6,6 +6,8 @@
 import type { FloorMarks } from '../garbage/floor.js'
 import type { Limits } from '../limits.js'
 import { MillpondError } from '../errors.js'
+import { EMPTY_VECTOR, type StateVector } from '../base/state-vector.js'
+import { partsOfDelta } from '../log/premise.js'
 import type { RecentOperations } from '../write/recent-operations.js'
 import { entriesIn, type Run } from '../log/run.js'
 import { isClearing, type Write } from '../write/write.js'
@@ -45,13 +47,34 @@ export function deltaOfBlind (row: ColdRow, write: Write, incarnation: number): 
 export function plainRuns (floor: FloorMarks, update: Uint8Array, limits: Limits): Run[] | null {
   try {
     const runs = decodeUpdate(update, limits)
-    return floor.below.size > 0 && entriesIn(runs).some(({ copied }) => copied !== null)
-      ? null
-      : runs
+    return floor.below.size > 0 && hasCopies(runs) ? null : runs
   } catch (error) {
     if (error instanceof MillpondError) return null
     throw error
   }
+}
+
+/**
+ * A delta from another region is a plain update once its premise is seen, which a row can tell.
+ * Any other is given back whole: eras and copies (SPEC E29) take the whole shard.
+ */
+export function plainParts (
+  delta: Uint8Array,
+  limits: Limits
+): { readonly premise: StateVector, readonly update: Uint8Array } {
+  try {
+    const { premise, update } = partsOfDelta(delta, limits)
+    if (update !== null && (update === delta || !hasCopies(decodeUpdate(update, limits)))) {
+      return { premise, update }
+    }
+  } catch (error) {
+    if (!(error instanceof MillpondError)) throw error
+  }
+  return { premise: EMPTY_VECTOR, update: delta }
+}
+
+function hasCopies (runs: readonly Run[]): boolean {
+  return entriesIn(runs).some(({ copied }) => copied !== null)
 }
 
 /** @param fresh as freshRuns gives them */

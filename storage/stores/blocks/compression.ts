@@ -18,10 +18,14 @@ export function compress (block: Uint8Array): Uint8Array {
   return brotliCompressSync(block, { params, chunkSize: chunkFor(block.length / 2) })
 }
 
-/** @returns bytes with memory of their own; undefined where `compress` did not make the data */
-export function decompress (data: Uint8Array): Uint8Array | undefined {
+/**
+ * @returns bytes with memory of their own; undefined where `compress` did not make the data
+ * @throws RangeError where they would be more than `maxOutputLength`
+ */
+export function decompress (data: Uint8Array, maxOutputLength?: number): Uint8Array | undefined {
   try {
-    return new Uint8Array(brotliDecompressSync(data, { chunkSize: chunkFor(data.length * 4) }))
+    const options = { chunkSize: chunkFor(data.length * 4), maxOutputLength }
+    return new Uint8Array(brotliDecompressSync(data, options))
   } catch (error) {
     if (/^(?:Z_BUF_ERROR|ERR__ERROR_FORMAT_)/.test(errorCodeOf(error))) return undefined
     throw error
