@@ -87,6 +87,12 @@ export interface View {
   isAwaited(id?: string): boolean
 }
 
+/** This cluster and those that it shares a cache with, by their names. */
+export interface RegionNames {
+  readonly cluster: string
+  readonly others: readonly string[]
+}
+
 /** A cache of which this node holds replicas. */
 export interface CacheContext extends CacheAccess {
   readonly shape: CacheShape
@@ -103,4 +109,6 @@ export interface CacheContext extends CacheAccess {
   readonly membership: View
   /** The limits of repair and bootstrap, for all caches of the node. Default: none. */
   readonly rates?: RepairRates | undefined
+  /** Default: the cache is of this cluster alone. */
+  readonly regions?: RegionNames | undefined
 }

@@ -182,6 +182,24 @@ export type ReplicationEvent =
     /** Whether consumers are given these records again. */
     readonly isDeliveredAgain: boolean
   }
+  /**
+   * Offers of another region are heard (`linked`), are not (`silent`), or cannot be followed
+   * (`refused`, and `detail` says why). This region goes on in each case (docs/regions.md).
+   */
+  | {
+    readonly type: 'region-link',
+    readonly cache: string,
+    readonly region: string,
+    readonly state: 'linked' | 'silent' | 'refused',
+    readonly detail?: string
+  }
+  /** Another region did not answer, or its answer was refused. It is asked again after a rest. */
+  | {
+    readonly type: 'region-failed',
+    readonly cache: string,
+    readonly region: string,
+    readonly error: unknown
+  }
   /** Entries of ended incarnations were copied. Consumers are given their records again. */
   | {
     readonly type: 'entries-taken-over',

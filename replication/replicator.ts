@@ -53,6 +53,7 @@ import { NamedShards } from './peers/named-shards.js'
 import { PeerClient } from './peers/peer-client.js'
 import { PeerServer } from './peers/peer-server.js'
 import { RepairTurns } from './peers/repair-turns.js'
+import { Regions } from './regions/regions.js'
 import { Repairs } from './repair/repairs.js'
 import { RepairRest } from './repair/repair-rest.js'
 import { Salvage } from './repair/salvage.js'
@@ -77,6 +78,7 @@ export class Replicator {
   readonly peerServer: PeerServer
   readonly salvage: Salvage
   readonly upkeep: Upkeep
+  readonly regions: Regions | undefined
   readonly exchange: Pick<Exchange, 'progress' | 'transfers'>
   readonly #tally: RepairTally
   readonly #repairs: Repairs
@@ -196,19 +198,17 @@ export class Replicator {
     const proving = { handOver, brought, rollCall, roster, watch }
     const moves = this.#moves = new GroupMoves(context, { ...fetching, ...proving })
     const compared = { shards, peers, held, inbox, outbox, acks, digests, named, repairs, flushes }
-    const comparison = new BeatComparison(compared)
     this.#members = new MemberWatch(context, {
       peers,
       held,
       moves,
-      comparison,
+      comparison: new BeatComparison(compared),
       remembering: [repairs, rest, digests, inbox, named, acks, trips],
       watch,
       flush
     })
-    const { remembered } = watch
-    const local = { shards, held, outbox, acks, flushes, persister, remembered, traces }
-    this.writes = new LocalWrites(context, local)
+    const local = { shards, held, outbox, acks, flushes, persister, traces }
+    this.writes = new LocalWrites(context, { ...local, remembered: watch.remembered })
     this.#drain = new Drain(context, {
       held,
       handOver,
@@ -233,8 +233,9 @@ export class Replicator {
       fetch: (peer, group) => repairs.differing(peer, group, true),
       isFetching: peer => exchange.isTakingFrom(peer)
     })
-    const { writes } = this
-    this.upkeep = new Upkeep(context, { ...stores, held, peers, roster, coverage, writes, client })
+    const keeping = { shards, held, peers, roster, coverage, writes: this.writes }
+    const regions = this.regions = context.regions && new Regions(context, context.regions, keeping)
+    this.upkeep = new Upkeep(context, { ...stores, ...keeping, client, regions })
     this.salvage = new Salvage(context, { ...stores, client, held, peers, roster, exchange })
     this.#closing = [this.writes, flushes, this.upkeep, this.#members, repairs, exchange, moves,
       acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage, trips]
@@ -344,6 +345,6 @@ export class Replicator {
   abandon (): void {
     if (this.#closed) return
     this.#closed = true
-    everyStep(this.#closing.map(part => () => part.close()))
+    everyStep([this.regions, ...this.#closing].map(part => () => part?.close()))
   }
 }

@@ -141,6 +141,11 @@ export const COUNTERS = {
     'cache'
   ]],
   millpond_repair_urgent_bytes_total: ['bytes that passed the limits of repair', ['cache']],
+  millpond_region_failures_total: ['questions to other regions that failed', ['cache']],
+  millpond_region_link_changes_total: ['links to regions that came to a state', ['cache', 'state']],
+  millpond_region_bytes_total: ['bytes of the answers of another region', ['cache', 'region']],
+  millpond_region_entries_total: ['new entries that came from it', ['cache', 'region']],
+  millpond_region_resets_total: ['shards that came whole from it', ['cache', 'region']],
   millpond_published_batches_total: ['batches of deltas that this node published', ['cache']],
   millpond_shard_uses_total: ['gets, writes and deltas: hit a resident shard, or miss', ['cache',
     'outcome']],
@@ -188,6 +193,10 @@ export function countEvent (event: MillpondEvent, count: Count): void {
       return count('millpond_lost_groups_total', { cache: event.cache }, event.groups.length)
     case 'repair-failed':
       return count('millpond_repair_failures_total', { cache: event.cache })
+    case 'region-failed':
+      return count('millpond_region_failures_total', { cache: event.cache })
+    case 'region-link':
+      return count('millpond_region_link_changes_total', { cache: event.cache, state: event.state })
     case 'upkeep-failed':
       return count('millpond_upkeep_failures_total', { cache: event.cache, work: event.work })
     case 'consumer-group-expired':

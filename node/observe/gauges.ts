@@ -5,6 +5,7 @@ import type { ConsumerStatus, NodeStatus,
   ResidencyStatus } from '../../pubsub/requests/status-protocol.js'
 
 const OF_GROUP = ['cache', 'consumer_group'] as const
+const OF_REGION = ['cache', 'region'] as const
 
 export const GAUGES = {
   millpond_connected: ['1 while this process is connected to NATS', []],
@@ -23,6 +24,10 @@ export const GAUGES = {
   millpond_store_free_bytes: ['the room that is left on the disk of that file', ['cache']],
   millpond_shards_to_fetch: ['shards that the fetches under way have yet to get', ['cache']],
   millpond_repair_waiting_groups: ['placement groups that wait for a repair', ['cache']],
+  millpond_region_linked: ['1 while the offers of another region are followed', OF_REGION],
+  millpond_region_waiting_shards: ['shards with changes there that are not here', OF_REGION],
+  millpond_region_failing_shards: ['those of them whose last diff was not taken', OF_REGION],
+  millpond_region_unfollowed_groups: ['forwarded groups whose changes are not known', OF_REGION],
   millpond_transfer_bytes: ['bytes that have come of shards which are not whole yet', ['cache']],
   millpond_unstored_bytes: ['bytes waiting to be stored', ['cache']],
   millpond_shards: ['shards that are resident or cold; some cold ones are hydrating', ['cache',
@@ -161,6 +166,12 @@ export function setStatus (shown: Shown, set: SetGauge): void {
     }
     for (const [outcome, shards = 0] of Object.entries(scrubbed)) {
       set('millpond_scrub_shards', { cache, outcome }, shards)
+    }
+    for (const { region, state, ...link } of of.regions ?? []) {
+      set('millpond_region_linked', { cache, region }, Number(state === 'linked'))
+      set('millpond_region_waiting_shards', { cache, region }, link.waitingShards)
+      set('millpond_region_failing_shards', { cache, region }, link.failingShards)
+      set('millpond_region_unfollowed_groups', { cache, region }, link.unfollowedGroups)
     }
     if (of.residency !== undefined) setResidency(cache, of.residency, set)
     const phases = new Map<string, number>(PHASES.map(phase => [phase, 0]))

@@ -88,6 +88,8 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'store-slow':
     case 'message-refused':
     case 'repair-failed':
+    case 'region-failed':
+    case 'region-link':
     case 'upkeep-failed':
     case 'connection-problem':
     case 'write-failed':

@@ -41,6 +41,11 @@ const VALUES: { readonly [name in CounterName]?: readonly string[] } = {
     'no-majority': 0,
     store: 0
   }),
+  millpond_region_link_changes_total: all<ValueOf<'region-link', 'state'>>({
+    linked: 0,
+    silent: 0,
+    refused: 0
+  }),
   millpond_repair_bytes_total: REPAIR_PARTS,
   millpond_repaired_shards_total: REPAIR_CAUSES,
   millpond_shard_moves_total: SHARD_MOVES,
@@ -112,6 +117,11 @@ export class StatusTotals {
         for (const [cause, shards] of Object.entries(repair.repairedShards)) {
           this.#grown('millpond_repaired_shards_total', { cache, cause }, shards)
         }
+      }
+      for (const { region, bytes, entries, resets } of caches[cache]?.regions ?? []) {
+        this.#grown('millpond_region_bytes_total', { cache, region }, bytes)
+        this.#grown('millpond_region_entries_total', { cache, region }, entries)
+        this.#grown('millpond_region_resets_total', { cache, region }, resets)
       }
       if (residency === undefined) continue
       this.#grown('millpond_shard_uses_total', { cache, outcome: 'hit' }, residency.hits)

@@ -98,6 +98,26 @@ const RepairStatus = v.object({
   )
 })
 
+/** The link to one other region, as one node has it (docs/regions.md). */
+const RegionStatus = v.object({
+  region: v.string(),
+  /** `linked`, `silent`, or `refused` for the reason in `detail`. */
+  state: v.string(),
+  detail: v.optional(v.string()),
+  /** Placement groups that this node forwards, and those of them whose changes it does not know. */
+  forwardedGroups: v.count,
+  unfollowedGroups: v.count,
+  /** Shards that have changes there, and those of them whose last diff was not taken. */
+  waitingShards: v.count,
+  failingShards: v.count,
+  /** Since the node started: the bytes of answers, and the same before compression. */
+  bytes: v.count,
+  plainBytes: v.count,
+  /** Since the node started: new entries, and shards that came whole. */
+  entries: v.count,
+  resets: v.count
+})
+
 const CacheStatus = v.object({
   shards: v.count,
   groups: v.count,
@@ -121,6 +141,8 @@ const CacheStatus = v.object({
   shardsToFetch: v.optional(v.count, 0),
   /** Absent at a node of an older release. */
   repair: v.optional(RepairStatus),
+  /** Absent where the cache is of this cluster alone. */
+  regions: v.optional(v.array(RegionStatus)),
   /** Large shards that are on their way here in blocks. The percentage is an estimate. */
   transfers: v.optional(
     v.array(v.object({ shard: v.count, node: v.string(), bytes: v.count, percent: v.count })),

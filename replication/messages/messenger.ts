@@ -23,7 +23,7 @@ import { decodePart, encodeParts, type MessageKind } from './envelope.js'
 import { PendingRequests, type RequestKind } from './pending-requests.js'
 import { ReplyLane } from './reply-lane.js'
 import { ANSWER_WAITS, NO_ANSWER, refusalOf, replyOf, RequestReply } from './request-reply.js'
-import { isOfOldAsker, replyToken } from './subjects.js'
+import { isOfOldAsker, mayAnswerOn, replyToken } from './subjects.js'
 
 /**
  * A message is nested as deep as a value, and as far as the values lie inside it: reply, page,
@@ -188,12 +188,10 @@ export class Messenger {
   ): Subscription {
     const listener = this.#nextListener++
     return this.transport.subscribe(pattern, message => {
-      const { replyTo } = message
+      const { replyTo, subject } = message
       const value = this.#open(message, ['request'], listener)
-      // An asker must not have this process publish on a subject that the asker is denied.
-      if (value === undefined || replyTo === undefined || replyTo.startsWith('mp.')) return
+      if (value === undefined || replyTo === undefined || !mayAnswerOn(replyTo, subject)) return
       if (isOfOldAsker(replyTo)) this.onOldAsker?.()
-      const { subject } = message
       const inbox = replyTo.slice(0, replyTo.lastIndexOf('.'))
       this.#answer(subject, replyTo, () => handle(value, subject, inbox, message.traceparent))
         .catch((error: unknown) => this.#reportFailure(subject, error))

@@ -2,7 +2,7 @@
  * The subjects that each role needs at a NATS server, and no others (SPEC N5, ADR 68). The table is
  * made of the functions that name the subjects, so a subject cannot be renamed past it.
  */
-import { subjectsOf } from './subjects.js'
+import { regionSubjectsOf, subjectsOf } from './subjects.js'
 
 export const ROLES = ['node', 'writer', 'reader', 'admin'] as const
 export type Role = typeof ROLES[number]
@@ -19,6 +19,8 @@ export interface Grantee {
   readonly name: string
   /** It has the rights of each. */
   readonly roles: readonly Role[]
+  /** The other regions of a node, as `regions.with` names them. Default: none. */
+  readonly regions?: readonly string[] | undefined
 }
 
 type SubjectGrant = readonly [roles: readonly Role[], publish: string[], subscribe: string[]]
@@ -26,7 +28,7 @@ type SubjectGrant = readonly [roles: readonly Role[], publish: string[], subscri
 /** A wildcard in the place of a name, or of a number. */
 const ANY = '*' as string & number
 
-export function permissionsOf ({ cluster, name, roles }: Grantee): Permissions {
+export function permissionsOf ({ cluster, name, roles, regions = [] }: Grantee): Permissions {
   const of = subjectsOf(cluster)
   const table: readonly SubjectGrant[] = [
     [ROLES, [of.hello], [of.hello, of.heartbeats, `${of.inbox(name)}.>`]],
@@ -37,7 +39,9 @@ export function permissionsOf ({ cluster, name, roles }: Grantee): Permissions {
     [['node'], [`${of.inbox(ANY)}.>`], [of.writes(name), of.requests(name)]],
     [['node'], [of.deltas(ANY, name, ANY)], [of.deltasOfGroup(ANY, ANY)]],
     [['node'], [of.peer(ANY, name), of.acks(ANY, name)], [of.peerAll(name), of.acksAll(name)]],
-    [['node'], [of.there(ANY, ANY, ANY)], [of.there(ANY, ANY, ANY)]]
+    [['node'], [of.there(ANY, ANY, ANY)], [of.there(ANY, ANY, ANY)]],
+    [['node'], regions.map(other => regionSubjectsOf(cluster, other).all), []],
+    [['node'], [], regions.map(other => regionSubjectsOf(other, cluster).all)]
   ]
   const granted = table.filter(([to]) => to.some(role => roles.includes(role)))
   return {

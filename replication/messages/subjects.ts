@@ -49,6 +49,31 @@ export function subjectsOf (cluster: string) {
 
 export type Subjects = ReturnType<typeof subjectsOf>
 
+/**
+ * The subjects on which one region sends to another. No subject of a cluster begins so: a link
+ * between their servers needs to carry nothing else (SPEC R57).
+ */
+export function regionSubjectsOf (from: string, to: string) {
+  const p = `mpr.${to}.${from}`
+  return {
+    all: `${p}.>`,
+    offers: (cache: string) => `${p}.o.${cache}`,
+    questions: (cache: string, life: number) => `${p}.q.${cache}.${life.toString(36)}`,
+    /** Answers lie below it. */
+    answers: (cache: string, life: number) => `${p}.a.${cache}.${life.toString(36)}`
+  }
+}
+
+/**
+ * Whether a request may have its answer sent there. An asker must not have a node publish on a
+ * subject that the asker is denied. So another region is answered on its own link only.
+ */
+export function mayAnswerOn (replyTo: string, subject: string): boolean {
+  if (!subject.startsWith('mpr.')) return !replyTo.startsWith('mp.') && !replyTo.startsWith('mpr.')
+  const [, to, from] = subject.split('.')
+  return replyTo.startsWith(`mpr.${from}.${to}.a.`)
+}
+
 /** The n-th token from the end, 0 being the last. */
 export function tokenFromEnd (subject: string, n: number): string {
   const tokens = subject.split('.')

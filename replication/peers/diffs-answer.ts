@@ -16,12 +16,17 @@ import { diffOf } from './shard-diffs.js'
 import { entriesBelow } from '../../engine/cursor.js'
 import { isProven } from '../membership/phase-names.js'
 
-/** @param limits with the size of the answer that the peer wants. @throws as decodeStateVector */
+/**
+ * @param limits with the size of the answer that the peer wants
+ * @param onUnread hears of a shard that the store did not give. Default: its group is `gone`
+ * @throws as decodeStateVector
+ */
 export function answerDiffs (
   { topology, limits: { maxDiffReplyBytes: mostWorkBytes } }: CacheContext,
   { shards, held }: { readonly shards: ShardSet, readonly held: HeldGroups },
   wanted: ReadonlyArray<readonly [shard: number, known: Uint8Array]>,
-  limits: Limits
+  limits: Limits,
+  onUnread?: (shard: number) => void
 ): PeerAnswer<'diffs'> | Promise<PeerAnswer<'diffs'>> {
   const asked = wanted.map(([shard]) => shard)
   const sinceAt = (place: number) => decodeStateVector(wanted[place]?.[1] as Uint8Array, limits)
@@ -62,7 +67,10 @@ export function answerDiffs (
       if (diff !== null) add(shard, diff)
       return bytes < limits.maxDiffReplyBytes && bytes + workBytes < mostWorkBytes
     },
-    unread: place => gone.add(topology.groupOf(asked[place] as number)),
+    unread: place =>
+      onUnread === undefined
+        ? gone.add(topology.groupOf(asked[place] as number))
+        : onUnread(asked[place] as number),
     end: visited => {
       const rest = answer.rest.concat(asked.slice(visited).filter(isThere))
       return { ...answer, rest, gone: [...gone], unproven: [...unproven] }

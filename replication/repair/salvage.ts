@@ -94,6 +94,9 @@ export class Salvage {
     try {
       for (const { kind, bytes } of blobs) await turnsOf(ports).run(() => remains[kind](bytes))
       if (remains.isEmpty) return { entries: 0 }
+      if (this.#context.regions !== undefined) {
+        return refusal('other regions may have more, and would lose it; see docs/regions.md')
+      }
       this.#shard = shard // before others are asked: of two nodes, one at least sees the other
       for (const peer of this.#allHoldersOrThrow(group)) {
         if (await client.ask(client.life(peer), 'salvages', { shard })) {

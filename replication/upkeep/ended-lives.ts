@@ -86,7 +86,9 @@ export class EndedLives {
       const long = topology.shardsOf(group).filter(shard => this.#mayBeLong(shard))
       for (const page of piecesOf(this.#rotated(long), limits.maxShardsPerCollection)) {
         if (!this.#isInCharge(group)) break
-        const seen = await this.#stability.seenByReplicas(group, page).catch(this.#failed)
+        const seen = this.#parts.regions?.leads === false
+          ? undefined
+          : await this.#stability.seenByReplicas(group, page).catch(this.#failed)
         for (const shard of page) {
           if (this.#parts.shards.isPutOff(shard)) continue
           const shorten = (isScrubbed: boolean) =>

@@ -14,12 +14,28 @@ import type { HeldGroups } from '../groups/held-groups.js'
 import type { Coverage } from '../peers/coverage.js'
 import type { Roster } from '../roster/roster.js'
 
+/** The regions that share the cache. Each counts like a replica (regions/seen-there.ts). */
+export interface OtherRegions {
+  /** Whether takeovers and eras are made in this region. In several they would only cost copies. */
+  readonly leads: boolean
+  /** Their process lives that may write again. */
+  readonly lives: readonly number[]
+  /** As much of these vectors as each of them has seen. It never rejects. */
+  seenByAll(
+    group: number,
+    here: ReadonlyMap<number, StateVector>
+  ): Promise<Map<number, StateVector>>
+  /** How far their consumer groups are. */
+  positionsIn(shard: number): StateVector[]
+}
+
 export interface StabilityParts {
   readonly shards: ShardSet
   readonly held: HeldGroups
   readonly peers: CachePeers
   readonly coverage: Coverage
   readonly roster: Pick<Roster, 'absent' | 'areAllInView'>
+  readonly regions?: OtherRegions | undefined
 }
 
 export class Stability {
@@ -59,7 +75,7 @@ export class Stability {
         seen.set(shard, this.#seenByBoth(shard, mine, theirs.get(shard) ?? EMPTY_VECTOR))
       }
     }
-    return seen
+    return this.#parts.regions === undefined ? seen : this.#parts.regions.seenByAll(group, seen)
   }
 
   /**
@@ -109,7 +125,8 @@ export class Stability {
     const lives = [...this.#parts.shards.stateVector(shard)]
     const lagsFar = (position: StateVector): boolean =>
       lives.filter(([life, end]) => (position.get(life) ?? 0) < end).length > most / 2
-    return this.#positions(shard).filter(it => lives.length <= most || !lagsFar(it))
+    return [...this.#positions(shard), ...this.#parts.regions?.positionsIn(shard) ?? []]
+      .filter(it => lives.length <= most || !lagsFar(it))
       .reduce(meet, stable)
   }
 
@@ -127,8 +144,8 @@ export class Stability {
    */
   inUse (shard: number): Set<number> {
     const own = this.#parts.shards.incarnationOf(shard)
-    return new Set([own, ...[...this.#context.membership.members.values()].map(({ incarnation }) =>
-      incarnation
-    )])
+    const far = this.#parts.regions?.lives ?? []
+    return new Set([own, ...far,
+      ...[...this.#context.membership.members.values()].map(({ incarnation }) => incarnation)])
   }
 }

@@ -9,6 +9,7 @@ import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
 import { asError } from '../../engine/base/thrown.js'
 import { checkText } from '../../engine/base/values.js'
+import type { MergeResult } from '../../engine/shard.js'
 import { intervals } from '../../engine/timing.js'
 import { turnsOf, type Turns } from '../../engine/turns.js'
 import { isClearing, type Write } from '../../engine/write/write.js'
@@ -151,7 +152,7 @@ export class LocalWrites {
    * @throws UnavailableError when this node lacks the updates before, or gives the group up;
    *   UpdateRefusedError
    */
-  takeUpdate (shard: number, update: Uint8Array): void {
+  takeUpdate (shard: number, update: Uint8Array): MergeResult {
     const { shards, outbox, flushes } = this.#parts
     this.#assertStaying(shard)
     shards.assertRoom()
@@ -165,6 +166,7 @@ export class LocalWrites {
     }
     outbox.addDelta(shard, update)
     flushes.soon()
+    return result
   }
 
   #assertStaying (shard: number): void {

@@ -1,0 +1,204 @@
+/**
+ * One question for diffs to a node of another region, and what follows from its answer for each
+ * shard (SPEC R51, R55):
+ *
+ *   a diff, or nothing new   it is merged, and the shard is done
+ *   too large                the shard is `large`: it is asked for alone, and comes in blocks
+ *   put off, or unclear      it is asked for again at once
+ *   unread, or not taken     it rests alone, and the failure is told
+ *
+ *   invariants   a shard that is not done is dirty again in the end, and has no claim
+ */
+import { encodeStateVector, type StateVector } from '../../engine/base/state-vector.js'
+import { TimeoutError, UnavailableError } from '../../engine/errors.js'
+import type { CacheContext } from '../contexts.js'
+import { AnswerSizes } from '../peers/answer-size.js'
+import type { Arrivals } from './arrivals.js'
+import { NO_DIGEST, type BacklogParts, type FollowedGroup, type RegionBacklog } from './backlog.js'
+import { BlockFetch, type FetchedBlocks } from './block-fetch.js'
+import { withLastMembers } from './foreign-eras.js'
+import type { RegionAnswer, RegionQuestion } from './region-protocol.js'
+import { OutOfReachError, type RegionWire } from './region-wire.js'
+import { Rests } from './rests.js'
+
+/** The longest rest of a shard: a refusal would come again. */
+const SHARD_REST_BEATS = 32
+
+export interface WantedShard {
+  readonly shard: number
+  readonly followed: FollowedGroup
+  readonly since: StateVector
+}
+
+export interface RegionDiffsParts extends BacklogParts {
+  readonly wire: RegionWire
+  readonly backlog: RegionBacklog
+  readonly arrivals: Arrivals
+  /** Of all regions: by shard, who asks for it, and until when that counts. */
+  readonly claims: Map<number, { readonly by: object, readonly untilMs: number }>
+}
+
+interface FetchListener {
+  /** The next question for the shard is about to leave. */
+  readonly onAsking: (wanted: WantedShard) => void
+  readonly onFailed: (error: unknown) => void
+}
+
+export class RegionDiffs {
+  readonly rests: Rests
+  /** Shards whose last diff did not fit into an answer. */
+  readonly large = new Set<number>()
+  /** Transfers whose last question got no answer. They go first, so a node has few of them. */
+  readonly broken = new WeakMap<FollowedGroup, BlockFetch>()
+  readonly #context: CacheContext
+  readonly #parts: RegionDiffsParts
+  readonly #listener: FetchListener
+  readonly #sizes: AnswerSizes
+  /** Shards whose next vector has to name the members of its eras. */
+  readonly #unclear = new Set<number>()
+  #closed = false
+
+  constructor (context: CacheContext, parts: RegionDiffsParts, listener: FetchListener) {
+    this.#context = context
+    this.#parts = parts
+    this.#listener = listener
+    this.#sizes = new AnswerSizes(context.ports.clock, context.limits)
+    this.rests = new Rests(context, SHARD_REST_BEATS)
+  }
+
+  /** @param wanted one large shard, or others. @throws where the node is at fault, not a shard */
+  async run (life: number, wanted: readonly WantedShard[]): Promise<void> {
+    const { shards, claims, sources } = this.#parts
+    const left = new Set(wanted)
+    const isAlone = wanted.every(({ shard }) => this.large.has(shard))
+    const release = (one: WantedShard): void => {
+      if (claims.get(one.shard)?.by === one) claims.delete(one.shard)
+    }
+    try {
+      const spelled = wanted.map(({ shard }) => shard).filter(shard => this.#unclear.delete(shard))
+      const answer = await this.#sized(life, maxBytes => ({
+        op: 'diffs' as const,
+        maxBytes,
+        spelled,
+        wanted: wanted.map(({ shard, since }): [number, Uint8Array] => [shard, encodeStateVector(
+          spelled.includes(shard) ? withLastMembers(shards.floor(shard), since) : since
+        )])
+      }))
+      const refusal = sources.refusalOfTime(answer.nowMs)
+      if (refusal !== undefined) throw new UnavailableError(refusal)
+      const [rest, unclear] = [new Set(answer.rest), new Set(answer.unclear)]
+      const large = new Set(answer.large.map(([shard]) => shard))
+      // These wait for this node alone now, which may have to read them from its store.
+      for (const by of wanted.filter(({ shard }) => !large.has(shard))) {
+        claims.set(by.shard, { by, untilMs: Infinity })
+      }
+      let isOfUse = false
+      for (const one of wanted) {
+        const { shard } = one
+        const isPutOff = rest.has(shard) || (unclear.has(shard) && spelled.includes(shard))
+        isOfUse ||= !isPutOff
+        if (isPutOff) continue
+        if (unclear.has(shard)) this.#unclear.add(shard)
+        else if (large.has(shard) && !isAlone) {
+          this.large.add(shard)
+          if (spelled.includes(shard)) this.#unclear.add(shard)
+        } else if (await this.#take(life, one, answer)) left.delete(one)
+        release(one)
+      }
+      if (!isOfUse) throw new UnavailableError('an answer has put all its shards off')
+    } finally {
+      for (const { shard, followed } of left) followed.dirty.set(shard, NO_DIGEST)
+      wanted.forEach(release)
+    }
+  }
+
+  #isWanted ({ followed }: WantedShard): boolean {
+    return !this.#closed && this.#parts.backlog.isCurrent(followed)
+  }
+
+  #assertWanted (wanted: WantedShard): void {
+    if (!this.#isWanted(wanted)) throw new UnavailableError('another node forwards the shard now')
+  }
+
+  /** @returns whether the shard has all of the answer. @throws as isUnanswered */
+  async #take (life: number, wanted: WantedShard, answer: RegionAnswer<'diffs'>): Promise<boolean> {
+    const { shards, arrivals, wire } = this.#parts
+    const { shard, since, followed } = wanted
+    const [, from] = answer.large.find(([its]) => its === shard) ?? []
+    const found = answer.diffs.find(([its]) => its === shard)
+    const eras = answer.eras.filter(([its]) => its === shard).map(([, members]) => members)
+    const begun = this.broken.get(followed)?.shard === shard ? this.broken.get(followed) : undefined
+    if (begun !== undefined) this.broken.delete(followed)
+    try {
+      if (answer.unread === shard) {
+        throw new UnavailableError(`region ${wire.region} cannot read shard ${shard} of its store`)
+      }
+      const large = from &&
+        await this.#blocks(life, wanted, begun ?? new BlockFetch(this.#context, shard, from))
+      const diff = large?.diff ?? (found && { update: found[1], known: found[2], floor: found[3] })
+      if (diff !== undefined || eras.length > 0) {
+        const arrival = { shard, since, diff, eras }
+        this.#assertWanted(wanted)
+        await shards.pressure
+        await arrivals.withRecords(arrival, () => {
+          this.#assertWanted(wanted)
+          large?.assertSafe(shards.floor(shard))
+          arrivals.take(arrival)
+        })
+      }
+      this.rests.succeeded(shard)
+      this.large.delete(shard)
+      return true
+    } catch (error) {
+      if (isUnanswered(error)) throw error
+      if (!this.#isWanted(wanted)) return false
+      this.rests.failed(shard)
+      this.#listener.onFailed(error)
+      return false
+    }
+  }
+
+  async #blocks (life: number, wanted: WantedShard, fetch: BlockFetch): Promise<FetchedBlocks> {
+    const { shard, followed } = wanted
+    try {
+      return await fetch.run(position => {
+        this.#assertWanted(wanted)
+        this.#listener.onAsking(wanted)
+        return this.#sized(
+          life,
+          maxBytes => ({ op: 'blocks' as const, maxBytes, shard, ...position })
+        )
+      })
+    } catch (error) {
+      if (isUnanswered(error)) this.broken.set(followed, fetch)
+      throw error
+    }
+  }
+
+  /** Asks for as much as the link carries in a short time (SPEC R30). */
+  async #sized<Q extends RegionQuestion> (
+    life: number,
+    questionFor: (maxBytes: number) => Q
+  ): Promise<RegionAnswer<Q['op']>> {
+    const { clock } = this.#context.ports
+    const [peer, askedMs] = [String(life), clock.monotonicMs()]
+    const sized = this.#sizes.begin(peer)
+    try {
+      const answer = await this.#parts.wire.ask(life, questionFor(sized.maxBytes))
+      sized.answered(answer.plainBytes)
+      this.#sizes.trip(peer, clock.monotonicMs() - askedMs)
+      return answer
+    } catch (error) {
+      sized.failed(error instanceof TimeoutError)
+      throw error
+    }
+  }
+
+  close (): void {
+    this.#closed = true
+  }
+}
+
+function isUnanswered (error: unknown): boolean {
+  return error instanceof TimeoutError || error instanceof OutOfReachError
+}

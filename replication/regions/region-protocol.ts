@@ -1,0 +1,151 @@
+/**
+ * The messages between two regions (SPEC R50, ADR 85). Regions share the dots of their entries, so
+ * the state vector of a shard is the cursor from which its forwarder goes on.
+ *
+ *   offer     to all nodes of the other region: the placement groups that this node answers for,
+ *             and the shards of these that changed since its last offer
+ *   changes   the shards that changed since an earlier offer, or all: after offers were missed
+ *   diffs     the entries above state vectors
+ *   blocks    a diff that is too large for one answer (SPEC R28)
+ *   seen      what all replicas and consumer groups of the region have seen
+ *   reminder  the number of a question whose answer has not come (region-wire.ts)
+ *
+ * Questions and answers are compressed where that saves an eighth (ADR 86).
+ */
+import { ByteReader } from '../../engine/bytes/byte-reader.js'
+import { ByteWriter } from '../../engine/bytes/byte-writer.js'
+import { decodeCbor, encodeCbor, isPlainCbor } from '../../engine/bytes/cbor.js'
+import * as v from '../../engine/checks/schema.js'
+import type { Limits } from '../../engine/limits.js'
+import { compress, decompress } from '../../storage/stores/blocks/compression.js'
+import { ShardBlocks } from '../peers/peer-protocol.js'
+import { shaped } from '../sketch/round-bytes.js'
+
+/** Of lists in lists in an answer, with room. */
+const MOST_DEPTH = 8
+/** Compression has to leave so much of a message at most. */
+const MOST_SHARE = 7 / 8
+/** Digits of a digest that travel: a change is missed with a chance of one in 2^48. */
+const DIGEST_DIGITS = 12
+
+/** A list, because it is sent twenty times a second. */
+export const RegionOffer = v.tuple([
+  v.count, // the process life that answers
+  v.count, // the number of the offer in that life
+  v.count, // shards
+  v.count, // placement groups
+  v.count, // the time of its region, in milliseconds
+  v.count, // milliseconds until its next offer at most
+  v.bytes, // a bit for each placement group that it answers for
+  v.bytes // as encodeChangedShards
+])
+
+const shardBytes = v.tuple([v.count, v.bytes])
+
+const RegionQuestion = v.variant('op', [
+  /** Each placement group with the last offer that was followed; null for none. */
+  v.object({ op: v.literal('changes'), since: v.array(v.tuple([v.count, v.nullable(v.count)])) }),
+  /** `spelled` are the shards whose vectors name the members of their last eras, too. */
+  v.object({
+    op: v.literal('diffs'),
+    maxBytes: v.count,
+    wanted: v.array(shardBytes),
+    spelled: v.array(v.count)
+  }),
+  v.object({
+    op: v.literal('blocks'),
+    maxBytes: v.count,
+    shard: v.count,
+    since: v.bytes,
+    reached: v.bytes,
+    until: v.nullable(v.bytes)
+  }),
+  v.object({ op: v.literal('seen'), group: v.count, shards: v.array(v.count) })
+])
+export type RegionQuestion = v.InferOutput<typeof RegionQuestion>
+
+/** The number of a question, the shards and placement groups that the asker means, and itself. */
+export const AskedOfRegion = v.tuple([v.count, v.count, v.count, RegionQuestion])
+
+export const RegionAnswers = {
+  changes: v.object({ number: v.count, changes: v.bytes }),
+  diffs: v.object({
+    nowMs: v.count,
+    /** Shard, update, all that the sender has seen, and its floor where the update is a reset. */
+    diffs: v.array(v.tuple([v.count, v.bytes, v.bytes, v.nullable(v.bytes)])),
+    /** The members of each era that the asker lacks, the lowest first. */
+    eras: v.array(shardBytes),
+    /** Each with the vector from which its blocks are to be asked for. */
+    large: v.array(shardBytes),
+    /** Their vectors name an era that the sender does not know. */
+    unclear: v.array(v.count),
+    /** A shard that the store of the sender did not give. */
+    unread: v.nullable(v.count),
+    rest: v.array(v.count)
+  }),
+  blocks: ShardBlocks,
+  seen: v.object({
+    /** Shard, what all replicas have seen, and what the consumer groups have seen as well. */
+    vectors: v.array(v.tuple([v.count, v.bytes, v.bytes])),
+    /** Process lives that may write again: of that region, and of those that it is linked to. */
+    lives: v.array(v.count),
+    fartherLives: v.array(v.count)
+  })
+} as const
+export type RegionAnswer<Op extends RegionQuestion['op']> = v.InferOutput<typeof RegionAnswers[Op]>
+
+/** The first byte of a packed value. */
+const [PLAIN, COMPRESSED] = [0, 1]
+
+export function packValue (value: unknown, { minCompressedBytes }: Limits): Uint8Array {
+  const plain = encodeCbor(value)
+  const small = plain.length < minCompressedBytes ? plain : compress(plain)
+  const pays = small.length <= plain.length * MOST_SHARE
+  return Buffer.concat([Uint8Array.of(pays ? COMPRESSED : PLAIN), pays ? small : plain])
+}
+
+/** @throws EnvelopeError */
+export function unpackValue<S extends v.GenericSchema> (
+  schema: S,
+  packed: unknown,
+  { maxWholeMessageBytes }: Limits
+): { readonly value: v.InferOutput<S>, readonly bytes: number, readonly plainBytes: number } {
+  return shaped('a message of another region', () => {
+    const bytes = v.parse(v.bytes, packed)
+    const [form, rest] = [bytes[0], bytes.subarray(1)]
+    const plain = form === COMPRESSED ? decompress(rest, maxWholeMessageBytes) : rest
+    if ((form !== PLAIN && form !== COMPRESSED) || !plain || !isPlainCbor(plain, MOST_DEPTH)) {
+      throw new RangeError('it is not one plain value')
+    }
+    const value = v.parse(schema, decodeCbor(plain))
+    return { value, bytes: bytes.length, plainBytes: plain.length }
+  })
+}
+
+export type ChangedShard = readonly [shard: number, digest: number]
+
+export function shortDigest (digest: string): number {
+  return Number.parseInt(digest.slice(0, DIGEST_DIGITS), 16)
+}
+
+export function encodeChangedShards (changes: readonly ChangedShard[]): Uint8Array {
+  const writer = ByteWriter.begin()
+  for (const [shard, digest] of changes) {
+    writer.count(shard)
+    writer.count(digest)
+  }
+  return writer.end()
+}
+
+/** @throws EnvelopeError */
+export function decodeChangedShards (bytes: Uint8Array, { maxShards }: Limits): ChangedShard[] {
+  return shaped('the changes of another region', () => {
+    const [reader, changes] = [new ByteReader(bytes), [] as ChangedShard[]]
+    while (reader.left > 0) {
+      if (changes.push([reader.count(), reader.count()]) > maxShards) {
+        throw new RangeError(`they name more than ${maxShards} shards`)
+      }
+    }
+    return changes
+  })
+}

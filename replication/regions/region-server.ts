@@ -1,0 +1,181 @@
+/**
+ * Answers the questions of one other region (region-protocol.ts). It keeps nothing for the asker,
+ * so any proven holder can take over. No question changes a record.
+ */
+import { decodeStateVector, encodeStateVector } from '../../engine/base/state-vector.js'
+import { BusyError, EnvelopeError, UnavailableError } from '../../engine/errors.js'
+import type { Limits } from '../../engine/limits.js'
+import { encodeUpdate } from '../../engine/log/update.js'
+import { turnsOf } from '../../engine/turns.js'
+import type { CacheContext } from '../contexts.js'
+import { isProven } from '../membership/phase-names.js'
+import { answerDiffs } from '../peers/diffs-answer.js'
+import { blocksOfDiff, decodePosition, needOfBlocks } from '../peers/shard-diffs.js'
+import { shaped } from '../sketch/round-bytes.js'
+import { Stability, type StabilityParts } from '../upkeep/stability.js'
+import { readForeignVector } from './foreign-eras.js'
+import type { Offers } from './offers.js'
+import { encodeChangedShards, type RegionAnswer, type RegionQuestion } from './region-protocol.js'
+
+export interface RegionServerParts extends Omit<StabilityParts, 'regions'> {
+  readonly offers: Offers
+  /** The lives of the other regions, but for the asker's. */
+  readonly fartherLives: () => number[]
+  /** The asker is about to have all that the shard has now. */
+  readonly onServed: (shard: number) => void
+}
+
+type AskedFor<Op> = Extract<RegionQuestion, { op: Op }>
+
+const EMPTY_UPDATE_BYTES = encodeUpdate([]).length
+
+export class RegionServer {
+  readonly #parts: RegionServerParts
+  /** Of this region alone. */
+  readonly #stability: Stability
+  #waiting = 0
+
+  constructor (readonly context: CacheContext, parts: RegionServerParts) {
+    this.#parts = parts
+    this.#stability = new Stability(context, parts)
+  }
+
+  /** @throws BusyError, EnvelopeError, UnavailableError; StoreError for a cold shard */
+  async answer (question: RegionQuestion): Promise<unknown> {
+    const { limits, ports } = this.context
+    if (this.#waiting >= limits.maxRegionQuestions) {
+      throw new BusyError(`${this.#waiting} questions of this region wait already`)
+    }
+    this.#waiting++
+    try {
+      return await turnsOf(ports).run((): unknown => {
+        switch (question.op) {
+          case 'changes':
+            return this.#changes(question)
+          case 'diffs':
+            return this.#diffs(question)
+          case 'blocks':
+            return this.#blocks(question)
+          case 'seen':
+            return this.#seen(question)
+        }
+      })
+    } finally {
+      this.#waiting--
+    }
+  }
+
+  #assertProven (group: number): void {
+    const { cache, self } = this.context
+    if (isProven(this.#parts.held.phase(group))) return
+    throw new UnavailableError(`${self.id} has not all of placement group ${group} of ${cache}`)
+  }
+
+  #assertShards (shards: readonly number[], most: number): void {
+    const { topology } = this.context
+    if (shards.length > most || !shards.every(shard => topology.includes(shard))) {
+      throw new EnvelopeError('shape', 'a question names too many shards, or one that there is not')
+    }
+    for (const shard of shards) this.#assertProven(topology.groupOf(shard))
+  }
+
+  #limitsFor (maxBytes: number): Limits {
+    const { limits } = this.context
+    const wanted = Math.max(limits.minAnswerBytes, maxBytes)
+    const most = Math.min(limits.maxDiffReplyBytes, limits.maxRegionAnswerBytes)
+    return { ...limits, maxDiffReplyBytes: Math.min(wanted, most) }
+  }
+
+  #changes ({ since }: AskedFor<'changes'>): RegionAnswer<'changes'> {
+    const { offers } = this.#parts
+    const changes = [...new Map(since)].flatMap(([group, number]) => {
+      this.#assertProven(group)
+      return offers.since(group, number)
+    })
+    return { number: offers.number, changes: encodeChangedShards(changes) }
+  }
+
+  async #diffs ({ wanted, spelled, maxBytes }: AskedFor<'diffs'>): Promise<RegionAnswer<'diffs'>> {
+    const { shards, onServed } = this.#parts
+    const limits = this.#limitsFor(maxBytes)
+    this.#assertShards(wanted.map(([shard]) => shard), limits.maxShardsPerPoll)
+    const unclear: number[] = []
+    const read = wanted.flatMap(([shard, bytes]) => {
+      const { since, lacking, isUnclear } = readForeignVector(
+        { known: shards.known(shard), floor: shards.floor(shard) },
+        shaped('a state vector', () => decodeStateVector(bytes, limits))
+      )
+      if (!isUnclear || spelled.includes(shard)) {
+        return [{ shard, since: encodeStateVector(since), lacking }]
+      }
+      unclear.push(shard)
+      return []
+    })
+    const asked = read.map(({ shard, since }) => [shard, since] as const)
+    const unread: number[] = []
+    const { diffs, rest, tooLarge, gone, unproven } = await answerDiffs(
+      this.context,
+      this.#parts,
+      asked,
+      limits,
+      shard => unread.push(shard)
+    )
+    for (const group of [...gone, ...unproven ?? []]) {
+      throw new UnavailableError(`placement group ${group} has moved meanwhile`)
+    }
+    const [large, left] = [new Map(tooLarge), new Set([...rest, ...unread])]
+    const sent = diffs.filter(({ update, floor }) => floor || update.length > EMPTY_UPDATE_BYTES)
+    for (const { shard } of sent) onServed(shard)
+    return {
+      nowMs: Math.round(this.context.membership.time.nowMs()),
+      diffs: sent.map(({ shard, update, known, floor }) => [shard, update, known, floor]),
+      eras: read.filter(({ shard }) => !left.has(shard)).flatMap(({ shard, lacking }) =>
+        lacking.map((members): [number, Uint8Array] => [shard, encodeStateVector(members)])
+      ),
+      large: read.filter(({ shard }) => large.has(shard)).map(({ shard, since }) => [shard, since]),
+      unclear,
+      // After a read that hangs, the shards behind it are given up without a try.
+      unread: unread[0] ?? null,
+      rest: [...rest, ...unread.slice(1)]
+    }
+  }
+
+  async #blocks (question: AskedFor<'blocks'>): Promise<RegionAnswer<'blocks'>> {
+    const [{ shards }, { shard }] = [this.#parts, question]
+    const limits = this.#limitsFor(question.maxBytes)
+    this.#assertShards([shard], 1)
+    // A rest in one answer would keep a narrow link busy for all other shards.
+    const position = shaped(
+      'a position',
+      () => decodePosition({ ...question, cutsRest: true }, limits)
+    )
+    return await shards.visit(shard, needOfBlocks(shards, shard, position), upTo => {
+      this.#assertShards([shard], 1)
+      const found = shards.withRecords(shard)
+      if (found === undefined) throw new UnavailableError(`shard ${shard} is empty here`)
+      return { ...blocksOfDiff(found, position, limits, upTo), isProven: true }
+    })
+  }
+
+  async #seen ({ group, shards: page }: AskedFor<'seen'>): Promise<RegionAnswer<'seen'>> {
+    const { limits, topology, membership, self } = this.context
+    const { shards, fartherLives } = this.#parts
+    this.#assertShards(page, limits.maxShardsPerCollection)
+    const ofGroup = page.filter(shard => topology.groupOf(shard) === group)
+    const seen = await this.#stability.seenByReplicas(group, ofGroup)
+    const vectors = await shards.withCursors(
+      [group],
+      () =>
+        [...seen].map((
+          [shard, stable]
+        ): [number, Uint8Array, Uint8Array] => [shard, encodeStateVector(stable),
+          encodeStateVector(this.#stability.retirable(shard, stable))]
+        )
+    )
+    const lives = new Set([
+      ...[self, ...membership.members.values()].map(({ incarnation }) => incarnation),
+      ...ofGroup.map(shard => shards.incarnationOf(shard))
+    ])
+    return { vectors, lives: [...lives], fartherLives: fartherLives() }
+  }
+}

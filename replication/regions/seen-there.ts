@@ -1,0 +1,70 @@
+/**
+ * The entries that one other region has seen, for upkeep here (SPEC R53, R54). A region counts like
+ * a replica: while it does not answer, nothing is stable.
+ *
+ * Its report counts once all that it names is here: an entry that a tombstone hides may be among
+ * these. A region that is written to is always a moment ahead. So a report is kept until it counts.
+ */
+import { decodeStateVector, type StateVector } from '../../engine/base/state-vector.js'
+import type { ShardSet } from '../../storage/shard-set.js'
+import type { CacheContext } from '../contexts.js'
+import { shaped } from '../sketch/round-bytes.js'
+import type { RegionWire } from './region-wire.js'
+import type { RegionSources } from './sources.js'
+
+interface SeenThereParts {
+  readonly shards: ShardSet
+  readonly wire: RegionWire
+  readonly sources: RegionSources
+}
+
+export class SeenThere {
+  /** As it has told last: its own, and those of the regions behind it. */
+  lives: readonly number[] = []
+  fartherLives: readonly number[] = []
+  /** By shard, what its consumer groups had seen at the last report. */
+  readonly read = new Map<number, StateVector>()
+  readonly #context: CacheContext
+  readonly #parts: SeenThereParts
+  readonly #early = new Map<number, StateVector>()
+
+  constructor (context: CacheContext, parts: SeenThereParts) {
+    this.#context = context
+    this.#parts = parts
+  }
+
+  /** @returns by shard, what all its replicas have seen. @throws as RegionWire.ask */
+  async ask (group: number, page: readonly number[]): Promise<Map<number, StateVector>> {
+    const { limits, timing } = this.#context
+    const { shards, wire, sources } = this.#parts
+    const [source, seen] = [sources.of(group), new Map<number, StateVector>()]
+    if (source === undefined) return seen
+    // Upkeep of the next shards waits for it, and can do without.
+    const question = { op: 'seen' as const, group, shards: [...page] }
+    const answer = await wire.ask(source.life, question, timing.requestTimeoutMs)
+    this.lives = answer.lives.slice(0, limits.maxMembers * 2)
+    this.fartherLives = answer.fartherLives.slice(0, limits.maxMembers * limits.maxRegions)
+    for (const [shard, ...vectors] of answer.vectors.filter(([its]) => page.includes(its))) {
+      const [latest, read] = shaped(
+        'a state vector',
+        () =>
+          [decodeStateVector(vectors[0], limits), decodeStateVector(vectors[1], limits)] as const
+      )
+      this.read.set(shard, read)
+      const early = this.#early.get(shard)
+      const counts = [latest, early].find(it => it !== undefined && shards.hasSeen(shard, it))
+      if (counts === latest) this.#early.delete(shard)
+      // The kept one may name entries that were lost there, and would never count.
+      else this.#early.set(shard, latest)
+      if (counts !== undefined) seen.set(shard, counts)
+    }
+    return seen
+  }
+
+  forget (group: number): void {
+    for (const shard of this.#context.topology.shardsOf(group)) {
+      this.#early.delete(shard)
+      this.read.delete(shard)
+    }
+  }
+}

@@ -1,0 +1,114 @@
+/**
+ * The nodes of one other region by their offers: which of them answers for each placement group.
+ * One stays the source until it gives the group up or falls silent. Two that offer it at once would
+ * else take turns, and each turn compares all its shards.
+ *
+ *   silent --an offer--> linked --none for three beats--> silent
+ *      `--an offer with other shards, or from a time far ahead--> refused (SPEC R55, R56)
+ */
+import * as v from '../../engine/checks/schema.js'
+import { intervals } from '../../engine/timing.js'
+import { isSameTopology } from '../../engine/topology/topology.js'
+import type { CacheContext } from '../contexts.js'
+import { shaped } from '../sketch/round-bytes.js'
+import { decodeChangedShards, RegionOffer, type ChangedShard } from './region-protocol.js'
+
+const SILENT_BEATS = 3
+
+export interface RegionSource {
+  readonly life: number
+  /** Of its latest offer. */
+  readonly number: number
+  readonly bits: Uint8Array
+  /** On the monotonic clock. */
+  readonly silentAtMs: number
+}
+
+export interface HeardOffer extends RegionSource {
+  readonly changes: readonly ChangedShard[]
+}
+
+export type RegionLinkState =
+  | { readonly state: 'linked' | 'silent' }
+  | { readonly state: 'refused', readonly detail: string }
+
+export class RegionSources {
+  readonly #context: CacheContext
+  readonly #byLife = new Map<number, RegionSource>()
+  readonly #lifeOfGroup = new Map<number, number>()
+  #refused: { readonly detail: string, readonly untilMs: number } | undefined
+
+  constructor (context: CacheContext, readonly region: string) {
+    this.#context = context
+  }
+
+  /** @returns null where it is refused. @throws EnvelopeError */
+  hear (value: unknown): HeardOffer | null {
+    const { topology: { shape }, limits, ports, cache } = this.#context
+    const [life, number, shards, groups, nowMs, beatMs, bits, changes] = shaped(
+      'an offer',
+      () => v.parse(RegionOffer, value)
+    )
+    const silentAtMs = ports.clock.monotonicMs() +
+      SILENT_BEATS * Math.min(beatMs, intervals.maxRegionBeatMs)
+    const detail = isSameTopology({ shards, groups }, shape)
+      ? this.refusalOfTime(nowMs)
+      : `cache ${cache} has ${shards} shards in ${groups} placement groups in region ` +
+        `${this.region}, and ${shape.shards} in ${shape.groups} here: give it the same in both`
+    if (detail !== undefined) {
+      this.#refused = { detail, untilMs: silentAtMs }
+      this.#byLife.delete(life)
+      return null
+    }
+    const source = { life, number, silentAtMs, bits: bits.slice(0, Math.ceil(groups / 8)) }
+    const offer = { ...source, changes: decodeChangedShards(changes, limits) }
+    const known = this.#byLife.get(life)
+    if (known === undefined && this.#byLife.size >= limits.maxMembers) return null
+    if (known === undefined || known.number < number) this.#byLife.set(life, source)
+    return offer
+  }
+
+  /**
+   * A region whose time is far ahead unsets what has yet to expire, and its writes beat all others.
+   * A message that is late only makes it seem behind.
+   * @returns the reason in words; undefined where its time will do
+   */
+  refusalOfTime (nowMs: number): string | undefined {
+    const { membership, limits: { maxFutureMs } } = this.#context
+    return nowMs - membership.time.nowMs() <= maxFutureMs
+      ? undefined
+      : `the time of region ${this.region} is more than ${maxFutureMs} ms ahead of the time ` +
+        'here: set the clocks right'
+  }
+
+  of (group: number): RegionSource | undefined {
+    const nowMs = this.#context.ports.clock.monotonicMs()
+    const offers = (source: RegionSource | undefined): boolean =>
+      source !== undefined && source.silentAtMs > nowMs &&
+      ((source.bits[group >> 3] ?? 0) >> (group & 7) & 1) === 1
+    const last = this.#byLife.get(this.#lifeOfGroup.get(group) ?? -1)
+    if (offers(last)) return last
+    for (const source of this.#byLife.values()) {
+      if (!offers(source)) continue
+      this.#lifeOfGroup.set(group, source.life)
+      return source
+    }
+    return undefined
+  }
+
+  has (life: number): boolean {
+    return this.#byLife.has(life)
+  }
+
+  /** Forgets the nodes that have fallen silent. */
+  look (): RegionLinkState {
+    const nowMs = this.#context.ports.clock.monotonicMs()
+    for (const { life, silentAtMs } of this.#byLife.values()) {
+      if (silentAtMs <= nowMs) this.#byLife.delete(life)
+    }
+    if (this.#refused !== undefined && this.#refused.untilMs > nowMs) {
+      return { state: 'refused', detail: this.#refused.detail }
+    }
+    return { state: this.#byLife.size > 0 ? 'linked' : 'silent' }
+  }
+}
