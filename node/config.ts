@@ -16,6 +16,7 @@ import type { NatsAuthenticator } from '../replication/transport/nats/credential
 import { placeChangeWithin, weightWithin,
   type PlaceChange } from '../pubsub/requests/place-protocol.js'
 import { parseSettings } from './parse-settings.js'
+import { checkRegions, RegionSettings } from './replica/region-settings.js'
 
 /** Defaults that the command line has in common with a program. */
 export const usualSettings = Object.freeze(
@@ -179,6 +180,8 @@ export const nodeConfig = (limits: Limits) =>
       /** From all peers of one other zone together. A host without a zone is a zone of its own. */
       zoneBytesPerSecond: v.optional(wholeNumber(limits.minAnswerBytes, Number.MAX_SAFE_INTEGER))
     })),
+    /** Other clusters that share caches with this one (docs/regions.md). Default: none. */
+    regions: v.optional(RegionSettings),
     /** Intervals, all with a default (engine/timing.ts). */
     timing: v.optional(TimingConfig, {})
   })
@@ -237,6 +240,7 @@ export function checkNodeConfig (config: unknown, limits: Limits): CheckedNodeCo
   checkToken('cluster name', checked.cluster)
   if (checked.name !== undefined) checkToken('node name', checked.name)
   checkWhereabouts(checked, limits)
+  checkRegions(checked, limits)
   for (const [name, { shards, groups, indexes = {} }] of Object.entries(checked.caches)) {
     checkToken('cache name', name)
     checkIndexes(name, Object.keys(indexes), limits)

@@ -26,6 +26,7 @@ import type { MillpondEvent } from '../events.js'
 import type { Inside } from '../inside.js'
 import { assertFits, listen } from './joining.js'
 import type { NodeContext } from '../node-context.js'
+import { regionsOf } from '../replica/region-settings.js'
 import { Leaving } from './leaving.js'
 import { NodeSelf } from './node-self.js'
 import { changePlace } from './placing.js'
@@ -256,7 +257,8 @@ export class LocalNode implements MillpondNode {
         store: identity,
         expectNodes: this.#config.expectNodes,
         membership: this.#membership,
-        rates
+        rates,
+        regions: regionsOf(this.#config, cache)
       }
       const indexes = this.#config.caches[cache]?.indexes
       const budget = identity.durable ? shared : undefined

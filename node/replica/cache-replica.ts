@@ -116,6 +116,7 @@ export class CacheReplica {
         }
         const onChange = (shard: number): void => {
           this.#hints.changed(shard)
+          this.replicator.regions?.offers.changed(shard)
           this.onChange?.(shard)
         }
         const listener = { ...given, onChange }
@@ -251,6 +252,7 @@ export class CacheReplica {
       lag: inbox.lag,
       ...this.replicator.exchange.progress.figures,
       repair: this.replicator.repairFigures,
+      ...this.replicator.regions && { regions: this.replicator.regions.status },
       unstoredBytes: this.#persister.unstoredBytes,
       ...this.isStoreFailing && { isStoreFailing: true },
       held: held.all.map(group => ({

@@ -153,7 +153,7 @@ const words: ReadonlyArray<readonly [config: object | undefined, message: string
     'nats.servers must be a string, or an array of 1 or more, each a string, got an array'],
   [{ nats: { servers: 'x', pass: 1234 } }, 'nats.pass must be a string, got a number'],
   [undefined, 'configuration must be an object of cluster, name, caches, nats, dataDir, ' +
-    'durability, memoryBudgetBytes, zone, host, weight, expectNodes, repair, timing, ' +
+    'durability, memoryBudgetBytes, zone, host, weight, expectNodes, repair, regions, timing, ' +
     'got undefined'],
   [{ timing: { failureTimeoutMs: 1000 } },
     'failureTimeoutMs 1000 is less than three times heartbeatMs 500 (the default): one lost ' +

@@ -27,7 +27,8 @@ test('the metrics of a query are found, also misspelled ones', t => {
 test('a node has each metric of the board, the rules and their page (SPEC H6, H7)', async t => {
   const [metrics, dataDir] = [createMetrics({ lagEveryMs: 1 }), temporaryFolder(t)]
   const caches = { c: { shards: 2, replicas: 1 } }
-  const node = await openNode({ cluster: 'test', dataDir, caches }, { metrics })
+  const regions = { with: 'far' }
+  const node = await openNode({ cluster: 'test', dataDir, caches, regions }, { metrics })
   t.teardown(() => node.close())
   await node.cache('c').put('k', { n: 1 }, { ack: 'durable' })
   let samples: Record<string, number> = {}

@@ -1,7 +1,8 @@
 /** Whole nodes whose files have a damaged block. */
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { createNetwork, openNode, type MillpondNode } from '../../../index.js'
+import { createNetwork, openNode, type MillpondNode, type NodeConfig } from '../../../index.js'
+import { waitFor } from '../../../testing/wait-for.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 import { openBare } from '../../storage/stores/drivers/bare-file.js'
 
@@ -13,12 +14,13 @@ const RECORD = { text: 'x'.repeat(1024) }
 async function filled (t: ExecutionContext, ...names: string[]) {
   const folder = temporaryFolder(t)
   const network = createNetwork()
-  const open = async (name: string): Promise<MillpondNode> => {
+  const open = async (name: string, more: Partial<NodeConfig> = {}): Promise<MillpondNode> => {
     const node = await openNode({
       cluster: 'salvage',
       name,
       caches: { c: { shards: 1, replicas: names.length } },
-      dataDir: join(folder, name)
+      dataDir: join(folder, name),
+      ...more
     }, { network, onEvent: () => {} })
     t.teardown(() => node.close())
     return node
@@ -31,7 +33,7 @@ async function filled (t: ExecutionContext, ...names: string[]) {
     db.close()
     t.is(changes, 1)
   }
-  const nodes = await Promise.all(names.map(open))
+  const nodes = await Promise.all(names.map(name => open(name)))
   await Promise.all(nodes.map(node => node.whenReady()))
   const cache = (nodes[0] as MillpondNode).cache('c')
   await Promise.all(KEYS.map(key => cache.put(key, RECORD, { ack: 'all' })))
@@ -72,6 +74,23 @@ test('nothing is given up that another holder has (SPEC S11)', async t => {
   await open('b')
   t.deepEqual(await report, [{ cache: 'c', shard: 0, entries: 0 }])
   t.is(recordsAt(a), KEYS.length + 1)
+})
+
+test('a shared cache is not salvaged: another region fills its shard (SPEC R55)', async t => {
+  const { open, damage } = await filled(t, 'a')
+  const [near, far] = [{ regions: { with: 'far' } }, {
+    cluster: 'far',
+    regions: { with: 'salvage' }
+  }]
+  const [a, b] = await Promise.all([open('a', near), open('b', far)])
+  await waitFor(() => recordsAt(b) === KEYS.length + 1, 'the records in the other region')
+  await Promise.all([a.close(), b.close()])
+  damage('a')
+  const damaged = await open('a', near)
+  t.regex((await damaged.salvage())[0]?.refused ?? '', /^other regions may have more/)
+  await open('b', far)
+  await waitFor(() => recordsAt(damaged) === KEYS.length + 1, 'the records to come back')
+  t.deepEqual(await damaged.salvage(), [{ cache: 'c', shard: 0, entries: 0 }])
 })
 
 test('it is refused while a holder is away, and reaches that one later (SPEC S11)', async t => {
