@@ -23,6 +23,7 @@ import { table } from '../table.js'
 import { showLive } from '../terminal/live.js'
 import { describeConsumerGroups, describeConsumers,
   describeLags } from '../status/status-consumers.js'
+import { describeRegions } from '../status/status-regions.js'
 import { describeRepairs } from '../status/status-repairs.js'
 import { describeResidency } from '../status/status-residency.js'
 import { describeSpread } from '../status/status-spread.js'
@@ -210,6 +211,7 @@ function describeCache (cache: string, nodes: readonly Held[]): string {
     ),
     describeResidency(nodes),
     describeRepairs(nodes),
+    describeRegions(nodes),
     ...nodes.flatMap(({ node, status }) => proof(node, status)),
     ...nodes.flatMap(({ node, status }) => fetches(node, status)),
     ...nodes.flatMap(({ node, status }) => unreadable(node, status)),

@@ -51,6 +51,7 @@ export function withSettingsCommands (
     .requiredOption('--role <roles>', `${ROLES.join(', ')}; several with commas between`, roles)
     .option('--name <id>', 'of its node or client; without one, the user is for all nodes')
     .option('--cluster <name>', 'name of the cluster (default: as for other commands)')
+    .option('--regions <clusters>', 'the other regions of a node, with commas between')
     .option('--config <file>', 'has the name of the cluster')
     .option('--context <name>', 'has the name of the cluster')
     .option('--json', 'print the permissions as one JSON object')
@@ -120,6 +121,8 @@ function withNodeFlags (node: Command): Command {
       'the same from all peers of one other zone together (default: no limit)',
       wholeNumber('--repair-zone-rate', limits.minAnswerBytes)
     )
+    .option('--regions <clusters>', 'other clusters that share its caches, with commas between')
+    .option('--region-caches <names>', 'the caches that are shared with them (default: all)')
     .option(
       '--scrub-period-ms <ms>',
       'each shard is compared with its other replicas once in so long; 0 for never (default: ' +

@@ -21,7 +21,9 @@ const OF_NODE = {
   weight: 'weight',
   expectNodes: 'expectNodes',
   repairPeerRate: 'repair.peerBytesPerSecond',
-  repairZoneRate: 'repair.zoneBytesPerSecond'
+  repairZoneRate: 'repair.zoneBytesPerSecond',
+  regions: 'regions.with',
+  regionCaches: 'regions.caches'
 }
 const OF_CACHE = { shards: 'shards', replicas: 'replicas', groups: 'groups', index: 'indexes' }
 

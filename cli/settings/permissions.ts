@@ -1,5 +1,6 @@
 /** `millpond permissions`: a block for a user in the configuration of nats-server (SPEC N5). */
 import { ConfigError } from '../../engine/errors.js'
+import { listedNames } from '../../node/replica/region-settings.js'
 import { permissionsOf, ROLES, type Role } from '../../replication/messages/permissions.js'
 import { checkToken } from '../../replication/messages/subjects.js'
 import { oneOf } from '../flags.js'
@@ -8,6 +9,7 @@ import type { Settings } from './sources.js'
 export interface PermissionFlags {
   readonly role: readonly Role[]
   readonly name?: string
+  readonly regions?: string
   readonly json?: boolean
 }
 
@@ -17,7 +19,7 @@ export function roles (text: string, earlier: readonly Role[] = []): Role[] {
 
 /** The name is never that of a file or a context: the user is mostly another one. */
 export function textOfPermissions (
-  { role, name, json }: PermissionFlags,
+  { role, name, regions, json }: PermissionFlags,
   settings: Settings
 ): string {
   if (name === undefined && !role.includes('node')) {
@@ -29,7 +31,8 @@ export function textOfPermissions (
   const permissions = permissionsOf({
     cluster: checkToken('cluster name', settings.at('cluster')?.value as string),
     name: name === undefined ? '*' : checkToken('--name', name),
-    roles: role
+    roles: role,
+    regions: listedNames(regions ?? []).map(region => checkToken('--regions', region))
   })
   if (json === true) return `${JSON.stringify(permissions)}\n`
   const block = (operation: keyof typeof permissions): string => {

@@ -28,9 +28,10 @@ test('flags win over the environment, and that over the file (SPEC N1)', async t
   })
   const checked = await place.run(
     [...CHECK, '--cluster', 'flag', '--cache', 'two', '--shards', '4', '--scrub-period-ms', '0',
-      '--repair-peer-rate', '50000'],
+      '--repair-peer-rate', '50000', '--regions', 'us,ap'],
     'MILLPOND_CLUSTER=env',
     'MILLPOND_ZONE=env',
+    'MILLPOND_REGIONS_CACHES=two',
     'MILLPOND_REPAIR_ZONE_BYTES_PER_SECOND=70000',
     'MILLPOND_NATS_TOKEN=hush',
     'MILLPOND_TIMING_HEARTBEAT_MS=100',
@@ -44,6 +45,8 @@ test('flags win over the environment, and that over the file (SPEC N1)', async t
     'timing.scrubPeriodMs': { value: 0, source: '--scrub-period-ms' },
     'repair.peerBytesPerSecond': { value: 50_000, source: '--repair-peer-rate' },
     'repair.zoneBytesPerSecond': { value: 70_000 },
+    'regions.with': { value: 'us,ap', source: '--regions' },
+    'regions.caches': { value: 'two' },
     dataDir: { value: join(place.folder, 'data'), source },
     'caches.one.shards': { value: 8, source },
     'caches.one.replicas': { value: 2, source: 'default' },

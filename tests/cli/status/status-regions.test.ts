@@ -1,0 +1,23 @@
+/** `millpond status` on the links to other regions. */
+import test from 'ava'
+import { describeStatus } from '../../../cli/commands/status.js'
+import { TWO, World } from '../../replication/regions/world.js'
+import { CACHE } from '../../support/cluster.js'
+
+test('status tells how each link is, and why a region is refused (SPEC R56)', async t => {
+  const world = await World.of(t, TWO, {}, 1)
+  const client = await world.connect('client', { cluster: 'eu' })
+  const text = async (): Promise<string> => {
+    const nodes = [await world.time.wait(client.statusOf('eu1'))]
+    return describeStatus({ cluster: 'eu', nodes, unanswered: [] })
+  }
+  await world.fill('us1', 'k', 10)
+  await world.untilSame()
+  t.regex(await text(), /node +region +link +groups followed +shards waiting +failing +entries/)
+  t.regex(await text(), /eu1 +us +linked +2 of 2 +0 +0 +10 +[1-9]\d* +0\n/)
+  await world.close('us1')
+  world.disks.delete('us1')
+  await world.run('us1', { caches: { [CACHE]: { shards: 8 } } })
+  await world.untilLinks('eu', 'refused')
+  t.regex(await text(), /eu1 +us +refused .*\ncache prices has 8 shards/)
+})
