@@ -4,6 +4,7 @@ import { ENGINE_MUTANTS } from './engine-mutants.js'
 import { FIELD_MUTANTS } from './field-mutants.js'
 import { FORM_MUTANTS } from './form-mutants.js'
 import type { Mutant } from './mutant.js'
+import { REGION_MUTANTS } from './region-mutants.js'
 import { REPAIR_MUTANTS } from './repair-mutants.js'
 import { REPLICATION_MUTANTS } from './replication-mutants.js'
 import { SILENCE_MUTANTS } from './silence-mutants.js'
@@ -13,7 +14,7 @@ import { SCRUB_MUTANTS } from './scrub-mutants.js'
 
 export const MUTANTS: readonly Mutant[] = [...STORAGE_MUTANTS, ...ENGINE_MUTANTS, ...FORM_MUTANTS,
   ...REPLICATION_MUTANTS, ...CONSUMER_MUTANTS, ...FIELD_MUTANTS, ...SILENCE_MUTANTS,
-  ...COLD_MUTANTS, ...REPAIR_MUTANTS, ...SCRUB_MUTANTS]
+  ...COLD_MUTANTS, ...REPAIR_MUTANTS, ...SCRUB_MUTANTS, ...REGION_MUTANTS]
 
 /** @throws TypeError when there is none of that name */
 export function mutantNamed (name: string): Mutant {

@@ -19,6 +19,8 @@ export interface ClusterPlan {
   readonly clients: readonly string[]
   /** Nodes without a disk: they run as `openNode` without a data directory. */
   readonly inMemory?: readonly string[]
+  /** The clusters that it shares its caches with. Default: none. */
+  readonly regions?: readonly string[]
   readonly caches: Readonly<
     Record<
       string,

@@ -17,6 +17,7 @@ import type { WritesPlan } from '../workloads/writes.js'
 import { withSpilling } from './cold-worlds.js'
 import { withPlaceChanges } from './placed-worlds.js'
 import { withZones } from './zoned-worlds.js'
+import { isRegionSeed, regionPlan } from './region-worlds.js'
 import { withScrub } from './scrub-worlds.js'
 
 const MAIN = 'alpha'
@@ -31,6 +32,7 @@ const WRITE_KINDS: ReadonlyArray<WritesPlan['kind']> = ['inserts', 'registers', 
 const PINNED = new Set([17, ...REGRESSIONS.map(({ seed }) => seed)])
 
 export function planOf (seed: number, safetyMs: number): Plan {
+  if (isRegionSeed(seed)) return regionPlan(seed, safetyMs, faultsOf)
   const random = new SimRandom(seed).fork('plan')
   const clusters = [mainCluster(random)]
   if (random.chance(0.25)) clusters.push(otherCluster(random, clusters[0] as ClusterPlan))

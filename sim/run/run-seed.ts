@@ -15,6 +15,7 @@ import { checkStores, hasOpenJournal, isStoring } from '../checkers/stores.js'
 import { finalRecords, watchLogging } from '../checkers/truth.js'
 import type { Coverage } from './coverage.js'
 import { slowestPace, type Plan } from '../plan/plan.js'
+import { RegionRun } from '../regions/region-run.js'
 import { Trace } from './trace.js'
 import { damageSilently, pauseScrubs } from '../scrub/silent-damage.js'
 import { stackOf, Violation } from '../violation.js'
@@ -52,7 +53,8 @@ const MAX_COLLECTIONS = 20
 
 export async function runPlan (plan: Plan, print?: (line: string) => void): Promise<RunResult> {
   const trace = new Trace(300, print)
-  const world = new World(plan, trace)
+  const regions = plan.clusters[0]?.regions && new RegionRun(plan)
+  const world = new World(plan, trace, regions?.guestsOf)
   let violation: Violation | undefined
   let kept: RunResult['kept'] = new Map()
   const rejected = (reason: unknown): void =>
@@ -66,23 +68,8 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
   try {
     await runUntil(world, plan.safetyMs)
     world.heal()
-    await settle(world, plan)
-    if (plan.repair !== undefined) noteRepairWaits(world, plan)
-    pauseScrubs(world, plan, true)
-    await rest(world, plan)
-    await readEverywhere(world, plan)
-    kept = new Map(
-      plan.clusters.flatMap(({ name }) => world.nodesOf(name)).map(
-        machine => [machine.name, keptBy(machine)]
-      )
-    )
-    if (plan.scrubPeriodMs !== undefined) {
-      await damageSilently(world, plan)
-      await settle(world, plan)
-    } else if (plan.losesHints) {
-      await runUntil(world, loseHints(world, plan, world.random.fork('lost hints')))
-      await settle(world, plan)
-    }
+    if (regions === undefined) kept = await judgeHealed(world, plan)
+    else await regions.judgeHealed(world)
   } catch (error) {
     violation = error instanceof Violation
       ? error
@@ -100,13 +87,34 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
     virtualMs: scheduler.nowMs,
     hash: trace.hash,
     coverage: world.coverage,
-    writes: model.ops.length + model.fields.ops.length,
+    writes: model.ops.length + model.fields.ops.length + (regions?.writes ?? 0),
     acked: [...model.ops, ...model.fields.ops].filter(({ outcome }) => outcome === 'acked').length,
     guaranteed: model.ops.filter(op => model.isGuaranteed(op)).length + model.fields.guaranteed,
     kept,
     delivered: world.consumers.reduce((sum, { deliveries }) => sum + deliveries.count, 0),
     last: trace.last
   }
+}
+
+async function judgeHealed (world: World, plan: Plan): Promise<RunResult['kept']> {
+  await settle(world, plan)
+  if (plan.repair !== undefined) noteRepairWaits(world, plan)
+  pauseScrubs(world, plan, true)
+  await rest(world, plan)
+  await readEverywhere(world, plan)
+  const kept = new Map(
+    plan.clusters.flatMap(({ name }) => world.nodesOf(name)).map(
+      machine => [machine.name, keptBy(machine)]
+    )
+  )
+  if (plan.scrubPeriodMs !== undefined) {
+    await damageSilently(world, plan)
+    await settle(world, plan)
+  } else if (plan.losesHints) {
+    await runUntil(world, loseHints(world, plan, world.random.fork('lost hints')))
+    await settle(world, plan)
+  }
+  return kept
 }
 
 function noteRepairWaits (world: World, plan: Plan): void {

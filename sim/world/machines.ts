@@ -90,6 +90,7 @@ export class Machines {
         cluster: cluster.name,
         caches: cluster.caches,
         expectNodes: cluster.nodes.length,
+        ...cluster.regions && { regions: { with: [...cluster.regions] } },
         ...this.#plan.places?.[nodeName],
         timing,
         ...this.#plan.repair && { repair: this.#plan.repair },

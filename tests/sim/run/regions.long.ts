@@ -1,0 +1,21 @@
+/** Seeds whose worlds have regions, and the bug that they are there to find. */
+import test from 'ava'
+import { SeedPool } from '../../../sim/many/seed-pool.js'
+import { FIRST_REGION_SEED } from '../../../sim/plan/region-worlds.js'
+import { holds } from '../holds.js'
+
+const SAFETY_MS = 8000
+const pool = new SeedPool(1)
+test.after.always(() => pool.close())
+
+test('seeds with regions keep every invariant (SPEC R51, R52, R53, R58)', async t => {
+  for (const place of [1, 3, 9]) {
+    const { paths } = await holds(t, pool, FIRST_REGION_SEED + place, SAFETY_MS)
+    t.true(new Map(paths).has('crossed once'))
+  }
+})
+
+test('two forwarders are found (SPEC R51)', async t => {
+  const task = { seed: FIRST_REGION_SEED + 1, safetyMs: 2000, mutant: 'two-forwarders' }
+  t.is((await pool.run(task)).violation?.invariant, 'an entry comes to each other region once')
+})
