@@ -32,6 +32,8 @@ export interface ClusterOptions {
   readonly clients?: readonly ClientOptions[]
   /** Whether servers demand TLS, and give each process the least that it needs. */
   readonly isSecure?: boolean
+  /** Whether it shares its cache with a region behind a leaf node, which the scenario starts. */
+  readonly hasFarRegion?: boolean
   /** Default 1. */
   readonly servers?: number
   /** The one server that a node or client knows. Default: each knows all of them. */

@@ -32,6 +32,7 @@ import type { Truth } from './work/truth.js'
 /** The cluster and the tools that a scenario does its faults with. */
 export interface Arena {
   readonly cluster: Cluster
+  readonly scope: Scope
   readonly chance: SimRandom
   readonly truth: Truth
   readonly crew: Pick<Crew, 'kill' | 'begin'>
@@ -228,6 +229,7 @@ export async function judge (
     })
     const arena: Arena = {
       cluster,
+      scope,
       chance,
       truth,
       crew,

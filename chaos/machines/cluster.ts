@@ -17,7 +17,7 @@ import { Link } from '../network/link.js'
 import { lossOf, type NodeLoss } from './losses.js'
 import { answerOf, startMillpond, startNode, stopped, type Ended,
   type MillpondProcess } from './millpond.js'
-import { CHAOS } from '../network/logins.js'
+import { CHAOS, FAR_REGION } from '../network/logins.js'
 import { USUAL_CLIENTS, usersOf, type ClusterOptions,
   type StartOptions } from '../cluster-options.js'
 import { NatsCluster } from '../network/nats-cluster.js'
@@ -82,7 +82,8 @@ export class Cluster {
     removeInTheEnd(scope, () => rmSync(folder, { recursive: true, force: true }))
     const { nodes, smallDisks = [], cabled, clients = USUAL_CLIENTS, servers = 1 } = options
     const network = cabled === undefined ? undefined : await OwnNetwork.make(scope)
-    const nats = await NatsCluster.start(scope, servers, usersOf(options), network?.host)
+    const users = usersOf(options)
+    const nats = await NatsCluster.start(scope, servers, users, network?.host, options.hasFarRegion)
     const cluster = new Cluster(scope, options, folder, nats)
     if (cabled !== undefined && network !== undefined) cluster.#networks.set(cabled, network)
     for (const name of smallDisks) await cluster.disks.make(scope, name)
@@ -189,8 +190,9 @@ export class Cluster {
   }
 
   get #cacheSettings () {
-    const { replicas = 2, shards, groups } = this.options
-    return { cache: CHAOS_CACHE, replicas, shards, groups }
+    const { replicas = 2, shards, groups, hasFarRegion } = this.options
+    const regions = hasFarRegion === true ? FAR_REGION : undefined
+    return { cache: CHAOS_CACHE, replicas, shards, groups, regions }
   }
 
   /** Starts a node that is not expected to join. @param module is loaded before the command */

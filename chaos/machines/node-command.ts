@@ -10,6 +10,9 @@ export const OTHER_RELEASE = fileOf('./other-release.js').href
 export interface NodeSettings extends Whereabouts {
   readonly name: string
   readonly cache: string
+  /** Default: that of the suite. */
+  readonly cluster?: string
+  readonly regions?: string | undefined
   readonly servers: readonly string[]
   readonly access?: NatsAccess
   readonly replicas: number

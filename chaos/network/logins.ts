@@ -3,6 +3,8 @@ import { permissionsOf, type Role } from '../../replication/messages/permissions
 
 /** The name of the cluster. */
 export const CHAOS = 'chaos'
+/** Of the cluster behind the leaf node, where a scenario has one. */
+export const FAR_REGION = 'far'
 
 export interface Login {
   readonly user: string
@@ -29,7 +31,8 @@ export function authorizationOf (users: Users | undefined, denied: readonly stri
   const roles: Users = new Map([[READER, ['reader']], ...users ? [...SHARED_USERS, ...users] : []])
   const granted = [...roles].map(([user, its]) => {
     const name = SHARED_USERS.has(user) ? '*' : user
-    return { user, permissions: permissionsOf({ cluster: CHAOS, name, roles: its }) }
+    const grantee = { cluster: CHAOS, name, roles: its, regions: [FAR_REGION] }
+    return { user, permissions: permissionsOf(grantee) }
   })
   const all = [{ user: ANYONE, permissions: { publish: { allow: ['>'] } } }, ...granted]
     .map(({ user, permissions }) => ({

@@ -6,6 +6,7 @@ import { messageOf } from '../../engine/base/thrown.js'
 import { Mishap } from '../mishap.js'
 import type { Scope } from '../scope.js'
 import { Certificates, type CertificateKind } from './certificates.js'
+import { hubConfig, NOWHERE } from './leaf-node.js'
 import { Link } from './link.js'
 import { authorizationOf, type NatsAccess, type Users } from './logins.js'
 import { freePort } from './free-port.js'
@@ -14,12 +15,11 @@ import { startNatsServer, type NatsServer } from './nats-server.js'
 /** Clients that a stopping server has not lost after a second are sent away one by one. */
 const LAME_DUCK = 'lame_duck_grace_period: "1s"\nlame_duck_duration: "30s"\n'
 
-/** Servers pass on where others can be reached: nothing listens there. */
-const NOWHERE = '127.0.0.1:1'
-
 export class NatsCluster {
   /** The ports for clients, which stay when a server is started again. */
   readonly ports: readonly number[]
+  /** On which its first server takes a leaf node; 0 where it takes none. */
+  leafPort = 0
   readonly #configs: readonly string[]
   readonly #servers: NatsServer[] = []
   readonly #routes: ReadonlyMap<string, Link>
@@ -47,7 +47,8 @@ export class NatsCluster {
     scope: Scope,
     count: number,
     users?: Users,
-    address?: string
+    address?: string,
+    takesLeaf = false
   ): Promise<NatsCluster> {
     const routePorts = await Promise.all(Array.from({ length: count }, () => freePort()))
     const ports = await Promise.all(Array.from({ length: count }, () => freePort()))
@@ -70,6 +71,7 @@ export class NatsCluster {
     const certificates = count === 1 && !users ? undefined : await Certificates.make(scope, address)
     if (users && !certificates) throw new Mishap('TLS needs certificates: install openssl')
     const cluster = new NatsCluster(ports, configs, routes, certificates, users)
+    if (takesLeaf) cluster.leafPort = await freePort()
     for (let n = 0; n < count; n++) {
       await cluster.restart(n)
       scope.teardown(() => cluster.at(n).kill())
@@ -161,7 +163,8 @@ export class NatsCluster {
   #configOf (n: number): string {
     const certificate = this.#certified.get(n) ?? (this.users && 'good')
     const tls = certificate === undefined ? '' : this.#certificates?.configOf(certificate) ?? ''
-    return authorizationOf(this.users, this.#denied) + tls + (this.#configs[n] ?? '')
+    const leaf = n === 0 && this.leafPort > 0 ? hubConfig(this.leafPort) : ''
+    return authorizationOf(this.users, this.#denied) + tls + leaf + (this.#configs[n] ?? '')
   }
 
   get urls (): string[] {

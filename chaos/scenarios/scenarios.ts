@@ -12,6 +12,7 @@ import { disks } from './disks.js'
 import { members } from './members.js'
 import { narrow } from './narrow.js'
 import { programs } from './programs.js'
+import { regions } from './regions.js'
 import { servers } from './servers.js'
 import { silences } from './silence.js'
 import { silentDamage } from './silent-damage.js'
@@ -21,7 +22,7 @@ import { zones } from './zones.js'
 /** Several faults in an order that matters: the tests run each of them. */
 export const STORIES: readonly Scenario[] = Object.freeze([...changes, ...deaths, ...silences,
   ...clocks, ...disks, ...servers, ...programs, ...members, ...cycles, ...narrow, ...zones,
-  ...silentDamage])
+  ...silentDamage, ...regions])
 
 export const SCENARIOS: readonly Scenario[] = Object.freeze([...STORIES, schedule, joinAfterOutage,
   ...FAULTS.map(fault => alone(fault))])

@@ -1,0 +1,192 @@
+/**
+ * A second region behind a leaf node (SPEC R51, R52, R58). The load writes into the first one, as
+ * in every scenario. Beside it both regions add to one counter and one set, and delete the records
+ * of each other.
+ */
+import { join } from 'node:path'
+import { MillpondError } from '../../engine/errors.js'
+import type { Cache } from '../../node/cache/cache.js'
+import { groupsThatDiffer } from '../../pubsub/requests/status-protocol.js'
+import { CREW } from '../crew/chapter.js'
+import { connectClient } from '../machines/clients.js'
+import { CHAOS_CACHE } from '../machines/cluster.js'
+import { startNode, type MillpondProcess } from '../machines/millpond.js'
+import { nodeArgs } from '../machines/node-command.js'
+import { startLeafNode } from '../network/leaf-node.js'
+import { CHAOS, FAR_REGION } from '../network/logins.js'
+import type { Arena, Scenario } from '../scenario.js'
+import { otherReadings, scanned } from '../work/final-reads.js'
+
+const FAR_NODES = ['far1', 'far2']
+const SHAPE = { shards: 16, groups: 8, replicas: 2 }
+/** Longer than three beats of offers: each side takes the other for silent. */
+const CUT_MS = 4000
+const CAUGHT_UP_MS = 90_000
+const MOST_LOOKS = 5
+/** The load passes over the records of a crew. */
+const KEY = `${CREW}-regions`
+const DURABLY = { ack: 'durable' } as const
+
+async function startFarRegion ({ cluster, scope }: Arena) {
+  const { server, link } = await startLeafNode(scope, cluster.nats.leafPort)
+  const nodes = new Map<string, MillpondProcess>()
+  const start = async (name: string): Promise<void> => {
+    const args = nodeArgs({
+      ...SHAPE,
+      name,
+      cluster: FAR_REGION,
+      regions: CHAOS,
+      cache: CHAOS_CACHE,
+      servers: [server.url],
+      expectNodes: FAR_NODES.length,
+      data: join(cluster.folder, name)
+    })
+    nodes.set(name, await startNode(scope, args, [], [], text => cluster.onLog(name, text)))
+  }
+  await Promise.all(FAR_NODES.map(start))
+  const nats = { servers: [server.url] }
+  const client = await connectClient(scope, { name: 'far-client' }, FAR_REGION, nats, cluster)
+  return { link, nodes, start, client, cache: client.cache(CHAOS_CACHE) }
+}
+type FarRegion = Awaited<ReturnType<typeof startFarRegion>>
+
+/** Writes into both regions, each until it is durable. Every third increment is made in both. */
+class BothWriters {
+  rounds = 0
+  isOver = false
+  readonly deleted: string[] = []
+
+  constructor (readonly arena: Arena, readonly caches: readonly [Cache, Cache]) {}
+
+  async run (): Promise<void> {
+    for (let n = 0; !this.isOver; this.rounds = ++n) {
+      const [here, there] = n % 2 === 0 ? this.caches : this.caches.toReversed() as [Cache, Cache]
+      for (const cache of n % 3 === 0 ? [here, there] : [here]) {
+        await this.#surely(() => cache.increment(KEY, 'sum', 1, { ...DURABLY, id: `${n}` }))
+      }
+      await this.#surely(() => here.addToSet(KEY, 'rounds', n, DURABLY))
+      await this.#surely(() => here.put(`${KEY}-${n}`, { n }, DURABLY))
+      if (n % 4 > 1) {
+        const key = `${KEY}-${n - 1}`
+        await this.#surely(() => here.delete(key, DURABLY))
+        this.deleted.push(key)
+      }
+      await this.arena.sleep(40)
+    }
+  }
+
+  async #surely (write: () => Promise<void>): Promise<void> {
+    const isDone = (): Promise<boolean> =>
+      write().then(() => true, async (error: unknown) => {
+        if (!(error instanceof MillpondError)) throw error
+        await this.arena.sleep(100)
+        return false
+      })
+    await this.arena.until(isDone, 'a write in a region', CAUGHT_UP_MS)
+  }
+}
+
+async function statusesOf ({ cluster }: Arena, far: FarRegion) {
+  const all = await Promise.all([
+    ...[...cluster.nodes.keys()].map(node => cluster.client.statusOf(node)),
+    ...FAR_NODES.map(node => far.client.statusOf(node))
+  ])
+  return all.flatMap(({ caches }) => caches[CHAOS_CACHE] ?? [])
+}
+
+async function untilLinks (arena: Arena, far: FarRegion, state: string): Promise<void> {
+  await arena.until(
+    async () => {
+      await arena.sleep(200)
+      const statuses = await statusesOf(arena, far).catch(() => undefined)
+      return statuses?.every(({ regions }) => regions?.[0]?.state === state) === true
+    },
+    `all links to be ${state}`,
+    CAUGHT_UP_MS
+  )
+}
+
+async function compareBoth (arena: Arena, far: FarRegion) {
+  const { cluster, until, sleep } = arena
+  await until(
+    async () => {
+      await sleep(200)
+      const statuses = await statusesOf(arena, far)
+      return groupsThatDiffer(statuses).length === 0 &&
+        statuses.every(({ held }) => held.every(({ phase }) => phase === 'ready'))
+    },
+    'both regions to have seen the same',
+    CAUGHT_UP_MS
+  )
+  const wrong: string[] = []
+  const [here, there] = [await scanned(cluster.cache, wrong), await scanned(far.cache, wrong)]
+  wrong.push(...otherReadings(FAR_REGION, there, here))
+  if (here.size !== there.size) wrong.push(`${here.size} records are ${there.size} far away`)
+  return { wrong, there }
+}
+
+async function judgeBoth (arena: Arena, far: FarRegion, writers: BothWriters): Promise<void> {
+  const { expect } = arena
+  let compared = await compareBoth(arena, far)
+  // A call that was on its way when the load began to rest may end between the scans.
+  for (let looks = 1; compared.wrong.length > 0 && looks < MOST_LOOKS; looks++) {
+    await arena.sleep(1000)
+    compared = await compareBoth(arena, far)
+  }
+  const { wrong, there } = compared
+  expect(wrong.length === 0, `the regions have the same records: ${wrong.join()}`, 'at the end')
+  const { sum, rounds } = there.get(KEY) ?? {}
+  const { length } = [rounds].flat()
+  const counts = `${writers.rounds} rounds made a sum of ${JSON.stringify(sum)}, ${length} elements`
+  expect(sum === writers.rounds && length === writers.rounds, counts, 'at the end')
+  const kept = [...there.keys()].filter(key => key.startsWith(`${KEY}-`))
+  expect(
+    kept.length === writers.rounds - writers.deleted.length &&
+      !writers.deleted.some(key => there.has(key)),
+    `${kept.length} records are left of ${writers.rounds}, after ${writers.deleted.length} deletes`,
+    'at the end'
+  )
+}
+
+export const regions: readonly Scenario[] = [{
+  name: 'region-cut',
+  shows: 'two regions go on while their link is cut and nodes are killed, and have the same after',
+  nodes: ['a', 'b'],
+  ...SHAPE,
+  hasFarRegion: true,
+  isSecure: true,
+  ack: 'durable',
+  run: async arena => {
+    const { cluster, sleep, chance } = arena
+    const far = await startFarRegion(arena)
+    await untilLinks(arena, far, 'linked')
+    const writers = new BothWriters(arena, [cluster.cache, far.cache])
+    const writing = writers.run()
+    writing.catch(() => {}) // it is awaited below
+    try {
+      await sleep(1500)
+      cluster.onFault('cut the link between the regions', 'cut')
+      far.link.cut()
+      await untilLinks(arena, far, 'silent')
+      const [before, farNode] = [writers.rounds, chance.pick(FAR_NODES)]
+      await far.nodes.get(farNode)?.end('SIGKILL')
+      await sleep(CUT_MS)
+      await arena.until(() => writers.rounds > before + 2, 'writes during the cut', CAUGHT_UP_MS)
+      far.link.mend()
+      cluster.onFault('the regions are linked again', 'mend')
+      // A forwarder dies about when the regions catch up.
+      await sleep(chance.between(500, 2000))
+      const node = chance.pick(cluster.options.nodes)
+      await cluster.kill(node)
+      await Promise.all([far.start(farNode), cluster.startNode(node)])
+      await untilLinks(arena, far, 'linked')
+    } finally {
+      writers.isOver = true
+    }
+    await writing
+    await arena.restFor(sleep(0).then(() => judgeBoth(arena, far, writers)))
+    // The verdict on the first region follows, and is of nodes that nothing else changes.
+    await far.client.close()
+    await Promise.all([...far.nodes.values()].map(node => node.end('SIGKILL')))
+  }
+}]
