@@ -13,6 +13,7 @@ import { targetsTable } from './measure.js'
 import { metricsTable, runMetrics } from './metrics/metrics.js'
 import { pipelineTable, runPipeline } from './pipeline/pipeline.js'
 import { placementTable, runPlacement } from './placement/placement.js'
+import { regionsTable, runRegions } from './regions/regions.js'
 import { repairTable, runRepair } from './repair/repair.js'
 import { runStorage, storageTable } from './storage/storage.js'
 import { runTurns, turnsTable } from './turns/turns.js'
@@ -67,6 +68,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
     const report = runPlacement(quick)
     return Promise.resolve({ report, text: placementTable(report) })
   },
+  regions: async ({ quick, only }) => {
+    const report = await runRegions(quick, only)
+    return { report, text: regionsTable(report) }
+  },
   repair: async ({ quick, only }) => {
     const report = await runRepair(quick, only)
     return { report, text: repairTable(report) }
@@ -98,7 +103,7 @@ await new Command('bench')
   .option(
     '--only <text>',
     'measure only what has this text in its name (`versions`, `storage`, `pipeline`, `growth`, ' +
-      '`repair`)',
+      '`repair`, `regions`)',
     ''
   )
   .option('--plain', 'leave 2 feeds and 50 shapes out (`pipeline`)', false)
