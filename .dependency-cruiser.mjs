@@ -18,7 +18,7 @@ const ROOMS = {
   connectors: ['common', 'files', 'streams', 'mapping', 'databases', 'requests'],
   dashboard: ['page', 'figures', 'records', 'http'],
   chaos: ['network', 'machines', 'crew', 'work', 'groups', 'faults', 'report', 'scenarios'],
-  cli: ['terminal', 'settings', 'status', 'demo', 'commands']
+  cli: ['terminal', 'settings', 'status', 'sizing', 'demo', 'commands']
 }
 /** The entries of the package: each names what it exports from the layers. */
 const ENTRIES = ['index.ts', 'adapters.ts']

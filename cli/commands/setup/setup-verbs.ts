@@ -1,8 +1,11 @@
-/** The commands that set up a project or a shell, and their flags. They need no cluster. */
-import { oneOf } from '../../flags.js'
+/** The commands that set up a project, a shell or a size, and their flags. They need no cluster. */
+import { limits } from '../../../engine/limits.js'
+import { usualSettings } from '../../../node/config.js'
+import { oneOf, positiveNumber, roundCount, wholeNumber } from '../../flags.js'
 import type { Command } from '../../shared-options.js'
 import { runCompletion, SHELLS, type ShellName } from './completion.js'
 import { runInit } from './init.js'
+import { runSize, type SizeFlags } from './size.js'
 
 export function withSetupVerbs (program: Command, end: (status: number) => void): void {
   program.command('init').description('write a starting project; no file is overwritten')
@@ -10,10 +13,49 @@ export function withSetupVerbs (program: Command, end: (status: number) => void)
     .option('--json', 'print the files that were written and kept as one JSON object')
     .action(async (dir: string, flags: { json?: boolean }) => end(await runInit(dir, flags)))
 
+  withSizeFlags(program.command('size').description('how many nodes a cache takes, by a model'))
+    .action(async (flags: SizeFlags) => end(await runSize(flags)))
+
   program.command('completion').description('print a script that completes commands and flags')
     .argument('<shell>', SHELLS.join(', '), oneOf('shell', SHELLS))
     .option('--json', 'print the shell and its script as one JSON object')
     .action(async (shell: ShellName, flags: { json?: boolean }) =>
       end(await runCompletion(program, shell, flags))
     )
+}
+
+/** In GiB or Mbit/s. No machine has more, and a share of far more would not be a number. */
+const MOST_OF_MACHINE = 1_000_000
+
+function withSizeFlags (command: Command): Command {
+  const whole = (flag: string, text: string, least: number, most: number, usual?: number) =>
+    command.option(`${flag} <n>`, text, wholeNumber(flag, least, most), usual)
+  const positive = (flag: string, text: string, usual: number, most = MOST_OF_MACHINE) =>
+    command.option(`${flag} <n>`, text, positiveNumber(flag, 0.001, most), usual)
+  command.requiredOption('--records <n>', 'live records, such as 100M', roundCount('--records', 1))
+  whole('--record-bytes', 'of the key and the values of a record', 1, limits.maxRecordBytes, 200)
+  whole('--indexes', 'fields with an index', 0, limits.maxIndexes, 0)
+  whole('--replicas', 'of each record', 1, limits.maxReplicas, usualSettings.replicas)
+  whole('--regions', 'clusters that share the cache', 1, limits.maxRegions + 1, 1)
+  command.option(
+    '--writes <n>',
+    'each second in all regions, such as 20k',
+    roundCount('--writes', 0),
+    0
+  )
+  command.option('--gets <n>', 'each second in each region', roundCount('--gets', 0), 0)
+  whole(
+    '--consumer-groups',
+    'in each region, that read every write',
+    0,
+    limits.maxConsumerGroups,
+    1
+  )
+  positive('--resident-percent', 'of the records are in memory, the rest on disk', 100, 100)
+  positive('--ram-gib', 'memory for each node', 8)
+  positive('--disk-gib', 'disk for each node', 100)
+  positive('--network-mbit', 'Mbit/s for each node, both ways together', 1000)
+  whole('--shards', 'of a cache that exists (default: suggested)', 1, limits.maxShards)
+  whole('--groups', 'its placement groups (default: suggested)', 1, limits.maxGroups)
+  return command.option('--json', 'print the answer as one JSON object')
 }

@@ -1,0 +1,116 @@
+/** `millpond size`: how many nodes a cache takes, by the model of docs/sizing.md (SPEC I15). */
+import { ConfigError } from '../../../engine/errors.js'
+import { limits } from '../../../engine/limits.js'
+import { EXIT } from '../../failure.js'
+import { writeNdjson, writeText } from '../../output.js'
+import { beyondLimits, beyondMeasured, inFigures } from '../../sizing/caveats.js'
+import { planCluster, SIZED_RESOURCES } from '../../sizing/cluster-plan.js'
+import { table } from '../../table.js'
+
+export interface SizeFlags {
+  readonly records: number
+  readonly recordBytes: number
+  readonly indexes: number
+  readonly replicas: number
+  readonly regions: number
+  readonly writes: number
+  readonly gets: number
+  readonly consumerGroups: number
+  readonly residentPercent: number
+  readonly ramGib: number
+  readonly diskGib: number
+  readonly networkMbit: number
+  readonly shards?: number
+  readonly groups?: number
+  readonly json?: boolean
+}
+
+export type SizeAnswer = ReturnType<typeof sizeAnswer>
+
+const MIB = 2 ** 20
+const GIB = 2 ** 30
+const BYTES_PER_MBIT = 1_000_000 / 8
+
+/** @throws ConfigError on more placement groups than shards */
+export function sizeAnswer (flags: SizeFlags) {
+  const { records, recordBytes, indexes, replicas, regions, consumerGroups, shards, groups } = flags
+  if (groups !== undefined && shards !== undefined && groups > shards) {
+    throw new ConfigError(`--groups ${groups}: give at least as many --shards, or fewer groups`)
+  }
+  const plan = planCluster({
+    ...{ records, recordBytes, indexes, replicas, regions, consumerGroups, shards, groups },
+    writesPerSecond: flags.writes,
+    getsPerSecond: flags.gets,
+    residentShare: flags.residentPercent / 100,
+    memoryBytes: flags.ramGib * GIB,
+    diskBytes: flags.diskGib * GIB,
+    networkBytesPerSecond: flags.networkMbit * BYTES_PER_MBIT
+  }, limits)
+  const { fits, nodes, decidedBy, figures, used, fullest: { heldGroups } } = plan
+  // Half of the memory is a node's default. Where shards are to stay on disk, they would fill it.
+  const budgetBytes = flags.residentPercent < 100 ? figures.heapBytes : flags.ramGib * GIB / 2
+  const memoryMib = Math.ceil(budgetBytes / MIB)
+  return {
+    fits,
+    regions,
+    /** Of each region. */
+    nodes,
+    decidedBy,
+    settings: { shards: plan.shards, groups: plan.groups, replicas, memoryMib },
+    maxOldSpaceMib: Math.ceil(flags.ramGib * GIB / MIB),
+    fullest: {
+      groups: heldGroups,
+      evenGroups: plan.groups * replicas / (nodes - 1),
+      ...figures,
+      used
+    },
+    beyondLimits: beyondLimits(plan, limits),
+    beyondMeasured: beyondMeasured(plan)
+  }
+}
+
+export function sizeText (answer: SizeAnswer): string {
+  const { fits, regions, nodes, decidedBy, fullest } = answer
+  const { shards, groups, replicas, memoryMib } = answer.settings
+  const needs = {
+    memory: `${(fullest.processBytes / GIB).toFixed(1)} GiB`,
+    processor: `${(fullest.cpuUs / 1_000_000).toFixed(2)} cores`,
+    disk: `${(fullest.diskBytes / GIB).toFixed(1)} GiB`,
+    network: `${(fullest.networkBytes / BYTES_PER_MBIT).toFixed(1)} Mbit/s`
+  }
+  const reason = decidedBy === 'replicas'
+    ? 'the replicas, and one to spare'
+    : `${decidedBy} decides`
+  const ofRecords = (held: number): string => `${(held / groups * 100).toFixed(1)} %`
+  const size = regions === 1
+    ? `${nodes} nodes`
+    : `${nodes} nodes in each of ${regions} regions, ${inFigures(nodes * regions)} in all`
+  const list = (title: string, lines: readonly string[]): string[] =>
+    lines.length === 0 ? [] : ['', title, ...lines.map(line => `  ${line}`)]
+  return [
+    fits ? `${size}: ${reason}.` : `No number of nodes is enough. With ${size}, ${reason}.`,
+    ...list(
+      'Start each with:',
+      !fits ? [] : [
+        `--shards ${shards} --groups ${groups} --replicas ${replicas} --memory-mib ${memoryMib}`,
+        `NODE_OPTIONS=--max-old-space-size=${answer.maxOldSpaceMib}`
+      ]
+    ),
+    '',
+    `With one of ${nodes} nodes down, the fullest has ${ofRecords(fullest.groups)} of the ` +
+    `records; an even share is ${ofRecords(fullest.evenGroups)}.`,
+    table(
+      ['resource', 'needs', '% used'],
+      SIZED_RESOURCES.map(name => [name, needs[name], inFigures(fullest.used[name] * 100)])
+    ).trimEnd(),
+    ...list('Beyond a limit of Millpond:', answer.beyondLimits),
+    ...list('Beyond what was measured:', answer.beyondMeasured),
+    ''
+  ].join('\n')
+}
+
+export async function runSize (flags: SizeFlags): Promise<number> {
+  const answer = sizeAnswer(flags)
+  await (flags.json === true ? writeNdjson([answer]) : writeText(sizeText(answer)))
+  return answer.fits ? EXIT.ok : EXIT.no
+}

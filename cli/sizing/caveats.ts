@@ -1,0 +1,54 @@
+/** Where a plan lies beyond a limit of the product, or beyond what was measured (SPEC I15). */
+import type { Limits } from '../../engine/limits.js'
+import type { NodeSituation } from './amounts.js'
+import { USABLE_SHARE, type ClusterPlan } from './cluster-plan.js'
+import { MEASURED_UP_TO } from './unit-costs.js'
+
+/** The storm has failed with so many (docs/reliability.md). */
+const FAILED_SHARDS = 30_000
+
+export const inFigures = (value: number): string => Math.round(value).toLocaleString('en-US')
+
+/** How far a node goes in each direction in which the model could stop being true. */
+export function extentOf (node: NodeSituation) {
+  const share = node.heldGroups / node.groups
+  return {
+    regions: node.regions,
+    'nodes in a region': node.nodes,
+    replicas: node.replicas,
+    'bytes in a record': node.recordBytes,
+    indexes: node.indexes,
+    'consumer groups': node.consumerGroups,
+    'records on a node': node.records * share,
+    'shards on a node': node.shards * share,
+    'writes a second on a node': node.writesPerSecond * share,
+    'writes a second in linked regions': node.regions > 1 ? node.writesPerSecond : 0,
+    'gets a second on a node': node.getsPerSecond * share / node.replicas
+  }
+}
+export type NodeExtent = ReturnType<typeof extentOf>
+
+export function beyondMeasured ({ fullest, nodes }: ClusterPlan): string[] {
+  const extent = extentOf({ ...fullest, nodes })
+  const beyond = (Object.keys(extent) as Array<keyof NodeExtent>)
+    .filter(name => extent[name] > MEASURED_UP_TO[name])
+    .map(name => `${inFigures(extent[name])} ${name}; measured: ${inFigures(MEASURED_UP_TO[name])}`)
+  if (fullest.residentShare < 1) beyond.push('shards on disk: their reads and writes cost more')
+  if (fullest.regions > 1) beyond.push('regions: real nodes took more processor time than modelled')
+  return beyond
+}
+
+export function beyondLimits (plan: ClusterPlan, limits: Limits): string[] {
+  const { fits, shards, fullest } = plan
+  const perShard = fullest.records / shards
+  return [
+    !fits && `of up to ${limits.maxMembers} nodes, the fullest one always uses more than ` +
+      `${USABLE_SHARE * 100} % of a resource`,
+    perShard > limits.warnRecordsPerShard &&
+    `${inFigures(perShard)} records in a shard; one of more than ` +
+      `${inFigures(limits.warnRecordsPerShard)} reports itself as large`,
+    shards >= FAILED_SHARDS &&
+    `${inFigures(shards)} shards; a small cluster with ${inFigures(FAILED_SHARDS)} has failed ` +
+      'the fault test'
+  ].filter(caveat => caveat !== false)
+}
