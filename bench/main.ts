@@ -15,6 +15,7 @@ import { pipelineTable, runPipeline } from './pipeline/pipeline.js'
 import { placementTable, runPlacement } from './placement/placement.js'
 import { regionsTable, runRegions } from './regions/regions.js'
 import { repairTable, runRepair } from './repair/repair.js'
+import { runSizing, sizingTable } from './sizing/sizing.js'
 import { runStorage, storageTable } from './storage/storage.js'
 import { runTurns, turnsTable } from './turns/turns.js'
 import { runVersions, versionsTable } from './versions/versions.js'
@@ -76,6 +77,10 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
     const report = await runRepair(quick, only)
     return { report, text: repairTable(report) }
   },
+  sizing: async ({ quick, only }) => {
+    const report = await runSizing(quick, only)
+    return { report, text: sizingTable(report) }
+  },
   storage: async ({ quick, only }) => {
     const report = await runStorage(quick, only)
     return { report, text: storageTable(report) }
@@ -103,7 +108,7 @@ await new Command('bench')
   .option(
     '--only <text>',
     'measure only what has this text in its name (`versions`, `storage`, `pipeline`, `growth`, ' +
-      '`repair`, `regions`)',
+      '`repair`, `regions`, `sizing`)',
     ''
   )
   .option('--plain', 'leave 2 feeds and 50 shapes out (`pipeline`)', false)

@@ -1,7 +1,7 @@
 /**
  * Drives the processes of the engine benchmark: one at a time, round by round.
  */
-import { fork, type ChildProcess } from 'node:child_process'
+import { fork, type ChildProcess, type StdioOptions } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import type { PauseSamples, Reply, Request } from './engine-process.js'
 import type { AnySideName, SideName } from './engine-sides.js'
@@ -27,15 +27,18 @@ export const PROGRAM = fileURLToPath(import.meta.url.replace('engine-rounds', 'e
 export class BenchProcess<Asked extends { readonly type: string } = Request, Answer = Reply> {
   readonly #child: ChildProcess
 
+  /** @param isQuiet whether its standard output is dropped */
   constructor (
     program: string,
     args: readonly string[] = [],
-    flags: readonly string[] = NODE_FLAGS
+    flags: readonly string[] = NODE_FLAGS,
+    isQuiet = false
   ) {
     // The loader that runs this file runs the child as well. Of two values of a flag the later one
     // counts: the one that was given by hand.
     const execArgv = [...flags, ...process.execArgv, '--expose-gc']
-    this.#child = fork(program, args, { execArgv, serialization: 'advanced' })
+    const stdio: StdioOptions = ['inherit', isQuiet ? 'ignore' : 'inherit', 'inherit', 'ipc']
+    this.#child = fork(program, args, { execArgv, stdio, serialization: 'advanced' })
   }
 
   ask (request: Asked): Promise<Answer> {
@@ -56,8 +59,8 @@ export class BenchProcess<Asked extends { readonly type: string } = Request, Ans
     })
   }
 
-  stop (): void {
-    this.#child.kill()
+  stop (signal?: NodeJS.Signals): void {
+    this.#child.kill(signal)
   }
 }
 

@@ -1,0 +1,159 @@
+/**
+ * Processes of `millpond node` with SQLite and a memory budget, on a real nats-server, which
+ * regions share. They are filled, and then work in steps. The figures are processor time, bytes and
+ * memory: a loaded machine makes a run longer, and spoils these less than a duration.
+ */
+import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { startNatsServer } from '../../chaos/network/nats-server.js'
+import { removeInTheEnd, RunScope, type Scope } from '../../chaos/scope.js'
+import type { NodeFigures } from '../../cli/sizing/unit-costs.js'
+import { connect, type MillpondClient } from '../../index.js'
+import { groupsThatDiffer } from '../../pubsub/requests/status-protocol.js'
+import { waitFor } from '../../testing/wait-for.js'
+import { BenchProcess } from '../engine/engine-rounds.js'
+import { INDEXED_FIELDS, SteppedLoad } from './stepped-load.js'
+import { NO_LOAD, othersOf, regionNames, SIZING_CACHE, type Observation, type RealScene,
+  type SceneLoad } from './scenes.js'
+import type { SizingQuestion } from './sizing-process.js'
+
+export const SIZING_PROGRAM = fileURLToPath(
+  import.meta.url.replace(/real-cluster(\.\w+)$/, 'sizing-process$1')
+)
+/** No scene reaches it. A node with a budget keeps its heap tight, as a sized one does. */
+const BUDGET_MIB = 1500
+const WITHIN_MS = 240_000
+
+interface RealNode {
+  readonly cluster: string
+  readonly name: string
+  readonly folder: string
+  readonly child: BenchProcess<SizingQuestion, NodeFigures>
+}
+
+function startNodes (scope: Scope, scene: RealScene, nats: string): RealNode[] {
+  const root = mkdtempSync(join(tmpdir(), 'millpond-sizing-'))
+  removeInTheEnd(scope, () => rmSync(root, { recursive: true, force: true, maxRetries: 20 }))
+  const { nodes, shards, groups, replicas, indexes } = scene
+  const index = INDEXED_FIELDS.slice(0, indexes).map(field => `${field}=range`).join()
+  const clusters = regionNames(scene).flatMap(cluster => Array<string>(nodes).fill(cluster))
+  return clusters.map((cluster, i) => {
+    const [name, folder, regions] = [`n${i}`, join(root, `n${i}`), othersOf(scene, cluster)]
+    const flags = {
+      ...{ name, nats, shards, groups, replicas, data: folder, ...indexes > 0 && { index } },
+      ...{ cluster, cache: SIZING_CACHE, 'log-level': 'error', ...regions && { regions } },
+      ...{ 'expect-nodes': nodes, 'memory-mib': BUDGET_MIB }
+    }
+    const args = Object.entries(flags).flatMap(([flag, value]) => [`--${flag}`, String(value)])
+    const child: RealNode['child'] = new BenchProcess(SIZING_PROGRAM, ['node', ...args], [], true)
+    scope.teardown(() => child.stop('SIGKILL'))
+    return { cluster, name, folder, child }
+  })
+}
+
+/** @returns the placement groups of each node, once all are the same, and at their owners alone */
+async function untilSame (
+  clients: ReadonlyMap<string, MillpondClient>,
+  nodes: readonly RealNode[],
+  { regions, groups, replicas }: RealScene
+): Promise<number[]> {
+  const statusOf = async ({ cluster, name }: RealNode) =>
+    (await clients.get(cluster)?.statusOf(name).catch(() => undefined))?.caches[SIZING_CACHE] ?? []
+  let counts: number[] = []
+  await waitFor(
+    async () => {
+      await sleep(300)
+      const statuses = (await Promise.all(nodes.map(statusOf))).flat()
+      const all = statuses.flatMap(({ held }) => held)
+      counts = statuses.map(({ held }) => held.length)
+      return statuses.length === nodes.length && all.length === regions * groups * replicas &&
+        all.every(({ phase }) => phase === 'ready') && groupsThatDiffer(statuses).length === 0
+    },
+    'the placement groups to be ready and the same',
+    WITHIN_MS
+  )
+  return counts
+}
+
+function bytesIn (folder: string): number {
+  return readdirSync(folder, { recursive: true, encoding: 'utf8' })
+    .reduce((sum, name) => sum + statSync(join(folder, name)).size, 0)
+}
+
+/** The work of each node in one of so many seconds. */
+async function workOf (
+  nodes: readonly RealNode[],
+  seconds: number,
+  pass: (seconds: number) => Promise<void>
+) {
+  const ask = () => Promise.all(nodes.map(({ child }) => child.ask({ type: 'work' })))
+  const before = await ask()
+  await pass(seconds)
+  return (await ask()).map(({ cpuUs, networkBytes }, i) => ({
+    cpuUs: (cpuUs - (before[i]?.cpuUs ?? NaN)) / seconds,
+    networkBytes: (networkBytes - (before[i]?.networkBytes ?? NaN)) / seconds
+  }))
+}
+
+/**
+ * @param seconds of each load that are measured
+ * @returns for each node the same moments: its work when it is idle and empty; its heap when it is
+ *   half full; its work under each load; its memory and disk in the end
+ */
+export async function observeReal (scene: RealScene, seconds: number): Promise<Observation[][]> {
+  const scope = new RunScope(console.error, new AbortController().signal)
+  try {
+    const server = await startNatsServer()
+    scope.teardown(() => server.stop())
+    const nodes = startNodes(scope, scene, server.url)
+    const nats = { servers: server.url }
+    const clients = new Map<string, MillpondClient>()
+    for (const cluster of regionNames(scene)) {
+      const client = await connect({ cluster, nats, connectTimeoutMs: WITHIN_MS })
+      scope.teardown(() => client.close())
+      clients.set(cluster, client)
+    }
+    const held = await untilSame(clients, nodes, scene)
+    const { loads, ...given } = scene
+    const observed = nodes.map((): Observation[] => [])
+    const note = (figures: Array<Partial<NodeFigures>>, when: Partial<SceneLoad & RealScene>) =>
+      figures.forEach((each, i) => {
+        const situation = {
+          ...given,
+          ...NO_LOAD,
+          residentShare: 1,
+          heldGroups: held[i] ?? 0,
+          ...when
+        }
+        observed[i]?.push({ situation, ...each })
+      })
+    const memory = () => Promise.all(nodes.map(({ child }) => child.ask({ type: 'memory' })))
+    const stepped = new SteppedLoad([...clients.values()].map(it => it.cache(SIZING_CACHE)), scene)
+    const rest = (forSeconds: number): Promise<void> => sleep(forSeconds * 1000)
+    await rest(seconds)
+    note(await workOf(nodes, seconds, rest), { records: 0 })
+    const records = Math.floor(scene.records / 2)
+    await stepped.fill(0, records)
+    await untilSame(clients, nodes, scene)
+    await rest(seconds / 3)
+    note((await memory()).map(({ heapBytes }) => ({ heapBytes })), { records })
+    await stepped.fill(records, scene.records)
+    await untilSame(clients, nodes, scene)
+    for (const [i, load] of loads.entries()) {
+      const work = await stepped.during(load, async pass => {
+        await pass(i === 0 ? seconds * 1.5 : seconds / 2) // for the compiler
+        return await workOf(nodes, seconds, pass)
+      })
+      note(work, load)
+      await untilSame(clients, nodes, scene)
+    }
+    const disks = nodes.map(({ folder }) => bytesIn(folder))
+    note((await memory()).map((each, i) => ({ ...each, diskBytes: disks[i] ?? 0 })), {})
+    return observed
+  } finally {
+    await scope.end()
+  }
+}
