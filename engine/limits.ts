@@ -199,6 +199,8 @@ const usual = Object.freeze({
   maxRegionQuestions: 1024,
   /** A shorter message to another region is not compressed: it would save a few bytes (ADR 86). */
   minCompressedBytes: 256,
+  /** Nor is a longer one. Else a few kilobytes could unfold into objects that fill the heap. */
+  maxCompressedBytes: 1024 * KIB,
   /** The weight of a node, and one over the least: that gets about one of 1,024 groups. */
   maxWeight: 1000,
   /** A write whose version lies further ahead than this is refused where it enters (D2). */

@@ -97,9 +97,11 @@ export type RegionAnswer<Op extends RegionQuestion['op']> = v.InferOutput<typeof
 /** The first byte of a packed value. */
 const [PLAIN, COMPRESSED] = [0, 1]
 
-export function packValue (value: unknown, { minCompressedBytes }: Limits): Uint8Array {
+export function packValue (value: unknown, limits: Limits): Uint8Array {
   const plain = encodeCbor(value)
-  const small = plain.length < minCompressedBytes ? plain : compress(plain)
+  const fits = plain.length >= limits.minCompressedBytes &&
+    plain.length <= limits.maxCompressedBytes
+  const small = fits ? compress(plain) : plain
   const pays = small.length <= plain.length * MOST_SHARE
   return Buffer.concat([Uint8Array.of(pays ? COMPRESSED : PLAIN), pays ? small : plain])
 }
@@ -108,12 +110,12 @@ export function packValue (value: unknown, { minCompressedBytes }: Limits): Uint
 export function unpackValue<S extends v.GenericSchema> (
   schema: S,
   packed: unknown,
-  { maxWholeMessageBytes }: Limits
+  { maxCompressedBytes }: Limits
 ): { readonly value: v.InferOutput<S>, readonly bytes: number, readonly plainBytes: number } {
   return shaped('a message of another region', () => {
     const bytes = v.parse(v.bytes, packed)
     const [form, rest] = [bytes[0], bytes.subarray(1)]
-    const plain = form === COMPRESSED ? decompress(rest, maxWholeMessageBytes) : rest
+    const plain = form === COMPRESSED ? decompress(rest, maxCompressedBytes) : rest
     if ((form !== PLAIN && form !== COMPRESSED) || !plain || !isPlainCbor(plain, MOST_DEPTH)) {
       throw new RangeError('it is not one plain value')
     }

@@ -1,6 +1,6 @@
 /** Regions that do not fit, or are broken: each is named, and stops no other. */
 import test from 'ava'
-import { decodeCbor } from '../../../engine/bytes/cbor.js'
+import { decodeCbor, encodeCbor } from '../../../engine/bytes/cbor.js'
 import * as v from '../../../engine/checks/schema.js'
 import { limits } from '../../../engine/limits.js'
 import { checkNodeConfig } from '../../../node/config.js'
@@ -10,6 +10,7 @@ import { mayAnswerOn } from '../../../replication/messages/subjects.js'
 import { packValue, unpackValue } from '../../../replication/regions/region-protocol.js'
 import { RegionServer } from '../../../replication/regions/region-server.js'
 import { patch } from '../../../sim/patch.js'
+import { compress } from '../../../storage/stores/blocks/compression.js'
 import { CACHE } from '../../support/cluster.js'
 import { THREE, TWO, World } from './world.js'
 
@@ -87,15 +88,19 @@ for (const [how, poison] of Object.entries(POISONS)) {
   })
 }
 
-test('bytes are compressed only where that pays, and within a bound (SPEC R51, R55)', t => {
+test('bytes are compressed only where that pays (SPEC R51)', t => {
   const [short, long] = ['x'.repeat(100), 'x'.repeat(10_000)]
   t.is(decodeCbor(packValue(short, limits).subarray(1)), short)
   const packed = packValue(long, limits)
   t.like(unpackValue(v.string(), packed, limits), { value: long, bytes: packed.length })
   t.true(packed.length < 100)
-  t.throws(() => unpackValue(v.string(), packed, { ...limits, maxWholeMessageBytes: 9000 }), {
-    code: 'ENVELOPE_REFUSED'
-  })
+})
+
+test('a short message cannot unfold into a huge one (SPEC R55)', t => {
+  const huge = 'x'.repeat(2 * 2 ** 20)
+  const bomb = Buffer.concat([Uint8Array.of(1), compress(encodeCbor(huge))])
+  t.throws(() => void unpackValue(v.string(), bomb, limits), { code: 'ENVELOPE_REFUSED' })
+  t.true(unpackValue(v.string(), packValue(huge, limits), limits).value === huge)
 })
 
 test('a node may send to its regions in its own name only (SPEC R57)', t => {
