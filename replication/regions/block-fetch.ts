@@ -44,7 +44,7 @@ export class BlockFetch {
   ): Promise<FetchedBlocks> {
     const [{ limits, ports }, incoming] = [this.#context, this.#incoming]
     for (;;) {
-      const answer = await ask(encodePosition(incoming))
+      const { sent: answer } = await ask(encodePosition(incoming))
       const { incarnation, floorDigest, isRest, blocks, end } = answer
       const known = this.#vectorOf(answer.known)
       const sender = { incarnation, known, below: this.#vectorOf(answer.below), floorDigest }

@@ -68,7 +68,7 @@ export class RegionDiffs {
 
   /** @param wanted one large shard, or others. @throws where the node is at fault, not a shard */
   async run (life: number, wanted: readonly WantedShard[]): Promise<void> {
-    const { shards, claims, sources } = this.#parts
+    const { shards, claims } = this.#parts
     const left = new Set(wanted)
     const isAlone = wanted.every(({ shard }) => this.large.has(shard))
     const release = (one: WantedShard): void => {
@@ -84,8 +84,6 @@ export class RegionDiffs {
           spelled.includes(shard) ? withLastMembers(shards.floor(shard), since) : since
         )])
       }))
-      const refusal = sources.refusalOfTime(answer.nowMs)
-      if (refusal !== undefined) throw new UnavailableError(refusal)
       const [rest, unclear] = [new Set(answer.rest), new Set(answer.unclear)]
       const large = new Set(answer.large.map(([shard]) => shard))
       // These wait for this node alone now, which may have to read them from its store.
@@ -175,8 +173,11 @@ export class RegionDiffs {
     }
   }
 
-  /** Asks for as much as the link carries in a short time (SPEC R30). */
-  async #sized<Q extends RegionQuestion> (
+  /**
+   * Asks for as much as the link carries in a short time (SPEC R30). Each answer with entries has
+   * its time checked: a clock may jump in the middle of a transfer (SPEC R56).
+   */
+  async #sized<Q extends Extract<RegionQuestion, { op: 'diffs' | 'blocks' }>> (
     life: number,
     questionFor: (maxBytes: number) => Q
   ): Promise<RegionAnswer<Q['op']>> {
@@ -187,6 +188,8 @@ export class RegionDiffs {
       const answer = await this.#parts.wire.ask(life, questionFor(sized.maxBytes))
       sized.answered(answer.plainBytes)
       this.#sizes.trip(peer, clock.monotonicMs() - askedMs)
+      const refusal = this.#parts.sources.refusalOfTime(answer.nowMs)
+      if (refusal !== undefined) throw new UnavailableError(refusal)
       return answer
     } catch (error) {
       sized.failed(error instanceof TimeoutError)

@@ -83,7 +83,7 @@ export const RegionAnswers = {
     unread: v.nullable(v.count),
     rest: v.array(v.count)
   }),
-  blocks: ShardBlocks,
+  blocks: v.object({ nowMs: v.count, sent: ShardBlocks }),
   seen: v.object({
     /** Shard, what all replicas have seen, and what the consumer groups have seen as well. */
     vectors: v.array(v.tuple([v.count, v.bytes, v.bytes])),

@@ -153,7 +153,8 @@ export class RegionServer {
       this.#assertShards([shard], 1)
       const found = shards.withRecords(shard)
       if (found === undefined) throw new UnavailableError(`shard ${shard} is empty here`)
-      return { ...blocksOfDiff(found, position, limits, upTo), isProven: true }
+      const sent = { ...blocksOfDiff(found, position, limits, upTo), isProven: true }
+      return { nowMs: Math.round(this.context.membership.time.nowMs()), sent }
     })
   }
 

@@ -1,0 +1,35 @@
+/** Clocks, deletes and third regions, while a shard travels in blocks over a narrow link. */
+import { randomBytes } from 'node:crypto'
+import test from 'ava'
+import { limitsWith } from '../../../engine/limits.js'
+import { TWO, World } from './world.js'
+
+const ONE_SHARD = {
+  shards: 1,
+  groups: 1,
+  limits: limitsWith({ maxRegionAnswerBytes: 4096, minAnswerBytes: 4096, maxBlockBytes: 2048 })
+}
+const RECORDS = 200
+/** The records take 20 s and more. */
+const BYTES_PER_SECOND = 10_000
+
+function writeLarge (world: World, node: string): Promise<void> {
+  const records = Array.from(
+    { length: RECORDS },
+    (_, n) => [`k${n}`, { value: new Uint8Array(randomBytes(1000)) }] as const
+  )
+  return world.time.wait(world.cache(node).putMany(records, { ack: 'durable' }))
+}
+
+test('a clock that jumps during a transfer ends no record elsewhere (SPEC R56)', async t => {
+  const world = await World.of(t, TWO, { ...ONE_SHARD, expect: ['clock-ahead'] }, 1)
+  await world.time.wait(world.cache('us1').put('mine', { n: 1 }, { ttlMs: 600_000 }))
+  await world.untilSame()
+  const link = world.narrowLinks(BYTES_PER_SECOND)
+  await writeLarge(world, 'eu1')
+  await world.time.until(() => link.bytes > 50_000, 'a part of the shard')
+  world.time.setWrong('eu1', 3_600_000)
+  await world.time.advance(40_000)
+  t.false((await world.recordsAt('eu1')).has('mine'))
+  t.deepEqual([...(await world.recordsAt('us1')).keys()], ['mine'])
+})
