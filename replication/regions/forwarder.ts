@@ -6,7 +6,8 @@
  *
  * A shard is asked of one region at a time, or a third region would send the same entries again.
  * A region that does not answer keeps it from the others for one requestTimeoutMs, and not again
- * before it has answered (SPEC R55).
+ * before it has answered (SPEC R55). A transfer may take hours, so after that time it keeps back
+ * only other transfers of its shard.
  */
 import { groupedBy } from '../../engine/base/grouped.js'
 import { UnavailableError } from '../../engine/errors.js'
@@ -45,7 +46,7 @@ export class RegionForwarder {
     this.#parts = parts
     this.#nodeRests = new Rests(context, NODE_REST_BEATS)
     this.#diffs = new RegionDiffs(context, parts, {
-      onAsking: wanted => this.#claim(wanted),
+      onAsking: wanted => this.#claim(wanted, 'blocks'),
       onFailed: error => this.#tell(error)
     })
   }
@@ -144,7 +145,8 @@ export class RegionForwarder {
     for (const followed of [...groups.slice(first), ...groups.slice(0, first)]) {
       for (const [shard, digest] of followed.dirty) {
         if (wanted.length >= most) break
-        const isClaimed = (claims.get(shard)?.untilMs ?? 0) > nowMs
+        const isClaimed = (claims.diffs.get(shard)?.untilMs ?? 0) > nowMs ||
+          (large.has(shard) && (claims.blocks.get(shard)?.untilMs ?? 0) > nowMs)
         if (!fits(shard, followed) || rests.isResting(shard) || isClaimed) continue
         followed.dirty.delete(shard)
         if (backlog.has(shard, digest)) {
@@ -154,15 +156,15 @@ export class RegionForwarder {
       }
     }
     if (wanted.length > 0) this.#turn++
-    for (const one of wanted) this.#claim(one)
+    for (const one of wanted) this.#claim(one, 'diffs')
     return wanted
   }
 
-  #claim (by: WantedShard): void {
+  #claim (by: WantedShard, op: keyof ForwarderParts['claims']): void {
     const { ports, timing } = this.#context
     if (this.#nodeRests.hasFailed(by.followed.life)) return
     const untilMs = ports.clock.monotonicMs() + timing.requestTimeoutMs
-    this.#parts.claims.set(by.shard, { by, untilMs })
+    this.#parts.claims[op].set(by.shard, { by, untilMs })
   }
 
   close (): void {

@@ -30,12 +30,15 @@ export interface WantedShard {
   readonly since: StateVector
 }
 
+/** By shard, who asks for it, and until when that counts. */
+type Claims = Map<number, { readonly by: object, readonly untilMs: number }>
+
 export interface RegionDiffsParts extends BacklogParts {
   readonly wire: RegionWire
   readonly backlog: RegionBacklog
   readonly arrivals: Arrivals
-  /** Of all regions: by shard, who asks for it, and until when that counts. */
-  readonly claims: Map<number, { readonly by: object, readonly untilMs: number }>
+  /** Of all regions. A transfer keeps its shard from other transfers only. */
+  readonly claims: Readonly<Record<'diffs' | 'blocks', Claims>>
 }
 
 interface FetchListener {
@@ -72,7 +75,9 @@ export class RegionDiffs {
     const left = new Set(wanted)
     const isAlone = wanted.every(({ shard }) => this.large.has(shard))
     const release = (one: WantedShard): void => {
-      if (claims.get(one.shard)?.by === one) claims.delete(one.shard)
+      for (const some of [claims.diffs, claims.blocks]) {
+        if (some.get(one.shard)?.by === one) some.delete(one.shard)
+      }
     }
     try {
       const spelled = wanted.map(({ shard }) => shard).filter(shard => this.#unclear.delete(shard))
@@ -88,7 +93,7 @@ export class RegionDiffs {
       const large = new Set(answer.large.map(([shard]) => shard))
       // These wait for this node alone now, which may have to read them from its store.
       for (const by of wanted.filter(({ shard }) => !large.has(shard))) {
-        claims.set(by.shard, { by, untilMs: Infinity })
+        claims.diffs.set(by.shard, { by, untilMs: Infinity })
       }
       let isOfUse = false
       for (const one of wanted) {

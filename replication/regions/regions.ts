@@ -40,7 +40,7 @@ export class Regions implements OtherRegions {
     const offers = this.offers = new Offers(context, { ...parts, election }, offer => {
       for (const { wire } of this.#links) wire.offer(offer)
     })
-    const claims: RegionLinkParts['claims'] = new Map()
+    const claims: RegionLinkParts['claims'] = { diffs: new Map(), blocks: new Map() }
     let turn = 0
     // Each region is first in turn: a busy one would keep its shards from the others.
     const onDone = (): void => {

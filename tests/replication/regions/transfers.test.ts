@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
-import { TWO, World } from './world.js'
+import { CHAIN, THREE, TWO, World } from './world.js'
 
 const ONE_SHARD = {
   shards: 1,
@@ -32,4 +32,26 @@ test('a clock that jumps during a transfer ends no record elsewhere (SPEC R56)',
   await world.time.advance(40_000)
   t.false((await world.recordsAt('eu1')).has('mine'))
   t.deepEqual([...(await world.recordsAt('us1')).keys()], ['mine'])
+})
+
+test('a short diff of a third region passes the transfer of its shard (SPEC R55)', async t => {
+  const world = await World.of(t, CHAIN, ONE_SHARD, 1)
+  const link = world.narrowLinks(BYTES_PER_SECOND)
+  await writeLarge(world, 'ap1')
+  await world.time.until(() => link.bytes > 20_000, 'a part of the shard')
+  await world.fill('us1', 'short', 1)
+  await world.time.until(() => world.sumOf('entries', 'eu') > 0, 'a record')
+  t.is(world.sumOf('entries', 'eu'), 1)
+  await world.untilSame()
+})
+
+test('a long diff that two regions have is fetched from one of them (SPEC R51)', async t => {
+  const world = await World.of(t, THREE, ONE_SHARD, 1)
+  await world.cutOff('eu')
+  await writeLarge(world, 'ap1')
+  await world.time.until(() => world.sumOf('entries', 'us') === RECORDS, 'the records')
+  const link = world.narrowLinks(BYTES_PER_SECOND)
+  world.network.heal()
+  await world.untilSame()
+  t.true(link.bytes < 1.5 * RECORDS * 1000, `${link.bytes} bytes`)
 })
