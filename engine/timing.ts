@@ -622,6 +622,8 @@ export const intervals = Object.freeze({
   firstLivesLookMs: 1000,
   /** Changes are offered to other regions so long after the first. Longer makes larger batches. */
   regionBatchMs: 50,
+  /** Tombstones wait so long for a transfer between regions: six times their usual least age. */
+  maxSparedMs: 3_600_000,
   /** No offer of another region counts for longer than three of these, whatever it says. */
   maxRegionBeatMs: 120_000,
   /** The shortest pause by which takeovers keep to limits.maxTakeoverBytesPerMs. */

@@ -12,6 +12,7 @@
 import { groupedBy } from '../../engine/base/grouped.js'
 import { UnavailableError } from '../../engine/errors.js'
 import type { CacheContext } from '../contexts.js'
+import type { SparedShards } from '../upkeep/spared-shards.js'
 import type { FollowedGroup } from './backlog.js'
 import { RegionDiffs, type RegionDiffsParts, type WantedShard } from './region-diffs.js'
 import { decodeChangedShards } from './region-protocol.js'
@@ -22,6 +23,7 @@ import { Rests } from './rests.js'
 const NODE_REST_BEATS = 4
 
 export interface ForwarderParts extends RegionDiffsParts {
+  readonly spared: Pick<SparedShards, 'askedFor'>
   /** Claims have ended. */
   readonly onDone: () => void
 }
@@ -46,7 +48,10 @@ export class RegionForwarder {
     this.#parts = parts
     this.#nodeRests = new Rests(context, NODE_REST_BEATS)
     this.#diffs = new RegionDiffs(context, parts, {
-      onAsking: wanted => this.#claim(wanted, 'blocks'),
+      onAsking: wanted => {
+        this.#claim(wanted, 'blocks')
+        parts.spared.askedFor(wanted.shard)
+      },
       onFailed: error => this.#tell(error)
     })
   }

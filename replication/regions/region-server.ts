@@ -12,6 +12,7 @@ import { isProven } from '../membership/phase-names.js'
 import { answerDiffs } from '../peers/diffs-answer.js'
 import { blocksOfDiff, decodePosition, needOfBlocks } from '../peers/shard-diffs.js'
 import { shaped } from '../sketch/round-bytes.js'
+import type { SparedShards } from '../upkeep/spared-shards.js'
 import { Stability, type StabilityParts } from '../upkeep/stability.js'
 import { readForeignVector } from './foreign-eras.js'
 import type { Offers } from './offers.js'
@@ -19,6 +20,7 @@ import { encodeChangedShards, type RegionAnswer, type RegionQuestion } from './r
 
 export interface RegionServerParts extends Omit<StabilityParts, 'regions'> {
   readonly offers: Offers
+  readonly spared: Pick<SparedShards, 'askedFor'>
   /** The lives of the other regions, but for the asker's. */
   readonly fartherLives: () => number[]
   /** The asker is about to have all that the shard has now. */
@@ -149,6 +151,7 @@ export class RegionServer {
       'a position',
       () => decodePosition({ ...question, cutsRest: true }, limits)
     )
+    this.#parts.spared.askedFor(shard)
     return await shards.visit(shard, needOfBlocks(shards, shard, position), upTo => {
       this.#assertShards([shard], 1)
       const found = shards.withRecords(shard)

@@ -15,6 +15,7 @@ import type { Timer } from '../../engine/ports.js'
 import { regionBeatMs } from '../../engine/timing.js'
 import type { CacheContext, RegionNames } from '../contexts.js'
 import { isOutOfReach } from '../peers/peer-client.js'
+import { SparedShards } from '../upkeep/spared-shards.js'
 import type { OtherRegions, StabilityParts } from '../upkeep/stability.js'
 import type { ArrivalsParts } from './arrivals.js'
 import { Election } from './election.js'
@@ -24,6 +25,7 @@ import { RegionLink, type RegionLinkParts } from './region-link.js'
 export class Regions implements OtherRegions {
   readonly leads: boolean
   readonly offers: Offers
+  readonly spared: SparedShards
   readonly #context: CacheContext
   readonly #links: readonly RegionLink[]
   #timer: Timer | undefined
@@ -36,6 +38,7 @@ export class Regions implements OtherRegions {
   ) {
     this.#context = context
     this.leads = others.every(other => cluster < other)
+    const spared = this.spared = new SparedShards(context)
     const election = new Election(context, parts)
     const offers = this.offers = new Offers(context, { ...parts, election }, offer => {
       for (const { wire } of this.#links) wire.offer(offer)
@@ -52,7 +55,7 @@ export class Regions implements OtherRegions {
     this.#links = others.map(region => {
       const fartherLives = (): number[] =>
         this.#links.filter(link => link.region !== region).flatMap(({ seen }) => seen.lives)
-      const shared = { cluster, election, offers, claims, onDone, fartherLives }
+      const shared = { cluster, election, offers, spared, claims, onDone, fartherLives }
       return new RegionLink(context, region, { ...parts, ...shared })
     })
     const forget = (group: number): void => {

@@ -13,6 +13,7 @@ import type { CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Coverage } from '../peers/coverage.js'
 import type { Roster } from '../roster/roster.js'
+import type { SparedShards } from './spared-shards.js'
 
 /** The regions that share the cache. Each counts like a replica (regions/seen-there.ts). */
 export interface OtherRegions {
@@ -20,6 +21,7 @@ export interface OtherRegions {
   readonly leads: boolean
   /** Their process lives that may write again. */
   readonly lives: readonly number[]
+  readonly spared: Pick<SparedShards, 'look'>
   /** As much of these vectors as each of them has seen. It never rejects. */
   seenByAll(
     group: number,

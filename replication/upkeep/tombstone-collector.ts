@@ -73,7 +73,7 @@ export class TombstoneCollector {
 
   async #collect (group: number): Promise<void> {
     const { topology, ports, timing, limits, membership } = this.#context
-    const { held, shards } = this.#parts
+    const { held, shards, regions } = this.#parts
     const turns = turnsOf(ports)
     if (held.phase(group) !== 'ready' || !shards.cursors.isRead(group)) return
     const isWanted = (): boolean => !this.#closed && held.phase(group) === 'ready'
@@ -92,7 +92,8 @@ export class TombstoneCollector {
       // To look for tombstones costs a walk over the records of a shard, and so does dropping them.
       for (const shard of some) {
         const look = this.#isWorthIt(shard, before, memory)
-        if (await inTurns(look, this.#context, { isWanted }) === true) page.push(shard)
+        const hasWork = await inTurns(look, this.#context, { isWanted }) === true
+        if (regions?.spared.look(shard) !== true && hasWork) page.push(shard)
       }
       if (this.#closed || page.length === 0) continue
       const seen = await this.#stability.seenByReplicas(group, page).catch((error: unknown) => {

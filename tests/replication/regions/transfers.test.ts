@@ -55,3 +55,19 @@ test('a long diff that two regions have is fetched from one of them (SPEC R51)',
   await world.untilSame()
   t.true(link.bytes < 1.5 * RECORDS * 1000, `${link.bytes} bytes`)
 })
+
+for (const [side, node] of [['sender', 'eu1'], ['receiver', 'us1']] as const) {
+  test(`a shard arrives although its ${side} deletes all the while (SPEC R53)`, async t => {
+    const timing = { collectIntervalMs: 2000, tombstoneMinAgeMs: 1000, tombstoneMaxAgeMs: 2000 }
+    const world = await World.of(t, TWO, { ...ONE_SHARD, timing }, 1)
+    world.narrowLinks(BYTES_PER_SECOND)
+    await writeLarge(world, 'eu1')
+    for (let n = 0; n < 30 && world.sumOf('entries', 'us') === 0; n++) {
+      await world.time.wait(world.cache(node).delete(`gone${n}`))
+      await world.time.advance(2000)
+    }
+    t.true(world.sumOf('entries', 'us') > 0, 'it came while deletes went on')
+    await world.untilSame()
+    t.is((await world.recordsAt('us1')).size, RECORDS)
+  })
+}

@@ -1,0 +1,26 @@
+/** How long tombstones wait for a transfer to another region. */
+import test from 'ava'
+import { intervals } from '../../../engine/timing.js'
+import type { CacheContext } from '../../../replication/contexts.js'
+import { SparedShards } from '../../../replication/upkeep/spared-shards.js'
+import { VirtualTime } from '../../support/virtual-time.js'
+
+const ROUND_MS = 60_000
+
+test('a shard is spared while its blocks are asked for, within a bound (SPEC R53)', async t => {
+  const time = new VirtualTime(1)
+  const timing = { requestTimeoutMs: 3000 } as CacheContext['timing']
+  const spared = new SparedShards({ ports: time.ports('eu1'), timing })
+  const rounds = intervals.maxSparedMs / ROUND_MS
+  const [endless, ended]: [boolean[], boolean[]] = [[], []]
+  spared.askedFor(1)
+  for (let round = 0; round <= rounds + 1; round++) {
+    spared.askedFor(0)
+    endless.push(spared.look(0))
+    ended.push(spared.look(1))
+    await time.advance(ROUND_MS)
+  }
+  t.deepEqual(endless, endless.map((_, round) => round !== rounds))
+  t.deepEqual(ended, ended.map((_, round) => round < 2))
+  t.false(spared.look(2))
+})
