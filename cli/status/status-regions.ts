@@ -19,5 +19,13 @@ export function describeRegions (
   const heads = ['node', 'region', 'link', 'groups followed', 'shards waiting', 'failing',
     'entries', 'bytes', 'resets']
   const details = new Set(links.flatMap(({ of }) => of.detail ?? []))
-  return `\n${table(heads, rows)}${[...details].map(detail => `${detail}\n`).join('')}`
+  // Such a node has no row, and no other node counts the placement groups that it would forward.
+  const lacking = [...new Set(links.map(({ of }) => of.region))].flatMap(region =>
+    nodes.filter(({ status }) => status.regions?.some(of => of.region === region) !== true)
+      .map(({ node }) =>
+        `${node} has no link to region ${region}, so not all placement groups cross: give all ` +
+        'nodes the same --regions and --region-caches'
+      )
+  )
+  return `\n${table(heads, rows)}${[...details, ...lacking].map(line => `${line}\n`).join('')}`
 }

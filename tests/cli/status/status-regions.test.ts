@@ -21,3 +21,16 @@ test('status tells how each link is, and why a region is refused (SPEC R56)', as
   await world.untilLinks('eu', 'refused')
   t.regex(await text(), /eu1 +us +refused .*\ncache prices has 8 shards/)
 })
+
+test('status names a node that has yet to get the setting of the others (SPEC R50)', async t => {
+  const world = await World.of(t, TWO)
+  const client = await world.connect('client', { cluster: 'eu' })
+  const text = async (): Promise<string> => {
+    const nodes = await world.time.wait(Promise.all(['eu1', 'eu2'].map(it => client.statusOf(it))))
+    return describeStatus({ cluster: 'eu', nodes, unanswered: [] })
+  }
+  t.notRegex(await text(), /no link/)
+  await world.close('eu2')
+  await world.startNode('eu2', { cluster: 'eu' })
+  t.regex(await text(), /\neu2 has no link to region us, so not all placement groups cross/)
+})
