@@ -22,8 +22,9 @@ import type { Outbox } from '../deltas/outbox.js'
 import { demandOf, type WriteConcern } from '../deltas/write-concern.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Remembered } from '../peers/remembered.js'
-import { isProven, type Phase } from '../membership/phase-names.js'
+import { isProven } from '../membership/phase-names.js'
 import type { RecordTraces } from '../tracing/record-traces.js'
+import { isTakenIn } from '../groups/taken-in.js'
 import { Deadlines } from '../../engine/calls/deadlines.js'
 
 export interface LocalWritesParts {
@@ -333,18 +334,4 @@ export class LocalWrites {
   close (): void {
     this.#closed = true
   }
-}
-
-/**
- * Whether a holder takes the write in this phase. The meaning of an operation depends on the
- * entries that its replica has seen: on a replica that is still fetching, an increment might belong
- * to an epoch that has ended, and a removal would find nothing to remove. Such a replica also lacks
- * the floor, which alone knows of the deletes that end an old event.
- * @param oldest the version below which an event is old
- */
-export function isTakenIn (phase: Phase | undefined, write: Write, oldest: number): boolean {
-  const { operations, version, stamp, takesForgotten, row } = write
-  const isOld = version < oldest && version !== stamp && row.shape.set > 0 &&
-    takesForgotten !== true
-  return phase !== undefined && (isProven(phase) || (operations === undefined && !isOld))
 }

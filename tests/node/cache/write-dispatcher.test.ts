@@ -11,7 +11,7 @@ import type { WriteCall } from '../../../node/cache/write-call.js'
 import { WriteDispatcher,
   type WriteDispatcherOptions } from '../../../node/cache/write-dispatcher.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
-import { isTakenIn } from '../../../replication/writes/local-writes.js'
+import { isTakenIn } from '../../../replication/groups/taken-in.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
 const SHAPE = { shards: 4, groups: 2, replicas: 2 }
