@@ -143,6 +143,13 @@ const usual = Object.freeze({
   /** Shards per cache. Each costs a Y.Doc (about 2.5 KB when empty). */
   maxShards: 65_536,
   /**
+   * Merges in the life of a cache. Each doubles the ids that a vector can have of one process,
+   * and the ways on which the delta of a node that has missed them is parted (ADR 84).
+   */
+  maxMerges: 8,
+  /** A split or merge of a shard may take so much memory also where the budget is smaller. */
+  minSplitRoomBytes: 64 * 1024 * 1024,
+  /**
    * Placement groups per cache: each costs about 46 bytes in a plain heartbeat, which must fit one
    * message.
    */

@@ -103,6 +103,11 @@ export class Shard {
     return this.#state.pending.size
   }
 
+  /** The state vector, without a flush. */
+  get loggedVector (): StateVector {
+    return this.#state.log.stateVector
+  }
+
   /** The size of the state vector, without a flush. */
   get loggedIncarnations (): number {
     return this.#state.log.stateVector.size

@@ -547,6 +547,8 @@ export const intervals = Object.freeze({
    * while it runs and when it leaves.
    */
   drainLookMs: 50,
+  /** Between two steps of a split, each of about a millisecond: writers keep most of the time. */
+  splitRestMs: 4,
   /** Changes of the roster gather at least so long before they are written down (rosterSaveMs). */
   minRosterSaveMs: 100,
   /** They gather at most so long: a node that crashes meanwhile starts with the roster before. */

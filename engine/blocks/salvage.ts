@@ -32,6 +32,12 @@ interface LifeRemains {
   end: number
 }
 
+/** Makes the blob of a parent one of the shard (SPEC R62). */
+export interface Inheriting {
+  readonly delta: (delta: Uint8Array, limits: Limits) => Uint8Array
+  readonly vector: (vector: StateVector) => StateVector
+}
+
 /** It is given the blobs in any order: a store that is damaged cannot tell their ages. */
 export class ShardRemains {
   readonly #known: StateVector
@@ -46,11 +52,11 @@ export class ShardRemains {
   }
 
   /** Key pages are passed over: the snapshot that names them may be lost. @throws as delta */
-  block (bytes: Uint8Array): void {
+  block (bytes: Uint8Array, way?: Inheriting): void {
     try {
       const { retired, update } = decodeBlock(bytes)
-      this.delta(update)
-      this.#retired = join(this.#retired, new Map(retired))
+      this.delta(update, way)
+      this.#retired = join(this.#retired, way?.vector(new Map(retired)) ?? new Map(retired))
     } catch (error) {
       const isNoUpdate = error instanceof RangeError || error instanceof UpdateRefusedError
       if (!isNoUpdate || !mayBeKeyPage(bytes)) throw error
@@ -58,9 +64,9 @@ export class ShardRemains {
   }
 
   /** @throws UpdateRefusedError, NewerReleaseError */
-  delta (delta: Uint8Array): void {
+  delta (delta: Uint8Array, way?: Inheriting): void {
     if (!isDelta(delta)) return
-    const { premise, update } = partsOfDelta(delta, this.#limits)
+    const { premise, update } = partsOfDelta(way?.delta(delta, this.#limits) ?? delta, this.#limits)
     if (update === null) this.#retired = join(this.#retired, premise)
     for (const whole of update === null ? [] : decodeUpdate(update, this.#limits)) {
       const run = runFrom(whole, this.#known.get(whole.incarnation) ?? 0)

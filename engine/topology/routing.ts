@@ -21,6 +21,18 @@ export function shardOf (key: string, shards: number): number {
   return hash32(routingPart(key)) % shards
 }
 
+/**
+ * The place of a key among all shards after so many splits. Each split takes the next bit of the
+ * part of the hash that shardOf leaves over.
+ */
+export function pathOf (key: string, first: number, splits: number): number {
+  const hash = hash32(routingPart(key))
+  const bits = Math.floor(hash / first)
+  let place = hash % first
+  for (let split = 0; split < splits; split++) place = place * 2 + (bits >>> split & 1)
+  return place
+}
+
 /** The placement group of a shard, in [0, groups): the unit of placement, subject and batch. */
 export function groupOf (shard: number, groups: number): number {
   return shard % groups

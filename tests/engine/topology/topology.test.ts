@@ -40,3 +40,27 @@ test('numbers that name no shard or placement group are in none', t => {
     t.deepEqual(topology.shardsOf(group), [])
   }
 })
+
+test('a split keeps a key among the heirs of its shard, in its group and slice (SPEC R60)', t => {
+  for (const [first, groups] of [[1, 1], [10, 4], [30_000, 64]] as const) {
+    const all = [0, 1, 2].map(splits =>
+      new Topology({ shards: first << splits, groups, history: 's'.repeat(splits) })
+    )
+    const [before, , last] = all as [Topology, Topology, Topology]
+    for (let i = 0; i < 500; i++) {
+      const [grandparent, parent, shard] = all.map(it => it.shardOf(`k${i}`)) as [0, 0, 0]
+      const group = before.groupOf(grandparent)
+      t.deepEqual(last.ancestorsOf(shard), [parent, grandparent])
+      t.true(last.heirsOf(grandparent).includes(shard) && !last.includes(parent))
+      t.deepEqual([last.groupOf(shard), last.sliceOf(shard)], [group, before.sliceOf(grandparent)])
+      t.is(last.shardsOf(group)[last.placeInGroup(shard)], shard)
+    }
+    t.is([...last.allGroups()].flatMap(group => last.shardsOf(group)).length, first * 4)
+  }
+})
+
+test('the shards of keys after splits never change (SPEC R60)', t => {
+  const topology = new Topology({ shards: 120_000, groups: 64, history: 'ss' })
+  t.deepEqual(['a', 'offer-1', '{tag}x', '{tag}y'].map(key => topology.shardOf(key)), [190440,
+    140054, 205122, 205122])
+})

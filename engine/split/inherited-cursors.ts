@@ -1,0 +1,90 @@
+/**
+ * The cursors of parents, as those of their heirs (SPEC R64). Each child of a split has the cursor
+ * of its parent. A merged shard has those of both siblings side by side. Where one of them is
+ * lacking, the keys of that sibling count as unread.
+ *
+ *   invariants   an inherited cursor promises nothing that its parents had not promised
+ */
+import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
+import { EMPTY_VECTOR, join, type StateVector } from '../base/state-vector.js'
+import { type Cursor, decodeCursor, encodeCursor, forgottenAt, inGeneration, isStart,
+  startOf } from '../cursor.js'
+import type { Limits } from '../limits.js'
+import type { Topology } from '../topology/topology.js'
+import { shiftedVector } from './shifting.js'
+
+type Side = readonly [cursor: Cursor, shift: number]
+type Encoded = readonly [shard: number, cursor: Uint8Array]
+
+/**
+ * @param cursors of one reader, at most one for each shard or parent
+ * @param pick chooses where a shard has one of its own. Default: that one, which has come further
+ * @returns cursors of shards only
+ */
+export function passedOn (
+  cursors: readonly Cursor[],
+  { generations }: Topology,
+  pick = (own: Cursor, _inherited: Cursor): Cursor => own
+): Cursor[] {
+  const byShard = new Map(cursors.map(cursor => [cursor.shard, cursor]))
+  for (let age = 0; age < generations.history.length; age++) {
+    const sides = new Map<number, Side[]>()
+    for (const [parent, cursor] of [...byShard].filter(([it]) => generations.ageOf(it) === age)) {
+      byShard.delete(parent)
+      for (const [child, shift] of generations.childrenOf(parent)) {
+        sides.set(child, [...sides.get(child) ?? [], [cursor, shift]])
+      }
+    }
+    for (const [shard, its] of sides) {
+      const inherited = generations.parentsOf(shard).length === 1
+        ? { ...(its[0] as Side)[0], shard }
+        : mergedCursor(shard, its)
+      const own = byShard.get(shard)
+      byShard.set(shard, own === undefined ? inherited : pick(own, inherited))
+    }
+  }
+  return [...byShard.values()]
+}
+
+/** The same for encoded ones. Those of shards stay as they are. @throws CursorError */
+export function inheritedCursors (
+  cursors: readonly Encoded[],
+  topology: Topology,
+  limits: Limits
+): Array<[shard: number, cursor: Uint8Array]> {
+  const parents = cursors.filter(([shard]) => topology.isParent(shard))
+    .map(([shard, bytes]) => decodeCursor(bytes, shard, limits))
+  return [
+    ...new Map([
+      ...passedOn(parents, topology).map((it): Encoded => [it.shard, encodeCursor(it)]),
+      ...cursors.filter(([shard]) => !topology.isParent(shard))
+    ])
+  ]
+}
+
+function mergedCursor (shard: number, sides: readonly Side[]): Cursor {
+  const cursors = sides.map(([cursor]) => cursor)
+  const [later = 0, earlier = 0] = cursors.map(it => it.generation).sort((a, b) => b - a)
+  // A new start of either side has to give a later one. Of a date only the starts since then count.
+  const generation = later + earlier % VERSION_UNITS_PER_MS
+  if (cursors.every(it => it.isForgotten === true)) return forgottenAt(shard, generation)
+  const [usedAt = 0, switchedAt = 0] = (['usedAt', 'switchedAt'] as const)
+    .map(name => Math.max(...cursors.map(it => it[name] ?? 0)))
+  const dates = { ...usedAt > 0 && { usedAt }, ...switchedAt > generation && { switchedAt } }
+  // Its program has yet to be told of a reset, and only a start tells that.
+  const isAnew = cursors.some(it => it.generation > 0 && isStart(it))
+  if (isAnew) return { ...startOf(shard, generation), ...dates }
+  const both = (of: (cursor: Cursor) => StateVector | undefined): StateVector =>
+    sides.map(([it, shift]) => shiftedVector(of(it) ?? EMPTY_VECTOR, shift)).reduce(join)
+  const skipped = both(it => it.origin?.skipped)
+  return inGeneration({
+    shard,
+    generation,
+    seen: both(it => it.seen),
+    witness: both(it => it.witness),
+    floor: both(it => it.floor),
+    retired: both(it => it.retired),
+    ...skipped.size > 0 && { origin: { began: both(it => it.origin?.began ?? it.floor), skipped } },
+    ...dates
+  }, generation)
+}
