@@ -11,6 +11,7 @@ import type { Steps } from '../engine/steps.js'
 import type { Folds } from './folds.js'
 import type { ShardTable } from './residency/shard-table.js'
 import type { Persister } from './write-behind/persister.js'
+import type { StateVector } from '../engine/base/state-vector.js'
 
 /** A fold writes at most so many bytes for each that it frees. */
 const WRITTEN_PER_FREED = 3
@@ -31,6 +32,7 @@ export function* collection (
   shard: number,
   options: CollectOptions
 ): Steps<number> {
+  if (table.isInSplit(shard)) return 0 // the cursors of a parent are those of its children by now
   if (folds.isUnderWay(shard)) return 0 // the next round comes back to it
   const found = table.withRecords(shard)
   if (found === undefined) return 0
@@ -48,4 +50,21 @@ export function* collection (
   } finally {
     resume()
   }
+}
+
+/**
+ * Takes incarnations out of a shard's state vector that own nothing live, and of which every
+ * replica has seen everything. @returns whether there were any
+ */
+export function retirement (
+  table: ShardTable,
+  folds: Folds,
+  shard: number,
+  stable: StateVector,
+  inUse: ReadonlySet<number>
+): boolean {
+  if (folds.isUnderWay(shard) || table.isSpilled(shard) || table.isInSplit(shard)) return false
+  const retired = table.withRecords(shard)?.retire(stable, inUse) ?? []
+  if (retired.length > 0) folds.soon(shard)
+  return retired.length > 0
 }

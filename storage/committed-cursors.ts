@@ -17,13 +17,18 @@ import type { Limits } from '../engine/limits.js'
 import { GroupUses, type GroupUse } from './group-uses.js'
 import { ShardCursors } from './shard-cursors.js'
 import type { ShardSetEvent } from './shard-set-context.js'
+import type { Topology } from '../engine/topology/topology.js'
+import { groupedBy } from '../engine/base/grouped.js'
+import { passedOn } from '../engine/split/inherited-cursors.js'
 
 export type NamedCursor = [shard: number, consumerGroup: string, cursor: Uint8Array]
 
 export interface CommittedCursorsOptions {
   readonly limits: Limits
-  /** The placement group of a shard. Default: 0. */
-  readonly groupOf?: (shard: number) => number
+  /** Default: all shards are in placement group 0, and none was split. */
+  readonly topology?: Topology
+  /** The heirs of a parent have its cursors: the store needs them no longer under its number. */
+  readonly onBequeathed?: (parent: number) => void
   /** The floor of a shard. Default: none. */
   readonly floorOf?: (shard: number) => FloorMarks
   /** A committed cursor moved; `cursor` is its encoding now, or null where nothing is kept. */
@@ -68,13 +73,53 @@ export class CommittedCursors {
   }
 
   /**
+   * Gives the cursors of a parent to each of its heirs (SPEC R64). That happens when one of them is
+   * first asked for, or with the sweep.
+   * @returns how many the parent had
+   */
+  bequeath (parent: number): number {
+    const { topology } = this.#options
+    if (topology === undefined || !this.#byShard.has(parent)) return 0
+    // The cursors of merged siblings become one.
+    const kin = topology.generations.isMergedSince(parent)
+      ? [...new Set(topology.heirsOf(parent).flatMap(heir => topology.ancestorsOf(heir)))]
+      : [parent]
+    const parents = kin.filter(it => this.#byShard.has(it))
+    const count = this.#passOn(parents, topology)
+    for (const each of parents) this.#options.onBequeathed?.(each)
+    return count
+  }
+
+  #passOn (parents: readonly number[], topology: Topology): number {
+    const all = parents.flatMap(parent => [...this.#byShard.get(parent)?.entries() ?? []])
+    for (const parent of parents) this.drop(parent)
+    for (const [consumerGroup, its] of groupedBy(all, ([name]) => name)) {
+      for (const cursor of passedOn(its.map(([, it]) => it.cursor), topology, joinCursors)) {
+        const moved = this.#join(consumerGroup, cursor, false)
+        if (moved !== null) this.#moved(cursor.shard, consumerGroup, moved)
+      }
+    }
+    return all.length
+  }
+
+  /** The cursors of a shard, with those that it inherits. */
+  #of (shard: number): ShardCursors | undefined {
+    const { topology } = this.#options
+    if (topology !== undefined && topology.history !== '' && topology.includes(shard)) {
+      for (const parent of topology.ancestorsOf(shard)) this.bequeath(parent)
+    }
+    return this.#byShard.get(shard)
+  }
+
+  /**
    * Joins a cursor with the committed one.
    * @returns the encoding of the joined cursor when it moved, null when it stayed where it was
    * @throws LimitError when the shard remembers as many consumer groups as it may
    */
   commit (consumerGroup: string, cursor: Cursor): Uint8Array | null {
     // A new start takes the place of all that stands, and the group is no less in use for that.
-    const usedAt = cursor.usedAt ?? this.standing(cursor.shard, consumerGroup)?.usedAt
+    const standing = this.standing(cursor.shard, consumerGroup)
+    const usedAt = cursor.usedAt ?? standing?.usedAt
     const dated = usedAt === undefined || !isLive(cursor) ? cursor : { ...cursor, usedAt }
     const moved = this.#join(consumerGroup, dated, true)
     if (moved !== null) this.#moved(cursor.shard, consumerGroup, moved)
@@ -133,7 +178,7 @@ export class CommittedCursors {
   }
 
   #groupOf ({ shard }: Cursor): number {
-    return this.#options.groupOf?.(shard) ?? 0
+    return this.#options.topology?.groupOf(shard) ?? 0
   }
 
   #count (cursor: Cursor, consumerGroup: string, more: number): void {
@@ -164,8 +209,12 @@ export class CommittedCursors {
 
   /** Joins a cursor from a peer. One that cannot be used is reported and left out. */
   merge (shard: number, consumerGroup: string, bytes: Uint8Array): void {
+    const { topology } = this.#options
+    const isLate = topology?.isParent(shard) === true
+    if (isLate) { for (const heir of topology.heirsOf(shard)) this.#of(heir) }
     const moved = this.#joinBytes(shard, consumerGroup, bytes)
-    if (moved !== null) this.#moved(shard, consumerGroup, moved)
+    if (isLate) this.#passOn([shard], topology) // no store has it under that number
+    else if (moved !== null) this.#moved(shard, consumerGroup, moved)
   }
 
   /**
@@ -190,24 +239,24 @@ export class CommittedCursors {
 
   /** Whether a cursor stands here as it is: most of those that replicas exchange do. */
   #has (shard: number, consumerGroup: string, bytes: Uint8Array): boolean {
-    const committed = this.get(shard, consumerGroup)
+    const committed = this.#byShard.get(shard)?.get(consumerGroup)?.bytes
     return committed !== undefined && Buffer.compare(committed, bytes) === 0
   }
 
   /** The cursor as it stands, decoded. */
   standing (shard: number, consumerGroup: string): Cursor | undefined {
-    return this.#byShard.get(shard)?.get(consumerGroup)?.cursor
+    return this.#of(shard)?.get(consumerGroup)?.cursor
   }
 
   get (shard: number, consumerGroup: string): Uint8Array | undefined {
-    return this.#byShard.get(shard)?.get(consumerGroup)?.bytes
+    return this.#of(shard)?.get(consumerGroup)?.bytes
   }
 
   /** Whether everything in this cursor is committed. @throws CursorError when it is damaged */
   covers (shard: number, consumerGroup: string, bytes: Uint8Array): boolean {
     if (this.#has(shard, consumerGroup, bytes)) return true
     const cursor = decodeCursor(bytes, shard, this.#options.limits)
-    const committed = this.#byShard.get(shard)?.get(consumerGroup)
+    const committed = this.#of(shard)?.get(consumerGroup)
     return committed === undefined
       ? this.#isLongForgotten(cursor)
       : Buffer.compare(encodeCursor(this.#joined(committed.cursor, cursor)), committed.bytes) === 0
@@ -225,7 +274,7 @@ export class CommittedCursors {
   *each (shards: readonly number[], from = 0): Generator<NamedCursor, void, undefined> {
     let left = from
     for (const shard of shards) {
-      const ofShard = this.#byShard.get(shard)
+      const ofShard = this.#of(shard)
       if (ofShard === undefined) continue
       const size = ofShard.live + ofShard.forgotten
       if (size <= left) {

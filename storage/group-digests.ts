@@ -100,6 +100,7 @@ export class GroupDigests {
   /** A shard has seen more. */
   changed (shard: number): void {
     const { topology, limits } = this.#options
+    if (topology.isParent(shard)) return topology.heirsOf(shard).forEach(it => this.changed(it))
     this.#roots.delete(topology.groupOf(shard))
     this.#mark(shard, 'entries')
     if (this.#outdated.has(shard)) return
@@ -108,8 +109,15 @@ export class GroupDigests {
   }
 
   cursorMoved (shard: number): void {
+    if (this.#options.topology.isParent(shard)) return // its heirs are told when they inherit
     this.#cursorRoots.delete(this.#options.topology.groupOf(shard))
     this.#mark(shard, 'cursors')
+  }
+
+  /** The shards are other ones. */
+  forgetAll (): void {
+    this.#outdated.clear()
+    for (const group of this.#options.topology.allGroups()) this.forget(group)
   }
 
   forget (group: number): void {

@@ -40,6 +40,7 @@ export class Journals {
 
   /** Takes a delta of that form from the store. */
   restore (shard: number, delta: Uint8Array): void {
+    if (this.#table.topology.isParent(shard)) return // no peer answers for a parent any more
     this.#open(shard)
     const pages = this.#restored.get(shard) ?? []
     pages.push(delta.subarray(1))

@@ -57,7 +57,7 @@ export function* loadShards (
     const { shard, damaged } = stored
     setAside += damaged
     if (damaged > 0) onEvent({ type: 'shard-damaged', shard, blobs: damaged })
-    if (!topology.includes(shard)) {
+    if (!topology.knows(shard)) {
       // Its number may be what is damaged.
       if (damaged > 0 && isEmpty(stored)) continue
       throw unreadableShard(shard, 'it is not one of the shards of this cache', setAside)

@@ -18,7 +18,6 @@ import { NO_FLOOR, type Floor } from '../engine/garbage/floor.js'
 import type { CollectOptions } from '../engine/garbage/garbage.js'
 import type { Shard, MergeResult, UpdateOrRuns } from '../engine/shard.js'
 import type { GroupSketch } from '../engine/sketch/group-sketch.js'
-import type { Topology } from '../engine/topology/topology.js'
 import { DecodedRecords } from '../engine/record/decoded-records.js'
 import { RecentOperations } from '../engine/write/recent-operations.js'
 import type { Write } from '../engine/write/write.js'
@@ -36,11 +35,13 @@ import type { Store } from './store.js'
 import { FlushQueue } from './flush-queue.js'
 import { Folds } from './folds.js'
 import { finish, type Steps } from '../engine/steps.js'
-import { collection } from './collections.js'
+import { collection, retirement } from './collections.js'
 import { LongMerges } from './residency/long-merges.js'
+import { Births } from './splitting/births.js'
+import { dropShards } from './residency/dropping.js'
 
 export class ShardSet extends ShardTable {
-  readonly topology: Topology
+  readonly births: Births
   readonly cursors: CommittedCursors
   readonly indexes: ShardIndexes
   readonly journals: Journals
@@ -48,7 +49,7 @@ export class ShardSet extends ShardTable {
   readonly context: ShardSetContext
   readonly folds: Folds
   protected readonly listener: ShardSetListener
-  protected readonly digests: GroupDigests
+  readonly digests: GroupDigests
   protected readonly queue: FlushQueue
   protected readonly decoded: DecodedRecords
   protected readonly shared: SharedShardOptions
@@ -57,11 +58,10 @@ export class ShardSet extends ShardTable {
   readonly #toldEarly = new Set<number>()
 
   constructor (context: ShardSetContext, listener: ShardSetListener) {
-    super(context.incarnation, context.limits)
+    super(context.incarnation, context.limits, context.topology)
     const { topology, limits, persister, onEvent } = context
     this.context = context
     this.listener = listener
-    this.topology = topology
     this.#clock = new ClockFollowing(context)
     this.indexes = new ShardIndexes(context.indexes ?? {}, this, limits)
     this.digests = new GroupDigests({
@@ -73,7 +73,8 @@ export class ShardSet extends ShardTable {
     this.cursors = new CommittedCursors({
       limits,
       onEvent,
-      groupOf: shard => topology.groupOf(shard),
+      topology,
+      onBequeathed: parent => this.births.leftOver.add(parent),
       floorOf: shard => this.floor(shard),
       onMoved: (shard, consumerGroup, cursor) => {
         this.digests.cursorMoved(shard)
@@ -95,6 +96,8 @@ export class ShardSet extends ShardTable {
     this.folds = new Folds({ table: this, persister, limits, onPending })
     this.journals = new Journals(this, persister, this.folds)
     this.queue = new FlushQueue({ table: this, folds: this.folds, onPending })
+    const forget = (parent: number): void => this.#forgetAll(parent, this.incarnationOf(parent))
+    this.births = new Births(this, { begin: (shard, life) => this.begin(shard, life), forget })
     this.longMerges = new LongMerges({
       table: this,
       folds: this.folds,
@@ -105,6 +108,7 @@ export class ShardSet extends ShardTable {
   }
 
   override hydrate (facts: ColdShard): Shard {
+    for (const [source] of this.lineage.sourcesOf(facts.shard)) this.births.now(source)
     finish(this.longMerges.settle(facts.shard))
     return onlyIfResident(this.at(facts.shard)) ?? super.hydrate(facts)
   }
@@ -118,7 +122,7 @@ export class ShardSet extends ShardTable {
   *loading (store: Pick<Store, 'shards'>): Generator<number | null, void, undefined> {
     const loaded: number[] = []
     const shards = loadShards(store, this.context, {
-      open: shard => this.open(shard),
+      open: shard => this.openStored(shard),
       merge: (shard, update) => this.#merge(shard, update, true),
       restoreJournal: (shard, delta) => this.journals.restore(shard, delta),
       restoreCursor: (shard, consumerGroup, cursor) => {
@@ -184,6 +188,10 @@ export class ShardSet extends ShardTable {
     this.listener.onDelta(shard, delta)
   }
 
+  override mergeSoon (shard: number, delta: Uint8Array): MergeResult | Promise<MergeResult> {
+    return this.isSplit(shard) ? this.births.mergeLate(shard, delta) : this.merge(shard, delta)
+  }
+
   /** Merges a peer's update and stores it. During a long merge each is behind a gap. */
   override merge (shard: number, update: UpdateOrRuns): MergeResult {
     if (this.longMerges.has(shard)) return { outcome: 'gap' }
@@ -205,7 +213,7 @@ export class ShardSet extends ShardTable {
   }
 
   #merge (shard: number, update: UpdateOrRuns, isFromStore: boolean): MergeResult {
-    const found = this.open(shard)
+    const found = isFromStore ? this.openStored(shard) : this.open(shard)
     const { floor } = found
     const result = found.merge(update, isFromStore)
     if (found.floor !== floor) this.folds.restart(shard) // an era was closed
@@ -284,16 +292,9 @@ export class ShardSet extends ShardTable {
     return collection({ table: this, folds: this.folds, persister }, shard, options)
   }
 
-  /**
-   * Takes incarnations out of a shard's state vector that own nothing live, and of which every
-   * replica has seen everything.
-   */
+  /** As `retirement` in collections.ts. */
   retire (shard: number, stable: StateVector, inUse: ReadonlySet<number>): void {
-    if (this.folds.isUnderWay(shard) || this.isSpilled(shard)) return
-    const retired = this.withRecords(shard)?.retire(stable, inUse) ?? []
-    if (retired.length === 0) return
-    this.digests.changed(shard)
-    this.folds.soon(shard)
+    if (retirement(this, this.folds, shard, stable, inUse)) this.digests.changed(shard)
   }
 
   /** The deltas after which more of these incarnations own nothing (engine/blocks/takeover.ts). */
@@ -308,13 +309,13 @@ export class ShardSet extends ShardTable {
 
   /** One digest over all shards of a group, buffered writes included (they are logged). */
   root (group: number): string {
-    for (const shard of this.topology.shardsOf(group)) this.queue.log(shard)
+    for (const shard of this.lineage.placesIn(group)) this.queue.log(shard)
     return this.digests.root(group)
   }
 
   /** The sketch of a group, buffered writes included (they are logged). */
   sketch (group: number): GroupSketch {
-    for (const shard of this.topology.shardsOf(group)) this.queue.log(shard)
+    for (const shard of this.lineage.placesIn(group)) this.queue.log(shard)
     return this.digests.sketch(group)
   }
 
@@ -328,23 +329,18 @@ export class ShardSet extends ShardTable {
     return this.digests.cursorRoot(group)
   }
 
-  /**
-   * Forgets a group's shards, in memory and on disk. Only for a group whose owners have proved that
-   * they hold all of it.
-   */
+  /** Forgets a group's shards, also on disk. Only once its owners have proved to have all. */
   drop (group: number): void {
     const incarnation = this.context.drawIncarnation()
-    for (const shard of this.topology.shardsOf(group)) {
-      this.longMerges.forget(shard)
-      this.queue.forget(shard)
-      this.cursors.drop(shard)
-      this.indexes.drop(shard)
-      // Also where nothing is in memory: the disk may have cursors of an empty shard, or rows that
-      // could not be read.
-      this.context.persister.drop(shard)
-      this.forget(shard, incarnation)
-    }
+    dropShards(this, group, shard => this.#forgetAll(shard, incarnation))
     this.decoded.clear()
     this.digests.forget(group)
+  }
+
+  #forgetAll (shard: number, later: number): void {
+    this.longMerges.forget(shard)
+    this.queue.forget(shard)
+    this.indexes.drop(shard)
+    this.forget(shard, later)
   }
 }

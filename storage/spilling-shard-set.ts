@@ -11,14 +11,13 @@
  */
 import { visitEach } from './spilling/visit-series.js'
 import { BlockWork } from './oversize/block-work.js'
-import { expireCold } from './oversize/cold-expiry.js'
+import { planExpiry } from './oversize/expiry-chore.js'
 import { foldCold, foldMended, type ColdFoldParts } from './oversize/cold-fold.js'
-import { BusyError } from '../engine/errors.js'
 import type { ColdShard, Need, Visitor } from './residency/residency.js'
 import { ColdShards } from './spilling/cold-shards.js'
 import { DecodedRecords } from '../engine/record/decoded-records.js'
-import type { EmptyShard, SpillingOptions } from './spilling/spilling-context.js'
-import type { EngineEvent } from '../engine/events.js'
+import { emptyShard, type SpillingOptions } from './spilling/spilling-context.js'
+
 import type { Entry } from '../engine/record/entry.js'
 import type { Fields } from '../engine/base/values.js'
 import type { LargeRead } from '../engine/record/reading.js'
@@ -33,12 +32,10 @@ import { decodeUpdate } from '../engine/log/update.js'
 import { deltaOfBlind, isBlindMerge, isBlindWrite, plainParts,
   plainRuns } from '../engine/cold/blind-writes.js'
 import { freshRuns, rowAfter, type ColdRow } from '../engine/cold/shard-row.js'
-import { turnsOf } from '../engine/turns.js'
 import type { Mending } from '../engine/scrub/mending.js'
-import { VERSION_UNITS_PER_MS } from '../engine/base/hlc.js'
+import { assertRoomForHeirs, awaitedParent, isBornAtOnce,
+  whenBorn } from './splitting/cold-births.js'
 
-/** Expiry is written down a millisecond later for so many stored bytes: it hydrates. */
-const BYTES_PER_LATE_MS = 2048
 /** A decoded record may be kept for so many bytes of the budget: about a sixteenth of it. */
 const BUDGET_PER_DECODED = 8192
 const GAP: MergeResult = { outcome: 'gap' }
@@ -58,10 +55,11 @@ export class SpillingShardSet extends ShardSet {
     const decoded = new DecodedRecords({ maxDecodedRecords: 1, maxDecodedBytes: 0 })
     this.cold = new ColdShards({ ...context, ...options, table: this, folds: this.folds }, {
       begin: (shard, incarnation) =>
-        this.#empty(onEvent => this.begin(shard, incarnation, onEvent)),
+        emptyShard(context, onEvent => this.begin(shard, incarnation, onEvent)),
       beginExcerpt: shard =>
-        this.#empty(onEvent =>
-          makeShard(this.shared, shard, this.incarnationOf(shard), { onEvent, decoded })
+        emptyShard(
+          context,
+          onEvent => makeShard(this.shared, shard, this.incarnationOf(shard), { onEvent, decoded })
         ),
       discard: shard => this.indexes.drop(shard),
       log: shard => this.queue.log(shard),
@@ -79,14 +77,6 @@ export class SpillingShardSet extends ShardSet {
     })
   }
 
-  #empty (begin: (onEvent: (event: EngineEvent) => void) => Shard): EmptyShard {
-    const onEvent = (event: EngineEvent): void => {
-      if (empty.isFilled) this.context.onEvent(event)
-    }
-    const empty: EmptyShard = { found: begin(onEvent), isFilled: false }
-    return empty
-  }
-
   override warm (found: Shard): void {
     this.cold.account.add(found, this.cold.guessedBytes(found.shard))
     this.cold.readers.forget(found.shard)
@@ -95,14 +85,18 @@ export class SpillingShardSet extends ShardSet {
   }
 
   protected override forget (shard: number, later: number): void {
-    const { account, readers, windows, hydrating, cursors } = this.cold
+    const { account, readers, windows, hydrating } = this.cold
     super.forget(shard, later)
     account.remove(shard)
     readers.forget(shard)
     windows.forget(shard)
     hydrating.damaged.delete(shard)
     hydrating.withBurials.delete(shard)
-    cursors.groups.delete(this.topology.groupOf(shard))
+  }
+
+  override drop (group: number): void {
+    super.drop(group)
+    this.cold.cursors.groups.delete(group)
   }
 
   #excerptOf (shard: number): Shard | undefined {
@@ -125,8 +119,18 @@ export class SpillingShardSet extends ShardSet {
   }
 
   override mustWait (shard: number): boolean {
-    const { visits } = this.cold
-    return this.isSpilled(shard) ? visits.current?.shard !== shard : this.#hasChanges(shard)
+    if (awaitedParent(this.cold, shard) !== undefined) return true
+    return this.isSpilled(shard)
+      ? this.cold.visits.current?.shard !== shard
+      : this.#hasChanges(shard)
+  }
+
+  override assertRoomForHeirs (parents: readonly number[]): void {
+    assertRoomForHeirs(this.cold, parents)
+  }
+
+  override isAwaited (shard: number): boolean {
+    return this.cold.visits.lineOf(shard) !== undefined
   }
 
   override isOversize (shard: number, isForPeer?: boolean): boolean {
@@ -138,7 +142,7 @@ export class SpillingShardSet extends ShardSet {
   }
 
   override isPutOff (shard: number): boolean {
-    return this.isSpilled(shard) && this.context.persister.isFailing
+    return super.isPutOff(shard) || (this.isSpilled(shard) && this.context.persister.isFailing)
   }
 
   #hasChanges (shard: number): boolean {
@@ -152,11 +156,13 @@ export class SpillingShardSet extends ShardSet {
     terms: VisitTerms<T> = {}
   ): T | Promise<T> {
     const { visits, spills } = this.cold
+    const born = whenBorn(this.cold, this.births, shard)
+    if (born !== undefined) return born.then(() => this.visit(shard, need, work, terms))
     const kept: Visitor<T> = need.kind !== 'whole' ? work : () => {
       spills.keep(shard)
       return work()
     }
-    const waits = this.mustWait(shard) || visits.lineOf(shard) !== undefined
+    const waits = this.mustWait(shard) || this.isAwaited(shard)
     return waits ? visits.add(shard, need, kept, terms) : kept()
   }
 
@@ -165,7 +171,8 @@ export class SpillingShardSet extends ShardSet {
   }
 
   override during<T> (shard: number, work: () => Promise<T>): Promise<T> {
-    return this.cold.during(shard, work, true)
+    const during = () => this.cold.during(shard, work, true)
+    return whenBorn(this.cold, this.births, shard)?.then(during) ?? during()
   }
 
   /** The row of a cold shard whose tail takes what is blind. */
@@ -182,6 +189,7 @@ export class SpillingShardSet extends ShardSet {
 
   override takesAtOnce (shard: number, write: Write): boolean {
     if (this.cold.visits.lineOf(shard)?.names(write.key) === true) return false
+    if (awaitedParent(this.cold, shard) !== undefined) return false
     return !this.isSpilled(shard) || !this.mustWait(shard) || this.#isBlind(shard, write)
   }
 
@@ -242,8 +250,9 @@ export class SpillingShardSet extends ShardSet {
   override mergeSoon (shard: number, delta: Uint8Array): MergeResult | Promise<MergeResult> {
     const { limits } = this.context
     if (this.cold.spills.isStuck) return GAP
+    if (this.isSplit(shard)) return super.mergeSoon(shard, delta)
     this.cold.use(shard)
-    if (!this.mustWait(shard)) return this.merge(shard, delta)
+    if (!this.mustWait(shard) || isBornAtOnce(this.cold, shard)) return this.merge(shard, delta)
     const { premise, update } = plainParts(delta, limits)
     const mayBeBlind = !this.#hasChanges(shard) && this.hasSeen(shard, premise)
     const blind = mayBeBlind ? this.#mergeBlind(shard, update) : undefined
@@ -276,22 +285,14 @@ export class SpillingShardSet extends ShardSet {
   override expire (shard: number, isInCharge?: (shard: number) => boolean): number {
     if (!this.isSpilled(shard)) return super.expire(shard)
     if (this.rows.nextExpiry(shard) === Infinity) return 0
-    const { clock, ports, persister, isRunning } = this.cold.context
-    const late = persister.bytesOf(shard) / BYTES_PER_LATE_MS * VERSION_UNITS_PER_MS
+    const { isRunning } = this.cold.context
     const isWanted = (): boolean => isRunning() && isInCharge?.(shard) !== false
     const step = (): boolean => {
       const expired = isWanted() ? super.expire(shard) : 0
       this.#excerptOf(shard)?.flush()
       return expired > 0
     }
-    this.cold.chores.add(
-      shard,
-      () => !this.isPutOff(shard) && this.rows.nextExpiry(shard) + late <= clock.now(),
-      () => BlockWork.run(this.cold, shard, isWanted, work => expireCold(work, step)),
-      async () => {
-        while (await turnsOf(ports).run(step));
-      }
-    )
+    planExpiry(this.cold, shard, isWanted, step)
     return 0
   }
 
@@ -333,11 +334,7 @@ export class SpillingShardSet extends ShardSet {
   }
 
   override assertRoom (): void {
-    if (!this.cold.spills.isStuck) return
-    throw new BusyError(
-      `memoryBudgetBytes (${this.cold.context.budget.bytes}) is used up, and the store takes ` +
-        'nothing: free or add space on the disk'
-    )
+    this.cold.assertRoom()
   }
 
   override get isFolding (): boolean {

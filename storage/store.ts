@@ -28,6 +28,9 @@ export interface KeptText {
   readonly write: (text: string) => void
 }
 
+/** The name of the setting that has the history of splits and merges. Absent for none. */
+export const SPLITS = 'splits'
+
 /** The changes of one commit. Every blob is the caller's again once commit has returned. */
 export interface StoreBatch {
   /** Deltas to append behind the shard's stored ones, in this order. */
@@ -61,7 +64,7 @@ export interface StoreBatch {
 
 /** Everything a store has of one shard. Blobs are plain Uint8Arrays with memory of their own. */
 export interface StoredShard {
-  /** Its number, from 0 to one below the shards of the cache: another one fails openNode. */
+  /** Its number, which a shard of the cache has or had: another one fails openNode. */
   readonly shard: number
   readonly snapshot: Uint8Array | null
   /** Of the snapshot, by their index; none without a snapshot. */

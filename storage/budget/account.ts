@@ -46,7 +46,9 @@ export class Account {
   readonly #firstId: number
   readonly #tenants: Array<Tenant | undefined>
   /** Whether a shard was used since the last look for idle ones: a get has no time for a clock. */
-  readonly #used: Uint8Array
+  #used: Uint8Array
+  /** From which shard on ids lie how far from their numbers, the last split first. */
+  readonly #later: Array<readonly [least: number, shift: number]> = []
   #changed: Tenant[] = []
 
   constructor (options: AccountOptions) {
@@ -63,6 +65,23 @@ export class Account {
         if (this.guests.size > 0) onWork()
       }
     })
+  }
+
+  /** After a split: makes room for all shard numbers below this one. */
+  extendTo (numbers: number): void {
+    const { length } = this.#used
+    if (numbers <= length) return
+    const onGuest = (place: number): void => this.visited(length + place, false)
+    this.#later.unshift([length, this.#options.budget.extend(numbers - length, onGuest) - length])
+    const used = new Uint8Array(numbers)
+    used.set(this.#used)
+    this.#used = used
+    while (this.#tenants.length < numbers) this.#tenants.push(undefined)
+  }
+
+  #idOf (shard: number): number {
+    if (this.#later.length === 0) return this.#firstId + shard
+    return shard + (this.#later.find(([least]) => least <= shard)?.[1] ?? this.#firstId)
   }
 
   /** A shard is in memory. @param bytes a guess, until it is weighed */
@@ -91,7 +110,7 @@ export class Account {
     if (this.#tenants[shard] !== undefined) this.shards--
     this.#tenants[shard] = undefined
     this.guests.delete(shard)
-    this.#hot.pushOut(this.#firstId + shard)
+    this.#hot.pushOut(this.#idOf(shard))
   }
 
   bytesOf (shard: number): number {
@@ -110,7 +129,7 @@ export class Account {
   /** A record was read or written by its key. @returns whether the shard is hot */
   use (shard: number, times?: number): boolean {
     this.#used[shard] = 1
-    this.#hot.use(this.#firstId + shard, times)
+    this.#hot.use(this.#idOf(shard), times)
     return this.isHot(shard)
   }
 
@@ -123,16 +142,16 @@ export class Account {
   }
 
   isHot (shard: number): boolean {
-    return this.#hot.has(this.#firstId + shard)
+    return this.#hot.has(this.#idOf(shard))
   }
 
   heatOf (shard: number): number {
-    return this.#hot.heatOf(this.#firstId + shard)
+    return this.#hot.heatOf(this.#idOf(shard))
   }
 
   /** As HotSet.admit. */
   admit (shard: number, bytes: number): boolean {
-    const isHot = this.#hot.admit(this.#firstId + shard, bytes, this.#options.clock.monotonicMs())
+    const isHot = this.#hot.admit(this.#idOf(shard), bytes, this.#options.clock.monotonicMs())
     if (isHot) this.guests.delete(shard)
     return isHot
   }
@@ -147,7 +166,7 @@ export class Account {
       else if (nowMs - tenant.usedMs >= idleMs && tenant.bytes <= mostBytes) idle.push(shard)
     })
     this.#used.fill(0)
-    for (const shard of idle) this.#hot.pushOut(this.#firstId + shard)
+    for (const shard of idle) this.#hot.pushOut(this.#idOf(shard))
     return idle
   }
 
@@ -174,7 +193,7 @@ export class Account {
       }
       if (this.#tenants[shard] === tenant) {
         this.bytes += bytes - tenant.bytes
-        this.#hot.resize(this.#firstId + shard, tenant.bytes = bytes)
+        this.#hot.resize(this.#idOf(shard), tenant.bytes = bytes)
       }
       if ((looked += isStale ? 1 + liveEntries : 1) < maxItemsPerStep) continue
       looked = 0

@@ -30,7 +30,7 @@ export class HotSet {
   bytes = 0
   /** Grows whenever a member comes or goes. */
   changes = 0
-  readonly #heat: Float32Array
+  #heat: Float32Array
   readonly #byId: Array<HotShard | undefined>
   readonly #members: HotShard[] = []
   readonly #onOut: (id: number) => void
@@ -44,6 +44,16 @@ export class HotSet {
     this.#heat = new Float32Array(ids)
     this.#byId = new Array<HotShard | undefined>(ids).fill(undefined)
     this.#onOut = onOut
+  }
+
+  /** Makes room for so many more ids. @returns the first of them */
+  extend (ids: number): number {
+    const { length } = this.#heat
+    const heat = new Float32Array(length + ids)
+    heat.set(this.#heat)
+    this.#heat = heat
+    for (let left = ids; left > 0; left--) this.#byId.push(undefined)
+    return length
   }
 
   has (id: number): boolean {

@@ -30,12 +30,14 @@ export class MemoryBudget {
   /** Its ids are the shards of all caches, behind each other. */
   readonly hot: HotSet
   readonly #users: Array<BudgetUser & { readonly firstId: number }> = []
+  /** Behind the first shards of all caches: the ids of those that splits have made. */
+  readonly #later: Array<Pick<BudgetUser, 'onGuest'> & { readonly firstId: number }> = []
   #agedMs: number | undefined
 
   /** @param shards of all caches */
   constructor (readonly bytes: number, shards: number) {
     this.hot = new HotSet(shards, id => {
-      const user = this.#users.findLast(({ firstId }) => firstId <= id)
+      const user = [...this.#users, ...this.#later].findLast(({ firstId }) => firstId <= id)
       user?.onGuest(id - user.firstId)
     })
     this.hot.fit(bytes * HOT_SHARE)
@@ -45,6 +47,13 @@ export class MemoryBudget {
   join (user: BudgetUser): number {
     const firstId = this.#sum(({ shards }) => shards)
     this.#users.push({ ...user, firstId })
+    return firstId
+  }
+
+  /** @returns the first of so many more ids, from which `onGuest` counts */
+  extend (ids: number, onGuest: BudgetUser['onGuest']): number {
+    const firstId = this.hot.extend(ids)
+    this.#later.push({ firstId, onGuest })
     return firstId
   }
 

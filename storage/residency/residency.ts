@@ -18,6 +18,7 @@ import type { Gathered } from '../../engine/cold/passes.js'
 import type { Shard } from '../../engine/shard.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
 import type { Limits } from '../../engine/limits.js'
+import type { Steps } from '../../engine/steps.js'
 
 export type Residency =
   | { readonly state: 'resident', readonly shard: Shard }
@@ -97,6 +98,13 @@ export class ColdShardError extends MillpondError {
   }
 }
 
+/** Work that began before a split has come to a parent that is gone. Nothing changed. */
+export class SplitShardError extends UnavailableError {
+  constructor (shard: number) {
+    super(`shard ${shard} was split or merged meanwhile`)
+  }
+}
+
 /** A visit was not done: the store is slow or fails. Nothing changed. */
 export class UnreadShardError extends UnavailableError {
   constructor (shard: number, why: string, cause?: unknown) {
@@ -120,3 +128,14 @@ export function onlyIfResident (residency: Residency): Shard | undefined {
 
 /** The entries that a store had of each shard at a start. Thousands of shards share a function. */
 export type KnownByShard = Map<number, (shard: number) => StateVector>
+
+export function* countsOf (residency: Present): Steps<ShardCounts> {
+  switch (residency.state) {
+    case 'resident': {
+      const { liveEntries, deadEntries } = residency.shard
+      return { records: yield* residency.shard.counting(), liveEntries, deadEntries }
+    }
+    case 'cold':
+      return residency.facts.counts
+  }
+}

@@ -57,6 +57,14 @@ export abstract class ShardAccess {
     return false
   }
 
+  /** @throws UnavailableError where memory has no room for these shards beside their heirs */
+  assertRoomForHeirs (_parents: readonly number[]): void {}
+
+  /** Whether visits of the shard wait. */
+  isAwaited (_shard: number): boolean {
+    return false
+  }
+
   /**
    * Whether a shard is cold, and too large to be read whole for one piece of work (SPEC S24).
    * @param _isForPeer whether that is a diff: a peer does not wait for a long hydration

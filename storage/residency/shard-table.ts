@@ -19,14 +19,16 @@ import { currentRow, partOfRecord, type LargeRead,
   type RecordPart } from '../../engine/record/reading.js'
 import { NO_ROW, rowOf, type Row } from '../../engine/row/row.js'
 import type { Shard } from '../../engine/shard.js'
-import { ColdShardError, onlyIfResident, type ColdShard, type Present, type Residency,
-  type ShardCounts } from './residency.js'
+import { type ColdShard, ColdShardError, countsOf, onlyIfResident, type Present, type Residency,
+  type ShardCounts, SplitShardError } from './residency.js'
 import type { Limits } from '../../engine/limits.js'
 import { eachInSteps, type Steps } from '../../engine/steps.js'
 import type { Write } from '../../engine/write/write.js'
 import { ColdRows } from './cold-rows.js'
 import { ShardAccess } from './shard-access.js'
 import type { ShardRow } from '../../engine/blocks/snapshot.js'
+import { ShardLineage } from './lineage.js'
+import type { Topology } from '../../engine/topology/topology.js'
 
 type ShardSummary = Pick<ColdShard, 'known' | 'stateVector' | 'floor' | 'digest'>
 
@@ -45,6 +47,7 @@ const EMPTY: ShardSummary = {
 
 export abstract class ShardTable extends ShardAccess {
   readonly rows: ColdRows
+  readonly lineage: ShardLineage
   /** Shards that have had a field which expires: a sweep passes the others without a look. */
   protected readonly expiring = new Set<number>()
   readonly #incarnation: number
@@ -56,8 +59,9 @@ export abstract class ShardTable extends ShardAccess {
   readonly #later = new Map<number, number>()
 
   /** @param incarnation the id of this process life */
-  constructor (incarnation: number, limits: Limits) {
+  constructor (incarnation: number, limits: Limits, readonly topology: Topology) {
     super()
+    this.lineage = new ShardLineage(topology, limits, shard => this.#own(shard) ?? ABSENT)
     this.rows = new ColdRows(limits)
     this.#incarnation = incarnation
   }
@@ -67,7 +71,11 @@ export abstract class ShardTable extends ShardAccess {
 
   /** Where a shard is: in memory, in the store only, or nowhere. */
   at (shard: number): Residency {
-    return this.#present.get(shard) ?? this.rows.at(shard) ?? ABSENT
+    return this.#own(shard) ?? this.lineage.at(shard) ?? ABSENT
+  }
+
+  #own (shard: number): Residency | undefined {
+    return this.#present.get(shard) ?? this.rows.at(shard)
   }
 
   /** Whether its records are in the store only. Those of a long merge are not. */
@@ -83,9 +91,39 @@ export abstract class ShardTable extends ShardAccess {
 
   /**
    * The shard in memory, to be changed: read back when it is cold, begun when it is absent.
-   * @throws ColdShardError
+   * @throws ColdShardError, SplitShardError
    */
   open (shard: number): Shard {
+    this.#assertUnsplit(shard)
+    return this.openStored(shard)
+  }
+
+  #assertUnsplit (shard: number): void {
+    if (this.isSplit(shard)) throw new SplitShardError(shard)
+  }
+
+  /** Whether it is a parent that takes nothing any more. */
+  isSplit (shard: number): boolean {
+    return this.topology.isParent(shard) && !this.lineage.isIntact(shard)
+  }
+
+  /** Whether it is a parent, or unborn. */
+  isInSplit (shard: number): boolean {
+    return this.topology.isParent(shard) || this.lineage.sourcesOf(shard).length > 0
+  }
+
+  override isPutOff (shard: number): boolean {
+    return this.isInSplit(shard)
+  }
+
+  /** The number under which a key is read and written here: of its shard, or of a parent. */
+  homeOf (key: string): number {
+    const place = this.lineage.placeOf(key)
+    return this.isSplit(place) ? this.topology.shardOf(key) : place
+  }
+
+  /** The same while the store is read, which may have parents. */
+  protected openStored (shard: number): Shard {
     const residency = this.at(shard)
     switch (residency.state) {
       case 'resident':
@@ -135,6 +173,7 @@ export abstract class ShardTable extends ShardAccess {
   protected forget (shard: number, later: number): void {
     if (this.#present.delete(shard) || this.rows.delete(shard)) this.writeAs(shard, later)
     this.expiring.delete(shard)
+    this.lineage.forget(shard)
   }
 
   /** For a shard that is not in memory, and may not know all clocks that it has given out. */
@@ -144,7 +183,10 @@ export abstract class ShardTable extends ShardAccess {
 
   /** The id under which this node writes to a shard, or would. */
   incarnationOf (shard: number): number {
-    return this.#later.get(shard) ?? this.#incarnation
+    const later = this.#later.get(shard)
+    if (later !== undefined || this.topology.history === '') return later ?? this.#incarnation
+    const [parent] = this.topology.ancestorsOf(shard) // its dots are those of this shard too
+    return parent === undefined ? this.#incarnation : this.incarnationOf(parent)
   }
 
   /** The shards in memory, which may not be all there are. */
@@ -156,6 +198,7 @@ export abstract class ShardTable extends ShardAccess {
 
   /** The shard with its records: read back when it is cold, undefined only when it is absent. */
   withRecords (shard: number): Shard | undefined {
+    this.#assertUnsplit(shard)
     const residency = this.at(shard)
     switch (residency.state) {
       case 'resident':
@@ -218,7 +261,8 @@ export abstract class ShardTable extends ShardAccess {
 
   /** As digest, without a flush. */
   protected loggedDigest (shard: number): string {
-    return onlyIfResident(this.at(shard))?.loggedDigest ?? this.digest(shard)
+    return this.lineage.loggedDigest(shard) ?? onlyIfResident(this.at(shard))?.loggedDigest ??
+      this.digest(shard)
   }
 
   #summary (shard: number): ShardSummary {
@@ -297,16 +341,5 @@ export abstract class ShardTable extends ShardAccess {
       yield
     }
     return sum
-  }
-}
-
-function* countsOf (residency: Present): Steps<ShardCounts> {
-  switch (residency.state) {
-    case 'resident': {
-      const { liveEntries, deadEntries } = residency.shard
-      return { records: yield* residency.shard.counting(), liveEntries, deadEntries }
-    }
-    case 'cold':
-      return residency.facts.counts
   }
 }

@@ -84,7 +84,7 @@ export class Chores {
 
   /** For each residency sweep. It also finds folds that have failed, or that a start left. */
   sweep (): void {
-    const { persister: { tails }, limits, table, topology: { shape: { shards } } } = this.#context
+    const { persister: { tails }, limits, table, topology: { numbers: shards } } = this.#context
     const areMany = tails.deltas > limits.maxCalmDeltas
     const isCalm = tails.added - this.#added < CALM_DELTAS
     this.#added = tails.added

@@ -20,12 +20,13 @@ import { Spills, type SpillParts } from './spills.js'
 import type { SpillingContext } from './spilling-context.js'
 import { StoredShardReads } from './stored-shards.js'
 import type { Timer } from '../../engine/ports.js'
-import { UnavailableError } from '../../engine/errors.js'
+import { BusyError, UnavailableError } from '../../engine/errors.js'
 import { UnreadCursors, type UnreadCursorParts } from './unread-cursors.js'
 import { heapOfRow } from '../../engine/cold/heap-bytes.js'
 import { turnsOf } from '../../engine/turns.js'
 import { intervals } from '../../engine/timing.js'
 import { onlyIfResident } from '../residency/residency.js'
+import { firstShards } from '../../engine/topology/topology.js'
 
 /** The lookup of a key takes about as long as the hydration of so many stored bytes. */
 const STORED_BYTES_PER_LOOKUP = 16 * 1024
@@ -87,12 +88,13 @@ export class ColdShards {
     this.#otherBytes = () => table.rows.sum.bytes + this.readers.bytes + parts.decodedBytes()
     const account = this.account = new Account({
       budget,
-      shards: topology.shape.shards,
+      shards: firstShards(topology.shape),
       clock: ports.clock,
       indexed: Object.keys(given.indexes ?? {}),
       otherBytes: this.#otherBytes,
       onWork: () => this.spills.soon()
     })
+    account.extendTo(topology.numbers)
     const isRunning = (): boolean => this.#timer !== undefined
     const turns = new ColdTurns(turnsOf(ports))
     const context = this.context = { ...given, account, turns, isRunning, onFailed: this.#failed }
@@ -145,6 +147,15 @@ export class ColdShards {
   guessedBytes (shard: number): number {
     const { table: { rows }, persister } = this.context
     return heapOfRow(rows.has(shard) ? rows.get(shard) : NO_SHARD_ROW, persister.bytesOf(shard))
+  }
+
+  /** As ShardAccess.assertRoom. */
+  assertRoom (): void {
+    if (!this.spills.isStuck) return
+    throw new BusyError(
+      `memoryBudgetBytes (${this.context.budget.bytes}) is used up, and the store takes ` +
+        'nothing: free or add space on the disk'
+    )
   }
 
   /** As ShardAccess.isOversize. */

@@ -55,7 +55,7 @@ export class SavedHotSet {
   #encoded (): Uint8Array {
     const { account, topology } = this.#context
     const byLevel = Array.from({ length: 32 }, (): number[] => [])
-    for (let shard = 0; shard < topology.shape.shards; shard++) {
+    for (const shard of topology.allNumbers()) {
       if (account.isHot(shard)) byLevel[31 - Math.clz32(account.heatOf(shard) + 1)]?.push(shard)
     }
     const writer = ByteWriter.begin()

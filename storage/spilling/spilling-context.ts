@@ -9,6 +9,7 @@ import type { ShardSetContext } from '../shard-set-context.js'
 import type { ShardTable } from '../residency/shard-table.js'
 import type { Store } from '../store.js'
 import type { TurnPorts } from '../../engine/turns.js'
+import type { EngineEvent } from '../../engine/events.js'
 
 export interface SpillingOptions {
   readonly store: Pick<Store, 'readBlock' | 'shards'>
@@ -33,4 +34,16 @@ export interface SpillingContext extends SpillingOptions, ShardSetContext {
 export interface EmptyShard {
   readonly found: Shard
   isFilled: boolean
+}
+
+/** A shard that tells no event before it is filled. */
+export function emptyShard (
+  context: { readonly onEvent: (event: EngineEvent) => void },
+  begin: (onEvent: (event: EngineEvent) => void) => Shard
+): EmptyShard {
+  const onEvent = (event: EngineEvent): void => {
+    if (empty.isFilled) context.onEvent(event)
+  }
+  const empty: EmptyShard = { found: begin(onEvent), isFilled: false }
+  return empty
 }

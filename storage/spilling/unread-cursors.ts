@@ -51,7 +51,8 @@ export class UnreadCursors {
     const { cold, topology, limits, onEvent, isRunning } = this.#context
     const { restore, mend } = this.#parts
     const isWanted = (): boolean => this.groups.has(group)
-    for (let left = topology.shardsOf(group); left.length > 0 && isWanted();) {
+    const all = [...topology.parentsOf(group), ...topology.shardsOf(group)]
+    for (let left = all; left.length > 0 && isWanted();) {
       const asked = left.slice(0, limits.maxItemsPerStep)
       const page = await cold.cursors(asked) ?? await mend().then(() => cold.cursors(asked))
       if (page === undefined) {

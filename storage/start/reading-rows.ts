@@ -69,7 +69,7 @@ export async function readStartRows (context: SpillingContext): Promise<StartRow
       return rows
     }
     if (page.kind === 'damaged') {
-      forgetRows(context, context.topology.allShards())
+      forgetRows(context, context.topology.allNumbers())
       return null
     }
     if (page.kind === 'cursors') { for (const shard of page.shards) rows.withCursors.push(shard) }
@@ -112,7 +112,7 @@ function take (
     ? ofSnapshot(context, rows, shard, blob)
     : ofDelta(context, rows, shard, blob)
   // The start refuses the last two, as it reads them.
-  if (row === null || !topology.includes(shard) || endInRow(row, incarnation) > 0) {
+  if (row === null || !topology.knows(shard) || endInRow(row, incarnation) > 0) {
     return needsWhole(context, rows, shard)
   }
   rows.newestStamp = Math.max(rows.newestStamp, row.facts.newestStamp)

@@ -34,7 +34,7 @@ export async function readBack (
     limits.maxCheckedStoreBytes * HEAP_PER_FILE_BYTE
   )
   if (storeBytes <= limits.maxCheckedStoreBytes && (rows?.bytes ?? storeBytes) <= mostBytes) {
-    forgetRows(context, topology.allShards())
+    forgetRows(context, topology.allNumbers())
     await load(store)
     return new Map()
   }
@@ -61,7 +61,7 @@ export async function readBack (
     if (table.isSpilled(shard)) hydrating.withBurials.add(shard)
   }
   const known = table.rows.known()
-  for (const shard of [...rows.withCursors, ...damaged].filter(each => topology.includes(each))) {
+  for (const shard of [...rows.withCursors, ...damaged].filter(each => topology.knows(each))) {
     cursors.groups.add(topology.groupOf(shard))
     if (!table.isSpilled(shard) && !rows.whole.has(shard)) known.set(shard, () => EMPTY_VECTOR)
   }

@@ -41,7 +41,7 @@ export type PersisterEvent =
   | { readonly type: 'store-recovered', readonly failures: number }
 
 export interface CommitLoopOptions {
-  readonly store: Store
+  readonly store: Pick<Store, 'commit'>
   readonly timers: Timers
   /** A store may keep the event loop waiting while it commits. */
   readonly turns: Turns

@@ -27,16 +27,16 @@ export type { PersisterEvent } from './commit-loop.js'
 
 export class Persister extends CommitLoop {
   readonly tails: TailSizes
-  readonly #isReadBack: boolean
+  readonly isReadBack: boolean
 
   constructor (options: CommitLoopOptions & { readonly isReadBack?: boolean }) {
     super(options)
     this.tails = new TailSizes(options.limits)
-    this.#isReadBack = options.isReadBack ?? true
+    this.isReadBack = options.isReadBack ?? true
   }
 
   protected override enqueue (change: (next: Unstored) => void): void {
-    super.enqueue(this.#isReadBack ? change : () => {})
+    super.enqueue(this.isReadBack ? change : () => {})
   }
 
   /** Takes note of the blobs that the store already has of a shard, as read at the start. */
@@ -52,7 +52,7 @@ export class Persister extends CommitLoop {
 
   delta (shard: number, delta: Uint8Array): void {
     this.enqueue(unstored => unstored.delta(shard, delta))
-    if (this.#isReadBack) this.#noteDelta(shard, delta)
+    if (this.isReadBack) this.#noteDelta(shard, delta)
   }
 
   #noteDelta (shard: number, delta: Uint8Array): void {

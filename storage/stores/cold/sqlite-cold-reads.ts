@@ -213,7 +213,8 @@ export class SqliteColdReads implements ColdReads {
     }
     // Only the memory of this life tells whose last deltas, or whose snapshot, a lost row had.
     const { live, lists } = this.#store.contents()
-    for (let shard = 0; before !== undefined && shard < this.#limits.maxShards; shard++) {
+    const numbers = 2 * this.#limits.maxShards // as Topology.numbers, at most
+    for (let shard = 0; before !== undefined && shard < numbers; shard++) {
       if (live.lastOf(shard) >= before.lastOf(shard)) continue
       if (!this.#damage.has(shard)) this.#found(shard, 1)
       if (live.foldedOf(shard) === 0) {

@@ -1,0 +1,74 @@
+/** The way to an unborn shard whose parents are cold, large, or have visits (SPEC R61). */
+import { pause } from '../../engine/base/pause.js'
+import { asError } from '../../engine/base/thrown.js'
+import { UnavailableError } from '../../engine/errors.js'
+import { intervals } from '../../engine/timing.js'
+import { onlyIfResident, UnreadShardError } from '../residency/residency.js'
+import type { ColdShards } from '../spilling/cold-shards.js'
+import type { Births } from './births.js'
+import { turnsOf } from '../../engine/turns.js'
+
+/** The parents, their heirs, and the blocks of these. */
+const COPIES = 3
+
+/** The parent that a caller has to wait for; undefined where the shard is born, or can be now. */
+export function awaitedParent ({ context: { table, limits } }: ColdShards, shard: number) {
+  const [source] = table.lineage.sourcesOf(shard)
+  if (source === undefined) return undefined
+  const isLarge = (parent: number): boolean =>
+    (onlyIfResident(table.at(parent))?.liveEntries ?? 0) > limits.maxItemsPerStep
+  return table.lineage.kinOf(source[0]).map(([parent]) => parent)
+    .find(parent => table.isSpilled(parent) || table.isAwaited(parent) || isLarge(parent))
+}
+
+/**
+ * Whether a live delta has an unborn shard made in this turn. Later ones would overtake one that
+ * waits, and the sweep has done most of the steps as a rule.
+ */
+export function isBornAtOnce (cold: ColdShards, shard: number): boolean {
+  const { table } = cold.context
+  const [source] = table.lineage.sourcesOf(shard)
+  if (source === undefined) return false
+  const kin = table.lineage.kinOf(source[0]).map(([parent]) => parent)
+  return lackOf(cold, kin) === undefined &&
+    !kin.some(parent => table.isSpilled(parent) || table.isAwaited(parent))
+}
+
+/** The bytes that these parents and their heirs need, where the budget has fewer. */
+function lackOf (cold: ColdShards, parents: readonly number[]): number | undefined {
+  const { table, account, budget, limits } = cold.context
+  const bytes = parents.map(it => table.isSpilled(it) ? cold.guessedBytes(it) : account.bytesOf(it))
+  const needed = Math.ceil(bytes.reduce((sum, some) => sum + some, 0) * COPIES)
+  return needed > Math.max(budget.bytes, limits.minSplitRoomBytes) ? needed : undefined
+}
+
+/** @throws UnavailableError where the budget has no room for these parents beside their heirs */
+export function assertRoomForHeirs (cold: ColdShards, parents: readonly number[]): void {
+  const [needed, { budget }] = [lackOf(cold, parents), cold.context]
+  if (needed === undefined) return
+  throw new UnavailableError(
+    `shard ${parents.join(' and ')} and the heirs need ${needed} bytes of memory, and the budget ` +
+      `is ${budget.bytes}: raise memoryBudgetBytes, and the heap with it`
+  )
+}
+
+/** Undefined where a caller need not wait. Rejects with UnreadShardError. */
+export function whenBorn (cold: ColdShards, births: Births, shard: number) {
+  const parent = awaitedParent(cold, shard)
+  return parent === undefined ? undefined : bornOf(cold, births, parent)
+}
+
+async function bornOf (cold: ColdShards, births: Births, parent: number): Promise<void> {
+  const { ports, isRunning } = cold.context
+  const steps = async (): Promise<void> => {
+    while (births.isAwaited(parent) || !births.step(parent)) {
+      // A caller waits, so only visits that go first are a reason to rest.
+      if (births.isAwaited(parent)) await pause(ports.timers, intervals.splitRestMs)
+      else await turnsOf(ports).next()
+      if (!isRunning()) throw new UnavailableError('this node is closing')
+    }
+  }
+  await births.withKin(parent, steps).catch((error: unknown) => {
+    throw new UnreadShardError(parent, 'could not be replaced by its heirs', asError(error))
+  })
+}
