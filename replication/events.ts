@@ -96,6 +96,13 @@ export type ReplicationEvent =
     readonly replicas: number,
     readonly before: number
   }
+  /** This node goes by other shards: it follows a split or a merge, or several that it missed. */
+  | {
+    readonly type: 'shards-changed',
+    readonly cache: string,
+    readonly shards: number,
+    readonly before: number
+  }
   /** The place of this node was changed while it runs. This is how it stands now. */
   | {
     readonly type: 'place-changed',
@@ -150,12 +157,20 @@ export type ReplicationEvent =
    * Work that a node does on its own shards failed, and is tried with the next round: `expiry`
    * unsets what has expired, `tombstones` drops what no replica or consumer needs any more,
    * `roster` writes down which stores hold what, `groups` forgets idle consumer groups,
-   * `incarnations` takes ended ones out of state vectors, `scrub` compares contents.
+   * `incarnations` takes ended ones out of state vectors, `scrub` compares contents,
+   * `split` puts heirs in the place of their parents.
    */
   | {
     readonly type: 'upkeep-failed',
     readonly cache: string,
-    readonly work: 'expiry' | 'tombstones' | 'roster' | 'groups' | 'incarnations' | 'scrub',
+    readonly work:
+      | 'expiry'
+      | 'tombstones'
+      | 'roster'
+      | 'groups'
+      | 'incarnations'
+      | 'scrub'
+      | 'split',
     readonly error: unknown
   }
   /**

@@ -85,7 +85,7 @@ export class Replicator {
   readonly #store: OwnStore
   readonly #persister: Persister
   readonly #watch: RosterWatch
-  readonly #brought: Brought
+  readonly brought: Brought
   readonly #rollCall: RollCall
   readonly #acks: Acks
   readonly #confirmations: Confirmations
@@ -158,7 +158,7 @@ export class Replicator {
     const exchange = new Exchange(context, { ...stores, ...asking, held, inbox, rest, named })
     this.exchange = exchange
     const coverage = new Coverage(context, client, shards)
-    const brought = this.#brought = new Brought(context, client, trips)
+    const brought = this.brought = new Brought(context, client, trips)
     const readiness = this.readiness = new CacheReadiness(context, { held, brought, persister })
     const digests = new DigestWatch()
     const near = new NearHolders(context, peers)
@@ -253,7 +253,7 @@ export class Replicator {
   restore (stored: KnownByShard): void {
     const groups = new Set<number>()
     stored.forEach((known, shard) => {
-      this.#brought.add(shard, known)
+      this.brought.add(shard, known)
       groups.add(this.topology.groupOf(shard))
     })
     for (const group of groups) this.held.tell(group, 'restored')
@@ -301,7 +301,7 @@ export class Replicator {
   /** The cache as this node's heartbeats describe it. */
   describe (): CacheState {
     const { held, shards, outbox } = this
-    const without = this.#brought.isEmpty ? new Set<string>() : this.roster.awayAtLastEnd
+    const without = this.brought.isEmpty ? new Set<string>() : this.roster.awayAtLastEnd
     return {
       ...this.shape,
       store: { ...this.#store },

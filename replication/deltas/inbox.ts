@@ -134,14 +134,16 @@ export class Inbox {
   merge (node: string, group: number, batch: DeltaBatch): Promise<void> | void {
     const { incarnation, cursors } = batch
     const { shards, held } = this.#parts
-    if (!held.has(group)) return
+    // One of shards that are not known here yet counts as lost: a heartbeat tells of them first.
+    if (!held.has(group) || !shards.topology.history.startsWith(batch.history ?? '')) return
     const deltas = wholeDeltas(batch, this.#context.limits)
     if (deltas === null) return this.#refuse(node, 'heads')
     if (batch.traces !== undefined) this.#parts.traces.keep(batch.traces)
     const position = this.#position(node, incarnation, group)
     const { topology } = shards
     const isMember = (shard: number): boolean =>
-      topology.includes(shard) && topology.groupOf(shard) === group
+      topology.knows(shard) && topology.groupOf(shard) === group &&
+      topology.generations.ageOf(shard) <= (batch.history?.length ?? 0)
     const results = deltas.map(([shard, delta]) => {
       if (isMember(shard)) return shards.mergeSoon(shard, delta)
       this.#refuse(node, `shard ${shard} is not in group ${group}`)

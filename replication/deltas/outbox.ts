@@ -19,6 +19,8 @@ export const DeltaBatch = v.object({
   store: v.optional(v.boolean()),
   /** Whether a writer has waited for long: limits of repair give way then (SPEC R43). */
   overdue: v.optional(v.boolean()),
+  /** The splits and merges of its sender. Left out for none. */
+  history: v.optional(v.string()),
   deltas: v.array(v.tuple([v.count, v.bytes])),
   heads: v.optional(SharedHeads),
   cursors: v.array(v.tuple([v.count, v.string(), v.bytes])),
@@ -143,6 +145,7 @@ export class Outbox {
     const batch: DeltaBatch = { incarnation, sequence, ack, deltas, cursors }
     // Not spread: V8 makes such an object in its runtime, name by name.
     if (store) batch.store = true
+    if (this.#context.topology.history !== '') batch.history = this.#context.topology.history
     if (waiting.overdue === true) batch.overdue = true
     if (heads !== undefined) batch.heads = heads
     if (traces !== undefined) batch.traces = traces

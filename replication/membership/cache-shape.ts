@@ -4,11 +4,8 @@
  * different replicas, they would not agree on who holds a placement group. The replicas of a
  * running cache can change (moves/replica-changes.ts): read them at each use.
  */
-export interface CacheShape extends ReplicaRevision {
-  readonly shards: number
-  /** Placement groups. */
-  readonly groups: number
-}
+import { firstShards, isSameTopology, type TopologyShape } from '../../engine/topology/topology.js'
+export interface CacheShape extends TopologyShape, ReplicaRevision {}
 
 export interface ReplicaRevision {
   readonly replicas: number
@@ -24,11 +21,11 @@ export function isLaterShape (a: ReplicaRevision, b: ReplicaRevision): boolean {
 
 /**
  * Whether two nodes can replicate: they have the same shape, or one of them is about to follow the
- * replicas of the other.
+ * replicas or the splits of the other.
  * @param follows whether the other node is of a release that does so
  */
 export function sameShape (a: CacheShape, b: CacheShape, follows = false): boolean {
-  return a.shards === b.shards && a.groups === b.groups &&
+  return isSameTopology(a, b) && (follows || (a.history ?? b.history) === undefined) &&
     (a.replicas === b.replicas || (follows && (a.revision ?? b.revision) !== undefined))
 }
 
@@ -43,12 +40,24 @@ export function defaultGroups (shards: number): number {
 }
 
 /** The settings that differ between this node and another, in words. */
-export function conflictBetween (mine: CacheShape, theirs: CacheShape): string {
+export function conflictBetween (here: CacheShape, there: CacheShape): string {
+  const [mine, theirs] = [here, there]
+    .map(it => ({ ...it, shards: firstShards(it) })) as [CacheShape, CacheShape]
+  const [myHistory = 'none', theirHistory = 'none'] = [here.history, there.history]
+  if (mine.shards === theirs.shards && mine.groups === theirs.groups) {
+    const changes = `splits (s) and merges (m) ${myHistory} here, ${theirHistory} there`
+    if (!isSameTopology(here, there)) return `${changes}, and neither can follow the other`
+    if (here.replicas === there.replicas) return `${changes}, and an earlier release follows none`
+  }
+  const isChanged = (here.history ?? there.history) !== undefined
   const follows = mine.shards !== theirs.shards &&
     [mine, theirs].every(({ shards, groups }) => groups === defaultGroups(shards))
   return (['shards', 'groups', 'replicas'] as const).filter(name => mine[name] !== theirs[name])
     .map(name =>
       `${name} ${mine[name]} here, ${theirs[name]} there` +
-      (name === 'groups' && follows ? ' (groups follow from shards where they are not given)' : '')
+      (name === 'groups' && follows
+        ? ' (groups follow from shards where they are not given)'
+        : '') +
+      (name === 'shards' && isChanged ? ' (the setting stays as it was before any split)' : '')
     ).join(', ')
 }

@@ -10,6 +10,7 @@ import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 import { boundedPace, type Pace } from '../../engine/timing.js'
 import { PHASES, type Phase } from './phase-names.js'
+import { historyWithin } from '../../engine/topology/generations.js'
 
 /** The phases that every release knows: a heartbeat with another one in their place is refused. */
 export const FIRST_PHASES = ['syncing', 'ready', 'leaving'] as const
@@ -52,6 +53,8 @@ export function heartbeatSchema (limits: Limits) {
     replicas: v.number(),
     /** As in CacheShape. Nodes of an older version leave it out. */
     revision: ClockTime,
+    /** As in TopologyShape. Left out for none. */
+    history: v.optional(historyWithin(limits)),
     /**
      * Where the node keeps the cache, and when it opened that. Nodes of an older version leave it
      * out.

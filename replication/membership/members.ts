@@ -162,8 +162,8 @@ export class Members {
 }
 
 function sameHoldings (a: Member, b: Member): boolean {
-  return Object.entries(b.caches).every(([cache, { held, keepsFetched, replicas }]) => {
-    if (a.caches[cache]?.replicas !== replicas) return false
+  return Object.entries(b.caches).every(([cache, { held, keepsFetched, replicas, history }]) => {
+    if (a.caches[cache]?.replicas !== replicas || a.caches[cache].history !== history) return false
     const before = a.caches[cache]?.held
     if (before?.size !== held.size || a.caches[cache]?.keepsFetched !== keepsFetched) return false
     for (const [group, { phase, sequence }] of held) {

@@ -4,7 +4,8 @@
  */
 import { UnavailableError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
-import { isSameTopology, Topology, type TopologyShape } from '../../engine/topology/topology.js'
+import { firstShards, isSameTopology, Topology,
+  type TopologyShape } from '../../engine/topology/topology.js'
 import type { Distances } from '../places/distances.js'
 import { DISTANCE, isPlaced, type Whereabouts } from '../places/nearness.js'
 import { isLaterShape, type CacheShape } from './cache-shape.js'
@@ -12,6 +13,7 @@ import { cachesRunBy } from './heartbeat.js'
 import { isProven, type Phase } from './phase-names.js'
 import type { Membership } from './membership.js'
 import { rank } from './placement.js'
+import { doublingsOf } from '../../engine/topology/generations.js'
 
 const PREFERENCE: Readonly<Record<Phase, number>> = {
   ready: 0,
@@ -25,7 +27,6 @@ const PREFERENCE: Readonly<Record<Phase, number>> = {
 export interface Self {
   readonly id: string
   readonly incarnation: number
-  readonly topology: Topology
   readonly phase: (group: number) => Phase | undefined
   readonly root: (group: number) => string
   readonly aliveMs?: number
@@ -65,8 +66,10 @@ export function noHolder (
   )
 }
 
-function shapeIn ({ shards, groups, replicas }: CacheShape): CacheShape {
-  return { shards, groups, replicas }
+/** The settings of a node, after these splits and merges. */
+function shapeIn (theirs: CacheShape, history: string): CacheShape {
+  const [{ groups, replicas }, shards] = [theirs, firstShards(theirs) * 2 ** doublingsOf(history)]
+  return { shards, groups, replicas, ...history !== '' && { history } }
 }
 
 export class Router {
@@ -85,7 +88,6 @@ export class Router {
     this.cache = options.cache
     this.#options = options
     this.#shape = options.shape
-    this.#topology = options.self?.topology
   }
 
   /** Whether no node that runs the cache was heard of so far: nobody knows where its keys live. */
@@ -137,18 +139,20 @@ export class Router {
   }
 
   /**
-   * Where the cache's keys live: of the replica on this node, or made from the settings heard of.
+   * Where the cache's keys live: as at the replica on this node, or by the settings heard of. The
+   * object never changes. After a split or a merge there is another one.
    * @throws UnavailableError when no node that runs the cache was heard of
    */
   get topology (): Topology {
-    this.#topology ??= new Topology(this.shape)
+    const { shape } = this
+    if (this.#topology?.history !== (shape.history ?? '')) this.#topology = new Topology(shape)
     return this.#topology
   }
 
   #heardShape (): CacheShape | undefined {
     for (const { caches } of this.#options.membership.members.values()) {
       const found = caches[this.cache]
-      if (found !== undefined) return shapeIn(found)
+      if (found !== undefined) return shapeIn(found, '') // `look` finds the history
     }
     return undefined
   }
@@ -203,11 +207,14 @@ export class Router {
     this.#holders.clear()
     const phases = new Map<number, Map<string, Phase>>()
     let latest: CacheShape | undefined
+    const histories: string[] = []
     this.#shape ??= this.#heardShape()
-    for (const { id, caches } of members.values()) {
+    for (const { id, caches, placesByHost } of members.values()) {
       const theirs = caches[this.cache]
       // A cluster that has begun anew with other settings has records in other places.
       if (theirs === undefined || !this.#isOurs(theirs)) continue
+      if (this.#shape?.history !== undefined && placesByHost !== true) continue // it cannot follow
+      histories.push(theirs.history ?? '')
       if (latest === undefined || isLaterShape(theirs, latest)) latest = theirs
       for (const [group, { phase }] of theirs.held) {
         const holding = phases.get(group)
@@ -216,7 +223,14 @@ export class Router {
       }
     }
     this.#phases = phases
-    if (this.#options.self === undefined && latest !== undefined) this.#shape = shapeIn(latest)
+    if (this.#options.self !== undefined || latest === undefined) return
+    // One node may split and be lost before another has heard of it, so most have to have followed.
+    const ofMost = histories.sort((a, b) => b.length - a.length)[histories.length >> 1] ?? ''
+    // To go back ends consumers and imports. It is for stores that were lost with their history, so
+    // it waits until a node without that history answers for records.
+    const isGivenUp = [...phases.values()].some(it => [...it.values()].some(isProven))
+    const kept = this.#shape?.history?.slice(0, isGivenUp ? histories[0]?.length : Infinity) ?? ''
+    this.#shape = shapeIn(latest, kept.length > ofMost.length ? kept : ofMost)
   }
 
   #rankHolders (group: number): string[] {

@@ -50,7 +50,8 @@ export function permissionsOf ({ cluster, name, roles, regions = [] }: Grantee):
   }
 }
 
-const OF_ADMINS: readonly unknown[] = ['import', 'forget', 'pause', 'place', 'replicas']
+const OF_ADMINS: readonly unknown[] = ['import', 'forget', 'pause', 'place', 'replicas', 'split',
+  'merge']
 
 /** Whether a request is taken on the subject `administration` only. */
 export function needsAdmin (request: unknown): boolean {

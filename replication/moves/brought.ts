@@ -16,7 +16,8 @@
  * `broughtPatienceMs`, the groups wait no longer, and that is told. The time does not count in
  * which it is fetching: over a slow link, or under a limit of repair, one shard takes minutes.
  */
-import { encodeStateVector, type StateVector } from '../../engine/base/state-vector.js'
+import { EMPTY_VECTOR, encodeStateVector, join,
+  type StateVector } from '../../engine/base/state-vector.js'
 import { broughtPatienceMs } from '../../engine/timing.js'
 import { questionsOf } from '../messages/shard-lists.js'
 import type { CacheContext } from '../contexts.js'
@@ -24,6 +25,7 @@ import type { KnownByShard } from '../../storage/residency/residency.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import type { PeerClient } from '../peers/peer-client.js'
 import type { Trips } from '../rounds/comparison.js'
+import { shiftedVector } from '../../engine/split/shifting.js'
 
 interface BroughtGroup {
   /** By shard, the state vector that the store had. */
@@ -73,6 +75,27 @@ export class Brought {
       { shards: new Map(), lacking: new Map(), idleMs: 0, answeredMs: 0 }
     this.#groups.set(group, brought)
     brought.shards.set(shard, known)
+  }
+
+  /** The vector of a parent is offered for each of its heirs, joined with their own. */
+  followSplit (): void {
+    const { topology } = this.#context
+    for (const group of this.#groups.values()) {
+      const { shards } = group
+      for (const parent of [...shards.keys()].filter(it => topology.isParent(it))) {
+        const known = shards.get(parent) as (shard: number) => StateVector
+        shards.delete(parent)
+        for (const [heir, shift] of topology.generations.routesOf(parent)) {
+          const own = shards.get(heir)
+          shards.set(
+            heir,
+            () => join(shiftedVector(known(parent), shift), own?.(heir) ?? EMPTY_VECTOR)
+          )
+        }
+      }
+      delete group.holder
+      group.lacking = new Map(shards)
+    }
   }
 
   /**

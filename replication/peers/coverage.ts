@@ -10,9 +10,12 @@ import { questionsOf } from '../messages/shard-lists.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { PeerClient } from './peer-client.js'
+import { assertHistory } from './same-shards.js'
 
 /** The content of a placement group. */
 export interface GroupContent {
+  /** The splits and merges that its shards are numbered by. */
+  readonly history: string
   /** By shard, the entries that were seen. */
   readonly vectors: ReadonlyArray<[shard: number, stateVector: Uint8Array]>
   readonly cursors: ReadonlyArray<[shard: number, consumerGroup: string, cursor: Uint8Array]>
@@ -44,7 +47,7 @@ export class Coverage {
   /** All that is here of a group when this is called, and perhaps some of what comes meanwhile. */
   async contentOf (group: number): Promise<GroupContent> {
     const { topology, ports } = this.#context
-    const turns = turnsOf(ports)
+    const [turns, { history }] = [turnsOf(ports), topology]
     const shards = this.#shards
     const vectors: Array<GroupContent['vectors'][number]> = []
     const cursors: Array<GroupContent['cursors'][number]> = []
@@ -56,7 +59,7 @@ export class Coverage {
       vectors.push([shard, encodeStateVector(shards.known(shard))])
       cursors.push(...committed)
     }
-    return { vectors, cursors }
+    return { history, vectors, cursors }
   }
 
   /**
@@ -64,8 +67,8 @@ export class Coverage {
    * empty answer proves that the peer covers the content.
    * @throws UnavailableError when the peer has left; as PeerClient.ask does
    */
-  async lacking (peer: string, { vectors, cursors }: GroupContent): Promise<number[]> {
-    const { limits, self } = this.#context
+  async lacking (peer: string, { history, vectors, cursors }: GroupContent): Promise<number[]> {
+    const { limits, self, topology } = this.#context
     const asked = this.#client.life(peer)
     const lacking = new Set<number>()
     // Shards and cursors share the bound of a question.
@@ -77,6 +80,7 @@ export class Coverage {
       })
       for (const shard of answer.lacking) lacking.add(shard)
     }
+    assertHistory(topology, history)
     return [...lacking]
   }
 }

@@ -15,7 +15,15 @@ export class NamedShards {
 
   add (peer: string, shards: readonly number[]): void {
     if (shards.length === 0) return
-    this.#byPeer.set(peer, new Set([...this.#byPeer.get(peer) ?? [], ...shards]))
+    this.#byPeer.set(peer, new Set([...this.#named(peer) ?? [], ...shards]))
+  }
+
+  /** Parents are named again as their heirs, where the peer still has more. */
+  #named (peer: string): Set<number> | undefined {
+    const named = this.#byPeer.get(peer)
+    if (this.#topology.history === '') return named
+    for (const shard of named ?? []) if (this.#topology.isParent(shard)) named?.delete(shard)
+    return named
   }
 
   /** Those of one placement group. */
@@ -28,7 +36,7 @@ export class NamedShards {
 
   /** The placement groups in which the peer has named some. */
   groups (peer: string): number[] {
-    const named = [...this.#byPeer.get(peer) ?? []]
+    const named = [...this.#named(peer) ?? []]
     return [...new Set(named.map(shard => this.#topology.groupOf(shard)))]
   }
 

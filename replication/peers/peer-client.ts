@@ -11,6 +11,7 @@ import { answerSizesOf, type AnswerSizes } from './answer-size.js'
 import { BYTES_OF, type SizedOp } from './answer-bytes.js'
 import { PeerAnswers, type PeerAnswer, type PeerOp, type PeerQuestion } from './peer-protocol.js'
 import { RatedQuestions } from './rates/rated-questions.js'
+import { assertHistory, isAboutShards } from './same-shards.js'
 
 /** A question without its operation, the cache, and the life that is asked. */
 type QuestionBody<Op extends PeerOp> = Omit<
@@ -90,7 +91,9 @@ export class PeerClient {
     question: QuestionBody<Op>,
     { isRepeated = false, isUrgent = false }: AskOptions = {}
   ): Promise<PeerAnswer<Op>> {
-    const send = (mostBytes: number) => this.#sized(peer, op, question, isRepeated, mostBytes)
+    const { history } = this.#context.topology
+    const asked = history === '' ? question : { ...question, history }
+    const send = (mostBytes: number) => this.#sized(peer, op, asked, isRepeated, mostBytes)
     if (this.rated?.applyTo(peer, op) !== true) return send(Infinity)
     const bytes = Object.hasOwn(BYTES_OF, op) ? this.roomAt(peer) : 0
     return this.rated.inTurn(peer, { bytes, isUrgent }, send)
@@ -140,6 +143,8 @@ export class PeerClient {
       }
     )
     this.#sizes.trip(peer.id, clock.monotonicMs() - askedMs)
+    const { history = '' } = question as { readonly history?: string }
+    if (isAboutShards(op)) assertHistory(this.#context.topology, history)
     const parsed = v.safeParse(PeerAnswers[op], answer)
     if (!parsed.success) {
       throw new EnvelopeError(

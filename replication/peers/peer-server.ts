@@ -26,6 +26,7 @@ import { answerDiffs } from './diffs-answer.js'
 import { packDiffs, unpackVectors } from './packed-diffs.js'
 import { answerRound } from './round-answer.js'
 import { decodeRoundQuestion, encodeRoundAnswer, shaped } from '../sketch/round-bytes.js'
+import { assertHistory, isAboutShards } from './same-shards.js'
 
 export interface PeerServerParts {
   readonly shards: ShardSet
@@ -67,7 +68,10 @@ export class PeerServer {
       throw new EnvelopeError('shape', 'the question is not shaped as it should be')
     }
     if (parsed.output.to !== this.#context.self.incarnation) return NO_ANSWER
+    const { history = '' } = value as { readonly history?: unknown }
+    if (isAboutShards(parsed.output.op)) assertHistory(this.#context.topology, history)
     const answer = await this.#answer(parsed.output)
+    if (isAboutShards(parsed.output.op)) assertHistory(this.#context.topology, history)
     // The peer is about to forget its replica, on disk as well: only a durable replica replaces it.
     if (parsed.output.op === 'covers') await this.#parts.persister.synced()
     if (parsed.output.op === 'knows') await this.#parts.written()

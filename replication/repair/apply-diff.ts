@@ -103,8 +103,9 @@ export async function applyInPieces (
     inTurns(steps, context, { goesAhead: true, isWanted: () => !isClosed() })
   const cold: ShardDiff[] = []
   function* unlessCold (diff: ShardDiff): Steps {
-    const isAtHand = !shards.isSpilled(diff.shard) ||
-      (roomOf(diff) < room.maxBytes && shards.mergesAtOnce(diff.shard, diff.update))
+    const isAtHand = shards.isSpilled(diff.shard)
+      ? roomOf(diff) < room.maxBytes && shards.mergesAtOnce(diff.shard, diff.update)
+      : !shards.isInSplit(diff.shard) || !shards.mustWait(diff.shard)
     if (isAtHand) yield* apply(diff)
     else cold.push(diff)
   }

@@ -20,6 +20,7 @@ import { DiffFetch, type DiffFetchParts, type FetchGains } from './diff-fetch.js
 import { FetchProgress } from './fetch-progress.js'
 import { MovingGroups } from './moving-groups.js'
 import { Transfers } from './transfers.js'
+import { assertHistory } from '../peers/same-shards.js'
 
 export interface ExchangeParts extends Omit<DiffFetchParts, 'transfers'> {
   readonly inbox: Inbox
@@ -68,7 +69,7 @@ export class Exchange {
   ): Promise<number> {
     const { cache, limits, topology, onEvent } = this.#context
     const { client, shards, inbox, rest, named, trips, tally } = this.#parts
-    const asked = client.life(peer)
+    const [asked, { history }] = [client.life(peer), topology]
     let [repaired, bytes] = [0, 0]
     let failure: Error | undefined
     let open: readonly number[] = groups.filter(group => !rest.groupRests(peer, group))
@@ -85,6 +86,7 @@ export class Exchange {
       const { failed, refused, givenBack, unproven, below, ...rests } = await this.progress
         .during(left => this.#diffs.fetch({ peer: asked, wanted, came, left, gains, putOff }))
         .finally(() => tally.round(peer, groupedBy(gains.merged, causeIn), gains.entryBytes))
+      assertHistory(topology, history)
       const isLeft = (group: number): boolean => givenBack.has(group) || putOff?.has(group) === true
       named.fetched(peer, wanted.filter(shard => !isLeft(topology.groupOf(shard))))
       repaired += gains.merged.length

@@ -24,6 +24,8 @@ import type { HeldGroups } from '../groups/held-groups.js'
 import type { PeerClient } from '../peers/peer-client.js'
 import type { Roster } from '../roster/roster.js'
 import type { Exchange } from './exchange.js'
+import type { Topology } from '../../engine/topology/topology.js'
+import { inheriting } from '../../engine/split/parting.js'
 
 /** A shard that had intact blobs in the quarantine. */
 export interface SalvagedShard {
@@ -73,7 +75,7 @@ export class Salvage {
   async #run (store: Store): Promise<SalvagedShard[]> {
     const { cache, topology } = this.#context
     const report: SalvagedShard[] = []
-    for (const [shard, blobs] of await intactBlobsOf(store)) {
+    for (const [shard, blobs] of await intactBlobsOf(store, topology)) {
       if (!topology.includes(shard)) continue
       const outcome = await this.#parts.shards.during(shard, () => this.#putBack(shard, blobs))
         .finally(() => this.#shard = undefined)
@@ -84,7 +86,7 @@ export class Salvage {
     return report
   }
 
-  async #putBack (shard: number, blobs: readonly IntactBlob[]): Promise<ShardOutcome> {
+  async #putBack (shard: number, blobs: readonly RoutedBlob[]): Promise<ShardOutcome> {
     const { limits, ports, topology } = this.#context
     const { shards, client, exchange } = this.#parts
     const group = topology.groupOf(shard)
@@ -92,7 +94,10 @@ export class Salvage {
     const remains = new ShardRemains(known, limits)
     const fetched = new Set<string>()
     try {
-      for (const { kind, bytes } of blobs) await turnsOf(ports).run(() => remains[kind](bytes))
+      for (const { kind, bytes, shard: from, shift } of blobs) {
+        const way = from === shard ? undefined : inheriting(from, [shard, shift], topology)
+        await turnsOf(ports).run(() => remains[kind](bytes, way))
+      }
       if (remains.isEmpty) return { entries: 0 }
       if (this.#context.regions !== undefined) {
         return refusal('other regions may have more, and would lose it; see docs/regions.md')
@@ -170,16 +175,30 @@ export class Salvage {
   }
 }
 
-/** By shard. Blobs from before its last damaged snapshot may have records that were deleted. */
-async function intactBlobsOf (store: Store): Promise<Map<number, IntactBlob[]>> {
-  const byShard = new Map<number, IntactBlob[]>()
+/** Of the shard, or of a parent, whose incarnations are shifted so far in the shard. */
+type RoutedBlob = IntactBlob & { readonly shift: number }
+
+/**
+ * By shard, with those of its parents. Blobs from before its last damaged snapshot may have records
+ * that were deleted.
+ */
+async function intactBlobsOf (
+  store: Store,
+  topology: Topology
+): Promise<Map<number, RoutedBlob[]>> {
+  const byShard = new Map<number, RoutedBlob[]>()
   for (let after: number | null = 0; after !== null && store.quarantined !== undefined;) {
     const { blobs, next } = await store.quarantined(after)
     for (const blob of blobs) {
-      const earlier = byShard.get(blob.shard)
-      if (blob.kind === 'snapshot') byShard.delete(blob.shard)
-      else if (earlier === undefined) byShard.set(blob.shard, [blob])
-      else earlier.push(blob)
+      for (const [heir, shift] of topology.generations.routesOf(blob.shard)) {
+        let earlier = byShard.get(heir) ?? []
+        if (blob.kind === 'snapshot') {
+          const ended = [blob.shard, ...topology.ancestorsOf(blob.shard)]
+          earlier = earlier.filter(it => !ended.includes(it.shard))
+        } else earlier.push({ ...blob, shift })
+        if (earlier.length > 0) byShard.set(heir, earlier)
+        else byShard.delete(heir)
+      }
     }
     after = next
   }

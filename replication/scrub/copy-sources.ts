@@ -10,6 +10,7 @@
 import type { Limits } from '../../engine/limits.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import type { KeptText } from '../../storage/store.js'
+import { copyToHeirs } from '../../engine/topology/heirs.js'
 
 export interface CopiedFrom {
   readonly sources: readonly string[]
@@ -43,6 +44,11 @@ export class CopySources {
   restore (shards: Iterable<number>): void {
     const copied = { sources: this.#saved }
     for (const shard of this.#saved.length === 0 ? [] : shards) this.#byShard.set(shard, copied)
+  }
+
+  /** The heirs of a copy are copies. */
+  followSplit (topology: Topology): void {
+    copyToHeirs(topology, this.#byShard)
   }
 
   of (shard: number): CopiedFrom {

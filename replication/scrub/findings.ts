@@ -1,4 +1,6 @@
 /** The outcome of the last scrub of each shard, as far as the status tells of it (SPEC R37). */
+import { copyToHeirs, passToHeirs } from '../../engine/topology/heirs.js'
+import type { Topology } from '../../engine/topology/topology.js'
 
 /**
  * `partly`: records that were written meanwhile were left out.
@@ -54,6 +56,12 @@ export class ScrubFindings {
 
   differs (shard: number): boolean {
     return this.#byShard.get(shard) === 'differs'
+  }
+
+  followSplit (topology: Topology): void {
+    passToHeirs(topology, this.disputed)
+    copyToHeirs(topology, this.#byShard, outcome => outcome === 'differs')
+    copyToHeirs(topology, this.#opponents)
   }
 
   forget (shard: number): void {

@@ -24,6 +24,7 @@ import { ShardComparison } from './comparison.js'
 import { ScrubFindings, type ScrubOutcome } from './findings.js'
 import type { ScrubContext, ScrubParts } from './scrub-context.js'
 import { SumsServer } from './sums-server.js'
+import { passToHeirs } from '../../engine/topology/heirs.js'
 
 /** A start, and a shard that differs, wait for one of so many parts of a period. */
 const LOOKS_PER_PERIOD = 24
@@ -99,6 +100,14 @@ export class Scrub {
       [...this.#findings.disputed, ...this.#reported].some(isOfGroup)
   }
 
+  /** The heirs of a shard that differed keep their group back until they were compared. */
+  followSplit (): void {
+    const { topology, sources } = this.#context
+    sources.followSplit(topology)
+    this.#findings.followSplit(topology)
+    passToHeirs(topology, this.#reported, this.#soon)
+  }
+
   #isHeld (shard: number): boolean {
     const { topology, held } = this.#context
     return topology.includes(shard) && held.has(topology.groupOf(shard))
@@ -117,7 +126,7 @@ export class Scrub {
     const fromMs = clock.monotonicMs()
     const [early] = this.#soon
     if (early !== undefined) await this.#visit(early)
-    await this.#visit((this.#first + this.#steps++) % shards)
+    await this.#visit(topology.shardAt((this.#first + this.#steps++) % shards))
     if (this.#steps % Math.ceil(shards / LOOKS_PER_PERIOD) === 0) {
       for (const shard of [...this.#findings.shards('differs'), ...this.#reported]) {
         this.#soon.add(shard)
@@ -151,6 +160,8 @@ export class Scrub {
       this.#findings.note(shard, 'uncompared')
       if (this.#context.pace.isClosed || isOutOfReach(error)) return
       onEvent({ type: 'upkeep-failed', cache, work: 'scrub', error })
+    } finally {
+      if (this.#context.topology.isParent(shard)) this.followSplit()
     }
   }
 

@@ -283,9 +283,10 @@ export class LocalWrites {
 
   /** Logs what is buffered. A write that the log does not take stays buffered: it may yet stand. */
   #log (shard: number): void {
-    if (this.#parts.shards.isSpilled(shard)) return // it buffers nothing
+    const { shards } = this.#parts
+    if (shards.isSpilled(shard) || shards.isSplit(shard)) return // it buffers nothing
     try {
-      this.#parts.shards.open(shard).flush()
+      shards.open(shard).flush()
     } catch (error) {
       if (!(error instanceof LogError)) throw error
       const { code, message, retryable } = error

@@ -12,7 +12,6 @@ import { EnvelopeError, FutureVersionError, LimitError, MillpondError, WriteConc
 import type { HybridClock } from '../../engine/base/hlc.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
-import type { Topology } from '../../engine/topology/topology.js'
 import * as v from '../../engine/checks/schema.js'
 import { asError } from '../../engine/base/thrown.js'
 import { checkKey } from '../../engine/base/values.js'
@@ -30,9 +29,11 @@ import { UnreadShardError } from '../../storage/residency/residency.js'
 
 /** The replica that takes the writes of a batch. */
 export interface ServedReplicator {
-  readonly topology: Topology
   readonly writes: Pick<LocalWrites, 'take' | 'together'>
-  readonly shards: Pick<ShardSet, 'standingAbove' | 'stampsAbove' | 'takesAtOnce' | 'visit'>
+  readonly shards: Pick<
+    ShardSet,
+    'standingAbove' | 'stampsAbove' | 'takesAtOnce' | 'visit' | 'homeOf'
+  >
 }
 
 export interface WriteServerOptions {
@@ -102,7 +103,7 @@ export class WriteServer {
     }
     const take = (each: ArrivedWrite, place: number): void => {
       const write = this.#checked(each, horizon)
-      const shard = replicator.topology.shardOf(write.key)
+      const shard = replicator.shards.homeOf(write.key)
       const wait = replicator.shards.takesAtOnce(shard, write)
         ? takeNow(shard, write, place)
         : this.#afterRead(

@@ -64,6 +64,7 @@ export function withoutWaiting<Args extends unknown[], T> (
 export const NEVER_SPILLED = {
   isSpilled: () => false,
   isOversize: () => false,
+  isInSplit: () => false,
   ...Object.fromEntries(
     (['takesAtOnce', 'visit', 'visitEach', 'during', 'withCursors', 'assertRoom'] as const)
       .map(name => [name, ShardAccess.prototype[name].bind(null)])

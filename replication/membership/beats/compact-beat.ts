@@ -45,7 +45,8 @@ export const CACHE_FIELDS = {
   keepsFetched: 5,
   aliveMs: 6,
   broughtWithout: 7,
-  revision: 8
+  revision: 8,
+  history: 9
 } as const satisfies Record<Exclude<keyof CacheState, 'held'>, number>
 
 /** By name. The values of one that was decoded are not checked yet. */

@@ -47,12 +47,12 @@ function forwarding (
   const server = new WriteServer({
     incarnation: life,
     replicatorOf: () => ({
-      topology,
       writes: {
         together: takeAll => takeAll(),
         take: (_, write, __, timeoutMs) => take(write, timeoutMs)
       },
       shards: {
+        homeOf: key => topology.shardOf(key),
         stampsAbove: () => [],
         takesAtOnce: () => true,
         visit: (_, __, work) => work(),

@@ -1,0 +1,188 @@
+/**
+ * Doubles or halves the shards of a running cache (SPEC R61, R65, ADR 83, 84). The history of these
+ * changes only grows: heartbeats carry it, stores keep it, and a node goes by the longest that it
+ * has heard. So one node is asked, and a node that was away follows when it hears any other.
+ *
+ *   loading --the store is read, the node joins--> running --asked, or a longer one heard--> ...
+ *
+ *   invariants   the topology changes only here, within one turn, and never while the store is read
+ *                a store has the history before it has any shard that the history gives
+ *                a node follows only a history that begins with its own
+ */
+import { ConfigError, StoreError } from '../../engine/errors.js'
+import { countIn, Generations, isHistory, MERGE, SPLIT } from '../../engine/topology/generations.js'
+import { isSameTopology } from '../../engine/topology/topology.js'
+import type { ShardSet } from '../../storage/shard-set.js'
+import { ParentSweep } from '../../storage/splitting/parent-sweep.js'
+import type { KeptText } from '../../storage/store.js'
+import type { CacheContext } from '../contexts.js'
+
+export interface SplitParts {
+  readonly shards: ShardSet
+  readonly kept: KeptText
+  /** The nodes whose stores have had the cache, and that are not in view. */
+  readonly away: () => readonly string[]
+  /** Tables by shard need room for so many numbers, also while the store is read. */
+  readonly onNumbers: (numbers: number) => void
+  /** Parts that know shards by their numbers hear that these are other ones. */
+  readonly onSplit: () => void
+}
+
+export class Splits {
+  readonly #context: CacheContext
+  readonly #parts: () => SplitParts
+  #sweep: ParentSweep | undefined
+  #saved = ''
+  #heard = ''
+
+  /** Make it before the other listeners of heartbeats: they compare the shards that were heard. */
+  constructor (context: CacheContext, parts: () => SplitParts) {
+    this.#context = context
+    this.#parts = parts
+    context.membership.onBeat(({ caches: { [context.cache]: theirs } }) => {
+      if (theirs?.history === undefined || !isSameTopology(theirs, context.shape)) return
+      const { history } = theirs
+      if (history.length <= Math.max(this.#heard.length, context.topology.history.length)) return
+      if (this.#excessOf(history) !== undefined) return
+      this.#heard = history
+      if (this.#sweep !== undefined) this.#go(history)
+    })
+  }
+
+  /** Call it before the store is read. @throws StoreError */
+  load (): void {
+    const stored = this.#parts().kept.read() ?? ''
+    if (stored === '') return
+    if (!isHistory(stored) || this.#excessOf(stored) !== undefined) {
+      throw new StoreError(
+        `the store of ${this.#context.cache} tells of splits and merges that cannot be: ${stored}`
+      )
+    }
+    this.#take(this.#saved = stored)
+  }
+
+  /** The store was read, and the node has joined. */
+  start (): void {
+    const { cache, topology, ports, onEvent } = this.#context
+    this.#sweep = new ParentSweep(this.#parts().shards, ports.timers, failure => {
+      if (failure !== undefined) {
+        onEvent({ type: 'upkeep-failed', cache, work: 'split', ...failure })
+      }
+    })
+    const history = this.#heard.startsWith(topology.history) ? this.#heard : topology.history
+    if (history !== '') this.#go(history)
+  }
+
+  /** The parents that this node has yet to replace, or to drop from its store. */
+  get parentsLeft (): number {
+    return this.#sweep?.left ?? 0
+  }
+
+  /**
+   * @param shards twice as many as there are; as many changes nothing
+   * @throws ConfigError, StoreError, UnavailableError; nothing has changed then
+   */
+  split (shards: number): void {
+    const { cache, shape } = this.#context
+    if (shards === shape.shards) return
+    if (shards !== 2 * shape.shards) {
+      throw new ConfigError(`${cache} has ${shape.shards} shards: a split makes twice as many`)
+    }
+    this.#change(SPLIT)
+  }
+
+  /** As `split`, for half as many. */
+  merge (shards: number): void {
+    const { cache, shape, topology, membership } = this.#context
+    if (shards === shape.shards) return
+    if (topology.generations.level === 0) {
+      throw new ConfigError(
+        `${cache} has the ${shape.shards} shards that it began with, and a merge only undoes a ` +
+          'split: export it into a cache of fewer shards'
+      )
+    }
+    if (2 * shards !== shape.shards) {
+      throw new ConfigError(`${cache} has ${shape.shards} shards: a merge leaves half as many`)
+    }
+    // A node that has made a split in the place of this merge could never follow it.
+    const [unsure = this.#parts().away()[0]] = [...membership.members.values()]
+      .filter(({ caches: { [cache]: it } }) => it !== undefined && it.history !== topology.history)
+      .map(({ id }) => id)
+    if (unsure !== undefined) {
+      throw new ConfigError(
+        `${unsure} is away, or has other shards of ${cache}: merge once it is back, or forgotten`
+      )
+    }
+    this.#change(MERGE)
+  }
+
+  #change (letter: string): void {
+    const { cache, topology, membership } = this.#context
+    const history = topology.history + letter
+    const excess = this.#excessOf(history)
+    if (excess !== undefined) throw new ConfigError(`${cache} would have ${excess}`)
+    const older = [...membership.members.values()].find(({ caches, placesByHost }) =>
+      cache in caches && placesByHost !== true
+    )
+    if (older !== undefined) {
+      throw new ConfigError(`${older.id} is of an earlier release: upgrade it first`)
+    }
+    const after = new Generations(topology.generations.first, history)
+    // An heir of a split stands for its sibling too.
+    for (let heir = after.least; heir < after.numbers; heir += letter === SPLIT ? 2 : 1) {
+      this.#parts().shards.assertRoomForHeirs(after.parentsOf(heir).map(([parent]) => parent))
+    }
+    this.#save(history)
+    this.#go(history)
+  }
+
+  /** Call it before each commit. @throws StoreError */
+  save (): void {
+    this.#save(this.#context.topology.history)
+  }
+
+  #save (history: string): void {
+    if (history.length <= this.#saved.length) return
+    this.#parts().kept.write(history)
+    this.#saved = history
+  }
+
+  /** The bound that a history breaks, in words. */
+  #excessOf (history: string): string | undefined {
+    const { topology: { generations: { first } }, limits: { maxShards, maxMerges } } = this.#context
+    const { least, numbers } = new Generations(first, history)
+    if (numbers - least > maxShards) return `${numbers - least} shards: ${maxShards} are allowed`
+    if (countIn(history, MERGE) > maxMerges) return `more merges than the ${maxMerges} allowed`
+    if (numbers <= 2 * maxShards) return undefined
+    return `used ${numbers} numbers for its shards: ${2 * maxShards} are allowed`
+  }
+
+  #take (history: string): void {
+    const { shards: { topology, lineage, digests }, onNumbers } = this.#parts()
+    topology.follow(history)
+    lineage.look()
+    digests.forgetAll()
+    onNumbers(topology.numbers)
+    Object.assign(this.#context.shape, this.#context.topology.shape)
+  }
+
+  #go (history: string): void {
+    const { cache, shape, topology, membership, onEvent } = this.#context
+    const [before, isNew] = [shape.shards, history !== topology.history]
+    this.#take(history)
+    this.#parts().onSplit()
+    this.#sweep?.start()
+    if (!isNew) return
+    membership.beatNow()
+    onEvent({ type: 'shards-changed', cache, shards: shape.shards, before })
+    try {
+      this.save()
+    } catch {
+      // The next commit tries again, and says so where it fails.
+    }
+  }
+
+  close (): void {
+    this.#sweep?.close()
+  }
+}
