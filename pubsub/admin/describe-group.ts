@@ -9,6 +9,7 @@ import { mayBeAnswered } from '../requests/ask/request-client.js'
 import { cursorsOfGroup } from './group-cursors.js'
 import { lagAt, type GroupLag } from './group-lag.js'
 import { pausedShardsOf } from './pause-group.js'
+import { withSameShards } from '../requests/across-splits.js'
 
 export interface DescribedGroup {
   readonly name: string
@@ -37,6 +38,22 @@ export async function describeGroup (
   options: CallOptions,
   onWaiting: (group: number, position: number) => void = () => {}
 ): Promise<DescribedGroup | undefined> {
+  const { router, requests } = context
+  if (router.isUnheard) await requests.heard(router, requests.begin(options))
+  const [described, waiting] = await withSameShards(router, async () => {
+    const found = new Map<number, number>()
+    return [await describe(context, name, options, found), found] as const
+  })
+  for (const [group, position] of waiting) onWaiting(group, position)
+  return described
+}
+
+async function describe (
+  context: ConsumerContext,
+  name: string,
+  options: CallOptions,
+  waiting: Map<number, number>
+): Promise<DescribedGroup | undefined> {
   const [{ router }, positions] = [context, new Map<number, number>()]
   const cursors = await cursorsOfGroup(context, name, options)
   const members = await seatedMembersOf(context, name, options)
@@ -58,7 +75,7 @@ export async function describeGroup (
     context,
     cursors,
     options,
-    group => onWaiting(group, positions.get(group) ?? 0)
+    group => waiting.set(group, positions.get(group) ?? 0)
   )
   return { name, committedShards, pausedShards, members, lag }
 }

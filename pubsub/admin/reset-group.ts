@@ -11,6 +11,7 @@ import { cursorsSince } from '../cursors/time-search.js'
 import { seatedMembersOf } from './describe-group.js'
 import { commitsOf, cursorsOfGroup } from './group-cursors.js'
 import { lagAt, type GroupLag } from './group-lag.js'
+import { withSameShards } from '../requests/across-splits.js'
 
 export interface ResetOptions extends CallOptions {
   /** Changes nothing, and only says what would wait. Default false. */
@@ -27,8 +28,19 @@ export async function resetGroup (
   to: CheckedFrom,
   { preview = false, ...options }: ResetOptions
 ): Promise<GroupLag> {
-  const { router, requests, limits } = context
+  const { router, requests } = context
   if (router.isUnheard) await requests.heard(router, requests.begin(options))
+  return await withSameShards(router, () => reset(context, name, to, preview, options))
+}
+
+async function reset (
+  context: ConsumerContext,
+  name: string,
+  to: CheckedFrom,
+  preview: boolean,
+  options: CallOptions
+): Promise<GroupLag> {
+  const { router, router: { topology }, requests, limits } = context
   const targets = await cursorsOf(context, to, options)
   const lag = await lagAt(context, targets, options)
   if (preview) return lag
@@ -46,7 +58,7 @@ export async function resetGroup (
   const committed = await cursorsOfGroup(context, name, options)
   const cursors: ShardCursor[] = []
   await inTurns(
-    eachInSteps(router.topology.allShards(), limits, shard => {
+    eachInSteps(topology.allShards(), limits, shard => {
       const [target = startOf(shard), standing] = [targets.get(shard), committed.get(shard)]
         .map(bytes => bytes && decodeCursor(bytes, shard, limits))
       // A generation of another group may be a date, and would end a pause (engine/cursor.ts).
@@ -57,7 +69,8 @@ export async function resetGroup (
     context
   )
   const call = requests.begin(options, cursors.length / limits.maxCursorsInFlight)
-  await commitsOf(context, name, options).write(cursors, call)
+  // A shard that one of the maps lacks would be reset to its start.
+  if (router.topology === topology) await commitsOf(context, name, options).write(cursors, call)
   return lag
 }
 
@@ -70,8 +83,8 @@ async function cursorsOf (
   const cursors = new Map<number, Uint8Array>()
   if (to.kind === 'earliest') return cursors
   if (to.kind === 'own') {
-    const texts = await to.textsOf([...topology.allShards()])
-    const home = { cache, shards: topology.shape.shards }
+    const texts = await to.textsOf([...topology.allNumbers()])
+    const home = { cache, topology }
     return await inTurns(joinTexts(texts, home, limits), context) ?? cursors
   }
   for (const group of topology.allGroups()) {

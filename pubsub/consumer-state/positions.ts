@@ -20,6 +20,7 @@ import { rootOf } from '../../storage/group-digests.js'
 import { LazySet } from '../../engine/lazy-collections.js'
 import { PositionHistory } from './position-history.js'
 import type { MemberShare } from './share.js'
+import { inheritedCursors } from '../../engine/split/inherited-cursors.js'
 
 /** A busy shard moves often between two looks at its digest. A look computes so many at most. */
 const MOST_LACKING_DIGESTS = 256
@@ -46,12 +47,12 @@ function bytesOfCursor (text: CursorText): Uint8Array {
 const lastTexts = new WeakMap<Topology, Map<number, CursorText | null>>()
 
 export class Positions {
-  readonly history: PositionHistory<CursorText | null>
-  readonly #topology: Topology
+  history: PositionHistory<CursorText | null>
+  #topology: Topology
   readonly #limits: Limits
   /** Both by shard. */
-  readonly #cursors: Array<CursorText | null>
-  readonly #digests: Buffer
+  #cursors: Array<CursorText | null>
+  #digests: Buffer
   /** Shards that have moved since their digest was computed. */
   readonly #lackingDigests = new LazySet<number>()
   /** By placement group, until one of its shards moves. */
@@ -69,11 +70,35 @@ export class Positions {
     if (isOneOfMany && !lastTexts.has(topology)) lastTexts.set(topology, new Map())
     this.#topology = topology
     this.#limits = limits
-    const { shards, groups } = topology.shape
+    const { numbers: shards, shape: { groups } } = topology
     this.#cursors = new Array<CursorText | null>(shards).fill(null)
     this.history = new PositionHistory(this.#cursors)
     this.#digests = Buffer.alloc(shards * DIGEST_BYTES)
     this.#roots = new Array<string | undefined>(groups)
+  }
+
+  /** That by which its shards are numbered. */
+  get topology (): Topology {
+    return this.#topology
+  }
+
+  /** Each heir stands where its parents stood, and is dirty (SPEC R67). */
+  follow (topology: Topology): void {
+    const before = cursorsAt(this.at([...this.#topology.allShards()]))
+    if (lastTexts.has(this.#topology) && !lastTexts.has(topology)) {
+      lastTexts.set(topology, new Map())
+    }
+    const waiting = [...this.#dirty]
+    this.#topology = topology
+    // Batches that were given out keep the old ones.
+    this.#cursors = new Array<CursorText | null>(topology.numbers).fill(null)
+    this.history = new PositionHistory(this.#cursors)
+    this.#digests = Buffer.alloc(topology.numbers * DIGEST_BYTES)
+    this.#roots.fill(undefined)
+    for (const shards of [this.#lackingDigests, this.#dirty, this.#asked]) shards.clear()
+    for (const heir of inheritedCursors(before, topology, this.#limits)) this.moveTo(...heir)
+    for (const shard of waiting.flatMap(it => topology.heirsOf(it))) this.markDirty(shard)
+    for (const shard of topology.allShards()) this.markDirty(shard)
   }
 
   cursor (shard: number): Uint8Array | null {

@@ -6,6 +6,7 @@ import { HolderChoice } from './holder-choice.js'
 import { Positions } from './positions.js'
 import type { MemberShare } from './share.js'
 import { UnheldGroups } from './unheld-groups.js'
+import type { Topology } from '../../engine/topology/topology.js'
 
 /** In the place of the name of a group, for a consumer that has none. No group is named so. */
 export const WATCHING = ''
@@ -42,13 +43,17 @@ export class ConsumerScope {
 
   /** How many it reads. */
   get shardCount (): number {
-    return this.share?.shardCount ?? this.context.router.shape.shards
+    return this.share?.shardCount ?? (this.#positions ?? this.context.router).topology.shape.shards
   }
 
   /** The cache that its cursors are valid for. @throws as `positions` */
-  get home (): { readonly cache: string, readonly shards: number } {
-    const { cache, topology } = this.context.router
-    return { cache, shards: topology.shape.shards }
+  get home (): { readonly cache: string, readonly topology: Topology } {
+    return { cache: this.context.router.cache, topology: this.positions.topology }
+  }
+
+  /** Whether the shards were split, and the consumer has yet to follow (SPEC R67). */
+  get isBeforeSplit (): boolean {
+    return this.positions.topology !== this.context.router.topology
   }
 
   /** @throws UnavailableError before a node was heard of that runs the cache */

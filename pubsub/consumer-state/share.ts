@@ -28,11 +28,17 @@ export class MemberShare {
   #shardCount = 0
 
   /** @param onNews is called when `beginLeaving` or `apply` has something to do */
-  constructor (private readonly topology: Topology, private readonly onNews: () => void) {}
+  constructor (private topology: Topology, private readonly onNews: () => void) {}
 
   /** Whether `beginLeaving` or `apply` has something to do. */
   get isDue (): boolean {
     return this.#isDue
+  }
+
+  /** After a split: the slices are the same, and have more shards. */
+  follow (topology: Topology): void {
+    this.topology = topology
+    this.#shardCount = this.shardsOf([...this.held.keys()]).length
   }
 
   /** For the coordinator, which takes back a slice that has a later term. */

@@ -39,6 +39,7 @@ export class Commits {
     const { context: { router, requests, limits }, holders, report, ending } = this.#scope
     const cursors: ShardCursor[] = []
     if (this.#scope.isWatch) return { cursors, left: [] }
+    const { topology } = router
     const shardsOf = (some: readonly number[]) =>
       some.flatMap(group => router.topology.shardsOf(group))
     // Each page of an answer has its holder go through all shards of the question.
@@ -70,7 +71,8 @@ export class Commits {
         }
       }
     }
-    return { cursors, left }
+    // The heirs of their shards would pass for shards without a cursor.
+    return router.topology === topology ? { cursors, left } : { cursors: [], left: [...groups] }
   }
 
   /**

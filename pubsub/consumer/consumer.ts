@@ -27,7 +27,7 @@ import { watchStarts } from './late-starts.js'
 import { CursorSearch } from './cursor-search.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
 import type { LiveConsumer } from './live-consumers.js'
-import { RateLimit } from './rate-limit.js'
+import { RateLimit } from '../consumer-state/rate-limit.js'
 import { statusOfConsumer } from '../consumer-state/consumer-status.js'
 import { shareOfKey } from '../consumer-state/share.js'
 import { CaughtUp } from '../consumer-state/caught-up.js'
@@ -39,6 +39,7 @@ import { Wake } from './wake.js'
 import { checkCallOptions, type CallOptions } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
 import { LazySet } from '../../engine/lazy-collections.js'
+import { followSplit } from './follow-split.js'
 
 /** An abort without a reason makes one, with a stack: thousands of consumers may end at once. */
 const ENDED = 'the consumer has ended'
@@ -132,7 +133,7 @@ export class Consumer implements LiveConsumer {
 
   /** @returns the shards that are read */
   #narrowTo (key: string): number[] {
-    const share = this.#scope.share = shareOfKey(this.#scope.context.router.topology, key)
+    const share = this.#scope.share = shareOfKey(this.#scope.positions.topology, key)
     this.#scope.positions.readOnly(share)
     return share.shardsOf([...share.held.keys()])
   }
@@ -173,23 +174,20 @@ export class Consumer implements LiveConsumer {
     }
   }
 
-  /** @throws UnavailableError when the cache has begun anew: no holder of its old shards comes */
-  #assertSameShards (): void {
-    const { cache, newShape } = this.#scope.context.router
-    if (newShape !== undefined) throw begunAnew(cache, newShape)
-  }
-
   /** The next batch with something in it, or at the end why there is none. */
   async next (): Promise<ConsumedBatch | EndReason> {
     while (!this.#closed) {
-      const { context: { pace, slots }, positions, behindShards } = this.#scope
-      this.#assertSameShards()
+      const { context: { router, pace, slots }, positions, behindShards } = this.#scope
+      if (router.newShape !== undefined) throw begunAnew(router.cache, router.newShape)
+      if (this.#scope.isBeforeSplit) {
+        followSplit(this.#scope, this.#reader, this.#search, this.#caughtUp, this.#untold)
+      }
       this.#search.assertGoing()
       this.#member?.beats.assertGoing()
       if (this.#member?.share.isDue === true) {
         this.#member.follow()
         const { ratePerSecond, groupRatePerSecond } = this.#options
-        const part = Math.max(1, this.#scope.shardCount) / this.#scope.home.shards
+        const part = Math.max(1, this.#scope.shardCount) / router.shape.shards
         this.#rate.changeTo(Math.min(ratePerSecond, groupRatePerSecond * part))
         continue
       }
@@ -291,7 +289,7 @@ export class Consumer implements LiveConsumer {
       member?.committing(committing)
       return turnsOf(context.ports).atEnd(committing)
     }
-    const texts = new BatchCursors(positions, this.#scope.home)
+    const [texts, { topology }] = [new BatchCursors(positions, this.#scope.home), positions]
     return {
       changes,
       resets,
@@ -302,6 +300,7 @@ export class Consumer implements LiveConsumer {
       get shardCursors () {
         return texts.byShard
       },
+      numbering: { least: topology.shardAt(0), shardOf: key => topology.shardOf(key) },
       commit
     }
   }

@@ -16,6 +16,8 @@ import type { ShardReader } from './shard-reader.js'
 import { Wake } from './wake.js'
 import { LazySet } from '../../engine/lazy-collections.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
+import { passToHeirs } from '../../engine/topology/heirs.js'
+import type { Topology } from '../../engine/topology/topology.js'
 
 export interface CursorSearchParts {
   readonly commits: Pick<Commits, 'read'>
@@ -57,6 +59,10 @@ export class CursorSearch {
     })
   }
 
+  follow (topology: Topology): void {
+    passToHeirs(topology, this.#gained)
+  }
+
   forget (shard: number): void {
     this.#gained.delete(shard)
   }
@@ -85,21 +91,25 @@ export class CursorSearch {
       this.#scope
     const { commits, beginning, reader, onNews } = this.#parts
     const turns = turnsOf(ports)
+    // Cursors of other shards than those of the positions are looked for again.
+    const isOutdated = (): boolean => this.#scope.isBeforeSplit || positions.topology !== topology
     unheld.look()
     const [asked, then] = [[...positions.unknownGroups], share?.held]
     // A shard that a member has lost and gained meanwhile may have a later cursor.
     const isAwaited = (shard: number): boolean =>
       share === undefined || (this.#gained.has(shard) && share.has(shard, then))
     const found = await commits.read(asked, undefined, { isStart: true })
+    if (isOutdated()) return onNews()
     const unasked = new Set(found.left)
     const answered = asked.filter(group => !unasked.has(group))
     const begun = await beginning.settle(answered, found.cursors, isAwaited)
     const committed = new Map(found.cursors)
     for (const [shard, cursor] of begun.cursors) {
       if (turns.isOverAtLast()) await turns.next()
-      if (!isAwaited(shard)) continue
+      if (!isAwaited(shard) || isOutdated()) continue
       if (reader.resume(shard, cursor) && committed.get(shard) === cursor) this.#committedShards++
     }
+    if (isOutdated()) return onNews()
     const left = new Set([...found.left, ...begun.left])
     if (left.size === asked.length || ending.aborted) return
     const known = new Set(asked.filter(group => !left.has(group)))

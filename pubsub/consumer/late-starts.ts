@@ -31,6 +31,7 @@ export async function watchStarts (
     const { cursors, left } = await commits.read(changed)
     for (const [shard, bytes] of cursors) {
       if (turns.isOverAtLast()) await turns.next()
+      if (!positions.topology.includes(shard)) return // the next look, after the split
       const { generation } = decodeCursor(bytes, shard, limits)
       const isLater = generation > Math.max(0, positions.generation(shard))
       if (isLater && share.keeps(shard, then)) share.abandon(shard, then)

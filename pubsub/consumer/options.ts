@@ -127,6 +127,12 @@ export interface ConsumedBatch<C = Change> {
    */
   readonly shardCursors: ReadonlyMap<number, string>
   /**
+   * The shards that this batch goes by. A split or a merge gives them other numbers. A program that
+   * keeps `change.shard` with its rows files them anew by this, before it uses `resets` or
+   * `caughtUp` (docs/splitting.md).
+   */
+  readonly numbering: Numbering
+  /**
    * Commits everything up to this batch for the group; resolves when a holder of each shard has it.
    * Committing twice does no harm. Where another consumer of the group has started a shard over,
    * the commit does not count there. Once that one has committed something of the shard, this
@@ -137,6 +143,12 @@ export interface ConsumedBatch<C = Change> {
    *   a RemoteError of its code) when a shard remembers too many consumer groups
    */
   commit(options?: CallOptions): Promise<void>
+}
+
+export interface Numbering {
+  /** The least number of a shard. A row under a lower one was filed before a split or a merge. */
+  readonly least: number
+  readonly shardOf: (key: string) => number
 }
 
 /** Most records in a batch, where the program does not say. */

@@ -58,6 +58,12 @@ export class OtherStarts {
     return isBegun || nowMs - sinceMs >= intervals.forgettingPatienceMs
   }
 
+  has (shard: number): boolean {
+    return [this.#awaitedSinceMs, this.#started, this.#lacking].some(it =>
+      it.get(shard) !== undefined
+    )
+  }
+
   forget (shard: number): void {
     for (const byShard of [this.#awaitedSinceMs, this.#started, this.#lacking]) {
       byShard.delete(shard)

@@ -29,6 +29,8 @@ import { endsOf, type ShardEnds } from '../consumer-state/caught-up.js'
 import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import { LazyMap, LazySet } from '../../engine/lazy-collections.js'
+import { passToHeirs } from '../../engine/topology/heirs.js'
+import type { Topology } from '../../engine/topology/topology.js'
 
 export interface Reading {
   readonly changes: readonly Change[]
@@ -235,6 +237,25 @@ export class ShardReader {
     return true
   }
 
+  /** The starts of other consumers are told again with the next commit. */
+  follow (topology: Topology, parents: readonly number[]): void {
+    const resets = [this.#unsavedResets, this.#unreportedResets, this.#forgotten]
+    passToHeirs(topology, this.#uncommitted, ...resets)
+    for (const parent of parents) {
+      if (this.#others.has(parent)) {
+        for (const it of topology.heirsOf(parent)) this.#uncommitted.add(it)
+      }
+      this.forget(parent)
+    }
+    // One sibling at its start takes the other one there, whose program has to be told.
+    const merged = parents.filter(it => topology.generations.isMergedSince(it))
+    this.#startOver(
+      [...new Set(merged.flatMap(it => topology.heirsOf(it)))]
+        .filter(it => this.#scope.positions.isAnew(it) && !this.#forgotten.has(it))
+    )
+    this.#answered.clear()
+  }
+
   /** Another member reads the shard from now on, from the committed cursor. */
   forget (shard: number): void {
     const { positions, behindShards } = this.#scope
@@ -308,7 +329,10 @@ export class ShardReader {
   committed (cursors: readonly ShardPosition[], others: readonly Standing[]): void {
     const { positions } = this.#scope
     this.#trail = undefined
-    const waiting = this.#others.note(cursors.map(([shard]) => shard), others)
+    const ofHeirs = others.flatMap(([shard, ...facts]) =>
+      positions.topology.heirsOf(shard).map((heir): Standing => [heir, ...facts])
+    )
+    const waiting = this.#others.note(cursors.map(([shard]) => shard), ofHeirs)
     for (const [shard, cursor] of cursors) {
       if (positions.text(shard) === cursor && !waiting.has(shard)) this.#uncommitted.delete(shard)
     }

@@ -76,15 +76,17 @@ export class StartCursors {
    * placement groups that cannot be read yet.
    */
   async #takeOwn (): Promise<void> {
-    const { context: { router: { topology } }, positions } = this.#scope
-    const own = await this.#load([...topology.allShards()])
+    const { positions } = this.#scope
+    const own = await this.#load([...positions.topology.allShards()])
     await this.#each(own, ([shard, cursor]) => positions.moveTo(shard, cursor))
   }
 
   async #load (shards: readonly number[]): Promise<ByShard> {
     const [{ context, home, ending }, from] = [this.#scope, this.#from]
     if (from.kind !== 'own' || shards.length === 0) return new Map()
-    const texts = await unlessAborted(from.textsOf(shards), ending, 'no')
+    // The program may have its cursors under the numbers of parents.
+    const parents = new Set(shards.flatMap(shard => home.topology.ancestorsOf(shard)))
+    const texts = await unlessAborted(from.textsOf([...parents, ...shards]), ending, 'no')
     return await inTurns(joinTexts(texts, home, context.limits), context) ?? new Map()
   }
 

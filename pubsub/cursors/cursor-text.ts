@@ -3,7 +3,10 @@
  * has the cursors of any number of shards, so a program may store one text or a row for each shard.
  *
  *   text    "mp1." base64url(body, checksum of the body)
- *   body    hash of the cache's name, its number of shards, list of (shard, cursor)
+ *   body    hash of the cache's name, its number of shards, list of (shard, cursor), history?
+ *
+ * A text from before a split or a merge is valid for the heirs of its shards (SPEC R64). The number
+ * of shards is the first one. The history is left out where there is none.
  *
  * The cluster is not named. Another cluster has not seen what the cursors have, so its shards are
  * read anew (SPEC C12). That is right for a cache that was moved there.
@@ -13,9 +16,13 @@ import { ByteReader } from '../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'
 import { describe } from '../../engine/checks/plain.js'
 import { decodeCursor, encodeCursor, joinCursors } from '../../engine/cursor.js'
-import { CursorError } from '../../engine/errors.js'
+import { CursorError, UnavailableError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { eachInSteps, type Steps } from '../../engine/steps.js'
+import { firstShards, Topology } from '../../engine/topology/topology.js'
+import { groupedBy } from '../../engine/base/grouped.js'
+import { passedOn } from '../../engine/split/inherited-cursors.js'
+import { doublingsOf } from '../../engine/topology/generations.js'
 
 const PREFIX = 'mp1.'
 const OF_ANY_RELEASE = /^mp\d+\./
@@ -27,17 +34,18 @@ export type ShardCursor = readonly [shard: number, cursor: Uint8Array]
 /** The cache that cursors are valid for. */
 export interface CursorHome {
   readonly cache: string
-  readonly shards: number
+  readonly topology: Topology
 }
 
 export function textOfCursors (home: CursorHome, cursors: readonly ShardCursor[]): string {
   const writer = ByteWriter.begin()
   writer.count(hash32(home.cache))
-  writer.count(home.shards)
+  writer.count(firstShards(home.topology.shape))
   writer.list(cursors, ([shard, cursor]) => {
     writer.count(shard)
     writer.bytes(cursor)
   })
+  if (home.topology.history !== '') writer.text(home.topology.history)
   const body = writer.end()
   const checksum = Buffer.alloc(4)
   checksum.writeUInt32BE(checksum32(body))
@@ -52,7 +60,8 @@ export function looksLikeCursor (text: string): boolean {
 /**
  * By shard, the cursor that is furthest on among all texts.
  * @param only the shards that are wanted: the others are not decoded. Default: all
- * @throws CursorError where a text is damaged, of a newer release, or of another cache
+ * @throws CursorError where a text is damaged, of a newer release, or of another cache;
+ *   UnavailableError where it is from after a split that this process has not heard of yet
  */
 export function* joinTexts (
   texts: readonly string[],
@@ -64,18 +73,39 @@ export function* joinTexts (
   function* all (): Generator<ShardCursor> {
     for (const text of texts) yield* cursorsIn(text.trim(), home)
   }
+  const { topology } = home
+  const isWanted = (shard: number): boolean =>
+    only === undefined || topology.heirsOf(shard).some(heir => only.has(heir))
   yield* eachInSteps(all(), limits, ([shard, bytes]) => {
-    if (only?.has(shard) === false) return
+    if (shard >= topology.numbers) {
+      throw new UnavailableError(
+        `a cursor is from after a split or merge of ${home.cache} ` +
+          'that most nodes in view have not made: ' +
+          'ask again, or repeat that where the cache has begun anew'
+      )
+    }
+    if (!isWanted(shard)) return
     const [cursor, other] = [decodeCursor(bytes, shard, limits), joined.get(shard)]
     joined.set(
       shard,
       other ? encodeCursor(joinCursors(cursor, decodeCursor(other, shard, limits))) : bytes
     )
   }, ([shard]) => only?.has(shard) === false ? 1 : ITEMS_PER_CURSOR)
+  const isToInherit = [...joined.keys()].some(shard => topology.isParent(shard))
+  const families = isToInherit ? groupedBy([...joined], ([shard]) => topology.firstOf(shard)) : []
+  yield* eachInSteps(families, limits, ([, family]) => {
+    for (const [shard] of family) joined.delete(shard)
+    // A parent of a wanted shard may have other heirs, whose own cursors were not read.
+    const heirs = passedOn(family.map(([it, bytes]) => decodeCursor(bytes, it, limits)), topology)
+    for (const it of heirs) {
+      if (only?.has(it.shard) !== false) joined.set(it.shard, encodeCursor(it))
+    }
+  }, ([, family]) => family.length * ITEMS_PER_CURSOR)
   return joined
 }
 
-function* cursorsIn (text: string, { cache, shards }: CursorHome): Generator<ShardCursor> {
+function* cursorsIn (text: string, { cache, topology }: CursorHome): Generator<ShardCursor> {
+  const shards = firstShards(topology.shape)
   const refused = (why: string): CursorError => new CursorError(`cursor ${describe(text)} ${why}`)
   if (!text.startsWith(PREFIX)) throw refused('was made by a newer release: upgrade this program')
   const bytes = Buffer.from(text.slice(PREFIX.length), 'base64url')
@@ -93,4 +123,19 @@ function* cursorsIn (text: string, { cache, shards }: CursorHome): Generator<Sha
     )
   }
   for (let left = reader.count(); left > 0; left--) yield [reader.count(), reader.bytes()]
+}
+
+/** The parents of a shard, the youngest first. @param text an intact cursor of its cache */
+export function ancestorsBy (text: string, shard: number): number[] {
+  const bytes = Buffer.from(text.slice(PREFIX.length), 'base64url')
+  const reader = new ByteReader(bytes.subarray(0, -4))
+  reader.count()
+  const first = reader.count()
+  for (let left = reader.count(); left > 0; left--) {
+    reader.count()
+    reader.bytes()
+  }
+  const history = reader.left > 0 ? reader.text() : ''
+  const shards = first * 2 ** doublingsOf(history)
+  return new Topology({ shards, groups: 1, history }).ancestorsOf(shard)
 }

@@ -45,7 +45,10 @@ export async function withGoneKeys (
     }
     unsure.clear()
   }
-  for await (const key of checked(await knownKeys([...shards]))) {
+  // A program may have filed its keys under a parent, and the batch may be from before a split.
+  const parents = new Set(batch.resets.flatMap(shard => topology.ancestorsOf(shard)))
+  for (const shard of batch.resets) for (const heir of topology.heirsOf(shard)) shards.add(heir)
+  for await (const key of checked(await knownKeys([...new Set([...parents, ...batch.resets])]))) {
     if (typeof key !== 'string') {
       throw new TypeError(`knownKeys must give keys, which are texts, got ${describe(key)}`)
     }

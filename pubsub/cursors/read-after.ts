@@ -51,7 +51,7 @@ export async function cursorOfKeys (
       })
     cursors.push(...await (first === undefined ? ofAny() : ofFirst(first)))
   })
-  return textOfCursors({ cache, shards: shape.shards }, cursors)
+  return textOfCursors({ cache, topology }, cursors)
 }
 
 /** @throws CursorError, and as RequestClient.askHolder */
@@ -65,7 +65,7 @@ export async function getAfter (
   const call = requests.begin(options)
   if (router.isUnheard) await requests.heard(router, call)
   const { cache, topology } = router
-  const home = { cache, shards: topology.shape.shards }
+  const home = { cache, topology }
   const shards = new Set(keys.map(key => topology.shardOf(key)))
   const cursors = await inTurns(joinTexts(texts, home, limits, shards), context) ?? new Map()
   const found = new Map<string, Fields | undefined>()
@@ -90,7 +90,9 @@ async function firstRecords (
 ): Promise<Array<Fields | undefined>> {
   const { cache, topology } = router
   const shards = [...new Set(keys.map(key => topology.shardOf(key)))]
-  const cursors = shards.filter(shard => byShard.has(shard))
+  // The cursors may be of shards that were split since they were read.
+  const named = new Set(shards.flatMap(shard => [shard, ...topology.ancestorsOf(shard)]))
+  const cursors = [...named].filter(shard => byShard.has(shard))
     .map((shard): [number, Uint8Array] => [shard, byShard.get(shard) as Uint8Array])
   const request = { cache, shape: topology.shape, keys, cursors }
   const [group, first] = [topology.groupOf(shards[0] as number), holderToRead?.(keys[0] as string)]
@@ -115,7 +117,7 @@ export async function getIfAfter (
   const { cache, topology, topology: { shape } } = router
   const holder = holderToRead?.(key) ?? router.holders(topology.groupOf(topology.shardOf(key)))[0]
   if (text !== undefined && holder !== undefined) {
-    const home = { cache, shards: shape.shards }
+    const home = { cache, topology }
     const cursors = [...await inTurns(joinTexts([text], home, limits), context) ?? []]
     try {
       const request = { cache, shape, keys: [key], cursors }

@@ -112,7 +112,7 @@ export class CacheWatch {
     const roots = [...router.topology.allGroups()].map(group =>
       router.holders(group).map(node => [node, router.rootAt(node, group)])
     )
-    const text = JSON.stringify([router.newShape === undefined, roots])
+    const text = JSON.stringify([router.newShape === undefined, router.topology.history, roots])
     if (text !== this.#view.text) this.#view = { text, count: this.#view.count + 1 }
     return this.#view.count
   }

@@ -32,7 +32,7 @@ export class ChangeWatch implements Watcher {
     for (const shard of shards) {
       if (holders.isInUse(topology.groupOf(shard), node)) positions.markDirty(shard)
     }
-    if (!positions.isClean) this.#onNews()
+    if (!positions.isClean || this.#scope.isBeforeSplit) this.#onNews()
   }
 
   look (view: number): void {
@@ -52,6 +52,8 @@ export class ChangeWatch implements Watcher {
     } catch (error) {
       if (!ending.aborted) report.goesOnAfter(error, [])
     }
-    if (!positions.isClean || router.newShape !== undefined) this.#onNews()
+    if (!positions.isClean || router.newShape !== undefined || this.#scope.isBeforeSplit) {
+      this.#onNews()
+    }
   }
 }

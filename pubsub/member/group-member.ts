@@ -37,7 +37,7 @@ export class GroupMember {
     options: CheckedMember,
     private readonly parts: GroupMemberParts
   ) {
-    this.share = scope.share = new MemberShare(scope.context.router.topology, parts.onNews)
+    this.share = scope.share = new MemberShare(scope.positions.topology, parts.onNews)
     this.beats = new MemberBeats(scope, this.share, options, parts.onNews)
     scope.positions.readOnly(this.share)
   }

@@ -1,13 +1,20 @@
 /**
  * All that a cache keeps, shard by shard and by key, each page from one proven holder. It is no
  * snapshot: a record is whole, and as it was when its page was read.
+ *
+ * The heirs of a first shard are read side by side, as one. So the order is the same before and
+ * after a split, and an export goes on behind any key across it (SPEC R66).
  */
 import type { CallOptions } from '../../engine/calls/call.js'
 import { turnsOf } from '../../engine/turns.js'
 import type { ReadContext } from '../context.js'
-import type { Asked } from '../requests/request-protocol.js'
+import type { ReadReply } from '../requests/request-protocol.js'
 import { entriesSent } from '../requests/sent-entries.js'
 import { EXPORT_FORM, exportedOf, type Exported } from './exported.js'
+import { unlessSplit } from '../requests/across-splits.js'
+import { firstShards, type Topology } from '../../engine/topology/topology.js'
+import type { Limits } from '../../engine/limits.js'
+import type { Entry } from '../../engine/record/entry.js'
 
 /** `timeoutMs` is for each page. */
 export interface ExportOptions extends CallOptions {
@@ -24,8 +31,8 @@ export async function* exportAll (
 ): AsyncGenerator<Exported, void, undefined> {
   const turns = turnsOf(ports)
   if (router.isUnheard) await requests.heard(router, requests.begin(bounds))
-  const { cache, topology, topology: { shape } } = router
-  const firstShard = first === undefined ? 0 : topology.shardOf(first)
+  const { cache, topology } = router
+  const firstShard = first === undefined ? 0 : topology.firstOf(topology.shardOf(first))
   const resets = new Set<number>()
   let [end, deletedUntil] = [0, 0]
   yield {
@@ -34,30 +41,44 @@ export async function* exportAll (
     groups,
     ...first === undefined ? {} : { after: first }
   }
-  for (const shard of topology.allShards()) {
+  const read = async (heir: HeirPages, by: Topology): Promise<boolean> => {
+    const { shard, after } = heir
+    const request = { cache, shape: by.shape, shard, after, consumerGroups: [...groups] }
+    const call = requests.begin(bounds)
+    const asking = requests.askHolder(router, by.groupOf(shard), 'export', request, call)
+    const page = await unlessSplit(router, by, asking)
+    if (page === undefined) return false
+    for (const place of page.resets) resets.add(place)
+    deletedUntil = Math.max(deletedUntil, page.dropped)
+    heir.records = page.records.toReversed()
+    heir.isMore = page.more
+    return true
+  }
+  for (let shard = firstShard; shard < firstShards(topology.shape); shard++) {
     let after = shard === firstShard ? first ?? null : null
-    for (let isMore = shard >= firstShard; isMore;) {
-      const request: Asked<'export'> = { cache, shape, shard, after, consumerGroups: [...groups] }
-      const group = topology.groupOf(shard)
-      const page = await requests.askHolder(
-        router,
-        group,
-        'export',
-        request,
-        requests.begin(bounds)
-      )
-      for (const place of page.resets) resets.add(place)
-      for (const [places, sent] of page.records) {
-        if (turns.isOver()) await turns.next()
-        const seenBy = groups.filter((_, place) => places.includes(place))
-        for (const entry of exportedOf(entriesSent(sent, limits))) {
-          end++
-          after = entry.key
-          yield seenBy.length === 0 ? entry : { ...entry, seenBy }
-        }
+    let [by, heirs]: [Topology | undefined, HeirPages[]] = [undefined, []]
+    for (;;) {
+      if (by === undefined) {
+        by = router.topology
+        heirs = by.heirsOf(shard).map(heir => ({ shard: heir, after, records: [], isMore: true }))
       }
-      deletedUntil = Math.max(deletedUntil, page.dropped)
-      isMore = page.more
+      const unread = heirs.find(it => nextOf(it, limits) === undefined && it.isMore)
+      if (unread !== undefined) {
+        if (!await read(unread, by)) by = undefined
+        continue
+      }
+      const [heir] = heirs.filter(({ next }) => next !== undefined)
+        .sort((a, b) => (a.after as string) < (b.after as string) ? -1 : 1)
+      if (heir?.next === undefined) break
+      const { places, entries } = heir.next
+      heir.next = undefined
+      after = heir.after
+      if (turns.isOver()) await turns.next()
+      const seenBy = groups.filter((_, place) => places.includes(place))
+      for (const entry of exportedOf(entries)) {
+        end++
+        yield seenBy.length === 0 ? entry : { ...entry, seenBy }
+      }
     }
   }
   yield {
@@ -65,4 +86,23 @@ export async function* exportAll (
     resets: groups.filter((_, place) => resets.has(place)),
     ...deletedUntil > 0 ? { deletedUntil } : {}
   }
+}
+
+/** One of the shards that are read side by side. */
+interface HeirPages {
+  readonly shard: number
+  /** The key of the last record that was decoded. */
+  after: string | null
+  /** The rest of its page, the first one last. */
+  records: ReadReply<'export'>['records']
+  next?: { readonly places: readonly number[], readonly entries: Entry[] } | undefined
+  isMore: boolean
+}
+
+function nextOf (heir: HeirPages, limits: Limits): HeirPages['next'] {
+  const record = heir.next === undefined ? heir.records.pop() : undefined
+  if (record === undefined) return heir.next
+  const entries = entriesSent(record[1], limits)
+  heir.after = entries[0]?.key ?? heir.after
+  return heir.next = { places: record[0], entries }
 }

@@ -16,6 +16,9 @@ import type { Asked, ReadReply } from '../requests/request-protocol.js'
 import { entriesSent } from '../requests/sent-entries.js'
 import type { ImportLog } from './import-log.js'
 import { StandingRecord, type DroppedVersions, type OnLeftOut } from './standing-record.js'
+import { inheritedCursors } from '../../engine/split/inherited-cursors.js'
+import { partedDelta } from '../../engine/split/parting.js'
+import { unlessSplit } from '../requests/across-splits.js'
 
 /** The bytes of an update beside its entries: its head, and that of a section for each life. */
 const HEAD_BYTES = 1024
@@ -79,6 +82,7 @@ export class ImportBatches {
       this.#last = [key, record]
       if (record.fit(item.entry, this.#parts.onLeftOut)) left.push(item)
     }
+    this.#parts.log.follow(topology)
     const updates = [...groupedBy(left, ({ entry }) => topology.shardOf(entry.key))].map(
       ([shard, its]): [number, Uint8Array] => [shard, this.#parts.log.append(shard, its)]
     )
@@ -155,10 +159,21 @@ export class ImportBatches {
   }
 
   async #store (group: number, what: Pick<Asked<'import'>, 'updates' | 'cursors'>): Promise<void> {
-    const { router, requests } = this.#context
+    const { router, requests, limits } = this.#context
     const { bounds, stores = null } = this.#parts
-    const { cache, topology: { shape } } = router
-    const request = { cache, shape, ...what, stores, timeoutMs: Math.ceil(bounds.timeoutMs / 4) }
-    await requests.askHolder(router, group, 'import', request, requests.begin(bounds))
+    const terms = { cache: router.cache, stores, timeoutMs: Math.ceil(bounds.timeoutMs / 4) }
+    // The updates and cursors of a parent go to its heirs (SPEC R66).
+    for (let isStored = false; !isStored;) {
+      const { topology, topology: { shape } } = router
+      this.#parts.log.follow(topology)
+      const updates = what.updates.flatMap(update => partedDelta(update, topology, limits))
+      const cursors = [...groupedBy(what.cursors, ([, name]) => name)].flatMap(([name, its]) =>
+        inheritedCursors(its.map(([shard, , cursor]) => [shard, cursor]), topology, limits)
+          .map(([heir, bytes]): NamedCursor => [heir, name, bytes])
+      )
+      const request = { ...terms, shape, updates, cursors }
+      const storing = requests.askHolder(router, group, 'import', request, requests.begin(bounds))
+      isStored = await unlessSplit(router, topology, storing) !== undefined
+    }
   }
 }

@@ -11,6 +11,10 @@ import type { Limits } from '../../engine/limits.js'
 import type { Run } from '../../engine/log/run.js'
 import { encodeUpdate } from '../../engine/log/update.js'
 import type { Entry } from '../../engine/record/entry.js'
+import type { Topology } from '../../engine/topology/topology.js'
+import { EMPTY_VECTOR, join } from '../../engine/base/state-vector.js'
+import { shiftedVector } from '../../engine/split/shifting.js'
+import { assertNotBack } from '../requests/across-splits.js'
 
 interface ImportLife {
   readonly incarnation: number
@@ -23,6 +27,7 @@ export class ImportLog {
   readonly #lives = new Map<string, ImportLife>()
   /** By shard, the state vector of all that was logged. */
   readonly #ends = new Map<number, Map<number, number>>()
+  #history = ''
 
   constructor (drawIncarnation: () => number, limits: Limits) {
     this.#drawIncarnation = drawIncarnation
@@ -40,6 +45,22 @@ export class ImportLog {
       this.#lives.set(name, life = { incarnation: this.#drawIncarnation(), seenBy })
     }
     return life.incarnation
+  }
+
+  /**
+   * Heirs have the dots of their parents: an entry that took one again would pass for known.
+   * @throws UnavailableError where the client has gone back to parents
+   */
+  follow (topology: Topology): void {
+    assertNotBack(topology, this.#history)
+    if (topology.history === this.#history) return
+    this.#history = topology.history
+    for (const [parent, ends] of [...this.#ends].filter(([shard]) => topology.isParent(shard))) {
+      this.#ends.delete(parent)
+      for (const [heir, shift] of topology.generations.routesOf(parent)) {
+        this.#ends.set(heir, join(this.#ends.get(heir) ?? EMPTY_VECTOR, shiftedVector(ends, shift)))
+      }
+    }
   }
 
   /** The next update of a shard. Its place in that says the dot of an entry. */

@@ -28,6 +28,8 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   held: false,
   forget: true,
   place: true,
+  split: true,
+  merge: true,
   replicas: true,
   status: false
 }

@@ -19,7 +19,9 @@ const [group, shard] = [v.count, v.count]
  * The settings by which the reader numbers shards. A node that has begun anew with others refuses
  * the request: its shards of these numbers have other keys. Without them nothing is checked.
  */
-const shape = v.optional(v.object({ shards: v.count, groups: v.count }))
+const shape = v.optional(
+  v.object({ shards: v.count, groups: v.count, history: v.optional(v.string()) })
+)
 /** Checked in full where it is answered. */
 const where = v.custom<Where>(value => typeof value === 'object' && value !== null)
 const maxBytes = v.optional(v.count)
@@ -194,6 +196,8 @@ export function requestWithin (limits: Limits) {
     /** A store will not come back, by its id or the name of its node: nothing waits for it. */
     v.object({ op: v.literal('forget'), cache, store: v.string() }),
     v.object({ op: v.literal('place'), change: v.unknown() }), // node/life/placing.ts checks it
+    v.object({ op: v.literal('split'), cache, shards: v.count }),
+    v.object({ op: v.literal('merge'), cache, shards: v.count }),
     v.object({ op: v.literal('replicas'), cache, replicas: v.count }),
     v.object({ op: v.literal('status'), maxCountAgeMs: v.optional(v.count) })
   ])
@@ -316,6 +320,8 @@ export const ReadReplies = {
   /** The stores that the node had waited for: their ids, and the names of their nodes. */
   forget: v.array(v.object({ id: v.string(), node: v.string() })),
   place: NodePlace,
+  split: v.null(),
+  merge: v.null(),
   replicas: v.null(),
   status: NodeStatus
 }

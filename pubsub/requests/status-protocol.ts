@@ -122,6 +122,9 @@ const CacheStatus = v.object({
   shards: v.count,
   groups: v.count,
   replicas: v.count,
+  /** An `s` for each split and an `m` for each merge; the parents that have yet to be replaced. */
+  history: v.optional(v.string()),
+  parentsLeft: v.optional(v.count),
   /** Records that exist, over the shards held here. */
   records: v.count,
   /** Entries that records consist of, over the shards held here. */

@@ -43,7 +43,11 @@ export async function queryWithin (
     let after: QueryPosition | null = { shard: shards[0] as number, after: null }
     while (after !== null && records.length < limit) {
       const from: number = after.shard
-      const miss = (): void => void missed.push(...shards.filter(shard => shard >= from))
+      const now = router.topology
+      const miss = (): void =>
+        void missed.push(
+          ...now.shardsOf(group).filter(shard => shard >= (now.heirsOf(from)[0] as number))
+        )
       if (ports.clock.monotonicMs() > call.deadlineMs) return miss()
       try {
         const part = { call, group }

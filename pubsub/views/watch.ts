@@ -69,8 +69,9 @@ export function watchChanges (
         if (closing.aborted || options.signal?.aborted === true) return
         await next.value.commit() // it reaches no node, and keeps the figures of the consumer true
         const changes = next.value.changes.filter(({ key }) => key === (onlyKey ?? key))
+        const { topology } = context.router
         const resets = next.value.resets.filter(shard =>
-          onlyKey === undefined || shard === context.router.topology.shardOf(onlyKey)
+          onlyKey === undefined || topology.heirsOf(shard).includes(topology.shardOf(onlyKey))
         )
         if (changes.length + resets.length > 0) yield { changes, resets }
       }

@@ -8,6 +8,8 @@ import type { FencedBy } from '../../groups/served-groups.js'
 import { assertHeld, assertReadable } from './held-shards.js'
 import { assertKeepsPause } from './pauses.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
+import { inheritedCursors } from '../../../engine/split/inherited-cursors.js'
+import { isPromised } from '../../../engine/checks/plain.js'
 
 /**
  * The committed cursors that are here. An old one would let the consumer be shown older records
@@ -49,6 +51,35 @@ export function consumerGroupsIn (
   assertReadable(replicator, replicator.topology.shardsOf(group)[0] ?? -1)
   const uses = [...replicator.shards.cursors.usesOf(group)]
   return uses.map(([name, { shards, usedAt }]) => [name, shards, usedAt])
+}
+
+/**
+ * The cursor of a parent is committed for each of its heirs (SPEC R64). Where it does not count
+ * for one of them, that is told of the parent: its reader may not know the heirs yet.
+ */
+export function commitOfAny (
+  replicator: Replicator,
+  request: Asked<'commit'>,
+  limits: Limits,
+  laterTerm?: FencedBy
+): ReadReply<'commit'> | Promise<ReadReply<'commit'>> {
+  const { topology } = replicator
+  const parents = new Set(
+    request.cursors.map(([shard]) => shard).filter(it => topology.isParent(it))
+  )
+  if (parents.size === 0) return commitCursors(replicator, request, limits, laterTerm)
+  const cursors = inheritedCursors(request.cursors, topology, limits)
+  const asAsked = (others: ReadReply<'commit'>): ReadReply<'commit'> => [
+    ...new Map(
+      others.toSorted((a, b) => a[1] - b[1]).flatMap(([heir, ...rest]) => {
+        const asked = topology.ancestorsOf(heir).filter(it => parents.has(it))
+        return (asked.length === 0 ? [heir] : asked)
+          .map((shard): [number, typeof others[number]] => [shard, [shard, ...rest]])
+      })
+    ).values()
+  ]
+  const others = commitCursors(replicator, { ...request, cursors }, limits, laterTerm)
+  return isPromised(others) ? others.then(asAsked) : asAsked(others)
 }
 
 /**

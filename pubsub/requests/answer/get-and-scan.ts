@@ -24,8 +24,8 @@ export function getRecords (
   limits: Limits
 ): ReadReply<'get'> | Promise<ReadReply<'get'>> {
   const { keys } = asked
-  const shards = keys.map(key => replicator.topology.shardOf(key))
-  for (const shard of new Set(shards)) assertReadable(replicator, shard)
+  const shards = keys.map(key => replicator.shards.homeOf(key))
+  for (const shard of new Set(shards)) assertHomeReadable(replicator, shard)
   if (shards.some(shard => replicator.shards.mustWait(shard))) {
     return coldRows(replicator, asked, shards, limits).then(rows =>
       asManyRows({ ...asked, keys: keys.slice(0, rows.length) }, limits, i => rows[i] as Row)
@@ -38,6 +38,12 @@ export function getRecords (
     limits,
     i => replicator.shards.rowAt(shards[i] as number, heads[i], asked.part)
   )
+}
+
+/** @param home a shard, or a parent that has its records */
+function assertHomeReadable (replicator: Replicator, home: number): void {
+  const { topology } = replicator
+  assertReadable(replicator, topology.isParent(home) ? topology.heirsOf(home)[0] as number : home)
 }
 
 /**
@@ -63,7 +69,7 @@ async function coldRows (
       const { some, first } = next
       const shard = shards[first] as number
       await table.visit(shard, { kind: 'keys', keys: some.map(([, key]) => key) }, () => {
-        assertReadable(replicator, shard)
+        assertHomeReadable(replicator, shard)
         for (const [place, key] of some) {
           room -= sizeOfRow(rows[place] = table.rowAt(shard, table.headOf(shard, key), part))
         }

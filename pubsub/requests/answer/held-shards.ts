@@ -4,10 +4,21 @@ import { isSameTopology, type TopologyShape } from '../../../engine/topology/top
 import { isProven } from '../../../replication/membership/phase-names.js'
 import { begunAnew } from '../../../replication/membership/router.js'
 import type { Replicator } from '../../../replication/replicator.js'
+import { outlastsSplits, splitMeanwhile } from '../across-splits.js'
 
 /** @throws UnavailableError when the reader puts keys into other shards than this node does */
-export function assertShape ({ cache, topology }: Replicator, theirs: TopologyShape): void {
-  if (!isSameTopology(topology.shape, theirs)) throw begunAnew(cache, topology.shape)
+export function assertShape (
+  { cache, topology: { shape } }: Replicator,
+  theirs: TopologyShape,
+  op: string
+): void {
+  if (!isSameTopology(shape, theirs)) throw begunAnew(cache, shape)
+  if (shape.history === theirs.history || outlastsSplits(op)) return
+  if ((shape.history ?? '') > (theirs.history ?? '')) throw splitMeanwhile(cache)
+  throw new UnavailableError(
+    `this node has not made a split or merge of ${cache} that the reader goes by: ask again, or ` +
+      'connect again where the cache has begun anew'
+  )
 }
 
 /**

@@ -17,7 +17,7 @@ import { checkFilter, filtering, type Filtering } from '../filter.js'
 import { messageOf } from '../../../engine/base/thrown.js'
 import { EnvelopeError } from '../../../engine/errors.js'
 import { roomOfReply, type Asked, type PollPage } from '../request-protocol.js'
-import type { Need } from '../../../storage/residency/residency.js'
+import { type Need, type Residency } from '../../../storage/residency/residency.js'
 import type { StateVector } from '../../../engine/base/state-vector.js'
 
 const NOTHING = encodeChanges([])
@@ -52,17 +52,21 @@ export function poll (
     assertHeld(replicator, shard)
     return bytes === null ? startOf(shard) : decodeCursor(bytes, shard, limits)
   }
+  // An unborn shard is read in its parent: else a consumer would have all split at once.
+  const homes = shards.map(([shard]) => replicator.shards.lineage.homeOf(shard))
   const work = (place: number, until?: StateVector): boolean => {
     const cursor = cursorAt(place)
     const { shard } = cursor
     // A group has waited for a proven holder to tell its cursors. A watch has none to wait for.
     const isAnew = (cursor.generation > 0 || asked.consumerGroup === undefined) && isStart(cursor)
     const unproven = !isProvenHere(replicator, shard)
-    const isMerging = replicator.shards.longMerges.has(shard)
+    const home = homes[place] as number
+    if (replicator.shards.isSplit(home)) return pages.push(behindPage(shard, true)) > 0
+    const isMerging = replicator.shards.longMerges.has(home)
     const large = { bytes: limits.largeRecordBytes, isBehindOthers: left < limit }
     const page = (unproven && (isAnew || isMerging)) || !isTimelyHere(replicator, shard)
       ? BEHIND
-      : changesOf(replicator.shards, cursor, left, bytesLeft, mayPass, large, until)
+      : changesOf(replicator.shards, home, cursor, left, bytesLeft, mayPass, large, until)
     if (page.outcome === 'behind' || (page.outcome === 'reset' && unproven)) {
       pages.push(behindPage(shard, unproven))
       return true
@@ -75,15 +79,18 @@ export function poll (
     if (page.large === 'next' && page.changes.length === 0) return false
     left -= page.changes.length
     const isCleared = (key: string): boolean =>
-      isClearedAbove(replicator.shards.headOf(shard, key), cursor.seen)
-    const shown = wanted?.(page.changes, isCleared) ?? page.changes
+      isClearedAbove(replicator.shards.headOf(home, key), cursor.seen)
+    const own = home === shard
+      ? page.changes
+      : page.changes.filter(({ key }) => replicator.topology.shardOf(key) === shard)
+    const shown = wanted?.(own, isCleared) ?? own
     const changes = isLocal ? NOTHING : encodeChanges(shown)
     const next = encodeCursor(page.cursor)
     bytesLeft -= next.length + (isLocal ? bytesOf(shown) : changes.length)
     const { more } = page
     const told: PollPage = { shard, behind: false, reset: false, changes, cursor: next, more }
     if (unproven) told.unproven = true
-    if (wanted !== undefined) told.passed = page.changes.length - shown.length
+    if (wanted !== undefined) told.passed = own.length - shown.length
     if (isLocal) told.decoded = shown.map(change => decodedChange(change, shard))
     if (asked.traces === true) {
       const unseen = (key: string) => replicator.traces.unseen(key, cursor, page.cursor.witness)
@@ -93,8 +100,9 @@ export function poll (
     return page.large !== 'given' && left > 0 && bytesLeft > 0
   }
   return replicator.shards.visitEach({
-    shards: shards.map(([shard]) => shard),
-    needOf: place => needOfPage(replicator.shards, cursorAt(place), left),
+    shards: homes,
+    needOf: place =>
+      needOfPage(replicator.shards.at(homes[place] as number), cursorAt(place), left),
     work,
     unread: place => pages.push(behindPage(cursorAt(place).shard, true)),
     end: () => pages
@@ -136,8 +144,7 @@ function behindPage (shard: number, unproven: boolean): PollPage {
   }
 }
 
-function needOfPage (shards: ShardSet, cursor: Cursor, most: number): Need | null {
-  const residency = shards.at(cursor.shard)
+function needOfPage (residency: Residency, cursor: Cursor, most: number): Need | null {
   const found = residency.state === 'cold' ? pageOrCursor(residency.facts, cursor) : BEHIND
   return 'outcome' in found ? null : { kind: 'above', since: found.seen, most }
 }
@@ -149,6 +156,7 @@ function bytesOf (changes: readonly ChangedRecord[]): number {
 /** A cold shard is read only when its log has something for this reader. */
 function changesOf (
   shards: ShardSet,
+  home: number,
   cursor: Cursor,
   ...bounds: [
     limit: number,
@@ -158,7 +166,7 @@ function changesOf (
     until: StateVector | undefined
   ]
 ): ChangePage {
-  const residency = shards.at(cursor.shard)
+  const residency = shards.at(home)
   switch (residency.state) {
     case 'resident':
       return changesSince(residency.shard, cursor, ...bounds)

@@ -9,7 +9,7 @@ import * as v from '../../../engine/checks/schema.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { queryPage, conditionsOf } from './query-page.js'
 import { getRecords, scanShard } from './get-and-scan.js'
-import { commitCursors, committedCursors, consumerGroupsIn } from './committed.js'
+import { commitOfAny, committedCursors, consumerGroupsIn } from './committed.js'
 import { exportPage, importUpdates, standingRecords } from './export-and-import.js'
 import { digests } from './digests.js'
 import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
@@ -29,6 +29,7 @@ export interface RequestServerOptions extends PageContext {
   readonly replicatorOf: (cache: string) => Replicator
   readonly status: (maxCountAgeMs?: number) => Steps<NodeStatus>
   readonly place: (change: unknown) => ReadReply<'place'>
+  readonly changeShards: (cache: string, how: 'split' | 'merge', shards: number) => void
   readonly setReplicas: (cache: string, replicas: number) => void
 }
 
@@ -68,7 +69,9 @@ export class RequestServer {
       return inTurns(steps, this.#options, { goesAhead: true }) as Promise<NodeStatus>
     }
     const replicator = replicatorOf(request.cache)
-    if ('shape' in request && request.shape !== undefined) assertShape(replicator, request.shape)
+    if ('shape' in request && request.shape !== undefined) {
+      assertShape(replicator, request.shape, request.op)
+    }
     if (replicator.shards.cursors.unread.size === 0) return this.#of(replicator, request, isLocal)
     const groups = cursorGroupsOf(request, replicator.topology)
     return replicator.shards.withCursors(groups, () => this.#of(replicator, request, isLocal))
@@ -116,7 +119,7 @@ export class RequestServer {
         return committedCursors(replicator, request, limits)
       case 'commit':
         replicator.upkeep.idleGroups.heard(request.consumerGroup)
-        return commitCursors(replicator, request, limits, this.#admit(replicator, request))
+        return commitOfAny(replicator, request, limits, this.#admit(replicator, request))
       case 'alive':
         replicator.upkeep.idleGroups.heard(request.consumerGroup)
         this.#admit(replicator, request)
@@ -139,6 +142,10 @@ export class RequestServer {
         return replicaGroups(replicator)
       case 'forget':
         return replicator.giveUpStore(request.store)
+      case 'split':
+      case 'merge':
+        this.#options.changeShards(request.cache, request.op, request.shards)
+        return null
       case 'replicas':
         this.#options.setReplicas(request.cache, request.replicas)
         return null

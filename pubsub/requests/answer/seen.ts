@@ -7,6 +7,7 @@ import type { Limits } from '../../../engine/limits.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
 import { assertReadable } from './held-shards.js'
+import { inheritedCursors } from '../../../engine/split/inherited-cursors.js'
 
 /** @returns undefined where nothing was ever written. @throws UnavailableError */
 function vectorsOf (replicator: Replicator, shard: number): ShardVectors | undefined {
@@ -29,7 +30,8 @@ export function assertSeen (
   { cursors }: Asked<'getAfter'>,
   limits: Limits
 ): void {
-  for (const [shard, bytes] of cursors) {
+  const { topology } = replicator
+  for (const [shard, bytes] of cursors.flatMap(it => inheritedCursors([it], topology, limits))) {
     const { witness } = decodeCursor(bytes, shard, limits)
     const vectors = vectorsOf(replicator, shard)
     if (vectors === undefined ? witness.size === 0 : hasSeen(vectors, witness)) continue

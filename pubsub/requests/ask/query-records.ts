@@ -19,6 +19,7 @@ import { decodeRecords, type FoundRecord } from '../record-bytes.js'
 import type { ReadReply } from '../request-protocol.js'
 import { eachRecord, type RecordPages } from './each-record.js'
 import { NamedReplica } from './named-replica.js'
+import { isGiven, positionNow, positionOf, unlessSplit } from '../across-splits.js'
 
 /**
  * The place where a query goes on: with this shard, above this key. Plain data, good on every node
@@ -27,6 +28,8 @@ import { NamedReplica } from './named-replica.js'
 export interface QueryPosition {
   readonly shard: number
   readonly after: string | null
+  /** Where the query stood in a shard that was split or merged since. */
+  readonly parent?: QueryPosition
 }
 
 export interface FindPageOptions extends CallOptions {
@@ -70,22 +73,23 @@ export async function readQueryPage (
   checkPageLimit(limit, limits)
   const call = part?.call ?? requests.begin(bounds)
   if (router.isUnheard) await requests.heard(router, call)
-  const { topology } = router
-  checkPosition(after, topology)
+  checkPosition(after, router.topology)
   const held = replica === undefined ? undefined : await replica.groups(call)
   const records: FoundRecord[] = []
   let bytes = 0
   let looked = 0
-  let position: QueryPosition | null = after ?? firstOf(0, topology)
+  let position: QueryPosition | null = after ?? firstOf(0, router.topology)
   while (position !== null && records.length < limit && bytes < limits.maxPollReplyBytes) {
-    const { shard: from, after: above }: QueryPosition = position
+    const { topology } = router
+    const now: QueryPosition = positionNow(position, topology)
+    const { shard: from, after: above } = now
     const group = topology.groupOf(from)
     if (held?.has(group) === false) {
       position = firstOf(group + 1, topology)
       continue
     }
     const left = topology.shardsOf(group).filter(shard => shard >= from)
-    const shards = left.slice(0, limits.maxItemsPerRequest)
+    const shards = left.slice(0, now.parent === undefined ? limits.maxItemsPerRequest : 1)
     const request = {
       cache: router.cache,
       shape: topology.shape,
@@ -94,9 +98,11 @@ export async function readQueryPage (
       after: above,
       limit: limit - records.length
     }
-    const reply: ReadReply<'find'> = await (replica === undefined
+    const asking: Promise<ReadReply<'find'>> = replica === undefined
       ? requests.askHolder(router, group, 'find', request, call)
-      : requests.ask(replica.node, 'find', request, call))
+      : requests.ask(replica.node, 'find', request, call)
+    const reply: ReadReply<'find'> | undefined = await unlessSplit(router, topology, asking)
+    if (reply === undefined) continue
     looked += reply.looked
     // A node that asks itself waits for no message. Without a pause, nothing else would run before
     // the page is full. To decode the records costs as much as to find them.
@@ -104,11 +110,12 @@ export async function readQueryPage (
       looked = 0
       await turnsOf(ports).next()
     }
-    records.push(...decodeRecords(reply.records, limit - records.length, limits))
+    const found = decodeRecords(reply.records, limit - records.length, limits)
+    records.push(...found.filter(({ key }) => !isGiven(key, now, topology)))
     bytes += reply.records.length
     position = reply.next === null
-      ? following(left[shards.length], group, topology)
-      : checkProgress(reply.next, shards, above)
+      ? following(left[shards.length], now, topology)
+      : { ...now, ...checkProgress(reply.next, shards, above) }
     if (part && position && topology.groupOf(position.shard) !== part.group) position = null
     // A page that looks through a whole cache for little ends in time, and the next one goes on.
     if (ports.clock.monotonicMs() >= call.deadlineMs - call.timeoutMs / 2) break
@@ -157,10 +164,12 @@ async function* queryPages (
 /** The start of the next shard of a placement group, or of the next group where that had none. */
 function following (
   next: number | undefined,
-  group: number,
+  from: QueryPosition,
   topology: Topology
 ): QueryPosition | null {
-  return next === undefined ? firstOf(group + 1, topology) : { shard: next, after: null }
+  return next === undefined
+    ? firstOf(topology.groupOf(from.shard) + 1, topology)
+    : positionOf(next, from, topology)
 }
 
 /** The start of a placement group, or null behind the last one. */
@@ -206,7 +215,7 @@ function checkPosition (after: unknown, topology: Topology): void {
   if (after === null) return
   const { shard, after: key } = after as Partial<QueryPosition>
   if (
-    typeof shard !== 'number' || !topology.includes(shard) ||
+    typeof shard !== 'number' || !topology.knows(shard) ||
     (key !== null && typeof key !== 'string')
   ) throw new TypeError('after must be the `next` of an earlier page of this cache')
 }

@@ -24,6 +24,8 @@ import { CHANGES } from '../changing-requests.js'
 import { ReadReplies, type Asked, type ReadRequest, type ReadReply } from '../request-protocol.js'
 import { AwaitedNodes } from './awaited-nodes.js'
 import { ReplySizes, type ReplyLimits } from './reply-sizes.js'
+import { outlastsSplits, splitMeanwhile } from '../across-splits.js'
+import type { TopologyShape } from '../../../engine/topology/topology.js'
 
 /** @throws TypeError when it cannot be the name of a node */
 export function assertNodeName (node: unknown): asserts node is string {
@@ -264,6 +266,10 @@ export class RequestClient {
     const refusals = new Map<string, MillpondError>()
     for (let round = 1;; round++) {
       this.assertOpen()
+      const { shape } = request as { readonly shape?: TopologyShape }
+      if (shape && (shape.history ?? '') < (router.shape.history ?? '') && !outlastsSplits(op)) {
+        throw told(splitMeanwhile(router.cache))
+      }
       let last: MillpondError | undefined
       const holders = [...router.holders(group)].sort((a, b) =>
         silent.indexOf(a) - silent.indexOf(b) || Number(b === first) - Number(a === first)

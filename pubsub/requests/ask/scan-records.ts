@@ -11,6 +11,8 @@ import { decodeRecords, type FoundRecord } from '../record-bytes.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
 import { eachRecord, type RecordPages } from './each-record.js'
 import { NamedReplica } from './named-replica.js'
+import { isGiven, positionNow, positionOf, unlessSplit,
+  type WalkPosition } from '../across-splits.js'
 
 export interface ScanRecordsOptions extends CallOptions {
   /** Read this node's replica, and only the shards it holds; default: any holder of each shard. */
@@ -34,28 +36,35 @@ async function* scanPages (
   // The first page has one time for all that it needs.
   let first: Call | undefined = requests.begin(bounds)
   if (router.isUnheard) await requests.heard(router, first)
-  const { cache, topology } = router
-  const { shape } = topology
+  const { cache } = router
   const held = node === undefined ? undefined : await new NamedReplica(context, node).groups(first)
   const mostShards = Math.min(limits.maxShardsPerPoll, limits.maxItemsPerRequest)
   // The first page is small: it may meet code that has not run yet.
   let limit = Math.min(limits.maxRecordsPerPiece, limits.maxScanPage)
-  for (const group of topology.allGroups()) {
+  for (const group of router.topology.allGroups()) {
     if (held?.has(group) === false) continue
-    let after: string | null = null
-    const shards = topology.shardsOf(group)
-    for (let at = 0; at < shards.length;) {
-      const shard = shards[at] as number
-      const following = shards.slice(at + 1, at + mostShards)
+    let position: WalkPosition = {
+      shard: router.topology.shardsOf(group)[0] as number,
+      after: null
+    }
+    for (;;) {
+      const { topology, topology: { shape } } = router
+      const { shard, after, parent } = position = positionNow(position, topology)
+      const [shards, at] = [topology.shardsOf(group), topology.placeInGroup(shard)]
+      const following = shards.slice(at + 1, parent === undefined ? at + mostShards : 0)
       const request: Asked<'scan'> = { cache, shape, shard, after, limit, following }
       const call = first ?? requests.begin(bounds)
       first = undefined
-      const reply: ReadReply<'scan'> = await (node === undefined
-        ? requests.askHolder(router, group, 'scan', request, call)
-        : requests.ask(node, 'scan', request, call))
+      const reply: ReadReply<'scan'> | undefined = await unlessSplit(
+        router,
+        topology,
+        node === undefined
+          ? requests.askHolder(router, group, 'scan', request, call)
+          : requests.ask(node, 'scan', request, call)
+      )
       if (turns.isOver()) await turns.next() // its own node has answered in this turn
       turns.isOver() // a new turn counts from here, and not from the next request
-      if (reply.isReading === true) continue
+      if (reply === undefined || reply.isReading === true) continue
       const records = decodeRecords(reply.records, limit, limits)
       const { followed = 0, more } = reply
       const next = reply.next ?? records.at(-1)?.key ?? null
@@ -64,9 +73,13 @@ async function* scanPages (
         throw new EnvelopeError('shape', 'a scan was answered with no position to go on from')
       }
       if (records.length > 0) limit = limits.maxScanPage
-      yield records
-      at += followed + (more ? 0 : 1)
-      after = more ? next : null
+      const from = position
+      yield parent === undefined ? records : records.filter(it => !isGiven(it.key, from, topology))
+      const later = shards[at + followed + (more ? 0 : 1)]
+      if (later === undefined) break
+      position = more
+        ? { ...position, shard: later, after: next }
+        : positionOf(later, position, topology)
     }
   }
 }

@@ -5,6 +5,7 @@ import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
 import { textOfCursors } from '../../../pubsub/cursors/cursor-text.js'
 import { CACHE, startCluster, type ClusterOptions } from '../../support/cluster.js'
 import { fill, keysOf, lastCursor, read } from './reading.js'
+import { Topology } from '../../../engine/topology/topology.js'
 
 const COLLECTING = { tombstoneMinAgeMs: 100, collectIntervalMs: 100 }
 
@@ -107,8 +108,10 @@ test('a cursor that cannot be is refused by name, and nothing is committed', asy
       [good.slice(0, -5), /is damaged/],
       ['mp1.', /is damaged/],
       [good.replace('mp1', 'mp2'), /newer release/],
-      [textOfCursors({ cache: 'other', shards: 16 }, []), /another cache than prices/],
-      [textOfCursors({ cache: CACHE, shards: 8 }, []), /of 8 shards, and prices has 16/]
+      [textOfCursors({ cache: 'other', topology: new Topology({ shards: 16, groups: 1 }) }, []),
+        /another cache than prices/],
+      [textOfCursors({ cache: CACHE, topology: new Topology({ shards: 8, groups: 1 }) }, []),
+        /of 8 shards, and prices has 16/]
     ] as const
   ) {
     const reading = read(cluster, cache, { from: [good, bad] })
