@@ -60,6 +60,7 @@ export type { ExportOptions } from './pubsub/portable/export.js'
 export type { Exported, ExportedClaim, ExportedEntry, ExportEnd,
   ExportHead } from './pubsub/portable/exported.js'
 export type { ImportOptions, ImportResult } from './pubsub/portable/import.js'
+export type { Numbering } from './pubsub/consumer/options.js'
 export type { BatchOf as Batch, ChangeOf as Change, HandlerOf as Handler,
   WatchedBatchOf as WatchedBatch } from './node/cache/reading/change-types.js'
 

@@ -30,6 +30,7 @@ import type { ConsumerContext } from '../pubsub/context.js'
 import { Distances } from '../replication/places/distances.js'
 import type { Whereabouts } from '../replication/places/nearness.js'
 import { CacheWatch } from '../pubsub/hints/cache-watch.js'
+import type { Asked } from '../pubsub/requests/request-protocol.js'
 
 export interface StatusOptions extends CallOptions {
   /**
@@ -142,17 +143,37 @@ export class Caches {
         `setReplicas takes a whole number from 1 to ${maxReplicas}, got ${describe(replicas)}`
       )
     }
-    return turnsOf(ports).atEnd(this.#setReplicas(cache, replicas, options))
+    return turnsOf(ports).atEnd(this.#askAny('replicas', { cache, replicas }, options))
   }
 
-  async #setReplicas (cache: string, replicas: number, options: CallOptions): Promise<void> {
+  /** As MillpondClient.split and merge. */
+  changeShards (
+    how: 'split' | 'merge',
+    cache: string,
+    shards: number,
+    options: CallOptions = {}
+  ): Promise<void> {
+    assertCacheName(cache)
+    checkCallOptions(options, how)
+    if (!Number.isSafeInteger(shards) || shards < 1) {
+      throw new TypeError(`${how} takes the number of shards after it, got ${describe(shards)}`)
+    }
+    return turnsOf(this.#context.ports).atEnd(this.#askAny(how, { cache, shards }, options))
+  }
+
+  async #askAny<Op extends 'replicas' | 'split' | 'merge'> (
+    op: Op,
+    asked: Asked<Op> & { readonly cache: string },
+    options: CallOptions
+  ): Promise<void> {
+    const { cache } = asked
     this.requests.assertOpen()
     const running = [...this.#membership.members.values()].filter(({ caches }) => cache in caches)
     // One that was heard last is the least likely to be dead, and one that leaves tells nobody.
     const [node] = running.filter(({ weight }) => weight > 0)
       .sort((a, b) => b.lastHeardMs - a.lastHeardMs)
     if (node === undefined) throw this.#route(cache, undefined).unheard()
-    await this.requests.ask(node.id, 'replicas', { cache, replicas }, this.requests.begin(options))
+    await this.requests.ask(node.id, op, asked, this.requests.begin(options))
   }
 
   /** @throws TypeError at once; rejects with ClosedError, TimeoutError, UnavailableError */
@@ -244,7 +265,6 @@ export class Caches {
       self: {
         id: self.id,
         incarnation: self.incarnation,
-        topology: local.topology,
         ...local.upkeep.idleGroups.wish,
         phase: group => local.held.phase(group),
         root: group => local.shards.loggedRoot(group)

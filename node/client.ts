@@ -77,6 +77,22 @@ export interface MillpondClient {
    *   can be repeated; with RemoteError where the node refuses, with nothing changed
    */
   setReplicas(cache: string, replicas: number, options?: CallOptions): Promise<void>
+  /**
+   * Doubles the shards of a running cache. It resolves once one node has stored that. The
+   * others follow within a heartbeat, and each then splits its records: `parentsLeft` in its status
+   * counts down. The setting `shards` stays as it is (docs/splitting.md).
+   * @param shards twice as many as there are. As many changes nothing, so a call can be repeated
+   * @throws TypeError at once; rejects with TimeoutError or UnavailableError, after which the call
+   *   can be repeated; with RemoteError where the node refuses, with nothing changed
+   */
+  split(cache: string, shards: number, options?: CallOptions): Promise<void>
+  /**
+   * Halves the shards of a running cache that was split, in the same way. It is refused while a
+   * node of the cache is away. Do not call it beside a `split`.
+   * @param shards half as many as there are. As many changes nothing
+   * @throws as `split`
+   */
+  merge(cache: string, shards: number, options?: CallOptions): Promise<void>
   /** Waits for writes on their way, then disconnects. A second call waits for the first. */
   close(none?: never): Promise<void>
 }
@@ -196,6 +212,14 @@ class Client implements MillpondClient {
 
   setReplicas (cache: string, replicas: number, options?: CallOptions): Promise<void> {
     return this.#caches.setReplicas(cache, replicas, options)
+  }
+
+  split (cache: string, shards: number, options?: CallOptions): Promise<void> {
+    return this.#caches.changeShards('split', cache, shards, options)
+  }
+
+  merge (cache: string, shards: number, options?: CallOptions): Promise<void> {
+    return this.#caches.changeShards('merge', cache, shards, options)
   }
 
   get isClosed (): boolean {

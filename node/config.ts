@@ -29,10 +29,10 @@ const wholeNumber = (min: number, max: number) =>
 const cacheConfig = (limits: Limits) =>
   v.strictObject({
     /**
-     * Shards that the records are spread over, 1 to limits.maxShards (65,536); fixed for the life
-     * of the cache. A shard is stored, sent and compared as one piece, so more shards make smaller
-     * pieces; each costs some kilobytes of memory and a cursor per consumer. Aim for 1,000 to
-     * 10,000 records in each. Default 64.
+     * Shards that the records are spread over, 1 to limits.maxShards (65,536). A shard is stored,
+     * sent and compared as one piece, so more shards make smaller pieces; each costs some kilobytes
+     * of memory and a cursor per consumer. Aim for 1,000 to 10,000 records in each. A split doubles
+     * them later, and this setting stays the number that the cache began with. Default 64.
      */
     shards: v.optional(wholeNumber(1, limits.maxShards), usualSettings.shards),
     /**
@@ -43,9 +43,9 @@ const cacheConfig = (limits: Limits) =>
     replicas: v.optional(wholeNumber(1, limits.maxReplicas), usualSettings.replicas),
     /**
      * Placement groups: bundles of shards that are placed and replicated together, 1 to
-     * limits.maxGroups (1,024) and at most as many as shards; fixed like `shards`. More spread the
-     * data evenly over more nodes; each costs 40 bytes in every heartbeat. Default: one per shard,
-     * at most 64.
+     * limits.maxGroups (1,024) and at most as many as shards; fixed for the life of the cache.
+     * More spread the data evenly over more nodes; each costs 40 bytes in every heartbeat. Default:
+     * one per shard, at most 64.
      */
     groups: v.optional(wholeNumber(1, limits.maxGroups)),
     /**

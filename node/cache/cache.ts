@@ -121,7 +121,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
       if (options.signal?.aborted === true) throw abortedBy(options.signal, 'no')
       // A read from memory has no use for the clock: it begins no call.
       if (router.isUnheard) await requests.heard(router, call ??= requests.begin(options))
-      const shard = router.topology.shardOf(key)
+      const shard = local?.shards.homeOf(key) ?? router.topology.shardOf(key)
       const group = router.topology.groupOf(shard)
       const place = placeToRead(readers, local, key, group)
       if (place === HERE && local?.shards.mustWait(shard) !== true) {

@@ -238,7 +238,8 @@ export class WriteDispatcher {
     const { router, local, forwarder } = this.#options
     const { concern, timeoutMs, signal } = terms
     if (signal?.aborted === true) return call.follow(write, Promise.reject(abortedBy(signal, 'no')))
-    const shard = router.isUnheard ? undefined : router.topology.shardOf(write.key)
+    const shard = local?.shards.homeOf(write.key) ??
+      (router.isUnheard ? undefined : router.topology.shardOf(write.key))
     if (local === undefined || shard === undefined) {
       return forwarder.forward(shard, write, terms, call)
     }

@@ -324,6 +324,7 @@ export function countEvent (event: MillpondEvent, count: Count): void {
       return count('millpond_connection_problems_total')
     case 'place-changed':
     case 'replicas-changed':
+    case 'shards-changed':
     case 'subscription-allowed':
       return
   }

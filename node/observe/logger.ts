@@ -110,6 +110,7 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
       return 'warn'
     case 'place-changed':
     case 'replicas-changed':
+    case 'shards-changed':
       return 'info'
     case 'member-left':
       return event.why === 'silent' ? 'warn' : 'info'

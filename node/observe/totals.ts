@@ -33,7 +33,8 @@ const VALUES: { readonly [name in CounterName]?: readonly string[] } = {
     roster: 0,
     groups: 0,
     incarnations: 0,
-    scrub: 0
+    scrub: 0,
+    split: 0
   }),
   millpond_scrub_differences_total: all<ValueOf<'scrub-differs', 'verdict'>>({
     outvoted: 0,

@@ -23,7 +23,7 @@ import { unknownRoster } from '../../replication/roster/roster-text.js'
 import { Persister } from '../../storage/write-behind/persister.js'
 import type { KnownByShard, ShardCounts } from '../../storage/residency/residency.js'
 import { ShardSet } from '../../storage/shard-set.js'
-import { COPIED, REPLICAS, ROSTER, type KeptText, type Store } from '../../storage/store.js'
+import { COPIED, type KeptText, REPLICAS, ROSTER, SPLITS, type Store } from '../../storage/store.js'
 import type { OnMillpondEvent } from '../events.js'
 import { drawIncarnation } from '../incarnation.js'
 import type { ColdShards } from '../../storage/spilling/cold-shards.js'
@@ -32,6 +32,8 @@ import type { ShardSetContext } from '../../storage/shard-set-context.js'
 import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { readBack } from '../../storage/start/starting.js'
 import { readStartRows, type StartRows } from '../../storage/start/reading-rows.js'
+import { Splits } from '../../replication/upkeep/splits.js'
+import { splitPartsOf } from './split-parts.js'
 
 export interface CacheReplicaParts {
   readonly store: Store
@@ -50,6 +52,7 @@ export interface CacheReplicaContext extends CacheContext {
 export class CacheReplica {
   readonly replicator: Replicator
   readonly replicaChanges: ReplicaChanges
+  readonly splits: Splits
   /** Hears of each write and each merged delta, in the middle of them: it may only count. */
   onChange: ((shard: number) => void) | undefined
   readonly #store: Store
@@ -81,7 +84,12 @@ export class CacheReplica {
     this.#timers = ports.timers
     this.#turns = turnsOf(ports)
     const persister = this.#persister = new Persister({
-      store,
+      store: {
+        commit: batch => {
+          this.splits.save()
+          return store.commit(batch)
+        }
+      },
       isReadBack: context.store.durable,
       timers: ports.timers,
       turns: this.#turns,
@@ -98,6 +106,7 @@ export class CacheReplica {
     this.#sources = sources
     const place = (): void => this.replicator.placeGroups()
     this.replicaChanges = new ReplicaChanges(context, kept(REPLICAS), place)
+    this.splits = new Splits(context, () => splitPartsOf(this.replicator, kept(SPLITS), this.#cold))
     this.replicator = new Replicator(withinBudget(context, budget), {
       persister,
       sources,
@@ -115,6 +124,7 @@ export class CacheReplica {
           onEvent: event => onEvent({ ...event, cache })
         }
         const onChange = (shard: number): void => {
+          if (topology.isParent(shard)) return topology.heirsOf(shard).forEach(onChange)
           this.#hints.changed(shard)
           this.replicator.regions?.offers.changed(shard)
           this.onChange?.(shard)
@@ -142,6 +152,7 @@ export class CacheReplica {
    */
   readRows (): void {
     this.replicaChanges.load()
+    this.splits.load()
     this.#rows = this.#cold && readStartRows(this.#cold.context)
     this.#rows?.catch(() => {}) // `load` throws it
   }
@@ -203,6 +214,7 @@ export class CacheReplica {
     this.replicator.restore(this.#loaded)
     this.#loaded = new Map()
     this.#cold?.start()
+    this.splits.start()
   }
 
   /** Finds the damage that no read has met yet. Placement groups may be unproven afterwards. */
@@ -247,6 +259,7 @@ export class CacheReplica {
       ...lack === undefined ? {} : { waitsFor: lack },
       ...away.size === 0 ? {} : { away: [...away].slice(0, maxStatusItems) },
       ...this.#cold === undefined ? {} : { residency: this.#cold.status },
+      ...shape.history !== undefined && { parentsLeft: this.splits.parentsLeft },
       lostGroups,
       scrub: this.replicator.upkeep.scrub.status,
       lag: inbox.lag,
@@ -273,6 +286,7 @@ export class CacheReplica {
 
   /** Publishes the last deltas and hints, and takes nothing more. */
   stop (): void {
+    this.splits.close()
     everyStep([() => this.replicator.close(), () => this.#hints.close(), () => this.#cold?.close()])
   }
 
@@ -285,6 +299,7 @@ export class CacheReplica {
   async abandon (): Promise<void> {
     const endMs = this.#clock.monotonicMs() + intervals.storeCloseTimeoutMs
     await everyStepInTurn([
+      () => this.splits.close(),
       () => this.replicator.abandon(),
       () => this.#hints.abandon(),
       () => this.#cold?.close(),

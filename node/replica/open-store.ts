@@ -15,12 +15,14 @@ import type { OwnStore } from '../../replication/roster/node-stores.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 import { openMemoryStore } from '../../storage/stores/memory-store.js'
 import { settingIn } from '../../storage/stores/sqlite-file.js'
-import type { Store } from '../../storage/store.js'
+import { SPLITS, type Store } from '../../storage/store.js'
 import type { CheckedNodeConfig } from '../config.js'
 import { openGuardedStore } from '../guards/guarded-store.js'
 import { undoAll } from '../undoing.js'
 import type { Surroundings } from '../wiring.js'
 import { openFile } from './open-file.js'
+
+const UNSPLIT = ' (the setting stays as it was before any split)'
 
 const EXTENSION = '.sqlite'
 
@@ -111,7 +113,8 @@ export async function openStore (
           : [` (${path})`, 'give the node another data directory']
         throw new ConfigConflictError(
           `${name} ${wanted} contradicts the data in the store of cache ${cache}${place}, which ` +
-            `was written with ${name} ${stored}: use ${stored}, or ${other}`
+            `was written with ${name} ${stored}: use ${stored}, or ${other}` +
+            (name === 'shards' && store.getMeta(SPLITS) !== undefined ? UNSPLIT : '')
         )
       }
     }

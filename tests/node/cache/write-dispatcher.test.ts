@@ -49,7 +49,11 @@ function dispatcherOn (
           return outcome(write)
         }
       },
-      shards: { ...NEVER_SPILLED, standingAbove: () => above }
+      shards: {
+        ...NEVER_SPILLED,
+        homeOf: (key: string) => new Topology(SHAPE).shardOf(key),
+        standingAbove: () => above
+      }
     },
     forwarder: {
       forward: (_: number, write: Write, __: unknown, caller: WriteCall) => {

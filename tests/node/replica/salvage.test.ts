@@ -1,7 +1,8 @@
 /** Whole nodes whose files have a damaged block. */
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { createNetwork, openNode, type MillpondNode, type NodeConfig } from '../../../index.js'
+import { connect, createNetwork, openNode, type MillpondNode,
+  type NodeConfig } from '../../../index.js'
 import { waitFor } from '../../../testing/wait-for.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 import { openBare } from '../../storage/stores/drivers/bare-file.js'
@@ -41,7 +42,7 @@ async function filled (t: ExecutionContext, ...names: string[]) {
   // The folds end meanwhile: each flush makes a block at least.
   for (let i = 0; i < 40; i++) await cache.increment('sum', 'n', 1, { ack: 'durable' })
   await Promise.all(nodes.map(node => node.close()))
-  return { open, damage }
+  return { open, damage, network }
 }
 
 const recordsAt = (node: MillpondNode): number => node.status().caches['c']?.records ?? 0
@@ -64,6 +65,22 @@ test('the only holder loses one block, and keeps later writes (SPEC S11)', async
   t.deepEqual(await again.salvage(), [{ cache: 'c', shard: 0, entries: 0 }])
   t.deepEqual(await again.cache('c').get('sum'), { n: 42, unit: 'piece' })
   t.is(await again.cache('c').get('k999'), undefined)
+})
+
+test('the blocks of a parent are salvaged into its heirs (SPEC R62)', async t => {
+  const { open, damage, network } = await filled(t, 'a')
+  damage('a')
+  const node = await open('a')
+  await node.whenReady()
+  const client = await connect({ cluster: 'salvage' }, { network })
+  t.teardown(() => client.close())
+  await client.split('c', 2)
+  await client.merge('c', 1)
+  await client.split('c', 2)
+  t.deepEqual((await node.salvage()).map(({ shard }) => shard), [4, 5])
+  const records = recordsAt(node)
+  t.true(records >= KEYS.length - 64 && records <= KEYS.length, `${records} records`)
+  t.deepEqual(await node.cache('c').get('sum'), { n: 40, unit: 'piece' })
 })
 
 test('nothing is given up that another holder has (SPEC S11)', async t => {

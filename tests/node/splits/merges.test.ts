@@ -1,0 +1,126 @@
+/** Shards that were split are halved again. */
+import test from 'ava'
+import { limits } from '../../../engine/limits.js'
+import { CACHE } from '../../support/cluster.js'
+import { consuming, FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
+
+const ALL = SPLIT_KEYS.toSorted()
+
+for (const [what, more] of [['resident', {}], ['cold', { memoryBudgetBytes: 1024 }]] as const) {
+  test(`each operation counts once through merges of ${what} shards (SPEC R60, R61)`, async t => {
+    const { cluster, client, cache, start, untilSplit } = await splitCluster(t, undefined, {}, more)
+    const steps = [['split', 2], ['merge', 1], ['split', 2], ['merge', 1]] as const
+    for (const [i, [how, times]] of steps.entries()) {
+      await cluster.time.wait(client[how](CACHE, times * FIRST))
+      const calls = SPLIT_KEYS.flatMap(key => [
+        cache.increment(key, 'c', 1, { ack: 'all' }),
+        cache.increment(key, 'c', 1, { ack: 'all', id: `${key} ${i >> 1}` })
+      ])
+      await cluster.time.wait(Promise.all(calls))
+    }
+    await untilSplit(FIRST)
+    for (const name of ['a', 'b']) await cluster.close(name)
+    await start('a', 'b')
+    await cluster.untilSettled()
+    for (const node of ['a', 'b']) {
+      const records = await cluster.scan(cluster.cache(node), node)
+      t.deepEqual([...records.values()], SPLIT_KEYS.map(() => ({ n: 0, c: 6 })))
+    }
+  })
+}
+
+test('a node that is killed after any commit of a merge goes on with it (SPEC R62)', async t => {
+  for (let commits = 0, isOver = false; !isOver; commits++) {
+    const { cluster, start, putAll, split, untilSplit } = await splitCluster(t, ['a'], {
+      replicas: 1
+    })
+    await split(2 * FIRST)
+    await putAll(1)
+    const replica = cluster.insides.get('a')?.replicas.get(CACHE)
+    const before = cluster.eventsOf('store-committed').length
+    replica?.splits.merge(FIRST)
+    await cluster.time.until(() => {
+      isOver = replica?.splits.parentsLeft === 0
+      return isOver || cluster.eventsOf('store-committed').length >= before + commits
+    }, 'a commit')
+    cluster.kill('a')
+    await start('a')
+    await untilSplit(FIRST)
+    const records = await cluster.scan(cluster.cache('a'))
+    t.deepEqual([...records.values()], SPLIT_KEYS.map(() => ({ n: 1 })))
+  }
+})
+
+test('writes and deletes of a node that missed a merge reach the other (SPEC R63)', async t => {
+  const { cluster, start, split, merge, untilSplit } = await splitCluster(t)
+  await split(2 * FIRST)
+  const [a, b] = ['a', 'b'].map(name => cluster.insides.get(name)?.replicas.get(CACHE))
+  const [gone, kept] = [SPLIT_KEYS.slice(0, 40), SPLIT_KEYS.slice(40)]
+  const cache = cluster.cache('b')
+  a?.splits.merge(FIRST)
+  const calls = [
+    ...gone.map(key => cache.delete(key, { ack: 'all' })),
+    ...kept.map(key => cache.increment(key, 'c', 1, { ack: 'all' }))
+  ]
+  t.is(b?.replicator.topology.history, 's')
+  await cluster.time.wait(Promise.all(calls))
+  await untilSplit(FIRST)
+  await split(2 * FIRST)
+  await merge(FIRST)
+  for (const name of ['b', 'a']) await cluster.close(name)
+  await start('a', 'b')
+  await cluster.untilSettled()
+  const records = await cluster.scan(cluster.cache('a'), 'a')
+  t.deepEqual([...records.values()], kept.map(() => ({ n: 0, c: 1 })))
+})
+
+test('consumers go on behind a merge with each change once (SPEC R64, R67)', async t => {
+  const { cluster, cache, putAll, split, merge } = await splitCluster(t)
+  await split(2 * FIRST)
+  await putAll(1)
+  const { cursor, rows } = await consuming(cluster, cache, { group: 'g' }).end()
+  const running = consuming(cluster, cache, { group: 'r' })
+  await cluster.time.until(() => running.seen.keys.length >= ALL.length, 'all records')
+  running.seen.keys.length = 0
+  await merge(FIRST)
+  const some = ALL.slice(0, 40)
+  await cluster.time.wait(Promise.all(some.map(key => cache.put(key, { n: 2 }, { ack: 'all' }))))
+  const seen = await running.end()
+  t.deepEqual([seen.keys.toSorted(), seen.resets], [some, 0])
+  const ofRows = (shards: readonly number[]) => shards.flatMap(shard => rows.get(shard) ?? [])
+  for (const from of [{}, { group: 'h', from: cursor }, { group: 'i', from: ofRows }]) {
+    const { keys, resets } = await consuming(cluster, cache, { group: 'g', ...from }).end()
+    t.deepEqual([keys.toSorted(), resets], [some, 0])
+  }
+})
+
+test('a scan, a query and an export give each record once across merges (SPEC R66)', async t => {
+  const small = { ...limits, maxScanPage: 3, maxQueryPage: 3, maxRecordsPerPiece: 3 }
+  for (const kind of ['scan', 'query', 'export'] as const) {
+    const { cluster, cache, split, merge } = await splitCluster(t, undefined, { limits: small })
+    const changes = new Map([[4, split], [8, merge], [13, split], [36, merge]])
+    const records = kind === 'query' ? cache.query({ n: 0 }) : cache[kind]()
+    const keys: string[] = []
+    for (;;) {
+      const next = await cluster.time.wait<IteratorResult<object>>(records.next())
+      if (next.done === true) break
+      if ('key' in next.value) keys.push(next.value.key as string)
+      const change = changes.get(keys.length)
+      await change?.(change === split ? 2 * FIRST : FIRST)
+    }
+    t.deepEqual(keys.toSorted(), ALL, kind)
+  }
+})
+
+test('a merge is refused without a split, and while a node is away (SPEC R65)', async t => {
+  const { cluster, client, split } = await splitCluster(t)
+  const refused = (shards: number, message: RegExp) =>
+    t.throwsAsync(cluster.time.wait(client.merge(CACHE, shards)), { message })
+  await refused(FIRST / 2, /only undoes a split/)
+  await split(2 * FIRST)
+  await refused(FIRST / 2, /half as many/)
+  cluster.kill('b')
+  await cluster.time.until(() => !client.nodes.includes('b'), 'b to be gone')
+  await cluster.time.advance(1000)
+  await refused(FIRST, /b is away/)
+})

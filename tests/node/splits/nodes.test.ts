@@ -1,0 +1,170 @@
+/** Nodes and their stores in a split. */
+import test from 'ava'
+import { StoreError } from '../../../engine/errors.js'
+import type { Member } from '../../../replication/membership/heartbeat.js'
+import { CACHE, type Cluster } from '../../support/cluster.js'
+import { FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
+import { limits } from '../../../engine/limits.js'
+
+function replicaAt (cluster: Cluster, name: string) {
+  const replica = cluster.insides.get(name)?.replicas.get(CACHE)
+  if (replica === undefined) throw new Error(`no node ${name} runs`)
+  return replica
+}
+
+for (const [what, more] of [['resident', {}], ['cold', { memoryBudgetBytes: 1024 }]] as const) {
+  test(`each increment counts once through two splits of ${what} shards (SPEC R61)`, async t => {
+    const { cluster, client, cache, start, untilSplit } = await splitCluster(t, undefined, {}, more)
+    for (const shards of [2 * FIRST, 4 * FIRST]) {
+      await cluster.time.wait(client.split(CACHE, shards))
+      for (let i = 0; i < 3; i++) {
+        const calls = SPLIT_KEYS.map(key => cache.increment(key, 'c', 1, { ack: 'all' }))
+        await cluster.time.wait(Promise.all(calls))
+      }
+    }
+    await untilSplit(4 * FIRST)
+    for (const name of ['a', 'b']) await cluster.close(name)
+    await start('a', 'b')
+    await cluster.untilSettled()
+    for (const node of ['a', 'b']) {
+      const records = await cluster.scan(cluster.cache(node), node)
+      t.deepEqual([...records.values()], SPLIT_KEYS.map(() => ({ n: 0, c: 6 })))
+    }
+  })
+}
+
+test('a node that is killed after any commit of a split goes on with it (SPEC R62)', async t => {
+  for (let commits = 0, isOver = false; !isOver; commits++) {
+    const { cluster, start, untilSplit } = await splitCluster(t, ['a'], { replicas: 1 })
+    const { splits, replicator: { shards: { context } } } = replicaAt(cluster, 'a')
+    const before = cluster.eventsOf('store-committed').length
+    splits.split(2 * FIRST)
+    await cluster.time.until(() => {
+      isOver = splits.parentsLeft === 0 && context.persister.unstoredBytes === 0
+      return isOver || cluster.eventsOf('store-committed').length >= before + commits
+    }, 'a commit')
+    cluster.kill('a')
+    await start('a')
+    await untilSplit(2 * FIRST)
+    t.is((await cluster.scan(cluster.cache('a'))).size, SPLIT_KEYS.length)
+    await cluster.close('a')
+    const stored = [...cluster.disks.get('a')?.open().shards() ?? []]
+    t.deepEqual(stored.filter(it => it !== null && it.shard < FIRST), [])
+  }
+})
+
+test('a parent stays in the store while a child is missing there (SPEC R62)', async t => {
+  const { cluster, start, untilSplit } = await splitCluster(t, ['a'], {
+    replicas: 1,
+    expect: ['store-commit-failed']
+  })
+  await cluster.close('a')
+  let isTorn = false
+  cluster.onStore = store => {
+    const commit = store.commit.bind(store)
+    store.commit = async batch => {
+      const [first] = batch.snapshots.filter(({ shard }) => shard >= FIRST)
+      if (!isTorn && first === undefined) return await commit(batch)
+      const blocks = batch.blocks.filter(({ shard }) => shard === first?.shard)
+      if (!isTorn && first) await commit({ ...batch, blocks, snapshots: [first] })
+      isTorn = true
+      throw new StoreError('the power is cut')
+    }
+    return store
+  }
+  await start('a')
+  replicaAt(cluster, 'a').splits.split(2 * FIRST)
+  await cluster.time.until(() => isTorn, 'one child to be stored')
+  cluster.kill('a')
+  cluster.onStore = store => store
+  await start('a')
+  await untilSplit(2 * FIRST)
+  t.is((await cluster.scan(cluster.cache('a'))).size, SPLIT_KEYS.length)
+})
+
+test('writes that only a node has which missed two splits reach the others (SPEC R63)', async t => {
+  const { cluster, start, putAll, split, untilSplit } = await splitCluster(t)
+  await cluster.close('a')
+  await putAll(1)
+  cluster.kill('b')
+  await start('a')
+  await cluster.time.advance(1000)
+  await split(2 * FIRST)
+  await split(4 * FIRST)
+  await start('b')
+  await untilSplit(4 * FIRST)
+  await cluster.untilSettled()
+  const records = await cluster.scan(cluster.cache('a'), 'a')
+  t.deepEqual([...records.values()], SPLIT_KEYS.map(() => ({ n: 1 })))
+})
+
+test('a split is refused beside an older node, and for another number (SPEC R65)', async t => {
+  const { cluster, client, split } = await splitCluster(t)
+  await t.throwsAsync(cluster.time.wait(client.split(CACHE, 3 * FIRST)), { message: /twice as/ })
+  const member = cluster.insides.get('a')?.membership.members.get('b') as Member
+  Object.assign(member, { placesByHost: undefined })
+  t.throws(() => replicaAt(cluster, 'a').splits.split(2 * FIRST), { message: /b is of an earlier/ })
+  await cluster.time.advance(1000)
+  await split(2 * FIRST)
+  await split(2 * FIRST)
+  t.is(cluster.eventsOf('shards-changed').length, 2)
+})
+
+test('a node does not answer a peer about shards of other splits (SPEC R65)', async t => {
+  const { cluster, split } = await splitCluster(t)
+  const ask = (history: string) => {
+    const to = cluster.insides.get('b')?.membership.members.get('a')?.incarnation
+    const question = { op: 'vectors', cache: CACHE, to, shards: [FIRST], history }
+    return replicaAt(cluster, 'a').replicator.peerServer.answer(question)
+  }
+  await t.throwsAsync(ask('s'), { code: 'UNAVAILABLE' })
+  await split(2 * FIRST)
+  await t.throwsAsync(ask(''), { code: 'UNAVAILABLE' })
+  await t.notThrowsAsync(ask('s'))
+})
+
+test('a split is refused where the budget has no room for the heirs (SPEC R61)', async t => {
+  const { cluster, client } = await splitCluster(t, ['a'], {
+    replicas: 1,
+    limits: { ...limits, minSplitRoomBytes: 1 }
+  }, { memoryBudgetBytes: 1024 })
+  await t.throwsAsync(cluster.time.wait(client.split(CACHE, 2 * FIRST)), {
+    message: /raise memory/
+  })
+  t.deepEqual(cluster.eventsOf('shards-changed'), [])
+})
+
+test('a split ends beside a writer that logs several blocks in each step (SPEC R61)', async t => {
+  const { cluster, cache } = await splitCluster(t, ['a'], { replicas: 1 })
+  const { splits, replicator: { shards } } = replicaAt(cluster, 'a')
+  const parent = cache.shardOf('{hot}')
+  const write = () =>
+    Array.from(
+      { length: 16 },
+      (_, i) =>
+        cluster.cache('a').put(`{hot}${i}`, { text: 'x'.repeat(16_000) }, { ack: 'buffered' })
+    )
+  const calls = write()
+  splits.split(2 * FIRST)
+  let steps = 0
+  for (; steps < 50 && !shards.births.step(parent); steps++) calls.push(...write())
+  t.true(steps > 0 && steps < 50, `${steps} steps`)
+  await cluster.time.wait(Promise.all(calls))
+})
+
+test('a batch of shards that are not known yet counts as a lost one (SPEC R65)', async t => {
+  const { cluster } = await splitCluster(t)
+  const { inbox } = replicaAt(cluster, 'a').replicator
+  const incarnation = cluster.insides.get('a')?.membership.members.get('b')?.incarnation ?? 0
+  const [deltas, before] = [[[FIRST, Uint8Array.of(0)]] as Array<[number, Uint8Array]>, inbox.lag]
+  const told = cluster.eventsOf('message-refused').length
+  await inbox.merge('b', 0, {
+    incarnation,
+    sequence: 9999,
+    ack: true,
+    deltas,
+    cursors: [],
+    history: 's'
+  })
+  t.deepEqual([inbox.lag, cluster.eventsOf('message-refused').length], [before, told])
+})

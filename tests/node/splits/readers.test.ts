@@ -1,0 +1,117 @@
+/** Readers that run through a split, or go on behind it. */
+import test from 'ava'
+import { CACHE } from '../../support/cluster.js'
+import { consuming, FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
+import { limits } from '../../../engine/limits.js'
+import type { Exported } from '../../../pubsub/portable/exported.js'
+
+const ALL = SPLIT_KEYS.toSorted()
+
+test('a consumer that runs through a split is given each change once (SPEC R67)', async t => {
+  const { cluster, client, cache, putAll } = await splitCluster(t)
+  const { seen, end } = consuming(cluster, cache, { group: 'g', batchSize: 7, ratePerSecond: 100 })
+  await cluster.time.until(() => seen.keys.length > 30, 'some records')
+  await cluster.time.wait(client.split(CACHE, 2 * FIRST))
+  await cluster.time.until(() => seen.keys.length >= ALL.length, 'all records')
+  t.deepEqual(seen.keys.splice(0).toSorted(), ALL)
+  await putAll(1)
+  await end()
+  t.deepEqual([seen.keys.toSorted(), seen.resets], [ALL, 0])
+})
+
+test('members keep their slices through a split, and share the heirs (SPEC R67)', async t => {
+  const { cluster, cache, putAll, split } = await splitCluster(t)
+  const members = ['x', 'y'].map(name =>
+    consuming(cluster, cache, { group: 'g', member: { name } })
+  )
+  await cluster.time.advance(10_000)
+  for (const { seen } of members) seen.keys.length = 0
+  await split(2 * FIRST)
+  await putAll(1)
+  const keys = (await Promise.all(members.map(({ end }) => end()))).map(seen => seen.keys)
+  t.deepEqual(keys.flat().toSorted(), ALL)
+  t.true(keys.every(({ length }) => length > 0))
+})
+
+test('committed cursors and those of programs hold for both children (SPEC R64)', async t => {
+  const { cluster, cache, start, split } = await splitCluster(t)
+  const { cursor, rows } = await consuming(cluster, cache, { group: 'g' }).end()
+  await split(2 * FIRST)
+  await split(4 * FIRST)
+  for (const name of ['a', 'b']) await cluster.close(name)
+  await start('a', 'b')
+  await cluster.untilSettled()
+  const some = ALL.slice(0, 40)
+  await cluster.time.wait(Promise.all(some.map(key => cache.put(key, { n: 1 }, { ack: 'all' }))))
+  const ofRows = (shards: readonly number[]) => shards.flatMap(shard => rows.get(shard) ?? [])
+  for (
+    const options of [{ group: 'g' }, { group: 'h', from: cursor }, { group: 'i', from: ofRows }]
+  ) {
+    const { keys, resets } = await consuming(cluster, cache, options).end()
+    t.deepEqual([keys.toSorted(), resets], [some, 0], options.group)
+  }
+})
+
+test('a batch from before a split is committed for both children (SPEC R64)', async t => {
+  const { cluster, cache, split } = await splitCluster(t, ['a'], { replicas: 1 })
+  const batches = cache.consume({ group: 'g', batchSize: 50 })
+  const { value: batch } = await cluster.time.wait(batches.next())
+  await split(2 * FIRST)
+  await cluster.time.wait(batch?.commit() ?? Promise.resolve())
+  await cluster.time.wait(batches.return())
+  const { keys } = await consuming(cluster, cache, { group: 'g' }).end()
+  t.deepEqual([...keys, ...batch?.changes.map(({ key }) => key) ?? []].toSorted(), ALL)
+})
+
+test('a scan, a query and an export give each record once across splits (SPEC R66)', async t => {
+  const small = { ...limits, maxScanPage: 4, maxQueryPage: 4, maxRecordsPerPiece: 4 }
+  for (const kind of ['scan', 'query', 'export'] as const) {
+    const { cluster, cache, split } = await splitCluster(t, undefined, { limits: small })
+    const records = kind === 'query' ? cache.query({ n: 0 }) : cache[kind]()
+    const keys: string[] = []
+    for (
+      let next;
+      (next = await cluster.time.wait<IteratorResult<object>>(records.next())).done !== true;
+    ) {
+      if ('key' in next.value) keys.push(next.value.key as string)
+      if (keys.length === 5 || keys.length === 10) await split(FIRST * keys.length * 2 / 5)
+    }
+    t.deepEqual(keys.toSorted(), ALL, kind)
+  }
+})
+
+test('an export goes on behind a key that was read before a split (SPEC R66)', async t => {
+  const { cluster, cache, split } = await splitCluster(t)
+  const exported = (options: { after?: string }) =>
+    cluster.time.wait((async () => {
+      const keys: string[] = []
+      for await (const item of cache.export(options)) if ('key' in item) keys.push(item.key)
+      return keys
+    })())
+  const before = await exported({})
+  await split(2 * FIRST)
+  t.deepEqual(await exported({ after: before[50] as string }), before.slice(51))
+})
+
+test('an import that runs through a split stores every record (SPEC R66)', async t => {
+  const small = { ...limits, maxWritesPerBatch: 10 }
+  const { cluster, cache, split } = await splitCluster(t, undefined, { limits: small })
+  const items: Exported[] = []
+  await cluster.time.wait((async () => {
+    for await (const item of cache.export()) {
+      items.push('key' in item ? { ...item, key: `new ${item.key}` } : item)
+    }
+  })())
+  let [given, goOn] = [0, (): void => {}]
+  const importing = cache.import((async function* () {
+    for (const item of items) {
+      if (++given === 60) await new Promise<void>(resolve => goOn = resolve)
+      yield item
+    }
+  })())
+  await cluster.time.until(() => given === 60, 'half of the import')
+  await split(2 * FIRST)
+  goOn()
+  await cluster.time.wait(importing)
+  t.is((await cluster.scan(cache)).size, 2 * ALL.length)
+})
