@@ -22,10 +22,18 @@ const [turn] = await column(
 )
 const from = await column<string>('SELECT cursor FROM cursors')
 
-async function store ({ resets, changes, caughtUp, shardCursors }: Batch): Promise<void> {
+async function store (
+  { resets, changes, caughtUp, shardCursors, numbering }: Batch
+): Promise<void> {
   await db.query('BEGIN')
   const [now] = await column('SELECT n FROM turn FOR SHARE')
   if (now !== turn) throw new Error('another process has taken over')
+  // After a split or a merge the shards have other numbers.
+  const moved = await column<string>('SELECT key FROM prices WHERE shard < $1', numbering.least)
+  await db.query(
+    'UPDATE prices SET shard = s FROM unnest($1::text[], $2::int[]) AS m (k, s) WHERE key = k',
+    [moved, moved.map(numbering.shardOf)]
+  )
   // A shard that is read anew tells no deletes: keys that do not come again are gone.
   await db.query('UPDATE prices SET is_stale = true WHERE shard = ANY($1)', [resets])
   for (const { key, shard, deleted, fields: { price = null } } of changes) {

@@ -13,7 +13,8 @@ db.exec(`
   CREATE TABLE IF NOT EXISTS cursors (shard INT PRIMARY KEY, cursor TEXT NOT NULL);
   CREATE TABLE IF NOT EXISTS turn (id INT PRIMARY KEY, n INT NOT NULL)`)
 const run = (sql: string, ...values: unknown[]) => db.prepare(sql).run(...values)
-const column = <T>(sql: string) => db.prepare<[], T>(sql).pluck().all()
+const column = <T>(sql: string, ...values: unknown[]) =>
+  db.prepare<unknown[], T>(sql).pluck().all(...values)
 
 // Before the cursors are read: from here on, an earlier process that still runs stores nothing.
 const [turn] = column(
@@ -23,6 +24,12 @@ const from = column<string>('SELECT cursor FROM cursors')
 
 const store = db.transaction((batch: Batch) => {
   if (column('SELECT n FROM turn')[0] !== turn) throw new Error('another process has taken over')
+  // After a split or a merge the shards have other numbers.
+  for (
+    const key of column<string>('SELECT key FROM prices WHERE shard < ?', batch.numbering.least)
+  ) {
+    run('UPDATE prices SET shard = ? WHERE key = ?', batch.numbering.shardOf(key), key)
+  }
   // A shard that is read anew tells no deletes: keys that do not come again are gone.
   for (const shard of batch.resets) run('UPDATE prices SET is_stale = 1 WHERE shard = ?', shard)
   for (const { key, shard, deleted, fields: { price = null } } of batch.changes) {

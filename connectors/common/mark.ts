@@ -5,6 +5,8 @@
  * Asynchronous Snapshots for Distributed Dataflows" (2015).
  */
 
+import type { Numbering } from '../../pubsub/consumer/options.js'
+
 export interface MarkFacts {
   /** The position in all shards of its Source, for `restore`. */
   readonly cursor: string
@@ -17,6 +19,8 @@ export interface MarkFacts {
    * batch, their keys that do not come again are gone. `knownKeys` makes deletes of them.
    */
   readonly resets: readonly number[]
+  /** As that of a batch: the numbers by which `resets` goes. */
+  readonly numbering: Numbering
   /** Whether each shard of its Source has been read to its end once. */
   readonly isCaughtUp: boolean
   /**
@@ -32,6 +36,7 @@ export class Mark implements MarkFacts {
   readonly shardCursors: MarkFacts['shardCursors']
   readonly shards: MarkFacts['shards']
   readonly resets: MarkFacts['resets']
+  readonly numbering: Numbering
   readonly isCaughtUp: boolean
   readonly watermarkMs: number | undefined
   readonly isIdle: boolean
@@ -47,6 +52,7 @@ export class Mark implements MarkFacts {
     this.shardCursors = facts.shardCursors
     this.shards = facts.shards
     this.resets = facts.resets
+    this.numbering = facts.numbering
     this.isCaughtUp = facts.isCaughtUp
     this.watermarkMs = facts.watermarkMs
     this.isIdle = facts.isIdle

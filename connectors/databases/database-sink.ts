@@ -18,6 +18,7 @@ import { Mark } from '../common/mark.js'
 import { knownOptions } from '../common/options.js'
 import { callBackAfter, type StreamCallback } from '../common/stage.js'
 import type { CursorDatabase, CursorOwner } from './database.js'
+import { ClaimedShards } from './claimed-shards.js'
 
 export interface DatabaseSinkOptions<T, Tx> {
   /** The name of its cursors in the database. All members of a group give the same. */
@@ -42,6 +43,7 @@ export class DatabaseSink<T, Tx> extends Writable {
   readonly counts = { written: 0, transactions: 0, waiting: 0 }
   readonly #database: CursorDatabase<Tx>
   readonly #by: CursorOwner
+  readonly #claimed: ClaimedShards<Tx>
   readonly #write: DatabaseSinkOptions<T, Tx>['write']
   readonly #calls = new Semaphore(1)
   #items: T[] = []
@@ -56,13 +58,14 @@ export class DatabaseSink<T, Tx> extends Writable {
     assertCalls('write', write, [])
     this.#database = database
     this.#by = { name, owner: randomUUID() }
+    this.#claimed = new ClaimedShards(database, this.#by)
     this.#write = write
   }
 
   /** From now on no earlier process stores anything of these shards. @returns their cursors */
   readonly claim = (shards: readonly number[]): Promise<string[]> => {
     this.#hasClaimed = true
-    return this.#calls.run(() => this.#database.claim(this.#by, shards))
+    return this.#calls.run(() => this.#claimed.claim(shards))
   }
 
   override _write (item: T | Mark, _: unknown, goOn: StreamCallback): void {
@@ -103,7 +106,11 @@ export class DatabaseSink<T, Tx> extends Writable {
       if (hasEffects) await this.#write(items, tx, mark)
     }
     if (hasEffects || mark.shardCursors.size > 0) {
-      await this.#calls.run(() => this.#database.store(this.#by, mark.shardCursors, work))
+      await this.#calls.run(async () => {
+        const lost = await this.#claimed.inherit(mark.shardCursors)
+        if (lost !== undefined) throw new TakenOverError(this.#by.name, lost)
+        await this.#database.store(this.#by, mark.shardCursors, work)
+      })
       this.counts.transactions++
     }
     this.counts.written += this.counts.waiting

@@ -27,6 +27,8 @@ export class Marks {
   #shardCursors = new Map<number, string>()
   #shards = new Set<number>()
   #resets: readonly number[] = []
+  /** Of the batch that has named them. */
+  #numbering: ConsumedBatch['numbering'] | undefined
   /** Each with the number of the mark that it waits for. */
   readonly #waits = new Map<() => void, number>()
 
@@ -46,6 +48,7 @@ export class Marks {
     this.#batch = batch
     this.#isOwed = true
     this.#resets = this.#resets.concat(batch.resets)
+    if (batch.resets.length > 0) this.#numbering = batch.numbering
     this.records += batch.changes.length
     for (const { shard } of batch.changes) this.#shards.add(shard)
     for (const [shard, cursor] of batch.shardCursors) this.#shardCursors.set(shard, cursor)
@@ -67,8 +70,10 @@ export class Marks {
       isCaughtUp: batch.isCaughtUp,
       shardCursors,
       shards,
-      resets: this.#resets
+      resets: this.#resets,
+      numbering: this.#numbering ?? batch.numbering
     }
+    this.#numbering = undefined
     this.#resets = []
     this.#shardCursors = new Map()
     this.#shards = new Set()

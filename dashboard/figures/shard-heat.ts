@@ -29,9 +29,12 @@ export interface HeatSample {
   readonly bytes: Uint8Array
   /** The time over which changes were counted; 0 in a first sample, which knows none. */
   readonly spanMs: number
+  /** The number of the first shard in it. */
+  readonly least: number
 }
 
 interface HeatCounting {
+  readonly least: number
   /** By shard, since the last sample. */
   readonly changes: Uint32Array
   samples: number
@@ -71,22 +74,26 @@ export class ShardHeat {
   }
 
   #begin (): HeatCounting {
-    const changes = new Uint32Array(this.replica.replicator.shape.shards)
-    this.replica.onChange = shard => void (changes[shard] = (changes[shard] as number) + 1)
-    return { changes, samples: 0 }
+    const { shape, topology } = this.replica.replicator
+    const [changes, least] = [new Uint32Array(shape.shards), topology.shardAt(0)]
+    this.replica.onChange = shard => {
+      if (shard - least < changes.length) changes[shard - least] = (changes[shard - least] ?? 0) + 1
+    }
+    return { changes, least, samples: 0 }
   }
 
   *#steps (atMs: number): Steps<HeatSample> {
     const { shards, held, topology } = this.replica.replicator
-    const counting = this.#counting ??= this.#begin()
+    if (this.#counting?.least !== topology.shardAt(0)) this.#counting = this.#begin()
+    const [counting, least] = [this.#counting, topology.shardAt(0)]
     const { changes, changes: { length }, last } = counting
     const spanMs = atMs - (last?.atMs ?? atMs)
     const view = new DataView(new ArrayBuffer(length * 8))
     const round = counting.samples++ % RECOUNT_EVERY
-    yield* eachInSteps(topology.allShards(), this.context.limits, shard => {
-      const group = topology.groupOf(shard)
+    yield* eachInSteps(topology.allShards(), this.context.limits, number => {
+      const [shard, group] = [number - least, topology.groupOf(number)]
       const changed = changes[shard] as number
-      const found = shards.at(shard)
+      const found = shards.at(number)
       const state = found.state === 'absent'
         ? held.has(group) ? EMPTY : ELSEWHERE
         : found.state === 'cold'
@@ -95,7 +102,7 @@ export class ShardHeat {
       const placeAt = length * 6 + shard * 2
       const isAsBefore = last !== undefined && changed === 0 && shard % RECOUNT_EVERY !== round &&
         last.view.getUint16(placeAt, true) % 4 === state
-      const records = isAsBefore ? last.view.getUint32(shard * 4, true) : recordsIn(shards, shard)
+      const records = isAsBefore ? last.view.getUint32(shard * 4, true) : recordsIn(shards, number)
       view.setUint32(shard * 4, records, true)
       view.setUint16(placeAt, group * 4 + state, true)
       changes[shard] = 0
@@ -104,7 +111,7 @@ export class ShardHeat {
       view.setUint16(length * 4 + shard * 2, heat, true)
     })
     counting.last = { view, atMs }
-    return { bytes: new Uint8Array(view.buffer), spanMs: Math.round(spanMs) }
+    return { bytes: new Uint8Array(view.buffer), spanMs: Math.round(spanMs), least }
   }
 }
 

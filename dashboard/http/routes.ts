@@ -126,8 +126,9 @@ export class Routes {
     }
     if (name === 'lag') return replyJson(response, groups.courseOf(query.get('group') ?? ''))
     if (name === 'placement') return replyJson(response, observed.cluster.holders(cache))
-    const { bytes, spanMs } = await heat.sample()
-    beginReply(response, 'application/octet-stream', { 'x-span-ms': spanMs }).end(bytes)
+    const { bytes, spanMs, least } = await heat.sample()
+    const headers = { 'x-span-ms': spanMs, 'x-least-shard': least }
+    beginReply(response, 'application/octet-stream', headers).end(bytes)
   }
 
   async #act (

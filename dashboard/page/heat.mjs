@@ -18,6 +18,7 @@ async function readSample (response) {
     records: new Uint32Array(bytes, 0, length),
     heat: new Uint16Array(bytes, length * 4, length),
     places: new Uint16Array(bytes, length * 6, length),
+    least: Number(response.headers.get('x-least-shard')),
     hasHeat: response.headers.get('x-span-ms') !== '0'
   }
 }
@@ -77,7 +78,8 @@ function Cells ({ cache, sample, mode, holders }) {
   const colours = coloursOf(sample, mode, holders, most)
   const pick = at => at >= 0 && at < colours.length && at !== shard && update({ shard: at })
   const open = () =>
-    state.form.shard !== undefined && go('records', { cache, shard: state.form.shard, only: 1 })
+    state.form.shard !== undefined &&
+    go('records', { cache, shard: sample.least + state.form.shard, only: 1 })
   const onPoint = ({ target: { columns, size }, offsetX, offsetY }) => {
     const [x, y] = [offsetX, offsetY].map(at => Math.floor(at * devicePixelRatio / size))
     if (x < columns) pick(y * columns + x)
@@ -102,7 +104,7 @@ function Cells ({ cache, sample, mode, holders }) {
         count(sample.hasHeat ? sample.heat[at] : null)
       } changes/s`
     const where = (holders[group] ?? []).map(it => it.join(' ')).join(', ')
-    return `Shard ${at}: ${own}. Placement group ${group}: ${where || 'no holder'}.`
+    return `Shard ${sample.least + at}: ${own}. Placement group ${group}: ${where || 'no holder'}.`
   }
   return html`<canvas tabindex="0" role="application" ref=${canvas => {
     if (canvas) paint(canvas, colours, shard)
@@ -123,8 +125,8 @@ function Cells ({ cache, sample, mode, holders }) {
   }
       ${
     UNITS[mode] && most > 0 &&
-    html`<li><a href=${address('records', { cache, shard: top, only: 1 })}>
-        Most: shard ${top}, ${count(most)} ${UNITS[mode]}</a></li>`
+    html`<li><a href=${address('records', { cache, shard: sample.least + top, only: 1 })}>
+        Most: shard ${sample.least + top}, ${count(most)} ${UNITS[mode]}</a></li>`
   }
     </ul>
     <p class="note" role="status">${

@@ -47,7 +47,8 @@ export async function browse (
   const startOf = (shard: number | undefined) => shard === undefined ? null : { shard, after: null }
   let next: BrowsePosition | null = from ?? startOf(topology.shardsOf(0)[0])
   if (from !== undefined && !topology.includes(from.shard)) {
-    throw new RefusedRequest(404, `${cache} has the shards 0 to ${shape.shards - 1}`)
+    const [least, most] = [topology.shardAt(0), topology.numbers - 1]
+    throw new RefusedRequest(404, `${cache} has the shards ${least} to ${most}`)
   }
   const records: FoundRecord[] = []
   const mostShards = isOneShard ? 1 : Math.min(ofNode.maxShardsPerPoll, ofNode.maxItemsPerRequest)

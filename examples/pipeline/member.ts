@@ -11,6 +11,8 @@ const UPSERT = `INSERT INTO pipeline_articles VALUES ($1, $2, $3, $4, $5, 1) ON 
   DO UPDATE SET cents = excluded.cents, stock = excluded.stock, discount = excluded.discount,
     writes = pipeline_articles.writes + 1`
 const FORGET = 'DELETE FROM pipeline_articles WHERE shard = $1'
+const MOVED = 'SELECT id FROM pipeline_articles WHERE shard < $1'
+const REFILE = 'UPDATE pipeline_articles SET shard = $1 WHERE id = $2'
 
 const [servers = '127.0.0.1:4222', address = 'shop.db'] = process.argv.slice(2)
 const db = await openDatabase(address, 'pipeline-member')
@@ -32,8 +34,12 @@ const withOffer = new AsyncMap(client.cache('offers'), {
 })
 const sink = new DatabaseSink(db.cursors, {
   name: 'pipeline',
-  async write (rows: readonly unknown[][], _, { resets }) {
+  async write (rows: readonly unknown[][], _, { resets, numbering }) {
     console.log(`storing ${rows.length} rows`)
+    // After a split or a merge the shards have other numbers.
+    for (const { id } of resets.length > 0 ? await db.query(MOVED, [numbering.least]) : []) {
+      await db.query(REFILE, [numbering.shardOf(id as string), id])
+    }
     // A killed node may have shown writes that nobody had stored. Then their shard is read anew.
     for (const shard of resets) await db.query(FORGET, [shard])
     for (const row of rows) await db.query(UPSERT, row) // in the transaction of the cursors

@@ -13,6 +13,7 @@ export function markOf (
     shardCursors,
     shards,
     resets: [],
+    numbering: { least: 0, shardOf: () => 0 },
     isCaughtUp: true,
     watermarkMs: 0,
     isIdle: false
