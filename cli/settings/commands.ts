@@ -79,7 +79,7 @@ function withNodeFlags (node: Command): Command {
     )
     .option(
       '--shards <n>',
-      'shards of the cache, fixed for its life',
+      'shards that the cache begins with',
       wholeNumber('--shards', 1, limits.maxShards),
       usualSettings.shards
     )
@@ -91,7 +91,7 @@ function withNodeFlags (node: Command): Command {
     )
     .option(
       '--groups <n>',
-      'bundles of shards placed together, fixed like --shards (default: one per shard, at most 64)',
+      'bundles of shards placed together, fixed for life (default: one per shard, at most 64)',
       wholeNumber('--groups', 1, limits.maxGroups)
     )
     .option(

@@ -113,6 +113,8 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['import', '-', '--stores', '0'], /^--stores "0": give a whole number from 1/],
   [['forget', ''], /^store "": give the id of a store/],
   [['drain', 'a.b'], /node name .*a\.b/],
+  [['split', 'default', '--to', '1'], /^--to "1": give a whole number/],
+  [['merge', 'default', '--to', '0'], /^--to "0": give a whole number/],
   [['replicas', '0'], /^replicas "0": give a whole number/],
   [['place', 'a', '--to-weight', '5000'], /^--to-weight "5000": give a number of at most 1000/],
   [['forget-group', ''], /^group "": group must be the name of the consumer group/],

@@ -1,4 +1,4 @@
-/** The commands that move data between running nodes, `place`, `drain` and `replicas`. */
+/** The commands that change a running cluster: `place`, `drain`, `replicas`, `split`, `merge`. */
 import { ConfigError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { withClient, type ClusterFlags } from '../../cluster.js'
@@ -9,6 +9,7 @@ import { jsonAnywayOption, typedFlags, withCache, withCluster,
   type Command } from '../../shared-options.js'
 import { placeAt, runDrain, type DrainFlags } from './drain.js'
 import { runReplicas, type ReplicasFlags } from './replicas.js'
+import { runChangeOfShards, type ShardsFlags } from './change-shards.js'
 
 interface PlaceFlags extends ClusterFlags {
   readonly toWeight?: number
@@ -49,6 +50,23 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
       .argument('<n>', 'how many', wholeNumber('replicas', 1, limits.maxReplicas))
   ).addOption(jsonAnywayOption())
     .action(async (count: number, flags: ReplicasFlags) => end(await runReplicas(count, flags)))
+
+  const changes = [
+    ['split', 'double the shards of a running cache', 2],
+    ['merge', 'halve the shards of a running cache that was split', 1]
+  ] as const
+  for (const [how, what, least] of changes) {
+    withCluster(
+      program.command(how).description(`${what}, and wait until that is done`)
+        .argument('<cache>', 'its name')
+    ).option(
+      '--to <n>',
+      'the shards after it: given again, the command then changes nothing',
+      wholeNumber('--to', least, limits.maxShards)
+    ).addOption(jsonAnywayOption()).action(async (cache: string, flags: ShardsFlags) =>
+      end(await runChangeOfShards(how, cache, flags))
+    )
+  }
 }
 
 async function runPlace (node: string, flags: PlaceFlags): Promise<number> {

@@ -116,3 +116,23 @@ test('a cache is given a second replica, and then outlives a node (SPEC R46)', a
   await b.end('SIGKILL')
   t.regex((await run(['get', 'k'])).stdout, /"n":1/)
 })
+
+test('split and merge change the shards once, and show how far they are (SPEC R69)', async t => {
+  const server = await startNatsServer()
+  t.teardown(() => server.stop())
+  const where = ['--cluster', 's', '--nats', server.url]
+  const run = (args: string[]) => millpond(t, [...args, ...where])
+  await startNode(t, [...where, '--shards', '8', '--replicas', '1', '--name', 'a'])
+  t.is((await run(['put', 'k', 'n=1'])).status, 0)
+  for (const flags of [[], ['--to', '16']]) {
+    const { status, stdout, stderr } = await run(['split', 'default', ...flags])
+    t.is(status, 0, stderr)
+    t.regex(stdout, /\{"cache":"default","shards":16,"nodesLeft":0,"parentsLeft":0\}\n$/)
+  }
+  const refused = await run(['split', 'default', '--to', '64'])
+  t.is(refused.status, 2)
+  t.regex(refused.stderr, /default has 16 shards: a split makes twice as many/)
+  t.regex((await run(['merge', 'default'])).stdout, /"shards":8,"nodesLeft":0,"parentsLeft":0\}\n$/)
+  t.regex((await run(['merge', 'default'])).stderr, /a merge only undoes a split/)
+  t.regex((await run(['get', 'k'])).stdout, /"n":1/)
+})

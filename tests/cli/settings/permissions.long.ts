@@ -72,6 +72,14 @@ const USES: ReadonlyArray<readonly [what: string, roles: string, use: Use]> = [
   }],
   ['forget', 'admin', (_, client) => client.forget('nobody')],
   ['place', 'admin', (_, client) => client.place(client.nodes[0] ?? '', {})],
+  ['split', 'admin', async (it, client) => {
+    const { caches } = await client.statusOf(client.nodes[0] ?? '')
+    await client.split(it.name, caches[it.name]?.shards ?? 0)
+  }],
+  ['merge', 'admin', async (it, client) => {
+    const { caches } = await client.statusOf(client.nodes[0] ?? '')
+    await client.merge(it.name, caches[it.name]?.shards ?? 0)
+  }],
   ['setReplicas', 'admin', (it, client) => client.setReplicas(it.name, 2)],
   ['import', 'admin', (it, _, admin) => it.import(admin.export())]
 ]

@@ -1,0 +1,83 @@
+/**
+ * `millpond split CACHE` and `millpond merge CACHE` (SPEC R69). The nodes do the work, so it goes
+ * on where the command is ended. Only with `--to` can it be given again without a second change.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { intervals } from '../../../engine/timing.js'
+import type { MillpondClient } from '../../../node/client.js'
+import { withClient, type ClusterFlags } from '../../cluster.js'
+import { CommandError, EXIT } from '../../failure.js'
+import { askMembers } from '../../members.js'
+import { writeNdjson } from '../../output.js'
+import { LOOK } from './drain.js'
+
+export interface ShardsFlags extends ClusterFlags {
+  readonly to?: number
+}
+
+export async function runChangeOfShards (
+  how: 'split' | 'merge',
+  cache: string,
+  flags: ShardsFlags
+): Promise<number> {
+  await withClient(flags, async client => {
+    const { shards, waiting } = await progressOf(client, cache)
+    // One shard cannot be halved: the node says why, if it is asked for any other number.
+    const changed = how === 'split' || shards === 1 ? 2 * shards : Math.floor(shards / 2)
+    const wanted = flags.to ?? (waiting.length > 0 ? shards : changed)
+    await untilChanged(client, cache, wanted, () => client[how](cache, wanted))
+  })
+  return EXIT.ok
+}
+
+/** @throws CommandError where no node runs the cache */
+async function progressOf (client: MillpondClient, cache: string) {
+  const { nodes, unanswered } = await askMembers(client, LOOK)
+  const all = nodes.flatMap(({ node, caches: { [cache]: it } }) => it ? [{ node, ...it }] : [])
+  const [latest] = all.toSorted((a, b) => (b.history ?? '').length - (a.history ?? '').length)
+  if (latest === undefined) {
+    throw new CommandError(EXIT.no, `no node that answers runs cache ${JSON.stringify(cache)}`)
+  }
+  const waiting = all.filter(it => it.history !== latest.history || (it.parentsLeft ?? 0) > 0)
+  const parentsLeft = all.reduce((sum, it) => sum + (it.parentsLeft ?? 0), 0)
+  const away = all.flatMap(it => it.away ?? [])
+  return {
+    shards: latest.shards,
+    waiting,
+    parentsLeft,
+    away,
+    silent: unanswered.map(({ node }) => node)
+  }
+}
+
+async function untilChanged (
+  client: MillpondClient,
+  cache: string,
+  wanted: number,
+  ask: () => Promise<void>
+): Promise<void> {
+  const told = new Set<string>()
+  let [last, isAsked] = ['', false]
+  for (;; await sleep(intervals.liveViewMs)) {
+    const { shards, waiting, parentsLeft, away, silent } = await progressOf(client, cache)
+    const reasons = [
+      ...waiting.filter(it => it.isStoreFailing).map(({ node }) => `the store at ${node} fails`),
+      ...away.map(node => `${node} is away, and follows when it is back`),
+      ...silent.map(node => `${node} does not answer`)
+    ]
+    for (const reason of new Set(reasons.filter(it => !told.has(it)))) {
+      process.stderr.write(`millpond: ${reason}\n`)
+      told.add(reason)
+    }
+    if (shards === wanted) {
+      const line = { cache, shards, nodesLeft: waiting.length + silent.length, parentsLeft }
+      if (JSON.stringify(line) !== last) await writeNdjson([line])
+      last = JSON.stringify(line)
+      if (line.nodesLeft === 0) return
+    } else if (!isAsked || silent.length === 0) {
+      // The node that was asked may have ended before another had heard of it.
+      await ask()
+      isAsked = true
+    }
+  }
+}
