@@ -19,6 +19,7 @@ import { runSizing, sizingTable } from './sizing/sizing.js'
 import { runStorage, storageTable } from './storage/storage.js'
 import { runTurns, turnsTable } from './turns/turns.js'
 import { runVersions, versionsTable } from './versions/versions.js'
+import { runSplitBench, splitTable } from './split/split.js'
 
 interface Options {
   readonly json: boolean
@@ -27,6 +28,7 @@ interface Options {
   readonly only: string
   readonly plain: boolean
   readonly records?: string
+  readonly rate?: string
 }
 interface Measured {
   readonly report: { readonly pass: boolean }
@@ -81,6 +83,11 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
     const report = await runSizing(quick, only)
     return { report, text: sizingTable(report) }
   },
+  split: async ({ quick, records, rate }) => {
+    const [count, perSecond] = [records, rate].map(it => it === undefined ? it : Number(it))
+    const report = await runSplitBench(quick, count, perSecond)
+    return { report, text: splitTable(report) }
+  },
   storage: async ({ quick, only }) => {
     const report = await runStorage(quick, only)
     return { report, text: storageTable(report) }
@@ -112,7 +119,8 @@ await new Command('bench')
     ''
   )
   .option('--plain', 'leave 2 feeds and 50 shapes out (`pipeline`)', false)
-  .option('--records <number>', 'how many records `turns` works on (default: 200000)')
+  .option('--records <number>', 'the records of `turns` (default: 200000) and `split` (1000000)')
+  .option('--rate <number>', 'the writes per second of `split` (default: 20000)')
   .action(async (suite: string, options: Options) => {
     const { report, text } = await (SUITES[suite] as (options: Options) => Promise<Measured>)(
       options

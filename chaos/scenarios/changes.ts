@@ -77,5 +77,47 @@ export const changes: readonly Scenario[] = [
       }
       await sleep(1500)
     }
+  },
+  {
+    name: 'split-under-kills',
+    shows: 'the shards are doubled twice and halved, while nodes are down or killed (SPEC R62)',
+    nodes: NAMES,
+    replicas: 3,
+    ack: { durable: 2 },
+    run: async ({ cluster, sleep, until }) => {
+      const statuses = () =>
+        Promise.all(
+          NAMES.map(async name => (await cluster.client.statusOf(name)).caches[CHAOS_CACHE])
+        )
+      await sleep(1500)
+      const first = (await statuses())[0]?.shards ?? 0
+      await cluster.kill('c') // it misses both splits
+      await until(async () => !cluster.client.nodes.includes('c'), 'c to be gone')
+      await cluster.client.split(CHAOS_CACHE, 2 * first)
+      await cluster.kill('b')
+      await cluster.startNode('b')
+      await sleep(1000)
+      await cluster.client.split(CHAOS_CACHE, 4 * first)
+      await Promise.all([cluster.kill('a'), cluster.kill('b')])
+      await Promise.all(NAMES.map(name => cluster.startNode(name)))
+      await until(
+        async () =>
+          (await statuses()).every(it => it?.shards === 4 * first && it.parentsLeft === 0),
+        'all parents to be split'
+      )
+      await sleep(1000)
+      await until(
+        () => cluster.client.merge(CHAOS_CACHE, 2 * first).then(() => true, () => false),
+        'a node to take the merge'
+      )
+      await Promise.all([cluster.kill('b'), cluster.kill('c')])
+      await Promise.all(['b', 'c'].map(name => cluster.startNode(name)))
+      await until(
+        async () =>
+          (await statuses()).every(it => it?.shards === 2 * first && it.parentsLeft === 0),
+        'all parents to be merged'
+      )
+      await sleep(1500)
+    }
   }
 ]

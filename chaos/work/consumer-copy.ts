@@ -35,10 +35,13 @@ export class ConsumerCopy {
     for (const record of this.#records.values()) record.reached = -1
   }
 
-  /** @returns the records that went back or never were so, in words */
-  take ({ resets, changes }: CopiedBatch): string[] {
+  /**
+   * @param shardOf tells where a key is that was shown before a split
+   * @returns the records that went back or never were so, in words
+   */
+  take ({ resets, changes }: CopiedBatch, shardOf?: (key: string) => number): string[] {
     for (const [key, { shard }] of resets.length > 0 ? this.#records : []) {
-      if (resets.includes(shard)) this.#records.delete(key)
+      if (resets.includes(shardOf?.(key) ?? shard)) this.#records.delete(key)
     }
     const mistakes: string[] = []
     for (const { key, shard, deleted, fields } of changes) {

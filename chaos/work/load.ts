@@ -293,13 +293,14 @@ export class Load {
     for await (
       const batch of this.#cache.consume({ group, signal: this.#end.signal })
     ) {
-      for (const shard of batch.resets) truth.log.note(group, `reset ${shard}`)
+      const { resets } = batch
+      for (const shard of resets) truth.log.note(group, `reset ${shard}`)
       const changes = batch.changes.filter(({ key }) => !isOfCrew(key))
       for (const { key, version, deleted, fields } of changes) {
         const state = 'state' in fields ? `, state ${Number(fields['state'])}` : ''
         truth.log.note(key, `shown ${version}${deleted ? ', deleted' : state}`)
       }
-      truth.wrong.push(...this.#copy.take({ resets: batch.resets, changes }))
+      truth.wrong.push(...this.#copy.take({ resets, changes }, key => this.#cache.shardOf(key)))
       truth.log.note(group, `commit: ${await truth.outcomeOf('a commit', batch.commit())}`)
     }
   }

@@ -40,6 +40,12 @@ export function notConverged (machines: readonly NodeMachine[], cache: string): 
   const [first] = holders
   if (first === undefined) return null
   const { shape, topology } = first.replica.replicator
+  for (const { name, replica: { replicator, splits } } of holders) {
+    if (replicator.shape.shards !== shape.shards) {
+      return `${name} has other shards than ${first.name}`
+    }
+    if (splits.parentsLeft > 0) return `${name} has ${splits.parentsLeft} parents left to split`
+  }
   for (const group of topology.allGroups()) {
     const owners = first.replica.replicator.held.owners(group)
     if (owners.length !== Math.min(shape.replicas, holders.length)) {

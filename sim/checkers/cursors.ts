@@ -2,12 +2,13 @@
  * Committed cursors never go back while a node holds their group, in the order in which they join
  * (SPEC C3, C8).
  */
-import { comparePositions, decodeCursor, type Cursor } from '../../engine/cursor.js'
+import { comparePositions, decodeCursor, isStart, type Cursor } from '../../engine/cursor.js'
 import { covers } from '../../engine/base/state-vector.js'
 import { spelledOut } from '../../engine/garbage/eras.js'
 import type { FloorMarks } from '../../engine/garbage/floor.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
+import { shiftedVector } from '../../engine/split/shifting.js'
 
 interface Seen {
   readonly bytes: Uint8Array
@@ -51,8 +52,32 @@ export class CursorWatch {
         }
         seen.set(name, { bytes, cursor })
       }
+      // SPEC R64: each heir has come as far as its parent had.
+      for (const [name, { cursor }] of seen) {
+        if (!shards.topology.isParent(cursor.shard)) continue
+        seen.delete(name)
+        const consumerGroup = name.slice(name.indexOf(' ') + 1)
+        const { generations } = shards.topology
+        for (const [heir, shift] of generations.routesOf(cursor.shard)) {
+          const now = seen.get(`${heir} ${consumerGroup}`)?.cursor
+          const isKept = generations.isMergedSince(cursor.shard) ? isMergedInto : isNoEarlier
+          const before = { ...cursor, witness: shiftedVector(cursor.witness, shift) }
+          if (now !== undefined && isKept(now, before, shards.floor(heir))) continue
+          throw new Violation(
+            'a committed cursor never goes back',
+            `${process?.label} ${cache} ${name}, in its heir ${heir}`
+          )
+        }
+      }
     }
   }
+}
+
+/** A merged cursor may be a start, or have lost to one of the other sibling: it is read again. */
+function isMergedInto (now: Cursor, before: Cursor, { eras }: FloorMarks): boolean {
+  if (now.generation !== before.generation) return now.generation > before.generation
+  return (now.generation > 0 && isStart(now)) ||
+    covers(spelledOut(eras, now.witness), before.witness)
 }
 
 function isNoEarlier (now: Cursor, before: Cursor, { eras }: FloorMarks): boolean {

@@ -6,6 +6,7 @@ import type { Change } from '../../engine/changes.js'
 import type { Fields } from '../../engine/base/values.js'
 import { goneBack, type Shown } from '../judges/going-back.js'
 import type { Model } from '../model.js'
+import type { Generations } from '../../engine/topology/generations.js'
 
 export class Deliveries {
   /** Per key, every state of its record that was handed out. */
@@ -16,7 +17,18 @@ export class Deliveries {
   count = 0
   resets = 0
 
-  constructor (readonly place: string, readonly group: string) {}
+  /** @param generations all that the cache may go through */
+  constructor (
+    readonly place: string,
+    readonly group: string,
+    readonly generations?: Generations
+  ) {}
+
+  /** @param shownIn the shard or parent in which the key was shown */
+  #isIn (shard: number, key: string, shownIn: number): boolean {
+    return shard === shownIn ||
+      shard === this.generations?.shardAfter(this.generations.ageOf(shard), key)
+  }
 
   /** A consumer of the group begins, which knows nothing of the records shown to others. */
   begin (model: Model): (changes: readonly Change[], resets: readonly number[]) => string | null {
@@ -25,7 +37,9 @@ export class Deliveries {
       for (const shard of resets) {
         this.resets++
         this.#resetShards.add(shard)
-        for (const [key, known] of versions) if (known.shard === shard) versions.delete(key)
+        for (const [key, known] of versions) {
+          if (this.#isIn(shard, key, known.shard)) versions.delete(key)
+        }
       }
       for (const change of changes) {
         const { key, shard, version, fields } = change
@@ -77,7 +91,7 @@ export class Deliveries {
     for (const [key, shard] of this.#alive) {
       if (
         !records.has(key) && this.#states.get(key)?.has(DELETED) !== true &&
-        !this.#resetShards.has(shard)
+        ![...this.#resetShards].some(reset => this.#isIn(reset, key, shard))
       ) return `group ${this.group} was shown ${key} and never told that it was deleted`
     }
     return null

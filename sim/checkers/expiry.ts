@@ -9,7 +9,7 @@ import { kindOfKey } from '../judges/field-op.js'
 import type { Model } from '../model.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
-import { heldShards, heldShard } from './shard-contents.js'
+import { heldShards, heldShardOf } from './shard-contents.js'
 
 /** Fields that expire later than this are not waited for. */
 const SOON_UNITS = 60_000_000
@@ -27,7 +27,7 @@ export function checkExpired (
     if (kindOfKey(key) !== 'dated') continue
     const ops = model.fields.of<'dated'>(place, key)
     if (!ops.some(({ body }) => body.expiresMs !== undefined && body.expiresMs <= now)) continue
-    const fields = heldShard(shards, shards.topology.shardOf(key))?.get(key) ?? {}
+    const fields = heldShardOf(shards, key)?.get(key) ?? {}
     for (const [field, value] of Object.entries(fields)) {
       const source = ops.find(({ body }) => body.sets[field] === value)
       // In the very millisecond in which a field expires it may read as there or as absent.

@@ -9,7 +9,7 @@ import { isProven } from '../../replication/membership/phase-names.js'
 import { describe } from '../model.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import type { Host, Surroundings } from '../world/surroundings.js'
-import { heldShard } from './shard-contents.js'
+import { heldShardOf } from './shard-contents.js'
 
 const INVARIANT = 'a node that is ready has all that it should hold'
 
@@ -27,7 +27,7 @@ export function checkReady (world: Surroundings, machine: NodeMachine): void {
     for (const op of world.model.kept(`${cluster}/${cache}`)) {
       const shard = topology.shardOf(op.key)
       const isOwner = held.owners(topology.groupOf(shard)).includes(nodeName)
-      if (!isOwner || heldShard(shards, shard)?.get(op.key) !== undefined) continue
+      if (!isOwner || heldShardOf(shards, op.key)?.get(op.key) !== undefined) continue
       if (!world.model.isGuaranteed(op) || world.isBegunAnew(cluster, cache, op)) continue
       world.fail(
         INVARIANT,

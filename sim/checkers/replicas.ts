@@ -6,7 +6,7 @@
  * now. A holder that was cut off may go on without what the others take meanwhile (SPEC R19).
  */
 import type { Fields } from '../../engine/base/values.js'
-import { heldShard } from './shard-contents.js'
+import { heldShardOf } from './shard-contents.js'
 import type { Inside } from '../../node/inside.js'
 import { isProven } from '../../replication/membership/phase-names.js'
 
@@ -47,7 +47,7 @@ export function replicasOf (
     const group = replicator.topology.groupOf(shard)
     const phase = replicator.held.phase(group)
     if (phase === undefined) return []
-    const found = heldShard(replicator.shards, shard)
+    const found = heldShardOf(replicator.shards, key)
     const fields = found?.get(key)
     const isKnown = found?.index.has(key) === true
     return [{

@@ -85,14 +85,22 @@ function fromDisk (shards: SpillingShardSet, { shard, floor, stateVector }: Cold
 
 /** Every shard that something was written to. */
 export function* heldShards (shards: ShardSet | undefined): Generator<Shard, void, undefined> {
-  for (const number of shards?.topology.allShards() ?? []) {
+  for (const number of shards?.topology.allNumbers() ?? []) {
+    if (shards?.isInSplit(number) === true && !shards.lineage.isIntact(number)) continue
     const shard = shards === undefined ? undefined : heldShard(shards, number)
     if (shard !== undefined) yield shard
   }
 }
 
-/** One shard; undefined when nothing was ever written to it here. */
-export function heldShard (shards: ShardSet, shard: number): Shard | undefined {
+/** The shard of a key, or the parent that has its record. */
+export function heldShardOf (shards: ShardSet, key: string): Shard | undefined {
+  const place = shards.lineage.placeOf(key)
+  return shards.lineage.sourcesOf(place).length > 0 ? undefined : heldShard(shards, place)
+}
+
+/** One shard, or the first source of an unborn one; undefined when nothing was written here. */
+export function heldShard (shards: ShardSet, asked: number): Shard | undefined {
+  const shard = shards.lineage.sourcesOf(asked)[0]?.[0] ?? asked
   const residency = shards.at(shard)
   switch (residency.state) {
     case 'resident':

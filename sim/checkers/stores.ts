@@ -37,7 +37,8 @@ export function checkStores (machines: readonly NodeMachine[], cache: string): v
     for (const { shard, snapshot, blocks, deltas, cursors } of machine.disk(cache).held()) {
       const where = `${machine.name}: shard ${shard} of ${cache}`
       const empty = snapshot === undefined && deltas.length === 0 && cursors === 0
-      if (!empty && !replicator.held.has(replicator.shards.topology.groupOf(shard))) {
+      const { topology, held } = replicator
+      if (!empty && (topology.isParent(shard) || !held.has(topology.groupOf(shard)))) {
         throw new Violation(
           'a store follows the live records',
           `${where} was given up and is still on disk`

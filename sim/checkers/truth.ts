@@ -13,7 +13,9 @@ import { describe, type Model, type Op } from '../model.js'
 import { patch, type Undo } from '../patch.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
-import { heldShard, heldShards } from './shard-contents.js'
+import { heldShardOf, heldShards } from './shard-contents.js'
+import { shiftedId } from '../../engine/split/shifting.js'
+import type { Topology } from '../../engine/topology/topology.js'
 
 /**
  * Judges every record that a node holds of a cache. `final` also asks whether records are missing.
@@ -134,17 +136,19 @@ function holds (model: Model, op: Op, machine: NodeMachine, has: typeof shows): 
   const replicator = machine.inside?.replicas.get(cache)?.replicator
   if (replicator === undefined) return false
   const at = replicator.topology.shardOf(op.key)
-  const shard = heldShard(replicator.shards, at)
+  const shard = heldShardOf(replicator.shards, op.key)
   if (shard === undefined) return false
   // A tombstone was dropped, so all replicas had it.
   if ((op.fields ?? [undefined]).every(name => graveOf(shard.floor, op.key, name) >= 0)) return true
   // In memory a node has nothing more durable.
   const asksDisk = demandOf(op.concern, op.needed).isDurable && !machine.isInMemory
-  return (!asksDisk || machine.disk(cache).names(at, op.key)) && has(model, op, shard)
+  const isOnDisk = asksDisk && [at, ...replicator.topology.ancestorsOf(at)]
+    .some(number => machine.disk(cache).names(number, op.key))
+  return (!asksDisk || isOnDisk) && has(model, op, shard, replicator.topology)
 }
 
 /** Whether the shard shows the write, or a later one. */
-function shows (model: Model, op: Op, shard: Shard): boolean {
+function shows (model: Model, op: Op, shard: Shard, _: Topology): boolean {
   for (const entry of entriesOf(shard.index.get(op.key))) {
     // A delete does not tell which write it was; the final check finds out.
     if (entry.clears) return true
@@ -161,10 +165,22 @@ function shows (model: Model, op: Op, shard: Shard): boolean {
  * and that lost there to an entry which is dated no earlier. The holder of the write had lacked
  * that entry (SPEC T2, R27). The final check finds out whether the write was allowed to lose.
  */
-function hasBeaten (model: Model, op: Op, shard: Shard): boolean {
+function hasBeaten (
+  model: Model,
+  op: Op,
+  shard: Shard,
+  { history, generations }: Topology
+): boolean {
+  // The dot was noted before the merges that came after it.
+  const shifts = [0, ...history.split('').map((_, age) => {
+    const since = (from: number) =>
+      generations.shiftOf(generations.shardAfter(from, op.key), op.key)
+    return since(age) - generations.shiftOf(shard.shard, op.key)
+  })].filter(shift => shift >= 0)
   const entries = entriesOf(shard.index.get(op.key))
   return model.of(op.place, op.key)
     .flatMap(other => other.order >= op.order ? LOGGED.get(other) ?? [] : [])
+    .flatMap(it => shifts.map(shift => ({ ...it, incarnation: shiftedId(it.incarnation, shift) })))
     .some(logged =>
       op.fields?.includes(logged.field) === true &&
       entries.some(entry => beats(entry, logged)) &&

@@ -11,10 +11,11 @@ import { SILENCE_MUTANTS } from './silence-mutants.js'
 import { STORAGE_MUTANTS } from './storage-mutants.js'
 import { COLD_MUTANTS } from './cold-mutants.js'
 import { SCRUB_MUTANTS } from './scrub-mutants.js'
+import { SPLIT_MUTANTS } from './split-mutants.js'
 
 export const MUTANTS: readonly Mutant[] = [...STORAGE_MUTANTS, ...ENGINE_MUTANTS, ...FORM_MUTANTS,
   ...REPLICATION_MUTANTS, ...CONSUMER_MUTANTS, ...FIELD_MUTANTS, ...SILENCE_MUTANTS,
-  ...COLD_MUTANTS, ...REPAIR_MUTANTS, ...SCRUB_MUTANTS, ...REGION_MUTANTS]
+  ...COLD_MUTANTS, ...REPAIR_MUTANTS, ...SCRUB_MUTANTS, ...REGION_MUTANTS, ...SPLIT_MUTANTS]
 
 /** @throws TypeError when there is none of that name */
 export function mutantNamed (name: string): Mutant {

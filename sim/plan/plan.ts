@@ -224,6 +224,11 @@ export type Fault =
       readonly caches: ClusterPlan['caches'],
       readonly isTakenBack: boolean
     }
+    /**
+     * The node doubles the shards of each cache, where it is up. With `history`, it makes the last
+     * change of that instead, where it has made those before.
+     */
+    | { readonly kind: 'split', readonly machine: string, readonly history?: string }
     /** Another process runs under the name of a node for a while. */
     | { readonly kind: 'twin', readonly machine: string }
     /** The same, for good: the first process stands still or is cut off, and then goes on. */

@@ -19,6 +19,7 @@ import { withPlaceChanges } from './placed-worlds.js'
 import { withZones } from './zoned-worlds.js'
 import { isRegionSeed, regionPlan } from './region-worlds.js'
 import { withScrub } from './scrub-worlds.js'
+import { withSplits } from './split-worlds.js'
 
 const MAIN = 'alpha'
 const OTHER = 'beta'
@@ -70,7 +71,7 @@ export function planOf (seed: number, safetyMs: number): Plan {
     slowStarts: slowStarts(new SimRandom(seed).fork('slow starts'), clusters[0] as ClusterPlan)
   }
   const zoned = withZones(withScrub(plan, each => withSpilling(each, mix.isCalm)), mix.isCalm)
-  return withPlaceChanges(zoned, mix.isCalm)
+  return withSplits(withPlaceChanges(zoned, mix.isCalm), mix.isCalm)
 }
 
 /** In one seed of five repair is limited, to a few of the smallest answers per second. */

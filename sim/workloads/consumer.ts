@@ -9,6 +9,7 @@ import { Deliveries } from '../checkers/deliveries.js'
 import type { Timer } from '../../engine/ports.js'
 import type { SimRandom } from '../random.js'
 import type { Host, Surroundings } from '../world/surroundings.js'
+import type { Generations } from '../../engine/topology/generations.js'
 
 export interface ConsumerPlan {
   readonly cluster: string
@@ -40,14 +41,22 @@ export class ConsumerGroup {
   #lifeTimer: Timer | undefined
   #lives = 0
 
-  constructor (options: { world: Surroundings, plan: ConsumerPlan, hosts: () => readonly Host[] }) {
+  constructor (
+    options: {
+      world: Surroundings,
+      plan: ConsumerPlan,
+      generations: Generations,
+      hosts: () => readonly Host[]
+    }
+  ) {
     this.#world = options.world
     this.#plan = options.plan
     this.#hosts = options.hosts
     this.#random = options.world.random.fork(`consumer ${options.plan.group}`)
     this.deliveries = new Deliveries(
       `${options.plan.cluster}/${options.plan.cache}`,
-      options.plan.group
+      options.plan.group,
+      options.generations
     )
     this.#startSoon()
   }

@@ -5,6 +5,8 @@ import { NodeMachine } from './node-machine.js'
 import type { SimRandom } from '../random.js'
 import { roll } from './rolling.js'
 import { later, machineOf, type Stage } from './stage.js'
+import { MillpondError } from '../../engine/errors.js'
+import { MERGE } from '../../engine/topology/generations.js'
 
 /** A connection that does not read for so long is cut by its server. */
 const SLOW_CONSUMER_MS = 2000
@@ -133,6 +135,30 @@ export function applyFault (
       return changePlace(stage, fault)
     case 'replicas':
       return changeReplicas(stage, fault)
+    case 'split': {
+      const machine = machineOf(stage, fault.machine)
+      machine.process?.enter(() => {
+        for (
+          const { splits, replicator } of machine.up
+            ? machine.inside?.replicas.values() ?? []
+            : []
+        ) {
+          const { shape: { shards }, topology: { history } } = replicator
+          if (history !== (fault.history?.slice(0, -1) ?? history)) continue
+          try {
+            if (fault.history?.endsWith(MERGE) !== true) splits.split(2 * shards)
+            else {
+              splits.merge(shards / 2)
+              stage.coverage.hit('shards merged')
+            }
+          } catch (error) {
+            if (!(error instanceof MillpondError)) throw error
+            stage.coverage.hit('split-refused')
+          }
+        }
+      })
+      return undefined
+    }
     case 'roll':
       roll(stage, fault.machines, fault.downMs)
       return undefined

@@ -27,6 +27,7 @@ import { Violation } from '../violation.js'
 import { ConsumerGroup } from '../workloads/consumer.js'
 import { Writer } from '../workloads/writer.js'
 import { WRITES } from '../workloads/writes.js'
+import { generationsOf } from '../plan/split-worlds.js'
 
 const WRITE_TIMEOUT_MS = 1500
 
@@ -85,6 +86,7 @@ export class World implements Stage, Watched {
         new ConsumerGroup({
           world: this,
           plan: consumer,
+          generations: generationsOf(plan, consumer),
           hosts: () => this.machines.of(consumer.cluster)
         })
       )

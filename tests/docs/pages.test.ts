@@ -94,7 +94,7 @@ function unknownWords (all: Tree): string[] {
 test('the commands and flags that the pages show are those of the program (SPEC U9)', t => {
   t.deepEqual(unknownWords(pages), [])
   const wrong = '```sh\nnpx millpond node --data d \\\n --disk d\nmillpond store grow\n```\n' +
-    'Run `npx millpond split`.'
+    'Run `npx millpond shrink`.'
   t.deepEqual(unknownWords(new Map([['a', wrong]])), ['a: node --disk', 'a: store grow',
-    'a: split'])
+    'a: shrink'])
 })

@@ -1,9 +1,12 @@
 /** Which replicas count for an acknowledged put that loses to an earlier event of the future. */
 import test, { type ExecutionContext } from 'ava'
+import { limits } from '../../../engine/limits.js'
+import { Topology } from '../../../engine/topology/topology.js'
 import type { WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { checkAcknowledged, watchLogging } from '../../../sim/checkers/truth.js'
 import { Model } from '../../../sim/model.js'
 import type { NodeMachine } from '../../../sim/world/node-machine.js'
+import { ShardLineage } from '../../../storage/residency/lineage.js'
 import { openShard, put, type TestShard } from '../../engine/shards.js'
 
 /** Two replicas, of which `other` has the event. */
@@ -39,9 +42,11 @@ function story (t: ExecutionContext, concern: WriteConcern) {
 }
 
 function machineOf (name: string, shard: TestShard, isStored: boolean): NodeMachine {
+  const topology = new Topology({ shards: 1, groups: 1 })
+  const at = () => ({ state: 'resident', shard }) as const
   const replicator = {
-    topology: { shardOf: () => 0 },
-    shards: { at: () => ({ state: 'resident', shard }) }
+    topology,
+    shards: { at, lineage: new ShardLineage(topology, limits, at) }
   }
   return {
     name,
