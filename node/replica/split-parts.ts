@@ -5,7 +5,7 @@ import type { ColdShards } from '../../storage/spilling/cold-shards.js'
 import type { KeptText } from '../../storage/store.js'
 
 export function splitPartsOf (
-  { shards, roster, brought, upkeep }: Replicator,
+  { shards, roster, brought, upkeep, regions }: Replicator,
   kept: KeptText,
   cold: ColdShards | undefined
 ): SplitParts {
@@ -17,6 +17,7 @@ export function splitPartsOf (
     onSplit: () => {
       brought.followSplit()
       upkeep.scrub.followSplit()
+      regions?.followSplit()
     }
   }
 }

@@ -51,7 +51,7 @@ export class Arrivals {
 
   /**
    * Calls `work`, in a turn of its own, once `take` needs no read. Of a cold shard only so much is
-   * read as for a delta (SPEC S16).
+   * read as for a delta (SPEC S16). An heir is made first (SPEC R61).
    * @throws what `work` throws; BusyError, UnreadShardError or StoreError where it was not called
    */
   async withRecords (arrival: Arrival, work: () => void): Promise<void> {
@@ -61,6 +61,7 @@ export class Arrivals {
     const turns = turnsOf(ports)
     const whole = () => shards.during(shard, () => turns.runAhead(work))
     await turns.runAhead((): Promise<void> | void => {
+      if (shards.isInSplit(shard)) return whole()
       if (!shards.isSpilled(shard)) return work()
       const update = this.#plainUpdateOf(arrival)
       if (update === null) return whole()

@@ -7,8 +7,9 @@
  *              an offer was missed v  | the changes since its cursor
  *                                 behind
  *
- * A cursor is an offer of one process life. It ends with that life as the source, and whenever this
- * node may have lost something. None is stored: state vectors alone decide which entries travel.
+ * A cursor is an offer of one process life. It ends with that life as the source, with a split, and
+ * whenever this node may have lost something. None is stored: state vectors alone decide which
+ * entries travel.
  *
  *   invariants   a shard that changed at the source up to the cursor is dirty, is being asked for,
  *                or has all of that change
@@ -28,8 +29,6 @@ export const NO_DIGEST = -1
 export interface FollowedGroup {
   readonly group: number
   readonly life: number
-  /** Of the cache when it began. */
-  readonly shards: number
   cursor: number | null
   /** By shard, its digest at the source. The longest waiting come first. */
   readonly dirty: Map<number, number>
@@ -61,13 +60,12 @@ export class RegionBacklog {
   /** Follows the placement groups that this node forwards now, each at its source. */
   look (): void {
     const { election, sources } = this.#parts
-    const { shards } = this.#context.topology.shape
     const groups = new Set(election.groups)
     for (const group of this.#followed.keys()) if (!groups.has(group)) this.#followed.delete(group)
     for (const group of groups) {
       const [life, last] = [sources.of(group)?.life, this.#followed.get(group)]
-      if (life === undefined || (last?.life === life && last.shards === shards)) continue
-      this.#followed.set(group, { group, life, shards, cursor: null, dirty: new Map() })
+      if (life === undefined || last?.life === life) continue
+      this.#followed.set(group, { group, life, cursor: null, dirty: new Map() })
     }
   }
 
@@ -114,6 +112,12 @@ export class RegionBacklog {
   served (shard: number): void {
     const digest = shortDigest(this.#parts.shards.digest(shard))
     this.#served.set(shard, [digest, ...this.#served.get(shard) ?? []].slice(0, SERVED_STATES))
+  }
+
+  /** No group is current any more, so nothing is taken of the answers for parents. */
+  followSplit (): void {
+    this.#followed.clear()
+    this.#served.clear()
   }
 
   /** This node may have less of the placement group than it had. */

@@ -172,6 +172,10 @@ export class RegionForwarder {
     this.#parts.claims[op].set(by.shard, { by, untilMs })
   }
 
+  followSplit (): void {
+    this.#diffs.followSplit()
+  }
+
   close (): void {
     this.#closed = true
     this.#diffs.close()

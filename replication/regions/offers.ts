@@ -11,7 +11,8 @@ import { intervals, regionBeatMs } from '../../engine/timing.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
 import type { Election } from './election.js'
-import { encodeChangedShards, shortDigest, type ChangedShard } from './region-protocol.js'
+import { encodeChangedShards, regionShapeOf, shortDigest,
+  type ChangedShard } from './region-protocol.js'
 
 export class Offers {
   /** Of the last one that was sent. */
@@ -67,12 +68,22 @@ export class Offers {
     }
     const bits = new Uint8Array(Math.ceil(topology.shape.groups / 8))
     for (const group of groups) bits[group >> 3] = (bits[group >> 3] ?? 0) | 1 << (group & 7)
-    this.#send([self.incarnation, this.number, topology.shape.shards, topology.shape.groups,
+    this.#send([self.incarnation, this.number, regionShapeOf(topology.shape),
       Math.round(membership.time.nowMs()), Math.ceil(regionBeatMs(timing)), bits,
       encodeChangedShards(this.#withDigests(named))])
   }
 
-  /** @param number of an offer; null for all shards that have something */
+  /** No offer of before is followed any more: the other region asks for all digests again. */
+  followSplit (): void {
+    this.#fresh.clear()
+    this.#changedBefore.clear()
+    this.soon()
+  }
+
+  /**
+   * An heir that is not made yet is cold, and has the digest that it will have (SPEC R61).
+   * @param number of an offer; null for all shards that have something
+   */
   since (group: number, number: number | null): ChangedShard[] {
     return this.#withDigests(
       this.#context.topology.shardsOf(group).filter(shard =>

@@ -98,6 +98,7 @@ export class RegionDiffs {
       let isOfUse = false
       for (const one of wanted) {
         const { shard } = one
+        if (this.#context.topology.isParent(shard)) return // it was split during the last merge
         const isPutOff = rest.has(shard) || (unclear.has(shard) && spelled.includes(shard))
         isOfUse ||= !isPutOff
         if (isPutOff) continue
@@ -200,6 +201,12 @@ export class RegionDiffs {
       sized.failed(error instanceof TimeoutError)
       throw error
     }
+  }
+
+  followSplit (): void {
+    this.large.clear()
+    this.#unclear.clear()
+    this.rests.keepOnly(() => false)
   }
 
   close (): void {

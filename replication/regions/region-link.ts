@@ -85,6 +85,10 @@ export class RegionLink {
     this.seen.forget(group)
   }
 
+  followSplit (): void {
+    for (const part of [this.#backlog, this.seen, this.forwarder]) part.followSplit()
+  }
+
   get status () {
     const { groups } = this.#election
     const followed = new Map(this.#backlog.followed.map(it => [it.group, it]))

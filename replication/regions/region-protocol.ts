@@ -17,6 +17,7 @@ import { ByteWriter } from '../../engine/bytes/byte-writer.js'
 import { decodeCbor, encodeCbor, isPlainCbor } from '../../engine/bytes/cbor.js'
 import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
+import type { TopologyShape } from '../../engine/topology/topology.js'
 import { compress, decompress } from '../../storage/stores/blocks/compression.js'
 import { ShardBlocks } from '../peers/peer-protocol.js'
 import { shaped } from '../sketch/round-bytes.js'
@@ -28,12 +29,27 @@ const MOST_SHARE = 7 / 8
 /** Digits of a digest that travel: a change is missed with a chance of one in 2^48. */
 const DIGEST_DIGITS = 12
 
+/** Shards, placement groups, and the history of splits and merges; null for none. */
+const RegionShape = v.tuple([v.count, v.count, v.nullable(v.string())])
+export type RegionShape = v.InferOutput<typeof RegionShape>
+
+export function regionShapeOf ({ shards, groups, history }: TopologyShape): RegionShape {
+  return [shards, groups, history ?? null]
+}
+
+/**
+ * Regions do not follow each other's splits, so a history that begins with the other will not do. A
+ * shard that one of them does not know would pass for an empty one (SPEC R56).
+ */
+export function hasShape (own: TopologyShape, [shards, groups, history]: RegionShape): boolean {
+  return own.shards === shards && own.groups === groups && (own.history ?? null) === history
+}
+
 /** A list, because it is sent twenty times a second. */
 export const RegionOffer = v.tuple([
   v.count, // the process life that answers
   v.count, // the number of the offer in that life
-  v.count, // shards
-  v.count, // placement groups
+  RegionShape,
   v.count, // the time of its region, in milliseconds
   v.count, // milliseconds until its next offer at most
   v.bytes, // a bit for each placement group that it answers for
@@ -64,8 +80,8 @@ const RegionQuestion = v.variant('op', [
 ])
 export type RegionQuestion = v.InferOutput<typeof RegionQuestion>
 
-/** The number of a question, the shards and placement groups that the asker means, and itself. */
-export const AskedOfRegion = v.tuple([v.count, v.count, v.count, RegionQuestion])
+/** The number of a question, the shards that the asker means, and itself. */
+export const AskedOfRegion = v.tuple([v.count, RegionShape, RegionQuestion])
 
 export const RegionAnswers = {
   changes: v.object({ number: v.count, changes: v.bytes }),

@@ -11,15 +11,14 @@
 import { messageOf } from '../../engine/base/thrown.js'
 import { RemoteError, TimeoutError, UnavailableError } from '../../engine/errors.js'
 import { regionAnswerMs, regionBeatMs } from '../../engine/timing.js'
-import { isSameTopology, type TopologyShape } from '../../engine/topology/topology.js'
 import type { CacheContext } from '../contexts.js'
 import { Messenger } from '../messages/messenger.js'
 import { MISSING, NO_ANSWER } from '../messages/request-reply.js'
 import { regionSubjectsOf } from '../messages/subjects.js'
 import { isOutOfReach } from '../peers/peer-client.js'
 import type { Subscription, Transport } from '../transport/transport.js'
-import { AskedOfRegion, packValue, RegionAnswers, unpackValue, type RegionAnswer,
-  type RegionQuestion } from './region-protocol.js'
+import { AskedOfRegion, hasShape, packValue, RegionAnswers, regionShapeOf, unpackValue,
+  type RegionAnswer, type RegionQuestion, type RegionShape } from './region-protocol.js'
 
 /** No message comes to the node that was asked. */
 export class OutOfReachError extends UnavailableError {}
@@ -67,13 +66,13 @@ export class RegionWire {
 
   async #answer (asker: string, packed: unknown, listener: WireListener): Promise<Uint8Array> {
     const { limits, ports, timing } = this.#context
-    const [number, shards, groups, question] = unpackValue(AskedOfRegion, packed, limits).value
+    const [number, shape, question] = unpackValue(AskedOfRegion, packed, limits).value
     const served = { untilMs: Infinity }
     this.#served.set(`${asker} ${number}`, served)
     try {
-      this.#assertTopology({ shards, groups })
+      this.#assertTopology(shape)
       const answer = await listener.answer(question)
-      this.#assertTopology({ shards, groups })
+      this.#assertTopology(shape)
       return packValue(answer, limits)
     } finally {
       // A short message may pass a long one within this process.
@@ -81,9 +80,10 @@ export class RegionWire {
     }
   }
 
-  #assertTopology (meant: TopologyShape): void {
+  /** Before the work and after it: a split voids the answers that are on their way. */
+  #assertTopology (meant: RegionShape): void {
     const { cache, topology } = this.#context
-    if (isSameTopology(meant, topology.shape)) return
+    if (hasShape(topology.shape, meant)) return
     throw new UnavailableError(`cache ${cache} has other shards here than the question means`)
   }
 
@@ -100,7 +100,8 @@ export class RegionWire {
     question: Q,
     timeoutMs = regionAnswerMs(this.#context.timing)
   ): Promise<RegionAnswer<Q['op']> & { readonly plainBytes: number }> {
-    const { cache, topology: { shape }, limits, ports: { clock } } = this.#context
+    const { cache, topology, limits, ports: { clock } } = this.#context
+    const shape = regionShapeOf(topology.shape)
     const [number, askedMs] = [this.#asked++, clock.monotonicMs()]
     const what = `${question.op} of region ${this.region}`
     let isLost = false
@@ -110,7 +111,7 @@ export class RegionWire {
     }
     const packed = await this.#messenger.request(
       this.#subjects.questions(cache, life),
-      packValue([number, shape.shards, shape.groups, question], limits),
+      packValue([number, shape, question], limits),
       timeoutMs,
       { what, changes: false, isPatient: true, messageAgain }
     ).catch((error: unknown) => {

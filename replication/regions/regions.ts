@@ -75,6 +75,11 @@ export class Regions implements OtherRegions {
     })
   }
 
+  /** The shards have other numbers: all that is kept by shard is of parents (SPEC R56). */
+  followSplit (): void {
+    for (const part of [this.offers, this.spared, ...this.#links]) part.followSplit()
+  }
+
   async seenByAll (
     group: number,
     here: ReadonlyMap<number, StateVector>

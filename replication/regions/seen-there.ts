@@ -35,10 +35,10 @@ export class SeenThere {
 
   /** @returns by shard, what all its replicas have seen. @throws as RegionWire.ask */
   async ask (group: number, page: readonly number[]): Promise<Map<number, StateVector>> {
-    const { limits, timing } = this.#context
+    const { limits, timing, topology } = this.#context
     const { shards, wire, sources } = this.#parts
     const [source, seen] = [sources.of(group), new Map<number, StateVector>()]
-    if (source === undefined) return seen
+    if (source === undefined || page.some(shard => topology.isParent(shard))) return seen
     // Upkeep of the next shards waits for it, and can do without.
     const question = { op: 'seen' as const, group, shards: [...page] }
     const answer = await wire.ask(source.life, question, timing.requestTimeoutMs)
@@ -59,6 +59,12 @@ export class SeenThere {
       if (counts !== undefined) seen.set(shard, counts)
     }
     return seen
+  }
+
+  /** Nothing of an heir is stable before the other region has told of that heir. */
+  followSplit (): void {
+    this.#early.clear()
+    this.read.clear()
   }
 
   forget (group: number): void {

@@ -8,10 +8,12 @@
  */
 import * as v from '../../engine/checks/schema.js'
 import { intervals } from '../../engine/timing.js'
-import { isSameTopology } from '../../engine/topology/topology.js'
+import { historyWithin, SPLIT } from '../../engine/topology/generations.js'
+import { firstShards, type TopologyShape } from '../../engine/topology/topology.js'
 import type { CacheContext } from '../contexts.js'
 import { shaped } from '../sketch/round-bytes.js'
-import { decodeChangedShards, RegionOffer, type ChangedShard } from './region-protocol.js'
+import { decodeChangedShards, hasShape, RegionOffer, type ChangedShard,
+  type RegionShape } from './region-protocol.js'
 
 const SILENT_BEATS = 3
 
@@ -20,6 +22,7 @@ export interface RegionSource {
   /** Of its latest offer. */
   readonly number: number
   readonly bits: Uint8Array
+  readonly history: string
   /** On the monotonic clock. */
   readonly silentAtMs: number
 }
@@ -44,28 +47,50 @@ export class RegionSources {
 
   /** @returns null where it is refused. @throws EnvelopeError */
   hear (value: unknown): HeardOffer | null {
-    const { topology: { shape }, limits, ports, cache } = this.#context
-    const [life, number, shards, groups, nowMs, beatMs, bits, changes] = shaped(
+    const { topology: { shape, history }, limits, ports } = this.#context
+    const [life, number, theirs, nowMs, beatMs, bits, changes] = shaped(
       'an offer',
       () => v.parse(RegionOffer, value)
     )
     const silentAtMs = ports.clock.monotonicMs() +
       SILENT_BEATS * Math.min(beatMs, intervals.maxRegionBeatMs)
-    const detail = isSameTopology({ shards, groups }, shape)
+    const detail = hasShape(shape, theirs)
       ? this.refusalOfTime(nowMs)
-      : `cache ${cache} has ${shards} shards in ${groups} placement groups in region ` +
-        `${this.region}, and ${shape.shards} in ${shape.groups} here: give it the same in both`
+      : this.#refusalOfShape(shape, theirs)
     if (detail !== undefined) {
       this.#refused = { detail, untilMs: silentAtMs }
       this.#byLife.delete(life)
       return null
     }
-    const source = { life, number, silentAtMs, bits: bits.slice(0, Math.ceil(groups / 8)) }
+    const own = bits.slice(0, Math.ceil(shape.groups / 8))
+    const source = { life, number, silentAtMs, history, bits: own }
     const offer = { ...source, changes: decodeChangedShards(changes, limits) }
     const known = this.#byLife.get(life)
     if (known === undefined && this.#byLife.size >= limits.maxMembers) return null
     if (known === undefined || known.number < number) this.#byLife.set(life, source)
     return offer
+  }
+
+  /** @throws EnvelopeError on a history that cannot be */
+  #refusalOfShape (here: TopologyShape, [shards, groups, history]: RegionShape): string {
+    const [{ cache, limits }, { region }] = [this.#context, this]
+    shaped('an offer', () => v.parse(v.nullable(historyWithin(limits)), history))
+    const first = firstShards({ shards, history: history ?? undefined })
+    const [ours, theirs] = [here.history ?? '', history ?? '']
+    if (first !== firstShards(here) || groups !== here.groups) {
+      return `cache ${cache} ${ours + theirs === '' ? 'has' : 'began with'} ${first} shards in ` +
+        `${groups} placement groups in region ${region}, and ${firstShards(here)} in ` +
+        `${here.groups} here: give it the same in both`
+    }
+    const counts =
+      `cache ${cache} has ${shards} shards in region ${region}, and ${here.shards} here`
+    const [shorter, longer] = ours.length < theirs.length ? [ours, theirs] : [theirs, ours]
+    if (longer === shorter.padEnd(longer.length, SPLIT)) {
+      return `${counts}: split it to ${Math.max(shards, here.shards)} ` +
+        (shorter === ours ? 'here' : `in region ${region}`)
+    }
+    return `${counts}, after the splits (s) and merges (m) ${theirs || 'none'} there and ` +
+      `${ours || 'none'} here: both need the same ones, in the same order`
   }
 
   /**
@@ -82,9 +107,10 @@ export class RegionSources {
   }
 
   of (group: number): RegionSource | undefined {
-    const nowMs = this.#context.ports.clock.monotonicMs()
+    const { ports, topology } = this.#context
+    const nowMs = ports.clock.monotonicMs()
     const offers = (source: RegionSource | undefined): boolean =>
-      source !== undefined && source.silentAtMs > nowMs &&
+      source?.history === topology.history && source.silentAtMs > nowMs &&
       ((source.bits[group >> 3] ?? 0) >> (group & 7) & 1) === 1
     const last = this.#byLife.get(this.#lifeOfGroup.get(group) ?? -1)
     if (offers(last)) return last

@@ -22,6 +22,10 @@ export class SparedShards {
     this.#served.set(shard, { ...this.#served.get(shard), askedMs })
   }
 
+  followSplit (): void {
+    this.#served.clear()
+  }
+
   /** Call it once in each round of the collector. @returns whether the shard is spared in it */
   look (shard: number): boolean {
     const { ports, timing } = this.#context

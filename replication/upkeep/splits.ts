@@ -93,7 +93,7 @@ export class Splits {
 
   /** As `split`, for half as many. */
   merge (shards: number): void {
-    const { cache, shape, topology, membership } = this.#context
+    const { cache, shape, topology, membership, regions } = this.#context
     if (shards === shape.shards) return
     if (topology.generations.level === 0) {
       throw new ConfigError(
@@ -103,6 +103,15 @@ export class Splits {
     }
     if (2 * shards !== shape.shards) {
       throw new ConfigError(`${cache} has ${shape.shards} shards: a merge leaves half as many`)
+    }
+    // A region that has made a split in the place of this merge would be parted for good.
+    if (regions !== undefined) {
+      throw new ConfigError(
+        `${cache} is shared with region ${
+          regions.others.join(' and ')
+        }, and a shared cache is not ` +
+          'merged: start the nodes without `regions`, and merge it in each region'
+      )
     }
     // A node that has made a split in the place of this merge could never follow it.
     const [unsure = this.#parts().away()[0]] = [...membership.members.values()]
