@@ -7,6 +7,8 @@ import { SimRandom } from '../random.js'
 import type { ClusterPlan, Fault, Plan } from './plan.js'
 
 export const FIRST_REGION_SEED = 400_001
+/** From here on each region splits its shards at times of its own. */
+export const FIRST_REGION_SPLIT_SEED = 450_001
 const REGION_SEEDS = 100_000
 export const REGION_CACHE = 'offers'
 
@@ -55,6 +57,13 @@ export function regionPlan (seed: number, safetyMs: number, faultsOf: DrawFaults
   const skew = (byMs === 0 ? [] : [...nodes, ...clients])
     .map((machine): Fault => ({ kind: 'clock-jump', atMs: 0, forMs: 0, machine, byMs }))
   const limits = random.chance(0.5) ? 'small' : 'usual'
+  const histories = seed < FIRST_REGION_SPLIT_SEED ? [] : random.pick([['s'], ['s', 'ss']])
+  const splits = clusters.flatMap(({ nodes: its }) =>
+    histories.map((history, at): Fault => {
+      const atMs = safetyMs * (0.1 + 0.8 * (at + random.between(0, 1)) / histories.length)
+      return { kind: 'split', machine: random.pick(its), history, atMs, forMs: 1 }
+    })
+  )
   return {
     seed,
     safetyMs,
@@ -68,7 +77,7 @@ export function regionPlan (seed: number, safetyMs: number, faultsOf: DrawFaults
     writes: [],
     concerns: [],
     consumers: [],
-    faults: [...skew, ...within, ...cuts].sort((a, b) => a.atMs - b.atMs),
+    faults: [...skew, ...within, ...cuts, ...splits].sort((a, b) => a.atMs - b.atMs),
     slowStarts: [],
     slowBeats: [],
     losesHints: false

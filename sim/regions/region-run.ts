@@ -16,6 +16,7 @@ import { patch } from '../patch.js'
 import type { Plan } from '../plan/plan.js'
 import { REGION_CACHE } from '../plan/region-worlds.js'
 import { Violation } from '../violation.js'
+import { splitAt } from '../world/faults.js'
 import type { World } from '../world/world.js'
 import { RegionWork } from './region-work.js'
 
@@ -44,6 +45,7 @@ export class RegionRun {
 
   /** @throws Violation */
   async judgeHealed (world: World): Promise<void> {
+    await this.#splitAlike(world)
     await pass(world, CALM_MS)
     await this.#settle(world)
     const arrived = new Set<string>()
@@ -68,6 +70,23 @@ export class RegionRun {
       await this.#settle(world)
     } finally {
       undo()
+    }
+  }
+
+  /** A node may have been down at its split. Its operator repeats that. */
+  async #splitAlike (world: World): Promise<void> {
+    const { faults, clusters, settleMs } = this.#plan
+    const histories = new Set(faults.flatMap(it => it.kind === 'split' ? it.history ?? [] : []))
+    for (const history of [...histories].sort()) {
+      for (const untilMs = world.scheduler.nowMs + settleMs; world.scheduler.nowMs < untilMs;) {
+        const behind = clusters.flatMap(({ name }) => world.nodesOf(name)).filter(({ inside }) =>
+          inside?.replicas.get(REGION_CACHE)?.replicator.topology.history.startsWith(history) !==
+            true
+        )
+        if (behind.length === 0) break
+        for (const { name } of behind) splitAt(world, name, history)
+        await pass(world, LOOK_MS)
+      }
     }
   }
 

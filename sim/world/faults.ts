@@ -135,30 +135,9 @@ export function applyFault (
       return changePlace(stage, fault)
     case 'replicas':
       return changeReplicas(stage, fault)
-    case 'split': {
-      const machine = machineOf(stage, fault.machine)
-      machine.process?.enter(() => {
-        for (
-          const { splits, replicator } of machine.up
-            ? machine.inside?.replicas.values() ?? []
-            : []
-        ) {
-          const { shape: { shards }, topology: { history } } = replicator
-          if (history !== (fault.history?.slice(0, -1) ?? history)) continue
-          try {
-            if (fault.history?.endsWith(MERGE) !== true) splits.split(2 * shards)
-            else {
-              splits.merge(shards / 2)
-              stage.coverage.hit('shards merged')
-            }
-          } catch (error) {
-            if (!(error instanceof MillpondError)) throw error
-            stage.coverage.hit('split-refused')
-          }
-        }
-      })
+    case 'split':
+      splitAt(stage, fault.machine, fault.history)
       return undefined
-    }
     case 'roll':
       roll(stage, fault.machines, fault.downMs)
       return undefined
@@ -319,4 +298,26 @@ function flap (
   return () => {
     for (const other of others) network.links.mend(machine, other)
   }
+}
+
+/** As the fault `split`. */
+export function splitAt (stage: Stage, node: string, wanted: string | undefined): void {
+  const machine = machineOf(stage, node)
+  machine.process?.enter(() => {
+    const replicas = machine.up ? machine.inside?.replicas.values() : undefined
+    for (const { splits, replicator } of replicas ?? []) {
+      const { shape: { shards }, topology: { history } } = replicator
+      if (history !== (wanted?.slice(0, -1) ?? history)) continue
+      try {
+        if (wanted?.endsWith(MERGE) !== true) splits.split(2 * shards)
+        else {
+          splits.merge(shards / 2)
+          stage.coverage.hit('shards merged')
+        }
+      } catch (error) {
+        if (!(error instanceof MillpondError)) throw error
+        stage.coverage.hit('split-refused')
+      }
+    }
+  })
 }

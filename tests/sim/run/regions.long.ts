@@ -1,7 +1,7 @@
 /** Seeds whose worlds have regions, and the bug that they are there to find. */
 import test from 'ava'
 import { SeedPool } from '../../../sim/many/seed-pool.js'
-import { FIRST_REGION_SEED } from '../../../sim/plan/region-worlds.js'
+import { FIRST_REGION_SEED, FIRST_REGION_SPLIT_SEED } from '../../../sim/plan/region-worlds.js'
 import { holds } from '../holds.js'
 
 const SAFETY_MS = 8000
@@ -13,6 +13,11 @@ test('seeds with regions keep every invariant (SPEC R51, R52, R53, R58)', async 
     const { paths } = await holds(t, pool, FIRST_REGION_SEED + place, SAFETY_MS)
     t.true(new Map(paths).has('crossed once'))
   }
+})
+
+test('a seed whose regions split keeps every invariant (SPEC R56)', async t => {
+  const { paths } = await holds(t, pool, FIRST_REGION_SPLIT_SEED, SAFETY_MS)
+  t.true(new Map(paths).has('shards-changed') && new Map(paths).has('crossed once'))
 })
 
 test('two forwarders are found (SPEC R51)', async t => {
