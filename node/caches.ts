@@ -2,9 +2,10 @@
 import { settledWithin } from '../engine/base/settled-within.js'
 import { describe } from '../engine/checks/plain.js'
 import { everyStepInTurn } from '../engine/base/every-step.js'
-import { UnavailableError } from '../engine/errors.js'
-import { allOf } from '../engine/calls/all-of.js'
-import { checkCall, checkCallOptions, type CallOptions } from '../engine/calls/call.js'
+import { MillpondError, UnavailableError } from '../engine/errors.js'
+import { allOf, besides } from '../engine/calls/all-of.js'
+import { checkCall, checkCallOptions, unlessAborted,
+  type CallOptions } from '../engine/calls/call.js'
 import { assertKnown } from '../engine/checks/known.js'
 import type { HybridClock } from '../engine/base/hlc.js'
 import { turnsOf } from '../engine/turns.js'
@@ -23,7 +24,8 @@ import { drawIncarnation } from './incarnation.js'
 import type { NodeContext } from './node-context.js'
 import { WriteFailures } from './observe/write-failures.js'
 import { TracedDispatcher } from './tracing/traced-dispatcher.js'
-import type { Pace } from '../engine/timing.js'
+import { readRetryMs, type Pace } from '../engine/timing.js'
+import { pause } from '../engine/base/pause.js'
 import { AskingSlots } from '../pubsub/consumer-state/asking-slots.js'
 import { KeepAlive } from '../pubsub/consumer/keep-alive.js'
 import type { ConsumerContext } from '../pubsub/context.js'
@@ -173,7 +175,16 @@ export class Caches {
     const [node] = running.filter(({ weight }) => weight > 0)
       .sort((a, b) => b.lastHeardMs - a.lastHeardMs)
     if (node === undefined) throw this.#route(cache, undefined).unheard()
-    await this.requests.ask(node.id, op, asked, this.requests.begin(options))
+    const call = this.requests.begin(options)
+    let reply = await this.requests.ask(node.id, op, asked, call)
+    // A merge waits for the consent of the other nodes.
+    for (let round = 1; reply === false; round++) {
+      const paused = pause(this.#context.ports.timers, readRetryMs(round))
+      await unlessAborted(paused, call.signal, 'maybe')
+      reply = await this.requests.ask(node.id, op, asked, call).catch((error: unknown) => {
+        throw error instanceof MillpondError ? besides(error, 'the merge has begun') : error
+      })
+    }
   }
 
   /** @throws TypeError at once; rejects with ClosedError, TimeoutError, UnavailableError */

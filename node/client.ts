@@ -87,8 +87,8 @@ export interface MillpondClient {
    */
   split(cache: string, shards: number, options?: CallOptions): Promise<void>
   /**
-   * Halves the shards of a running cache that was split, in the same way. It is refused while a
-   * node of the cache is away. Do not call it beside a `split`.
+   * Halves the shards of a running cache that was split, in the same way. It needs the consent
+   * of all nodes, and is refused while one is away. Beside a split, one of both is refused.
    * @param shards half as many as there are. As many changes nothing
    * @throws as `split`
    */

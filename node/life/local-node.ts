@@ -151,7 +151,10 @@ export class LocalNode implements MillpondNode {
         placesByHost: true,
         ...shelved === undefined ? {} : { shelved },
         caches: Object.fromEntries(
-          [...replicators].map(([cache, replicator]) => [cache, replicator.describe()])
+          [...replicators].map(([cache, replicator]) => [
+            cache,
+            { ...replicator.describe(), ...replicas.get(cache)?.splits.told }
+          ])
         )
       })
     })
@@ -162,7 +165,7 @@ export class LocalNode implements MillpondNode {
       replicatorOf: cache => replicatorOf(replicators, name, cache),
       status: maxCountAgeMs => this.#status(maxCountAgeMs),
       place: change => changePlace(context, { self, membership, replicators }, change),
-      changeShards: (cache, how, shards) => replicas.get(cache)?.splits[how](shards),
+      changeShards: (cache, how, shards) => replicas.get(cache)?.splits[how](shards) !== false,
       setReplicas: (cache, count) => replicas.get(cache)?.replicaChanges.change(count),
       ports: context.ports,
       limits

@@ -320,8 +320,9 @@ export const ReadReplies = {
   /** The stores that the node had waited for: their ids, and the names of their nodes. */
   forget: v.array(v.object({ id: v.string(), node: v.string() })),
   place: NodePlace,
-  split: v.null(),
-  merge: v.null(),
+  /** Both: whether the change is made. Else ask again. */
+  split: v.boolean(),
+  merge: v.boolean(),
   replicas: v.null(),
   status: NodeStatus
 }

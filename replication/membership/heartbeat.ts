@@ -55,6 +55,8 @@ export function heartbeatSchema (limits: Limits) {
     revision: ClockTime,
     /** As in TopologyShape. Left out for none. */
     history: v.optional(historyWithin(limits)),
+    /** Its store begins no split after that history (merge-consent.ts). Left out for no. */
+    mayMerge: v.optional(v.boolean()),
     /**
      * Where the node keeps the cache, and when it opened that. Nodes of an older version leave it
      * out.

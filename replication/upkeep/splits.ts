@@ -8,6 +8,7 @@
  *   invariants   the topology changes only here, within one turn, and never while the store is read
  *                a store has the history before it has any shard that the history gives
  *                a node follows only a history that begins with its own
+ *                a merge is made only where no split can be made in its place (merge-consent.ts)
  */
 import { ConfigError, StoreError } from '../../engine/errors.js'
 import { countIn, Generations, isHistory, MERGE, SPLIT } from '../../engine/topology/generations.js'
@@ -16,6 +17,7 @@ import type { ShardSet } from '../../storage/shard-set.js'
 import { ParentSweep } from '../../storage/splitting/parent-sweep.js'
 import type { KeptText } from '../../storage/store.js'
 import type { CacheContext } from '../contexts.js'
+import { MergeConsent } from './merge-consent.js'
 
 export interface SplitParts {
   readonly shards: ShardSet
@@ -31,7 +33,10 @@ export interface SplitParts {
 export class Splits {
   readonly #context: CacheContext
   readonly #parts: () => SplitParts
+  readonly #consent: MergeConsent
   #sweep: ParentSweep | undefined
+  /** The history after which this node was asked to merge. */
+  #mergesAfter: string | undefined
   #saved = ''
   #heard = ''
 
@@ -39,19 +44,38 @@ export class Splits {
   constructor (context: CacheContext, parts: () => SplitParts) {
     this.#context = context
     this.#parts = parts
+    this.#consent = new MergeConsent(context, () => parts().kept)
     context.membership.onBeat(({ caches: { [context.cache]: theirs } }) => {
       if (theirs?.history === undefined || !isSameTopology(theirs, context.shape)) return
       const { history } = theirs
-      if (history.length <= Math.max(this.#heard.length, context.topology.history.length)) return
-      if (this.#excessOf(history) !== undefined) return
-      this.#heard = history
-      if (this.#sweep !== undefined) this.#go(history)
+      const known = Math.max(this.#heard.length, context.topology.history.length)
+      if (history.length > known && this.#excessOf(history) === undefined) {
+        this.#heard = history
+        if (this.#sweep !== undefined) this.#go(history)
+      }
+      if (theirs.mayMerge === true && history === context.topology.history) this.#consentHeard()
     })
+  }
+
+  #consentHeard (): void {
+    if (this.#sweep === undefined) return
+    try {
+      this.#consent.give()
+      this.#mergeIfAgreed()
+    } catch (error) {
+      // The next heartbeat tries again, and the commits of a store that fails tell of it.
+      if (!(error instanceof StoreError)) throw error
+    }
+  }
+
+  /** For the heartbeats of this node. */
+  get told (): { readonly mayMerge?: true } {
+    return this.#consent.isGiven ? { mayMerge: true } : {}
   }
 
   /** Call it before the store is read. @throws StoreError */
   load (): void {
-    const stored = this.#parts().kept.read() ?? ''
+    const stored = this.#consent.load()
     if (stored === '') return
     if (!isHistory(stored) || this.#excessOf(stored) !== undefined) {
       throw new StoreError(
@@ -88,13 +112,22 @@ export class Splits {
     if (shards !== 2 * shape.shards) {
       throw new ConfigError(`${cache} has ${shape.shards} shards: a split makes twice as many`)
     }
+    if (this.#consent.isBegun) {
+      throw new ConfigError(
+        `a merge of ${cache} has begun: finish it with a merge to ${shape.shards / 2} shards`
+      )
+    }
+    this.#assertPossible(SPLIT)
     this.#change(SPLIT)
   }
 
-  /** As `split`, for half as many. */
-  merge (shards: number): void {
+  /**
+   * As `split`, for half as many. This node merges once all others have consented.
+   * @returns whether it has merged
+   */
+  merge (shards: number): boolean {
     const { cache, shape, topology, membership, regions } = this.#context
-    if (shards === shape.shards) return
+    if (shards === shape.shards) return true
     if (topology.generations.level === 0) {
       throw new ConfigError(
         `${cache} has the ${shape.shards} shards that it began with, and a merge only undoes a ` +
@@ -106,14 +139,13 @@ export class Splits {
     }
     // A region that has made a split in the place of this merge would be parted for good.
     if (regions !== undefined) {
+      const others = regions.others.join(' and ')
       throw new ConfigError(
-        `${cache} is shared with region ${
-          regions.others.join(' and ')
-        }, and a shared cache is not ` +
-          'merged: start the nodes without `regions`, and merge it in each region'
+        `${cache} is shared with region ${others}, and a shared cache is not merged: start the ` +
+          'nodes without `regions`, and merge it in each region'
       )
     }
-    // A node that has made a split in the place of this merge could never follow it.
+    // Its consent may never come, and no split could be made meanwhile.
     const [unsure = this.#parts().away()[0]] = [...membership.members.values()]
       .filter(({ caches: { [cache]: it } }) => it !== undefined && it.history !== topology.history)
       .map(({ id }) => id)
@@ -122,10 +154,21 @@ export class Splits {
         `${unsure} is away, or has other shards of ${cache}: merge once it is back, or forgotten`
       )
     }
-    this.#change(MERGE)
+    this.#assertPossible(MERGE)
+    this.#consent.give()
+    this.#mergesAfter = topology.history
+    return this.#mergeIfAgreed()
   }
 
-  #change (letter: string): void {
+  /** @throws StoreError */
+  #mergeIfAgreed (): boolean {
+    const isAgreed = this.#mergesAfter === this.#context.topology.history &&
+      this.#consent.lacking.length === 0 && this.#parts().away().length === 0
+    if (isAgreed) this.#change(MERGE)
+    return isAgreed
+  }
+
+  #assertPossible (letter: string): void {
     const { cache, topology, membership } = this.#context
     const history = topology.history + letter
     const excess = this.#excessOf(history)
@@ -141,6 +184,10 @@ export class Splits {
     for (let heir = after.least; heir < after.numbers; heir += letter === SPLIT ? 2 : 1) {
       this.#parts().shards.assertRoomForHeirs(after.parentsOf(heir).map(([parent]) => parent))
     }
+  }
+
+  #change (letter: string): void {
+    const history = this.#context.topology.history + letter
     this.#save(history)
     this.#go(history)
   }
@@ -152,6 +199,8 @@ export class Splits {
 
   #save (history: string): void {
     if (history.length <= this.#saved.length) return
+    // A consent is stored with its history, and must stay.
+    if (this.#consent.isGiven && history === this.#context.topology.history) return
     this.#parts().kept.write(history)
     this.#saved = history
   }

@@ -312,7 +312,7 @@ export function splitAt (stage: Stage, node: string, wanted: string | undefined)
         if (wanted?.endsWith(MERGE) !== true) splits.split(2 * shards)
         else {
           splits.merge(shards / 2)
-          stage.coverage.hit('shards merged')
+          stage.coverage.hit('merge-begun')
         }
       } catch (error) {
         if (!(error instanceof MillpondError)) throw error

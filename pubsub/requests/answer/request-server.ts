@@ -29,7 +29,8 @@ export interface RequestServerOptions extends PageContext {
   readonly replicatorOf: (cache: string) => Replicator
   readonly status: (maxCountAgeMs?: number) => Steps<NodeStatus>
   readonly place: (change: unknown) => ReadReply<'place'>
-  readonly changeShards: (cache: string, how: 'split' | 'merge', shards: number) => void
+  /** @returns whether the change is made. A merge waits for the other nodes */
+  readonly changeShards: (cache: string, how: 'split' | 'merge', shards: number) => boolean
   readonly setReplicas: (cache: string, replicas: number) => void
 }
 
@@ -144,8 +145,7 @@ export class RequestServer {
         return replicator.giveUpStore(request.store)
       case 'split':
       case 'merge':
-        this.#options.changeShards(request.cache, request.op, request.shards)
-        return null
+        return this.#options.changeShards(request.cache, request.op, request.shards)
       case 'replicas':
         this.#options.setReplicas(request.cache, request.replicas)
         return null

@@ -46,7 +46,8 @@ export const CACHE_FIELDS = {
   aliveMs: 6,
   broughtWithout: 7,
   revision: 8,
-  history: 9
+  history: 9,
+  mayMerge: 10
 } as const satisfies Record<Exclude<keyof CacheState, 'held'>, number>
 
 /** By name. The values of one that was decoded are not checked yet. */

@@ -57,7 +57,9 @@ test('writes and deletes of a node that missed a merge reach the other (SPEC R63
   const [a, b] = ['a', 'b'].map(name => cluster.insides.get(name)?.replicas.get(CACHE))
   const [gone, kept] = [SPLIT_KEYS.slice(0, 40), SPLIT_KEYS.slice(40)]
   const cache = cluster.cache('b')
-  a?.splits.merge(FIRST)
+  const heard = cluster.insides.get('a')?.membership.members.get('b')?.caches[CACHE]
+  Object.assign(heard ?? {}, { mayMerge: true }) // so that a merges in this turn
+  t.true(a?.splits.merge(FIRST))
   const calls = [
     ...gone.map(key => cache.delete(key, { ack: 'all' })),
     ...kept.map(key => cache.increment(key, 'c', 1, { ack: 'all' }))

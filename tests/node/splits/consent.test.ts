@@ -1,0 +1,47 @@
+/** A split and a merge that are asked for at different nodes. */
+import test from 'ava'
+import { CACHE, type Cluster } from '../../support/cluster.js'
+import { FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
+
+function splitsAt (cluster: Cluster, name: string) {
+  const replica = cluster.insides.get(name)?.replicas.get(CACHE)
+  if (replica === undefined) throw new Error(`no node ${name} runs`)
+  return replica.splits
+}
+
+test('of a split and a merge in one turn, all nodes make the split (SPEC R65)', async t => {
+  const { cluster, cache, putAll, split, merge, untilSplit } = await splitCluster(t)
+  await split(2 * FIRST)
+  t.false(splitsAt(cluster, 'a').merge(FIRST))
+  splitsAt(cluster, 'b').split(4 * FIRST)
+  await untilSplit(4 * FIRST)
+  await putAll(1)
+  await merge(2 * FIRST)
+  const records = await cluster.scan(cache)
+  t.deepEqual([...records.values()], SPLIT_KEYS.map(() => ({ n: 1 })))
+})
+
+test('a store that has consented to a merge begins no split in its place (SPEC R65)', async t => {
+  const { cluster, start, split, merge } = await splitCluster(t)
+  await split(2 * FIRST)
+  splitsAt(cluster, 'a').merge(FIRST)
+  await cluster.time.until(() => splitsAt(cluster, 'b').told.mayMerge === true, 'b to consent')
+  // Nothing tells b whether a has merged.
+  for (const name of ['a', 'b']) cluster.kill(name)
+  await start('b')
+  t.throws(() => splitsAt(cluster, 'b').split(4 * FIRST), { message: /merge of .* has begun/ })
+  await start('a')
+  await cluster.untilSettled()
+  await merge(FIRST)
+  await split(2 * FIRST)
+})
+
+test('a merge without the consent of a node is not made, and says so (SPEC R65)', async t => {
+  const { cluster, client, split } = await splitCluster(t)
+  await split(2 * FIRST)
+  Object.defineProperty(splitsAt(cluster, 'b'), 'told', { value: {} })
+  Object.defineProperty(splitsAt(cluster, 'a'), 'told', { value: {} })
+  const merging = client.merge(CACHE, FIRST, { timeoutMs: 2000 })
+  await t.throwsAsync(cluster.time.wait(merging), { code: 'TIMEOUT', message: /merge has begun/ })
+  t.is(cluster.eventsOf('shards-changed').length, 2)
+})
