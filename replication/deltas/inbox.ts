@@ -219,7 +219,10 @@ export class Inbox {
     const deltas = this.#buffered(position)
     if (deltas === undefined) return false
     const sequence = position.merged + 1
-    void this.merge(node, group, { incarnation, sequence, ack: false, deltas, cursors: [] })
+    // Without a history its deltas of heirs would be refused. They were known when it came.
+    const { history } = this.#parts.shards.topology
+    const batch = { incarnation, sequence, ack: false, history, deltas, cursors: [] }
+    void this.merge(node, group, batch)
     return position.merged >= sequence
   }
 

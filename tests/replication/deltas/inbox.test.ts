@@ -14,7 +14,10 @@ import type { Member } from '../../../replication/membership/heartbeat.js'
 const NO_CURSORS = { merge: () => {} } as unknown as CommittedCursors
 const MERGED: MergeResult = { outcome: 'merged', entries: 1, maxStamp: 1 }
 
-function open (outcomeOf: (delta: Uint8Array) => MergeResult = () => MERGED) {
+function open (
+  outcomeOf: (delta: Uint8Array) => MergeResult = () => MERGED,
+  topology = new Topology({ shards: 4, groups: 2 })
+) {
   const confirmed: number[] = []
   const wantedOfStore: number[] = []
   const missing: number[] = []
@@ -23,7 +26,7 @@ function open (outcomeOf: (delta: Uint8Array) => MergeResult = () => MERGED) {
     held: { has: group => group === 0, isParting: () => false },
     traces: { keep: () => {} },
     shards: {
-      topology: new Topology({ shards: 4, groups: 2 }),
+      topology,
       cursors: NO_CURSORS,
       withCursors: (_, work) => work(),
       mergeSoon: (shard, delta: Uint8Array) => {
@@ -105,6 +108,17 @@ test('batches behind a gap do not count across one that is lacking or not merged
     t.deepEqual(confirmed, [])
     t.like(inbox.missing('b', 7, 0), { sequence: 4 })
   }
+})
+
+test('a delta of an heir that came behind a gap is merged from the buffer (SPEC R3, R63)', t => {
+  let outcome: MergeResult = { outcome: 'gap' }
+  const topology = new Topology({ shards: 8, groups: 2, history: 's' })
+  const { inbox, receive, confirmed } = open(() => outcome, topology)
+  receive(0, { ...batch(2, 1, topology.shardAt(0)), history: 's' })
+  inbox.caughtUp('b', 7, 0, 1)
+  outcome = MERGED
+  t.true(inbox.mergeBuffered('b', 7, 0))
+  t.deepEqual(confirmed, [2])
 })
 
 test('deltas that overtook a diff are merged after it, and confirmed only then (SPEC R3)', t => {
