@@ -16,6 +16,7 @@ import type { Topology } from '../engine/topology/topology.js'
 import type { ShardSet } from '../storage/shard-set.js'
 import type { ReplicatorParts } from './replicator-parts.js'
 import type { Persister } from '../storage/write-behind/persister.js'
+import { cacheStateOf } from './cache-state.js'
 import type { CacheContext } from './contexts.js'
 import { Acks } from './deltas/acks.js'
 import { StoredConfirmations } from './deltas/stored-confirmations.js'
@@ -39,7 +40,7 @@ import { RosterWatch } from './moves/roster-watch.js'
 import { MemberWatch } from './moves/member-watch.js'
 import type { CacheShape } from './membership/cache-shape.js'
 import type { KnownByShard } from '../storage/residency/residency.js'
-import { bytesOfStores, phaseSaid, type CacheState } from './membership/heartbeat.js'
+import type { CacheState } from './membership/heartbeat.js'
 import { Strangers } from './membership/strangers.js'
 import { Brought } from './moves/brought.js'
 import { BeatComparison } from './repair/beat-comparison.js'
@@ -300,22 +301,7 @@ export class Replicator {
 
   /** The cache as this node's heartbeats describe it. */
   describe (): CacheState {
-    const { held, shards, outbox } = this
-    const without = this.brought.isEmpty ? new Set<string>() : this.roster.awayAtLastEnd
-    return {
-      ...this.shape,
-      store: { ...this.#store },
-      isStored: this.#persister.unstoredBytes === 0,
-      keepsFetched: this.readiness.keepsFetched,
-      ...this.upkeep.idleGroups.wish,
-      ...without.size === 0 ? {} : { broughtWithout: bytesOfStores(without) },
-      held: held.all.filter(group => !this.#drain.gaveUp(group)).map(
-        // Equal digests would vouch for this replica.
-        group => [group, outbox.sequence(group),
-          held.isParting(group) ? '' : shards.loggedRoot(group), shards.cursorRoot(group),
-          ...phaseSaid(held.phase(group) ?? 'syncing')]
-      )
-    }
+    return cacheStateOf(this, this.#store, this.#persister, this.#drain)
   }
 
   /** The figures of anti-entropy, for the status. */
