@@ -135,6 +135,7 @@ export class Replicator {
         const group = this.topology.groupOf(shard)
         acks.damaged(group, shard)
         digests.lost(group)
+        brought.lost(shard, heir => this.shards.known(heir))
         inbox.forgetPlacementGroup(group)
         held.damaged(group)
         moves.step()

@@ -77,6 +77,20 @@ export class Brought {
     brought.shards.set(shard, known)
   }
 
+  /**
+   * A cold shard or parent has come back with less than its row said: nobody can take the rest.
+   * @param known of a shard, as it is now
+   */
+  lost (shard: number, known: (shard: number) => StateVector): void {
+    const { topology } = this.#context
+    const group = this.#groups.get(topology.groupOf(shard))
+    for (const heir of topology.heirsOf(shard)) {
+      if (group?.shards.has(heir) !== true) continue
+      const left = new Map(known(heir))
+      for (const it of [group.shards, group.lacking]) if (it.has(heir)) it.set(heir, () => left)
+    }
+  }
+
   /** The vector of a parent is offered for each of its heirs, joined with their own. */
   followSplit (): void {
     const { topology } = this.#context

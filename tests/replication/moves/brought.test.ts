@@ -138,3 +138,13 @@ test('a holder that fetches stops the clock, and does not set it back (SPEC R25)
   holder.isFetching = false
   t.deepEqual(await askFor(patienceMs / 2), [0])
 })
+
+test('a group does not wait for what the store has lost since its start (SPEC R25)', async t => {
+  const { theirs, brought } = bringing()
+  brought.add(0, () => new Map([[7, 5]]))
+  t.deepEqual(await brought.takenBy('b', [0]), [])
+  brought.lost(0, () => new Map([[7, 2]]))
+  t.deepEqual(await brought.takenBy('b', [0]), [], 'what is left has to be taken')
+  theirs.set(0, new Map([[7, 2]]))
+  t.deepEqual(await brought.takenBy('b', [0]), [0])
+})
