@@ -697,6 +697,8 @@ const usual = Object.freeze({
   maxPollLimit: 10_000,
   /** Shards one poll or scan names: enough to fill a batch from many nearly quiet shards. */
   maxShardsPerPoll: 256,
+  /** Shards of an unproven holder that a consumer asks for again at any hint: one short poll. */
+  maxUnsureAtHint: 16,
   /** Bytes of cursors in one poll request: to read them takes its holder 20 ms at most. */
   maxPollCursorBytes: 128 * KIB,
   /** Bytes of records in one poll reply: it ends early rather than growing past this. */

@@ -8,6 +8,7 @@
 import type { PollPage } from '../requests/request-protocol.js'
 import type { ConsumerScope } from './scope.js'
 import { ShardBits } from './shard-bits.js'
+import { hintCheckIntervalMs } from '../../engine/timing.js'
 import { LazySet } from '../../engine/lazy-collections.js'
 
 /** The shards whose pages of one poll were their last. */
@@ -31,6 +32,8 @@ export class CaughtUp {
   readonly #unsure = new LazySet<number>()
   /** As the last batch has said. */
   #wasWhole = false
+  /** When `takeUnsure` gave them last. */
+  #askedMs = -Infinity
 
   constructor (private readonly scope: Pick<ConsumerScope, 'shardCount' | 'share'>) {}
 
@@ -71,8 +74,15 @@ export class CaughtUp {
     return { caughtUp: taken(this.#untold), isCaughtUp: this.#wasWhole = this.#isWhole }
   }
 
-  /** Shards to ask for again: no hint says that their holder is proven by now. */
-  takeUnsure (): number[] {
+  /**
+   * Shards to ask for again: no hint says that their holder is proven by now. Each hint ends the
+   * wait for that. So many shards are given only once for each look, or their polls had no pause.
+   */
+  takeUnsure ({ limits, pace, ports }: ConsumerScope['context']): number[] {
+    const nowMs = ports.clock.monotonicMs()
+    const isEarly = nowMs - this.#askedMs < hintCheckIntervalMs(pace())
+    if (isEarly && this.#unsure.size > limits.maxUnsureAtHint) return []
+    this.#askedMs = nowMs
     return taken(this.#unsure)
   }
 }

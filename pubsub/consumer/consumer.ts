@@ -199,7 +199,9 @@ export class Consumer implements LiveConsumer {
         const isTimed = this.#caughtUp.isUnsure || this.#options.stopWhenIdleMs < Infinity
         const lookMs = isTimed ? Math.min(leftMs, hintCheckIntervalMs(pace())) : Infinity
         await this.#wake.wait(Math.min(lookMs, this.#passedLeftMs))
-        for (const shard of this.#caughtUp.takeUnsure()) positions.markDirty(shard)
+        for (const shard of this.#caughtUp.takeUnsure(this.#scope.context)) {
+          positions.markDirty(shard)
+        }
         continue
       }
       if (this.#rate.allowed === 0) {

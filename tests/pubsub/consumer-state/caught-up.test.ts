@@ -1,5 +1,8 @@
 /** When a member may say that it is caught up. */
 import test from 'ava'
+import { limits } from '../../../engine/limits.js'
+import { hintCheckIntervalMs } from '../../../engine/timing.js'
+import type { ConsumerContext } from '../../../pubsub/context.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import { CaughtUp } from '../../../pubsub/consumer-state/caught-up.js'
 import { MemberShare } from '../../../pubsub/consumer-state/share.js'
@@ -20,4 +23,19 @@ test('a member is not caught up while an assignment waits for its next batch (SP
   t.false(caughtUp.tell().isCaughtUp)
   readToTheEnd(share.apply().gained)
   t.true(caughtUp.tell().isCaughtUp)
+})
+
+test('many shards of an unproven holder are not all asked for at each hint (SPEC C12)', t => {
+  const pace = { heartbeatMs: 100, failureTimeoutMs: 1000 }
+  let nowMs = 0
+  const ports = { clock: { monotonicMs: () => nowMs } }
+  const context = { limits, pace: () => pace, ports } as unknown as ConsumerContext
+  const unproven = Array.from({ length: limits.maxUnsureAtHint + 1 }, (_, shard) => shard)
+  const caughtUp = new CaughtUp({ shardCount: unproven.length, share: undefined })
+  const asked = [0, 1, hintCheckIntervalMs(pace)].map(atMs => {
+    nowMs = atMs
+    caughtUp.note([], { proven: [], unproven })
+    return caughtUp.takeUnsure(context)
+  })
+  t.deepEqual(asked, [unproven, [], unproven])
 })
