@@ -24,7 +24,10 @@ export function followSplit (
   const parents = [...positions.topology.allShards()]
   share?.follow(topology)
   positions.follow(topology)
-  reader.follow(topology, parents)
+  // Its program would forget the sibling too, whose records have to come again then.
+  const widened = [...untold].filter(parent => topology.generations.isMergedSince(parent))
+  for (const parent of widened) untold.delete(parent)
+  reader.follow(topology, parents, new Set(widened.flatMap(parent => topology.heirsOf(parent))))
   search.follow(topology)
   passToHeirs(topology, untold)
   for (const parent of parents) caughtUp.forget(parent) // the next poll of each heir tells

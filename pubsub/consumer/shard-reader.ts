@@ -237,8 +237,11 @@ export class ShardReader {
     return true
   }
 
-  /** The starts of other consumers are told again with the next commit. */
-  follow (topology: Topology, parents: readonly number[]): void {
+  /**
+   * The starts of other consumers are told again with the next commit.
+   * @param anew merged shards that have to start over
+   */
+  follow (topology: Topology, parents: readonly number[], anew: ReadonlySet<number>): void {
     const resets = [this.#unsavedResets, this.#unreportedResets, this.#forgotten]
     passToHeirs(topology, this.#uncommitted, ...resets)
     for (const parent of parents) {
@@ -251,7 +254,9 @@ export class ShardReader {
     const merged = parents.filter(it => topology.generations.isMergedSince(it))
     this.#startOver(
       [...new Set(merged.flatMap(it => topology.heirsOf(it)))]
-        .filter(it => this.#scope.positions.isAnew(it) && !this.#forgotten.has(it))
+        .filter(it =>
+          anew.has(it) || (this.#scope.positions.isAnew(it) && !this.#forgotten.has(it))
+        )
     )
     this.#answered.clear()
   }
