@@ -33,6 +33,8 @@ export interface CommittedCursorsOptions {
   readonly floorOf?: (shard: number) => FloorMarks
   /** A committed cursor moved; `cursor` is its encoding now, or null where nothing is kept. */
   readonly onMoved: (shard: number, consumerGroup: string, cursor: Uint8Array | null) => void
+  /** Whether `onMoved` can hear nothing more. Default: it always can. */
+  readonly isClosed?: () => boolean
   readonly onEvent: (event: ShardSetEvent) => void
 }
 
@@ -96,6 +98,8 @@ export class CommittedCursors {
     for (const [consumerGroup, its] of groupedBy(all, ([name]) => name)) {
       for (const cursor of passedOn(its.map(([, it]) => it.cursor), topology, joinCursors)) {
         const moved = this.#join(consumerGroup, cursor, false)
+        // A mere look passes cursors on, also after the end. The store keeps the parent then.
+        if (this.#options.isClosed?.() === true) continue
         if (moved !== null) this.#moved(cursor.shard, consumerGroup, moved)
       }
     }

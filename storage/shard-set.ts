@@ -75,6 +75,7 @@ export class ShardSet extends ShardTable {
       onEvent,
       topology,
       onBequeathed: parent => this.births.leftOver.add(parent),
+      isClosed: () => persister.isClosed,
       floorOf: shard => this.floor(shard),
       onMoved: (shard, consumerGroup, cursor) => {
         this.digests.cursorMoved(shard)

@@ -37,6 +37,7 @@ export class Splits {
   #sweep: ParentSweep | undefined
   /** The history after which this node was asked to merge. */
   #mergesAfter: string | undefined
+  #isClosed = false
   #saved = ''
   #heard = ''
 
@@ -46,6 +47,7 @@ export class Splits {
     this.#parts = parts
     this.#consent = new MergeConsent(context, () => parts().kept)
     context.membership.onBeat(({ caches: { [context.cache]: theirs } }) => {
+      if (this.#isClosed) return // its next life follows
       if (theirs?.history === undefined || !isSameTopology(theirs, context.shape)) return
       const { history } = theirs
       const known = Math.max(this.#heard.length, context.topology.history.length)
@@ -241,6 +243,7 @@ export class Splits {
   }
 
   close (): void {
+    this.#isClosed = true
     this.#sweep?.close()
   }
 }

@@ -87,6 +87,10 @@ export class CommitLoop {
     this.#options = options
   }
 
+  get isClosed (): boolean {
+    return this.#closed
+  }
+
   /** Lets `change` add something to the next commit. @throws ClosedError */
   protected enqueue (change: (next: Unstored) => void): void {
     if (this.#closed) throw new ClosedError('the persister')

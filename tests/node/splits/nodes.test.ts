@@ -1,9 +1,10 @@
 /** Nodes and their stores in a split. */
 import test from 'ava'
 import { StoreError } from '../../../engine/errors.js'
+import { conflictBetween, sameShape } from '../../../replication/membership/cache-shape.js'
 import type { Member } from '../../../replication/membership/heartbeat.js'
 import { CACHE, type Cluster } from '../../support/cluster.js'
-import { FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
+import { consuming, FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
 import { limits } from '../../../engine/limits.js'
 
 function replicaAt (cluster: Cluster, name: string) {
@@ -167,4 +168,40 @@ test('a batch of shards that are not known yet counts as a lost one (SPEC R65)',
     history: 's'
   })
   t.deepEqual([inbox.lag, cluster.eventsOf('message-refused').length], [before, told])
+})
+
+test('the cursors of a node that closed within a split can be looked at (SPEC R64)', async t => {
+  const { cluster, cache, start } = await splitCluster(t, ['a'], { replicas: 1 })
+  await consuming(cluster, cache, { group: 'g' }).end()
+  const { splits, replicator: { shards, topology } } = replicaAt(cluster, 'a')
+  splits.split(2 * FIRST)
+  splits.close() // before its sweep has begun
+  await cluster.close('a')
+  t.is(shards.cursors.of([...topology.allShards()]).length, 2 * FIRST)
+  await start('a')
+  await cluster.untilSettled()
+  t.deepEqual((await consuming(cluster, cache, { group: 'g' }).end()).keys, [])
+})
+
+test('a reader of an heir waits for a large parent, which takes steps (SPEC R61)', async t => {
+  const { cluster, cache } = await splitCluster(t, ['a'], {
+    replicas: 1,
+    limits: { ...limits, maxItemsPerStep: 4 }
+  }, { memoryBudgetBytes: 2 ** 26 })
+  const { splits, replicator: { shards, topology } } = replicaAt(cluster, 'a')
+  splits.split(2 * FIRST)
+  const heir = topology.shardOf(SPLIT_KEYS[0] as string)
+  const visited = shards.visit(heir, { kind: 'whole' }, () => true)
+  t.not(visited, true)
+  t.true(await cluster.time.wait(Promise.resolve(visited)))
+  t.is((await cluster.scan(cache)).size, SPLIT_KEYS.length)
+})
+
+test('refusals after a split say what differs, and that the setting stays (SPEC R65)', t => {
+  const first = { shards: 4, groups: 4, replicas: 2 }
+  const split = { ...first, shards: 8, history: 's' }
+  t.false(sameShape(split, { ...first, shards: 8 }, true))
+  t.regex(conflictBetween({ ...first, shards: 8 }, split), /8 here, 4 there \(the setting stays/)
+  t.deepEqual([true, false].map(follows => sameShape(split, first, follows)), [true, false])
+  t.regex(conflictBetween(split, first), /an earlier release follows none/)
 })
