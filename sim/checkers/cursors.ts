@@ -4,7 +4,7 @@
  */
 import { comparePositions, decodeCursor, isStart, type Cursor } from '../../engine/cursor.js'
 import { covers } from '../../engine/base/state-vector.js'
-import { spelledOut } from '../../engine/garbage/eras.js'
+import { eraOf, membersOf, spelledOut } from '../../engine/garbage/eras.js'
 import type { FloorMarks } from '../../engine/garbage/floor.js'
 import type { NodeMachine } from '../world/node-machine.js'
 import { Violation } from '../violation.js'
@@ -62,7 +62,9 @@ export class CursorWatch {
           const now = seen.get(`${heir} ${consumerGroup}`)?.cursor
           const isKept = generations.isMergedSince(cursor.shard) ? isMergedInto : isNoEarlier
           const before = { ...cursor, witness: shiftedVector(cursor.witness, shift) }
-          if (now !== undefined && isKept(now, before, shards.floor(heir))) continue
+          if (
+            now !== undefined && isKept(now, before, withShiftedEras(shards.floor(heir), shift))
+          ) continue
           throw new Violation(
             'a committed cursor never goes back',
             `${process?.label} ${cache} ${name}, in its heir ${heir}`
@@ -71,6 +73,21 @@ export class CursorWatch {
       }
     }
   }
+}
+
+/**
+ * A cursor names an era of the second sibling by its shifted id, and the floor tells the shifted
+ * members under another one (ADR 84). The hash of the members proves which id stands for them.
+ */
+function withShiftedEras (floor: FloorMarks, shift: number): FloorMarks {
+  const eras = floor.eras.flatMap(era => [
+    era,
+    ...Array.from({ length: shift }, (_, less) => {
+      const by = shift - less
+      return { ...era, id: eraOf(shiftedVector(membersOf([era]), -by)).id + by }
+    })
+  ])
+  return { ...floor, eras }
 }
 
 /** A merged cursor may be a start, or have lost to one of the other sibling: it is read again. */
