@@ -14,6 +14,7 @@ import type { ReadContext } from '../context.js'
 import { joinTexts, textOfCursors, type ShardCursor } from './cursor-text.js'
 import { HERE, placeToRead } from '../requests/ask/place-to-read.js'
 import { BEFORE_OTHERS, mayBeAnswered } from '../requests/ask/request-client.js'
+import { withSameShards } from '../requests/across-splits.js'
 import { decodeRows } from '../requests/record-bytes.js'
 
 /**
@@ -27,9 +28,19 @@ export async function cursorOfKeys (
   keys: readonly string[],
   options: CallOptions
 ): Promise<string> {
-  const { router, requests, limits } = context
+  const { router, requests } = context
   const call = requests.begin(options)
   if (router.isUnheard) await requests.heard(router, call)
+  return await withSameShards(router, () => endsOfKeys(context, local, keys, call))
+}
+
+async function endsOfKeys (
+  context: ReadContext,
+  local: Replicator | undefined,
+  keys: readonly string[],
+  call: Call
+): Promise<string> {
+  const { router, requests, limits } = context
   const { cache, topology, topology: { shape } } = router
   const places = keys.map(key => {
     const shard = topology.shardOf(key)

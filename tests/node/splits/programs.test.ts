@@ -64,3 +64,11 @@ test('a client goes back where a split was lost, and imports end (SPEC R67)', as
   log.follow(new Topology({ shards: 2, groups: 1, history: 's' }))
   t.throws(() => log.follow(new Topology({ shards: 1, groups: 1 })), { code: 'UNAVAILABLE' })
 })
+
+test('the cursor of a key is asked for again where the shards change (SPEC R66)', async t => {
+  const { cluster, cache } = await splitCluster(t)
+  const keys = SPLIT_KEYS.slice(0, 1)
+  for (const { replicas } of cluster.insides.values()) replicas.get(CACHE)?.splits.split(2 * FIRST)
+  const cursor = await cluster.time.wait(cache.cursorOf(keys))
+  t.deepEqual(await cluster.time.wait(cache.getAfter(cursor, keys)), [{ n: 0 }])
+})
