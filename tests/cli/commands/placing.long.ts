@@ -136,3 +136,15 @@ test('split and merge change the shards once, and show how far they are (SPEC R6
   t.regex((await run(['merge', 'default'])).stderr, /a merge only undoes a split/)
   t.regex((await run(['get', 'k'])).stdout, /"n":1/)
 })
+
+test('split names a node that is away (SPEC R69)', async t => {
+  const { run, node } = await clusterOf(t, '32')
+  const start = async (name: string) =>
+    await node(name, '--expect-nodes', '2', '--data', temporaryFolder(t))
+  const [a] = await Promise.all([start('a'), start('b')])
+  await a.end('SIGKILL')
+  while (!(await run('status')).stdout.includes('b waits for a')) await sleep(50)
+  const { status, stderr } = await run('split', 'default')
+  t.is(status, 0, stderr)
+  t.regex(stderr, /a is away, and follows when it is back/)
+})
