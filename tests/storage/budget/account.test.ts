@@ -73,13 +73,14 @@ for (const [name, { shards = 64, indexes = {}, write }] of Object.entries(LOADS)
 }
 
 test.serial('so is that of decoded records (SPEC S17)', t => {
+  // A look at the heap is off by some 200 KB, which would be 6 % of what RECORDS of these take.
   const entries = Array.from(
-    { length: RECORDS },
+    { length: limits.maxDecodedRecords },
     (_, i) => new Entry('k', 1, 1, rowOf({ price: i / 7, title: `thing ${i}`, stock: i }), false)
   )
   const [decoded, before] = [new DecodedRecords(limits), heapUsed()]
   for (const entry of entries) decoded.read(entry)
   const ratio = decoded.bytes / (heapUsed() - before)
   t.log(ratio.toFixed(2))
-  t.true(ratio > 0.75 && ratio < 1.25 && entries.length === RECORDS)
+  t.true(ratio > 0.75 && ratio < 1.25 && entries.length === limits.maxDecodedRecords)
 })
