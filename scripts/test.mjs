@@ -29,7 +29,7 @@ const ALONE = ['tests/**/*.long.js', '--concurrency=1', '--timeout=5m']
 const PAIRED = 'tests/{engine,node,pubsub,replication}/**/*.long.js'
 /** These have virtual time, so they do not mind how many processes run beside them. */
 const VIRTUAL = 'tests/{sim,fuzz}/**/*.long.js'
-/** For all runs of long tests together. They take 27 minutes, or twice that on a slow day. */
+/** For all runs of long tests together. They take about 45 minutes on two cores. */
 const LONG_TOTAL_MS = 58 * 60_000
 /**
  * Two files at a time leave V8's helper threads no processor, and most code runs too briefly to pay
