@@ -12,7 +12,7 @@
  * names: callers iterate over allShards() or shardsOf(), and never count from 0, compute a sibling,
  * or take a remainder.
  */
-import { Generations, doublingsOf } from './generations.js'
+import { Generations, doublingsOf, type Route } from './generations.js'
 import { groupOf, pathOf, shardOf, shardsOfGroup } from './routing.js'
 
 /** A cache has so many slices at least, or one for each first shard: members that can have work. */
@@ -108,11 +108,14 @@ export class Topology {
 
   /** The shards that may have keys of a parent, ascending. Any other number is its own heir. */
   heirsOf (shard: number): number[] {
-    let heirs = [shard]
-    while (this.isParent(heirs[0] as number)) {
-      const children = heirs.flatMap(it => this.#generations.childrenOf(it))
-      heirs = [...new Set(children.map(([child]) => child))]
+    // Each write to a parent asks. Heirs follow each other, so the two outermost ones tell all.
+    let [first, last] = [shard, shard]
+    while (this.isParent(first)) {
+      first = (this.#generations.childrenOf(first)[0] as Route)[0]
+      last = (this.#generations.childrenOf(last).at(-1) as Route)[0]
     }
+    const heirs = [first]
+    while (first < last) heirs.push(++first)
     return heirs
   }
 
