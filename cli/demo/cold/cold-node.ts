@@ -8,6 +8,7 @@ import type { MillpondNode } from '../../../node/life/local-node.js'
 import type { NodeConfig } from '../../../node/config.js'
 import type { ResidencyStatus } from '../../../pubsub/requests/status-protocol.js'
 import type { SpillingShardSet } from '../../../storage/spilling-shard-set.js'
+import { MillpondError } from '../../../engine/errors.js'
 import { openNode } from '../../../node/open-node.js'
 
 const CACHE = 'items'
@@ -18,6 +19,13 @@ const SHARDS_PER_HOT = 20
 const LOOK_MS = 10
 const WARM_UP_USES = 6
 const WARM_UP_LANES = 16
+/**
+ * Calls of the traffic that are under way. On a machine that is too slow for the rate, more would
+ * wait at the node until they fail. Those that are held back still count from when they were due.
+ */
+const MOST_OPEN_CALLS = 128
+/** Of a call that is told to try again, as where the disk stands still for seconds. */
+const MOST_ATTEMPTS = 10
 
 export interface ColdSetup {
   readonly dataDir: string
@@ -34,6 +42,18 @@ export interface Traffic {
 }
 
 export const itemKey = (item: number): string => `item-${item}`
+
+async function patiently<T> (attempt: () => Promise<T>): Promise<T> {
+  for (let attempts = 1;; attempts++) {
+    try {
+      return await attempt()
+    } catch (error) {
+      if (!(error instanceof MillpondError && error.retryable && attempts < MOST_ATTEMPTS)) {
+        throw error
+      }
+    }
+  }
+}
 
 export class ColdNode {
   readonly cache: Cache
@@ -118,7 +138,7 @@ export class ColdNode {
   async warmUp (): Promise<void> {
     let left = this.setup.shards / SHARDS_PER_HOT * WARM_UP_USES
     await Promise.all(Array.from({ length: WARM_UP_LANES }, async () => {
-      while (left-- > 0) await this.cache.get(itemKey(this.#draw()))
+      while (left-- > 0) await patiently(() => this.cache.get(itemKey(this.#draw())))
     }))
     await this.until(({ hydrating }) => hydrating === 0)
   }
@@ -146,8 +166,10 @@ export class ColdNode {
       const kind = round % 2 === 0 ? 'get' : 'put'
       if (kind === 'put') {
         rounds?.set(item, round)
-        await this.cache.put(itemKey(item), Object.assign({ round }, fieldsOf(item)))
-      } else if (await this.cache.get(itemKey(item)) === undefined) {
+        // An attempt must not undo a later put.
+        const latest = () => Object.assign({ round: rounds?.get(item) ?? round }, fieldsOf(item))
+        await patiently(() => this.cache.put(itemKey(item), latest()))
+      } else if (await patiently(() => this.cache.get(itemKey(item))) === undefined) {
         throw new Error(`${itemKey(item)} is missing`)
       }
       times[`${kind} ${outcome}`].record(performance.now() - dueMs)
@@ -161,7 +183,8 @@ export class ColdNode {
       const nowMs = performance.now()
       for (
         let dueMs;
-        round < calls && (dueMs = fromMs + round * 1000 / perSecond) <= nowMs;
+        round < Math.min(calls, done.calls + MOST_OPEN_CALLS) &&
+        (dueMs = fromMs + round * 1000 / perSecond) <= nowMs;
         round++
       ) {
         call(round, dueMs).then(() => done.calls++, (error: unknown) => failures.push(error))
