@@ -7,7 +7,7 @@
  */
 import { spawn } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { constants, setPriority, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { runChecks } from './checks.mjs'
 import { compileTree } from './compiled.mjs'
@@ -23,13 +23,17 @@ if ((only && given.length === 0) || (!only && !real && mode !== undefined)) {
   )
   process.exit(2)
 }
-// A cluster of real processes has the machine for itself, and takes longer than other tests may.
-const ALONE = ['tests/**/*.long.js', '--concurrency=1', '--timeout=5m']
-/** The nodes of these tests share one process, which leaves a processor for a second file. */
-const PAIRED = 'tests/{engine,node,pubsub,replication}/**/*.long.js'
-/** These have virtual time, so they do not mind how many processes run beside them. */
+const LONG = 'tests/**/*.long.js'
+/** The nodes of these tests share one process. */
+const IN_ONE = 'tests/{engine,node,pubsub,replication}/**/*.long.js'
+/** Clusters of real processes under faults and load. A second one would be a fault of its own. */
+const ALONE = ['tests/real/{stories,planted}.long.js', 'tests/{chaos,package,storage}/**/*.long.js',
+  'tests/cli/chaos.long.js', 'tests/examples/pipeline.long.js']
+/** These have virtual time, so they can live on the processor time that others leave. */
 const VIRTUAL = 'tests/{sim,fuzz}/**/*.long.js'
-/** For all runs of long tests together. They take about 45 minutes on two cores. */
+/** So long may one of them take at the lowest priority. */
+const VIRTUAL_QUIET_MS = 25 * 60_000
+/** For all runs of long tests together. They take about 33 minutes on two cores. */
 const LONG_TOTAL_MS = 58 * 60_000
 /**
  * Two files at a time leave V8's helper threads no processor, and most code runs too briefly to pay
@@ -37,11 +41,17 @@ const LONG_TOTAL_MS = 58 * 60_000
  */
 const THRIFTY =
   '--node-arguments=--interrupt-budget=600000 --single-threaded-gc --min-semi-space-size=16'
-const longRuns = given.length > 0
-  ? [[...ALONE, ...given]] // an option such as --match may leave one of two runs without tests
-  : [[PAIRED, '--timeout=5m', THRIFTY], [VIRTUAL, '--timeout=5m', THRIFTY], [...ALONE, `!${PAIRED}`,
-    `!${VIRTUAL}`]]
-const runs = only ? [given] : real ? longRuns : [['tests/**/*.test.js', THRIFTY]]
+/** A run is the arguments of ava. The runs of a stage are side by side: all but the first yield. */
+const longStages = given.length > 0
+  // An option such as --match may leave one of several runs without tests.
+  ? [[[LONG, '--concurrency=1', '--timeout=5m', ...given]]]
+  : [
+    [[IN_ONE, '--timeout=5m', THRIFTY]],
+    [[LONG, ...[IN_ONE, ...ALONE, VIRTUAL].map(files => `!${files}`), '--timeout=5m']],
+    [[...ALONE, '--concurrency=1', '--timeout=5m'], [VIRTUAL, `--timeout=${VIRTUAL_QUIET_MS}`,
+      THRIFTY]]
+  ]
+const stages = only ? [[given]] : real ? longStages : [[['tests/**/*.test.js', THRIFTY]]]
 
 ensureInstalled()
 if (!only && !real) {
@@ -102,24 +112,32 @@ console.log(
 console.log(`${passed} passed, ${failed} failed`)
 process.exitCode = failed > 0 || passed === 0 ? 1 : 0
 
-/** The runs one after the other: the sums of their counts, and the first status that is not 0. */
+/** The stages one after the other: the sums of their counts, and the first status that is not 0. */
 async function runAll () {
   // A few files are not worth compiling all.
   const cwd = only ? root : compileTree('tests')
   const all = { code: 0, counts: {} }
-  for (const files of runs) {
-    const run = await runAva(files, cwd)
-    all.code ||= run.code
-    for (const [name, count] of Object.entries(run.counts ?? {})) {
-      if (typeof count === 'number') all.counts[name] = (all.counts[name] ?? 0) + count
+  for (const stage of stages) {
+    const runs = await Promise.all(stage.map((files, at) => runAva(files, cwd, at > 0)))
+    for (const run of runs) {
+      process.stdout.write(run.held)
+      all.code ||= run.code
+      for (const [name, count] of Object.entries(run.counts ?? {})) {
+        if (typeof count === 'number') all.counts[name] = (all.counts[name] ?? 0) + count
+      }
     }
-    if (run.isCancelled || run.counts === undefined) return { ...all, code: all.code || 1 }
+    const isBroken = runs.some(run => run.isCancelled || run.counts === undefined)
+    if (isBroken) return { ...all, code: all.code || 1 }
   }
   return all
 }
 
-async function runAva (files, cwd) {
-  console.log(`== tests: ava ${files.join(' ')}`)
+/** @param {boolean} yields whether it has the lowest priority, and its output is held back */
+async function runAva (files, cwd, yields) {
+  const fromMs = performance.now()
+  let held = ''
+  const print = text => yields ? held += text : process.stdout.write(text)
+  print(`== tests: ava ${files.join(' ')}\n`)
   const leftMs = Math.max(1, Math.round(started + LONG_TOTAL_MS - performance.now()))
   const directory = mkdtempSync(join(tmpdir(), 'millpond-test-'))
   const file = join(directory, 'counts.json')
@@ -128,6 +146,7 @@ async function runAva (files, cwd) {
       cwd,
       env: {
         ...real && { TEST_TOTAL_MS: String(leftMs) },
+        ...yields && { TEST_QUIET_MS: String(VIRTUAL_QUIET_MS) },
         ...process.env,
         // Node reads these at each start, in 0.1 s. Tests start hundreds, and only npm needs them.
         NODE_EXTRA_CA_CERTS: undefined,
@@ -136,15 +155,18 @@ async function runAva (files, cwd) {
         AVA_COUNTS: file,
         MILLPOND_CHECKOUT: root
       },
-      stdio: ['ignore', 'inherit', 'inherit']
+      stdio: yields ? ['ignore', 'pipe', 'pipe'] : ['ignore', 'inherit', 'inherit']
     })
+    if (yields && ava.pid !== undefined) setPriority(ava.pid, constants.priority.PRIORITY_LOW)
+    for (const output of [ava.stdout, ava.stderr]) output?.setEncoding('utf8').on('data', print)
     // A run that is cancelled must not leave test processes behind.
     for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => ava.kill(signal))
     const status = await new Promise(resolve => {
       ava.on('error', () => resolve(1))
       ava.on('close', ended => resolve(ended ?? 1))
     })
-    return { code: status, counts: readCounts(file), isCancelled: ava.killed }
+    if (real) print(`== that took ${Math.round((performance.now() - fromMs) / 1000)} s\n`)
+    return { code: status, counts: readCounts(file), isCancelled: ava.killed, held }
   } finally {
     rmSync(directory, { recursive: true, force: true })
   }
