@@ -414,6 +414,14 @@ export function flushRestMs (tookMs: number): number {
   return Math.min(intervals.maxFlushRestMs, tookMs * intervals.flushRestFactor)
 }
 
+/**
+ * The further rest of a split whose timer was so late. The event loop is busy then, and each step
+ * would add to the backlog of the writers. A timer of an idle loop is up to a millisecond late.
+ */
+export function splitYieldMs (lateMs: number): number {
+  return Math.min(intervals.maxSplitYieldMs, Math.max(0, lateMs - 1) * intervals.splitYieldFactor)
+}
+
 /** How long another node may take to publish what it has taken. */
 export function flushedMs ({ flushIntervalMs }: Pick<Timing, 'flushIntervalMs'>): number {
   return flushIntervalMs + intervals.maxFlushRestMs
@@ -547,8 +555,12 @@ export const intervals = Object.freeze({
    * while it runs and when it leaves.
    */
   drainLookMs: 50,
-  /** Between two steps of a split, each of about a millisecond: writers keep most of the time. */
+  /** Between two steps of a split, each of a few milliseconds: others have their turns. */
   splitRestMs: 4,
+  /** A split rests so many times as long as other work has kept its timer waiting (ADR 88) ... */
+  splitYieldFactor: 16,
+  /** ... and this long at most: it ends also on a node that is never idle. */
+  maxSplitYieldMs: 100,
   /** Changes of the roster gather at least so long before they are written down (rosterSaveMs). */
   minRosterSaveMs: 100,
   /** They gather at most so long: a node that crashes meanwhile starts with the roster before. */

@@ -90,7 +90,7 @@ export class Splits {
   /** The store was read, and the node has joined. */
   start (): void {
     const { cache, topology, ports, onEvent } = this.#context
-    this.#sweep = new ParentSweep(this.#parts().shards, ports.timers, failure => {
+    this.#sweep = new ParentSweep(this.#parts().shards, ports, failure => {
       if (failure !== undefined) {
         onEvent({ type: 'upkeep-failed', cache, work: 'split', ...failure })
       }

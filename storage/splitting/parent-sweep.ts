@@ -6,11 +6,11 @@
  *                       store --> drop the parents there
  *
  * All nodes go in one order, so a replica seldom has to split a parent at once for the delta of a
- * child. The sweep rests between its steps: writers have the most of the time.
+ * child. The sweep rests between its steps, the longer the busier the event loop is (ADR 88).
  */
 import { pause } from '../../engine/base/pause.js'
-import type { Timers } from '../../engine/ports.js'
-import { intervals } from '../../engine/timing.js'
+import { intervals, splitYieldMs } from '../../engine/timing.js'
+import type { TurnPorts } from '../../engine/turns.js'
 import type { ShardSet } from '../shard-set.js'
 
 /** To make two shards and their snapshots takes as long as to copy so many entries. */
@@ -24,7 +24,7 @@ export class ParentSweep {
   /** @param onEnd hears that no parent is left, or of the error after which it tries again */
   constructor (
     private readonly shards: ShardSet,
-    private readonly timers: Timers,
+    private readonly ports: TurnPorts,
     private readonly onEnd: (failure?: { readonly error: unknown }) => void
   ) {}
 
@@ -47,7 +47,7 @@ export class ParentSweep {
   async #run (): Promise<void> {
     while (!this.#isClosed) {
       this.#state = 'running'
-      await pause(this.timers, intervals.splitRestMs)
+      await this.#rest()
       let failure: { readonly error: unknown } | undefined
       for (const group of this.shards.topology.allGroups()) {
         await this.#sweep(group).catch((error: unknown) => failure ??= { error })
@@ -59,7 +59,7 @@ export class ParentSweep {
       }
       if (failure === undefined) continue
       this.onEnd(failure)
-      await pause(this.timers, intervals.maxStoreRetryMs)
+      await pause(this.ports.timers, intervals.maxStoreRetryMs)
     }
   }
 
@@ -75,7 +75,7 @@ export class ParentSweep {
       if (shards.lineage.parents.has(parent)) await this.#split(parent)
       if (++this.#items < limits.maxItemsPerStep) continue
       this.#items = 0
-      await pause(this.timers, intervals.splitRestMs)
+      await this.#rest()
     }
     const spent = parents.filter(it => births.leftOver.has(it) && !shards.lineage.parents.has(it))
     if (spent.length === 0 || this.#isClosed) return
@@ -95,10 +95,18 @@ export class ParentSweep {
       return this.#isClosed || (!shards.births.isAwaited(parent) && shards.births.step(parent))
     }
     const steps = async (): Promise<void> => {
-      while (!step()) await pause(this.timers, intervals.splitRestMs)
+      while (!step()) await this.#rest()
     }
     if (this.#isClosed) return
     await shards.births.withKin(parent, steps)
+  }
+
+  async #rest (): Promise<void> {
+    const { clock, timers } = this.ports
+    const dueMs = clock.monotonicMs() + intervals.splitRestMs
+    await pause(timers, intervals.splitRestMs)
+    const moreMs = splitYieldMs(clock.monotonicMs() - dueMs)
+    if (moreMs > 0 && !this.#isClosed) await pause(timers, moreMs)
   }
 
   close (): void {
