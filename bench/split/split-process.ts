@@ -1,23 +1,31 @@
-/** A node of the benchmark of a split. The first one also writes, at a steady rate. */
+/** A node of the benchmark of a split. It meters its turns, and may write at a steady rate. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { openNode, type MillpondNode, type NodeConfig } from '../../index.js'
-import { quantile } from '../measure.js'
+import { exitTraced } from '../turns/collector-trace.js'
+import { now, TurnMeter, type Turn } from '../turns/turn-meter.js'
 
 const SPLIT_CACHE = 'offers'
+/** One write in so many waits for both replicas, and is timed. The others are the load. */
+const TIMED_EVERY = 20
+/** Of a turn. A backlog that was written at once would be the longest one. */
+const MOST_WRITING_MS = 15
+/** A prime: writes that follow each other go to records that are far apart. */
+const STRIDE = 7919
+/** No shorter turn is the longest. */
+const LEAST_TURN_MS = 5
 
-export interface Latencies {
+export interface Written {
   readonly writes: number
-  readonly p50Ms: number
-  readonly p99Ms: number
-  readonly longestMs: number
   readonly failed: number
+  readonly timesMs: readonly number[]
+  readonly turns: readonly Turn[]
+  /** The share of the time in which the event loop had work. */
+  readonly busy: number
 }
 
 let node: MillpondNode
-let load: { isOver: boolean, readonly ended: Promise<Latencies> } | undefined
-
-/** One write in so many waits for both replicas, and is timed. The others are the load. */
-const TIMED_EVERY = 20
+let load: { isOver: boolean, readonly ended: Promise<Written> } | undefined
+const meter = new TurnMeter(1, LEAST_TURN_MS)
 
 function put (record: number, turn: number, ack: 'all' | 'buffered' = 'all'): Promise<unknown> {
   const fields = { price: turn, stock: record % 100, seller: `seller-${record % 1000}` }
@@ -25,32 +33,25 @@ function put (record: number, turn: number, ack: 'all' | 'buffered' = 'all'): Pr
 }
 
 /** A write counts from when it was due: a node that stands still makes none meanwhile. */
-async function write (records: number, perSecond: number): Promise<Latencies> {
-  const times: number[] = []
-  const fromMs = performance.now()
-  let [sent, ended, failed] = [0, 0, 0]
+async function write (records: number, perSecond: number): Promise<Written> {
+  const timesMs: number[] = []
+  const [fromMs, before] = [now(), performance.eventLoopUtilization()]
+  let [writes, ended, failed] = [0, 0, 0]
   do {
     await sleep(1)
-    // Some at a time: on a machine that is too slow for the rate, heartbeats need their turns.
-    const due = Math.min(sent + 500, (performance.now() - fromMs) * perSecond / 1000)
-    for (; sent < due; sent++) {
-      const dueMs = fromMs + sent * 1000 / perSecond
-      const isTimed = sent % TIMED_EVERY === 0
-      put(sent * 7919 % records, sent, isTimed ? 'all' : 'buffered').then(() => {
+    const turnMs = now()
+    for (; writes < (turnMs - fromMs) * perSecond / 1000; writes++) {
+      const [isTimed, dueMs] = [writes % TIMED_EVERY === 0, fromMs + writes * 1000 / perSecond]
+      if (isTimed && now() - turnMs > MOST_WRITING_MS) break
+      put(writes * STRIDE % records, writes, isTimed ? 'all' : 'buffered').then(() => {
         ended++
-        if (isTimed) times.push(performance.now() - dueMs)
+        if (isTimed) timesMs.push(now() - dueMs)
       }, () => failed++)
     }
   } while (load?.isOver === false)
-  while (ended + failed < sent) await sleep(5)
-  const [p50Ms, p99Ms] = [quantile(times, 0.5), quantile(times, 0.99)]
-  return {
-    writes: sent,
-    p50Ms,
-    p99Ms,
-    longestMs: times.reduce((a, b) => Math.max(a, b), 0),
-    failed
-  }
+  while (ended + failed < writes) await sleep(5)
+  const busy = performance.eventLoopUtilization(before).utilization
+  return { writes, failed, timesMs, busy, turns: meter.turnsIn({ fromMs, toMs: now() }) }
 }
 
 const tasks = {
@@ -70,7 +71,8 @@ const tasks = {
   end: () => {
     if (load !== undefined) load.isOver = true
     return load?.ended
-  }
+  },
+  exit: exitTraced
 }
 
 export type SplitTasks = typeof tasks

@@ -1,19 +1,22 @@
 /**
  * The cost of a split and of a merge to writers (SPEC R69). Two nodes with SQLite files hold all
- * records, and a real nats-server joins them. One of them writes at a steady rate, and times the
+ * records, and a real nats-server joins them. The first one writes at a steady rate, and times the
  * writes that wait for both. The same load is measured before, and from the start of each change
  * until no parent is left.
  */
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { loadavg, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { startNatsServer } from '../../chaos/network/nats-server.js'
+import { intervals } from '../../engine/timing.js'
 import { connect, MillpondError, type MillpondClient, type NodeStatus } from '../../index.js'
-import { BenchProcess } from '../engine/engine-rounds.js'
-import { atMost, short, table, targetsTable, type Target } from '../measure.js'
-import type { Latencies, SplitTasks } from './split-process.js'
+import { BenchProcess, NODE_FLAGS } from '../engine/engine-rounds.js'
+import { short, targetsTable, type Target } from '../measure.js'
+import { collectorWorkOf, readTrace, traceFlags } from '../turns/collector-trace.js'
+import { phaseOf, phasesTable, splitTargets, type SplitPhases } from './phases.js'
+import type { SplitTasks, Written } from './split-process.js'
 
 const PROGRAM = fileURLToPath(import.meta.url.replace(/split(\.\w+)$/, 'split-process$1'))
 const [CLUSTER, CACHE] = ['bench', 'offers']
@@ -22,16 +25,15 @@ const RECORDS_PER_SHARD = 4000
 const NAMES = ['a', 'b']
 /** A count of the records would be the longest pause. */
 const UNCOUNTED = { maxCountAgeMs: 3_600_000, timeoutMs: 60_000 }
-
 const MOST_UNANSWERED = 200
+const WARM_UP_MS = 3000
+/** About a minute, as a change takes: a shorter time has a major collection only by luck. */
+const QUIET_LOOKS = 60_000 / intervals.liveViewMs
 
-export interface SplitReport {
+export interface SplitReport extends SplitPhases {
   readonly records: number
   readonly shards: number
   readonly writesPerSecond: number
-  readonly quiet: Latencies
-  readonly splitting: Latencies
-  readonly merging: Latencies
   readonly splitMs: number
   readonly mergeMs: number
   /** Looks at a node that had no answer: the figures of such a run tell of the machine. */
@@ -52,13 +54,17 @@ export async function runSplitBench (
   const shards = quick ? 64 : Math.ceil(records / RECORDS_PER_SHARD)
   const server = await startNatsServer()
   const folder = mkdtempSync(join(tmpdir(), 'millpond-split-'))
-  const nodes = NAMES.map((): NodeProcess => new BenchProcess(PROGRAM))
+  const traceOf = (name: string): string => join(folder, `trace-${name}`)
+  const nodes = NAMES.map((name): NodeProcess => {
+    mkdirSync(traceOf(name))
+    return new BenchProcess(PROGRAM, [], [...NODE_FLAGS, ...traceFlags(traceOf(name))])
+  })
   const ask = async (at: number, type: keyof SplitTasks, ...args: unknown[]) =>
     (await nodes[at]?.ask({ type, args }))?.result
-  const under = async (work: () => Promise<void>): Promise<Latencies> => {
-    await ask(0, 'begin', records, writesPerSecond)
+  const under = async (work: () => Promise<void>): Promise<Written[]> => {
+    await Promise.all([ask(0, 'begin', records, writesPerSecond), ask(1, 'begin', records, 0)])
     await work()
-    return await ask(0, 'end') as Latencies
+    return await Promise.all(NAMES.map((_, at) => ask(at, 'end'))) as Written[]
   }
   let client: MillpondClient | undefined
   let unanswered = 0
@@ -83,33 +89,38 @@ export async function runSplitBench (
         )
       )
     const look = async (to: number): Promise<boolean> => {
-      await sleep(250)
+      await sleep(intervals.liveViewMs) // as `millpond split` does
       return (await statuses()).every(({ caches }) =>
         caches[CACHE]?.shards === to && (caches[CACHE].parentsLeft ?? 0) === 0
       )
     }
     await statuses()
-    await under(() => sleep(quick ? 200 : 3000)) // its code has not run yet
+    await under(() => sleep(quick ? 200 : WARM_UP_MS))
     const quiet = await under(async () => {
-      for (let left = quick ? 2 : 40; left > 0; left--) await look(shards)
+      for (let left = quick ? 1 : QUIET_LOOKS; left > 0; left--) await look(shards)
     })
     const change = async (how: 'split' | 'merge', to: number) => {
       const fromMs = performance.now()
-      const latencies = await under(async () => {
+      const written = await under(async () => {
         await admin[how](CACHE, to)
         while (!await look(to));
       })
-      return [latencies, performance.now() - fromMs] as const
+      return [written, performance.now() - fromMs] as const
     }
     const [splitting, splitMs] = await change('split', 2 * shards)
     const [merging, mergeMs] = await change('merge', shards)
-    const targets = Object.entries({ split: splitting, merge: merging }).flatMap(([how, it]) => [
-      atMost(`${how}: longest pause of a key, ms`, it.longestMs, 50),
-      atMost(`${how}: p99 / quiet p99`, it.p99Ms / quiet.p99Ms, 2),
-      atMost(`${how}: failed writes`, it.failed, 0)
-    ])
+    const collectors = await Promise.all(NAMES.map(async (name, at) => {
+      await ask(at, 'exit').catch(() => {}) // its end is the answer
+      return collectorWorkOf(await readTrace(traceOf(name)))
+    }))
+    const phases = {
+      quiet: phaseOf(quiet, collectors),
+      splitting: phaseOf(splitting, collectors),
+      merging: phaseOf(merging, collectors)
+    }
+    const targets = splitTargets(phases)
     const [[load = 0], pass] = [loadavg(), targets.every(target => target.pass)]
-    const measured = { quiet, splitting, merging, splitMs, mergeMs, unanswered, load }
+    const measured = { ...phases, splitMs, mergeMs, unanswered, load }
     return { records, shards, writesPerSecond, ...measured, targets, pass }
   } finally {
     await client?.close()
@@ -120,14 +131,10 @@ export async function runSplitBench (
 }
 
 export function splitTable (report: SplitReport): string {
-  const rows = (['quiet', 'splitting', 'merging'] as const).map(name => {
-    const { writes, p50Ms, p99Ms, longestMs } = report[name]
-    return [name, ...[writes, p50Ms, p99Ms, longestMs].map(short)]
-  })
   return [
     `${report.records} records, ${report.shards} shards doubled in ${short(report.splitMs)} ms, ` +
     `and halved in ${short(report.mergeMs)} ms`,
-    table([['', 'writes', 'p50 ms', 'p99 ms', 'longest ms'], ...rows]),
+    phasesTable(report),
     targetsTable(report.targets)
   ].join('\n\n')
 }

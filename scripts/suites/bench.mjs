@@ -9,7 +9,7 @@ import { ensureInstalled, root } from '../install.mjs'
 
 const args = process.argv.slice(2)
 ensureInstalled()
-const COMPILED = ['pipeline', 'growth', 'storage', 'repair', 'heartbeats', 'sizing']
+const COMPILED = ['pipeline', 'growth', 'storage', 'repair', 'heartbeats', 'sizing', 'split']
 const program = COMPILED.some(suite => args.includes(suite))
   ? [join(compileTree('bench'), 'bench', 'main.js')]
   : ['--import', import.meta.resolve('tsx'), join(root, 'bench', 'main.ts')]
