@@ -47,6 +47,8 @@ export interface ShardOptions {
    * limits.maxRecentOperations bounds the whole cache. Default: an object of the shard's own.
    */
   readonly recent?: RecentOperations
+  /** Whether a key belongs into a shard. Give it with `recent`. Default: each key does. */
+  readonly belongs?: (key: string, shard: number) => boolean
   /** The records that were read last, of all shards of a cache. Default: of this shard alone. */
   readonly decoded?: DecodedRecords
   /** A record may have changed, by a write that is perhaps still pending, a merge or an expiry. */
@@ -56,6 +58,7 @@ export interface ShardOptions {
 }
 
 const NEVER = (): number => 0
+const ALWAYS = (): boolean => true
 
 export class ShardState implements AdmitSinks, LogOwner {
   readonly limits: Limits
@@ -69,6 +72,7 @@ export class ShardState implements AdmitSinks, LogOwner {
   readonly index: Index
   readonly pending: PendingEntries
   readonly recent: RecentOperations
+  readonly belongs: (key: string, shard: number) => boolean
   readonly decoded: DecodedRecords
   readonly log: LastingLog
   readonly #onExpiring: ShardOptions['onExpiring']
@@ -96,6 +100,7 @@ export class ShardState implements AdmitSinks, LogOwner {
     this.index = new LargeMap(limits.maxKeysPerTable)
     this.pending = new PendingEntries(limits)
     this.recent = recent ?? new RecentOperations(limits)
+    this.belongs = options.belongs ?? ALWAYS
     this.decoded = decoded ?? new DecodedRecords(limits)
     this.#onExpiring = options.onExpiring
     this.#largeAt = limits.warnRecordsPerShard

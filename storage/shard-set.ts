@@ -91,6 +91,7 @@ export class ShardSet extends ShardTable {
       onDelta: (shard, delta) => this.ownDelta(shard, delta),
       onExpiring: shard => this.expiring.add(shard),
       recent: new RecentOperations(limits),
+      belongs: (key, shard) => topology.generations.belongs(key, shard),
       decoded: this.decoded
     }
     const { onPending } = listener

@@ -99,6 +99,8 @@ export function* resetTo (
 function takeAgainAfterGraves (state: ShardState, floor: Floor): void {
   if (floor.graves.size === 0) return
   for (const [key, field] of state.recent.fields()) {
+    // The operations are those of all shards, and an heir has the graves of its sibling too.
+    if (!state.belongs(key, state.shard)) continue
     const date = graveDateOf(floor, key, field)
     // Where older claims still show something, the grave is that of another name.
     const isSpared = claimsAbout(state.index.get(key), field).some(claim =>

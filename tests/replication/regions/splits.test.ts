@@ -80,6 +80,25 @@ for (const isForced of [false, true]) {
   })
 }
 
+test.serial('a reset takes no increment into the sibling of its shard (SPEC E18, R60)', async t => {
+  const world = new World(t, TWO, { timing: COLLECTING, shards: 1, groups: 1 })
+  await world.startNode('eu1', { cluster: 'eu' })
+  const keys = Array.from({ length: 8 }, (_, n) => `k${n}`)
+  await world.fill('eu1', 'k', keys.length)
+  for (const key of keys) await world.time.wait(world.cache('eu1').delete(key))
+  await world.time.until(() => world.statuses()[0]?.liveEntries === 0, 'graves')
+  await change(world, 'eu1', 'split', 2) // each heir has all the graves
+  await world.close('eu1')
+  await Promise.all([world.run('eu1'), world.run('us1')])
+  for (const key of keys) await world.time.wait(world.cache('us1').increment(key, 'sum', 1))
+  await change(world, 'us1', 'split', 2)
+  await world.untilSame()
+  for (const node of world.nodes.keys()) {
+    const records = await world.time.wait(Promise.all(keys.map(key => world.cache(node).get(key))))
+    t.deepEqual(records, keys.map(() => ({ sum: 1 })), node)
+  }
+})
+
 for (const [what, config] of [['resident', {}], ['cold', COLD]] as const) {
   test.serial(`heirs of ${what} shards cross before they are made (SPEC R56, R61)`, async t => {
     t.teardown(patch(ParentSweep.prototype, 'start', () => () => {}))
