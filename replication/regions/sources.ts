@@ -86,7 +86,13 @@ export class RegionSources {
       `cache ${cache} has ${shards} shards in region ${region}, and ${here.shards} here`
     const [shorter, longer] = ours.length < theirs.length ? [ours, theirs] : [theirs, ours]
     if (longer === shorter.padEnd(longer.length, SPLIT)) {
-      return `${counts}: split it to ${Math.max(shards, here.shards)} ` +
+      // A split only doubles.
+      const least = Math.min(shards, here.shards)
+      const steps = Array.from(
+        { length: longer.length - shorter.length },
+        (_, n) => least * 2 ** (n + 1)
+      )
+      return `${counts}: split it to ${steps.join(', then to ')} ` +
         (shorter === ours ? 'here' : `in region ${region}`)
     }
     return `${counts}, after the splits (s) and merges (m) ${theirs || 'none'} there and ` +

@@ -99,6 +99,16 @@ test.serial('a reset takes no increment into the sibling of its shard (SPEC E18,
   }
 })
 
+test.serial('a region that lacks two splits is told to make each (SPEC R56)', async t => {
+  const world = await World.of(t, TWO, {}, 1)
+  for (const shards of [8, 16]) await change(world, 'eu1', 'split', shards)
+  await world.time.until(() => world.links().every(it => it.detail?.includes('16')), 'refusals')
+  t.deepEqual(['eu', 'us'].map(region => world.links(region)[0]?.detail?.split(': ')[1]), [
+    'split it to 8, then to 16 in region us',
+    'split it to 8, then to 16 here'
+  ])
+})
+
 for (const [what, config] of [['resident', {}], ['cold', COLD]] as const) {
   test.serial(`heirs of ${what} shards cross before they are made (SPEC R56, R61)`, async t => {
     t.teardown(patch(ParentSweep.prototype, 'start', () => () => {}))
