@@ -8,6 +8,7 @@ import type { HeldGroups } from './groups/held-groups.js'
 import type { CacheShape } from './membership/cache-shape.js'
 import type { Brought } from './moves/brought.js'
 import type { CacheReadiness } from './moves/cache-readiness.js'
+import type { Regions } from './regions/regions.js'
 import type { Roster } from './roster/roster.js'
 import type { Upkeep } from './upkeep/upkeep.js'
 import type { ShardSet } from '../storage/shard-set.js'
@@ -21,10 +22,11 @@ interface DescribedParts {
   readonly roster: Roster
   readonly readiness: CacheReadiness
   readonly upkeep: Upkeep
+  readonly regions: Regions | undefined
 }
 
 export function cacheStateOf (
-  { shape, shards, held, outbox, brought, roster, readiness, upkeep }: DescribedParts,
+  { shape, shards, held, outbox, brought, roster, readiness, upkeep, regions }: DescribedParts,
   store: OwnStore,
   persister: Persister,
   drain: Drain
@@ -34,6 +36,7 @@ export function cacheStateOf (
     ...shape,
     store: { ...store },
     isStored: persister.unstoredBytes === 0,
+    ...regions !== undefined && persister.isFailing && { isStoreFailing: true },
     keepsFetched: readiness.keepsFetched,
     ...upkeep.idleGroups.wish,
     ...without.size === 0 ? {} : { broughtWithout: bytesOfStores(without) },

@@ -235,7 +235,7 @@ export class Replicator {
       fetch: (peer, group) => repairs.differing(peer, group, true),
       isFetching: peer => exchange.isTakingFrom(peer)
     })
-    const keeping = { shards, held, peers, roster, coverage, writes: this.writes }
+    const keeping = { shards, held, peers, roster, coverage, persister, writes: this.writes }
     const regions = this.regions = context.regions && new Regions(context, context.regions, keeping)
     this.upkeep = new Upkeep(context, { ...stores, ...keeping, client, regions })
     this.salvage = new Salvage(context, { ...stores, client, held, peers, roster, exchange })

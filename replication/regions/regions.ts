@@ -18,7 +18,7 @@ import { isOutOfReach } from '../peers/peer-client.js'
 import { SparedShards } from '../upkeep/spared-shards.js'
 import type { OtherRegions, StabilityParts } from '../upkeep/stability.js'
 import type { ArrivalsParts } from './arrivals.js'
-import { Election } from './election.js'
+import { Election, type ElectionParts } from './election.js'
 import { Offers } from './offers.js'
 import { RegionLink, type RegionLinkParts } from './region-link.js'
 
@@ -34,7 +34,7 @@ export class Regions implements OtherRegions {
   constructor (
     context: CacheContext,
     { cluster, others }: RegionNames,
-    parts: ArrivalsParts & Omit<StabilityParts, 'regions'>
+    parts: ArrivalsParts & ElectionParts & Omit<StabilityParts, 'regions'>
   ) {
     this.#context = context
     this.leads = others.every(other => cluster < other)

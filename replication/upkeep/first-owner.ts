@@ -10,16 +10,22 @@ export interface FirstOwnerParts {
   readonly roster: Pick<Roster, 'absent'>
 }
 
-/** Whether this node is the first owner that is ready: one that still fetches lacks something. */
+/**
+ * Whether this node is the first owner that is ready: one that still fetches lacks something.
+ * @param goesFirst puts these owners before the others
+ */
 export function isFirstOwner (
   { self, membership: { members } }: CacheContext,
   { held, peers }: FirstOwnerParts,
-  group: number
+  group: number,
+  goesFirst?: (owner: string) => boolean
 ): boolean {
   if (held.phase(group) !== 'ready') return false
-  const first = held.owners(group).find(owner =>
+  const owners = held.owners(group)
+  const isReady = (owner: string): boolean =>
     owner === self.id || peers.groupAt(members.get(owner), group)?.phase === 'ready'
-  )
+  const first = (goesFirst && owners.find(owner => isReady(owner) && goesFirst(owner))) ??
+    owners.find(isReady)
   return first === undefined || first === self.id
 }
 

@@ -47,7 +47,8 @@ export const CACHE_FIELDS = {
   broughtWithout: 7,
   revision: 8,
   history: 9,
-  mayMerge: 10
+  mayMerge: 10,
+  isStoreFailing: 11
 } as const satisfies Record<Exclude<keyof CacheState, 'held'>, number>
 
 /** By name. The values of one that was decoded are not checked yet. */
