@@ -130,6 +130,33 @@ for (const [what, config] of [['resident', {}], ['cold', COLD]] as const) {
   })
 }
 
+test.serial('a cold parent with nothing to send takes a diff of its heir (SPEC R56)', async t => {
+  t.teardown(patch(ParentSweep.prototype, 'start', () => () => {}))
+  const world = new World(t, TWO, {})
+  await Promise.all([world.run('eu1', COLD), world.run('us1')])
+  await world.fill('us1', 'old', 100)
+  await world.untilSame()
+  await world.cutOff('eu')
+  await world.fill('us1', 'new', 100)
+  await world.time.until(() => world.statuses('eu')[0]?.residency?.resident === 0, 'cold shards')
+  for (const node of ['eu1', 'us1']) splitsOf(world, node).split(8)
+  world.network.heal()
+  await world.time.until(() => world.sumOf('entries') === 200, 'all records')
+  t.is((await world.recordsAt('eu1')).size, 200)
+  t.deepEqual(world.eventsOf('region-failed'), [])
+})
+
+test.serial('as many shards after another history are refused (SPEC R56)', async t => {
+  const world = new World(t, TWO, {})
+  await world.startNode('eu1', { cluster: 'eu' })
+  await change(world, 'eu1', 'split', 8)
+  await change(world, 'eu1', 'merge', 4)
+  await world.close('eu1')
+  await Promise.all([world.run('eu1'), world.run('us1')])
+  await world.untilLinks('', 'refused')
+  t.regex(world.links('us')[0]?.detail ?? '', /and merges \(m\) sm there and none here/)
+})
+
 test.serial('an answer that a split overtakes is void, and nothing lacks (SPEC R56)', async t => {
   for (const first of ['eu1', 'us1']) {
     const world = await World.of(t, TWO, {}, 1)
