@@ -26,9 +26,10 @@ const LEFT_TO_REAL: readonly CostUnit[] = ['node', 'write', 'question']
 const OF_NODE: Readonly<Record<FittedFigure, readonly CostUnit[]>> = {
   heapBytes: ['node', 'shard', 'record', 'recordByte', 'indexEntry'],
   diskBytes: ['node', 'storedShard', 'storedRecord', 'storedByte'],
-  cpuUs: ['node', 'flush', 'sharedFlush', 'batch', 'write', 'indexWrite', 'get', 'poll', 'delivery',
-    'carriedByte', 'farFlush', 'question', 'crossing'],
-  networkBytes: ['batch', 'get', 'poll', 'carried', 'carriedByte', 'question', 'crossing']
+  cpuUs: ['node', 'flush', 'sharedFlush', 'batch', 'delta', 'write', 'indexWrite', 'get', 'poll',
+    'polledShard', 'carriedByte', 'question', 'crossing'],
+  networkBytes: ['batch', 'sharedDelta', 'get', 'poll', 'polledShard', 'carried', 'carriedByte',
+    'question', 'crossing']
 }
 
 /** No measurement here has more than three digits. */

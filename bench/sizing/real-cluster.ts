@@ -1,13 +1,14 @@
 /**
  * Processes of `millpond node` with SQLite and a memory budget, on a real nats-server, which
  * regions share. They are filled, and then work in steps. The figures are processor time, bytes and
- * memory: a loaded machine makes a run longer, and spoils these less than a duration.
+ * memory. Where the machine cannot keep up with a load, the rates that it has reached are noted.
  */
-import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
+import { cpSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import Database from 'better-sqlite3'
 import { startNatsServer } from '../../chaos/network/nats-server.js'
 import { removeInTheEnd, RunScope, type Scope } from '../../chaos/scope.js'
 import type { NodeFigures } from '../../cli/sizing/unit-costs.js'
@@ -78,12 +79,29 @@ async function untilSame (
   return counts
 }
 
-function bytesIn (folder: string): number {
-  return readdirSync(folder, { recursive: true, encoding: 'utf8' })
-    .reduce((sum, name) => sum + statSync(join(folder, name)).size, 0)
+/**
+ * The bytes of a node's database. Its write-ahead log is left out: that file stays as long as the
+ * largest burst has made it, up to 16 MiB. The node has a lock on the database, so a copy is asked.
+ */
+function storedBytesIn (folder: string): number {
+  const copy = `${folder}-copy`
+  cpSync(folder, copy, { recursive: true })
+  const file = readdirSync(copy, { recursive: true, encoding: 'utf8' })
+    .find(name => name.endsWith(`${SIZING_CACHE}.sqlite`))
+  if (file === undefined) throw new Error(`${folder} has no store`)
+  const db = new Database(join(copy, file))
+  const asked = (name: string): number => Number(db.pragma(name, { simple: true }))
+  const bytes = asked('page_count') * asked('page_size')
+  db.close()
+  rmSync(copy, { recursive: true })
+  return bytes
 }
 
-/** The work of each node in one of so many seconds. */
+/**
+ * Heartbeats, offers and commits go by the clock, however long the steps take.
+ * @returns the work of each node in a second of the clock, and how many such seconds one of `pass`
+ *   has taken
+ */
 async function workOf (
   nodes: readonly RealNode[],
   seconds: number,
@@ -91,17 +109,20 @@ async function workOf (
 ) {
   const ask = () => Promise.all(nodes.map(({ child }) => child.ask({ type: 'work' })))
   const before = await ask()
+  const startedMs = performance.now()
   await pass(seconds)
-  return (await ask()).map(({ cpuUs, networkBytes }, i) => ({
-    cpuUs: (cpuUs - (before[i]?.cpuUs ?? NaN)) / seconds,
-    networkBytes: (networkBytes - (before[i]?.networkBytes ?? NaN)) / seconds
+  const tookSeconds = (performance.now() - startedMs) / 1000
+  const work = (await ask()).map(({ cpuUs, networkBytes }, i) => ({
+    cpuUs: (cpuUs - (before[i]?.cpuUs ?? NaN)) / tookSeconds,
+    networkBytes: (networkBytes - (before[i]?.networkBytes ?? NaN)) / tookSeconds
   }))
+  return { work, stretch: tookSeconds / seconds }
 }
 
 /**
  * @param seconds of each load that are measured
  * @returns for each node the same moments: its work when it is idle and empty; its heap when it is
- *   half full; its work under each load; its memory and disk in the end
+ *   half full; its work under each load; its memory in the end, with its disk before the loads
  */
 export async function observeReal (scene: RealScene, seconds: number): Promise<Observation[][]> {
   const scope = new RunScope(console.error, new AbortController().signal)
@@ -133,8 +154,8 @@ export async function observeReal (scene: RealScene, seconds: number): Promise<O
     const memory = () => Promise.all(nodes.map(({ child }) => child.ask({ type: 'memory' })))
     const stepped = new SteppedLoad([...clients.values()].map(it => it.cache(SIZING_CACHE)), scene)
     const rest = (forSeconds: number): Promise<void> => sleep(forSeconds * 1000)
-    await rest(seconds)
-    note(await workOf(nodes, seconds, rest), { records: 0 })
+    await rest(seconds / 2)
+    note((await workOf(nodes, seconds, rest)).work, { records: 0 })
     const records = Math.floor(scene.records / 2)
     await stepped.fill(0, records)
     await untilSame(clients, nodes, scene)
@@ -142,15 +163,22 @@ export async function observeReal (scene: RealScene, seconds: number): Promise<O
     note((await memory()).map(({ heapBytes }) => ({ heapBytes })), { records })
     await stepped.fill(records, scene.records)
     await untilSame(clients, nodes, scene)
+    // Overwrites would add what has yet to be folded: the more, the longer a scene is loaded.
+    await rest(seconds / 3)
+    const disks = nodes.map(({ folder }) => storedBytesIn(folder))
     for (const [i, load] of loads.entries()) {
-      const work = await stepped.during(load, async pass => {
+      const { work, stretch } = await stepped.during(load, async pass => {
         await pass(i === 0 ? seconds * 1.5 : seconds / 2) // for the compiler
         return await workOf(nodes, seconds, pass)
       })
-      note(work, load)
+      note(work, {
+        ...load,
+        stepMs: scene.stepMs * stretch,
+        writesPerSecond: load.writesPerSecond / stretch,
+        getsPerSecond: load.getsPerSecond / stretch
+      })
       await untilSame(clients, nodes, scene)
     }
-    const disks = nodes.map(({ folder }) => bytesIn(folder))
     note((await memory()).map((each, i) => ({ ...each, diskBytes: disks[i] ?? 0 })), {})
     return observed
   } finally {

@@ -26,6 +26,7 @@ export interface RealScene
 {
   /** Of each region. */
   readonly nodes: number
+  /** A step takes longer where the machine cannot keep up. Observations have the real length. */
   readonly stepMs: number
   /** They are measured one after the other. */
   readonly loads: readonly SceneLoad[]
@@ -41,19 +42,17 @@ const load = (writesPerSecond: number, getsPerSecond = 0, consumerGroups = 0): S
 )
 export const NO_LOAD = load(0)
 
+/** With the step that `millpond size` reckons with: shorter ones would share their commits. */
 function real (
   [nodes, replicas, groups, shards]: readonly [number, number, number, number],
   [records, recordBytes, indexes]: readonly [number, number, number],
   ...loads: SceneLoad[]
 ): RealScene {
   const shape = { regions: 1, nodes, replicas, groups, shards }
-  return { ...shape, records, recordBytes, indexes, loads, stepMs: FLUSH_STEP_MS }
+  return { ...shape, records, recordBytes, indexes, loads, stepMs: SIZED_STEP_MS }
 }
 
-/** With the step that `millpond size` reckons with. */
-const sized = (scene: RealScene): RealScene => ({ ...scene, stepMs: SIZED_STEP_MS })
-
-/** Offers go by the clock. Shorter steps would have one each only where the machine is loaded. */
+/** Offers go by the clock, so shorter steps would share them. */
 function linked (regions: number, scene: RealScene): RealScene {
   return { ...scene, regions, stepMs: intervals.regionBatchMs }
 }
@@ -79,6 +78,8 @@ export const FITTED_SCENES: readonly RealScene[] = [
     load(10_000, 0, 2)
   ),
   real([1, 1, 64, 8192], [100_000, 400, 2], load(1000), load(1000, 0, 2), load(8000)),
+  // Many shards without an index: else the fit could not tell a delta from a write to an index.
+  real([1, 1, 16, 4096], [100_000, 250, 0], load(12_000), load(6000, 0, 1)),
   real([2, 2, 256, 1024], [200_000, 200, 1], load(1000), load(2000, 3000, 1), load(8000)),
   real([2, 2, 8, 64], [150_000, 1000, 0], load(1000), load(3000, 0, 1), load(10_000)),
   real([3, 3, 64, 256], [100_000, 100, 0], load(1000), load(6000)),
@@ -87,8 +88,8 @@ export const FITTED_SCENES: readonly RealScene[] = [
 ]
 
 export const CHECKED_SCENES: readonly RealScene[] = [
-  sized(real([2, 1, 32, 256], [1_200_000, 150, 0], load(20_000, 2000, 1))),
-  sized(real([4, 3, 128, 2048], [150_000, 600, 1], load(4000, 1000, 2))),
+  real([2, 1, 32, 256], [1_200_000, 150, 0], load(20_000, 2000, 1)),
+  real([4, 3, 128, 2048], [150_000, 600, 1], load(4000, 1000, 2)),
   linked(3, real([2, 2, 64, 1024], [120_000, 80, 2], load(3000, 500)))
 ]
 

@@ -22,7 +22,7 @@ import type { SizingQuestion } from './sizing-process.js'
 
 const PARTS = ['simulated', 'real', 'check']
 /** They were set before the first check. Processor time varies most, with the machine's load. */
-const MOST_ERROR_PERCENT: NodeFigures = {
+export const MOST_ERROR_PERCENT: NodeFigures = {
   heapBytes: 15,
   processBytes: 25,
   diskBytes: 25,
@@ -32,8 +32,8 @@ const MOST_ERROR_PERCENT: NodeFigures = {
 /** One heartbeat of each node is plain in this time. */
 const SIMULATED_MS = 10_000
 const WARM_UP_SCENE = simulatedScene([2, 4, 16, 64], 8)
-/** Each load is measured for so many steps, or for so many of its seconds where that is less. */
-const [REAL_STEPS, REAL_SECONDS] = [400, 8]
+/** Of each load, so many seconds are measured. Both are whole numbers of steps. */
+const [REAL_SECONDS, QUICK_SECONDS] = [6, 0.6]
 
 export interface SizingError {
   /** Its regions and nodes, in words. */
@@ -95,14 +95,15 @@ async function inTurn<S> (
   return observed
 }
 
-/** @param only the name of one of PARTS; '' for all */
+/** @param only the names of some of PARTS, with commas between them; '' for all */
 export async function runSizing (quick: boolean, only: string): Promise<SizingReport> {
-  if (only !== '' && !PARTS.includes(only)) throw new Error(`the parts are: ${PARTS.join(', ')}`)
-  const runs = (part: string): boolean => only === '' || only === part
+  const parts = only === '' ? PARTS : only.split(',')
+  if (parts.some(it => !PARTS.includes(it))) throw new Error(`the parts are: ${PARTS.join(', ')}`)
+  const runs = (part: string): boolean => parts.includes(part)
   if (only !== 'simulated') ensureServer('nats-server')
   const real = (scenes: readonly RealScene[], pick: (nodes: Observation[][]) => Observation[]) =>
     inTurn(quick ? scenes.slice(-1) : scenes, async scene => {
-      const seconds = Math.min(REAL_SECONDS, (quick ? 12 : REAL_STEPS) * scene.stepMs / 1000)
+      const seconds = quick ? QUICK_SECONDS : REAL_SECONDS
       return pick(await observeReal(quick ? { ...scene, records: 5000 } : scene, seconds))
     })
   const observed = { ...recordedObservations() }

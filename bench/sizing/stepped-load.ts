@@ -2,8 +2,8 @@
  * The records of a real cluster, and a load on them from one client in each region.
  *
  * A second of load is its calls in a fixed number of steps, and each step waits for the one before.
- * At rates by the clock, a node on a loaded machine gets larger batches, and takes whatever
- * processor time it is left: 300 and 2,000 writes a second cost the same (ADR 87).
+ * So the size of each batch is known. At rates by the clock, a node on a loaded machine gets larger
+ * batches, and 300 and 2,000 writes a second cost the same (ADR 87).
  */
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'

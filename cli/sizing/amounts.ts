@@ -3,8 +3,9 @@
  * or to do. A figure of the node is the sum of these amounts, each times its cost (unit-costs.ts).
  * The benchmark fits the costs to the same amounts, so no formula has a second home.
  *
- * Keys are taken to be written and read evenly, and independently of each other. Regions are taken
- * to be alike: each has as many nodes and writers, and names all the others.
+ * Keys are taken to be written and read evenly, and independently of each other. A write has all
+ * fields of its record. Regions are taken to be alike: each has as many nodes and writers, and
+ * names all the others.
  */
 import * as v from '../../engine/checks/schema.js'
 import { changeSpanMs, intervals, regionBeatMs, timingOf,
@@ -51,6 +52,12 @@ const timing = timingOf(v.parse(TimingConfig, {}))
  */
 export const SIZED_STEP_MS = timing.storeIntervalMs
 
+/**
+ * A shard that is being asked of one region is asked of the next in a question of its own. Counted
+ * in the simulation: up to 1.2 times the questions with three regions, and 1.6 with four (ADR 87).
+ */
+const QUESTIONS_PER_THIRD_REGION = 0.25
+
 function chanceOfAny (eventsPerSecond: number, withinMs: number): number {
   return -Math.expm1(-eventsPerSecond * withinMs / 1000)
 }
@@ -62,16 +69,22 @@ function busyIntervals (eventsPerSecond: number, intervalMs: number): number {
 
 /**
  * The amounts that other regions add for a node which applies and takes so many writes.
- * Each node hears every offer of every node there, so more nodes make this more and not less.
+ * Each node hears every offer of every node there, so these amounts grow with the nodes.
  */
 function ofRegions (situation: NodeSituation, writes: number, taken: number) {
   const { regions, nodes, groups, shards, replicas, heldGroups, writesPerSecond } = situation
-  const [others, batchMs] = [regions - 1, intervals.regionBatchMs]
+  const others = regions - 1
+  // A long step has one question to each source. It has two offers: one of the writes of this
+  // region, and one of those that have arrived.
+  const batchMs = Math.max(intervals.regionBatchMs, situation.stepMs)
+  const offerMs = Math.max(intervals.regionBatchMs, situation.stepMs / 2)
   // An offer goes out at each beat, and a batch's time after the first change since the last one.
-  const offersOfNode = 1000 / regionBeatMs(timing) + writes / (1 + writes * batchMs / 1000)
+  const offersOfNode = 1000 / regionBeatMs(timing) + writes / (1 + writes * offerMs / 1000)
   const offers = others * nodes * offersOfNode
   // The nodes of one other region that forward any of the placement groups which this one forwards.
   const sources = nodes * (1 - (1 - 1 / nodes) ** (heldGroups / replicas))
+  const askedOfEach = sources * busyIntervals(taken / regions / sources, batchMs)
+  const forwardedShards = shards * heldGroups / groups / replicas
   return {
     farNode: others * nodes,
     offer: offers,
@@ -83,17 +96,16 @@ function ofRegions (situation: NodeSituation, writes: number, taken: number) {
     offerBit: offers * groups,
     offeredShard: others * shards * busyIntervals(writesPerSecond / shards, batchMs),
     /** It answers as many as it asks. */
-    question: others * sources * busyIntervals(taken / regions / sources, batchMs),
-    /** Writes that arrive are flushed and stored apart from those of clients. */
-    farFlush: busyIntervals(writes * others / regions, batchMs),
-    /** A forwarder fetches the writes of the others, and each of them fetches its own. */
-    crossing: 2 * taken * others / regions
+    question: others * askedOfEach * (1 + (others - 1) * QUESTIONS_PER_THIRD_REGION),
+    /** A diff of one shard. A forwarder fetches those of the others, and they fetch its own. */
+    crossing: 2 * others * forwardedShards *
+      busyIntervals(writesPerSecond / regions / shards, batchMs)
   }
 }
 
 /** Amounts of work are per second. */
 export function amountsOf (situation: NodeSituation) {
-  const { nodes, groups, replicas, heldGroups, stepMs } = situation
+  const { regions, nodes, groups, replicas, heldGroups, stepMs } = situation
   const { recordBytes, indexes, consumerGroups } = situation
   const share = heldGroups / groups
   // A shard that was never written to costs nothing.
@@ -103,6 +115,8 @@ export function amountsOf (situation: NodeSituation) {
   const writes = situation.writesPerSecond * share
   const flushes = busyIntervals(writes, stepMs)
   const writesPerGroup = situation.writesPerSecond / groups
+  // The writes of one flush to one shard are one delta.
+  const deltas = shards * busyIntervals(writes / shards || 0, stepMs)
   // One holder takes a write from its client or from another region. One answers a get, and one
   // gives a change to a consumer.
   const taken = writes / replicas
@@ -111,8 +125,9 @@ export function amountsOf (situation: NodeSituation) {
   // That holder publishes the write for the others, and the server sends it back as well.
   const isShared = replicas > 1
   const far = ofRegions(situation, writes, taken)
-  // Those that come from other regions are among the writes.
-  const carried = writes + (isShared ? 2 * taken : 0) + gets + deliveries + far.crossing / 2
+  // The writes that come from other regions are among `writes` already.
+  const givenAway = taken * (regions - 1) / regions
+  const carried = writes + (isShared ? 2 * taken : 0) + gets + deliveries + givenAway
   return {
     ...far,
     node: 1,
@@ -131,15 +146,19 @@ export function amountsOf (situation: NodeSituation) {
     storedShard: shards,
     storedRecord: stored,
     storedByte: stored * recordBytes,
-    flush: flushes,
+    /** Each answer of another region is flushed and stored apart from the writes of clients. */
+    flush: flushes + busyIntervals(far.question, timing.storeIntervalMs),
     /** A flush that other holders get and confirm; a batch is its part for one placement group. */
     sharedFlush: isShared ? flushes : 0,
     batch: isShared ? heldGroups * busyIntervals(writesPerGroup, stepMs) : 0,
+    delta: deltas,
+    sharedDelta: isShared ? deltas : 0,
     write: writes,
     indexWrite: writes * indexes,
     get: gets,
     poll: consumerGroups * busyIntervals(taken, stepMs),
-    delivery: deliveries,
+    /** A poll has a cursor for each shard that has changed. */
+    polledShard: consumerGroups * deltas / replicas,
     /** Records that enter or leave the node, for whichever reason, and their bytes. */
     carried,
     carriedByte: carried * recordBytes

@@ -7,6 +7,9 @@ import { MEASURED_UP_TO } from './unit-costs.js'
 /** The storm has failed with so many (docs/reliability.md). */
 const FAILED_SHARDS = 30_000
 
+/** A node looks up one or two thousand cold keys a second (docs/cold-shards.md). */
+const COLD_GETS_PER_SECOND = 1000
+
 export const inFigures = (value: number): string => Math.round(value).toLocaleString('en-US')
 
 /** How far a node goes in each direction in which the model could stop being true. */
@@ -34,16 +37,22 @@ export function beyondMeasured ({ fullest, nodes }: ClusterPlan): string[] {
     .filter(name => extent[name] > MEASURED_UP_TO[name])
     .map(name => `${inFigures(extent[name])} ${name}; measured: ${inFigures(MEASURED_UP_TO[name])}`)
   if (fullest.residentShare < 1) beyond.push('shards on disk: their reads and writes cost more')
-  if (fullest.regions > 1) beyond.push('regions: real nodes took more processor time than modelled')
+  if (fullest.regions > 1) beyond.push('regions: no real one had more than 2 nodes')
   return beyond
 }
 
 export function beyondLimits (plan: ClusterPlan, limits: Limits): string[] {
   const { fits, shards, fullest } = plan
   const perShard = fullest.records / shards
+  const coldGets = extentOf(fullest)['gets a second on a node'] * (1 - fullest.residentShare)
   return [
     !fits && `of up to ${limits.maxMembers} nodes, the fullest one always uses more than ` +
       `${USABLE_SHARE * 100} % of a resource`,
+    fullest.replicas === 1 &&
+    'one replica: the records of a node that is down are not there until it is back',
+    coldGets > COLD_GETS_PER_SECOND &&
+    `${inFigures(coldGets)} gets a second from the disk of a node, if all keys are read alike; ` +
+      `it manages about ${inFigures(COLD_GETS_PER_SECOND)}`,
     perShard > limits.warnRecordsPerShard &&
     `${inFigures(perShard)} records in a shard; one of more than ` +
       `${inFigures(limits.warnRecordsPerShard)} reports itself as large`,

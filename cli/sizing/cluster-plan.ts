@@ -37,6 +37,7 @@ export interface ClusterPlan extends CacheShape {
   readonly decidedBy: SizedResource | 'replicas'
   /** The fullest node while another one is down. */
   readonly fullest: NodeSituation
+  /** Its disk has room for overwrites. */
   readonly figures: NodeFigures
   /** Its share of each resource of the machine. */
   readonly used: Readonly<Record<SizedResource, number>>
@@ -46,6 +47,10 @@ export interface ClusterPlan extends CacheShape {
 export const USABLE_SHARE = 0.7
 /** A new replica merges a shard in one turn, and a fold writes all of it. */
 const RECORDS_PER_SHARD = 10_000
+/** Larger records than these count as several. */
+const COUNTED_RECORD_BYTES = 1000
+/** The deltas of a shard are folded when they outgrow its snapshot. Until then it has both. */
+const OVERWRITTEN_DISK_FACTOR = 2
 /** With fewer placement groups, one more or less is a large part of a node. */
 const GROUPS_PER_NODE = 32
 const CACHE_NAMES = ['first', 'second', 'third']
@@ -55,7 +60,8 @@ const STEP_SHARE = 0.02
 const powerOfTwoFrom = (least: number): number => 2 ** Math.max(0, Math.ceil(Math.log2(least)))
 
 function shapeFor (question: SizeQuestion, nodes: number, limits: Limits): CacheShape {
-  const { records, replicas } = question
+  const { replicas } = question
+  const records = question.records * Math.max(1, question.recordBytes / COUNTED_RECORD_BYTES)
   const { maxGroups, maxShards } = limits
   const wanted = Math.max(defaultGroups(maxShards), GROUPS_PER_NODE * nodes / replicas)
   const groups = question.groups ??
@@ -92,7 +98,9 @@ function planOf (
 ): ClusterPlan {
   const { memoryBytes, diskBytes, networkBytesPerSecond, ...demand } = question
   const fullest = { ...demand, ...shape, nodes: nodes - 1, heldGroups, stepMs: SIZED_STEP_MS }
-  const figures = figuresOf(fullest)
+  const filled = figuresOf(fullest)
+  const diskFactor = demand.writesPerSecond > 0 ? OVERWRITTEN_DISK_FACTOR : 1
+  const figures = { ...filled, diskBytes: filled.diskBytes * diskFactor }
   const used = {
     memory: figures.processBytes / memoryBytes,
     processor: figures.cpuUs / 1_000_000,

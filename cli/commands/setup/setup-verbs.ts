@@ -55,7 +55,7 @@ function withSizeFlags (command: Command): Command {
   positive('--ram-gib', 'memory for each node', 8)
   positive('--disk-gib', 'disk for each node', 100)
   positive('--network-mbit', 'Mbit/s for each node, both ways together', 1000)
-  whole('--shards', 'of a cache that exists (default: suggested)', 1, limits.maxShards)
-  whole('--groups', 'its placement groups (default: suggested)', 1, limits.maxGroups)
+  whole('--shards', 'that a cache has now (default: suggested)', 1, limits.maxShards)
+  whole('--groups', 'placement groups that a cache has (default: suggested)', 1, limits.maxGroups)
   return command.option('--json', 'print the answer as one JSON object')
 }

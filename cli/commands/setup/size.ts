@@ -1,10 +1,13 @@
 /** `millpond size`: how many nodes a cache takes, by the model of docs/sizing.md (SPEC I15). */
+import { heapOfStored } from '../../../engine/cold/heap-bytes.js'
 import { ConfigError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { EXIT } from '../../failure.js'
 import { writeNdjson, writeText } from '../../output.js'
+import { amountsOf } from '../../sizing/amounts.js'
 import { beyondLimits, beyondMeasured, inFigures } from '../../sizing/caveats.js'
-import { planCluster, SIZED_RESOURCES } from '../../sizing/cluster-plan.js'
+import { planCluster, SIZED_RESOURCES, type ClusterPlan } from '../../sizing/cluster-plan.js'
+import { UNIT_COSTS } from '../../sizing/unit-costs.js'
 import { table } from '../../table.js'
 
 export interface SizeFlags {
@@ -31,6 +34,19 @@ const MIB = 2 ** 20
 const GIB = 2 ** 30
 const BYTES_PER_MBIT = 1_000_000 / 8
 
+/** A node spills from nine tenths of its budget on. It also counts each key a second time. */
+const BUDGET_ROOM = 1.25
+
+/**
+ * A node spills by its own estimate of its records. For small records that is more than their heap.
+ * @returns the budget with which the fullest node keeps them all in memory
+ */
+function budgetForAll ({ fullest, figures }: ClusterPlan): number {
+  const { record, recordByte, indexEntry } = amountsOf(fullest)
+  const ofIndexes = indexEntry * (UNIT_COSTS.heapBytes.indexEntry ?? 0)
+  return Math.max(figures.heapBytes, (heapOfStored(record, recordByte) + ofIndexes) * BUDGET_ROOM)
+}
+
 /** @throws ConfigError on more placement groups than shards */
 export function sizeAnswer (flags: SizeFlags) {
   const { records, recordBytes, indexes, replicas, regions, consumerGroups, shards, groups } = flags
@@ -48,7 +64,9 @@ export function sizeAnswer (flags: SizeFlags) {
   }, limits)
   const { fits, nodes, decidedBy, figures, used, fullest: { heldGroups } } = plan
   // Half of the memory is a node's default. Where shards are to stay on disk, they would fill it.
-  const budgetBytes = flags.residentPercent < 100 ? figures.heapBytes : flags.ramGib * GIB / 2
+  const budgetBytes = flags.residentPercent < 100
+    ? figures.heapBytes
+    : Math.max(flags.ramGib * GIB / 2, budgetForAll(plan))
   const memoryMib = Math.ceil(budgetBytes / MIB)
   return {
     fits,
@@ -57,6 +75,8 @@ export function sizeAnswer (flags: SizeFlags) {
     nodes,
     decidedBy,
     settings: { shards: plan.shards, groups: plan.groups, replicas, memoryMib },
+    /** The setting `shards` of a cache that exists stays the number from before its splits. */
+    isNew: shards === undefined,
     maxOldSpaceMib: Math.ceil(flags.ramGib * GIB / MIB),
     fullest: {
       groups: heldGroups,
@@ -81,6 +101,7 @@ export function sizeText (answer: SizeAnswer): string {
   const reason = decidedBy === 'replicas'
     ? 'the replicas, and one to spare'
     : `${decidedBy} decides`
+  const shape = answer.isNew ? `--shards ${shards} --groups ${groups} --replicas ${replicas} ` : ''
   const ofRecords = (held: number): string => `${(held / groups * 100).toFixed(1)} %`
   const size = regions === 1
     ? `${nodes} nodes`
@@ -92,7 +113,7 @@ export function sizeText (answer: SizeAnswer): string {
     ...list(
       'Start each with:',
       !fits ? [] : [
-        `--shards ${shards} --groups ${groups} --replicas ${replicas} --memory-mib ${memoryMib}`,
+        `${shape}--memory-mib ${memoryMib}`,
         `NODE_OPTIONS=--max-old-space-size=${answer.maxOldSpaceMib}`
       ]
     ),

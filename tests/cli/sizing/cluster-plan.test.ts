@@ -52,7 +52,7 @@ test('the fullest node is that of the placement, while one node is down (SPEC I1
   const owned = groupedBy(new Placement('first', shape).among(members).flat(), id => id)
   t.true([...owned.values()].every(({ length }) => length <= fullest.heldGroups))
   t.true(fullest.heldGroups > 64 * 2 / members.length)
-  t.deepEqual(figures, figuresOf(fullest))
+  t.like(figures, { ...figuresOf(fullest), diskBytes: 2 * figuresOf(fullest).diskBytes })
 })
 
 test('a placement group with more shards than the others counts for more (SPEC I15)', t => {
@@ -79,6 +79,18 @@ test('suggested shards and placement groups go with those that are given (SPEC I
   t.like(plan({ shards: 10 }), { shards: 10, groups: 10 })
   t.like(plan({ groups: 100, records: 3_000_000 }), { shards: 400, groups: 100 })
   t.like(plan({ groups: 1000, records: 1e9, memoryBytes: 500 * GIB }), { shards: 65_000 })
+})
+
+test('a shard of large records has fewer of them (SPEC I15)', t => {
+  const { shards } = plan({ records: 200_000, recordBytes: 100_000, memoryBytes: 100 * GIB })
+  t.true(200_000 * 100_000 / shards <= 10_000_000)
+})
+
+test('a plan says where a node that is down, or the disk, would fail its gets (SPEC I15)', t => {
+  const textOf = (given: Partial<SizeQuestion>) => beyondLimits(plan(given), limits).join('\n')
+  t.regex(textOf({ replicas: 1 }), /^one replica: /)
+  t.regex(textOf({ residentShare: 0.5, getsPerSecond: 6000 }), /^1,500 gets a second from the disk/)
+  t.is(textOf({ getsPerSecond: 6000 }), '')
 })
 
 test('a plan names each limit and each measurement that it lies beyond (SPEC I15)', t => {

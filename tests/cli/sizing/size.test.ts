@@ -1,6 +1,7 @@
 import test from 'ava'
-import type { SizeAnswer } from '../../../cli/commands/setup/size.js'
+import { sizeAnswer, sizeText, type SizeAnswer } from '../../../cli/commands/setup/size.js'
 import { roundCount } from '../../../cli/flags.js'
+import { heapOfStored } from '../../../engine/cold/heap-bytes.js'
 import { millpond } from '../../support/millpond-process.js'
 
 test('a count may end with k, M or B, and has to be whole', t => {
@@ -9,6 +10,24 @@ test('a count may end with k, M or B, and has to be whole', t => {
   for (const text of ['', '0', '1.5', '-1', '5m', 'k', '1e3', '99999999999B']) {
     t.throws(() => count(text), { message: /^--records / })
   }
+})
+
+const FLAGS = {
+  ...{ records: 100_000_000, recordBytes: 200, indexes: 0, replicas: 2, regions: 1, writes: 0 },
+  ...{ gets: 0, consumerGroups: 0, residentPercent: 100, ramGib: 8, diskGib: 100, networkMbit: 100 }
+}
+
+test('with the budget that size names, the fullest node spills nothing (SPEC I15)', t => {
+  for (const recordBytes of [20, 200]) {
+    const { fullest, settings } = sizeAnswer({ ...FLAGS, recordBytes })
+    const held = FLAGS.records * fullest.groups / settings.groups
+    t.true(settings.memoryMib * 2 ** 20 * 0.9 > heapOfStored(held, held * recordBytes))
+  }
+})
+
+test('size does not have the shards of a split cache given as its setting (SPEC I15)', t => {
+  t.regex(sizeText(sizeAnswer({ ...FLAGS, records: 1000 })), /^ {2}--shards 64 /m)
+  t.regex(sizeText(sizeAnswer({ ...FLAGS, records: 1000, shards: 128 })), /^ {2}--memory-mib /m)
 })
 
 test('size ends with status 1 where no cluster is large enough (SPEC I15)', async t => {
