@@ -8,7 +8,8 @@ const ALL = SPLIT_KEYS.toSorted()
 
 for (const [what, more] of [['resident', {}], ['cold', { memoryBudgetBytes: 1024 }]] as const) {
   test(`each operation counts once through merges of ${what} shards (SPEC R60, R61)`, async t => {
-    const { cluster, client, cache, start, untilSplit } = await splitCluster(t, undefined, {}, more)
+    const made = await splitCluster(t, undefined, {}, more)
+    const { cluster, client, cache, assertStored, untilSplit } = made
     const steps = [['split', 2], ['merge', 1], ['split', 2], ['merge', 1]] as const
     for (const [i, [how, times]] of steps.entries()) {
       await cluster.time.wait(client[how](CACHE, times * FIRST))
@@ -19,13 +20,7 @@ for (const [what, more] of [['resident', {}], ['cold', { memoryBudgetBytes: 1024
       await cluster.time.wait(Promise.all(calls))
     }
     await untilSplit(FIRST)
-    for (const name of ['a', 'b']) await cluster.close(name)
-    await start('a', 'b')
-    await cluster.untilSettled()
-    for (const node of ['a', 'b']) {
-      const records = await cluster.scan(cluster.cache(node), node)
-      t.deepEqual([...records.values()], SPLIT_KEYS.map(() => ({ n: 0, c: 6 })))
-    }
+    await assertStored({ n: 0, c: 6 })
   })
 }
 

@@ -15,7 +15,8 @@ function replicaAt (cluster: Cluster, name: string) {
 
 for (const [what, more] of [['resident', {}], ['cold', { memoryBudgetBytes: 1024 }]] as const) {
   test(`each increment counts once through two splits of ${what} shards (SPEC R61)`, async t => {
-    const { cluster, client, cache, start, untilSplit } = await splitCluster(t, undefined, {}, more)
+    const made = await splitCluster(t, undefined, {}, more)
+    const { cluster, client, cache, assertStored, untilSplit } = made
     for (const shards of [2 * FIRST, 4 * FIRST]) {
       await cluster.time.wait(client.split(CACHE, shards))
       for (let i = 0; i < 3; i++) {
@@ -24,13 +25,7 @@ for (const [what, more] of [['resident', {}], ['cold', { memoryBudgetBytes: 1024
       }
     }
     await untilSplit(4 * FIRST)
-    for (const name of ['a', 'b']) await cluster.close(name)
-    await start('a', 'b')
-    await cluster.untilSettled()
-    for (const node of ['a', 'b']) {
-      const records = await cluster.scan(cluster.cache(node), node)
-      t.deepEqual([...records.values()], SPLIT_KEYS.map(() => ({ n: 0, c: 6 })))
-    }
+    await assertStored({ n: 0, c: 6 })
   })
 }
 

@@ -37,7 +37,17 @@ export async function splitCluster (
     await cluster.time.wait(client.merge(CACHE, shards))
     await untilSplit(shards)
   }
-  return { cluster, client, cache, start, putAll, split, merge, untilSplit }
+  /** After a restart of all nodes, each of them has these fields under every key. */
+  const assertStored = async (fields: object) => {
+    for (const name of names) await cluster.close(name)
+    await start(...names)
+    await cluster.untilSettled()
+    for (const node of names) {
+      const records = await cluster.scan(cluster.cache(node), node)
+      t.deepEqual([...records.values()], SPLIT_KEYS.map(() => fields))
+    }
+  }
+  return { cluster, client, cache, start, putAll, split, merge, untilSplit, assertStored }
 }
 
 /** A consumer that commits each batch, until it is stopped. */
