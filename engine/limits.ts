@@ -148,7 +148,7 @@ const usual = Object.freeze({
    */
   maxMerges: 8,
   /** A split or merge of a shard may take so much memory also where the budget is smaller. */
-  minSplitRoomBytes: 64 * 1024 * 1024,
+  minSplitRoomBytes: 64 * MIB,
   /**
    * Placement groups per cache: each costs about 46 bytes in a plain heartbeat, which must fit one
    * message.
@@ -206,9 +206,12 @@ const usual = Object.freeze({
   maxRegionQuestions: 1024,
   /** A shorter message to another region is not compressed: it would save a few bytes (ADR 86). */
   minCompressedBytes: 256,
-  /** Nor is a longer one. Else a few kilobytes could unfold into objects that fill the heap. */
+  /** A longer message to another region is not compressed: kilobytes could unfold without end. */
   maxCompressedBytes: 1024 * KIB,
-  /** The weight of a node, and one over the least: that gets about one of 1,024 groups. */
+  /**
+   * The largest weight of a node; the least is its inverse. Beside a node of weight 1, a node of
+   * the least weight gets about one of 1,024 placement groups.
+   */
   maxWeight: 1000,
   /** A write whose version lies further ahead than this is refused where it enters (D2). */
   maxFutureMs: 60_000,

@@ -638,7 +638,7 @@ export const intervals = Object.freeze({
   regionBatchMs: 50,
   /** Tombstones wait so long for a transfer between regions: six times their usual least age. */
   maxSparedMs: 3_600_000,
-  /** No offer of another region counts for longer than three of these, whatever it says. */
+  /** An offer names the beat of its sender, and counts for three beats. No beat is longer. */
   maxRegionBeatMs: 120_000,
   /** The shortest pause by which takeovers keep to limits.maxTakeoverBytesPerMs. */
   takeoverRestMs: 50,

@@ -81,15 +81,17 @@ export interface MillpondClient {
    * Doubles the shards of a running cache. It resolves once one node has stored that. The
    * others follow within a heartbeat, and each then splits its records: `parentsLeft` in its status
    * counts down. The setting `shards` stays as it is (docs/splitting.md).
-   * @param shards twice as many as there are. As many changes nothing, so a call can be repeated
+   * @param shards twice the present number. With the present number the call does nothing, so it
+   *   can be repeated
    * @throws TypeError at once; rejects with TimeoutError or UnavailableError, after which the call
    *   can be repeated; with RemoteError where the node refuses, with nothing changed
    */
   split(cache: string, shards: number, options?: CallOptions): Promise<void>
   /**
    * Halves the shards of a running cache that was split, in the same way. It needs the consent
-   * of all nodes, and is refused while one is away. Beside a split, one of both is refused.
-   * @param shards half as many as there are. As many changes nothing
+   * of all nodes. It is refused while a node is away, and for a cache that regions share. Where a
+   * split is asked for at the same time, one of the two calls is refused.
+   * @param shards half the present number. With the present number the call does nothing
    * @throws as `split`
    */
   merge(cache: string, shards: number, options?: CallOptions): Promise<void>

@@ -38,7 +38,8 @@ const cacheConfig = (limits: Limits) =>
     /**
      * Copies of each record, on as many nodes, as far as there are so many: 1 to
      * limits.maxReplicas (16). More survive more lost nodes, and let more nodes
-     * read from their own memory; each costs memory, disk and a message per batch. Default 2.
+     * read from their own memory; each costs memory, disk and a message per batch. Once
+     * `setReplicas` has changed the number, this setting no longer counts. Default 2.
      */
     replicas: v.optional(wholeNumber(1, limits.maxReplicas), usualSettings.replicas),
     /**
@@ -180,7 +181,10 @@ export const nodeConfig = (limits: Limits) =>
       /** From all peers of one other zone together. A host without a zone is a zone of its own. */
       zoneBytesPerSecond: v.optional(wholeNumber(limits.minAnswerBytes, Number.MAX_SAFE_INTEGER))
     })),
-    /** Other clusters that share caches with this one (docs/regions.md). Default: none. */
+    /**
+     * Other clusters that share caches with this one (docs/regions.md). This cluster then applies
+     * their writes too, and its tombstones wait for them. Default: none.
+     */
     regions: v.optional(RegionSettings),
     /** Intervals, all with a default (engine/timing.ts). */
     timing: v.optional(TimingConfig, {})

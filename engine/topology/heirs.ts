@@ -1,4 +1,4 @@
-/** Notes about a shard hold for its heirs after a split. */
+/** Notes about a shard hold for its heirs after a split or a merge. */
 import type { Topology } from './topology.js'
 
 interface ShardNotes extends Iterable<number> {

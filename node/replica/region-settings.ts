@@ -13,7 +13,10 @@ export const RegionSettings = v.strictObject({
    * Each has to name this one, too. Give all nodes of the cluster the same.
    */
   with: Names,
-  /** The caches that are shared, in the same form. Default: all of this node. */
+  /**
+   * The caches that are shared, in the same form. Each needs the same `shards` and `groups` in all
+   * regions, and cannot be merged or salvaged. Default: all of this node.
+   */
   caches: v.optional(Names)
 })
 

@@ -20,7 +20,7 @@ export function followSplit (
 ): void {
   const before = positions.topology.history
   assertNotBack(topology, before)
-  if (topology.history === before) throw wentBack() // and forth again
+  if (topology.history === before) throw wentBack() // it went back, and came forth again
   const parents = [...positions.topology.allShards()]
   share?.follow(topology)
   positions.follow(topology)

@@ -5,7 +5,7 @@
  *
  *   the setting (no revision) --a change here, or a later revision heard or stored--> revised
  *
- *   invariants   the shape is changed in place, and only here
+ *   invariants   the replicas of the shape are changed in place, and only here
  *                no revision is taken from a node with other shards or placement groups
  */
 import { ConfigError } from '../../engine/errors.js'
@@ -47,7 +47,7 @@ export class ReplicaChanges {
   change (replicas: number): void {
     const { shape, membership } = this.#context
     this.#assertPossible(replicas)
-    // By the time too, so that the later of two changes wins that have not heard of each other.
+    // Two nodes may make a change without having heard each other. By the time, the later one wins.
     const revision = Math.max((shape.revision ?? 0) + 1, Math.floor(membership.time.nowMs()))
     this.#kept.write(`${replicas} ${revision}`)
     this.#take({ replicas, revision })

@@ -7,9 +7,9 @@
  *              an offer was missed v  | the changes since its cursor
  *                                 behind
  *
- * A cursor is an offer of one process life. It ends with that life as the source, with a split, and
- * whenever this node may have lost something. None is stored: state vectors alone decide which
- * entries travel.
+ * A cursor is the number of an offer of one process life. It is dropped when another life becomes
+ * the source, at a split, and whenever this node may have lost something. None is stored: state
+ * vectors alone decide which entries travel.
  *
  *   invariants   a shard that changed at the source up to the cursor is dirty, is being asked for,
  *                or has all of that change
@@ -20,7 +20,7 @@ import type { Election } from './election.js'
 import { shortDigest, type ChangedShard } from './region-protocol.js'
 import type { HeardOffer, RegionSources } from './sources.js'
 
-/** The other region offers a state back within a batch or two of its arrival there. */
+/** Digests kept for a shard. The other region offers a state back within a batch or two. */
 const SERVED_STATES = 3
 
 /** Of a shard that is asked for whatever its state here is. */

@@ -7,7 +7,10 @@ import { erasIn, FIRST_ERA, join, meet, type StateVector } from '../../engine/ba
 import { membersOf, spelledOut } from '../../engine/garbage/eras.js'
 import { canPatch, type FloorMarks, type SeenAbove } from '../../engine/garbage/floor.js'
 
-/** An asker that is further ahead of the sender is reset. Each adds about 120 bytes to a vector. */
+/**
+ * The last eras whose members an asker names. Each adds about 120 bytes to a vector. An asker with
+ * more eras that the sender lacks is reset.
+ */
 const SPELLED_ERAS = 16
 
 export interface ReadVector {

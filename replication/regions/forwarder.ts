@@ -1,13 +1,13 @@
 /**
  * Fetches from one other region what it has and this one lacks (SPEC R51). Two questions at most
  * are on their way to each of its nodes, for all placement groups that this node forwards from
- * there: one for a large shard, and one for all others. So a far link makes batches larger, little
- * queues up for a slow one, and no write waits for the whole of a large shard.
+ * there: one for a large shard, and one for all others. So batches grow with the round trip, few
+ * answers queue on a slow link, and no write waits for the whole of a large shard.
  *
  * A shard is asked of one region at a time, or a third region would send the same entries again.
- * A region that does not answer keeps it from the others for one requestTimeoutMs, and not again
- * before it has answered (SPEC R55). A transfer may take hours, so after that time it keeps back
- * only other transfers of its shard.
+ * So a question claims its shards, for one requestTimeoutMs. A question to a node that has failed
+ * to answer claims none (SPEC R55). A transfer in blocks may take hours. It renews a claim of its
+ * own kind, which keeps back only other transfers of the shard.
  */
 import { groupedBy } from '../../engine/base/grouped.js'
 import { UnavailableError } from '../../engine/errors.js'
@@ -116,7 +116,7 @@ export class RegionForwarder {
     })
   }
 
-  /** A link that is cut is told as silent. */
+  /** A cut link is no failure: the event `region-link` says that the region is silent. */
   #tell (error: unknown): void {
     const { cache, onEvent } = this.#context
     if (this.#closed || error instanceof OutOfReachError) return

@@ -37,7 +37,7 @@ export interface RegionDiffsParts extends BacklogParts {
   readonly wire: RegionWire
   readonly backlog: RegionBacklog
   readonly arrivals: Arrivals
-  /** Of all regions. A transfer keeps its shard from other transfers only. */
+  /** The links to all regions share them (forwarder.ts). */
   readonly claims: Readonly<Record<'diffs' | 'blocks', Claims>>
 }
 
@@ -51,7 +51,7 @@ export class RegionDiffs {
   readonly rests: Rests
   /** Shards whose last diff did not fit into an answer. */
   readonly large = new Set<number>()
-  /** Transfers whose last question got no answer. They go first, so a node has few of them. */
+  /** Transfers whose last question got no answer. They go on before another one begins. */
   readonly broken = new WeakMap<FollowedGroup, BlockFetch>()
   readonly #context: CacheContext
   readonly #parts: RegionDiffsParts

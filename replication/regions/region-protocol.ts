@@ -22,9 +22,9 @@ import { compress, decompress } from '../../storage/stores/blocks/compression.js
 import { ShardBlocks } from '../peers/peer-protocol.js'
 import { shaped } from '../sketch/round-bytes.js'
 
-/** Of lists in lists in an answer, with room. */
+/** The deepest nesting of a message that is decoded. No answer comes near it. */
 const MOST_DEPTH = 8
-/** Compression has to leave so much of a message at most. */
+/** A message travels compressed only where that leaves at most this share of its bytes. */
 const MOST_SHARE = 7 / 8
 /** Digits of a digest that travel: a change is missed with a chance of one in 2^48. */
 const DIGEST_DIGITS = 12
@@ -45,7 +45,7 @@ export function hasShape (own: TopologyShape, [shards, groups, history]: RegionS
   return own.shards === shards && own.groups === groups && (own.history ?? null) === history
 }
 
-/** A list, because it is sent twenty times a second. */
+/** A list, because it is sent up to twenty times a second. */
 export const RegionOffer = v.tuple([
   v.count, // the process life that answers
   v.count, // the number of the offer in that life

@@ -1,6 +1,6 @@
 /**
- * Answers the questions of one other region (region-protocol.ts). It keeps nothing for the asker,
- * so any proven holder can take over. No question changes a record.
+ * Answers the questions of one other region (region-protocol.ts). No answer depends on an earlier
+ * one, so any proven holder can take over. No question changes a record.
  */
 import { decodeStateVector, encodeStateVector } from '../../engine/base/state-vector.js'
 import { BusyError, EnvelopeError, UnavailableError } from '../../engine/errors.js'
@@ -146,7 +146,7 @@ export class RegionServer {
     const [{ shards }, { shard }] = [this.#parts, question]
     const limits = this.#limitsFor(question.maxBytes)
     this.#assertShards([shard], 1)
-    // A rest in one answer would keep a narrow link busy for all other shards.
+    // The end of a transfer is cut into blocks too. As one answer it would fill a narrow link.
     const position = shaped(
       'a position',
       () => decodePosition({ ...question, cutsRest: true }, limits)

@@ -2,8 +2,9 @@
  * The entries that one other region has seen, for upkeep here (SPEC R53, R54). A region counts like
  * a replica: while it does not answer, nothing is stable.
  *
- * Its report counts once all that it names is here: an entry that a tombstone hides may be among
- * these. A region that is written to is always a moment ahead. So a report is kept until it counts.
+ * Its report counts once all entries that it names are here: a tombstone may hide one of them.
+ * A region that is written to is always a moment ahead. So a report that does not count yet is kept
+ * until the next one comes, and may count then.
  */
 import { decodeStateVector, type StateVector } from '../../engine/base/state-vector.js'
 import type { ShardSet } from '../../storage/shard-set.js'
@@ -19,10 +20,11 @@ interface SeenThereParts {
 }
 
 export class SeenThere {
-  /** As it has told last: its own, and those of the regions behind it. */
+  /** The process lives of that region, by its last report. */
   lives: readonly number[] = []
+  /** Those of the regions that it is linked to, without this one. */
   fartherLives: readonly number[] = []
-  /** By shard, what its consumer groups had seen at the last report. */
+  /** By shard, the entries that its consumer groups had seen at the last report. */
   readonly read = new Map<number, StateVector>()
   readonly #context: CacheContext
   readonly #parts: SeenThereParts
@@ -54,7 +56,7 @@ export class SeenThere {
       const early = this.#early.get(shard)
       const counts = [latest, early].find(it => it !== undefined && shards.hasSeen(shard, it))
       if (counts === latest) this.#early.delete(shard)
-      // The kept one may name entries that were lost there, and would never count.
+      // An older report is not kept for longer: it may name entries that were lost there.
       else this.#early.set(shard, latest)
       if (counts !== undefined) seen.set(shard, counts)
     }

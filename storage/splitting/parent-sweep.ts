@@ -13,7 +13,7 @@ import { intervals, splitYieldMs } from '../../engine/timing.js'
 import type { TurnPorts } from '../../engine/turns.js'
 import type { ShardSet } from '../shard-set.js'
 
-/** To make two shards and their snapshots takes as long as to copy so many entries. */
+/** A parent counts as so many entries more: its heirs and their snapshots have to be made. */
 const ITEMS_PER_PARENT = 32
 
 export class ParentSweep {

@@ -1,6 +1,6 @@
 /**
  * `millpond split CACHE` and `millpond merge CACHE` (SPEC R69). The nodes do the work, so it goes
- * on where the command is ended. Only with `--to` can it be given again without a second change.
+ * on where the command is ended. Once a change is done, a command without `--to` makes another one.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { intervals } from '../../../engine/timing.js'

@@ -26,7 +26,7 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
   verb('place', 'print the weight, zone and host of a node, or change them until it restarts')
     .option(
       '--to-weight <n>',
-      'its share of the data, beside that of the others',
+      'its share of the data beside that of the others, 0.001 to 1000; a change moves data',
       positiveNumber('--to-weight', 1 / limits.maxWeight, limits.maxWeight)
     )
     .option('--to-zone <zone>', `its zone; '' for none`)
@@ -47,7 +47,11 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
   withCache(
     program.command('replicas')
       .description('change the number of replicas of a running cache, and wait until it has them')
-      .argument('<n>', 'how many', wholeNumber('replicas', 1, limits.maxReplicas))
+      .argument(
+        '<n>',
+        `how many, 1 to ${limits.maxReplicas}`,
+        wholeNumber('replicas', 1, limits.maxReplicas)
+      )
   ).addOption(jsonAnywayOption())
     .action(async (count: number, flags: ReplicasFlags) => end(await runReplicas(count, flags)))
 
@@ -61,7 +65,7 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
         .argument('<cache>', 'its name')
     ).option(
       '--to <n>',
-      'the shards after it: given again, the command then changes nothing',
+      'the number of shards afterwards, so that a repeated command changes nothing',
       wholeNumber('--to', least, limits.maxShards)
     ).addOption(jsonAnywayOption()).action(async (cache: string, flags: ShardsFlags) =>
       end(await runChangeOfShards(how, cache, flags))

@@ -64,7 +64,7 @@ export function isChanged (nodes: readonly NodeStatus[], cache: string, replicas
     nodes.every(({ caches }) => caches[cache]?.waitsFor === undefined)
 }
 
-/** The placement groups that are not held by so many nodes exactly, each of them ready. */
+/** Counts the placement groups that have another number of holders, or one that is not ready. */
 function groupsToMove (nodes: readonly NodeStatus[], cache: string, replicas: number) {
   const statuses = nodes.flatMap(({ caches }) => caches[cache] ?? [])
   const groups = statuses[0]?.groups ?? 1
