@@ -77,6 +77,13 @@ function mergedCursor (shard: number, sides: readonly Side[]): Cursor {
   const both = (of: (cursor: Cursor) => StateVector | undefined): StateVector =>
     sides.map(([it, shift]) => shiftedVector(of(it) ?? EMPTY_VECTOR, shift)).reduce(join)
   const skipped = both(it => it.origin?.skipped)
+  // Of a side without a round nobody knows where that would end, so no round can stand for both.
+  const hasRound = cursors.length > 1 && cursors.every(it => it.round !== undefined)
+  const round = hasRound && {
+    since: both(it => it.round?.since),
+    until: both(it => it.round?.until),
+    rotation: EMPTY_VECTOR
+  }
   return inGeneration({
     shard,
     generation,
@@ -84,6 +91,7 @@ function mergedCursor (shard: number, sides: readonly Side[]): Cursor {
     witness: both(it => it.witness),
     floor: both(it => it.floor),
     retired: both(it => it.retired),
+    ...round && { round },
     ...skipped.size > 0 && { origin: { began: both(it => it.origin?.began ?? it.floor), skipped } },
     ...dates
   }, generation)

@@ -13,7 +13,7 @@ import { encodeUpdate } from '../../engine/log/update.js'
 import type { Entry } from '../../engine/record/entry.js'
 import type { Topology } from '../../engine/topology/topology.js'
 import { EMPTY_VECTOR, join } from '../../engine/base/state-vector.js'
-import { shiftedVector } from '../../engine/split/shifting.js'
+import { shiftedId, shiftedVector } from '../../engine/split/shifting.js'
 import { assertNotBack } from '../requests/across-splits.js'
 
 interface ImportLife {
@@ -27,6 +27,8 @@ export class ImportLog {
   readonly #lives = new Map<string, ImportLife>()
   /** By shard, the state vector of all that was logged. */
   readonly #ends = new Map<number, Map<number, number>>()
+  /** The ids that merges have made of an incarnation, each with that one. */
+  readonly #shifted = new Map<number, number>()
   #history = ''
 
   constructor (drawIncarnation: () => number, limits: Limits) {
@@ -59,8 +61,13 @@ export class ImportLog {
       this.#ends.delete(parent)
       for (const [heir, shift] of topology.generations.routesOf(parent)) {
         this.#ends.set(heir, join(this.#ends.get(heir) ?? EMPTY_VECTOR, shiftedVector(ends, shift)))
+        for (const id of ends.keys()) this.#shifted.set(shiftedId(id, shift), this.#drawnOf(id))
       }
     }
+  }
+
+  #drawnOf (id: number): number {
+    return this.#shifted.get(id) ?? id
   }
 
   /** The next update of a shard. Its place in that says the dot of an entry. */
@@ -86,7 +93,7 @@ export class ImportLog {
     return [...this.#ends].map(([shard, witness]) => ({
       ...startOf(shard),
       witness,
-      seen: new Map([...witness].filter(([incarnation]) => its.has(incarnation)))
+      seen: new Map([...witness].filter(([id]) => its.has(this.#drawnOf(id))))
     }))
   }
 }

@@ -1,6 +1,7 @@
 /** Shards that were split are halved again. */
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
+import type { Exported } from '../../../index.js'
 import { CACHE } from '../../support/cluster.js'
 import { consuming, FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
 
@@ -120,4 +121,49 @@ test('a merge is refused without a split, and while a node is away (SPEC R65)', 
   await cluster.time.until(() => !client.nodes.includes('b'), 'b to be gone')
   await cluster.time.advance(1000)
   await refused(FIRST, /b is away/)
+})
+
+test('a consumer within its backlog is given no record again by a merge (SPEC R64)', async t => {
+  const { cluster, cache, split, merge } = await splitCluster(t, ['a'], { replicas: 1 })
+  await split(2 * FIRST)
+  // A second entry in each record, which a reader meets after all first ones.
+  await cluster.time.wait(cache.putMany(ALL.map(key => [key, { m: 1 }]), { ack: 'durable' }))
+  const keys: string[] = []
+  await cluster.time.wait((async () => {
+    const begun = new Set<number>()
+    for await (const batch of cache.consume({ group: 'g', batchSize: 2 })) {
+      keys.push(...batch.changes.map(({ key }) => key))
+      for (const { shard } of batch.changes) begun.add(shard)
+      await batch.commit()
+      if (begun.size === 2 * FIRST) break
+    }
+  })())
+  t.true(keys.length < ALL.length / 2)
+  await merge(FIRST)
+  const rest = await consuming(cluster, cache, { group: 'g' }).end()
+  t.deepEqual([...keys, ...rest.keys].sort(), ALL)
+})
+
+test('a group goes on where it was behind an import that a merge has met (SPEC I6)', async t => {
+  const small = { ...limits, maxWritesPerBatch: 10 }
+  const { cluster, cache, split, merge } = await splitCluster(t, undefined, { limits: small })
+  await split(2 * FIRST)
+  const items: Exported[] = []
+  await cluster.time.wait((async () => {
+    for await (const item of cache.export({ groups: ['g'] })) {
+      items.push('key' in item ? { ...item, key: `new ${item.key}`, seenBy: ['g'] } : item)
+    }
+  })())
+  let [given, goOn] = [0, (): void => {}]
+  const importing = cache.import((async function* () {
+    for (const item of items) {
+      if (++given === 60) await new Promise<void>(resolve => goOn = resolve)
+      yield item
+    }
+  })())
+  await cluster.time.until(() => given === 60, 'half of the import')
+  await merge(FIRST)
+  goOn()
+  t.deepEqual((await cluster.time.wait(importing)).groups, ['g'])
+  t.deepEqual((await consuming(cluster, cache, { group: 'g' }).end()).keys.sort(), ALL)
 })
