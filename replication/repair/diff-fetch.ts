@@ -178,12 +178,16 @@ export class DiffFetch {
       answered = page
       for (const group of now.gone) failed.add(group)
       for (const [shard, size] of now.tooLarge) {
+        shards.births.fallBehind(shard)
         if (putOff && size > client.promptBytesAt(peer)) putOff.add(topology.groupOf(shard))
         else large.add(shard, Math.max(size, roomBytes))
       }
       for (const group of now.unproven) unproven.add(group)
       for (const { update } of diffs) bytes += update.length
-      for (const { shard } of diffs) unmerged.add(shard)
+      for (const { shard } of diffs) {
+        unmerged.add(shard)
+        shards.births.fallBehind(shard)
+      }
       await applyInPieces({ ...this.#context, shards, isClosed }, diffs, merge)
       for (const shard of isClosed() ? unmerged : []) failed.add(topology.groupOf(shard))
       return unsent

@@ -5,7 +5,8 @@
  *   intact    a parent none of whose descendants exists. It takes their writes and reads
  *   unborn    a shard that does not exist yet, and has an ancestor that does
  *   source    of an unborn shard: on each way back from it, the first parent that exists
- *   spent     a parent that is here beside a descendant: a start has found both. It never changes
+ *   spent     a parent that is here beside a descendant: a start has found both. It never changes.
+ *             So is one that has no room for its heirs, where a peer has more of these
  *
  *   invariants   only an intact parent makes dots, so a dot means the same in all its descendants
  *                a parent that is gone never comes back
@@ -44,6 +45,11 @@ export class ShardLineage {
 
   isIntact (shard: number): boolean {
     return this.parents.has(shard) && !this.#spent.has(shard)
+  }
+
+  /** From now on it answers nothing, and takes nothing. */
+  spend (parent: number): void {
+    this.#spent.add(parent)
   }
 
   /** The parents that have the records of an unborn shard; none for any other shard. */

@@ -8,7 +8,7 @@
  *
  *   invariants   the first that a store has of an heir is a snapshot with all of its parents
  */
-import { MillpondError } from '../../engine/errors.js'
+import { MillpondError, UnavailableError } from '../../engine/errors.js'
 import type { MergeResult, Shard } from '../../engine/shard.js'
 import { partedDelta } from '../../engine/split/parting.js'
 import { type Bequest, ShardSplit } from '../../engine/split/shard-split.js'
@@ -113,6 +113,23 @@ export class Births {
       shards.warm(found)
       folded?.blocks.forEach((block, index) => persister.block(found.shard, index, block))
       if (folded !== null) persister.snapshot(found.shard, folded.snapshot)
+    }
+  }
+
+  /**
+   * A peer has a diff of this shard. Parents without room for that heir can never take it, and
+   * would go on to answer gets with old records.
+   */
+  fallBehind (shard: number): void {
+    const { lineage } = this.shards
+    for (const [source] of lineage.sourcesOf(shard)) {
+      try {
+        this.shards.assertRoomForHeirs(lineage.kinOf(source).map(([parent]) => parent))
+      } catch (error) {
+        if (!(error instanceof UnavailableError)) throw error
+        onlyIfResident(this.shards.at(source))?.flush() // a spent parent buffers nothing
+        lineage.spend(source)
+      }
     }
   }
 

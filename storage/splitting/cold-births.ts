@@ -12,13 +12,15 @@ import { turnsOf } from '../../engine/turns.js'
 const COPIES = 3
 
 /** The parent that a caller has to wait for; undefined where the shard is born, or can be now. */
-export function awaitedParent ({ context: { table, limits } }: ColdShards, shard: number) {
+export function awaitedParent (cold: ColdShards, shard: number) {
+  const { table, limits } = cold.context
   const [source] = table.lineage.sourcesOf(shard)
   if (source === undefined) return undefined
   const isLarge = (parent: number): boolean =>
     (onlyIfResident(table.at(parent))?.liveEntries ?? 0) > limits.maxItemsPerStep
-  return table.lineage.kinOf(source[0]).map(([parent]) => parent)
-    .find(parent => table.isSpilled(parent) || table.isAwaited(parent) || isLarge(parent))
+  const kin = table.lineage.kinOf(source[0]).map(([parent]) => parent)
+  if (lackOf(cold, kin) !== undefined) return kin[0] // the wait fails, and another holder is asked
+  return kin.find(parent => table.isSpilled(parent) || table.isAwaited(parent) || isLarge(parent))
 }
 
 /**
