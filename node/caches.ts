@@ -2,10 +2,9 @@
 import { settledWithin } from '../engine/base/settled-within.js'
 import { describe } from '../engine/checks/plain.js'
 import { everyStepInTurn } from '../engine/base/every-step.js'
-import { MillpondError, UnavailableError } from '../engine/errors.js'
-import { allOf, besides } from '../engine/calls/all-of.js'
-import { checkCall, checkCallOptions, unlessAborted,
-  type CallOptions } from '../engine/calls/call.js'
+import { UnavailableError } from '../engine/errors.js'
+import { allOf } from '../engine/calls/all-of.js'
+import { checkCall, checkCallOptions, type CallOptions } from '../engine/calls/call.js'
 import { assertKnown } from '../engine/checks/known.js'
 import type { HybridClock } from '../engine/base/hlc.js'
 import { turnsOf } from '../engine/turns.js'
@@ -24,8 +23,8 @@ import { drawIncarnation } from './incarnation.js'
 import type { NodeContext } from './node-context.js'
 import { WriteFailures } from './observe/write-failures.js'
 import { TracedDispatcher } from './tracing/traced-dispatcher.js'
-import { readRetryMs, type Pace } from '../engine/timing.js'
-import { pause } from '../engine/base/pause.js'
+import type { Pace } from '../engine/timing.js'
+import { changeShards, type ShardsWish } from '../pubsub/admin/change-shards.js'
 import { AskingSlots } from '../pubsub/consumer-state/asking-slots.js'
 import { KeepAlive } from '../pubsub/consumer/keep-alive.js'
 import type { ConsumerContext } from '../pubsub/context.js'
@@ -145,7 +144,7 @@ export class Caches {
         `setReplicas takes a whole number from 1 to ${maxReplicas}, got ${describe(replicas)}`
       )
     }
-    return turnsOf(ports).atEnd(this.#askAny('replicas', { cache, replicas }, options))
+    return turnsOf(ports).atEnd(this.#setReplicas({ cache, replicas }, options))
   }
 
   /** As MillpondClient.split and merge. */
@@ -160,31 +159,29 @@ export class Caches {
     if (!Number.isSafeInteger(shards) || shards < 1) {
       throw new TypeError(`${how} takes the number of shards after it, got ${describe(shards)}`)
     }
-    return turnsOf(this.#context.ports).atEnd(this.#askAny(how, { cache, shards }, options))
+    const changing = this.#changeShards({ how, asked: { cache, shards } }, options)
+    return turnsOf(this.#context.ports).atEnd(changing)
   }
 
-  async #askAny<Op extends 'replicas' | 'split' | 'merge'> (
-    op: Op,
-    asked: Asked<Op> & { readonly cache: string },
-    options: CallOptions
-  ): Promise<void> {
-    const { cache } = asked
+  async #changeShards (wish: Omit<ShardsWish, 'nodes'>, options: CallOptions): Promise<void> {
+    const [nodes, { timers }] = [this.#running(wish.asked.cache), this.#context.ports]
+    await changeShards(this.requests, timers, { ...wish, nodes }, this.requests.begin(options))
+  }
+
+  async #setReplicas (asked: Asked<'replicas'>, options: CallOptions): Promise<void> {
+    const [{ id }] = this.#running(asked.cache)
+    await this.requests.ask(id, 'replicas', asked, this.requests.begin(options))
+  }
+
+  /** The nodes that run a cache, the best one to ask first. @throws UnavailableError for none */
+  #running (cache: string) {
     this.requests.assertOpen()
     const running = [...this.#membership.members.values()].filter(({ caches }) => cache in caches)
     // One that was heard last is the least likely to be dead, and one that leaves tells nobody.
-    const [node] = running.filter(({ weight }) => weight > 0)
+    const [first, ...others] = running.filter(({ weight }) => weight > 0)
       .sort((a, b) => b.lastHeardMs - a.lastHeardMs)
-    if (node === undefined) throw this.#route(cache, undefined).unheard()
-    const call = this.requests.begin(options)
-    let reply = await this.requests.ask(node.id, op, asked, call)
-    // A merge waits for the consent of the other nodes.
-    for (let round = 1; reply === false; round++) {
-      const paused = pause(this.#context.ports.timers, readRetryMs(round))
-      await unlessAborted(paused, call.signal, 'maybe')
-      reply = await this.requests.ask(node.id, op, asked, call).catch((error: unknown) => {
-        throw error instanceof MillpondError ? besides(error, 'the merge has begun') : error
-      })
-    }
+    if (first === undefined) throw this.#route(cache, undefined).unheard()
+    return [first, ...others] as const
   }
 
   /** @throws TypeError at once; rejects with ClosedError, TimeoutError, UnavailableError */

@@ -165,7 +165,7 @@ export class LocalNode implements MillpondNode {
       replicatorOf: cache => replicatorOf(replicators, name, cache),
       status: maxCountAgeMs => this.#status(maxCountAgeMs),
       place: change => changePlace(context, { self, membership, replicators }, change),
-      changeShards: (cache, how, shards) => replicas.get(cache)?.splits[how](shards) !== false,
+      splitsOf: cache => (replicas.get(cache) as CacheReplica).splits,
       setReplicas: (cache, count) => replicas.get(cache)?.replicaChanges.change(count),
       ports: context.ports,
       limits

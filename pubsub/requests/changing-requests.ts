@@ -28,6 +28,7 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   held: false,
   forget: true,
   place: true,
+  outlook: false,
   split: true,
   merge: true,
   replicas: true,

@@ -196,6 +196,8 @@ export function requestWithin (limits: Limits) {
     /** A store will not come back, by its id or the name of its node: nothing waits for it. */
     v.object({ op: v.literal('forget'), cache, store: v.string() }),
     v.object({ op: v.literal('place'), change: v.unknown() }), // node/life/placing.ts checks it
+    /** Before a split or a merge to so many shards. */
+    v.object({ op: v.literal('outlook'), cache, shards: v.count }),
     v.object({ op: v.literal('split'), cache, shards: v.count }),
     v.object({ op: v.literal('merge'), cache, shards: v.count }),
     v.object({ op: v.literal('replicas'), cache, replicas: v.count }),
@@ -320,9 +322,11 @@ export const ReadReplies = {
   /** The stores that the node had waited for: their ids, and the names of their nodes. */
   forget: v.array(v.object({ id: v.string(), node: v.string() })),
   place: NodePlace,
-  /** Both: whether the change is made. Else ask again. */
-  split: v.boolean(),
-  merge: v.boolean(),
+  /** The splits and merges that the node has made, and the room that it lacks for this one. */
+  outlook: v.object({ changes: v.count, lack: v.nullable(v.string()) }),
+  /** Both: the nodes that the change waits for. Ask again until there is none. */
+  split: v.array(v.string()),
+  merge: v.array(v.string()),
   replicas: v.null(),
   status: NodeStatus
 }

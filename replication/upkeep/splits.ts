@@ -10,7 +10,7 @@
  *                a node follows only a history that begins with its own
  *                a merge is made only where no split can be made in its place (merge-consent.ts)
  */
-import { ConfigError, StoreError } from '../../engine/errors.js'
+import { ConfigError, StoreError, UnavailableError } from '../../engine/errors.js'
 import { countIn, Generations, isHistory, MERGE, SPLIT } from '../../engine/topology/generations.js'
 import { isSameTopology } from '../../engine/topology/topology.js'
 import type { ShardSet } from '../../storage/shard-set.js'
@@ -37,6 +37,8 @@ export class Splits {
   #sweep: ParentSweep | undefined
   /** The history after which this node was asked to merge. */
   #mergesAfter: string | undefined
+  /** The history after which the store has refused a consent or a merge. */
+  #failedAfter: string | undefined
   #isClosed = false
   #saved = ''
   #heard = ''
@@ -65,8 +67,12 @@ export class Splits {
       this.#consent.give()
       this.#mergeIfAgreed()
     } catch (error) {
-      // The next heartbeat tries again, and the commits of a store that fails tell of it.
       if (!(error instanceof StoreError)) throw error
+      // The next heartbeat tries again. An idle node has no commit that would tell of its store.
+      const { cache, topology: { history }, onEvent } = this.#context
+      if (this.#failedAfter === history) return
+      this.#failedAfter = history
+      onEvent({ type: 'upkeep-failed', cache, work: 'split', error })
     }
   }
 
@@ -162,18 +168,35 @@ export class Splits {
     return this.#mergeIfAgreed()
   }
 
+  /** The nodes whose consent to a merge is lacking. */
+  get awaited (): string[] {
+    return [...this.#consent.lacking, ...this.#parts().away()]
+  }
+
+  /** For a client, before it asks any node for so many shards. */
+  outlook (shards: number): { changes: number, lack: string | null } {
+    const { shape, topology: { history, generations } } = this.#context
+    try {
+      if (shards === 2 * shape.shards) this.#assertRoom(SPLIT)
+      else if (2 * shards === shape.shards && generations.level > 0) this.#assertRoom(MERGE)
+    } catch (error) {
+      if (!(error instanceof UnavailableError)) throw error
+      return { changes: history.length, lack: error.message }
+    }
+    return { changes: history.length, lack: null }
+  }
+
   /** @throws StoreError */
   #mergeIfAgreed (): boolean {
     const isAgreed = this.#mergesAfter === this.#context.topology.history &&
-      this.#consent.lacking.length === 0 && this.#parts().away().length === 0
+      this.awaited.length === 0
     if (isAgreed) this.#change(MERGE)
     return isAgreed
   }
 
   #assertPossible (letter: string): void {
     const { cache, topology, membership } = this.#context
-    const history = topology.history + letter
-    const excess = this.#excessOf(history)
+    const excess = this.#excessOf(topology.history + letter)
     if (excess !== undefined) throw new ConfigError(`${cache} would have ${excess}`)
     const older = [...membership.members.values()].find(({ caches, placesByHost }) =>
       cache in caches && placesByHost !== true
@@ -181,7 +204,13 @@ export class Splits {
     if (older !== undefined) {
       throw new ConfigError(`${older.id} is of an earlier release: upgrade it first`)
     }
-    const after = new Generations(topology.generations.first, history)
+    this.#assertRoom(letter)
+  }
+
+  /** @throws UnavailableError */
+  #assertRoom (letter: string): void {
+    const { generations: { first }, history } = this.#context.topology
+    const after = new Generations(first, history + letter)
     // An heir of a split stands for its sibling too.
     for (let heir = after.least; heir < after.numbers; heir += letter === SPLIT ? 2 : 1) {
       this.#parts().shards.assertRoomForHeirs(after.parentsOf(heir).map(([parent]) => parent))

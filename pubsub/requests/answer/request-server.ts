@@ -23,14 +23,15 @@ import { requestWithin, type ReadReply, type ReadRequest, type Asked } from '../
 import type { NodeStatus } from '../status-protocol.js'
 import { inTurns, type Steps } from '../../../engine/steps.js'
 import { needOfKeys, onceOrdered, type PageContext } from './ordered-keys.js'
+import type { Splits } from '../../../replication/upkeep/splits.js'
 import type { Topology } from '../../../engine/topology/topology.js'
 
 export interface RequestServerOptions extends PageContext {
   readonly replicatorOf: (cache: string) => Replicator
   readonly status: (maxCountAgeMs?: number) => Steps<NodeStatus>
   readonly place: (change: unknown) => ReadReply<'place'>
-  /** @returns whether the change is made. A merge waits for the other nodes */
-  readonly changeShards: (cache: string, how: 'split' | 'merge', shards: number) => boolean
+  /** Of a cache that `replicatorOf` knows. */
+  readonly splitsOf: (cache: string) => Splits
   readonly setReplicas: (cache: string, replicas: number) => void
 }
 
@@ -143,9 +144,15 @@ export class RequestServer {
         return replicaGroups(replicator)
       case 'forget':
         return replicator.giveUpStore(request.store)
+      case 'outlook':
+        return this.#options.splitsOf(request.cache).outlook(request.shards)
       case 'split':
-      case 'merge':
-        return this.#options.changeShards(request.cache, request.op, request.shards)
+        this.#options.splitsOf(request.cache).split(request.shards)
+        return []
+      case 'merge': {
+        const splits = this.#options.splitsOf(request.cache)
+        return splits.merge(request.shards) ? [] : splits.awaited
+      }
       case 'replicas':
         this.#options.setReplicas(request.cache, request.replicas)
         return null

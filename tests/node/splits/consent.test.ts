@@ -1,5 +1,6 @@
 /** A split and a merge that are asked for at different nodes. */
 import test from 'ava'
+import { StoreError } from '../../../engine/errors.js'
 import { CACHE, type Cluster } from '../../support/cluster.js'
 import { FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
 
@@ -44,4 +45,41 @@ test('a merge without the consent of a node is not made, and says so (SPEC R65)'
   const merging = client.merge(CACHE, FIRST, { timeoutMs: 2000 })
   await t.throwsAsync(cluster.time.wait(merging), { code: 'TIMEOUT', message: /merge has begun/ })
   t.is(cluster.eventsOf('shards-changed').length, 2)
+})
+
+test('a merge names the node whose store fails, and ends once that works (SPEC R69)', async t => {
+  const { cluster, client, start, split, untilSplit } = await splitCluster(t, ['a'])
+  let isFull = false
+  cluster.onStore = store => {
+    const setMeta = store.setMeta.bind(store)
+    store.setMeta = (name, value) => {
+      if (isFull) throw new StoreError('the disk is full')
+      setMeta(name, value)
+    }
+    return store
+  }
+  await start('b')
+  await cluster.untilSettled()
+  await split(2 * FIRST)
+  await cluster.time.wait(client.place('b', { isDrained: true })) // so a is asked
+  await cluster.time.advance(3000)
+  isFull = true
+  await t.throwsAsync(cluster.time.wait(client.merge(CACHE, FIRST)), {
+    code: 'TIMEOUT',
+    message: /consent of b/
+  })
+  const failed = cluster.events.filter(({ event }) => 'work' in event && event.work === 'split')
+  t.deepEqual(failed.map(({ node }) => node), ['b'])
+  isFull = false
+  await untilSplit(FIRST)
+})
+
+test('a merge is not taken for done by a node that has missed the split (SPEC R69)', async t => {
+  const { cluster, client } = await splitCluster(t)
+  cluster.network.partition(['a'], ['b'])
+  splitsAt(cluster, 'a').split(2 * FIRST)
+  await cluster.time.advance(100)
+  cluster.insides.get('b')?.membership.beatNow() // so it is heard last
+  await cluster.time.advance(10)
+  await t.throwsAsync(cluster.time.wait(client.merge(CACHE, FIRST)), { message: /b is away/ })
 })

@@ -48,7 +48,9 @@ async function open (
       replicatorOf: () => replica.replicator,
       place: () => ({ weight: 1, isDrained: false }),
       setReplicas: () => {},
-      changeShards: () => true,
+      splitsOf: () => {
+        throw new Error('nobody asks')
+      },
       status: () => {
         throw new Error('nobody asks')
       },
@@ -323,7 +325,9 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
     replicatorOf: () => replicator,
     place: () => ({ weight: 1, isDrained: false }),
     setReplicas: () => {},
-    changeShards: () => true,
+    splitsOf: () => {
+      throw new Error('nobody asks')
+    },
     status: () => {
       throw new Error('nobody asks')
     },
@@ -381,7 +385,9 @@ test('a reply ends after the shard that cost enough, and the query goes on from 
     replicatorOf: () => a.replicator,
     place: () => ({ weight: 1, isDrained: false }),
     setReplicas: () => {},
-    changeShards: () => true,
+    splitsOf: () => {
+      throw new Error('nobody asks')
+    },
     status: () => {
       throw new Error('nobody asks')
     },

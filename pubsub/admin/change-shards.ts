@@ -1,0 +1,62 @@
+/**
+ * Asks for a split or a merge (SPEC R61, R69). One node makes it, and the others have to follow.
+ * So all nodes in view are asked first whether they have room for the heirs.
+ */
+import { pause } from '../../engine/base/pause.js'
+import { besides } from '../../engine/calls/all-of.js'
+import { unlessAborted, type Call } from '../../engine/calls/call.js'
+import { MillpondError, TimeoutError, UnavailableError } from '../../engine/errors.js'
+import type { Timers } from '../../engine/ports.js'
+import { readRetryMs } from '../../engine/timing.js'
+import { BEFORE_OTHERS, type RequestClient } from '../requests/ask/request-client.js'
+import type { Asked } from '../requests/request-protocol.js'
+
+const BEGUN = 'the merge has begun'
+
+export interface ShardsWish {
+  readonly how: 'split' | 'merge'
+  readonly asked: Asked<'split'>
+  /** The nodes that run the cache, in the order in which they are to be chosen. At least one. */
+  readonly nodes: ReadonlyArray<
+    { readonly id: string, readonly placesByHost?: boolean | undefined }
+  >
+}
+
+/** @throws as RequestClient.ask; UnavailableError where a node has no room (nothing changed) */
+export async function changeShards (
+  requests: RequestClient,
+  timers: Timers,
+  wish: ShardsWish,
+  call: Call
+): Promise<void> {
+  const node = await nodeToAsk(requests, wish, call)
+  let awaited = await requests.ask(node, wish.how, wish.asked, call)
+  for (let round = 1; awaited.length > 0; round++) {
+    await unlessAborted(pause(timers, readRetryMs(round)), call.signal, 'maybe')
+    const what = `${BEGUN}, and ${node} makes it once it has the consent of ${awaited.join(', ')}`
+    awaited = await requests.ask(node, wish.how, wish.asked, call).catch((error: unknown) => {
+      if (error instanceof TimeoutError) throw new TimeoutError(what, call.timeoutMs)
+      throw error instanceof MillpondError ? besides(error, BEGUN) : error
+    })
+  }
+}
+
+/** A node that has missed a change could have the wanted number, and take the work for done. */
+async function nodeToAsk (
+  requests: RequestClient,
+  { asked, nodes }: ShardsWish,
+  call: Call
+): Promise<string> {
+  // A node of an earlier release does not know the question. A silent one is like one that is away.
+  const answers = await Promise.all(
+    nodes.filter(({ placesByHost }) => placesByHost === true).map(({ id }) =>
+      requests.ask<'outlook'>(id, 'outlook', asked, call, BEFORE_OTHERS)
+        .then(outlook => [{ id, ...outlook }], () => [])
+    )
+  )
+  const most = Math.max(...answers.flat().map(({ changes }) => changes))
+  const latest = answers.flat().filter(({ changes }) => changes === most)
+  const full = latest.find(({ lack }) => lack !== null)
+  if (full !== undefined) throw new UnavailableError(`at ${full.id}, ${full.lack}`)
+  return (latest[0] ?? nodes[0])?.id as string
+}

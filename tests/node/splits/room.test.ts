@@ -1,0 +1,53 @@
+/** Splits and merges beside a node whose budget has no room for the heirs. */
+import test, { type ExecutionContext } from 'ava'
+import { limits } from '../../../engine/limits.js'
+import { CACHE, Cluster } from '../../support/cluster.js'
+import { keysOf } from '../zones/zoned-cluster.js'
+
+/** Node a has room, and b has none. */
+async function unequalCluster (t: ExecutionContext) {
+  const shape = { shards: 1, groups: 1, limits: { ...limits, minSplitRoomBytes: 1 } }
+  const cluster = new Cluster(t, shape)
+  await cluster.start('a')
+  await cluster.untilSettled()
+  const client = await cluster.connect('client')
+  await cluster.time.wait(client.split(CACHE, 2))
+  await cluster.startNode('b', { memoryBudgetBytes: 20_000 })
+  await cluster.untilSettled()
+  const records = keysOf(100).map(key => [key, { text: 'x'.repeat(1000) }] as const)
+  await cluster.time.wait(cluster.cache('a').putMany(records, { ack: { durable: 2 } }))
+  await cluster.time.until(
+    () => cluster.node('b').status().caches[CACHE]?.residency?.cold === 2,
+    'b to have weighed its shards'
+  )
+  return { cluster, client, key: records[0]?.[0] as string }
+}
+
+for (const [how, shards] of [['split', 4], ['merge', 1]] as const) {
+  test(`a ${how} is refused where any node in view has no room (SPEC R61)`, async t => {
+    const { cluster, client } = await unequalCluster(t)
+    await t.throwsAsync(cluster.time.wait(client[how](CACHE, shards)), {
+      code: 'UNAVAILABLE',
+      message: /^at b, .*raise memoryBudgetBytes/
+    })
+    t.deepEqual(['a', 'b'].map(it => cluster.node(it).status().caches[CACHE]?.shards), [2, 2])
+  })
+
+  test(`a node without room for a ${how} gives no old record from a parent (SPEC R61)`, async t => {
+    const { cluster, key } = await unequalCluster(t)
+    cluster.insides.get('a')?.replicas.get(CACHE)?.splits[how](shards)
+    await cluster.time.until(
+      () =>
+        cluster.eventsOf('upkeep-failed').length > 0 &&
+        cluster.node('a').status().caches[CACHE]?.parentsLeft === 0,
+      'a to have the heirs, and b to keep its parents'
+    )
+    await cluster.time.wait(cluster.cache('a').put(key, { text: 'new' }, { ack: 'durable' }))
+    await cluster.time.advance(5000)
+    t.deepEqual(await cluster.time.wait(cluster.cache('b').get(key)), { text: 'new' })
+    await cluster.close('b')
+    await cluster.start('b')
+    await cluster.untilSettled()
+    t.deepEqual((await cluster.scan(cluster.cache('b'), 'b')).get(key), { text: 'new' })
+  })
+}
