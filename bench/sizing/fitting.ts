@@ -24,7 +24,7 @@ const OF_CLUSTER: Readonly<Record<FittedFigure, readonly CostUnit[]>> = {
 /** A simulated node has these too, but without a process, a store and a socket of its own. */
 const LEFT_TO_REAL: readonly CostUnit[] = ['node', 'write', 'question']
 const OF_NODE: Readonly<Record<FittedFigure, readonly CostUnit[]>> = {
-  heapBytes: ['node', 'shard', 'record', 'recordByte', 'indexEntry'],
+  heapBytes: ['node', 'shard', 'record', 'recordByte', 'shardIndex', 'indexEntry'],
   diskBytes: ['node', 'storedShard', 'storedRecord', 'storedByte'],
   cpuUs: ['node', 'flush', 'sharedFlush', 'batch', 'delta', 'write', 'indexWrite', 'get', 'poll',
     'polledShard', 'carriedByte', 'question', 'crossing'],

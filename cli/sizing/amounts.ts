@@ -142,6 +142,8 @@ export function amountsOf (situation: NodeSituation) {
     shard: shards * situation.residentShare,
     record: resident,
     recordByte: resident * recordBytes,
+    /** Each shard has indexes of its own. */
+    shardIndex: shards * situation.residentShare * indexes,
     indexEntry: resident * indexes,
     storedShard: shards,
     storedRecord: stored,

@@ -23,36 +23,37 @@ export type NodeFigures = Readonly<
 
 export const UNIT_COSTS: UnitCosts = {
   heapBytes: {
-    node: 28_800_000,
-    shard: 3540,
-    record: 153,
-    recordByte: 1.21,
-    indexEntry: 79.2,
+    node: 29_600_000,
+    shard: 1730,
+    record: 155,
+    recordByte: 1.25,
+    shardIndex: 830,
+    indexEntry: 86.4,
     peer: 0,
     groupCopy: 1010,
     nodeAndGroup: 0,
     farNode: 1200
   },
   diskBytes: {
-    node: 13_800_000,
-    storedShard: 2320,
-    storedRecord: 4.12,
-    storedByte: 1.12
+    node: 0,
+    storedShard: 1120,
+    storedRecord: 10.1,
+    storedByte: 0.928
   },
   cpuUs: {
-    node: 6780,
-    flush: 1950,
-    sharedFlush: 1030,
-    batch: 32.1,
-    delta: 0,
-    write: 5.48,
-    indexWrite: 20.8,
-    get: 49.2,
-    poll: 294,
-    polledShard: 0,
-    carriedByte: 0.0121,
-    question: 764,
-    crossing: 54.7,
+    node: 43_100,
+    flush: 4660,
+    sharedFlush: 663,
+    batch: 32,
+    delta: 45.8,
+    write: 4.9,
+    indexWrite: 0,
+    get: 12.2,
+    poll: 877,
+    polledShard: 12.6,
+    carriedByte: 0.0142,
+    question: 0,
+    crossing: 47.2,
     peer: 0,
     peerPair: 8.38,
     groupCopy: 2.91,
@@ -63,14 +64,14 @@ export const UNIT_COSTS: UnitCosts = {
     offeredShard: 0
   },
   networkBytes: {
-    batch: 228,
-    sharedDelta: 68.9,
-    get: 218,
-    poll: 931,
-    polledShard: 93.8,
-    carried: 18.4,
-    carriedByte: 0.985,
-    question: 710,
+    batch: 171,
+    sharedDelta: 82.7,
+    get: 226,
+    poll: 2450,
+    polledShard: 107,
+    carried: 10.1,
+    carriedByte: 0.982,
+    question: 1230,
     crossing: 0,
     peer: 150,
     groupCopy: 5.46,
@@ -80,8 +81,8 @@ export const UNIT_COSTS: UnitCosts = {
     offeredShard: 11.3
   },
   process: {
-    baseBytes: 97_500_000,
-    perHeapByte: 1.52
+    baseBytes: 104_000_000,
+    perHeapByte: 1.5
   }
 }
 
@@ -95,9 +96,9 @@ export const MEASURED_UP_TO = {
   'consumer groups': 2,
   'records on a node': 1_000_000,
   'shards on a node': 8192,
-  'writes a second on a node': 30_000,
-  'writes a second in linked regions': 6000,
-  'gets a second on a node': 6000
+  'writes a second on a node': 26_500,
+  'writes a second in linked regions': 5589,
+  'gets a second on a node': 5344
 }
 
 export function figuresOf (situation: NodeSituation): NodeFigures {

@@ -42,8 +42,9 @@ const BUDGET_ROOM = 1.25
  * @returns the budget with which the fullest node keeps them all in memory
  */
 function budgetForAll ({ fullest, figures }: ClusterPlan): number {
-  const { record, recordByte, indexEntry } = amountsOf(fullest)
-  const ofIndexes = indexEntry * (UNIT_COSTS.heapBytes.indexEntry ?? 0)
+  const { record, recordByte, shardIndex, indexEntry } = amountsOf(fullest)
+  const costs = UNIT_COSTS.heapBytes
+  const ofIndexes = shardIndex * (costs.shardIndex ?? 0) + indexEntry * (costs.indexEntry ?? 0)
   return Math.max(figures.heapBytes, (heapOfStored(record, recordByte) + ofIndexes) * BUDGET_ROOM)
 }
 
