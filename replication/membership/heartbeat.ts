@@ -116,7 +116,7 @@ export function heartbeatSchema (limits: Limits) {
     host: v.optional(v.string()),
     /**
      * Whether its placement knows of hosts and of drained nodes, and follows a change of zone,
-     * host or replicas. Nodes of an older version leave it out.
+     * host, replicas or shards. One release has brought all of these: earlier ones leave it out.
      */
     placesByHost: v.optional(v.boolean()),
     weight: v.number(),
