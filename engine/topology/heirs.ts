@@ -18,17 +18,18 @@ export function passToHeirs (topology: Topology, ...sets: readonly ShardNotes[])
 
 /**
  * The same for notes with a value, which the heirs share.
- * @param isGrave whether a value takes the place of one that the heir has. Default: none does
+ * @param join makes one note of two, as of merged siblings
  */
 export function copyToHeirs<T> (
   topology: Topology,
   byShard: Map<number, T>,
-  isGrave = (_value: T): boolean => false
+  join: (a: T, b: T) => T
 ): void {
   for (const [parent, value] of [...byShard].filter(([shard]) => topology.isParent(shard))) {
     byShard.delete(parent)
     for (const heir of topology.heirsOf(parent)) {
-      if (!byShard.has(heir) || isGrave(value)) byShard.set(heir, value)
+      const other = byShard.get(heir)
+      byShard.set(heir, other === undefined || other === value ? value : join(other, value))
     }
   }
 }

@@ -58,12 +58,12 @@ export function looksLikeCursor (text: string): boolean {
 }
 
 /**
- * By shard, the cursor that is furthest on among all texts.
- * @param only the shards that are wanted: the others are not decoded. Default: all
+ * By shard or parent, the cursor that is furthest on among all texts.
+ * @param only the shards that are wanted, with their parents: others are not decoded. Default: all
  * @throws CursorError where a text is damaged, of a newer release, or of another cache;
  *   UnavailableError where it is from after a split that this process has not heard of yet
  */
-export function* joinTexts (
+export function* joinByNumber (
   texts: readonly string[],
   home: CursorHome,
   limits: Limits,
@@ -91,15 +91,25 @@ export function* joinTexts (
       other ? encodeCursor(joinCursors(cursor, decodeCursor(other, shard, limits))) : bytes
     )
   }, ([shard]) => only?.has(shard) === false ? 1 : ITEMS_PER_CURSOR)
+  return joined
+}
+
+/**
+ * The same by shard alone, for the texts of one reader: it has come further in an heir than in the
+ * parents of that. @throws as joinByNumber
+ */
+export function* joinTexts (
+  texts: readonly string[],
+  home: CursorHome,
+  limits: Limits
+): Steps<Map<number, Uint8Array>> {
+  const [joined, { topology }] = [yield* joinByNumber(texts, home, limits), home]
   const isToInherit = [...joined.keys()].some(shard => topology.isParent(shard))
   const families = isToInherit ? groupedBy([...joined], ([shard]) => topology.firstOf(shard)) : []
   yield* eachInSteps(families, limits, ([, family]) => {
     for (const [shard] of family) joined.delete(shard)
-    // A parent of a wanted shard may have other heirs, whose own cursors were not read.
     const heirs = passedOn(family.map(([it, bytes]) => decodeCursor(bytes, it, limits)), topology)
-    for (const it of heirs) {
-      if (only?.has(it.shard) !== false) joined.set(it.shard, encodeCursor(it))
-    }
+    for (const it of heirs) joined.set(it.shard, encodeCursor(it))
   }, ([, family]) => family.length * ITEMS_PER_CURSOR)
   return joined
 }

@@ -11,7 +11,7 @@ import { TimeoutError } from '../../engine/errors.js'
 import { inTurns } from '../../engine/steps.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { ReadContext } from '../context.js'
-import { joinTexts, textOfCursors, type ShardCursor } from './cursor-text.js'
+import { joinByNumber, joinTexts, textOfCursors, type ShardCursor } from './cursor-text.js'
 import { HERE, placeToRead } from '../requests/ask/place-to-read.js'
 import { BEFORE_OTHERS, mayBeAnswered } from '../requests/ask/request-client.js'
 import { withSameShards } from '../requests/across-splits.js'
@@ -78,7 +78,8 @@ export async function getAfter (
   const { cache, topology } = router
   const home = { cache, topology }
   const shards = new Set(keys.map(key => topology.shardOf(key)))
-  const cursors = await inTurns(joinTexts(texts, home, limits, shards), context) ?? new Map()
+  // The texts may be of several writers, so the cursor of an heir cannot stand for its parent's.
+  const cursors = await inTurns(joinByNumber(texts, home, limits, shards), context) ?? new Map()
   const found = new Map<string, Fields | undefined>()
   const byGroup = groupedBy(new Set(keys), key => topology.groupOf(topology.shardOf(key)))
   const pieces = [...byGroup.values()].flatMap(all => piecesOf(all, limits.maxKeysPerGet))
@@ -101,7 +102,7 @@ async function firstRecords (
 ): Promise<Array<Fields | undefined>> {
   const { cache, topology } = router
   const shards = [...new Set(keys.map(key => topology.shardOf(key)))]
-  // The cursors may be of shards that were split since they were read.
+  // The holder has to have seen the cursors of parents too.
   const named = new Set(shards.flatMap(shard => [shard, ...topology.ancestorsOf(shard)]))
   const cursors = [...named].filter(shard => byShard.has(shard))
     .map((shard): [number, Uint8Array] => [shard, byShard.get(shard) as Uint8Array])

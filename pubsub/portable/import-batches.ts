@@ -42,7 +42,7 @@ export class ImportBatches {
   readonly #parts: BatchesParts
   #items: ImportedItem[] = []
   #bytes = HEAD_BYTES
-  /** By shard, the greatest version of a tombstone that it had dropped before the import. */
+  /** By shard or parent, the greatest version of a tombstone dropped there before the import. */
   readonly #newestDropped = new Map<number, number>()
   /** A record of many batches is read once. */
   #last: readonly [key: string, record: StandingRecord] | undefined
@@ -136,13 +136,22 @@ export class ImportBatches {
 
   /** Tombstones that this import has brought, and that were dropped meanwhile, raise no doubt. */
   #versionsOf (key: string, told: Omit<ReadReply<'standing'>[number], 'entries'>): DroppedVersions {
-    const shard = this.#context.router.topology.shardOf(key)
-    const newest = this.#newestDropped.get(shard) ?? told.newest
-    this.#newestDropped.set(shard, newest)
+    const newest = this.#newestBefore(key, told.newest)
     const doubt = (version: number): number =>
       this.#parts.takesForgotten ? -1 : Math.min(version, newest) || -1
     const { buried, stamp, forgotten } = told
     return { buried, stamp, forgotten: doubt(forgotten), removed: doubt(buried) }
+  }
+
+  /** The oldest note of a shard that had the key: an heir has dropped imported tombstones too. */
+  #newestBefore (key: string, told: number): number {
+    const { topology, topology: { generations, history } } = this.#context.router
+    for (let age = 0; age <= history.length; age++) {
+      const noted = this.#newestDropped.get(generations.shardAfter(age, key))
+      if (noted !== undefined) return noted
+    }
+    this.#newestDropped.set(topology.shardOf(key), told)
+    return told
   }
 
   /** Does the work of many placement groups at once. */

@@ -48,7 +48,12 @@ export class CopySources {
 
   /** The heirs of a copy are copies. */
   followSplit (topology: Topology): void {
-    copyToHeirs(topology, this.#byShard)
+    copyToHeirs(topology, this.#byShard, (a, b) => {
+      const sources = [...new Set([...a.sources, ...b.sources])]
+      const keys = a.copiedKeys && b.copiedKeys && new Set([...a.copiedKeys, ...b.copiedKeys])
+      const areFew = keys !== undefined && keys.size <= this.#limits.maxCopiedKeys
+      return areFew ? { sources, copiedKeys: [...keys] } : { sources }
+    })
   }
 
   of (shard: number): CopiedFrom {

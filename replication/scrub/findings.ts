@@ -60,8 +60,8 @@ export class ScrubFindings {
 
   followSplit (topology: Topology): void {
     passToHeirs(topology, this.disputed)
-    copyToHeirs(topology, this.#byShard, outcome => outcome === 'differs')
-    copyToHeirs(topology, this.#opponents)
+    copyToHeirs(topology, this.#byShard, (a, b) => b === 'differs' ? b : a)
+    copyToHeirs(topology, this.#opponents, (a, b) => [...new Set([...a, ...b])])
   }
 
   forget (shard: number): void {
