@@ -4,7 +4,7 @@
  */
 import { pause } from '../../engine/base/pause.js'
 import { besides } from '../../engine/calls/all-of.js'
-import { unlessAborted, type Call } from '../../engine/calls/call.js'
+import { abortedBy, unlessAborted, type Call } from '../../engine/calls/call.js'
 import { MillpondError, TimeoutError, UnavailableError } from '../../engine/errors.js'
 import type { Timers } from '../../engine/ports.js'
 import { readRetryMs } from '../../engine/timing.js'
@@ -30,6 +30,8 @@ export async function changeShards (
   call: Call
 ): Promise<void> {
   const node = await nodeToAsk(requests, wish, call)
+  // An abort has ended the questions as silence does, and `ask` would still send the change.
+  if (call.signal?.aborted === true) throw abortedBy(call.signal, 'no')
   let awaited = await requests.ask(node, wish.how, wish.asked, call)
   for (let round = 1; awaited.length > 0; round++) {
     await unlessAborted(pause(timers, readRetryMs(round)), call.signal, 'maybe')

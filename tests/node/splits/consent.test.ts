@@ -83,3 +83,16 @@ test('a merge is not taken for done by a node that has missed the split (SPEC R6
   await cluster.time.advance(10)
   await t.throwsAsync(cluster.time.wait(client.merge(CACHE, FIRST)), { message: /b is away/ })
 })
+
+test('a split that is aborted while a silent node is asked is not made (SPEC R69)', async t => {
+  const { cluster, client } = await splitCluster(t)
+  cluster.network.partition(['client'], ['b'])
+  const stop = new AbortController()
+  const splitting = client.split(CACHE, 2 * FIRST, { signal: stop.signal })
+  await cluster.time.advance(100)
+  stop.abort()
+  const error = await t.throwsAsync(cluster.time.wait(splitting), { code: 'ABORTED' })
+  await cluster.time.advance(1000)
+  t.deepEqual(cluster.eventsOf('shards-changed'), [])
+  t.like(error, { changed: 'no' })
+})
