@@ -71,6 +71,8 @@ async function bornOf (cold: ColdShards, births: Births, parent: number): Promis
     }
   }
   await births.withKin(parent, steps).catch((error: unknown) => {
-    throw new UnreadShardError(parent, 'could not be replaced by its heirs', asError(error))
+    const cause = asError(error)
+    const why = `could not be replaced by its heirs: ${cause.message}`
+    throw new UnreadShardError(parent, why, cause)
   })
 }

@@ -45,6 +45,9 @@ for (const [how, shards] of [['split', 4], ['merge', 1]] as const) {
     await cluster.time.wait(cluster.cache('a').put(key, { text: 'new' }, { ack: 'durable' }))
     await cluster.time.advance(5000)
     t.deepEqual(await cluster.time.wait(cluster.cache('b').get(key)), { text: 'new' })
+    await t.throwsAsync(cluster.time.wait(cluster.cache('b').addToSet(key, 'set', 'x')), {
+      message: /raise memoryBudgetBytes/
+    })
     await cluster.close('b')
     await cluster.start('b')
     await cluster.untilSettled()
