@@ -33,7 +33,7 @@ import { deltaOfBlind, isBlindMerge, isBlindWrite, plainParts,
   plainRuns } from '../engine/cold/blind-writes.js'
 import { freshRuns, rowAfter, type ColdRow } from '../engine/cold/shard-row.js'
 import type { Mending } from '../engine/scrub/mending.js'
-import { assertRoomForHeirs, awaitedParent, isBornAtOnce,
+import { assertRoomForHeirs, awaitedParent, bytesWithHeirs, isBornAtOnce,
   whenBorn } from './splitting/cold-births.js'
 
 /** A decoded record may be kept for so many bytes of the budget: about a sixteenth of it. */
@@ -127,6 +127,10 @@ export class SpillingShardSet extends ShardSet {
 
   override assertRoomForHeirs (parents: readonly number[]): void {
     assertRoomForHeirs(this.cold, parents)
+  }
+
+  override bytesWithHeirs (parents: readonly number[]): number {
+    return bytesWithHeirs(this.cold, parents)
   }
 
   override isAwaited (shard: number): boolean {

@@ -22,7 +22,7 @@ export interface ShardsWish {
   >
 }
 
-/** @throws as RequestClient.ask; UnavailableError where a node has no room (nothing changed) */
+/** @throws as RequestClient.ask; UnavailableError where a node may lack room (nothing changed) */
 export async function changeShards (
   requests: RequestClient,
   timers: Timers,
@@ -30,8 +30,6 @@ export async function changeShards (
   call: Call
 ): Promise<void> {
   const node = await nodeToAsk(requests, wish, call)
-  // An abort has ended the questions as silence does, and `ask` would still send the change.
-  if (call.signal?.aborted === true) throw abortedBy(call.signal, 'no')
   let awaited = await requests.ask(node, wish.how, wish.asked, call)
   for (let round = 1; awaited.length > 0; round++) {
     await unlessAborted(pause(timers, readRetryMs(round)), call.signal, 'maybe')
@@ -50,15 +48,27 @@ async function nodeToAsk (
   call: Call
 ): Promise<string> {
   // A node of an earlier release does not know the question. A silent one is like one that is away.
+  const ids = nodes.filter(({ placesByHost }) => placesByHost === true).map(({ id }) => id)
   const answers = await Promise.all(
-    nodes.filter(({ placesByHost }) => placesByHost === true).map(({ id }) =>
+    ids.map(id =>
       requests.ask<'outlook'>(id, 'outlook', asked, call, BEFORE_OTHERS)
         .then(outlook => [{ id, ...outlook }], () => [])
     )
   )
+  // An abort has ended the questions as silence does.
+  if (call.signal?.aborted === true) throw abortedBy(call.signal, 'no')
   const most = Math.max(...answers.flat().map(({ changes }) => changes))
   const latest = answers.flat().filter(({ changes }) => changes === most)
   const full = latest.find(({ lack }) => lack !== null)
   if (full !== undefined) throw new UnavailableError(`at ${full.id}, ${full.lack}`)
+  // A node that cannot follow would come back with writes that its peers wait for, and never get.
+  const silent = ids.filter((_, at) => answers[at]?.length === 0)
+  const [unasked] = [...silent, ...latest.flatMap(({ away }) => away)]
+  if (unasked !== undefined && latest.some(({ isLarge }) => isLarge)) {
+    throw new UnavailableError(
+      `${unasked} cannot be asked whether it has room for the heirs of the large shards of ` +
+        `${asked.cache}: try again once it is back, or forgotten`
+    )
+  }
   return (latest[0] ?? nodes[0])?.id as string
 }

@@ -322,8 +322,16 @@ export const ReadReplies = {
   /** The stores that the node had waited for: their ids, and the names of their nodes. */
   forget: v.array(v.object({ id: v.string(), node: v.string() })),
   place: NodePlace,
-  /** The splits and merges that the node has made, and the room that it lacks for this one. */
-  outlook: v.object({ changes: v.count, lack: v.nullable(v.string()) }),
+  outlook: v.object({
+    /** The splits and merges that the node has made. */
+    changes: v.count,
+    /** The room that it lacks for this one, in words. */
+    lack: v.nullable(v.string()),
+    /** Whether it has a shard for whose heirs a smaller budget could lack the room. */
+    isLarge: v.boolean(),
+    /** The nodes that have had the cache, and that it does not hear. */
+    away: v.array(v.string())
+  }),
   /** Both: the nodes that the change waits for. Ask again until there is none. */
   split: v.array(v.string()),
   merge: v.array(v.string()),

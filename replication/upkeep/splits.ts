@@ -174,16 +174,22 @@ export class Splits {
   }
 
   /** For a client, before it asks any node for so many shards. */
-  outlook (shards: number): { changes: number, lack: string | null } {
-    const { shape, topology: { history, generations } } = this.#context
+  outlook (shards: number) {
+    const { shape, topology: { history, generations }, limits } = this.#context
+    const { shards: own, away } = this.#parts()
+    const isMerge = 2 * shards === shape.shards && generations.level > 0
+    const families = isMerge || shards === 2 * shape.shards
+      ? this.#familiesOf(isMerge ? MERGE : SPLIT)
+      : []
+    const large = families.filter(it => own.bytesWithHeirs(it) > limits.minSplitRoomBytes)
+    const told = { changes: history.length, isLarge: large.length > 0, away: [...away()] }
     try {
-      if (shards === 2 * shape.shards) this.#assertRoom(SPLIT)
-      else if (2 * shards === shape.shards && generations.level > 0) this.#assertRoom(MERGE)
+      for (const parents of large) own.assertRoomForHeirs(parents)
     } catch (error) {
       if (!(error instanceof UnavailableError)) throw error
-      return { changes: history.length, lack: error.message }
+      return { ...told, lack: error.message }
     }
-    return { changes: history.length, lack: null }
+    return { ...told, lack: null }
   }
 
   /** @throws StoreError */
@@ -204,17 +210,19 @@ export class Splits {
     if (older !== undefined) {
       throw new ConfigError(`${older.id} is of an earlier release: upgrade it first`)
     }
-    this.#assertRoom(letter)
+    for (const parents of this.#familiesOf(letter)) this.#parts().shards.assertRoomForHeirs(parents)
   }
 
-  /** @throws UnavailableError */
-  #assertRoom (letter: string): void {
+  /** The shards that a change would replace in one step each. */
+  #familiesOf (letter: string): number[][] {
     const { generations: { first }, history } = this.#context.topology
     const after = new Generations(first, history + letter)
+    const families: number[][] = []
     // An heir of a split stands for its sibling too.
     for (let heir = after.least; heir < after.numbers; heir += letter === SPLIT ? 2 : 1) {
-      this.#parts().shards.assertRoomForHeirs(after.parentsOf(heir).map(([parent]) => parent))
+      families.push(after.parentsOf(heir).map(([parent]) => parent))
     }
+    return families
   }
 
   #change (letter: string): void {

@@ -60,6 +60,11 @@ export abstract class ShardAccess {
   /** @throws UnavailableError where memory has no room for these shards beside their heirs */
   assertRoomForHeirs (_parents: readonly number[]): void {}
 
+  /** The memory that they take together; 0 where nothing is weighed. */
+  bytesWithHeirs (_parents: readonly number[]): number {
+    return 0
+  }
+
   /** Whether visits of the shard wait. */
   isAwaited (_shard: number): boolean {
     return false

@@ -36,11 +36,16 @@ export function isBornAtOnce (cold: ColdShards, shard: number): boolean {
     !kin.some(parent => table.isSpilled(parent) || table.isAwaited(parent))
 }
 
-/** The bytes that these parents and their heirs need, where the budget has fewer. */
-function lackOf (cold: ColdShards, parents: readonly number[]): number | undefined {
-  const { table, account, budget, limits } = cold.context
+/** The memory that these parents and their heirs need together. */
+export function bytesWithHeirs (cold: ColdShards, parents: readonly number[]): number {
+  const { table, account } = cold.context
   const bytes = parents.map(it => table.isSpilled(it) ? cold.guessedBytes(it) : account.bytesOf(it))
-  const needed = Math.ceil(bytes.reduce((sum, some) => sum + some, 0) * COPIES)
+  return Math.ceil(bytes.reduce((sum, some) => sum + some, 0) * COPIES)
+}
+
+/** These bytes, where the budget has fewer. */
+function lackOf (cold: ColdShards, parents: readonly number[]): number | undefined {
+  const [needed, { budget, limits }] = [bytesWithHeirs(cold, parents), cold.context]
   return needed > Math.max(budget.bytes, limits.minSplitRoomBytes) ? needed : undefined
 }
 

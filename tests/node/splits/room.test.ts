@@ -54,3 +54,19 @@ for (const [how, shards] of [['split', 4], ['merge', 1]] as const) {
     t.deepEqual((await cluster.scan(cluster.cache('b'), 'b')).get(key), { text: 'new' })
   })
 }
+
+for (const [state, goneMs] of [['silent', 0], ['away', 10_000]] as const) {
+  test(`large shards are not split while a node is ${state} (SPEC R61)`, async t => {
+    const { cluster, client } = await unequalCluster(t)
+    cluster.kill('b')
+    await cluster.time.advance(goneMs)
+    await t.throwsAsync(cluster.time.wait(client.split(CACHE, 4)), {
+      code: 'UNAVAILABLE',
+      message: /^b cannot be asked whether it has room/
+    })
+    t.is(cluster.node('a').status().caches[CACHE]?.shards, 2)
+    await cluster.start('b')
+    await cluster.untilSettled()
+    await t.notThrowsAsync(cluster.time.wait(client.split(CACHE, 4)))
+  })
+}
