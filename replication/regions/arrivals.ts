@@ -6,11 +6,12 @@
  * A reset, and a diff that is larger than a delta, are only merged. The other replicas get them by
  * anti-entropy.
  */
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { decodeStateVector, meet, type StateVector } from '../../engine/base/state-vector.js'
 import { plainParts, plainRuns } from '../../engine/cold/blind-writes.js'
 import { UnavailableError, UpdateRefusedError } from '../../engine/errors.js'
 import { eraOf, joinEras, spelledOut } from '../../engine/garbage/eras.js'
-import { canPatch, decodeFloor } from '../../engine/garbage/floor.js'
+import { canPatch, decodeFloor, type Floor } from '../../engine/garbage/floor.js'
 import { withPremise } from '../../engine/log/premise.js'
 import { entriesIn } from '../../engine/log/run.js'
 import { UPDATE_FORM } from '../../engine/log/update.js'
@@ -113,11 +114,7 @@ export class Arrivals {
     }
     shards.assertRoom()
     if (floor !== null) {
-      const result = shards.reset(
-        shard,
-        update,
-        shaped('a floor', () => decodeFloor(floor, limits))
-      )
+      const result = shards.reset(shard, update, this.#floorOf(shard, floor))
       if (result.outcome === 'merged') this.resets++
       return result
     }
@@ -137,5 +134,22 @@ export class Arrivals {
     return delta.length > limits.maxDeltaBytes
       ? shards.merge(shard, update)
       : writes.takeUpdate(shard, delta)
+  }
+
+  /**
+   * A forgotten delete stands above the writes of all keys of its shard (write/standing.ts). One
+   * that is dated ahead would stop these here too, and no floor is ever lowered (SPEC R56).
+   * @throws UnavailableError, EnvelopeError
+   */
+  #floorOf (shard: number, bytes: Uint8Array): Floor {
+    const { limits, membership: { time } } = this.context
+    const floor = shaped('a floor', () => decodeFloor(bytes, limits))
+    const aheadMs = floor.forgotten / VERSION_UNITS_PER_MS - time.nowMs()
+    if (aheadMs <= limits.maxFutureMs) return floor
+    throw new UnavailableError(
+      `the other region has forgotten deletes in shard ${shard} that are dated ` +
+        `${Math.round(aheadMs / 1000)} s ahead, which would stop all its writes here: ` +
+        'wait as long, or start that region again with empty disks'
+    )
   }
 }

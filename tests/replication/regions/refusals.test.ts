@@ -2,7 +2,7 @@
 import test from 'ava'
 import { decodeCbor, encodeCbor } from '../../../engine/bytes/cbor.js'
 import * as v from '../../../engine/checks/schema.js'
-import { limits } from '../../../engine/limits.js'
+import { limits, limitsWith } from '../../../engine/limits.js'
 import { checkNodeConfig } from '../../../node/config.js'
 import { createMetrics } from '../../../node/observe/process-metrics.js'
 import { permissionsOf } from '../../../replication/messages/permissions.js'
@@ -44,6 +44,36 @@ test('a region whose time is far ahead ends no record of another (SPEC R56)', as
   await world.time.advance(5000)
   t.deepEqual([(await world.recordsAt('eu1')).size, (await world.recordsAt('us1')).size], [0, 1])
   t.regex(world.links('us')[0]?.detail ?? '', /the time of region eu is more than 60000 ms ahead/)
+})
+
+test('deletes that a region dated ahead and forgot stop no write elsewhere (SPEC R56)', async t => {
+  const world = await World.of(t, TWO, {
+    shards: 1,
+    groups: 1,
+    limits: limitsWith({ maxGravesPerShard: 4, minGravesPerShard: 1 }),
+    timing: { collectIntervalMs: 500, tombstoneMinAgeMs: 1000, tombstoneMaxAgeMs: 1000 },
+    expect: ['clock-ahead']
+  }, 1)
+  world.time.setWrong('eu1', 3_600_000)
+  await world.untilLinks('us', 'refused')
+  for (let n = 0; n < 8; n++) await world.time.wait(world.cache('eu1').delete(`gone${n}`))
+  await world.time.advance(5000)
+  world.time.setWrong('eu1', 0)
+  await world.time.until(
+    () => world.sumOf('resets', 'us') + world.sumOf('failingShards', 'us') > 0,
+    'an answer with the floor'
+  )
+  await world.fill('us1', 'k', 10)
+  const [failure] = world.events.flatMap(({ node, event }) =>
+    node === 'us1' && event.type === 'region-failed' ? [String(event.error)] : []
+  )
+  t.regex(failure ?? '', /deletes in shard 0 that are dated 3\d{3} s ahead.*empty disks/)
+  await world.close('eu1')
+  world.disks.delete('eu1')
+  await world.run('eu1')
+  await world.untilSame()
+  await world.fill('eu1', 'again', 10)
+  t.is((await world.recordsAt('eu1')).size, 20)
 })
 
 const POISONS: Readonly<Record<string, (answer: object) => unknown>> = {
