@@ -65,6 +65,7 @@ export const NEVER_SPILLED = {
   isSpilled: () => false,
   isOversize: () => false,
   isInSplit: () => false,
+  births: { fallBehind: () => {} },
   ...Object.fromEntries(
     (['takesAtOnce', 'visit', 'visitEach', 'during', 'withCursors', 'assertRoom'] as const)
       .map(name => [name, ShardAccess.prototype[name].bind(null)])
