@@ -27,7 +27,7 @@ const NAMES = ['a', 'b']
 const UNCOUNTED = { maxCountAgeMs: 3_600_000, timeoutMs: 60_000 }
 const MOST_UNANSWERED = 200
 const WARM_UP_MS = 3000
-/** About a minute, as a change takes: a shorter time has a major collection only by luck. */
+/** A minute: a shorter time has a major collection only by luck. */
 const QUIET_LOOKS = 60_000 / intervals.liveViewMs
 
 export interface SplitReport extends SplitPhases {

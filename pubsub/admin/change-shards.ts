@@ -61,7 +61,7 @@ async function nodeToAsk (
   const latest = answers.flat().filter(({ changes }) => changes === most)
   const full = latest.find(({ lack }) => lack !== null)
   if (full !== undefined) throw new UnavailableError(`at ${full.id}, ${full.lack}`)
-  // A node that cannot follow would come back with writes that its peers wait for, and never get.
+  // One without room would come back with writes that its peers wait for, and cannot fetch.
   const silent = ids.filter((_, at) => answers[at]?.length === 0)
   const [unasked] = [...silent, ...latest.flatMap(({ away }) => away)]
   if (unasked !== undefined && latest.some(({ isLarge }) => isLarge)) {
