@@ -36,10 +36,15 @@ export function isBornAtOnce (cold: ColdShards, shard: number): boolean {
     !kin.some(parent => table.isSpilled(parent) || table.isAwaited(parent))
 }
 
-/** The memory that these parents and their heirs need together. */
+/** The memory that these parents and their heirs need together. An unborn one is its sources. */
 export function bytesWithHeirs (cold: ColdShards, parents: readonly number[]): number {
   const { table, account } = cold.context
-  const bytes = parents.map(it => table.isSpilled(it) ? cold.guessedBytes(it) : account.bytesOf(it))
+  const places = new Set(
+    parents.flatMap(it => [it, ...table.lineage.sourcesOf(it).map(([source]) => source)])
+  )
+  const bytes = [...places].map(it =>
+    table.isSpilled(it) ? cold.guessedBytes(it) : account.bytesOf(it)
+  )
   return Math.ceil(bytes.reduce((sum, some) => sum + some, 0) * COPIES)
 }
 

@@ -70,3 +70,28 @@ for (const [state, goneMs] of [['silent', 0], ['away', 10_000]] as const) {
     await t.notThrowsAsync(cluster.time.wait(client.split(CACHE, 4)))
   })
 }
+
+test('a merge right behind a merge is weighed by the parents of both (SPEC R61)', async t => {
+  const cluster = new Cluster(t, {
+    shards: 1,
+    groups: 1,
+    replicas: 1,
+    limits: { ...limits, minSplitRoomBytes: 1 }
+  })
+  await cluster.startNode('a', { memoryBudgetBytes: 1_000_000 })
+  await cluster.untilSettled()
+  const client = await cluster.connect('client')
+  const status = () => cluster.node('a').status().caches[CACHE]
+  for (const shards of [2, 4]) await cluster.time.wait(client.split(CACHE, shards))
+  const records = keysOf(400).map(key => [key, { text: key.padEnd(1000) }] as const)
+  await cluster.time.wait(cluster.cache('a').putMany(records, { ack: 'durable' }))
+  await cluster.time.advance(1000)
+  await cluster.time.wait(client.merge(CACHE, 2))
+  t.is(status()?.parentsLeft, 4)
+  await t.throwsAsync(cluster.time.wait(client.merge(CACHE, 1)), {
+    code: 'UNAVAILABLE',
+    message: /raise memoryBudgetBytes/
+  })
+  await cluster.time.until(() => status()?.parentsLeft === 0, 'the first merge')
+  t.is((await cluster.scan(client.cache(CACHE))).size, records.length)
+})
