@@ -48,6 +48,8 @@ export class Source<S extends Schema = Schema> extends Readable {
   /** The last one. They end in their order. */
   #checkpoint: Promise<void> | undefined
   #read = 0
+  /** The first shard by the numbers of the last batch. */
+  #least = 0
   #isStopped = false
   #hasEnded = false
   /** Is called when the reader wants more. */
@@ -183,6 +185,9 @@ export class Source<S extends Schema = Schema> extends Readable {
   /** @returns whether the reader wants more */
   #give (batch: ConsumedBatch): boolean {
     if (batch.resets.length > 0) this.#markNews()
+    const { least } = batch.numbering
+    if (least !== this.#least) this.#watermark.follow(this.#parts.readers.router.topology)
+    this.#least = least
     const nowMs = this.#readingMs
     for (const change of batch.changes) {
       const at = change.version === 0 ? undefined : change.version / VERSION_UNITS_PER_MS

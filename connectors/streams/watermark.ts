@@ -3,6 +3,9 @@
  * for a while is idle, and holds nothing back. Its clock stands while the Source is pushed back:
  * the shards are not asked then.
  */
+import { copyToHeirs } from '../../engine/topology/heirs.js'
+import type { Topology } from '../../engine/topology/topology.js'
+
 export class Watermark {
   /** By shard that is not idle: its greatest event time, and when it last had a record. */
   readonly #active = new Map<number, { atMs: number, heardMs: number }>()
@@ -18,6 +21,16 @@ export class Watermark {
     else [known.atMs, known.heardMs] = [Math.max(known.atMs, atMs), nowMs]
     this.#greatestMs = Math.max(this.#greatestMs, atMs)
     this.#firstMs ??= nowMs
+  }
+
+  /** A parent has no further record, and would hold the watermark back until it is idle. */
+  follow (topology: Topology): void {
+    copyToHeirs(topology, this.#active, (a, b) => ({
+      atMs: Math.min(a.atMs, b.atMs),
+      heardMs: Math.max(a.heardMs, b.heardMs)
+    }))
+    // Siblings share the note of their parent, and `note` changes it in place.
+    for (const [shard, known] of this.#active) this.#active.set(shard, { ...known })
   }
 
   /** @param isCaughtUp whether each shard has had its turn. Else that takes `idleAfterMs` */

@@ -1,5 +1,7 @@
 /** The notes about a shard hold for its heirs, also beside notes of their own. */
 import test from 'ava'
+import { Mark, Source } from '../../../connectors/index.js'
+import { Watermark } from '../../../connectors/streams/watermark.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { Exported } from '../../../pubsub/portable/exported.js'
@@ -82,4 +84,33 @@ test('a merged shard differs from the opponents of both siblings (SPEC R38)', t 
   findings.found(2, ['b'], true)
   findings.followSplit(MERGED)
   t.deepEqual(findings.opponentsOf(3), ['a', 'b'])
+})
+
+test('the watermark of a Source moves on behind a split and a merge (SPEC P3)', async t => {
+  const { cluster, cache, putAll, split, merge } = await splitCluster(t, ['a'], { replicas: 1 })
+  const source = new Source(cache, { group: 'g', idleAfterMs: 3_600_000 })
+  t.teardown(() => void source.destroy())
+  let watermarkMs = 0
+  source.on('data', (item: unknown) => {
+    if (item instanceof Mark) watermarkMs = item.watermarkMs ?? 0
+  })
+  for (const change of [() => split(2 * FIRST), () => merge(FIRST)]) {
+    await cluster.time.advance(2000)
+    await change()
+    await cluster.time.advance(2000)
+    const changedMs = cluster.time.wallMs()
+    await putAll(1)
+    await cluster.time.advance(2000)
+    t.true(watermarkMs >= changedMs)
+  }
+})
+
+test('an heir without a record holds the watermark back as its parents did (SPEC P3)', t => {
+  const watermark = new Watermark(100, 0)
+  watermark.note(0, 10, 0)
+  watermark.follow(new Topology({ shards: 2, groups: 1, history: 's' }))
+  watermark.note(1, 50, 20)
+  t.is(watermark.at(30, true).watermarkMs, 10)
+  watermark.follow(MERGED)
+  t.deepEqual(watermark.at(110, true), { watermarkMs: 10, isIdle: false })
 })
