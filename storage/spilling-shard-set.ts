@@ -125,12 +125,12 @@ export class SpillingShardSet extends ShardSet {
       : this.#hasChanges(shard)
   }
 
-  override assertRoomForHeirs (parents: readonly number[]): void {
-    assertRoomForHeirs(this.cold, parents)
+  override assertRoomForHeirs (parents: readonly number[], isAsked = false): void {
+    assertRoomForHeirs(this.cold, parents, isAsked)
   }
 
   override bytesWithHeirs (parents: readonly number[]): number {
-    return bytesWithHeirs(this.cold, parents)
+    return bytesWithHeirs(this.cold, parents, true)
   }
 
   override isAwaited (shard: number): boolean {

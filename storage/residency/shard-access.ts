@@ -57,8 +57,11 @@ export abstract class ShardAccess {
     return false
   }
 
-  /** @throws UnavailableError where memory has no room for these shards beside their heirs */
-  assertRoomForHeirs (_parents: readonly number[]): void {}
+  /**
+   * @param _isAsked whether the split or the merge can still be refused
+   * @throws UnavailableError where memory has no room for these shards beside their heirs
+   */
+  assertRoomForHeirs (_parents: readonly number[], _isAsked = false): void {}
 
   /** The memory that they take together; 0 where nothing is weighed. */
   bytesWithHeirs (_parents: readonly number[]): number {

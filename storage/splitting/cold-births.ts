@@ -1,6 +1,7 @@
 /** The way to an unborn shard whose parents are cold, large, or have visits (SPEC R61). */
 import { pause } from '../../engine/base/pause.js'
 import { asError } from '../../engine/base/thrown.js'
+import { heapOfStored } from '../../engine/cold/heap-bytes.js'
 import { UnavailableError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import { onlyIfResident, UnreadShardError } from '../residency/residency.js'
@@ -36,27 +37,42 @@ export function isBornAtOnce (cold: ColdShards, shard: number): boolean {
     !kin.some(parent => table.isSpilled(parent) || table.isAwaited(parent))
 }
 
-/** The memory that these parents and their heirs need together. An unborn one is its sources. */
-export function bytesWithHeirs (cold: ColdShards, parents: readonly number[]): number {
-  const { table, account } = cold.context
+/**
+ * The memory that these parents and their heirs need together. An unborn one is its sources.
+ * @param isAsked whether the change can still be refused. Else a resident parent weighs no more
+ *   than the guess by which it may have passed while it was cold
+ */
+export function bytesWithHeirs (
+  cold: ColdShards,
+  parents: readonly number[],
+  isAsked = false
+): number {
+  const { table, account, persister } = cold.context
   const places = new Set(
     parents.flatMap(it => [it, ...table.lineage.sourcesOf(it).map(([source]) => source)])
   )
-  const bytes = [...places].map(it =>
-    table.isSpilled(it) ? cold.guessedBytes(it) : account.bytesOf(it)
-  )
+  const bytes = [...places].map(it => {
+    if (table.isSpilled(it)) return cold.guessedBytes(it)
+    const found = onlyIfResident(table.at(it))
+    if (isAsked || found === undefined) return account.bytesOf(it)
+    return Math.min(account.bytesOf(it), heapOfStored(found.liveEntries, persister.bytesOf(it)))
+  })
   return Math.ceil(bytes.reduce((sum, some) => sum + some, 0) * COPIES)
 }
 
 /** These bytes, where the budget has fewer. */
-function lackOf (cold: ColdShards, parents: readonly number[]): number | undefined {
-  const [needed, { budget, limits }] = [bytesWithHeirs(cold, parents), cold.context]
+function lackOf (cold: ColdShards, parents: readonly number[], isAsked = false) {
+  const [needed, { budget, limits }] = [bytesWithHeirs(cold, parents, isAsked), cold.context]
   return needed > Math.max(budget.bytes, limits.minSplitRoomBytes) ? needed : undefined
 }
 
 /** @throws UnavailableError where the budget has no room for these parents beside their heirs */
-export function assertRoomForHeirs (cold: ColdShards, parents: readonly number[]): void {
-  const [needed, { budget }] = [lackOf(cold, parents), cold.context]
+export function assertRoomForHeirs (
+  cold: ColdShards,
+  parents: readonly number[],
+  isAsked: boolean
+): void {
+  const [needed, { budget }] = [lackOf(cold, parents, isAsked), cold.context]
   if (needed === undefined) return
   throw new UnavailableError(
     `shard ${parents.join(' and ')} and the heirs need ${needed} bytes of memory, and the budget ` +

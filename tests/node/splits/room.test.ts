@@ -95,3 +95,30 @@ test('a merge right behind a merge is weighed by the parents of both (SPEC R61)'
   await cluster.time.until(() => status()?.parentsLeft === 0, 'the first merge')
   t.is((await cluster.scan(client.cache(CACHE))).size, records.length)
 })
+
+test('a parent that had room while it was cold has room once it is in use (SPEC R61)', async t => {
+  const cluster = new Cluster(t, {
+    shards: 2,
+    groups: 1,
+    replicas: 1,
+    limits: { ...limits, minSplitRoomBytes: 1, maxBlockBytes: 512 },
+    timing: { shardIdleMs: 5000 }
+  })
+  await cluster.startNode('a', { memoryBudgetBytes: 600_000 })
+  await cluster.untilSettled()
+  const client = await cluster.connect('client')
+  const [cache, keys] = [cluster.cache('a'), keysOf(1100)]
+  const status = () => cluster.node('a').status().caches[CACHE]
+  // Counters take more memory than the guess for a cold shard says.
+  await cluster.time.wait(Promise.all(keys.map(key => cache.increment(key, 'n', 1))))
+  await cluster.time.advance(100)
+  await t.throwsAsync(cluster.time.wait(client.split(CACHE, 4)), { code: 'UNAVAILABLE' })
+  await cluster.time.until(() => status()?.residency?.cold === 2, 'cold shards')
+  // The sweep comes to this one last.
+  const used = keys.filter(key => cache.shardOf(key) === 0).slice(0, 30)
+  await cluster.time.wait(client.split(CACHE, 4))
+  await cluster.time.wait(Promise.all(used.map(key => cache.get(key))))
+  await cluster.time.advance(1900)
+  t.is(status()?.parentsLeft, 0)
+  t.is((await cluster.scan(client.cache(CACHE))).size, keys.length)
+})
