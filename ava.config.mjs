@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs'
 /** `npm test` runs in a compiled copy of this tree. */
 const isCompiled = existsSync(new URL('index.js', import.meta.url))
 
-const LONGEST = ['tests/real/', 'tests/sim/run/seeds.test']
+const LONGEST = ['tests/real/', 'tests/sim/run/seeds.']
 
 /** @param {string} file of the tests, compiled or not */
 function rankOf (file) {

@@ -29,12 +29,15 @@ const IN_ONE = 'tests/{engine,node,pubsub,replication}/**/*.long.js'
 /** Clusters of real processes under faults and load. A second one would be a fault of its own. */
 const ALONE = ['tests/real/{stories,planted}.long.js', 'tests/{chaos,package,storage}/**/*.long.js',
   'tests/cli/chaos.long.js', 'tests/examples/pipeline.long.js']
+/** As tests/real/support/thorough.ts says. These only show that a benchmark still runs. */
+const isThorough = process.env.MILLPOND_THOROUGH === '1'
+const LEFT_OUT = isThorough ? [] : ['tests/bench/{repair,sizing,form-and-storage}.long.js']
 /** These have virtual time, so they can live on the processor time that others leave. */
 const VIRTUAL = 'tests/{sim,fuzz}/**/*.long.js'
 /** So long may one of them take at the lowest priority. */
 const VIRTUAL_QUIET_MS = 25 * 60_000
-/** For all runs of long tests together. They take about 33 minutes on two cores. */
-const LONG_TOTAL_MS = 58 * 60_000
+/** For all stages together. On two cores and a slow day, all of them take 50 minutes. */
+const LONG_TOTAL_MS = (isThorough ? 90 : 58) * 60_000
 /**
  * Two files at a time leave V8's helper threads no processor, and most code runs too briefly to pay
  * its optimizing (ADR 33). Three such files took 0.71 of their CPU with these flags.
@@ -47,7 +50,7 @@ const longStages = given.length > 0
   ? [[[LONG, '--concurrency=1', '--timeout=5m', ...given]]]
   : [
     [[IN_ONE, '--timeout=5m', THRIFTY]],
-    [[LONG, ...[IN_ONE, ...ALONE, VIRTUAL].map(files => `!${files}`), '--timeout=5m']],
+    [[LONG, ...[IN_ONE, ...ALONE, VIRTUAL, ...LEFT_OUT].map(files => `!${files}`), '--timeout=5m']],
     [[...ALONE, '--concurrency=1', '--timeout=5m'], [VIRTUAL, `--timeout=${VIRTUAL_QUIET_MS}`,
       THRIFTY]]
   ]
