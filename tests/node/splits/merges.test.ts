@@ -3,7 +3,7 @@ import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import type { Exported } from '../../../index.js'
 import { CACHE } from '../../support/cluster.js'
-import { consuming, FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
+import { consuming, FIRST, SPLIT_KEYS, halfImported, splitCluster } from './split-cluster.js'
 
 const ALL = SPLIT_KEYS.toSorted()
 
@@ -154,14 +154,7 @@ test('a group goes on where it was behind an import that a merge has met (SPEC I
       items.push('key' in item ? { ...item, key: `new ${item.key}`, seenBy: ['g'] } : item)
     }
   })())
-  let [given, goOn] = [0, (): void => {}]
-  const importing = cache.import((async function* () {
-    for (const item of items) {
-      if (++given === 60) await new Promise<void>(resolve => goOn = resolve)
-      yield item
-    }
-  })())
-  await cluster.time.until(() => given === 60, 'half of the import')
+  const { importing, goOn } = await halfImported(cluster, cache, items)
   await merge(FIRST)
   goOn()
   t.deepEqual((await cluster.time.wait(importing)).groups, ['g'])

@@ -1,7 +1,7 @@
 /** Readers that run through a split, or go on behind it. */
 import test from 'ava'
 import { CACHE } from '../../support/cluster.js'
-import { consuming, FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
+import { consuming, FIRST, SPLIT_KEYS, halfImported, splitCluster } from './split-cluster.js'
 import { limits } from '../../../engine/limits.js'
 import type { Exported } from '../../../pubsub/portable/exported.js'
 
@@ -102,14 +102,7 @@ test('an import that runs through a split stores every record (SPEC R66)', async
       items.push('key' in item ? { ...item, key: `new ${item.key}` } : item)
     }
   })())
-  let [given, goOn] = [0, (): void => {}]
-  const importing = cache.import((async function* () {
-    for (const item of items) {
-      if (++given === 60) await new Promise<void>(resolve => goOn = resolve)
-      yield item
-    }
-  })())
-  await cluster.time.until(() => given === 60, 'half of the import')
+  const { importing, goOn } = await halfImported(cluster, cache, items)
   await split(2 * FIRST)
   goOn()
   await cluster.time.wait(importing)

@@ -1,6 +1,7 @@
 /** A cluster with records, whose shards a test doubles. */
 import type { ExecutionContext } from 'ava'
 import type { Cache, ConsumeOptions, NodeConfig } from '../../../index.js'
+import type { Exported } from '../../../pubsub/portable/exported.js'
 import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
 import { keysOf } from '../zones/zoned-cluster.js'
 
@@ -70,4 +71,18 @@ export function consuming (cluster: Cluster, cache: Cache, options: ConsumeOptio
     return seen
   }
   return { seen, end }
+}
+
+/** An import that waits after half of SPLIT_KEYS, until it is told to go on. */
+export async function halfImported (cluster: Cluster, cache: Cache, items: readonly Exported[]) {
+  const half = SPLIT_KEYS.length / 2
+  let [given, goOn] = [0, (): void => {}]
+  const importing = cache.import((async function* () {
+    for (const item of items) {
+      if (++given === half) await new Promise<void>(resolve => goOn = resolve)
+      yield item
+    }
+  })())
+  await cluster.time.until(() => given === half, 'half of the import')
+  return { importing, goOn }
 }
