@@ -9,7 +9,7 @@ import { withClient, type ClusterFlags } from '../../cluster.js'
 import { CommandError, EXIT } from '../../failure.js'
 import { askMembers } from '../../members.js'
 import { writeNdjson } from '../../output.js'
-import { LOOK } from './drain.js'
+import { LOOK, tellingOnce } from './obstacles.js'
 
 export interface ShardsFlags extends ClusterFlags {
   readonly to?: number
@@ -56,19 +56,15 @@ async function untilChanged (
   wanted: number,
   ask: () => Promise<void>
 ): Promise<void> {
-  const told = new Set<string>()
+  const tell = tellingOnce()
   let [last, isAsked] = ['', false]
   for (;; await sleep(intervals.liveViewMs)) {
     const { shards, waiting, parentsLeft, away, silent } = await progressOf(client, cache)
-    const reasons = [
+    tell([
       ...waiting.filter(it => it.isStoreFailing).map(({ node }) => `the store at ${node} fails`),
       ...away.map(node => `${node} is away, and follows when it is back`),
       ...silent.map(node => `${node} does not answer`)
-    ]
-    for (const reason of new Set(reasons.filter(it => !told.has(it)))) {
-      process.stderr.write(`millpond: ${reason}\n`)
-      told.add(reason)
-    }
+    ])
     if (shards === wanted) {
       const line = { cache, shards, nodesLeft: waiting.length + silent.length, parentsLeft }
       if (JSON.stringify(line) !== last) await writeNdjson([line])

@@ -11,8 +11,7 @@ import { withClient, type ClusterFlags } from '../../cluster.js'
 import { CommandError, EXIT } from '../../failure.js'
 import { askMembers } from '../../members.js'
 import { writeNdjson } from '../../output.js'
-
-export const LOOK = { maxCountAgeMs: intervals.liveCountAgeMs }
+import { assertIsUndisputed, LOOK, reasonsToWait, tellingOnce } from './obstacles.js'
 
 export interface DrainFlags extends ClusterFlags {
   readonly undo?: boolean
@@ -31,24 +30,10 @@ export async function runDrain (node: string, flags: DrainFlags): Promise<number
   return EXIT.ok
 }
 
-/**
- * A hand-over compares writes, not contents: it would delete what may be the only right records.
- * @throws CommandError where the scrub of the node has found a difference that is not mended
- */
-export function assertIsUndisputed ({ node, caches }: NodeStatus, step = 'a drain'): void {
-  const cache = Object.keys(caches).find(name => (caches[name]?.scrub?.differingShards ?? 0) > 0)
-  if (cache === undefined) return
-  throw new CommandError(
-    EXIT.no,
-    `${node} has shards of ${cache} whose contents differ, and ${step} would delete records that ` +
-      'may be the right ones. Nothing was changed: mend them first (docs/scrub.md)'
-  )
-}
-
 async function untilEmpty (client: MillpondClient, node: string): Promise<NodeStatus> {
   let told = ''
   let toldMs = 0
-  let reasons: string[] = []
+  const tell = tellingOnce()
   for (;; await sleep(intervals.liveViewMs)) {
     const status = await client.statusOf(node, LOOK)
     const groupsLeft = groupsLeftAt(status)
@@ -59,27 +44,11 @@ async function untilEmpty (client: MillpondClient, node: string): Promise<NodeSt
       toldMs = performance.now()
     } else if (performance.now() - toldMs > client.timing.failureTimeoutMs) {
       // An owner may wait for a store that only an operator can bring back or give up.
-      const before = reasons
-      reasons = reasonsToWait(status, (await askMembers(client, LOOK)).nodes)
-      for (const it of reasons) if (!before.includes(it)) process.stderr.write(`millpond: ${it}\n`)
+      tell(reasonsToWait(status, (await askMembers(client, LOOK)).nodes))
       toldMs = performance.now()
     }
     if (Object.values(groupsLeft).every(groups => groups === 0)) return status
   }
-}
-
-/** The reasons for which a node keeps placement groups, or their owners are not ready. */
-export function reasonsToWait (status: NodeStatus, all: readonly NodeStatus[]): string[] {
-  return Object.entries(status.caches).flatMap(([cache, { held, scrub }]) => [
-    ...scrub?.keptBackGroups === undefined ? [] : [
-      `${status.node} keeps placement groups of ${cache} in which the contents of replicas have ` +
-      'differed, until its scrub finds them equal (docs/scrub.md)'
-    ],
-    ...all.filter(({ node }) => held.some(({ owners }) => owners.includes(node))).flatMap(owner => {
-      const { isStoreFailing, waitsFor = [] } = owner.caches[cache] ?? {}
-      return isStoreFailing === true ? `the store of ${cache} at ${owner.node} fails` : waitsFor
-    })
-  ])
 }
 
 /**

@@ -10,7 +10,7 @@ import { withClient, type ClusterFlags } from '../../cluster.js'
 import { CommandError, EXIT } from '../../failure.js'
 import { askMembers } from '../../members.js'
 import { writeNdjson } from '../../output.js'
-import { assertIsUndisputed, LOOK, reasonsToWait } from './drain.js'
+import { assertIsUndisputed, LOOK, reasonsToWait, tellingOnce } from './obstacles.js'
 
 export interface ReplicasFlags extends ClusterFlags {
   readonly cache: string
@@ -32,7 +32,7 @@ export async function runReplicas (replicas: number, flags: ReplicasFlags): Prom
 
 async function untilMoved (client: MillpondClient, cache: string, replicas: number): Promise<void> {
   const { failureTimeoutMs } = client.timing
-  const told = new Set<string>()
+  const tell = tellingOnce()
   let last = -1
   let movedMs = performance.now()
   for (;; await sleep(intervals.liveViewMs)) {
@@ -47,14 +47,10 @@ async function untilMoved (client: MillpondClient, cache: string, replicas: numb
     if (unanswered.length === 0 && isChanged(nodes, cache, replicas)) return
     if (performance.now() - movedMs <= failureTimeoutMs) continue
     assertCanEnd(nodes, cache, replicas)
-    const reasons = [
+    tell([
       ...nodes.flatMap(node => reasonsToWait(node, nodes)),
       ...unanswered.map(({ node }) => `${node} does not answer`)
-    ]
-    for (const reason of reasons) {
-      if (!told.has(reason)) process.stderr.write(`millpond: ${reason}\n`)
-      told.add(reason)
-    }
+    ])
   }
 }
 

@@ -1,6 +1,6 @@
 /** With many shards, the turns that two holders give the same one lie far apart. */
 import test, { type ExecutionContext } from 'ava'
-import { assertIsUndisputed } from '../../../cli/commands/placing/drain.js'
+import { assertIsUndisputed } from '../../../cli/commands/placing/obstacles.js'
 import { CACHE } from '../../support/cluster.js'
 import { flipping, Scrubbed } from './scrubbed.js'
 

@@ -1,0 +1,46 @@
+/** What a change of a running cluster waits for or is refused for, as its commands tell it. */
+import { intervals } from '../../../engine/timing.js'
+import type { NodeStatus } from '../../../pubsub/requests/status-protocol.js'
+import { CommandError, EXIT } from '../../failure.js'
+
+/** A command looks every second, and needs no fresh count of the records. */
+export const LOOK = { maxCountAgeMs: intervals.liveCountAgeMs }
+
+/** @returns a function that writes to stderr each reason that it has not been given before */
+export function tellingOnce (): (reasons: readonly string[]) => void {
+  const told = new Set<string>()
+  return reasons => {
+    for (const reason of reasons) {
+      if (!told.has(reason)) process.stderr.write(`millpond: ${reason}\n`)
+      told.add(reason)
+    }
+  }
+}
+
+/** The reasons for which a node keeps placement groups, or their owners are not ready. */
+export function reasonsToWait (status: NodeStatus, all: readonly NodeStatus[]): string[] {
+  return Object.entries(status.caches).flatMap(([cache, { held, scrub }]) => [
+    ...scrub?.keptBackGroups === undefined ? [] : [
+      `${status.node} keeps placement groups of ${cache} in which the contents of replicas have ` +
+      'differed, until its scrub finds them equal (docs/scrub.md)'
+    ],
+    ...all.filter(({ node }) => held.some(({ owners }) => owners.includes(node))).flatMap(owner => {
+      const { isStoreFailing, waitsFor = [] } = owner.caches[cache] ?? {}
+      return isStoreFailing === true ? `the store of ${cache} at ${owner.node} fails` : waitsFor
+    })
+  ])
+}
+
+/**
+ * A hand-over compares writes, not contents: it would delete what may be the only right records.
+ * @throws CommandError where the scrub of the node has found a difference that is not mended
+ */
+export function assertIsUndisputed ({ node, caches }: NodeStatus, step = 'a drain'): void {
+  const cache = Object.keys(caches).find(name => (caches[name]?.scrub?.differingShards ?? 0) > 0)
+  if (cache === undefined) return
+  throw new CommandError(
+    EXIT.no,
+    `${node} has shards of ${cache} whose contents differ, and ${step} would delete records that ` +
+      'may be the right ones. Nothing was changed: mend them first (docs/scrub.md)'
+  )
+}
