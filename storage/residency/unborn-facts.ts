@@ -44,7 +44,10 @@ export function unbornFacts (
 }
 
 export function loggedDigestOf (sources: readonly ShiftedSource[], limits: Limits): string {
-  return digestOf(knownOf(sources, floorOf(sources, limits)))
+  const [source, shift] = sources[0] as ShiftedSource
+  if (sources.length > 1 || shift > 0) return digestOf(knownOf(sources, floorOf(sources, limits)))
+  // The heartbeat after a split asks for all of these in one turn, and the parent has its own kept.
+  return source.state === 'cold' ? source.facts.digest : source.shard.loggedDigest
 }
 
 function summaryOf (source: Present) {
