@@ -1,6 +1,8 @@
 /** A node of the benchmark of a split. It meters its turns, and may write at a steady rate. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { openNode, type MillpondNode, type NodeConfig } from '../../index.js'
+import { patch } from '../../sim/patch.js'
+import { Births } from '../../storage/splitting/births.js'
 import { exitTraced } from '../turns/collector-trace.js'
 import { now, TurnMeter, type Turn } from '../turns/turn-meter.js'
 
@@ -19,6 +21,8 @@ export interface Written {
   readonly failed: number
   readonly timesMs: readonly number[]
   readonly turns: readonly Turn[]
+  /** In which heirs were made. Those that were done at once count as one. */
+  readonly steps: readonly Turn[]
   /** The share of the time in which the event loop had work. */
   readonly busy: number
 }
@@ -26,6 +30,21 @@ export interface Written {
 let node: MillpondNode
 let load: { isOver: boolean, readonly ended: Promise<Written> } | undefined
 const meter = new TurnMeter(1, LEAST_TURN_MS)
+const stepMeter = new TurnMeter()
+let depth = 0
+
+function metered<T> (original: (parent: number) => T) {
+  return function (this: Births, parent: number): T {
+    if (depth++ === 0) stepMeter.look(Infinity)
+    try {
+      return original.call(this, parent)
+    } finally {
+      if (--depth === 0) stepMeter.look()
+    }
+  }
+}
+patch(Births.prototype, 'step', metered)
+patch(Births.prototype, 'now', metered)
 
 function put (record: number, turn: number, ack: 'all' | 'buffered' = 'all'): Promise<unknown> {
   const fields = { price: turn, stock: record % 100, seller: `seller-${record % 1000}` }
@@ -51,7 +70,9 @@ async function write (records: number, perSecond: number): Promise<Written> {
   } while (load?.isOver === false)
   while (ended + failed < writes) await sleep(5)
   const busy = performance.eventLoopUtilization(before).utilization
-  return { writes, failed, timesMs, busy, turns: meter.turnsIn({ fromMs, toMs: now() }) }
+  const stretch = { fromMs, toMs: now() }
+  const [turns, steps] = [meter.turnsIn(stretch), stepMeter.turnsIn(stretch)]
+  return { writes, failed, timesMs, busy, turns, steps }
 }
 
 const tasks = {
