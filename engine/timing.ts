@@ -561,6 +561,8 @@ export const intervals = Object.freeze({
   splitYieldFactor: 16,
   /** ... and this long at most: it ends also on a node that is never idle. */
   maxSplitYieldMs: 100,
+  /** After so long a live delta has the rest of its heir made at once: gets lack it meanwhile. */
+  maxDeltaWaitForHeirMs: DEFAULT_HEARTBEAT_MS,
   /** Changes of the roster gather at least so long before they are written down (rosterSaveMs). */
   minRosterSaveMs: 100,
   /** They gather at most so long: a node that crashes meanwhile starts with the roster before. */

@@ -33,7 +33,7 @@ import { deltaOfBlind, isBlindMerge, isBlindWrite, plainParts,
   plainRuns } from '../engine/cold/blind-writes.js'
 import { freshRuns, rowAfter, type ColdRow } from '../engine/cold/shard-row.js'
 import type { Mending } from '../engine/scrub/mending.js'
-import { assertRoomForHeirs, awaitedParent, bytesWithHeirs, isBornAtOnce,
+import { assertRoomForHeirs, awaitedParent, bytesWithHeirs, hurryBirth,
   whenBorn } from './splitting/cold-births.js'
 
 /** A decoded record may be kept for so many bytes of the budget: about a sixteenth of it. */
@@ -256,7 +256,7 @@ export class SpillingShardSet extends ShardSet {
     if (this.cold.spills.isStuck) return GAP
     if (this.isSplit(shard)) return super.mergeSoon(shard, delta)
     this.cold.use(shard)
-    if (!this.mustWait(shard) || isBornAtOnce(this.cold, shard)) return this.merge(shard, delta)
+    if (!this.mustWait(shard) && !this.births.waits.has(shard)) return this.merge(shard, delta)
     const { premise, update } = plainParts(delta, limits)
     const mayBeBlind = !this.#hasChanges(shard) && this.hasSeen(shard, premise)
     const blind = mayBeBlind ? this.#mergeBlind(shard, update) : undefined
@@ -266,8 +266,11 @@ export class SpillingShardSet extends ShardSet {
     const need: Need = keys === null ? WHOLE_CHANGE : { kind: 'keys', keys, isChange: true }
     const own = new Uint8Array(delta) // a view would keep its whole message
     this.#waitingBytes += own.length
-    return Promise.resolve(this.visit(shard, need, () => this.merge(shard, own)))
-      .catch(() => GAP).finally(() => this.#waitingBytes -= own.length)
+    // Its placement group may be given up while it waits for an heir.
+    const merge = () => this.at(shard).state === 'absent' ? GAP : this.merge(shard, own)
+    const merged = Promise.resolve(this.visit(shard, need, merge))
+    hurryBirth(this.cold, this.births, shard)
+    return merged.catch(() => GAP).finally(() => this.#waitingBytes -= own.length)
   }
 
   protected override store (shard: number, update: Uint8Array): void {

@@ -36,6 +36,8 @@ const OUTCOMES = ['known', 'merged', 'gap', 'refused'] as const
 export class Births {
   /** Parents of which only the store has something. */
   readonly leftOver = new Set<number>()
+  /** By shard, for as long as callers wait for its birth (cold-births.ts). */
+  readonly waits = new Map<number, { readonly born: Promise<void>, dueMs: number }>()
   readonly #underWay = new Map<number, ShardSplit>()
 
   constructor (private readonly shards: BirthTable, private readonly parts: BirthParts) {}
@@ -72,7 +74,10 @@ export class Births {
       const begun = this.#underWay.get(first)
       const split = begun?.isValidFor(bequests) === true ? begun : this.#begin(bequests)
       this.#underWay.delete(first) // one that fails begins anew
-      if (!split.step()) return !this.#underWay.set(first, split)
+      if (!split.step()) {
+        this.#underWay.set(first, split)
+        return false
+      }
       this.#settle(split)
     }
     for (const [each] of kin) {

@@ -25,19 +25,6 @@ export function awaitedParent (cold: ColdShards, shard: number) {
 }
 
 /**
- * Whether a live delta has an unborn shard made in this turn. Later ones would overtake one that
- * waits, and the sweep has done most of the steps as a rule.
- */
-export function isBornAtOnce (cold: ColdShards, shard: number): boolean {
-  const { table } = cold.context
-  const [source] = table.lineage.sourcesOf(shard)
-  if (source === undefined) return false
-  const kin = table.lineage.kinOf(source[0]).map(([parent]) => parent)
-  return lackOf(cold, kin) === undefined &&
-    !kin.some(parent => table.isSpilled(parent) || table.isAwaited(parent))
-}
-
-/**
  * The memory that these parents and their heirs need together. An unborn one is its sources.
  * @param isAsked whether the change can still be refused. Else a resident parent weighs no more
  *   than the guess by which it may have passed while it was cold
@@ -48,7 +35,8 @@ export function bytesWithHeirs (
   isAsked = false
 ): number {
   const { table, account, persister } = cold.context
-  const places = new Set(
+  // The check before a change asks this for every shard, in one turn.
+  const places = table.lineage.parents.size === 0 ? parents : new Set(
     parents.flatMap(it => [it, ...table.lineage.sourcesOf(it).map(([source]) => source)])
   )
   const bytes = [...places].map(it => {
@@ -80,19 +68,45 @@ export function assertRoomForHeirs (
   )
 }
 
-/** Undefined where a caller need not wait. Rejects with UnreadShardError. */
+/**
+ * Undefined where a caller need not wait. All callers share one wait, so they go on in the order in
+ * which they came.
+ * @returns a promise that rejects with UnreadShardError
+ */
 export function whenBorn (cold: ColdShards, births: Births, shard: number) {
-  const parent = awaitedParent(cold, shard)
-  return parent === undefined ? undefined : bornOf(cold, births, parent)
+  const { waits } = births
+  const parent = waits.has(shard) ? undefined : awaitedParent(cold, shard)
+  if (parent !== undefined) {
+    const isDue = (): boolean =>
+      cold.context.ports.clock.monotonicMs() >= (waits.get(shard)?.dueMs ?? Infinity)
+    const born = bornOf(cold, births, parent, isDue).finally(() => waits.delete(shard))
+    waits.set(shard, { born, dueMs: Infinity })
+  }
+  return waits.get(shard)?.born
 }
 
-async function bornOf (cold: ColdShards, births: Births, parent: number): Promise<void> {
+/** A live delta waits for this shard. Its parent answers gets without the delta (SPEC R27). */
+export function hurryBirth (cold: ColdShards, births: Births, shard: number): void {
+  const wait = births.waits.get(shard)
+  if (wait?.dueMs !== Infinity) return
+  wait.dueMs = cold.context.ports.clock.monotonicMs() + intervals.maxDeltaWaitForHeirMs
+}
+
+/** @param isDue whether the steps that are left are to be done in one turn */
+async function bornOf (cold: ColdShards, births: Births, parent: number, isDue: () => boolean) {
   const { ports, isRunning } = cold.context
+  const turns = turnsOf(ports)
+  const isBorn = (): boolean => {
+    if (births.isAwaited(parent)) return false
+    if (isDue()) births.now(parent)
+    else if (turns.isOver()) return false
+    return births.step(parent)
+  }
   const steps = async (): Promise<void> => {
-    while (births.isAwaited(parent) || !births.step(parent)) {
+    while (!isBorn()) {
       // A caller waits, so only visits that go first are a reason to rest.
       if (births.isAwaited(parent)) await pause(ports.timers, intervals.splitRestMs)
-      else await turnsOf(ports).next()
+      else await turns.next()
       if (!isRunning()) throw new UnavailableError('this node is closing')
     }
   }

@@ -1,8 +1,13 @@
-/** A split beside other work, which makes its timers late. */
-import test from 'ava'
+/** A split beside other work: timers that are late, and deltas of a peer that is ahead. */
+import test, { type ExecutionContext } from 'ava'
+import { pause } from '../../../engine/base/pause.js'
+import { limits } from '../../../engine/limits.js'
+import type { MergeResult } from '../../../engine/merge/merging.js'
 import { intervals } from '../../../engine/timing.js'
+import { turnsOf } from '../../../engine/turns.js'
+import { SpillingShardSet } from '../../../storage/spilling-shard-set.js'
 import { ParentSweep } from '../../../storage/splitting/parent-sweep.js'
-import { CACHE } from '../../support/cluster.js'
+import { CACHE, Cluster } from '../../support/cluster.js'
 import { keysOf } from '../zones/zoned-cluster.js'
 import { FIRST, splitCluster } from './split-cluster.js'
 
@@ -41,3 +46,72 @@ for (
     t.is((await cluster.scan(cluster.cache('a'))).size, KEYS.length)
   })
 }
+
+/** Node a has its heirs and b has none. `write` makes three deltas of one key at a. */
+async function behindAPeer (t: ExecutionContext, how: 'split' | 'merge') {
+  const shape = { shards: 1, groups: 1, limits: { ...limits, maxBlockBytes: 4096 } }
+  const cluster = new Cluster(t, shape)
+  await cluster.start('a', 'b')
+  await cluster.untilSettled()
+  const client = await cluster.connect('client')
+  if (how === 'merge') await cluster.time.wait(client.split(CACHE, 2))
+  const [cache, keys] = [cluster.cache('a'), keysOf(3 * limits.maxItemsPerStep)]
+  await cluster.time.wait(cache.putMany(keys.map(key => [key, { n: 1 }]), { ack: 'all' }))
+  const [ahead, behind] = ['a', 'b'].map(node =>
+    cluster.insides.get(node)?.replicas.get(CACHE)?.replicator.shards
+  )
+  if (ahead === undefined || !(behind instanceof SpillingShardSet)) throw new Error('no store')
+  Object.defineProperty(behind, 'pressure', { value: new Promise(() => {}) }) // halts the sweep
+  await cluster.time.wait(client[how](CACHE, how === 'split' ? 2 : 1))
+  await cluster.time.until(() => ahead.lineage.parents.size === 0, 'the heirs at a')
+
+  /** @param before is called with the number of each delta, as it reaches b */
+  const write = async (before: (delta: number) => void) => {
+    const mergeSoon = behind.mergeSoon.bind(behind)
+    const results: Array<Promise<MergeResult>> = []
+    behind.mergeSoon = (shard, delta) => {
+      before(results.length)
+      const result = mergeSoon(shard, delta)
+      results.push(Promise.resolve(result))
+      return result
+    }
+    await cluster.time.wait(Promise.all([2, 3, 4].map(n => {
+      const put = cache.put(keys[0] as string, { n }, { ack: 'all' })
+      ahead.flush()
+      return put
+    })))
+    t.deepEqual((await Promise.all(results)).map(it => it.outcome), ['merged', 'merged', 'merged'])
+    t.deepEqual((await cluster.scan(cluster.cache('b'), 'b')).get(keys[0] as string), { n: 4 })
+  }
+  return { behind, write }
+}
+
+for (const how of ['split', 'merge'] as const) {
+  test(`in a ${how}, a large heir is made in steps for a live delta too (SPEC R61)`, async t => {
+    const { behind, write } = await behindAPeer(t, how)
+    const step = behind.births.step.bind(behind.births)
+    const stepsBefore: number[] = []
+    let steps = 0
+    behind.births.step = parent => (steps++, step(parent))
+    await write(() => stepsBefore.push(steps))
+    t.true(steps > 3)
+    t.true(stepsBefore.every(some => some <= 1), `steps before each: ${stepsBefore.join()}`)
+  })
+}
+
+test('no delta overtakes those that wait for an heir, once it is made (SPEC R61)', async t => {
+  const { behind, write } = await behindAPeer(t, 'split')
+  await write(delta => delta === 1 ? behind.births.now(0) : undefined)
+})
+
+test('a delta does not wait for long for an heir whose steps have no turn (SPEC R27)', async t => {
+  const { behind, write } = await behindAPeer(t, 'split')
+  const { ports, ports: { clock, timers } } = behind.cold.context
+  Object.assign(turnsOf(ports), {
+    isOver: () => behind.births.waits.size > 0,
+    next: () => pause(timers, 10)
+  })
+  const fromMs = clock.monotonicMs()
+  await write(() => {})
+  t.true(clock.monotonicMs() - fromMs >= intervals.maxDeltaWaitForHeirMs)
+})
