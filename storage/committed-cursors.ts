@@ -46,6 +46,8 @@ export class CommittedCursors {
   /** By consumer group, in how many shards it has a cursor. */
   readonly #shardsOf = new Map<string, number>()
   readonly #uses = new GroupUses()
+  /** By placement group, the history as of which none of its parents has cursors. */
+  readonly #inheritedAt = new Map<number, string>()
   #starts = 0
   /** The value of `starts` at the last one, by startSlotOf: names come and go without end. */
   readonly #lastStarts = new Map<number, number>()
@@ -90,6 +92,15 @@ export class CommittedCursors {
     const count = this.#passOn(parents, topology)
     for (const each of parents) this.#options.onBequeathed?.(each)
     return count
+  }
+
+  /** Bequeaths all parents of a placement group that is read, one in each step. */
+  *inheriting (group: number): Generator<null, void, undefined> {
+    const { topology } = this.#options
+    if (topology === undefined || topology.history === (this.#inheritedAt.get(group) ?? '')) return
+    const { history } = topology
+    for (const it of topology.parentsOf(group).toReversed()) if (this.bequeath(it) > 0) yield null
+    this.#inheritedAt.set(group, history)
   }
 
   #passOn (parents: readonly number[], topology: Topology): number {
@@ -226,6 +237,7 @@ export class CommittedCursors {
    * it already.
    */
   restore (shard: number, consumerGroup: string, bytes: Uint8Array): void {
+    this.#inheritedAt.clear()
     this.#joinBytes(shard, consumerGroup, bytes)
   }
 
@@ -292,7 +304,7 @@ export class CommittedCursors {
     }
   }
 
-  /** Equal digests mean equal committed cursors in these shards. */
+  /** Equal digests mean equal committed cursors in these shards, without those yet to inherit. */
   digest (shards: readonly number[]): string {
     return hexOf(shards.reduce((all, shard) => all ^ (this.#byShard.get(shard)?.digest ?? 0n), 0n))
   }

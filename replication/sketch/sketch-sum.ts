@@ -8,7 +8,7 @@ import type { CacheContext } from '../contexts.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 
 export interface SketchParts {
-  readonly shards: Pick<ShardSet, 'sketch' | 'withCursors'>
+  readonly shards: Pick<ShardSet, 'sketch' | 'withCursors' | 'cursors'>
   readonly held: Pick<HeldGroups, 'has'>
 }
 
@@ -43,9 +43,13 @@ export async function eachSketch (
   groups: readonly number[],
   look: (sketch: GroupSketch, group: number, place: number) => void
 ): Promise<void> {
+  const turns = turnsOf(ports)
   await shards.withCursors(groups, () => {})
   for (const [place, group] of groups.entries()) {
-    await turnsOf(ports).runAhead(() => {
+    // A sketch has no cursor of a parent. A new holder would be proven without these (SPEC R64).
+    const steps = shards.cursors.inheriting(group)
+    while (steps.next().done !== true) if (turns.isOverAtLast()) await turns.next()
+    await turns.runAhead(() => {
       if (held.has(group)) look(shards.sketch(group), group, place)
     })
   }

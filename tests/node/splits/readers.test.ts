@@ -1,8 +1,8 @@
 /** Readers that run through a split, or go on behind it. */
 import test from 'ava'
-import { CACHE } from '../../support/cluster.js'
+import { CACHE, Cluster } from '../../support/cluster.js'
 import { consuming, FIRST, SPLIT_KEYS, halfImported, splitCluster } from './split-cluster.js'
-import { limits } from '../../../engine/limits.js'
+import { limits, limitsWith } from '../../../engine/limits.js'
 import type { Exported } from '../../../pubsub/portable/exported.js'
 
 const ALL = SPLIT_KEYS.toSorted()
@@ -108,3 +108,30 @@ test('an import that runs through a split stores every record (SPEC R66)', async
   await cluster.time.wait(importing)
   t.is((await cluster.scan(cache)).size, 2 * ALL.length)
 })
+
+for (const how of ['split', 'merge'] as const) {
+  test(`a holder that is new during a ${how} has the committed cursors (SPEC R64)`, async t => {
+    const slowSweep = limitsWith({ maxItemsPerStep: 1 })
+    const options = { shards: 64, groups: 4, replicas: 1, limits: slowSweep }
+    const cluster = new Cluster(t, options)
+    await cluster.start('a', 'b')
+    await cluster.untilSettled()
+    const client = await cluster.connect('client')
+    const cache = client.cache(CACHE)
+    const statuses = () => ['a', 'b'].map(name => cluster.node(name).status().caches[CACHE])
+    if (how === 'merge') await cluster.time.wait(client.split(CACHE, 128))
+    await cluster.time.wait(cache.putMany(SPLIT_KEYS.map(key => [key, { n: 1 }] as const)))
+    await cluster.time.until(() => statuses().every(it => !it?.parentsLeft), 'no parents')
+    t.is((await consuming(cluster, cache, { group: 'g' }).end()).keys.length, SPLIT_KEYS.length)
+
+    await cluster.time.wait(client[how](CACHE, how === 'split' ? 128 : 64))
+    await cluster.time.wait(client.setReplicas(CACHE, 2))
+    await cluster.time.until(
+      () => statuses().every(it => it?.held.filter(({ phase }) => phase === 'ready').length === 4),
+      'two copies'
+    )
+    cluster.kill('a')
+    await cluster.time.advance(5000)
+    t.is((await consuming(cluster, cache, { group: 'g' }).end()).keys.length, 0)
+  })
+}
