@@ -36,7 +36,7 @@ export function cacheStateOf (
     ...shape,
     store: { ...store },
     isStored: persister.unstoredBytes === 0,
-    ...regions !== undefined && persister.isFailing && { isStoreFailing: true },
+    ...regions?.election.isStoreFailing === true && { isStoreFailing: true },
     keepsFetched: readiness.keepsFetched,
     ...upkeep.idleGroups.wish,
     ...without.size === 0 ? {} : { broughtWithout: bytesOfStores(without) },

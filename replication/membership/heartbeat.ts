@@ -57,7 +57,7 @@ export function heartbeatSchema (limits: Limits) {
     history: v.optional(historyWithin(limits)),
     /** Its store begins no split after that history (merge-consent.ts). Left out for no. */
     mayMerge: v.optional(v.boolean()),
-    /** Its last commit has failed. Told of a shared cache only (regions/election.ts). */
+    /** Its last commit has failed, or hangs. Told of a shared cache only (regions/election.ts). */
     isStoreFailing: v.optional(v.boolean()),
     /**
      * Where the node keeps the cache, and when it opened that. Nodes of an older version leave it

@@ -24,6 +24,7 @@ import { RegionLink, type RegionLinkParts } from './region-link.js'
 
 export class Regions implements OtherRegions {
   readonly leads: boolean
+  readonly election: Election
   readonly offers: Offers
   readonly spared: SparedShards
   readonly #context: CacheContext
@@ -39,7 +40,7 @@ export class Regions implements OtherRegions {
     this.#context = context
     this.leads = others.every(other => cluster < other)
     const spared = this.spared = new SparedShards(context)
-    const election = new Election(context, parts)
+    const election = this.election = new Election(context, parts)
     const offers = this.offers = new Offers(context, { ...parts, election }, offer => {
       for (const { wire } of this.#links) wire.offer(offer)
     })
@@ -70,6 +71,7 @@ export class Regions implements OtherRegions {
     const { ports, timing } = this.#context
     this.#timer = ports.timers.after(regionBeatMs(timing), () => {
       this.#plan()
+      this.election.look()
       this.offers.send()
       for (const link of this.#links) link.look()
     })

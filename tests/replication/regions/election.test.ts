@@ -1,5 +1,6 @@
 /** Which replica speaks for its placement groups to other regions. */
 import test from 'ava'
+import { intervals } from '../../../engine/timing.js'
 import { TWO, World } from './world.js'
 
 test('a forwarder whose store fails gives way while another works (SPEC R51)', async t => {
@@ -25,4 +26,30 @@ test('a forwarder whose store fails gives way while another works (SPEC R51)', a
     t.deepEqual(forwarded(), [...wanted])
     t.is((await world.recordsAt('us2')).size, 20 * (step + 1))
   }
+})
+
+test('a forwarder whose store hangs gives way until it answers (SPEC R51)', async t => {
+  const world = new World(t, TWO, { groups: 4 })
+  let [isHanging, answer] = [false, (): void => {}]
+  const hang = new Promise<void>(resolve => answer = resolve)
+  world.onStore = (store, node) => {
+    const commit = store.commit.bind(store)
+    store.commit = batch =>
+      node === 'us1' && isHanging ? hang.then(() => commit(batch)) : commit(batch)
+    return store
+  }
+  await Promise.all(['eu1', 'us1', 'us2'].map(name => world.run(name)))
+  await world.untilSame()
+  const forwarded = () => ['us1', 'us2'].map(node => world.links(node)[0]?.forwardedGroups)
+  const before = forwarded()
+  isHanging = true
+  await world.fill('eu1', 'k', 20)
+  await world.time.advance(intervals.storeStallMs / 2)
+  t.deepEqual(forwarded(), before, 'a store that is only slow keeps its role')
+  await world.time.advance(intervals.storeStallMs)
+  t.deepEqual(forwarded(), [0, 4])
+  answer()
+  await world.time.advance(5000)
+  await world.untilSame()
+  t.deepEqual(forwarded(), before)
 })
