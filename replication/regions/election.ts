@@ -5,6 +5,9 @@
  *
  * An owner whose store fails or hangs comes last. Once its memory is used up it takes no entry, so
  * it would keep the healthy replicas from the other regions.
+ *
+ * All owners may be new, as after a drain or where a cluster grows, and may fetch for hours. A
+ * holder that is leaving stands in until one of them is ready.
  */
 import { intervals } from '../../engine/timing.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
@@ -38,8 +41,19 @@ export class Election {
   }
 
   forwards (group: number): boolean {
-    return isFirstOwner(this.context, this.parts, group, this.#canStore) &&
-      !this.parts.held.isParting(group)
+    const isChosen = isFirstOwner(this.context, this.parts, group, this.#canStore) ||
+      this.#standsIn(group)
+    return isChosen && !this.parts.held.isParting(group)
+  }
+
+  /** Of several the first by name does, among those that can store. One that closes does not. */
+  #standsIn (group: number): boolean {
+    const [{ self }, { held, peers }] = [this.context, this.parts]
+    if (held.phase(group) !== 'leaving' || self.weight === 0) return false
+    const proven = peers.provenAt(group)
+    if (proven.some(peer => peers.groupAt(peer, group)?.phase === 'ready')) return false
+    const leaving = [self, ...proven].filter(it => it.weight !== 0).map(({ id }) => id).sort()
+    return (leaving.find(this.#canStore) ?? leaving[0]) === self.id
   }
 
   readonly #canStore = (owner: string): boolean => {
