@@ -5,6 +5,7 @@
  *   a cold tail has grown long   the shard is folded
  *   a field is due               all that has expired in the shard is unset
  *   all tails together are long  some are folded, so that a start has few deltas to read
+ *   a cold parent lacks room     it is folded: its tail may have ended much of what is stored
  */
 import { Semaphore } from '../../engine/calls/semaphore.js'
 import type { SpillingContext } from './spilling-context.js'
@@ -16,6 +17,7 @@ const CALM_DELTAS = 500
 const BUSY_SHARE = 1 / 32
 /** For a start, tails are folded from this share of the longest cold one on. */
 const SHORT_TAIL = 1 / 8
+const ANY_TAIL = Number.MIN_VALUE
 
 export interface ChoreParts {
   /** As ShardAccess.during, behind callers that wait. */
@@ -31,6 +33,7 @@ export class Chores {
   readonly #parts: ChoreParts
   /** Each shard has one chore at most. */
   readonly #shards = new Set<number>()
+  readonly #foldedOnce = new Set<number>()
   readonly #places: Semaphore
   #added = 0
   #hand = 0
@@ -67,6 +70,16 @@ export class Chores {
   /** Folds a shard whose tail is so long, as TailSizes.coldLength tells it. */
   foldFrom (shard: number, length: number): void {
     if (this.#isLong(shard, length)) this.#fold(shard, length)
+  }
+
+  /** Folds a shard that has any tail. Only once: under writers it has a tail again at once. */
+  foldOnce (shard: number): void {
+    const isDue = (): boolean => !this.#foldedOnce.has(shard) && this.#isLong(shard, ANY_TAIL)
+    const fromBlocks = (): Promise<boolean> => {
+      this.#foldedOnce.add(shard)
+      return this.#parts.foldCold(shard)
+    }
+    this.add(shard, isDue, fromBlocks, async () => this.#context.folds.soon(shard))
   }
 
   #isLong (shard: number, length: number): boolean {

@@ -54,14 +54,19 @@ function lackOf (cold: ColdShards, parents: readonly number[], isAsked = false) 
   return needed > Math.max(budget.bytes, limits.minSplitRoomBytes) ? needed : undefined
 }
 
-/** @throws UnavailableError where the budget has no room for these parents beside their heirs */
+/**
+ * @throws UnavailableError where the budget has no room for these parents beside their heirs. Cold
+ *   ones are folded then, unless the change is only asked for, and the sweep tries again
+ */
 export function assertRoomForHeirs (
   cold: ColdShards,
   parents: readonly number[],
   isAsked: boolean
 ): void {
-  const [needed, { budget }] = [lackOf(cold, parents, isAsked), cold.context]
+  const [needed, { budget, table }] = [lackOf(cold, parents, isAsked), cold.context]
   if (needed === undefined) return
+  // A cold parent is weighed with its overwritten and deleted values, and may have passed without.
+  for (const it of isAsked ? [] : parents) if (table.isSpilled(it)) cold.chores.foldOnce(it)
   throw new UnavailableError(
     `shard ${parents.join(' and ')} and the heirs need ${needed} bytes of memory, and the budget ` +
       `is ${budget.bytes}: raise memoryBudgetBytes, and the heap with it`

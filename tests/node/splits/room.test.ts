@@ -122,3 +122,35 @@ test('a parent that had room while it was cold has room once it is in use (SPEC 
   t.is(status()?.parentsLeft, 0)
   t.is((await cluster.scan(client.cache(CACHE))).size, keys.length)
 })
+
+test('a parent that had room while it was in memory has room once it is cold (SPEC R61)', async t => {
+  const cluster = new Cluster(t, {
+    shards: 1,
+    groups: 1,
+    replicas: 1,
+    limits: { ...limits, minSplitRoomBytes: 1, maxCheckedStoreBytes: 1 },
+    timing: { shardIdleMs: 5000 }
+  })
+  const config = { memoryBudgetBytes: 1_000_000 }
+  await cluster.startNode('a', config)
+  await cluster.untilSettled()
+  const client = await cluster.connect('client')
+  const [cache, keys] = [cluster.cache('a'), keysOf(100)]
+  const status = () => cluster.node('a').status().caches[CACHE]
+  const records = keys.map(key => [key, { text: 'x'.repeat(6000) }] as const)
+  await cluster.time.wait(cache.putMany(records, { ack: 'durable' }))
+  await cluster.time.until(() => status()?.residency?.cold === 1, 'a folded and cold shard')
+  await t.throwsAsync(cluster.time.wait(client.split(CACHE, 2)), { code: 'UNAVAILABLE' })
+  // The deletes make room in memory. The store keeps the values until the shard is folded.
+  const deletes = keys.slice(40).map(key => cache.delete(key, { ack: 'durable' }))
+  await cluster.time.wait(Promise.all(deletes))
+  t.is((await cluster.scan(cache)).size, 40)
+  await cluster.time.advance(1000)
+  await cluster.time.wait(client.split(CACHE, 2))
+  cluster.kill('a')
+  await cluster.startNode('a', config)
+  t.is(status()?.residency?.cold, 1)
+  await cluster.time.until(() => status()?.parentsLeft === 0, 'the split')
+  await cluster.untilSettled()
+  t.is((await cluster.scan(cluster.cache('a'))).size, 40)
+})
