@@ -26,7 +26,7 @@ import { entriesIn, type Run } from '../engine/log/run.js'
 import type { Shard } from '../engine/shard.js'
 import { ShardSet } from './shard-set.js'
 import { makeShard, type ShardSetContext, type ShardSetListener } from './shard-set-context.js'
-import type { TidyOrder, VisitSeries, VisitTerms } from './residency/shard-access.js'
+import type { BirthStage, TidyOrder, VisitSeries, VisitTerms } from './residency/shard-access.js'
 import type { Write } from '../engine/write/write.js'
 import { decodeUpdate } from '../engine/log/update.js'
 import { deltaOfBlind, isBlindMerge, isBlindWrite, plainParts,
@@ -125,12 +125,12 @@ export class SpillingShardSet extends ShardSet {
       : this.#hasChanges(shard)
   }
 
-  override assertRoomForHeirs (parents: readonly number[], isAsked = false): void {
-    assertRoomForHeirs(this.cold, parents, isAsked)
+  override assertRoomForHeirs (parents: readonly number[], stage: BirthStage = 'due'): void {
+    assertRoomForHeirs(this.cold, parents, stage)
   }
 
   override bytesWithHeirs (parents: readonly number[]): number {
-    return bytesWithHeirs(this.cold, parents, true)
+    return bytesWithHeirs(this.cold, parents, 'asked')
   }
 
   override isAwaited (shard: number): boolean {

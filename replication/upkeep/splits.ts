@@ -184,7 +184,7 @@ export class Splits {
     const large = families.filter(it => own.bytesWithHeirs(it) > limits.minSplitRoomBytes)
     const told = { changes: history.length, isLarge: large.length > 0, away: [...away()] }
     try {
-      for (const parents of large) own.assertRoomForHeirs(parents, true)
+      for (const parents of large) own.assertRoomForHeirs(parents, 'asked')
     } catch (error) {
       if (!(error instanceof UnavailableError)) throw error
       return { ...told, lack: error.message }
@@ -211,7 +211,7 @@ export class Splits {
       throw new ConfigError(`${older.id} is of an earlier release: upgrade it first`)
     }
     const { shards } = this.#parts()
-    for (const parents of this.#familiesOf(letter)) shards.assertRoomForHeirs(parents, true)
+    for (const parents of this.#familiesOf(letter)) shards.assertRoomForHeirs(parents, 'asked')
   }
 
   /** The shards that a change would replace in one step each. */

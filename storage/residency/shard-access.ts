@@ -9,6 +9,9 @@ import type { Need, Visitor } from './residency.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
 import type { Write } from '../../engine/write/write.js'
 
+/** A split or a merge is `asked` while it can be refused. Then its heirs are `due`, or `begun`. */
+export type BirthStage = 'asked' | 'due' | 'begun'
+
 export interface VisitTerms<T> {
   /** Default: intervals.coldWaitMs. */
   readonly timeoutMs?: number
@@ -57,11 +60,8 @@ export abstract class ShardAccess {
     return false
   }
 
-  /**
-   * @param _isAsked whether the split or the merge can still be refused
-   * @throws UnavailableError where memory has no room for these shards beside their heirs
-   */
-  assertRoomForHeirs (_parents: readonly number[], _isAsked = false): void {}
+  /** @throws UnavailableError where memory has no room for these shards beside their heirs */
+  assertRoomForHeirs (_parents: readonly number[], _stage: BirthStage = 'due'): void {}
 
   /** The memory that they take together; 0 where nothing is weighed. */
   bytesWithHeirs (_parents: readonly number[]): number {

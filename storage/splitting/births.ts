@@ -74,6 +74,8 @@ export class Births {
       const begun = this.#underWay.get(first)
       const split = begun?.isValidFor(bequests) === true ? begun : this.#begin(bequests)
       this.#underWay.delete(first) // one that fails begins anew
+      // A parent that was read just now is weighed only after the first steps.
+      this.shards.assertRoomForHeirs(kin.map(([it]) => it), 'begun')
       if (!split.step()) {
         this.#underWay.set(first, split)
         return false

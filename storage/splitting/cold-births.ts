@@ -5,12 +5,15 @@ import { heapOfStored } from '../../engine/cold/heap-bytes.js'
 import { UnavailableError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import { onlyIfResident, UnreadShardError } from '../residency/residency.js'
+import type { BirthStage } from '../residency/shard-access.js'
 import type { ColdShards } from '../spilling/cold-shards.js'
 import type { Births } from './births.js'
 import { turnsOf } from '../../engine/turns.js'
 
 /** The parents, their heirs, and the blocks of these. */
 const COPIES = 3
+/** Of its weight, a parent counts with so much at least: a heavier one would exhaust the heap. */
+const LEAST_SHARE = 1 / 2
 
 /** The parent that a caller has to wait for; undefined where the shard is born, or can be now. */
 export function awaitedParent (cold: ColdShards, shard: number) {
@@ -26,13 +29,13 @@ export function awaitedParent (cold: ColdShards, shard: number) {
 
 /**
  * The memory that these parents and their heirs need together. An unborn one is its sources.
- * @param isAsked whether the change can still be refused. Else a resident parent weighs no more
- *   than the guess by which it may have passed while it was cold
+ * Once the change is made, a resident parent weighs as the guess by which it may have passed while
+ * it was cold. Its growth does not stop heirs that are begun. Both hold down to LEAST_SHARE.
  */
 export function bytesWithHeirs (
   cold: ColdShards,
   parents: readonly number[],
-  isAsked = false
+  stage: BirthStage
 ): number {
   const { table, account, persister } = cold.context
   // The check before a change asks this for every shard, in one turn.
@@ -42,15 +45,17 @@ export function bytesWithHeirs (
   const bytes = [...places].map(it => {
     if (table.isSpilled(it)) return cold.guessedBytes(it)
     const found = onlyIfResident(table.at(it))
-    if (isAsked || found === undefined) return account.bytesOf(it)
-    return Math.min(account.bytesOf(it), heapOfStored(found.liveEntries, persister.bytesOf(it)))
+    const exact = account.bytesOf(it)
+    if (stage === 'asked' || found === undefined) return exact
+    const guess = stage === 'due' ? heapOfStored(found.liveEntries, persister.bytesOf(it)) : 0
+    return Math.max(exact * LEAST_SHARE, Math.min(exact, guess))
   })
   return Math.ceil(bytes.reduce((sum, some) => sum + some, 0) * COPIES)
 }
 
 /** These bytes, where the budget has fewer. */
-function lackOf (cold: ColdShards, parents: readonly number[], isAsked = false) {
-  const [needed, { budget, limits }] = [bytesWithHeirs(cold, parents, isAsked), cold.context]
+function lackOf (cold: ColdShards, parents: readonly number[], stage: BirthStage = 'due') {
+  const [needed, { budget, limits }] = [bytesWithHeirs(cold, parents, stage), cold.context]
   return needed > Math.max(budget.bytes, limits.minSplitRoomBytes) ? needed : undefined
 }
 
@@ -61,12 +66,13 @@ function lackOf (cold: ColdShards, parents: readonly number[], isAsked = false) 
 export function assertRoomForHeirs (
   cold: ColdShards,
   parents: readonly number[],
-  isAsked: boolean
+  stage: BirthStage
 ): void {
-  const [needed, { budget, table }] = [lackOf(cold, parents, isAsked), cold.context]
+  const [needed, { budget, table }] = [lackOf(cold, parents, stage), cold.context]
   if (needed === undefined) return
   // A cold parent is weighed with its overwritten and deleted values, and may have passed without.
-  for (const it of isAsked ? [] : parents) if (table.isSpilled(it)) cold.chores.foldOnce(it)
+  const spilled = stage === 'asked' ? [] : parents.filter(it => table.isSpilled(it))
+  for (const parent of spilled) cold.chores.foldOnce(parent)
   throw new UnavailableError(
     `shard ${parents.join(' and ')} and the heirs need ${needed} bytes of memory, and the budget ` +
       `is ${budget.bytes}: raise memoryBudgetBytes, and the heap with it`

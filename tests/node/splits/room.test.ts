@@ -123,7 +123,7 @@ test('a parent that had room while it was cold has room once it is in use (SPEC 
   t.is((await cluster.scan(client.cache(CACHE))).size, keys.length)
 })
 
-test('a parent that had room while it was in memory has room once it is cold (SPEC R61)', async t => {
+test('a parent that had room in memory has room once it is cold (SPEC R61)', async t => {
   const cluster = new Cluster(t, {
     shards: 1,
     groups: 1,
@@ -153,4 +153,29 @@ test('a parent that had room while it was in memory has room once it is cold (SP
   await cluster.time.until(() => status()?.parentsLeft === 0, 'the split')
   await cluster.untilSettled()
   t.is((await cluster.scan(cluster.cache('a'))).size, 40)
+})
+
+test('a parent that is far heavier than its guess gets no heirs (SPEC R61)', async t => {
+  const cluster = new Cluster(t, {
+    shards: 1,
+    groups: 1,
+    replicas: 1,
+    limits: { ...limits, minSplitRoomBytes: 1, maxBlockBytes: 2048 },
+    timing: { shardIdleMs: 1000 }
+  })
+  await cluster.startNode('a', { memoryBudgetBytes: 600_000 })
+  await cluster.untilSettled()
+  const client = await cluster.connect('client')
+  const cache = cluster.cache('a')
+  const status = () => cluster.node('a').status().caches[CACHE]
+  // Short elements take five times as much memory as the guess for a cold shard says.
+  await cluster.time.wait(Promise.all(keysOf(60).map(key => cache.addToSet(key, 's', keysOf(50)))))
+  await cluster.time.until(() => status()?.residency?.cold === 1, 'a cold shard')
+  await cluster.time.wait(client.split(CACHE, 2))
+  await cluster.time.advance(6000)
+  t.is(status()?.parentsLeft, 1)
+  const failed = cluster.events.flatMap(({ event }) =>
+    event.type === 'upkeep-failed' ? [String(event.error)] : []
+  )
+  t.regex(failed.join(), /raise memoryBudgetBytes/)
 })
