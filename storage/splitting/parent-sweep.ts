@@ -53,11 +53,12 @@ export class ParentSweep {
         await this.#sweep(group).catch((error: unknown) => failure ??= { error })
       }
       if (this.#isClosed as boolean) return
-      if (failure === undefined && (this.#state as string) === 'running') {
+      // A further change may have given a parent kin that is cold. Any other failure comes again.
+      if ((this.#state as string) === 'again') continue
+      if (failure === undefined) {
         this.#state = 'idle'
         return this.onEnd()
       }
-      if (failure === undefined) continue
       this.onEnd(failure)
       await pause(this.ports.timers, intervals.maxStoreRetryMs)
     }
