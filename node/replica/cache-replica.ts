@@ -259,7 +259,7 @@ export class CacheReplica {
       ...lack === undefined ? {} : { waitsFor: lack },
       ...away.size === 0 ? {} : { away: [...away].slice(0, maxStatusItems) },
       ...this.#cold === undefined ? {} : { residency: this.#cold.status },
-      ...shape.history !== undefined && { parentsLeft: this.splits.parentsLeft },
+      ...shape.history !== undefined && this.splits.progress,
       lostGroups,
       scrub: this.replicator.upkeep.scrub.status,
       lag: inbox.lag,

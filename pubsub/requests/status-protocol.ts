@@ -125,6 +125,8 @@ const CacheStatus = v.object({
   /** An `s` for each split and an `m` for each merge; the parents that have yet to be replaced. */
   history: v.optional(v.string()),
   parentsLeft: v.optional(v.count),
+  /** The error for which the last try has left one of them. */
+  parentsKeptFor: v.optional(v.string()),
   /** Records that exist, over the shards held here. */
   records: v.count,
   /** Entries that records consist of, over the shards held here. */

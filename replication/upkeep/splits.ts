@@ -10,6 +10,7 @@
  *                a node follows only a history that begins with its own
  *                a merge is made only where no split can be made in its place (merge-consent.ts)
  */
+import { messageOf } from '../../engine/base/thrown.js'
 import { ConfigError, StoreError, UnavailableError } from '../../engine/errors.js'
 import { countIn, Generations, isHistory, MERGE, SPLIT } from '../../engine/topology/generations.js'
 import { isSameTopology } from '../../engine/topology/topology.js'
@@ -39,6 +40,8 @@ export class Splits {
   #mergesAfter: string | undefined
   /** The history after which the store has refused a consent or a merge. */
   #failedAfter: string | undefined
+  /** Why the last sweep has left a parent. */
+  #failure: string | undefined
   #isClosed = false
   #saved = ''
   #heard = ''
@@ -97,6 +100,7 @@ export class Splits {
   start (): void {
     const { cache, topology, ports, onEvent } = this.#context
     this.#sweep = new ParentSweep(this.#parts().shards, ports, failure => {
+      this.#failure = failure && messageOf(failure.error)
       if (failure !== undefined) {
         onEvent({ type: 'upkeep-failed', cache, work: 'split', ...failure })
       }
@@ -105,9 +109,10 @@ export class Splits {
     if (history !== '') this.#go(history)
   }
 
-  /** The parents that this node has yet to replace, or to drop from its store. */
-  get parentsLeft (): number {
-    return this.#sweep?.left ?? 0
+  /** For the status: the parents that this node has yet to replace, or to drop from its store. */
+  get progress (): { readonly parentsLeft: number, readonly parentsKeptFor?: string } {
+    const [parentsLeft, parentsKeptFor] = [this.#sweep?.left ?? 0, this.#failure]
+    return { parentsLeft, ...parentsKeptFor !== undefined && { parentsKeptFor } }
   }
 
   /**

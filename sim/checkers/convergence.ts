@@ -44,7 +44,8 @@ export function notConverged (machines: readonly NodeMachine[], cache: string): 
     if (replicator.shape.shards !== shape.shards) {
       return `${name} has other shards than ${first.name}`
     }
-    if (splits.parentsLeft > 0) return `${name} has ${splits.parentsLeft} parents left to split`
+    const { parentsLeft } = splits.progress
+    if (parentsLeft > 0) return `${name} has ${parentsLeft} parents left to split`
   }
   for (const group of topology.allGroups()) {
     const owners = first.replica.replicator.held.owners(group)

@@ -9,7 +9,7 @@ import { withClient, type ClusterFlags } from '../../cluster.js'
 import { CommandError, EXIT } from '../../failure.js'
 import { askMembers } from '../../members.js'
 import { writeNdjson } from '../../output.js'
-import { LOOK, tellingOnce } from './obstacles.js'
+import { LOOK, obstaclesToHeirs, tellingOnce } from './obstacles.js'
 
 export interface ShardsFlags extends ClusterFlags {
   readonly to?: number
@@ -61,7 +61,7 @@ async function untilChanged (
   for (;; await sleep(intervals.liveViewMs)) {
     const { shards, waiting, parentsLeft, away, silent } = await progressOf(client, cache)
     tell([
-      ...waiting.filter(it => it.isStoreFailing).map(({ node }) => `the store at ${node} fails`),
+      ...waiting.flatMap(it => obstaclesToHeirs(it.node, it)),
       ...away.map(node => `${node} is away, and follows when it is back`),
       ...silent.map(node => `${node} does not answer`)
     ])

@@ -31,6 +31,16 @@ export function reasonsToWait (status: NodeStatus, all: readonly NodeStatus[]): 
   ])
 }
 
+/** The reasons for which a node keeps parents after a split or a merge. */
+export function obstaclesToHeirs (node: string, status: NodeStatus['caches'][string]): string[] {
+  if (status.isStoreFailing === true) return [`the store at ${node} fails`]
+  if (status.parentsKeptFor === undefined) return []
+  // Under writers the bytes in it differ at each try, and each would be a new reason.
+  return [
+    `${node} keeps a parent: ${status.parentsKeptFor.replace(/need \d+ bytes of/, 'need more')}`
+  ]
+}
+
 /**
  * A hand-over compares writes, not contents: it would delete what may be the only right records.
  * @throws CommandError where the scrub of the node has found a difference that is not mended

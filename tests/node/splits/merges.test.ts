@@ -36,7 +36,7 @@ test('a node that is killed after any commit of a merge goes on with it (SPEC R6
     const before = cluster.eventsOf('store-committed').length
     replica?.splits.merge(FIRST)
     await cluster.time.until(() => {
-      isOver = replica?.splits.parentsLeft === 0
+      isOver = replica?.splits.progress.parentsLeft === 0
       return isOver || cluster.eventsOf('store-committed').length >= before + commits
     }, 'a commit')
     cluster.kill('a')

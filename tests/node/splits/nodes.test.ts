@@ -36,7 +36,7 @@ test('a node that is killed after any commit of a split goes on with it (SPEC R6
     const before = cluster.eventsOf('store-committed').length
     splits.split(2 * FIRST)
     await cluster.time.until(() => {
-      isOver = splits.parentsLeft === 0 && context.persister.unstoredBytes === 0
+      isOver = splits.progress.parentsLeft === 0 && context.persister.unstoredBytes === 0
       return isOver || cluster.eventsOf('store-committed').length >= before + commits
     }, 'a commit')
     cluster.kill('a')

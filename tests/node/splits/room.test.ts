@@ -1,5 +1,6 @@
 /** Splits and merges beside a node whose budget has no room for the heirs. */
 import test, { type ExecutionContext } from 'ava'
+import { obstaclesToHeirs } from '../../../cli/commands/placing/obstacles.js'
 import { limits } from '../../../engine/limits.js'
 import { CACHE, Cluster } from '../../support/cluster.js'
 import { keysOf } from '../zones/zoned-cluster.js'
@@ -178,4 +179,27 @@ test('a parent that is far heavier than its guess gets no heirs (SPEC R61)', asy
     event.type === 'upkeep-failed' ? [String(event.error)] : []
   )
   t.regex(failed.join(), /raise memoryBudgetBytes/)
+  const told = (await cluster.time.wait(client.statusOf('a'))).caches[CACHE]
+  t.deepEqual(told && obstaclesToHeirs('a', told), [
+    'a keeps a parent: shard 0 and the heirs need more memory, and the budget is 600000: raise ' +
+    'memoryBudgetBytes, and the heap with it'
+  ])
+})
+
+test('a merge on top of one that is under way tells of no failure (SPEC R61)', async t => {
+  const shape = { shards: 1, groups: 1, replicas: 1, timing: { shardIdleMs: 1000 } }
+  const cluster = new Cluster(t, { ...shape, limits: { ...limits, maxBlockBytes: 1024 } })
+  await cluster.start('a')
+  await cluster.untilSettled()
+  const [client, cache] = [await cluster.connect('client'), cluster.cache('a')]
+  const status = () => cluster.node('a').status().caches[CACHE]
+  for (const shards of [2, 4]) await cluster.time.wait(client.split(CACHE, shards))
+  await cluster.time.wait(cache.putMany(keysOf(2000).map(key => [key, { n: 1 }])))
+  await cluster.time.until(() => status()?.residency?.cold === 4, 'cold shards')
+  await cluster.time.wait(client.merge(CACHE, 2))
+  await cluster.time.until(() => status()?.residency?.cold === 2, 'two parents in memory')
+  await cluster.time.wait(client.merge(CACHE, 1))
+  await cluster.time.until(() => status()?.parentsLeft === 0, 'both merges')
+  t.deepEqual(cluster.eventsOf('upkeep-failed'), [])
+  t.is((await cluster.scan(cache)).size, 2000)
 })
