@@ -1,4 +1,4 @@
-/** What a change of a running cluster waits for or is refused for, as its commands tell it. */
+/** The reasons for which a change of a running cluster waits or is refused, in words. */
 import { intervals } from '../../../engine/timing.js'
 import type { NodeStatus } from '../../../pubsub/requests/status-protocol.js'
 import { CommandError, EXIT } from '../../failure.js'
