@@ -24,6 +24,7 @@ import type { LargeRead } from '../engine/record/reading.js'
 import type { MergeResult, UpdateOrRuns } from '../engine/merge/merging.js'
 import { entriesIn, type Run } from '../engine/log/run.js'
 import type { Shard } from '../engine/shard.js'
+import type { Steps } from '../engine/steps.js'
 import { ShardSet } from './shard-set.js'
 import { makeShard, type ShardSetContext, type ShardSetListener } from './shard-set-context.js'
 import type { BirthStage, TidyOrder, VisitSeries, VisitTerms } from './residency/shard-access.js'
@@ -127,6 +128,10 @@ export class SpillingShardSet extends ShardSet {
 
   override assertRoomForHeirs (parents: readonly number[], stage: BirthStage = 'due'): void {
     assertRoomForHeirs(this.cold, parents, stage)
+  }
+
+  override *weighing (shard: number): Steps {
+    yield* this.cold.account.firstWeighing(shard)
   }
 
   override bytesWithHeirs (parents: readonly number[]): number {

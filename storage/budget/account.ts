@@ -176,28 +176,39 @@ export class Account {
     const changed = this.#changed.splice(0)
     for (const tenant of changed) tenant.isChanged = false
     for (const tenant of changed) {
-      const { found, found: { shard, liveEntries, loggedEntries } } = tenant
-      const grown = heapOfStored(liveEntries - tenant.liveEntries, tenant.deltaBytes)
-      let bytes = tenant.weighedBytes + grown
-      const isStale = Math.abs(grown) >= tenant.weighedBytes * STALE_SHARE ||
-        loggedEntries - tenant.loggedEntries > 2 * liveEntries * STALE_SHARE
-      if (isStale) {
-        bytes = yield* heapOfShard(found, this.#options.indexed)
-        // Buffered entries were not seen. Their delta makes the shard stale again where it matters.
-        Object.assign(tenant, {
-          weighedBytes: bytes,
-          deltaBytes: 0,
-          liveEntries: found.liveEntries,
-          loggedEntries
-        })
-      }
-      if (this.#tenants[shard] === tenant) {
-        this.bytes += bytes - tenant.bytes
-        this.#hot.resize(this.#idOf(shard), tenant.bytes = bytes)
-      }
-      if ((looked += isStale ? 1 + liveEntries : 1) < maxItemsPerStep) continue
+      if ((looked += yield* this.#weigh(tenant)) < maxItemsPerStep) continue
       looked = 0
       yield
     }
+  }
+
+  /** Weighs a shard for which a guess still stands. @throws LogError */
+  *firstWeighing (shard: number): Steps {
+    const tenant = this.#tenants[shard]
+    if (tenant?.weighedBytes === 0) yield* this.#weigh(tenant)
+  }
+
+  /** @returns how many items it has looked at */
+  *#weigh (tenant: Tenant): Steps<number> {
+    const { found, found: { shard, liveEntries, loggedEntries } } = tenant
+    const grown = heapOfStored(liveEntries - tenant.liveEntries, tenant.deltaBytes)
+    let bytes = tenant.weighedBytes + grown
+    const isStale = Math.abs(grown) >= tenant.weighedBytes * STALE_SHARE ||
+      loggedEntries - tenant.loggedEntries > 2 * liveEntries * STALE_SHARE
+    if (isStale) {
+      bytes = yield* heapOfShard(found, this.#options.indexed)
+      // Buffered entries were not seen. Their delta makes the shard stale again where it matters.
+      Object.assign(tenant, {
+        weighedBytes: bytes,
+        deltaBytes: 0,
+        liveEntries: found.liveEntries,
+        loggedEntries
+      })
+    }
+    if (this.#tenants[shard] === tenant) {
+      this.bytes += bytes - tenant.bytes
+      this.#hot.resize(this.#idOf(shard), tenant.bytes = bytes)
+    }
+    return isStale ? 1 + liveEntries : 1
   }
 }

@@ -7,6 +7,7 @@ import type { CollectOptions } from '../../engine/garbage/garbage.js'
 import type { MergeResult, UpdateOrRuns } from '../../engine/merge/merging.js'
 import type { Need, Visitor } from './residency.js'
 import type { StateVector } from '../../engine/base/state-vector.js'
+import type { Steps } from '../../engine/steps.js'
 import type { Write } from '../../engine/write/write.js'
 
 /** A split or a merge is `asked` while it can be refused. Then its heirs are `due`, or `begun`. */
@@ -62,6 +63,9 @@ export abstract class ShardAccess {
 
   /** @throws UnavailableError where memory has no room for these shards beside their heirs */
   assertRoomForHeirs (_parents: readonly number[], _stage: BirthStage = 'due'): void {}
+
+  /** Puts the weight of a resident shard in the place of its guess. */
+  *weighing (_shard: number): Steps {}
 
   /** The memory that they take together; 0 where nothing is weighed. */
   bytesWithHeirs (_parents: readonly number[]): number {

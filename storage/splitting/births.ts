@@ -12,7 +12,7 @@ import { MillpondError, UnavailableError } from '../../engine/errors.js'
 import type { MergeResult, Shard } from '../../engine/shard.js'
 import { partedDelta } from '../../engine/split/parting.js'
 import { type Bequest, ShardSplit } from '../../engine/split/shard-split.js'
-import { finish } from '../../engine/steps.js'
+import { finish, type Steps } from '../../engine/steps.js'
 import { isPromised } from '../../engine/checks/plain.js'
 import { ColdShardError, onlyIfResident } from '../residency/residency.js'
 import type { LongMerges } from '../residency/long-merges.js'
@@ -44,7 +44,16 @@ export class Births {
 
   /** Replaces a parent at once. @throws as `step` */
   now (parent: number): void {
+    finish(this.weighing(parent))
     while (!this.step(parent));
+  }
+
+  /**
+   * For steps that take no rest, in which a parent that was read just now would be weighed. Its
+   * guess may be a fifth of its weight.
+   */
+  *weighing (parent: number): Steps {
+    for (const [each] of this.shards.lineage.kinOf(parent)) yield* this.shards.weighing(each)
   }
 
   /** Whether visits wait for it, or for one that is replaced with it. These go first. */

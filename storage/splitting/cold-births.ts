@@ -107,11 +107,12 @@ export function hurryBirth (cold: ColdShards, births: Births, shard: number): vo
 async function bornOf (cold: ColdShards, births: Births, parent: number, isDue: () => boolean) {
   const { ports, isRunning } = cold.context
   const turns = turnsOf(ports)
+  const weighing = births.weighing(parent)
   const isBorn = (): boolean => {
     if (births.isAwaited(parent)) return false
     if (isDue()) births.now(parent)
     else if (turns.isOver()) return false
-    return births.step(parent)
+    return weighing.next().done === true && births.step(parent)
   }
   const steps = async (): Promise<void> => {
     while (!isBorn()) {

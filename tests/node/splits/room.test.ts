@@ -203,3 +203,30 @@ test('a merge on top of one that is under way tells of no failure (SPEC R61)', a
   t.deepEqual(cluster.eventsOf('upkeep-failed'), [])
   t.is((await cluster.scan(cache)).size, 2000)
 })
+
+test('heirs that are made in one turn wait for the weight of their parent (SPEC R61)', async t => {
+  const cluster = new Cluster(t, {
+    shards: 1,
+    groups: 1,
+    replicas: 2,
+    limits: { ...limits, minSplitRoomBytes: 1, maxBlockBytes: 2048 },
+    timing: { shardIdleMs: 1000 }
+  })
+  await Promise.all([cluster.startNode('a', { memoryBudgetBytes: 600_000 }),
+    cluster.startNode('b')])
+  await cluster.untilSettled()
+  const client = await cluster.connect('client')
+  const cache = cluster.cache('b')
+  const status = (node: string) => cluster.node(node).status().caches[CACHE]
+  await cluster.time.wait(Promise.all(keysOf(60).map(key => cache.addToSet(key, 's', keysOf(50)))))
+  await cluster.time.advance(500)
+  await cluster.time.until(() => status('a')?.residency?.cold === 1, 'a cold shard')
+  await cluster.time.wait(client.split(CACHE, 2))
+  await cluster.time.until(() => status('b')?.parentsLeft === 0, 'the heirs of b')
+  await cluster.time.until(() => status('a')?.residency?.cold === 1, 'a cold parent')
+  // The delta has the parent read back, and its heirs made in the same turn.
+  await cluster.time.wait(cache.put('late', { v: 1 }))
+  await cluster.time.advance(6000)
+  t.is(status('a')?.parentsLeft, 1)
+  t.deepEqual(await cluster.time.wait(cluster.cache('a').get('late')), { v: 1 })
+})
