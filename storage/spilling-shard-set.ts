@@ -166,7 +166,9 @@ export class SpillingShardSet extends ShardSet {
   ): T | Promise<T> {
     const { visits, spills } = this.cold
     const born = whenBorn(this.cold, this.births, shard)
-    if (born !== undefined) return born.then(() => this.visit(shard, need, work, terms))
+    if (born !== undefined) {
+      return born.then(() => this.visit(shard, need, work, terms), terms.instead)
+    }
     const kept: Visitor<T> = need.kind !== 'whole' ? work : () => {
       spills.keep(shard)
       return work()

@@ -204,7 +204,8 @@ test('a merge on top of one that is under way tells of no failure (SPEC R61)', a
   t.is((await cluster.scan(cache)).size, 2000)
 })
 
-test('heirs that are made in one turn wait for the weight of their parent (SPEC R61)', async t => {
+/** Only b has the room for its heirs. It has taken a write since, and a has tried to follow. */
+async function behindHeavyParent (t: ExecutionContext): Promise<Cluster> {
   const cluster = new Cluster(t, {
     shards: 1,
     groups: 1,
@@ -227,6 +228,17 @@ test('heirs that are made in one turn wait for the weight of their parent (SPEC 
   // The delta has the parent read back, and its heirs made in the same turn.
   await cluster.time.wait(cache.put('late', { v: 1 }))
   await cluster.time.advance(6000)
-  t.is(status('a')?.parentsLeft, 1)
+  return cluster
+}
+
+test('heirs that are made in one turn wait for the weight of their parent (SPEC R61)', async t => {
+  const cluster = await behindHeavyParent(t)
+  t.is(cluster.node('a').status().caches[CACHE]?.parentsLeft, 1)
   t.deepEqual(await cluster.time.wait(cluster.cache('a').get('late')), { v: 1 })
+})
+
+test('a put in a node whose heirs cannot be made goes to another holder (SPEC S16)', async t => {
+  const cluster = await behindHeavyParent(t)
+  await cluster.time.wait(cluster.cache('a').put('late', { v: 2 }))
+  t.deepEqual(await cluster.time.wait(cluster.cache('b').get('late')), { v: 2 })
 })
