@@ -34,17 +34,16 @@ import { deltaOfBlind, isBlindMerge, isBlindWrite, plainParts,
   plainRuns } from '../engine/cold/blind-writes.js'
 import { freshRuns, rowAfter, type ColdRow } from '../engine/cold/shard-row.js'
 import type { Mending } from '../engine/scrub/mending.js'
+import { GAP, WaitingDeltas } from './spilling/waiting-deltas.js'
 import { assertRoomForHeirs, awaitedParent, bytesWithHeirs, hurryBirth,
   whenBorn } from './splitting/cold-births.js'
 
 /** A decoded record may be kept for so many bytes of the budget: about a sixteenth of it. */
 const BUDGET_PER_DECODED = 8192
-const GAP: MergeResult = { outcome: 'gap' }
-const WHOLE_CHANGE: Need = { kind: 'whole', isChange: true }
 
 export class SpillingShardSet extends ShardSet {
   readonly cold: ColdShards
-  #waitingBytes = 0
+  readonly #waiting = new WaitingDeltas(this)
 
   constructor (context: ShardSetContext, listener: ShardSetListener, options: SpillingOptions) {
     const onChange = (shard: number): void => {
@@ -267,17 +266,9 @@ export class SpillingShardSet extends ShardSet {
     const { premise, update } = plainParts(delta, limits)
     const mayBeBlind = !this.#hasChanges(shard) && this.hasSeen(shard, premise)
     const blind = mayBeBlind ? this.#mergeBlind(shard, update) : undefined
-    if (blind !== undefined || this.#waitingBytes >= limits.maxColdWaitBytes) return blind ?? GAP
-    const runs = this.isSpilled(shard) ? plainRuns(this.floor(shard), update, limits) : null
-    const keys = runs && entriesIn(runs).map(({ key }) => key)
-    const need: Need = keys === null ? WHOLE_CHANGE : { kind: 'keys', keys, isChange: true }
-    const own = new Uint8Array(delta) // a view would keep its whole message
-    this.#waitingBytes += own.length
-    // Its placement group may be given up while it waits for an heir.
-    const merge = () => this.at(shard).state === 'absent' ? GAP : this.merge(shard, own)
-    const merged = Promise.resolve(this.visit(shard, need, merge))
+    const merged = blind ?? this.#waiting.add(shard, delta, update)
     hurryBirth(this.cold, this.births, shard)
-    return merged.catch(() => GAP).finally(() => this.#waitingBytes -= own.length)
+    return merged
   }
 
   protected override store (shard: number, update: Uint8Array): void {

@@ -110,9 +110,9 @@ async function bornOf (cold: ColdShards, births: Births, parent: number, isDue: 
   const weighing = births.weighing(parent)
   const isBorn = (): boolean => {
     if (births.isAwaited(parent)) return false
-    if (isDue()) births.now(parent)
-    else if (turns.isOver()) return false
-    return weighing.next().done === true && births.step(parent)
+    if (!isDue()) return !turns.isOver() && weighing.next().done === true && births.step(parent)
+    births.now(parent)
+    return true
   }
   const steps = async (): Promise<void> => {
     while (!isBorn()) {
