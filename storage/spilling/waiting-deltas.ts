@@ -20,7 +20,7 @@ export class WaitingDeltas {
 
   /**
    * @param update the delta without its premise
-   * @returns a promise that never rejects, unless too many wait
+   * @returns `gap` at once where too many wait; else a promise that never rejects
    */
   add (shard: number, delta: Uint8Array, update: Uint8Array): MergeResult | Promise<MergeResult> {
     const { shards, shards: { context: { limits } } } = this
