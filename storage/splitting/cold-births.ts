@@ -3,6 +3,7 @@ import { pause } from '../../engine/base/pause.js'
 import { asError } from '../../engine/base/thrown.js'
 import { heapOfStored } from '../../engine/cold/heap-bytes.js'
 import { UnavailableError } from '../../engine/errors.js'
+import { finish } from '../../engine/steps.js'
 import { intervals } from '../../engine/timing.js'
 import { onlyIfResident, UnreadShardError } from '../residency/residency.js'
 import type { BirthStage } from '../residency/shard-access.js'
@@ -17,14 +18,17 @@ const LEAST_SHARE = 1 / 2
 
 /** The parent that a caller has to wait for; undefined where the shard is born, or can be now. */
 export function awaitedParent (cold: ColdShards, shard: number) {
-  const { table, limits } = cold.context
+  const { table, account, limits } = cold.context
   const [source] = table.lineage.sourcesOf(shard)
   if (source === undefined) return undefined
   const isLarge = (parent: number): boolean =>
     (onlyIfResident(table.at(parent))?.liveEntries ?? 0) > limits.maxItemsPerStep
   const kin = table.lineage.kinOf(source[0]).map(([parent]) => parent)
-  if (lackOf(cold, kin) !== undefined) return kin[0] // the wait fails, and another holder is asked
-  return kin.find(parent => table.isSpilled(parent) || table.isAwaited(parent) || isLarge(parent))
+  const awaited = kin.find(it => table.isSpilled(it) || table.isAwaited(it) || isLarge(it))
+  // The birth would weigh them in this turn too, and fail where no other holder is asked.
+  if (awaited === undefined) { for (const it of kin) finish(account.firstWeighing(it)) }
+  // The wait fails, and another holder is asked.
+  return lackOf(cold, kin) === undefined ? awaited : kin[0]
 }
 
 /**

@@ -242,3 +242,13 @@ test('a put in a node whose heirs cannot be made goes to another holder (SPEC S1
   await cluster.time.wait(cluster.cache('a').put('late', { v: 2 }))
   t.deepEqual(await cluster.time.wait(cluster.cache('b').get('late')), { v: 2 })
 })
+
+test('a write just behind the read of a heavy parent goes elsewhere too (SPEC S16)', async t => {
+  const cluster = await behindHeavyParent(t)
+  const { shards } = cluster.insides.get('a')?.replicas.get(CACHE)?.replicator ?? {}
+  await cluster.time.until(() => shards?.isSpilled(0) === true, 'a cold parent')
+  // The parent is in memory, and its guess still stands.
+  const incremented = shards?.during(0, () => cluster.cache('a').increment('late', 'n'))
+  await cluster.time.wait(Promise.resolve(incremented))
+  t.deepEqual(await cluster.time.wait(cluster.cache('b').get('late')), { v: 1, n: 1 })
+})
