@@ -14,6 +14,7 @@ import { NO_FLOOR, type FloorMarks } from '../engine/garbage/floor.js'
 import { LimitError, MillpondError } from '../engine/errors.js'
 import { hexOf } from '../engine/base/hash.js'
 import type { Limits } from '../engine/limits.js'
+import type { Steps } from '../engine/steps.js'
 import { GroupUses, type GroupUse } from './group-uses.js'
 import { ShardCursors } from './shard-cursors.js'
 import type { ShardSetEvent } from './shard-set-context.js'
@@ -95,11 +96,11 @@ export class CommittedCursors {
   }
 
   /** Bequeaths all parents of a placement group that is read, one in each step. */
-  *inheriting (group: number): Generator<null, void, undefined> {
+  *inheriting (group: number): Steps {
     const { topology } = this.#options
     if (topology === undefined || topology.history === (this.#inheritedAt.get(group) ?? '')) return
     const { history } = topology
-    for (const it of topology.parentsOf(group).toReversed()) if (this.bequeath(it) > 0) yield null
+    for (const it of topology.parentsOf(group).toReversed()) if (this.bequeath(it) > 0) yield
     this.#inheritedAt.set(group, history)
   }
 

@@ -2,6 +2,7 @@
 import { decodeCursor, encodeCursor, isStart, mayLackDeletes, undated,
   type Cursor } from '../../../engine/cursor.js'
 import type { Limits } from '../../../engine/limits.js'
+import { finish } from '../../../engine/steps.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { asManyAsFit } from '../../../replication/messages/shard-lists.js'
 import type { FencedBy } from '../../groups/served-groups.js'
@@ -49,6 +50,8 @@ export function consumerGroupsIn (
   { group }: Asked<'groups'>
 ): ReadReply<'groups'> {
   assertReadable(replicator, replicator.topology.shardsOf(group)[0] ?? -1)
+  // Parents would count as shards, also where their heirs have the mark of a forgotten group.
+  finish(replicator.shards.cursors.inheriting(group))
   const uses = [...replicator.shards.cursors.usesOf(group)]
   return uses.map(([name, { shards, usedAt }]) => [name, shards, usedAt])
 }

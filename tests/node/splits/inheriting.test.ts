@@ -114,3 +114,21 @@ test('an heir without a record holds the watermark back as its parents did (SPEC
   watermark.follow(MERGED)
   t.deepEqual(watermark.at(110, true), { watermarkMs: 10, isIdle: false })
 })
+
+test('consumer groups are listed by the heirs before the sweep comes (SPEC R64)', async t => {
+  const { cluster, cache } = await splitCluster(t)
+  for (const group of ['kept', 'gone']) await cluster.time.wait(cache.resetGroup(group, 'latest'))
+  await cluster.time.advance(1000)
+  for (const { replicas } of cluster.insides.values()) {
+    const splits = replicas.get(CACHE)?.splits
+    splits?.split(2 * FIRST)
+    splits?.close() // as a sweep that gives way to load
+  }
+  await cluster.time.advance(100)
+  await cluster.time.wait(cluster.cache('a').forgetGroup('gone'))
+  await cluster.time.advance(100)
+  for (const node of ['a', 'b']) {
+    const listed = await cluster.time.wait(cluster.cache(node).consumerGroups())
+    t.deepEqual(listed.map(({ name, shards }) => [name, shards]), [['kept', 2 * FIRST]])
+  }
+})
