@@ -26,8 +26,8 @@ export function awaitedParent (cold: ColdShards, shard: number) {
   const kin = table.lineage.kinOf(source[0]).map(([parent]) => parent)
   const awaited = kin.find(it => table.isSpilled(it) || table.isAwaited(it) || isLarge(it))
   // The birth would weigh them in this turn too, and fail where no other holder is asked.
-  if (awaited === undefined) { for (const it of kin) finish(account.firstWeighing(it)) }
-  // The wait fails, and another holder is asked.
+  for (const it of awaited === undefined ? kin : []) finish(account.firstWeighing(it))
+  // Without room the wait fails, and another holder is asked.
   return lackOf(cold, kin) === undefined ? awaited : kin[0]
 }
 
