@@ -35,8 +35,8 @@ import { deltaOfBlind, isBlindMerge, isBlindWrite, plainParts,
 import { freshRuns, rowAfter, type ColdRow } from '../engine/cold/shard-row.js'
 import type { Mending } from '../engine/scrub/mending.js'
 import { GAP, WaitingDeltas } from './spilling/waiting-deltas.js'
-import { assertRoomForHeirs, awaitedParent, bytesWithHeirs, hurryBirth,
-  whenBorn } from './splitting/cold-births.js'
+import { awaitedParent, hurryBirth, whenBorn } from './splitting/cold-births.js'
+import { assertRoomForHeirs, bytesWithHeirs } from './splitting/room-for-heirs.js'
 
 /** A decoded record may be kept for so many bytes of the budget: about a sixteenth of it. */
 const BUDGET_PER_DECODED = 8192

@@ -1,20 +1,14 @@
 /** The way to an unborn shard whose parents are cold, large, or have visits (SPEC R61). */
 import { pause } from '../../engine/base/pause.js'
 import { asError } from '../../engine/base/thrown.js'
-import { heapOfStored } from '../../engine/cold/heap-bytes.js'
 import { UnavailableError } from '../../engine/errors.js'
 import { finish } from '../../engine/steps.js'
 import { intervals } from '../../engine/timing.js'
+import { turnsOf } from '../../engine/turns.js'
 import { onlyIfResident, UnreadShardError } from '../residency/residency.js'
-import type { BirthStage } from '../residency/shard-access.js'
 import type { ColdShards } from '../spilling/cold-shards.js'
 import type { Births } from './births.js'
-import { turnsOf } from '../../engine/turns.js'
-
-/** The parents, their heirs, and the blocks of these. */
-const COPIES = 3
-/** Of its weight, a parent counts with so much at least: a heavier one would exhaust the heap. */
-const LEAST_SHARE = 1 / 2
+import { bytesOverBudget } from './room-for-heirs.js'
 
 /** The parent that a caller has to wait for; undefined where the shard is born, or can be now. */
 export function awaitedParent (cold: ColdShards, shard: number) {
@@ -28,59 +22,7 @@ export function awaitedParent (cold: ColdShards, shard: number) {
   // The birth would weigh them in this turn too, and fail where no other holder is asked.
   for (const it of awaited === undefined ? kin : []) finish(account.firstWeighing(it))
   // Without room the wait fails, and another holder is asked.
-  return lackOf(cold, kin) === undefined ? awaited : kin[0]
-}
-
-/**
- * The memory that these parents and their heirs need together. An unborn one is its sources.
- * Once the change is made, a resident parent weighs as the guess by which it may have passed while
- * it was cold. Its growth does not stop heirs that are begun. Both hold down to LEAST_SHARE.
- */
-export function bytesWithHeirs (
-  cold: ColdShards,
-  parents: readonly number[],
-  stage: BirthStage
-): number {
-  const { table, account, persister } = cold.context
-  // The check before a change asks this for every shard, in one turn.
-  const places = table.lineage.parents.size === 0 ? parents : new Set(
-    parents.flatMap(it => [it, ...table.lineage.sourcesOf(it).map(([source]) => source)])
-  )
-  const bytes = [...places].map(it => {
-    if (table.isSpilled(it)) return cold.guessedBytes(it)
-    const found = onlyIfResident(table.at(it))
-    const exact = account.bytesOf(it)
-    if (stage === 'asked' || found === undefined) return exact
-    const guess = stage === 'due' ? heapOfStored(found.liveEntries, persister.bytesOf(it)) : 0
-    return Math.max(exact * LEAST_SHARE, Math.min(exact, guess))
-  })
-  return Math.ceil(bytes.reduce((sum, some) => sum + some, 0) * COPIES)
-}
-
-/** These bytes, where the budget has fewer. */
-function lackOf (cold: ColdShards, parents: readonly number[], stage: BirthStage = 'due') {
-  const [needed, { budget, limits }] = [bytesWithHeirs(cold, parents, stage), cold.context]
-  return needed > Math.max(budget.bytes, limits.minSplitRoomBytes) ? needed : undefined
-}
-
-/**
- * @throws UnavailableError where the budget has no room for these parents beside their heirs. Cold
- *   ones are folded then, unless the change is only asked for, and the sweep tries again
- */
-export function assertRoomForHeirs (
-  cold: ColdShards,
-  parents: readonly number[],
-  stage: BirthStage
-): void {
-  const [needed, { budget, table }] = [lackOf(cold, parents, stage), cold.context]
-  if (needed === undefined) return
-  // A cold parent is weighed with its overwritten and deleted values, and may have passed without.
-  const spilled = stage === 'asked' ? [] : parents.filter(it => table.isSpilled(it))
-  for (const parent of spilled) cold.chores.foldOnce(parent)
-  throw new UnavailableError(
-    `shard ${parents.join(' and ')} and the heirs need ${needed} bytes of memory, and the budget ` +
-      `is ${budget.bytes}: raise memoryBudgetBytes, and the heap with it`
-  )
+  return bytesOverBudget(cold, kin) === undefined ? awaited : kin[0]
 }
 
 /**
