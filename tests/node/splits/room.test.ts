@@ -1,8 +1,8 @@
 /** Splits and merges beside a node whose budget has no room for the heirs. */
 import test, { type ExecutionContext } from 'ava'
 import { obstaclesToHeirs } from '../../../cli/commands/placing/obstacles.js'
-import { limits } from '../../../engine/limits.js'
-import { CACHE, Cluster } from '../../support/cluster.js'
+import { limits, type Limits } from '../../../engine/limits.js'
+import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
 import { keysOf } from '../zones/zoned-cluster.js'
 
 /** Node a has room, and b has none. */
@@ -97,19 +97,26 @@ test('a merge right behind a merge is weighed by the parents of both (SPEC R61)'
   t.is((await cluster.scan(client.cache(CACHE))).size, records.length)
 })
 
-test('a parent that had room while it was cold has room once it is in use (SPEC R61)', async t => {
-  const cluster = new Cluster(t, {
-    shards: 2,
-    groups: 1,
-    replicas: 1,
-    limits: { ...limits, minSplitRoomBytes: 1, maxBlockBytes: 512 },
-    timing: { shardIdleMs: 5000 }
-  })
-  await cluster.startNode('a', { memoryBudgetBytes: 600_000 })
+/** The only node, whose budget counts for parents of any size. */
+async function loneNode (
+  t: ExecutionContext,
+  options: ClusterOptions,
+  config: { readonly memoryBudgetBytes: number },
+  lowered: Partial<Limits>
+) {
+  const own = { ...limits, minSplitRoomBytes: 1, ...lowered }
+  const cluster = new Cluster(t, { ...options, groups: 1, replicas: 1, limits: own })
+  await cluster.startNode('a', config)
   await cluster.untilSettled()
   const client = await cluster.connect('client')
+  return { cluster, client, status: () => cluster.node('a').status().caches[CACHE] }
+}
+
+test('a parent that had room while it was cold has room once it is in use (SPEC R61)', async t => {
+  const config = { memoryBudgetBytes: 600_000 }
+  const options = { shards: 2, timing: { shardIdleMs: 5000 } }
+  const { cluster, client, status } = await loneNode(t, options, config, { maxBlockBytes: 512 })
   const [cache, keys] = [cluster.cache('a'), keysOf(1100)]
-  const status = () => cluster.node('a').status().caches[CACHE]
   // Counters take more memory than the guess for a cold shard says.
   await cluster.time.wait(Promise.all(keys.map(key => cache.increment(key, 'n', 1))))
   await cluster.time.advance(100)
@@ -125,19 +132,12 @@ test('a parent that had room while it was cold has room once it is in use (SPEC 
 })
 
 test('a parent that had room in memory has room once it is cold (SPEC R61)', async t => {
-  const cluster = new Cluster(t, {
-    shards: 1,
-    groups: 1,
-    replicas: 1,
-    limits: { ...limits, minSplitRoomBytes: 1, maxCheckedStoreBytes: 1 },
-    timing: { shardIdleMs: 5000 }
-  })
   const config = { memoryBudgetBytes: 1_000_000 }
-  await cluster.startNode('a', config)
-  await cluster.untilSettled()
-  const client = await cluster.connect('client')
+  const options = { shards: 1, timing: { shardIdleMs: 5000 } }
+  const { cluster, client, status } = await loneNode(t, options, config, {
+    maxCheckedStoreBytes: 1
+  })
   const [cache, keys] = [cluster.cache('a'), keysOf(100)]
-  const status = () => cluster.node('a').status().caches[CACHE]
   const records = keys.map(key => [key, { text: 'x'.repeat(6000) }] as const)
   await cluster.time.wait(cache.putMany(records, { ack: 'durable' }))
   await cluster.time.until(() => status()?.residency?.cold === 1, 'a folded and cold shard')
@@ -157,18 +157,10 @@ test('a parent that had room in memory has room once it is cold (SPEC R61)', asy
 })
 
 test('a parent that is far heavier than its guess gets no heirs (SPEC R61)', async t => {
-  const cluster = new Cluster(t, {
-    shards: 1,
-    groups: 1,
-    replicas: 1,
-    limits: { ...limits, minSplitRoomBytes: 1, maxBlockBytes: 2048 },
-    timing: { shardIdleMs: 1000 }
-  })
-  await cluster.startNode('a', { memoryBudgetBytes: 600_000 })
-  await cluster.untilSettled()
-  const client = await cluster.connect('client')
+  const config = { memoryBudgetBytes: 600_000 }
+  const options = { shards: 1, timing: { shardIdleMs: 1000 } }
+  const { cluster, client, status } = await loneNode(t, options, config, { maxBlockBytes: 2048 })
   const cache = cluster.cache('a')
-  const status = () => cluster.node('a').status().caches[CACHE]
   // Short elements take five times as much memory as the guess for a cold shard says.
   await cluster.time.wait(Promise.all(keysOf(60).map(key => cache.addToSet(key, 's', keysOf(50)))))
   await cluster.time.until(() => status()?.residency?.cold === 1, 'a cold shard')
