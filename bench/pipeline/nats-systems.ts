@@ -1,5 +1,7 @@
 /** JetStream KV on files with values in JSON, and a bare request between two Node processes. */
-import { connect, StorageType } from 'nats'
+import { jetstream, StorageType } from '@nats-io/jetstream'
+import { Kvm } from '@nats-io/kv'
+import { connect } from '@nats-io/transport-node'
 import { piecesOf } from '../../engine/base/pieces.js'
 import type { Fields } from '../../index.js'
 import { BATCH, inFlight, type Place, type System } from './system.js'
@@ -14,8 +16,8 @@ const keyIn = (key: string): string => key.replace(':', '_')
 /** @param isServer whether it makes the bucket, and removes it */
 export async function jetStream ({ name, natsUrl }: Place, isServer: boolean): Promise<System> {
   const connection = await connect({ servers: natsUrl })
-  const bucket = await connection.jetstream({ timeout: STORED_WITHIN_MS }).views
-    .kv(name, { storage: StorageType.File, history: 1 })
+  const bucket = await new Kvm(jetstream(connection, { timeout: STORED_WITHIN_MS }))
+    .create(name, { storage: StorageType.File, history: 1 })
   return {
     write: async (puts, { ack = 'buffered' }) => {
       if (ack !== 'buffered') {
@@ -52,7 +54,9 @@ export async function jetStream ({ name, natsUrl }: Place, isServer: boolean): P
 export async function bareNats ({ name, natsUrl }: Place, isServer: boolean): Promise<System> {
   const connection = await connect({ servers: natsUrl })
   const answer = Buffer.alloc(RECORD_BYTES)
-  if (isServer) connection.subscribe(name, { callback: (_, message) => message.respond(answer) })
+  if (isServer) {
+    connection.subscribe(name, { callback: (_, message) => void message.respond(answer) })
+  }
   await connection.flush()
   return { get: key => connection.request(name, key), close: () => connection.close() }
 }

@@ -4,7 +4,7 @@
  * `listener` hears of each socket and its server (SPEC N4), and little is believed that came before
  * TLS (SPEC N7). All use its internals: after an upgrade, try their tests without them.
  *
- * The client (nats 2.29.3) ignores the close of a socket that the server has not greeted yet. Where
+ * The client (3.3.1) ignores the close of a socket that the server has not greeted yet. Where
  * the greeting comes late, and that socket ends, the client takes this for the end of its present
  * connection. It dials again and keeps the present one, so two sockets feed one parser: messages
  * are damaged, and then none comes until the pings run out.

@@ -23,7 +23,7 @@ export type NatsProof = Partial<
   Record<'user' | 'pass' | 'auth_token' | 'nkey' | 'sig' | 'jwt', string | undefined>
 >
 
-/** Is called at each dial, and returns at once. The authenticators of the package `nats` fit. */
+/** Is called at each dial, and returns at once. Those of `@nats-io/transport-node` fit. */
 export type NatsAuthenticator = (nonce?: string) => NatsProof | void
 
 /** One way to log in at most. Default: none. */

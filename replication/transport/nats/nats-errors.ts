@@ -1,7 +1,7 @@
 /** The errors of a NATS connection, in words: where it failed, why, and what to do about it. */
 import { shortened } from '../../../engine/checks/plain.js'
 import { messageOf } from '../../../engine/base/thrown.js'
-import { ConnectionError, PermissionError } from '../../../engine/errors.js'
+import { ConnectionError } from '../../../engine/errors.js'
 import { LOGIN_SECRETS, type NatsCredentials, type NatsTls } from './credentials.js'
 
 /** @param expired in words, a credential whose time is over */
@@ -48,7 +48,7 @@ export function isOfOwnCertificate (cause: unknown): boolean {
 
 /** The client has no codes for these. */
 export function isOfTls (cause: unknown): boolean {
-  return /^tls$|SSL|certificate|doesn't exist/.test(messageOf(cause))
+  return /'tls'|SSL|certificate|doesn't exist/.test(messageOf(cause))
 }
 
 function adviceOnTls (reason: string, tls: NatsTls | undefined, expired?: string): string {
@@ -57,7 +57,7 @@ function adviceOnTls (reason: string, tls: NatsTls | undefined, expired?: string
       ? 'it demands a client certificate, so give nats.tls.certFile and nats.tls.keyFile'
       : expired ?? 'it does not trust the authority of nats.tls.certFile'
   }
-  if (reason === 'tls') return 'it does not offer TLS, and this side insists on it'
+  if (reason.includes("'tls'")) return 'it does not offer TLS, and this side insists on it'
   if (/has expired|not yet valid/.test(reason)) return 'renew its certificate, or set the clocks'
   if (/altnames|does not match/.test(reason)) return 'its certificate is of another host name'
   if (/self.signed|unable to (?:verify|get)|signature failure/.test(reason)) {
@@ -84,16 +84,9 @@ export function notConfirmed (name: string, cause?: unknown): ConnectionError {
   )
 }
 
-/** An error that the server reports on its own, about a permission or anything else. */
-export interface ServerError {
-  readonly data: unknown
-  readonly permissionContext?: { readonly operation: string, readonly subject: string }
-}
-
-export function reportedBy ({ data, permissionContext: denied }: ServerError): Error {
-  return denied === undefined
-    ? new ConnectionError(`NATS reported an error: ${messageOf(data)}`)
-    : new PermissionError(denied.operation === 'publish' ? 'publish' : 'subscribe', denied.subject)
+/** An error that the server reports on its own. */
+export function reportedBy (error: Error): ConnectionError {
+  return new ConnectionError(`NATS reported an error: ${error.message}`, error)
 }
 
 function listed (servers: readonly string[]): string {

@@ -14,13 +14,14 @@
  *     made to fail.
  */
 import { randomBytes } from 'node:crypto'
-import { connect, DebugEvents, ErrorCode, Events, headers, NatsError, nkeyAuthenticator,
-  type ConnectionOptions, type NatsConnection, type PublishOptions } from 'nats'
-import { NodeTransport } from 'nats/lib/src/node_transport.js'
-import { ClosedError, ConnectionError } from '../../../engine/errors.js'
+import { AuthorizationError, connect, headers, nkeyAuthenticator, PermissionViolationError,
+  UserAuthenticationExpiredError, type ConnectionOptions, type NatsConnection,
+  type PublishOptions } from '@nats-io/transport-node'
+import { NodeTransport } from '@nats-io/transport-node/lib/node_transport.js'
+import { ClosedError, ConnectionError, PermissionError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
 import { ConnectionListeners } from '../connection-listeners.js'
-import { messagesTooSmall, notConfirmed, reportedBy, type ServerError } from './nats-errors.js'
+import { messagesTooSmall, notConfirmed, reportedBy } from './nats-errors.js'
 import { patchClient } from './client-patches.js'
 import { assertCredentials, type NatsCredentials } from './credentials.js'
 import { Dials } from './dials.js'
@@ -81,7 +82,7 @@ export async function connectNats (options: NatsOptions): Promise<Transport> {
     await connection.close()
     throw messagesTooSmall(dials.present, maxBytes, options.limits.minMessageBytes)
   } catch (error) {
-    if (error instanceof NatsError && LOGIN_ERRORS.includes(error.code)) dials.refused(error)
+    if (isLoginError(error)) dials.refused(error)
     throw error instanceof ConnectionError ? error : dials.errorOf(error)
   }
 }
@@ -93,9 +94,9 @@ export function assertDiallable (nats?: NatsCredentials & Pick<NatsOptions, 'ser
   assertCredentials(nats, nkeyAuthenticator)
 }
 
-const LOGIN_ERRORS: readonly string[] = [ErrorCode.AuthorizationViolation,
-  ErrorCode.BadAuthentication, ErrorCode.AuthenticationExpired, ErrorCode.AuthenticationTimeout,
-  ErrorCode.AccountExpired]
+function isLoginError (error: unknown): boolean {
+  return error instanceof AuthorizationError || error instanceof UserAuthenticationExpiredError
+}
 
 /** The part of the NATS client that it does not export. */
 interface ClientProtocol {
@@ -238,12 +239,12 @@ class NatsTransport implements Transport {
 
   async #watch (): Promise<void> {
     for await (const status of this.#nc.status()) {
-      if (status.type === Events.Disconnect) this.#setUp(false)
-      else if (status.type === Events.Reconnect) this.#setUp(true)
-      else if (status.type === Events.LDM) {
+      if (status.type === 'disconnect') this.#setUp(false)
+      else if (status.type === 'reconnect') this.#setUp(true)
+      else if (status.type === 'ldm') {
         this.#moveAway().catch((error: unknown) => this.#report(error))
-      } else if (status.type === Events.Error) this.#reportedByServer(status)
-      else if (status.type === DebugEvents.StaleConnection) this.#breakOff()
+      } else if (status.type === 'error') this.#reportedByServer(status.error)
+      else if (status.type === 'staleConnection') this.#breakOff()
     }
   }
 
@@ -260,18 +261,18 @@ class NatsTransport implements Transport {
   }
 
   /** A server refuses each message by itself: a few a second say enough. */
-  #reportedByServer (status: ServerError): void {
-    if (LOGIN_ERRORS.includes(status.data as string)) return this.#dials.refused(status.data)
-    const { operation, subject } = status.permissionContext ?? {}
-    if (subject !== undefined && operation !== 'publish' && !this.#refused.noteRefusal(subject)) {
-      return
-    }
+  #reportedByServer (error: Error): void {
+    if (isLoginError(error)) return this.#dials.refused(error)
+    const denied = error instanceof PermissionViolationError
+      ? new PermissionError(error.operation === 'publish' ? 'publish' : 'subscribe', error.subject)
+      : undefined
+    if (denied?.operation === 'subscribe' && !this.#refused.noteRefusal(denied.subject)) return
     if (this.#reported++ === 0) {
       this.#options.timers.after(intervals.tallyMs, () => {
         this.#reported = 0
       })
     }
-    if (this.#reported <= REPORTS_PER_TALLY) this.#report(reportedBy(status))
+    if (this.#reported <= REPORTS_PER_TALLY) this.#report(denied ?? reportedBy(error))
   }
 
   #setUp (up: boolean): void {

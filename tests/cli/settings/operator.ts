@@ -1,5 +1,5 @@
 /** An operator, an account and its users, as `nsc` would issue them. */
-import { nkeys } from 'nats'
+import { nkeys } from '@nats-io/transport-node'
 
 interface KeyPair {
   getPublicKey(): string

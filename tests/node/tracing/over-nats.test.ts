@@ -1,6 +1,6 @@
 /** Contexts through a real nats-server, and what a bystander sees of them there. */
 import test from 'ava'
-import { connect } from 'nats'
+import { connect } from '@nats-io/transport-node'
 import { limits, type Cache } from '../../../index.js'
 import { systemPorts } from '../../../node/system-ports.js'
 import { connectNats } from '../../../replication/transport/nats/nats-transport.js'
