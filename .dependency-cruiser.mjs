@@ -35,6 +35,8 @@ export const SOURCES = [...PRODUCT, ...OUTSIDE]
 const CORE = '^(?:engine|storage|replication|pubsub)/'
 /** The folders in them whose very purpose is the outside world. */
 const ADAPTERS = ['^storage/stores/', '^replication/transport/nats/']
+/** Reads code of a dependency, once, as an import would. */
+const LOADER = '^engine/base/xxhash-module\\.ts$'
 const OUTSIDE_WORLD = [
   'child_process',
   'cluster',
@@ -128,7 +130,7 @@ export default {
         'Time, chance, disk and network come through ports, so that a simulation can take their ' +
         'place.',
       severity: 'error',
-      from: { path: CORE, pathNot: ADAPTERS },
+      from: { path: CORE, pathNot: [...ADAPTERS, LOADER] },
       to: { path: `^(?:node:)?(?:${OUTSIDE_WORLD.join('|')})(?:/|$)`, dependencyTypes: ['core'] }
     },
     {
@@ -164,6 +166,7 @@ export default {
     // TypeScript 7 has no JavaScript API that dependency-cruiser could use; swc also sees type-only
     // imports as they stand in the source.
     parser: 'swc',
+    exoticRequireStrings: ['require.resolve'],
     doNotFollow: { path: '^node_modules/' },
     enhancedResolveOptions: {
       extensions: ['.ts', '.js', '.mjs'],

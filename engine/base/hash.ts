@@ -4,18 +4,39 @@
  * xxHash is stable across platforms and releases, which placement needs (a key must never move
  * because a library was updated), and fast enough to run on every key and every message.
  */
-import xxhash from 'xxhash-wasm'
+import { mem, xxh32, xxh64 } from './xxhash-module.js'
 
-const api = await xxhash()
+const PAGE_BYTES = 65_536
+const encoder = new TextEncoder()
+let memory = new Uint8Array(mem.buffer)
+
+/** The module's memory, grown to at least `length` bytes. Each input is copied to its start. */
+function memoryFor (length: number): Uint8Array {
+  if (length > memory.length) {
+    mem.grow(Math.ceil((length - memory.length) / PAGE_BYTES))
+    memory = new Uint8Array(mem.buffer)
+  }
+  return memory
+}
+
+/** @returns the number of bytes copied */
+function copyText (text: string): number {
+  return encoder.encodeInto(text, memoryFor(3 * text.length)).written
+}
+
+function copyBytes (bytes: Uint8Array): number {
+  memoryFor(bytes.length).set(bytes)
+  return bytes.length
+}
 
 /** 32-bit hash of a text's UTF-8 bytes, for placement. Each `seed` is an independent function. */
 export function hash32 (text: string, seed = 0): number {
-  return api.h32(text, seed)
+  return xxh32(0, copyText(text), seed) >>> 0
 }
 
 /** 64-bit hash of a text's UTF-8 bytes. */
 export function hashOfText (text: string): bigint {
-  return api.h64(text)
+  return BigInt.asUintN(64, xxh64(0, copyText(text), 0n))
 }
 
 /** 53 bits of it: a safe integer. */
@@ -25,7 +46,7 @@ export function hash53 (text: string): number {
 
 /** 32-bit checksum of bytes: it finds damage, and is no protection against malice. */
 export function checksum32 (bytes: Uint8Array): number {
-  return api.h32Raw(bytes)
+  return xxh32(0, copyBytes(bytes), 0) >>> 0
 }
 
 /**
@@ -33,7 +54,7 @@ export function checksum32 (bytes: Uint8Array): number {
  * any order, and one can be put in or taken out without a look at the others.
  */
 export function hash64 (bytes: Uint8Array): bigint {
-  return api.h64Raw(bytes)
+  return BigInt.asUintN(64, xxh64(0, copyBytes(bytes), 0n))
 }
 
 /** A 64-bit hash as 16 hexadecimal digits. */
