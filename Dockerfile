@@ -2,9 +2,10 @@
 # No engine has built it yet. tests/package/installed.long.ts runs its steps without one.
 FROM node:24-bookworm-slim
 
-USER node
+# The image's user `node`, by number: Kubernetes cannot verify `runAsNonRoot` for a name.
+USER 1000:1000
 WORKDIR /home/node
-COPY --chown=node:node millpond-*.tgz millpond.tgz
+COPY --chown=1000:1000 millpond-*.tgz millpond.tgz
 # No compiler and no install script: the store runs on node:sqlite.
 RUN npm install --prefix . --omit=optional --ignore-scripts --no-audit --no-fund ./millpond.tgz \
   && rm -rf millpond.tgz /home/node/.npm \

@@ -11,6 +11,7 @@ import { outputOfProgram, usersEnv } from './programs.js'
 const HOME = '/home/node'
 
 export interface StandInImage {
+  readonly user: string
   readonly cwd: string
   readonly env: NodeJS.ProcessEnv
   readonly entrypoint: readonly string[]
@@ -22,13 +23,20 @@ export interface StandInImage {
 export function runDockerSteps (dockerfile: string, context: string, home: string): StandInImage {
   mkdirSync(home)
   const env: NodeJS.ProcessEnv = { ...usersEnv, npm_config_prefer_offline: 'true' }
-  const image = { cwd: '', env, entrypoint: [] as string[], cmd: [] as string[], volume: '' }
+  const image = {
+    user: '',
+    cwd: '',
+    env,
+    entrypoint: [] as string[],
+    cmd: [] as string[],
+    volume: ''
+  }
   const steps: Record<string, (text: string) => unknown> = {
     FROM (text) {
       const node = nodeOfMajor(Number(/^node:(\d+)-/.exec(text)?.[1]))
       env['PATH'] = `${dirname(node)}${delimiter}${env['PATH']}`
     },
-    USER () {},
+    USER: text => image.user = text,
     WORKDIR: text => image.cwd = text,
     COPY (text) {
       const [from = '', to = ''] = text.split(' ').filter(word => !word.startsWith('--'))

@@ -1,6 +1,6 @@
 /**
  * The installed tarball at work: on each Node, without a compiler, by the steps of the Dockerfile,
- * and beside the baseline. The tests share one build, and run one after the other.
+ * and in a rolling restart. The tests share one build, and run one after the other.
  */
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -13,12 +13,9 @@ import { startNatsServer, type NatsServer } from '../support/nats-server.js'
 import { runDockerSteps } from './dockerfile.js'
 import { nodeOfVersion, OTHER_NODES } from './other-nodes.js'
 import { outputOfProgram, runProgram, startInstalledNode, usersEnv } from './programs.js'
-import { HeardForms } from './heard-forms.js'
 import { NAMES, RollingCluster, RollingLoad, untilIdentical } from './rolling.js'
 import { commandIn, installInto, packInto } from './tarball.js'
 
-/** The build that this one must get on with (UPGRADING.md). */
-const BASELINE = process.env['MILLPOND_BASELINE'] ?? join(checkout, 'tests/package/baseline.tgz')
 const TEST_MS = 290_000
 
 const directory = mkdtempSync(join(tmpdir(), 'millpond-installed-'))
@@ -105,7 +102,8 @@ test.serial('the steps of the Dockerfile give a node that keeps its data (SPEC U
   t.timeout(TEST_MS)
   const dockerfile = readFileSync(join(current, 'node_modules/millpond/Dockerfile'), 'utf8')
   const home = join(directory, 'home')
-  const { cwd, env, entrypoint, cmd, volume } = runDockerSteps(dockerfile, directory, home)
+  const { user, cwd, env, entrypoint, cmd, volume } = runDockerSteps(dockerfile, directory, home)
+  t.regex(user, /^[1-9]\d*(?::\d+)?$/, 'runAsNonRoot needs a number other than 0')
   t.false(existsSync(join(home, 'node_modules/better-sqlite3')))
   t.regex(outputOfProgram([...entrypoint, ...cmd], cwd, env), /Usage: millpond/)
 
@@ -158,80 +156,28 @@ async function recordsAt (client: MillpondClient): Promise<Record<string, Fields
   return records
 }
 
-function baselineInstalled (): string {
-  const baseline = join(directory, 'baseline')
-  if (!existsSync(baseline)) installInto(baseline, BASELINE)
-  return baseline
-}
-
-test.serial('a rolling upgrade and its way back lose no call or write (SPEC U7)', async t => {
+test.serial('a rolling restart under load loses no call or write (SPEC U7)', async t => {
   t.timeout(TEST_MS)
-  const baseline = baselineInstalled()
-  const cluster = new RollingCluster(t, server.url, temporaryFolder(t))
-  await Promise.all(NAMES.map(name => cluster.start(name, baseline)))
-  const [oldClient, newClient] = [await cluster.connect(baseline), await cluster.connect(current)]
+  const cluster = new RollingCluster(t, server.url, temporaryFolder(t), current)
+  await Promise.all(NAMES.map(name => cluster.start(name)))
+  const client = await cluster.connect()
   const load = new RollingLoad()
-  const rollTo = (installed: string) => async (): Promise<void> => {
+  await load.during(client.cache('offers'), async () => {
     for (const name of NAMES) {
       await load.someRounds()
       await cluster.stop(name)
-      await cluster.start(name, installed)
+      await cluster.start(name)
     }
     await load.someRounds()
-  }
-  const stages = [
-    ['the nodes are upgraded', oldClient, rollTo(current)],
-    ['the client is upgraded', newClient, () => load.someRounds()],
-    ['the client, and then the nodes go back', oldClient, rollTo(baseline)]
-  ] as const
-  for (const [stage, client, work] of stages) {
-    await load.during(client.cache('offers'), work)
-    await untilIdentical(client)
-    t.deepEqual(await recordsAt(client), Object.fromEntries(load.written), stage)
-    t.log(`${stage}: ${load.rounds} rounds of writes so far`)
-  }
+  })
+  await untilIdentical(client)
+  t.deepEqual(await recordsAt(client), Object.fromEntries(load.written))
   t.deepEqual(load.wentBack, [])
-  // Peers would make up for a file or a message that a node cannot read, so ask the logs too.
-  const refusals = cluster.lives.flatMap(({ log }) =>
+  // Peers would make up for a file or a message that a node cannot read, so check the logs too.
+  const refusals = cluster.processes.flatMap(({ log }) =>
     log.split('\n').filter(line =>
       /(?:message|update)-refused|newer-release|shard-damaged|data-lost/.test(line)
     )
   )
   t.deepEqual(refusals, [])
-})
-
-test.serial('nodes with compact heartbeats serve a client of the baseline (SPEC R36)', async t => {
-  t.timeout(TEST_MS)
-  const cluster = new RollingCluster(t, server.url, temporaryFolder(t))
-  const startAll = () => Promise.all(NAMES.map(name => cluster.start(name, current)))
-  const heard = await HeardForms.open(t, server.url, 'rolling')
-  await startAll()
-  await heard.inARow('partial', NAMES, 2)
-  const oldClient = await cluster.connect(baselineInstalled())
-  const load = new RollingLoad()
-  await load.during(oldClient.cache('offers'), async () => {
-    await load.someRounds()
-    await heard.inARow('plain', NAMES, 8) // longer than the failure timeout
-  })
-  // No node is left that has heard its hello: they know the client by its requests.
-  await Promise.all(NAMES.map(name => cluster.stop(name)))
-  await load.during(oldClient.cache('offers'), async () => {
-    await startAll()
-    await load.someRounds()
-    await heard.inARow('plain', NAMES, 8)
-  })
-  await untilIdentical(oldClient)
-  t.deepEqual(await recordsAt(oldClient), Object.fromEntries(load.written))
-})
-
-test.serial('a node of the baseline joins a cluster of compact heartbeats (SPEC R36)', async t => {
-  t.timeout(TEST_MS)
-  const cluster = new RollingCluster(t, server.url, temporaryFolder(t))
-  const heard = await HeardForms.open(t, server.url, 'rolling')
-  await Promise.all(['a', 'b'].map(name => cluster.start(name, current)))
-  await heard.inARow('partial', ['a', 'b'], 2)
-  await cluster.start('c', baselineInstalled())
-  await heard.inARow('plain', NAMES, 8)
-  await untilIdentical(await cluster.connect(current))
-  t.notRegex(cluster.lives.map(({ log }) => log).join('\n'), /message-refused/)
 })

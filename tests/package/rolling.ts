@@ -1,5 +1,5 @@
 /**
- * A cluster of three installed nodes that is restarted one by one, as UPGRADING.md says, and a
+ * A cluster of three installed nodes that is restarted one by one, and a
  * program that writes and consumes all the while.
  */
 import { join } from 'node:path'
@@ -22,23 +22,26 @@ export class RollingCluster {
   readonly #t: ExecutionContext
   readonly #url: string
   readonly #folder: string
+  readonly #installed: string
   readonly #running = new Map<string, InstalledNode>()
   /** Every process there has been. */
-  readonly lives: InstalledNode[] = []
+  readonly processes: InstalledNode[] = []
 
-  constructor (t: ExecutionContext, url: string, folder: string) {
+  /** @param installed the directory of an installation */
+  constructor (t: ExecutionContext, url: string, folder: string, installed: string) {
     this.#t = t
     this.#url = url
     this.#folder = folder
+    this.#installed = installed
   }
 
-  /** @param installed the directory of an installation */
-  async start (name: string, installed: string): Promise<void> {
-    const command = [...commandIn(installed), 'node', '--nats', this.#url, '--cluster', 'rolling',
-      '--cache', 'offers', '--shards', '16', '--replicas', '2', '--name', name, '--data', name]
+  async start (name: string): Promise<void> {
+    const command = [...commandIn(this.#installed), 'node', '--nats', this.#url, '--cluster',
+      'rolling', '--cache', 'offers', '--shards', '16', '--replicas', '2', '--name', name, '--data',
+      name]
     const node = await startInstalledNode(this.#t, command, this.#folder)
     this.#running.set(name, node)
-    this.lives.push(node)
+    this.processes.push(node)
   }
 
   async stop (name: string): Promise<void> {
@@ -47,8 +50,8 @@ export class RollingCluster {
   }
 
   /** Yjs warns of its second copy in this process. No object of one copy meets the other. */
-  async connect (installed: string): Promise<Millpond.MillpondClient> {
-    const entry = pathToFileURL(join(installed, 'node_modules/millpond/dist/index.js'))
+  async connect (): Promise<Millpond.MillpondClient> {
+    const entry = pathToFileURL(join(this.#installed, 'node_modules/millpond/dist/index.js'))
     const { connect } = await import(entry.href) as typeof Millpond
     const client = await connect({ cluster: 'rolling', nats: { servers: this.#url } })
     this.#t.teardown(() => client.close())

@@ -1,14 +1,15 @@
 /**
- * The package as a user gets it: the tarball of `npm pack`, installed into an empty directory, with
- * its command and its API.
+ * The package as a user gets it: the tarball of `npm pack`, or a git URL, installed into an empty
+ * directory, with its command and its API.
  */
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import anyTest, { type ExecutionContext, type TestFn } from 'ava'
-import { brokenLinks } from '../package/links.js'
-import { runProgram } from '../package/programs.js'
-import { installInto, packInto } from '../package/tarball.js'
+import { brokenLinks } from './links.js'
+import { runProgram } from './programs.js'
+import { followQuickStart } from './quick-start.js'
+import { installFromGit, installInto, packInto } from './tarball.js'
 import { checkout } from '../support/checkout.js'
 
 const manifest = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8')) as {
@@ -46,7 +47,7 @@ test.after.always('clean up', () => {
   if (directory !== '') rmSync(directory, { recursive: true, force: true })
 })
 
-test('pack: it contains the product and its documents, and neither sources nor tests', t => {
+test.serial('it contains the product and its documents, and neither sources nor tests', t => {
   for (
     const path of ['dist/index.js', 'dist/index.d.ts', 'dist/adapters.js', 'dist/adapters.d.ts',
       'dist/testing/index.js', 'dist/testing/index.d.ts', 'dist/sim/index.js',
@@ -64,7 +65,7 @@ test('pack: it contains the product and its documents, and neither sources nor t
   t.deepEqual(files.filter(path => /^dist\/(?:tests|bench|examples)\//.test(path)), [])
 })
 
-test('pack: each link of each document leads to a file, folder or heading in it (SPEC U3)', t => {
+test.serial('each link of each document leads to a file, folder or heading in it (SPEC U3)', t => {
   const read = (path: string): string =>
     readFileSync(join(directory, 'node_modules/millpond', path), 'utf8')
   t.deepEqual(brokenLinks(files, read), [])
@@ -72,7 +73,7 @@ test('pack: each link of each document leads to a file, folder or heading in it 
   t.true(brokenLinks(fewer, read).includes('README.md: examples/own-store.ts'))
 })
 
-test('pack: the command is executable and knows its version', t => {
+test.serial('the command is executable and knows its version', t => {
   t.timeout(60_000)
   const installed = join(directory, 'node_modules/millpond/dist/cli/main.js')
   t.true(existsSync(installed))
@@ -84,7 +85,7 @@ test('pack: the command is executable and knows its version', t => {
   t.regex(mustRun(t, 'npx', ['--no-install', 'millpond', '--help'], directory), /Usage: millpond/)
 })
 
-test('pack: a program opens a node, puts a record and gets it back', t => {
+test.serial('a program opens a node, puts a record and gets it back', t => {
   t.timeout(60_000)
   writeFileSync(
     join(directory, 'program.mjs'),
@@ -103,7 +104,7 @@ test('pack: a program opens a node, puts a record and gets it back', t => {
   t.regex(record, /"title":"Mill"/)
 })
 
-test('pack: a program serves the dashboard with all its files (SPEC W1)', t => {
+test.serial('a program serves the dashboard with all its files (SPEC W1)', t => {
   t.timeout(60_000)
   writeFileSync(
     join(directory, 'page.mjs'),
@@ -121,7 +122,7 @@ test('pack: a program serves the dashboard with all its files (SPEC W1)', t => {
   t.is(mustRun(t, process.execPath, ['page.mjs'], directory), '200\n'.repeat(4))
 })
 
-test('pack: a contract suite runs under node:test against an adapter of the package', t => {
+test.serial('a contract suite runs under node:test against an adapter of the package', t => {
   t.timeout(60_000)
   writeFileSync(
     join(directory, 'store.test.mjs'),
@@ -142,25 +143,47 @@ test('pack: a contract suite runs under node:test against an adapter of the pack
   t.true(Number(/^# pass (\d+)$/m.exec(report)?.[1]) >= 15, report)
 })
 
-test('pack: a CommonJS program imports it; require() says that import() is wanted', t => {
+test.serial('a CommonJS program requires each entry point, and gets the same as import', t => {
   t.timeout(60_000)
   writeFileSync(
     join(directory, 'program.cjs'),
     `
-    const assert = require('node:assert')
-    assert.throws(() => require('millpond'), error => {
-      console.log(error.code, error.message)
-      return true
-    })
-    import('millpond').then(({ openNode }) => console.log(typeof openNode))
+    const { exports: entries } = require('millpond/package.json')
+    const names = Object.keys(entries).filter(entry => !entry.endsWith('.json'))
+      .map(entry => 'millpond' + entry.slice(1))
+    const required = names.map(name => require(name))
+    async function main () {
+      for (const [at, name] of names.entries()) console.log(required[at] === await import(name))
+      const node = await require('millpond')
+        .openNode({ cluster: 'c', name: 'a', dataDir: 'd', caches: { offers: { replicas: 1 } } })
+      await node.cache('offers').put('k', { price: 12 }, { ack: 'durable' })
+      console.log(await node.cache('offers').get('k'))
+      await node.close()
+    }
+    main()
   `
   )
-  const output = mustRun(t, process.execPath, ['program.cjs'], directory)
-  t.regex(output, /^ERR_REQUIRE_ASYNC_MODULE .*[Uu]se import\(\) instead/)
-  t.regex(output, /^function$/m)
+  t.is(
+    mustRun(t, process.execPath, ['program.cjs'], directory),
+    `${'true\n'.repeat(6)}{ price: 12 }\n`
+  )
 })
 
-test('pack: the types of the package are found and valid (SPEC U4)', t => {
+test.serial('the quick start runs from the tarball', async t => {
+  t.timeout(120_000)
+  await followQuickStart(t, directory)
+})
+
+test.serial('an install from a git URL has the same files, and runs the quick start', async t => {
+  t.timeout(300_000)
+  const project = join(directory, 'from-git')
+  installFromGit(project, join(directory, 'repository'))
+  const installed = join(project, 'node_modules/millpond')
+  t.deepEqual(files.filter(path => !existsSync(join(installed, path))), [])
+  await followQuickStart(t, project)
+})
+
+test.serial('the types of the package are found and valid (SPEC U4)', t => {
   t.timeout(60_000)
   writeFileSync(
     join(directory, 'program.mts'),
