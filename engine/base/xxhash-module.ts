@@ -11,8 +11,8 @@ import { join } from 'node:path'
 
 interface XxhashExports {
   readonly mem: { readonly buffer: ArrayBuffer, grow(pages: number): number }
-  xxh32(offset: number, length: number, seed: number): number
-  xxh64(offset: number, length: number, seed: bigint): bigint
+  readonly xxh32: (offset: number, length: number, seed: number) => number
+  readonly xxh64: (offset: number, length: number, seed: bigint) => bigint
 }
 
 /** TypeScript declares this global only together with the DOM. */
