@@ -1,4 +1,4 @@
-/** Values in a row: written by us, and read by us and by cbor-x. */
+/** Values in a row: read back by the row reader, and by the general CBOR decoder. */
 import { isDeepStrictEqual } from 'node:util'
 import test from 'ava'
 import { decodeCbor } from '../../../engine/bytes/cbor.js'
@@ -90,10 +90,8 @@ test('a row reads back as it was written, alone and together', t => {
   t.deepEqual(read(encodeValues(ODD), ODD.length), [...ODD])
 })
 
-test('each value is CBOR that others can read', t => {
+test('each value of a row is one CBOR value', t => {
   for (const value of ODD) {
-    // cbor-x drops the mark at the beginning of a long text where it runs without its addition.
-    if (typeof value === 'string' && value.startsWith('\uFEFF')) continue
     const back = decodeCbor(Uint8Array.from(Buffer.from(encodeValues([value]), 'latin1')))
     t.true(isDeepStrictEqual(back, value), JSON.stringify(value)?.slice(0, 80))
   }
