@@ -90,6 +90,7 @@ export class Replicator {
   readonly #rollCall: RollCall
   readonly #acks: Acks
   readonly #confirmations: Confirmations
+  readonly #feed: DeltaFeed
   readonly #time: CacheContext['membership']['time']
   readonly flushes: FlushSchedule
   readonly #members: MemberWatch
@@ -119,7 +120,7 @@ export class Replicator {
     const acks = this.#acks = new Acks(context)
     const confirmations = this.#confirmations = new Confirmations(context, acks)
     const stored = new StoredConfirmations(context, persister, confirmations)
-    const outbox = this.outbox = new Outbox(context, (group): boolean => held.isUnshared(group))
+    const outbox = this.outbox = new Outbox(context, peers)
     const traces = this.traces = new RecordTraces(context.limits)
     const flushes = this.flushes = new FlushSchedule(context, isOver => {
       try {
@@ -167,11 +168,10 @@ export class Replicator {
     const repairing = { client, inbox, exchange, rest, digests, held, shards }
     const repairs = new Repairs(context, { ...repairing, turns: new RepairTurns(near, held) })
     this.#repairs = repairs
-    const feed = new DeltaFeed(context, { peers, inbox, repairs })
+    const feed = this.#feed = new DeltaFeed(context, { peers, inbox, repairs })
     held.listen({
-      taken: group => feed.follow(group),
+      taken: () => feed.groupTaken(),
       dropped: group => {
-        feed.unfollow(group)
         shards.drop(group)
         digests.lost(group)
         inbox.forgetPlacementGroup(group)
@@ -283,6 +283,7 @@ export class Replicator {
   /** Another process has the name of this one, which counts as a replica no more (SPEC R17). */
   gaveWay (): void {
     this.#confirmations.mute()
+    this.#feed.renamed()
   }
 
   /** The weight, zone or host of this node has changed. */

@@ -17,8 +17,8 @@ const Confirmation = v.object({
   incarnation: v.count,
   /** [placement group, sequence], in memory. */
   groups: v.array(v.tuple([v.count, v.count])),
-  /** The same, in the store. Left out where there are none, and by nodes of an older version. */
-  stored: v.optional(v.array(v.tuple([v.count, v.count])))
+  /** The same, in the store. */
+  stored: v.array(v.tuple([v.count, v.count]))
 })
 
 /** Batches that wait to be confirmed to a life of a peer: sequences by placement group. */
@@ -90,7 +90,7 @@ export class Confirmations {
         cache,
         incarnation,
         groups: [...groups],
-        ...stored.size === 0 ? {} : { stored: [...stored] }
+        stored: [...stored]
       })
       if (!isSent) this.#dropped.add()
     }
@@ -104,7 +104,7 @@ export class Confirmations {
       onEvent({ type: 'message-refused', subject: subjects.acks(self.id, from), reason: 'shape' })
       return
     }
-    const { groups, stored = [], incarnation } = parsed.output
+    const { groups, stored, incarnation } = parsed.output
     if (parsed.output.cache !== cache || incarnation !== self.incarnation) return
     for (const [group, sequence] of groups) this.#acks.confirm(from, group, sequence, false)
     for (const [group, sequence] of stored) this.#acks.confirm(from, group, sequence, true)

@@ -1,8 +1,9 @@
 /**
- * Listens to the deltas that peers publish for the placement groups held here, and hands them to
- * the inbox.
+ * Receives the batches of deltas that peers address to this node, and hands them to the inbox. One
+ * subscription serves all placement groups of the cache: senders learn from this node's heartbeats
+ * which groups it holds (outbox.ts). A batch that was published before its sender knew is noticed
+ * and fetched like a lost one.
  */
-import { everyStep } from '../../engine/base/every-step.js'
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
 import { tokenFromEnd } from '../messages/subjects.js'
@@ -26,45 +27,45 @@ export interface DeltaFeedParts {
 export class DeltaFeed {
   readonly #context: CacheContext
   readonly #parts: DeltaFeedParts
-  readonly #subscriptions = new Map<number, Subscription>()
+  #subscription: Subscription
+  #isHeartbeatDue = false
 
   constructor (context: CacheContext, parts: DeltaFeedParts) {
     this.#context = context
     this.#parts = parts
+    this.#subscription = this.#subscribe()
+  }
+
+  #subscribe (): Subscription {
+    const { cache, self, messenger, subjects } = this.#context
+    return messenger.on(
+      subjects.deltasTo(cache, self.id),
+      'deltas',
+      (value, subject) =>
+        this.#receive(tokenFromEnd(subject, 2), Number(tokenFromEnd(subject, 0)), value)
+    )
+  }
+
+  /** This node has a new name, to which peers address their batches from now on. */
+  renamed (): void {
+    this.#subscription.close()
+    this.#subscription = this.#subscribe()
   }
 
   /**
-   * Listens to the deltas of a placement group. A transport that refuses is asked again with each
-   * heartbeat interval: digests mend what is missed meanwhile, and no caller could do more.
+   * This node is taking a placement group. Peers are told at once, so that they send its deltas
+   * while it is being fetched. Groups that are taken together share one heartbeat.
    */
-  follow (group: number): void {
-    const { cache, messenger, subjects, ports, timing, onEvent } = this.#context
-    const pattern = subjects.deltasOfGroup(cache, group)
-    try {
-      this.#subscriptions.set(
-        group,
-        messenger.on(
-          pattern,
-          'deltas',
-          (value, subject) => this.#receive(tokenFromEnd(subject, 1), group, value),
-          this.#unlessOwn
-        )
-      )
-    } catch (error) {
-      onEvent({ type: 'handler-failed', subject: pattern, error })
-      const again = ports.timers.after(timing.heartbeatMs, () => this.follow(group))
-      this.#subscriptions.set(group, { close: () => again.cancel() })
-    }
-  }
-
-  unfollow (group: number): void {
-    this.#subscriptions.get(group)?.close()
-    this.#subscriptions.delete(group)
-  }
-
-  /** The batches of this node come back to it. They are neither checked nor decoded. */
-  readonly #unlessOwn = (open: () => void, subject: string): void => {
-    if (tokenFromEnd(subject, 1) !== this.#context.self.id) open()
+  groupTaken (): void {
+    if (this.#isHeartbeatDue) return
+    this.#isHeartbeatDue = true
+    const { membership, subjects, onEvent } = this.#context
+    Promise.resolve().then(() => {
+      this.#isHeartbeatDue = false
+      membership.beatNow()
+    }).catch((error: unknown) => {
+      onEvent({ type: 'handler-failed', subject: subjects.heartbeats, error })
+    })
   }
 
   #receive (node: string, group: number, value: unknown): void {
@@ -78,6 +79,6 @@ export class DeltaFeed {
   }
 
   close (): void {
-    everyStep([...this.#subscriptions.values()].map(subscription => () => subscription.close()))
+    this.#subscription.close()
   }
 }

@@ -3,10 +3,14 @@
  * without gaps per (incarnation, group), so that a receiver sees at once when one is missing. The
  * last batches are kept, within bounds, for receivers that ask for one again; the loss of a batch
  * that is no longer kept is repaired by comparing digests.
+ *
+ * Each peer that holds the group, by its last heartbeat, is sent its own copy. So a node receives
+ * only the deltas that it needs, on one subscription.
  */
 import { packed } from '../../engine/base/pieces.js'
 import * as v from '../../engine/checks/schema.js'
 import type { CacheContext } from '../contexts.js'
+import type { CachePeers } from '../groups/cache-peers.js'
 import { bytesOfNotes, TraceNotes, type TraceNote } from '../tracing/record-traces.js'
 import { SharedHeads, shareHeads } from './shared-heads.js'
 
@@ -24,7 +28,7 @@ export const DeltaBatch = v.object({
   deltas: v.array(v.tuple([v.count, v.bytes])),
   heads: v.optional(SharedHeads),
   cursors: v.array(v.tuple([v.count, v.string(), v.bytes])),
-  /** The contexts of traced writes. An earlier build passes over them. */
+  /** The contexts of traced writes. */
   traces: TraceNotes
 })
 export type DeltaBatch = v.InferOutput<typeof DeltaBatch>
@@ -53,7 +57,7 @@ export interface WantedAck {
 
 export class Outbox {
   readonly #context: CacheContext
-  readonly #isUnshared: (group: number) => boolean
+  readonly #peers: Pick<CachePeers, 'all' | 'groupAt'>
   /** A new one after each flush: the tables of an old Map would keep its deltas (ADR 50). */
   #waiting = new Map<number, WaitingBatch>()
   readonly #sequences = new Map<number, number>()
@@ -61,9 +65,8 @@ export class Outbox {
   readonly #kept = new Map<string, { batch: DeltaBatch, bytes: number }>()
   #keptBytes = 0
 
-  /** @param isUnshared whether no other node listens to a group: its batches are only kept then */
-  constructor (context: CacheContext, isUnshared: (group: number) => boolean = () => false) {
-    this.#isUnshared = isUnshared
+  constructor (context: CacheContext, peers: Pick<CachePeers, 'all' | 'groupAt'>) {
+    this.#peers = peers
     this.#context = context
   }
 
@@ -140,8 +143,10 @@ export class Outbox {
       this.#context
     const sequence = this.sequence(group) + 1
     this.#sequences.set(group, sequence)
-    const isUnshared = this.#isUnshared(group)
-    const { deltas, heads } = isUnshared ? { deltas: whole } : shareHeads(whole)
+    const receivers = this.#peers.all().filter(peer =>
+      this.#peers.groupAt(peer, group) !== undefined
+    )
+    const { deltas, heads } = receivers.length === 0 ? { deltas: whole } : shareHeads(whole)
     const batch: DeltaBatch = { incarnation, sequence, ack, deltas, cursors }
     // Not spread: V8 makes such an object in its runtime, name by name.
     if (store) batch.store = true
@@ -149,17 +154,19 @@ export class Outbox {
     if (waiting.overdue === true) batch.overdue = true
     if (heads !== undefined) batch.heads = heads
     if (traces !== undefined) batch.traces = traces
-    const subject = isUnshared ? '' : subjects.deltas(cache, id, group)
-    try {
-      if (!isUnshared) messenger.send(subject, 'deltas', batch)
-    } catch (error) {
-      // A server that came back with small messages must not end this process (SPEC B4).
-      onEvent({ type: 'handler-failed', subject, error })
+    for (const receiver of receivers) {
+      const subject = subjects.deltas(cache, id, receiver.id, group)
+      try {
+        messenger.send(subject, 'deltas', batch)
+      } catch (error) {
+        // A server that came back with small messages must not end this process (SPEC B4).
+        onEvent({ type: 'handler-failed', subject, error })
+      }
     }
     const oldest = sequence - this.#context.limits.maxResendBatches
     if (this.#kept.size > 0) this.#forget(`${group}/${oldest}`)
     // A node that joins later fetches all of it. Its first heartbeat comes before that fetch.
-    if (!isUnshared || membership.members.size > 0) this.#keep(group, batch, bytes)
+    if (membership.members.size > 0) this.#keep(group, batch, bytes)
   }
 
   #keep (group: number, batch: DeltaBatch, ofDeltas: number): void {

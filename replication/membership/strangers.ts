@@ -1,20 +1,28 @@
 /**
- * Is a node there that this one does not hear? A node that is stopped, slow or new sends no
- * heartbeat, and may hold what nobody else has. But it is connected, and the network tells at once
- * when nobody listens to a subject (ADR 16).
+ * Finds out whether a node runs this cache that has not been discovered. A node that is stopped,
+ * slow or new sends no heartbeat, and may hold data that nobody else has. But it is connected, and
+ * the network reports at once when a request has no subscriber (ADR 16).
  *
- * A node hears its own messages, so it listens on subjects on which it does not ask: one for each
- * beginning of its incarnation, from one bit to all of them. The incarnations that are known, its
- * own among them, are the leaves of a binary tree. Any other one leaves that tree somewhere. So a
- * node that asks at each branch that is missing meets every stranger, and none that is known.
+ * A probe must reach undiscovered nodes only, because any subscriber, including the prober, hides
+ * that report. The known incarnations are the leaves of a binary tree, and any other incarnation
+ * leaves that tree at some branch. So one probe for the prefix of each missing branch reaches every
+ * undiscovered node, and no known one.
  *
- *   listen -> flush -> ask -> settleMs, on one unbroken connection -> ask again
+ * One subscription receives the probes for all 32 prefixes of an incarnation. The subject has two
+ * tokens for each bit: "may this bit be 0?" and "may it be 1?". A probe answers both with y or n. A
+ * node's pattern requires y for the value that its own bit has, and takes anything for the other:
  *
- * Of two nodes that begin at once the later one to ask finds the other. A server that died, or one
- * that starts again, has nodes seem absent while they connect anew: hence the second time.
+ *   pattern of incarnation 1 0 1 ...   *.y  y.*  *.y ...
+ *   probe for prefix       1 0         n.y  y.n  y.y ...   matches
+ *   probe for prefix       1 1         n.y  n.y  y.y ...   does not
+ *
+ *   subscribe -> flush -> probe -> settleMs, on one unbroken connection -> probe again
+ *
+ * Of two nodes that start together, the later one to probe finds the other. The second round is
+ * needed because nodes seem absent while they reconnect after a server has died or restarted.
  */
 import { pause } from '../../engine/base/pause.js'
-import { piecesOf } from '../../engine/base/pieces.js'
+import { listOf, piecesOf } from '../../engine/base/pieces.js'
 import { NobodyListensError, TimeoutError } from '../../engine/errors.js'
 import type { CacheAccess } from '../contexts.js'
 import type { Subscription } from '../transport/transport.js'
@@ -25,20 +33,33 @@ const BITS = 32
 /** Who listens beside the known nodes: `silent` where some do, and none of them answers. */
 export type Presence = 'nobody' | 'silent' | 'somebody'
 
-interface Beginning {
+interface Prefix {
   readonly bits: number
   /** The first bits of an incarnation, as a number. */
   readonly value: number
 }
 
-const beginningOf = (incarnation: number, bits: number): number => incarnation >>> BITS - bits
+const prefixOf = (incarnation: number, bits: number): number => incarnation >>> BITS - bits
+
+/** The tokens of the pattern that matches the probes for every prefix of an incarnation. */
+export function patternTokens (incarnation: number): string {
+  return listOf(BITS, bit => prefixOf(incarnation, bit + 1) % 2 === 0 ? 'y.*' : '*.y').join('.')
+}
+
+/** The tokens of the probe for all incarnations with this prefix. */
+function probeTokens ({ bits, value }: Prefix): string {
+  return listOf(BITS, bit => {
+    if (bit >= bits) return 'y.y'
+    return (value >>> bits - 1 - bit) % 2 === 0 ? 'y.n' : 'n.y'
+  }).join('.')
+}
 
 /** The branches that the tree of these incarnations lacks; there is at least one incarnation. */
-function branchesBeside (known: readonly number[]): Beginning[] {
-  const missing: Beginning[] = []
+function branchesBeside (known: readonly number[]): Prefix[] {
+  const missing: Prefix[] = []
   let parents: ReadonlySet<number> = new Set([0])
   for (let bits = 1; bits <= BITS; bits++) {
-    const taken = new Set(known.map(incarnation => beginningOf(incarnation, bits)))
+    const taken = new Set(known.map(incarnation => prefixOf(incarnation, bits)))
     for (const parent of parents) {
       for (const value of [parent * 2, parent * 2 + 1]) {
         if (!taken.has(value)) missing.push({ bits, value })
@@ -65,11 +86,7 @@ export class Strangers {
     const { cache, messenger, subjects } = this.#context = context
     this.#incarnation = incarnation
     this.#subscriptions = [
-      ...Array.from({ length: BITS }, (_, shorter) =>
-        messenger.serve(
-          subjects.there(cache, shorter + 1, beginningOf(incarnation, shorter + 1)),
-          () => incarnation
-        )),
+      messenger.serve(subjects.presence(cache, patternTokens(incarnation)), () => incarnation),
       messenger.transport.onConnection(connected => {
         if (!connected) this.#losses++
       })
@@ -110,10 +127,10 @@ export class Strangers {
     return found
   }
 
-  async #ask ({ bits, value }: Beginning): Promise<Presence> {
+  async #ask (prefix: Prefix): Promise<Presence> {
     const { cache, messenger, subjects, timing } = this.#context
     try {
-      const subject = subjects.there(cache, bits, value)
+      const subject = subjects.presence(cache, probeTokens(prefix))
       await messenger.request(subject, null, timing.requestTimeoutMs, {
         what: 'question who is there',
         changes: false

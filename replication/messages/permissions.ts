@@ -30,6 +30,8 @@ const ANY = '*' as string & number
 
 export function permissionsOf ({ cluster, name, roles, regions = [] }: Grantee): Permissions {
   const of = subjectsOf(cluster)
+  // With `>` alone this would also match `ae.there.<from>`, the requests to a node named "there".
+  const presence = of.presence(ANY, '*.>')
   const table: readonly SubjectGrant[] = [
     [ROLES, [of.hello], [of.hello, of.heartbeats, `${of.inbox(name)}.>`]],
     [['writer', 'admin', 'node'], [of.writes(ANY)], []],
@@ -37,9 +39,9 @@ export function permissionsOf ({ cluster, name, roles, regions = [] }: Grantee):
     [['admin', 'node'], [of.administration(ANY)], []],
     [['node'], [of.heartbeat(name), of.hints(ANY, name)], [of.administration(name)]],
     [['node'], [`${of.inbox(ANY)}.>`], [of.writes(name), of.requests(name)]],
-    [['node'], [of.deltas(ANY, name, ANY)], [of.deltasOfGroup(ANY, ANY)]],
+    [['node'], [of.deltas(ANY, name, ANY, ANY)], [of.deltasTo(ANY, name)]],
     [['node'], [of.peer(ANY, name), of.acks(ANY, name)], [of.peerAll(name), of.acksAll(name)]],
-    [['node'], [of.there(ANY, ANY, ANY)], [of.there(ANY, ANY, ANY)]],
+    [['node'], [presence], [presence]],
     [['node'], regions.map(other => regionSubjectsOf(cluster, other).all), []],
     [['node'], [], regions.map(other => regionSubjectsOf(other, cluster).all)]
   ]

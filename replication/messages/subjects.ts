@@ -27,10 +27,11 @@ export function subjectsOf (cluster: string) {
     heartbeats: `${p}.hb.*`,
     /** Asks every node to send a heartbeat now. */
     hello: `${p}.hello`,
-    deltas: (cache: string, node: string, group: number) => `${p}.${cache}.d.${node}.${group}`,
-    deltasOfGroup: (cache: string, group: number) => `${p}.${cache}.d.*.${group}`,
-    /** Nodes listen here so that others find out that they are there (strangers.ts). */
-    there: (cache: string, bits: number, value: number) => `${p}.${cache}.there.${bits}.${value}`,
+    deltas: (cache: string, from: string, to: string, group: number) =>
+      `${p}.${cache}.d.${from}.${to}.${group}`,
+    deltasTo: (cache: string, to: string) => `${p}.${cache}.d.*.${to}.*`,
+    /** Presence probes. The tokens select the incarnations that a probe is for (strangers.ts). */
+    presence: (cache: string, tokens: string) => `${p}.${cache}.there.${tokens}`,
     hints: (cache: string, node: string) => `${p}.${cache}.n.${node}`,
     hintsOfCache: (cache: string) => `${p}.${cache}.n.*`,
     /** Replication between nodes: questions to `to`, asked by `from`. */

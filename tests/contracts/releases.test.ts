@@ -193,9 +193,8 @@ test('nodes listen on the same subjects for whether they are there (SPEC R20)', 
     }
   } as unknown as CacheAccess, 0x1234_abcd)
   strangers.close()
-  t.is(subjects.length, 32)
-  t.deepEqual(
-    [subjects[0], subjects[7], subjects[31]],
-    ['1.0', '8.18', '32.305441741'].map(beginning => `mp.c.offers.there.${beginning}`)
-  )
+  const bits = '00010010001101001010101111001101'
+  t.deepEqual(subjects, [
+    `mp.c.offers.there${bits.replaceAll('0', '.y.*').replaceAll('1', '.*.y')}`
+  ])
 })

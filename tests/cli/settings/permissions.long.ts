@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import { connect, limits, type Cache, type MillpondClient,
   type MillpondError } from '../../../index.js'
 import { systemPorts } from '../../../node/system-ports.js'
+import { patternTokens } from '../../../replication/membership/strangers.js'
 import { Messenger } from '../../../replication/messages/messenger.js'
 import { subjectsOf } from '../../../replication/messages/subjects.js'
 import { connectNats } from '../../../replication/transport/nats/nats-transport.js'
@@ -159,11 +160,11 @@ test.serial('no user speaks for another, hears it, or asks past its role (SPEC N
     t.teardown(() => transport.close())
     return { transport, denied }
   }
-  const ofA = [subjects.heartbeat('a'), subjects.deltas('default', 'a', 0), subjects.peer('b', 'a'),
-    subjects.acks('b', 'a'), subjects.hints('default', 'a')]
+  const ofA = [subjects.heartbeat('a'), subjects.deltas('default', 'a', 'b', 0),
+    subjects.peer('b', 'a'), subjects.acks('b', 'a'), subjects.hints('default', 'a')]
   const toA = [subjects.writes('a'), subjects.requests('a'), subjects.administration('a'),
-    subjects.peerAll('a'), `${subjects.inbox('a')}.>`]
-  const ofNodes = [subjects.deltasOfGroup('default', 0), subjects.there('default', 1, 0)]
+    subjects.peerAll('a'), subjects.deltasTo('default', 'a'), `${subjects.inbox('a')}.>`]
+  const ofNodes = [subjects.presence('default', patternTokens(1))]
   for (const name of ['b', 'writer', 'reader', 'admin']) {
     const [speaker, listener] = [await open(name), await open(name)]
     const overheard = name === 'b' ? toA : [...toA, ...ofNodes]

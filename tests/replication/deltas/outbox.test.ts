@@ -6,15 +6,19 @@ import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import { Outbox, type DeltaBatch } from '../../../replication/deltas/outbox.js'
 import type { ReplicationEvent } from '../../../replication/events.js'
+import type { HeldGroup, Member } from '../../../replication/membership/heartbeat.js'
 import { subjectsOf } from '../../../replication/messages/subjects.js'
 
-/** An outbox of two placement groups, over a connection that refuses batches of the first. */
-function open (isUnshared = false) {
+/**
+ * An outbox of two placement groups, over a connection that refuses batches of the first.
+ * @param peers the groups that each peer holds
+ */
+function open (peers: Readonly<Record<string, readonly number[]>> = { b: [0, 1] }) {
   const sent: Array<[string, DeltaBatch]> = []
   const subjects = subjectsOf('test')
   const messenger = {
     send (subject: string, _: string, batch: DeltaBatch): boolean {
-      if (subject === subjects.deltas('prices', 'a', 0)) {
+      if (subject === subjects.deltas('prices', 'a', 'b', 0)) {
         throw new EnvelopeError('too-large', 'it needs too many parts')
       }
       sent.push([subject, batch])
@@ -36,9 +40,22 @@ function open (isUnshared = false) {
     membership,
     onEvent
   }
-  const outbox = new Outbox(context as unknown as CacheContext, () => isUnshared)
+  const outbox = new Outbox(context as unknown as CacheContext, {
+    all: () => Object.keys(peers).map(id => ({ id }) as Member),
+    groupAt: (peer, group) => peers[peer?.id ?? '']?.includes(group) ? {} as HeldGroup : undefined
+  })
   return { outbox, sent, events, members: membership.members }
 }
+
+test('a batch is sent to each peer that holds its group, and to no other', t => {
+  const { outbox, sent } = open({ b: [1], c: [0], d: [0, 1] })
+  outbox.addDelta(1, Uint8Array.of(1))
+  outbox.publish()
+  t.deepEqual(sent.map(([subject, { sequence }]) => [subject, sequence]), [
+    ['mp.test.prices.d.a.b.1', 1],
+    ['mp.test.prices.d.a.d.1', 1]
+  ])
+})
 
 test('a batch that cannot travel is reported, and others are published (SPEC R2, B4)', t => {
   const { outbox, sent, events } = open()
@@ -54,7 +71,7 @@ test('a batch that cannot travel is reported, and others are published (SPEC R2,
 })
 
 test('a lone node keeps no batch, and one with a member keeps them (SPEC R2)', t => {
-  const { outbox, members } = open(true)
+  const { outbox, members } = open({})
   for (const byte of [1, 2]) {
     outbox.addDelta(1, Uint8Array.of(byte))
     outbox.publish()

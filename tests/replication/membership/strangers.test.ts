@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import { limits } from '../../../engine/limits.js'
 import type { Ports } from '../../../engine/ports.js'
 import { systemPorts } from '../../../node/system-ports.js'
-import { Strangers } from '../../../replication/membership/strangers.js'
+import { patternTokens, Strangers } from '../../../replication/membership/strangers.js'
 import { Messenger } from '../../../replication/messages/messenger.js'
 import { subjectsOf } from '../../../replication/messages/subjects.js'
 import { InProcessNetwork } from '../../../replication/transport/in-process/network.js'
@@ -107,7 +107,7 @@ test('a server tells a node that is silent from none at all (SPEC R20)', async t
   t.true(await isAlone(a, []))
   const b = await connect('b')
   // As a stopped process: it is subscribed, and answers nothing.
-  b.subscribe(subjects.there('prices', 31, 1), () => {})
+  b.subscribe(subjects.presence('prices', patternTokens(2)), () => {})
   await b.flush()
   t.is(await a.find([]), 'silent')
   t.true(await isAlone(a, [2]), 'it is known')
