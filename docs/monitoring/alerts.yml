@@ -120,16 +120,17 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }} slows writers of {{ $labels.cache }} for lack of memory
+      # The maximum, because a stall is a single sample among thousands, whatever its length.
       - alert: MillpondEventLoopSlow
         expr: |
-          nodejs_eventloop_lag_p99_seconds > 0.5
+          quantile_over_time(0.75, nodejs_eventloop_lag_max_seconds[5m]) > 0.5
           and on (job, instance) millpond_build_info
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: >-
-            timers of {{ $labels.instance }} wait over half a second
+            the event loop of {{ $labels.instance }} often stalls for over half a second
       - alert: MillpondReplicationSlow
         expr: |
           histogram_quantile(0.9, sum by (job, instance, cache, le) (

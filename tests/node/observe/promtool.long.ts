@@ -2,6 +2,7 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
 import { createMetrics, openNode } from '../../../index.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
@@ -67,7 +68,7 @@ const COURSES: Readonly<Record<string, readonly Course[]>> = {
   MillpondStoreSlow: slow('millpond_store_commit_duration_seconds'),
   MillpondDiskFillsUp: [['millpond_store_free_bytes', '90000-10x120', '2000-10x120']],
   MillpondMemoryPressure: [['millpond_memory_pressure', ZERO, ONE]],
-  MillpondEventLoopSlow: [['nodejs_eventloop_lag_p99_seconds', '0.01+0x120', ONE], [
+  MillpondEventLoopSlow: [['nodejs_eventloop_lag_max_seconds', '0.01+0x120', ONE], [
     'millpond_build_info{version="1"}',
     ONE
   ]],
@@ -107,5 +108,31 @@ test('each alert fires alone for its trouble, and none while all is well (SPEC H
       exp_samples: firing === undefined ? [] : [{ labels: `{alertname="${firing}"}`, value: 1 }]
     }]
   }))
+  passes(t, ['test', 'rules', fileOf(t, { rule_files: [ALERTS_FILE], tests })])
+})
+
+test.serial('MillpondEventLoopSlow fires for one long stall in every other scrape', async t => {
+  const metrics = createMetrics()
+  // Time for 200 prompt samples, so that the stall lies above the 99th percentile.
+  await sleep(2500)
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1500)
+  await sleep(50)
+  const scraped = (await metrics.text()).matchAll(/^(nodejs_eventloop\w+) (.+)$/gm)
+  const series = [...scraped].map(([, name = '', value = '']) => ({
+    series: `${name}{job="millpond",instance="a"}`,
+    values: `${value} 0.01 `.repeat(60).trim()
+  }))
+  const tests = [{
+    interval: '15s',
+    input_series: [...series, {
+      series: 'millpond_build_info{job="millpond",instance="a"}',
+      values: '1+0x120'
+    }],
+    promql_expr_test: [{
+      expr: 'count(ALERTS{alertname="MillpondEventLoopSlow",alertstate="firing"})',
+      eval_time: '25m',
+      exp_samples: [{ labels: '{}', value: 1 }]
+    }]
+  }]
   passes(t, ['test', 'rules', fileOf(t, { rule_files: [ALERTS_FILE], tests })])
 })
