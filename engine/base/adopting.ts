@@ -47,5 +47,5 @@ function isValue (value: unknown, depth: number, limits: Limits): boolean {
   if (depth >= limits.maxValueDepth) return false
   if (Array.isArray(value)) return value.every(item => isValue(item, depth + 1, limits))
   return isPlainObject(value) &&
-    Object.keys(value).every(name => name !== '__proto__' && isValue(value[name], depth + 1, limits))
+    Object.keys(value).every(name => isValue(value[name], depth + 1, limits))
 }

@@ -8,6 +8,8 @@ type SlicedBuffer =
   & Buffer
   & Record<'utf8Slice' | 'latin1Slice', (from: number, to: number) => string>
 
+const { utf8Slice } = Buffer.prototype as SlicedBuffer
+
 /** Some of the bytes that were given: from `from` up to, and not including, `to`. */
 export interface ByteRange {
   readonly bytes: Buffer
@@ -28,12 +30,17 @@ export function latin1Of ({ bytes, from, to }: ByteRange): string {
 /** For each length up to which a call of the runtime takes longer than a loop: keys, as a rule. */
 const CODES = Array.from({ length: 25 }, (_, length) => Array.from({ length }, () => 0))
 
-function shortAscii (bytes: Buffer, from: number, to: number): string | undefined {
+function shortAscii (bytes: Uint8Array, from: number, to: number): string | undefined {
   const codes = CODES[to - from]
   if (codes === undefined) return undefined
   let all = 0
   for (let i = 0; i < codes.length; i++) all |= codes[i] = bytes[from + i] as number
   return all < 0x80 ? String.fromCharCode.apply(null, codes) : undefined
+}
+
+/** Decodes UTF-8. Unlike a default TextDecoder, it keeps a leading U+FEFF. */
+export function textOf (bytes: Uint8Array, from: number, to: number): string {
+  return shortAscii(bytes, from, to) ?? utf8Slice.call(bytes, from, to)
 }
 
 export class ByteReader {
@@ -103,9 +110,7 @@ export class ByteReader {
   /** @throws RangeError also where the bytes are no UTF-8: they would be written as others */
   text (): string {
     const from = this.#skip()
-    const short = shortAscii(this.#bytes, from, this.#at)
-    if (short !== undefined) return short
-    const text = (this.#bytes as SlicedBuffer).utf8Slice(from, this.#at)
+    const text = textOf(this.#bytes, from, this.#at)
     if (
       text.includes(REPLACEMENT) && !Buffer.from(text).equals(this.#bytes.subarray(from, this.#at))
     ) {

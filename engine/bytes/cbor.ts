@@ -3,136 +3,51 @@
  * never shared between messages, because decoding such a message without its predecessors returns
  * garbage instead of failing.
  *
- * cbor-x encodes, but does not decode: without its optional native addon it drops a leading U+FEFF
- * from texts of over 64 bytes, so replicas with different installations would diverge.
- *
- * decodeCbor promises no shape: its callers check what they get.
+ * decodeCbor promises no shape: forged tags and foreign classes are found by the checks of its
+ * callers.
  */
-import { Encoder } from 'cbor-x/encode' // this entry point does not load the addon
-import { bufferOf } from './byte-reader.js'
+import * as decoding from 'cbor-x/decode-no-eval'
+import { Encoder } from 'cbor-x/encode'
+import { textOf } from './byte-reader.js'
 
-const cbor = new Encoder({
+/** The hook through which cbor-x uses its native addon. Its type declarations leave it out. */
+interface TextHook {
+  setExtractor: (
+    extract: (from: number, end: number, length: number, bytes: Uint8Array) => string
+  ) => void
+}
+
+// Without its optional addon, cbor-x drops a leading U+FEFF from texts of over 64 bytes, so
+// replicas with different installations would diverge. Neither entry point above loads the addon,
+// and this decoder is a separate copy from the one that `import 'cbor-x'` gives an application.
+const { Decoder, setExtractor } = decoding as typeof decoding & TextHook
+setExtractor((from, _end, length, bytes) => textOf(bytes, from, from + length))
+
+const OPTIONS = {
   useRecords: false,
   mapsAsObjects: true,
   tagUint8Array: false,
   variableMapSize: true,
   structuredClone: false
-})
+}
+const encoder = new Encoder(OPTIONS)
+const decoder = new Decoder(OPTIONS)
 
 /** @returns bytes that may share their buffer with other results: copy them to keep them */
 export function encodeCbor (value: unknown): Uint8Array {
-  return cbor.encode(value)
+  return encoder.encode(value)
 }
 
-/**
- * Byte strings in the result are views of `bytes`.
- * @throws RangeError unless the bytes are exactly one value without tags or indefinite lengths
- */
+/** @throws Error when the bytes are not exactly one CBOR value */
 export function decodeCbor (bytes: Uint8Array): unknown {
-  const decoder = new Decoder(bytes)
-  const value = decoder.next()
-  if (decoder.at !== bytes.length) throw new RangeError('bytes follow the CBOR value')
-  return value
-}
-
-const OWN_PROPERTY = { enumerable: true, writable: true, configurable: true }
-
-class Decoder {
-  readonly #bytes: Uint8Array
-  readonly #buffer: Buffer
-  at = 0
-
-  constructor (bytes: Uint8Array) {
-    this.#bytes = bytes
-    this.#buffer = bufferOf(bytes)
-  }
-
-  next (): unknown {
-    const head = this.#buffer[this.#skip(1)] as number
-    const major = head >> 5
-    const info = head & 31
-    if (major === 7) return this.#simple(info)
-    if (major === 6 || info > 27) throw new RangeError(`CBOR head ${head} is not supported`)
-    const count = this.#argument(info)
-    if (major === 0) return count
-    if (major === 1) return typeof count === 'bigint' ? -1n - count : -1 - count
-    const length = Number(count)
-    if (major === 2) return this.#bytes.subarray(this.#skip(length), this.at)
-    if (major === 3) return this.#buffer.toString('utf8', this.#skip(length), this.at)
-    return major === 4 ? this.#array(length) : this.#object(length)
-  }
-
-  /** Grows item by item, so that a forged length allocates nothing. */
-  #array (length: number): unknown[] {
-    const items: unknown[] = []
-    while (items.length < length) items.push(this.next())
-    return items
-  }
-
-  #object (length: number): Record<string, unknown> {
-    const object: Record<string, unknown> = {}
-    for (let i = 0; i < length; i++) {
-      const name = this.next()
-      if (typeof name !== 'string') throw new RangeError('a key of a CBOR map is not a text')
-      const value = this.next()
-      // A node may be named __proto__, and assigning to that key would replace the prototype.
-      if (name === '__proto__') Object.defineProperty(object, name, { ...OWN_PROPERTY, value })
-      else object[name] = value
-    }
-    return object
-  }
-
-  /** The number in a head. One of 64 bits is a bigint, which is not a valid value anywhere. */
-  #argument (info: number): number | bigint {
-    if (info < 24) return info
-    const width = 1 << info - 24
-    const at = this.#skip(width)
-    return width === 8 ? this.#buffer.readBigUInt64BE(at) : this.#buffer.readUIntBE(at, width)
-  }
-
-  #simple (info: number): boolean | number | null | undefined {
-    switch (info) {
-      case 20:
-        return false
-      case 21:
-        return true
-      case 22:
-        return null
-      case 23:
-        return undefined
-      case 25:
-        return halfFloat(this.#buffer.readUInt16BE(this.#skip(2)))
-      case 26:
-        return this.#buffer.readFloatBE(this.#skip(4))
-      case 27:
-        return this.#buffer.readDoubleBE(this.#skip(8))
-      default:
-        throw new RangeError(`CBOR simple value ${info} is not supported`)
-    }
-  }
-
-  /** Moves past this many bytes. @returns where they begin */
-  #skip (length: number): number {
-    const from = this.at
-    if (length > this.#bytes.length - from) throw new RangeError('the CBOR value ends too early')
-    this.at += length
-    return from
-  }
-}
-
-/** The number that these 16 bits stand for in IEEE 754 half precision. */
-export function halfFloat (bits: number): number {
-  const sign = bits >= 0x8000 ? -1 : 1
-  const exponent = bits >> 10 & 31
-  const fraction = bits & 1023
-  if (exponent === 31) return fraction === 0 ? sign * Infinity : NaN
-  return sign * (exponent === 0 ? fraction * 2 ** -24 : (fraction + 1024) * 2 ** (exponent - 25))
+  return decoder.decode(bytes) as unknown
 }
 
 /**
  * Whether the bytes are exactly one value of the plain kind that our writers make: without tags,
- * without indefinite lengths, without lengths that exceed the bytes, and nested at most `maxDepth`
- * deep. Check bytes from outside with it before decoding them: the decoder recurses.
+ * without indefinite lengths, and without lengths that exceed the bytes. The cost of decoding any
+ * other value is not bounded by the number of bytes: five bytes can announce an array of hundreds
+ * of megabytes, and shared references unfold without end.
  */
 export function isPlainCbor (bytes: Uint8Array, maxDepth: number): boolean {
   return plainLength(bytes, maxDepth) === bytes.length

@@ -3,7 +3,7 @@
  * they came from outside: here nothing is.
  */
 import { own } from '../base/adopting.js'
-import { decodeCbor, halfFloat } from '../bytes/cbor.js'
+import { decodeCbor } from '../bytes/cbor.js'
 import type { Value } from '../base/values.js'
 
 /** A text that is cut out keeps the whole row in memory: from longer rows it is copied. */
@@ -71,7 +71,7 @@ export class ValueReader {
     if (width === 0) return head === 0xf6 ? null : head === 0xf5
     for (let i = 0; i < width; i++) float.setUint8(i, this.#row.charCodeAt(at + i))
     if (width === 8) return float.getFloat64(0)
-    return width === 4 ? float.getFloat32(0) : halfFloat(float.getUint16(0))
+    return width === 4 ? float.getFloat32(0) : wide(float.getUint16(0))
   }
 
   /** Reads the number that belongs to a head, and stops right after it. */
@@ -89,6 +89,14 @@ export class ValueReader {
 /** How many bytes follow a head with this information. */
 function widthOf (info: number): number {
   return info < 24 ? 0 : 1 << info - 24
+}
+
+/** A number of half precision. */
+function wide (bits: number): number {
+  const sign = bits >= 0x8000 ? -1 : 1
+  const exponent = bits >> 10 & 31
+  const fraction = bits & 1023
+  return sign * (exponent === 0 ? fraction * 2 ** -24 : (fraction + 1024) * 2 ** (exponent - 25))
 }
 
 function textIn (row: string, from: number, to: number): string {
