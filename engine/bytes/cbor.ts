@@ -6,12 +6,15 @@
  * decodeCbor promises no shape: forged tags and foreign classes are found by the checks of its
  * callers.
  */
+import type { Decoder as CborDecoder } from 'cbor-x'
 import * as decoding from 'cbor-x/decode-no-eval'
 import { Encoder } from 'cbor-x/encode'
 import { textOf } from './byte-reader.js'
 
-/** The hook through which cbor-x uses its native addon. Its type declarations leave it out. */
-interface TextHook {
+/** The declarations of this entry point do not resolve under NodeNext, and lack the hook. */
+interface Decoding {
+  Decoder: typeof CborDecoder
+  /** The hook through which cbor-x uses its native addon. */
   setExtractor: (
     extract: (from: number, end: number, length: number, bytes: Uint8Array) => string
   ) => void
@@ -20,7 +23,7 @@ interface TextHook {
 // Without its optional addon, cbor-x drops a leading U+FEFF from texts of over 64 bytes, so
 // replicas with different installations would diverge. Neither entry point above loads the addon,
 // and this decoder is a separate copy from the one that `import 'cbor-x'` gives an application.
-const { Decoder, setExtractor } = decoding as typeof decoding & TextHook
+const { Decoder, setExtractor } = decoding as unknown as Decoding
 setExtractor((from, _end, length, bytes) => textOf(bytes, from, from + length))
 
 const OPTIONS = {

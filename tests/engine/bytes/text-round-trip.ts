@@ -28,5 +28,5 @@ for (const each of [client, a, b]) await each.close()
 
 const restarted = await openNode({ ...shared, name: 'b', dataDir }, { network })
 await restarted.whenReady()
-console.log(JSON.stringify([...live, await read(restarted.cache('c'))]))
+process.stdout.write(JSON.stringify([...live, await read(restarted.cache('c'))]))
 await restarted.close()

@@ -22,7 +22,8 @@ async function writeEverywhere (cluster: Cluster, n: number): Promise<void> {
 test('deltas go to the replicas of their group only, also after nodes come and go', async t => {
   const cluster = await startCluster(t, ['a', 'b', 'c', 'd'])
   const batches = recordBatches(cluster)
-  const changes = [() => {}, () => cluster.start('e'), () => cluster.kill('a')]
+  const changes: Array<() => unknown> = [() => {}, () => cluster.start('e'),
+    () => cluster.kill('a')]
   for (const [n, change] of changes.entries()) {
     await change()
     await cluster.untilSettled()
