@@ -284,8 +284,8 @@ export function changeSpanMs ({ heartbeatMs, failureTimeoutMs }: Pace): number {
 }
 
 /** How often a node sends a whole heartbeat that nobody has asked for. */
-export function plainEveryMs ({ heartbeatMs }: Pick<Timing, 'heartbeatMs'>): number {
-  return heartbeatMs * intervals.plainEveryBeats
+export function wholeEveryMs ({ heartbeatMs }: Pick<Timing, 'heartbeatMs'>): number {
+  return heartbeatMs * intervals.wholeEveryBeats
 }
 
 /** How often the view is searched for silent members: a silence is seen one heartbeat late. */
@@ -719,17 +719,10 @@ export const intervals = Object.freeze({
   /** Heartbeats that have waited for a whole interval, and are taken in as one piece of work. */
   overdueBeatsAtOnce: 8,
   /**
-   * One of so many heartbeats is whole and plain: at 500 ms, one in 10 s. It serves a listener that
-   * cannot ask, and one of an earlier release of which no node knows.
+   * At least one of so many heartbeats is whole: at 500 ms, one in 10 s. It serves a listener whose
+   * hellos are lost.
    */
-  plainEveryBeats: 20,
-  /**
-   * For how long heartbeats stay plain after a sign of a process that reads no others. A client may
-   * be idle for a night, and plain heartbeats cost no more than they did before the upgrade.
-   */
-  oldListenerMs: DAY_MS,
-  /** So much less of that time counts where a peer tells it: more than a heartbeat is under way. */
-  oldListenerHopMs: 600_000,
+  wholeEveryBeats: 20,
   /**
    * How long the clock of a node that has left still counts: longer than a restart takes, or than
    * the network is away as a rule.

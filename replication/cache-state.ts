@@ -1,6 +1,6 @@
 /** One cache as the heartbeats of its node describe it. */
 import type { Persister } from '../storage/write-behind/persister.js'
-import { bytesOfStores, phaseSaid, type CacheState } from './membership/heartbeat.js'
+import { bytesOfStores, type CacheState } from './membership/heartbeat.js'
 import type { Drain } from './moves/drain.js'
 import type { OwnStore } from './roster/node-stores.js'
 import type { Outbox } from './deltas/outbox.js'
@@ -44,7 +44,7 @@ export function cacheStateOf (
       // Equal digests would vouch for this replica.
       group => [group, outbox.sequence(group),
         held.isParting(group) ? '' : shards.loggedRoot(group), shards.cursorRoot(group),
-        ...phaseSaid(held.phase(group) ?? 'syncing')]
+        held.phase(group) ?? 'syncing']
     )
   }
 }

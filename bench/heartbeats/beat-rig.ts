@@ -10,8 +10,7 @@ import { TimingConfig, timingOf } from '../../engine/timing.js'
 import * as v from '../../engine/checks/schema.js'
 import type { ClusterContext } from '../../replication/contexts.js'
 import { BeatWire } from '../../replication/membership/beats/beat-wire.js'
-import type { CountedBeat } from '../../replication/membership/beats/beat-writer.js'
-import { bytesOfLives } from '../../replication/membership/heartbeat.js'
+import { bytesOfLives, type Heartbeat } from '../../replication/membership/heartbeat.js'
 import { Membership } from '../../replication/membership/membership.js'
 import { Placement } from '../../replication/membership/placement.js'
 import { Messenger } from '../../replication/messages/messenger.js'
@@ -22,8 +21,6 @@ export interface BeatScene {
   readonly nodes: number
   /** Whether the sequence and both roots of every placement group change with each heartbeat. */
   readonly isBusy: boolean
-  /** Whether a client of an earlier release has said hello. */
-  readonly isPlain: boolean
 }
 
 export interface BeatCost {
@@ -76,7 +73,7 @@ function contextOf (nowMs: () => number, handlers: Handlers, sent: IncomingMessa
 }
 
 /** The heartbeats of each node by their count, as a node in its second hour has them. */
-function statesOf ({ nodes, isBusy }: BeatScene): Array<[string, (count: number) => CountedBeat]> {
+function statesOf ({ nodes, isBusy }: BeatScene): Array<[string, (count: number) => Heartbeat]> {
   const places = Array.from({ length: nodes }, (_, i) => ({ id: `node-${i}`, weight: 1 }))
   const owners = new Placement('offers', SHAPE).among(places)
   const lifeOf = (id: string): number => Number(hashOfText(id) & 0xffffffffn)
@@ -111,7 +108,7 @@ function statesOf ({ nodes, isBusy }: BeatScene): Array<[string, (count: number)
   })
 }
 
-/** @param beats of each node that are counted: a multiple of intervals.plainEveryBeats */
+/** @param beats of each node that are counted: a multiple of intervals.wholeEveryBeats */
 export async function beatCost (scene: BeatScene, beats: number): Promise<BeatCost> {
   let nowMs = 0
   const sent: IncomingMessage[] = []
@@ -125,7 +122,6 @@ export async function beatCost (scene: BeatScene, beats: number): Promise<BeatCo
       onBeat: ignore,
       onHello: ignore
     })
-    if (scene.isPlain) context.messenger.onOldAsker?.()
     return (count: number) => wire.send(id, stateAt(count))
   })
   const handlers: Handlers = new Map()

@@ -1,6 +1,6 @@
 /**
- * The cost of heartbeats at 1,024 placement groups with three replicas (ADR 77), compact beside
- * plain. The bytes are exact. The processor time is the median of rounds that take turns.
+ * The cost of heartbeats at 1,024 placement groups with three replicas. The bytes are exact.
+ * The processor time is the median of rounds that take turns.
  */
 import { atMost, median, short, table, targetsTable, type Target } from '../measure.js'
 import { beatCost, type BeatCost, type BeatScene } from './beat-rig.js'
@@ -15,9 +15,7 @@ export interface HeartbeatsReport {
 }
 
 export async function runHeartbeats (quick: boolean): Promise<HeartbeatsReport> {
-  const scenes = [200, 3].flatMap(nodes =>
-    [false, true].flatMap(isBusy => [true, false].map(isPlain => ({ nodes, isBusy, isPlain })))
-  )
+  const scenes = [200, 3].flatMap(nodes => [false, true].map(isBusy => ({ nodes, isBusy })))
   const measured = scenes.map(scene => ({ scene, costs: [] as BeatCost[] }))
   for (let round = 0; round < (quick ? 1 : 5); round++) {
     for (const { scene, costs } of measured) costs.push(await beatCost(scene, quick ? 20 : 60))
@@ -27,7 +25,7 @@ export async function runHeartbeats (quick: boolean): Promise<HeartbeatsReport> 
     ...costs[0] as BeatCost,
     heardUs: median(costs.map(({ heardUs }) => heardUs))
   }))
-  const targets = rows.filter(({ nodes, isPlain }) => nodes === 200 && !isPlain).map(row => {
+  const targets = rows.filter(({ nodes }) => nodes === 200).map(row => {
     const load = row.isBusy ? 'busy' : 'idle'
     const most = MOST_RECEIVED_BYTES_PER_SECOND[load]
     return atMost(`200 nodes, ${load}: bytes/s received`, row.receivedBytesPerSecond, most)
@@ -39,10 +37,9 @@ export function heartbeatsTable ({ rows, targets }: HeartbeatsReport): string {
   const lines = rows.map(row => [
     String(row.nodes),
     row.isBusy ? 'all change' : 'idle',
-    row.isPlain ? 'plain' : 'compact',
     ...[row.sentBytesPerSecond, row.receivedBytesPerSecond].map(bytes => bytes.toFixed(0)),
     short(row.heardUs)
   ])
-  const head = ['nodes', 'placement groups', 'form', 'bytes/s sent', 'received', 'µs a beat heard']
+  const head = ['nodes', 'placement groups', 'bytes/s sent', 'received', 'µs a beat heard']
   return `${table([head, ...lines])}\n\n${targetsTable(targets)}`
 }

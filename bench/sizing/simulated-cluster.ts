@@ -99,7 +99,7 @@ function keepWriting (machines: SimulatedMachines, caches: readonly Cache[], per
 }
 
 /**
- * @param forMs virtual time of each measurement: a multiple of plainEveryMs
+ * @param forMs virtual time of each measurement: a multiple of wholeEveryMs
  * @returns the mean node: its heap without records, and its work at each rate
  * @throws Error where a write fails or does not reach all regions, or placement groups move
  */

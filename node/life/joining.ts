@@ -4,7 +4,7 @@
  */
 import { pause } from '../../engine/base/pause.js'
 import { ConfigConflictError } from '../../engine/errors.js'
-import { answerRestMs, joinWaitMs, plainEveryMs } from '../../engine/timing.js'
+import { answerRestMs, joinWaitMs, wholeEveryMs } from '../../engine/timing.js'
 import type { ClusterContext } from '../../replication/contexts.js'
 import { conflictBetween, sameShape,
   type CacheShape } from '../../replication/membership/cache-shape.js'
@@ -25,7 +25,7 @@ export async function listen (context: ClusterContext, membership: Membership): 
     leftMs = startedMs + joinWaitMs(timing, membership.pace) - clock.monotonicMs()
   } while (leftMs > 0)
   await membership.readAll(timing.requestTimeoutMs) // this process may have been busy meanwhile
-  const untilMs = clock.monotonicMs() + plainEveryMs(membership.pace)
+  const untilMs = clock.monotonicMs() + wholeEveryMs(membership.pace)
   while (membership.hasUnread && clock.monotonicMs() < untilMs) {
     await pause(timers, answerRestMs(membership.pace))
   }
@@ -56,9 +56,9 @@ export function assertFits (
         'another name or stop that one'
     )
   }
-  for (const { id, caches, placesByHost } of members.values()) {
+  for (const { id, caches } of members.values()) {
     for (const [cache, store] of stores) {
-      if (id === name || caches[cache]?.store?.id !== store) continue
+      if (id === name || caches[cache]?.store.id !== store) continue
       throw new ConfigConflictError(
         `cache ${cache}: the data directories of ${name} and ${id} are copies of one, and ${id} ` +
           `runs. If ${name} has the newer one, end ${id}; else give ${name} an empty one, and it ` +
@@ -68,7 +68,7 @@ export function assertFits (
     }
     for (const [cache, mine] of shapes) {
       const theirs = caches[cache]
-      if (theirs !== undefined && !sameShape(mine, theirs, placesByHost)) {
+      if (theirs !== undefined && !sameShape(mine, theirs)) {
         throw new ConfigConflictError(
           `cache ${cache}: ${
             conflictBetween(mine, theirs)

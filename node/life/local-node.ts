@@ -148,7 +148,6 @@ export class LocalNode implements MillpondNode {
         weight: self.weight,
         ...self.zone !== undefined && { zone: self.zone },
         ...self.host !== undefined && { host: self.host },
-        placesByHost: true,
         ...shelved === undefined ? {} : { shelved },
         caches: Object.fromEntries(
           [...replicators].map(([cache, replicator]) => [

@@ -5,7 +5,7 @@
  *
  *   invariants   a change is taken whole or not at all, and ends with the process
  */
-import { ConfigError, UnavailableError } from '../../engine/errors.js'
+import { UnavailableError } from '../../engine/errors.js'
 import type { NodePlace } from '../../pubsub/requests/status-protocol.js'
 import type { View } from '../../replication/contexts.js'
 import type { Replicator } from '../../replication/replicator.js'
@@ -15,7 +15,7 @@ import type { NodeSelf } from './node-self.js'
 
 export interface PlacingParts {
   readonly self: NodeSelf
-  readonly membership: Pick<View, 'members' | 'selfChanged'>
+  readonly membership: Pick<View, 'selfChanged'>
   readonly replicators: ReadonlyMap<string, Pick<Replicator, 'placeGroups'>>
 }
 
@@ -28,14 +28,6 @@ export function changePlace (
   const change = checkPlaceChange(given, limits)
   if (Object.keys(change).length === 0) return self.place
   if (self.weight === 0) throw new UnavailableError(`${self.name} is leaving`)
-  // Such a node computes placement anew for another weight only, and would keep the old owners.
-  const older = [...membership.members.values()].find(({ placesByHost }) => placesByHost !== true)
-  if (older !== undefined && (change.zone !== undefined || change.host !== undefined)) {
-    throw new ConfigError(
-      `${older.id} is of an earlier release: upgrade it, or restart ${self.name} with the new ` +
-        'zone and host'
-    )
-  }
   self.change(change)
   membership.selfChanged()
   for (const replicator of replicators.values()) replicator.placeGroups()

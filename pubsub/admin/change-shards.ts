@@ -17,9 +17,7 @@ export interface ShardsWish {
   readonly how: 'split' | 'merge'
   readonly asked: Asked<'split'>
   /** The nodes that run the cache, in the order in which they are to be chosen. At least one. */
-  readonly nodes: ReadonlyArray<
-    { readonly id: string, readonly placesByHost?: boolean | undefined }
-  >
+  readonly nodes: ReadonlyArray<{ readonly id: string }>
 }
 
 /** @throws as RequestClient.ask; UnavailableError where a node may lack room (nothing changed) */
@@ -47,8 +45,8 @@ async function nodeToAsk (
   { asked, nodes }: ShardsWish,
   call: Call
 ): Promise<string> {
-  // A node of an earlier release does not know the question. A silent one is like one that is away.
-  const ids = nodes.filter(({ placesByHost }) => placesByHost === true).map(({ id }) => id)
+  // A silent node is treated like one that is away.
+  const ids = nodes.map(({ id }) => id)
   const answers = await Promise.all(
     ids.map(id =>
       requests.ask<'outlook'>(id, 'outlook', asked, call, BEFORE_OTHERS)

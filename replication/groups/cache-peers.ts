@@ -11,7 +11,7 @@ import { DRAINED_WEIGHT, type Place } from '../membership/placement.js'
 import { isPlaced } from '../places/nearness.js'
 import type { NodesWithout } from '../roster/roster-node.js'
 
-type CacheOfMember = Member['caches'][string]
+export type CacheOfMember = Member['caches'][string]
 type PeersContext = Pick<CacheContext, 'cache' | 'shape' | 'self' | 'membership' | 'ports'>
 
 export class CachePeers {
@@ -39,8 +39,8 @@ export class CachePeers {
   /** The members that run this cache with other settings, each with the difference in words. */
   conflicts (): Array<readonly [node: string, difference: string]> {
     const { cache, shape, membership: { members } } = this.#context
-    return [...members.values()].flatMap(({ id, placesByHost, caches: { [cache]: theirs } }) =>
-      theirs === undefined || sameShape(theirs, shape, placesByHost)
+    return [...members.values()].flatMap(({ id, caches: { [cache]: theirs } }) =>
+      theirs === undefined || sameShape(theirs, shape)
         ? []
         : [[id, conflictBetween(shape, theirs)]]
     )
@@ -50,7 +50,7 @@ export class CachePeers {
   cacheOf (member: Member | undefined): CacheOfMember | undefined {
     const { cache, shape } = this.#context
     const theirs = member?.caches[cache]
-    return theirs && sameShape(theirs, shape, member?.placesByHost) ? theirs : undefined
+    return theirs && sameShape(theirs, shape) ? theirs : undefined
   }
 
   /** Whether a node is such a member now. */
@@ -67,7 +67,7 @@ export class CachePeers {
     const { self, membership: { members, pace }, ports } = this.#context
     if (!isPlaced(self)) return false
     const sinceMs = goneByMs(ports.clock) - pace.heartbeatMs
-    return [...members.values()].some(({ cameMs = -Infinity, heardNodes = 0, isDeaf }) =>
+    return [...members.values()].some(({ cameMs = -Infinity, heardNodes, isDeaf }) =>
       cameMs > sinceMs && heardNodes + Number(isDeaf === true) > members.size
     )
   }
@@ -96,17 +96,15 @@ export class CachePeers {
     })
   }
 
-  /**
-   * All nodes that groups can be placed on, this one first. Hosts count, and drained nodes come
-   * last, only while each of them places so: with two rules, a node would wait for owners that do
-   * not know they are.
-   */
+  /** All nodes that groups can be placed on, this one first. Drained nodes are chosen last. */
   places (): Place[] {
-    const others = this.all()
-    const all: Place[] = [this.#context.self, ...others]
-    const areNew = others.every(({ placesByHost }) => placesByHost === true)
-    return all.map(({ id, weight = 1, zone, host }) =>
-      areNew ? { id, weight, zone, host, isLast: weight === DRAINED_WEIGHT } : { id, weight, zone }
-    )
+    const all: Place[] = [this.#context.self, ...this.all()]
+    return all.map(({ id, weight = 1, zone, host }) => ({
+      id,
+      weight,
+      zone,
+      host,
+      isLast: weight === DRAINED_WEIGHT
+    }))
   }
 }

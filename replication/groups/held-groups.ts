@@ -242,7 +242,7 @@ export class HeldGroups {
   leftBehind (peer: Member): void {
     this.left(peer.id)
     if (this.all.some(group => !isProven(this.phase(group)))) {
-      this.#roster.outlived(this.#peers.cacheOf(peer)?.store?.id)
+      this.#roster.outlived(this.#peers.cacheOf(peer)?.store.id)
     }
   }
 

@@ -22,11 +22,10 @@ export function isLaterShape (a: ReplicaRevision, b: ReplicaRevision): boolean {
 /**
  * Whether two nodes can replicate: they have the same shape, or one of them is about to follow the
  * replicas or the splits of the other.
- * @param follows whether the other node is of a release that does so
  */
-export function sameShape (a: CacheShape, b: CacheShape, follows = false): boolean {
-  return isSameTopology(a, b) && (follows || (a.history ?? b.history) === undefined) &&
-    (a.replicas === b.replicas || (follows && (a.revision ?? b.revision) !== undefined))
+export function sameShape (a: CacheShape, b: CacheShape): boolean {
+  return isSameTopology(a, b) &&
+    (a.replicas === b.replicas || (a.revision ?? b.revision) !== undefined)
 }
 
 /**
@@ -44,10 +43,11 @@ export function conflictBetween (here: CacheShape, there: CacheShape): string {
   const [mine, theirs] = [here, there]
     .map(it => ({ ...it, shards: firstShards(it) })) as [CacheShape, CacheShape]
   const [myHistory = 'none', theirHistory = 'none'] = [here.history, there.history]
-  if (mine.shards === theirs.shards && mine.groups === theirs.groups) {
-    const changes = `splits (s) and merges (m) ${myHistory} here, ${theirHistory} there`
-    if (!isSameTopology(here, there)) return `${changes}, and neither can follow the other`
-    if (here.replicas === there.replicas) return `${changes}, and an earlier release follows none`
+  if (
+    mine.shards === theirs.shards && mine.groups === theirs.groups && !isSameTopology(here, there)
+  ) {
+    return `splits (s) and merges (m) ${myHistory} here, ${theirHistory} there, and neither can ` +
+      'follow the other'
   }
   const isChanged = (here.history ?? there.history) !== undefined
   const follows = mine.shards !== theirs.shards &&

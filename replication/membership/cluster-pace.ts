@@ -17,7 +17,7 @@ import type { OnEvent, TimingOfNodes } from '../events.js'
 import type { Member } from './heartbeat.js'
 
 export interface ClusterPaceOptions {
-  /** As configured here. Members of a release that says none are taken to have the same. */
+  /** As configured here. */
   readonly configured: Pace
   /** The name of this node; on a client the least pace that it accepts. */
   readonly self: { readonly id: string } | { readonly paceFloor: Pace }
@@ -52,7 +52,7 @@ export class ClusterPace {
     const { configured, self } = this.#options
     const all = [...members]
     const own = 'id' in self || all.length === 0 ? configured : self.paceFloor
-    this.#pace = all.reduce((most, { pace = configured }) => slowerPace(most, pace), own)
+    this.#pace = all.reduce((most, { pace }) => slowerPace(most, pace), own)
     this.#tell(this.#timings(all))
   }
 
@@ -81,8 +81,7 @@ export class ClusterPace {
     const nodes = members.map(({ id, pace }) => ({ id, pace }))
     if ('id' in self) nodes.push({ id: self.id, pace: configured })
     const timings = new Map<string, { pace: Pace, nodes: string[] }>()
-    for (const { id, pace = 'id' in self ? configured : undefined } of nodes) {
-      if (pace === undefined) continue
+    for (const { id, pace } of nodes) {
       const name = `${pace.heartbeatMs} ${pace.failureTimeoutMs}`
       const same = timings.get(name)
       if (same === undefined) timings.set(name, { pace, nodes: [id] })

@@ -78,7 +78,7 @@ export class ClusterTime implements SharedTime {
   }
 
   /**
-   * A heartbeat of another node; one of an older release does not say the time.
+   * A heartbeat of another node. It has no time if that node's clock shows an impossible one.
    * @param waitedMs how long it may have waited while this process or its link stood still. There
    *   may be hundreds of these, so none of them makes a clock look slower than it can be
    */

@@ -3,7 +3,7 @@
  * what its wall clock shows, and what it holds: per cache its settings, and per placement group a
  * sequence, digests and a phase. Repair and routing need no more than that. A heartbeat takes
  * O(groups) bytes, however many records there are. A hello asks every node to send a heartbeat now.
- * This is the plain form of a heartbeat; most travel in a shorter one (beats/beat-wire.ts).
+ * These are the decoded forms; beats/compact-beat.ts has the encoding of a heartbeat.
  */
 import { hash53 } from '../../engine/base/hash.js'
 import * as v from '../../engine/checks/schema.js'
@@ -12,38 +12,11 @@ import { boundedPace, type Pace } from '../../engine/timing.js'
 import { PHASES, type Phase } from './phase-names.js'
 import { historyWithin } from '../../engine/topology/generations.js'
 
-/** The phases that every release knows: a heartbeat with another one in their place is refused. */
-export const FIRST_PHASES = ['syncing', 'ready', 'leaving'] as const
-type FirstPhase = typeof FIRST_PHASES[number]
-
-/** The first phase that is nearest to each: a node or client of an older release goes by it. */
-const NEAREST: Readonly<Record<Phase, FirstPhase>> = {
-  syncing: 'syncing',
-  ready: 'ready',
-  stale: 'syncing',
-  leaving: 'leaving',
-  stray: 'leaving'
-}
-
-const HeldTuple = v.tupleWithRest(
-  [v.number(), v.number(), v.string(), v.string(), v.picklist(FIRST_PHASES)],
-  v.string()
-)
+const HeldTuple = v.tuple([v.number(), v.number(), v.string(), v.string(), v.picklist(PHASES)])
 
 /** A time that a wall clock can show, in milliseconds since 1970. */
 const ShownTime = v.pipe(v.number(), v.minValue(0), v.maxValue(8.64e15))
 const ClockTime = v.fallback(v.optional(ShownTime), undefined)
-
-/** A phase as it stands in a heartbeat: the nearest first phase, and its name if that differs. */
-export function phaseSaid (phase: Phase): [first: FirstPhase, ...name: Phase[]] {
-  const first = NEAREST[phase]
-  return first === phase ? [first] : [first, phase]
-}
-
-/** A name that is not known here is of a newer release. */
-function phaseHeard (first: FirstPhase, name: string | undefined): Phase {
-  return PHASES.find(phase => phase === name) ?? first
-}
 
 /** The schema of a heartbeat under these bounds. */
 export function heartbeatSchema (limits: Limits) {
@@ -51,7 +24,7 @@ export function heartbeatSchema (limits: Limits) {
     shards: v.number(),
     groups: v.number(),
     replicas: v.number(),
-    /** As in CacheShape. Nodes of an older version leave it out. */
+    /** As in CacheShape. */
     revision: ClockTime,
     /** As in TopologyShape. Left out for none. */
     history: v.optional(historyWithin(limits)),
@@ -59,32 +32,23 @@ export function heartbeatSchema (limits: Limits) {
     mayMerge: v.optional(v.boolean()),
     /** Its last commit has failed, or hangs. Told of a shared cache only (regions/election.ts). */
     isStoreFailing: v.optional(v.boolean()),
-    /**
-     * Where the node keeps the cache, and when it opened that. Nodes of an older version leave it
-     * out.
-     */
-    store: v.optional(v.object({ id: v.string(), durable: v.boolean(), openedMs: ClockTime })),
-    /**
-     * Whether the store has everything that is told here. Nodes of an older version leave it out,
-     * which says no.
-     */
-    isStored: v.optional(v.boolean()),
-    /**
-     * Whether the store has what the node has fetched: before that it replaces no other store.
-     * Nodes of an older version leave it out, which says yes.
-     */
-    keepsFetched: v.optional(v.boolean()),
+    /** Where the node keeps the cache, and when it opened that. */
+    store: v.object({ id: v.string(), durable: v.boolean(), openedMs: ClockTime }),
+    /** Whether the store has everything that this heartbeat reports. */
+    isStored: v.boolean(),
+    /** Whether the store has what the node has fetched: before that it replaces no other store. */
+    keepsFetched: v.boolean(),
     /** How often consumers are to say that they run. Left out where it is intervals.maxAliveMs. */
     aliveMs: v.optional(v.pipe(v.count, v.minValue(1))),
     /**
      * While the node has entries of its last life in groups that are not proven: the names of the
      * stores that were out of view when that life ended, and may lack much of it. Left out where
-     * there is none, and by nodes of an older version.
+     * there is none.
      */
     broughtWithout: v.optional(v.pipe(v.bytes, v.maxLength(LIFE_BYTES * limits.maxRosterStores))),
     /**
      * [placement group, last published sequence, digest of the shards, digest of the committed
-     * cursors, phase, its name where that is a later one]
+     * cursors, phase]
      */
     held: v.pipe(v.array(HeldTuple), v.maxLength(limits.maxGroups))
   })
@@ -92,58 +56,42 @@ export function heartbeatSchema (limits: Limits) {
     incarnation: v.number(),
     /**
      * When this life of the node began, by its wall clock, or just after the life before it where
-     * that is later: of two processes under one name the later one has it. Nodes of an older
-     * version leave it out.
+     * that is later: of two processes under one name the later one has it.
      */
-    beganMs: v.optional(v.number()),
+    beganMs: v.number(),
     /**
      * When the last process of each name began that is about to join: it has to begin later. Left
-     * out where none is, and by nodes of an older version. Times that no clock shows count as left
-     * out.
+     * out if none is. Times that no clock shows count as left out.
      */
     began: v.fallback(v.optional(v.record(v.string(), ShownTime)), undefined),
     /**
      * How many this life of the node has sent: one that comes late does not take the place of a
-     * later one. Nodes of an older version leave it out.
+     * later one.
      */
-    count: v.optional(v.count),
+    count: v.count,
     leaving: v.boolean(),
-    /**
-     * The names of the process lives that the node hears. Nodes of an older version leave it out.
-     */
-    hears: v.optional(v.pipe(v.bytes, v.maxLength(LIFE_BYTES * limits.maxMembers))),
+    /** The names of the process lives that the node hears. */
+    hears: v.pipe(v.bytes, v.maxLength(LIFE_BYTES * limits.maxMembers)),
     zone: v.optional(v.string()),
     host: v.optional(v.string()),
-    /**
-     * Whether its placement knows of hosts and of drained nodes, and follows a change of zone,
-     * host, replicas or shards. One release has brought all of these: earlier ones leave it out.
-     */
-    placesByHost: v.optional(v.boolean()),
     weight: v.number(),
-    /** Nodes of an older version leave it out. Values out of range are brought into it. */
-    timing: v.optional(
-      v.pipe(
-        v.object({ heartbeatMs: v.number(), failureTimeoutMs: v.number() }),
-        v.transform((said): Pace => boundedPace(said))
-      )
+    /** Values out of range are brought into it. */
+    timing: v.pipe(
+      v.object({ heartbeatMs: v.number(), failureTimeoutMs: v.number() }),
+      v.transform((said): Pace => boundedPace(said))
     ),
     /**
-     * The time on the wall clock of the node, in milliseconds since 1970. Nodes of an older version
-     * leave it out; a time that no clock shows counts as left out.
+     * The time on the wall clock of the node, in milliseconds since 1970. A time that no clock
+     * shows is read as undefined, so that a broken clock does not make its node look silent.
      */
     wallMs: ClockTime,
-    /** The time that all nodes agree on, as this one knows it. Left out as wallMs is. */
+    /** The time that all nodes agree on, as this one knows it. Read as wallMs is. */
     timeMs: ClockTime,
-    /**
-     * For how long the node sends only plain heartbeats (beats/old-listeners.ts). Nodes of an older
-     * version leave it out: they read no others.
-     */
-    plainMs: v.optional(v.count),
     caches: v.record(v.string(), CacheState),
     /**
      * The caches that the node runs without, and of which it has a store that nobody uses, each
-     * with the id of that store. Left out where that is not known: by nodes whose program opens the
-     * stores, and by those of an older version.
+     * with the id of that store. Left out by nodes whose program opens the stores: they do not
+     * know.
      */
     shelved: v.fallback(
       v.optional(
@@ -160,8 +108,6 @@ export type CacheState = Heartbeat['caches'][string]
 export const Hello = v.object({
   id: v.optional(v.string()),
   incarnation: v.optional(v.number()),
-  /** Whether its sender reads compact heartbeats. Those of an older version leave it out. */
-  compact: v.optional(v.boolean()),
   /** The nodes that are asked. Left out where all are. */
   of: v.optional(v.array(v.string()))
 })
@@ -182,17 +128,13 @@ export interface NodeLife {
 /** When a process began, among others of the same name. */
 export interface NodeStart {
   readonly incarnation: number
-  /**
-   * By its wall clock, or just after the process before it where that is later. One of an older
-   * version does not say.
-   */
-  readonly beganMs?: number | undefined
+  /** By its wall clock, or just after the process before it if that is later. */
+  readonly beganMs: number
 }
 
 /** Whether `a` began after `b`, of two processes under one name (SPEC R17). */
 export function beganLater (a: NodeStart, b: NodeStart): boolean {
-  if (a.beganMs === undefined && b.beganMs === undefined) return true // as heard
-  const laterMs = (a.beganMs ?? 0) - (b.beganMs ?? 0)
+  const laterMs = a.beganMs - b.beganMs
   return laterMs === 0 ? a.incarnation > b.incarnation : laterMs > 0
 }
 
@@ -200,7 +142,6 @@ export function beganLater (a: NodeStart, b: NodeStart): boolean {
 export interface Member extends NodeLife, NodeStart {
   readonly zone?: string | undefined
   readonly host?: string | undefined
-  readonly placesByHost?: boolean | undefined
   readonly weight: number
   /** By the time that has gone by here (goneByMs). */
   readonly lastHeardMs: number
@@ -215,11 +156,11 @@ export interface Member extends NodeLife, NodeStart {
   /** Whether it says that it does not hear the node which keeps this view. */
   readonly isDeaf?: boolean
   /** How many nodes it says that it hears. */
-  readonly heardNodes?: number
+  readonly heardNodes: number
   /** Of its heartbeats. */
-  readonly count?: number | undefined
-  /** The timing it is configured with, unless it is too old to say. */
-  readonly pace?: Pace | undefined
+  readonly count: number
+  /** The timing it is configured with. */
+  readonly pace: Pace
   /** The caches that it has a store of and runs without, if it says so; each with that store. */
   readonly shelved?: ReadonlyArray<readonly [cache: string, store: string]> | undefined
   readonly caches: Readonly<
@@ -240,28 +181,27 @@ export function memberOf (id: string, beat: Heartbeat, nowMs: number): Member {
     beganMs: beat.beganMs,
     zone: beat.zone,
     host: beat.host,
-    placesByHost: beat.placesByHost,
     weight: beat.weight,
     lastHeardMs: nowMs,
-    heardNodes: (beat.hears?.length ?? 0) / LIFE_BYTES,
+    heardNodes: beat.hears.length / LIFE_BYTES,
     count: beat.count,
     pace: beat.timing,
     shelved: beat.shelved,
-    // Clients ask for a cache by any name, `constructor` too.
-    caches: Object.assign(
-      Object.create(null) as object,
-      Object.fromEntries(
-        Object.entries(beat.caches).map(([cache, { held, ...shape }]) => [cache, {
-          ...shape,
-          held: new Map(
-            held.map((
-              [group, sequence, root, cursorRoot, first, name]
-            ) => [group, { sequence, root, cursorRoot, phase: phaseHeard(first, name) }])
-          )
-        }])
-      )
-    )
+    caches: cachesOf(beat.caches)
   }
+}
+
+/** The caches of a heartbeat, with their placement groups by number. */
+export function cachesOf (states: Heartbeat['caches']): Member['caches'] {
+  // No prototype: clients ask for a cache by any name, `constructor` too.
+  const caches = Object.create(null) as Record<string, Member['caches'][string]>
+  for (const [cache, { held, ...state }] of Object.entries(states)) {
+    const groups = held.map(([group, sequence, root, cursorRoot, phase]) =>
+      [group, { sequence, root, cursorRoot, phase }] as const
+    )
+    caches[cache] = { ...state, held: new Map(groups) }
+  }
+  return caches
 }
 
 /** Of a process life that a node hears, as its heartbeats say it. */

@@ -69,7 +69,7 @@ export class Members {
       this.#leave(known, 'replaced')
     }
     const before = this.#members.get(id)
-    if (before?.count !== undefined && (beat.count ?? Infinity) <= before.count) return undefined
+    if (before !== undefined && beat.count <= before.count) return undefined
     const joined = before === undefined
     if (joined && this.#members.size >= maxMembers) return 'too-many-members'
     const nowMs = goneByMs(clock)
@@ -94,7 +94,6 @@ export class Members {
     const { heartbeatMs, failureTimeoutMs } = pace()
     const isBack = before === undefined || nowMs - before.lastHeardMs > failureTimeoutMs
     const cameMs = isBack ? nowMs : before.cameMs ?? nowMs
-    if (hears === undefined) return { cameMs, isApart: false, isDeaf: false }
     const own = self()
     const isDeaf = own !== undefined && !namesOfLives(hears).includes(nameOfLife(own))
     const isApart = nowMs - cameMs < heartbeatMs && (isDeaf || !this.#hearsAll(id, hears))
@@ -175,5 +174,5 @@ function sameHoldings (a: Member, b: Member): boolean {
 }
 
 function samePace ({ pace: a }: Member, { pace: b }: Member): boolean {
-  return a?.heartbeatMs === b?.heartbeatMs && a?.failureTimeoutMs === b?.failureTimeoutMs
+  return a.heartbeatMs === b.heartbeatMs && a.failureTimeoutMs === b.failureTimeoutMs
 }

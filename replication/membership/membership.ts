@@ -32,8 +32,8 @@ export class Membership implements View {
   readonly #ownClock: ClockWatch
   readonly #beats: OwnBeats
   #name: OwnName | undefined
-  /** When this node began, once it counts. */
-  #beganMs: number | undefined
+  /** When this node began. Until it counts this is 0, before the start of any other process. */
+  #beganMs = 0
   /** When the last process of this node's name began, as far as was told. */
   #lastBeganMs: number | undefined
   readonly #hearing: Hearing
@@ -226,7 +226,7 @@ export class Membership implements View {
     this.#wire.send(self.id, {
       incarnation: self.incarnation,
       count: ++this.#beatCount,
-      ...this.#beganMs === undefined ? {} : { beganMs: this.#beganMs },
+      beganMs: this.#beganMs,
       ...began === undefined ? {} : { began },
       leaving,
       hears: bytesOfLives(this.#members.heardWithin(heardLatelyMs(this.pace))),

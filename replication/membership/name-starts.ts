@@ -43,7 +43,6 @@ export class NameStarts {
   /** A member left without a goodbye: its process may go on one day. */
   fellSilent ({ id, beganMs }: Member): void {
     const lastMs = this.#silent.get(id)
-    if (beganMs === undefined) return
     keep(
       this.#silent,
       id,

@@ -14,7 +14,7 @@ export interface OwnNode extends NodeLife {
   /** The content of its heartbeats, beside name, timing and time. */
   readonly describe: () => Pick<
     Heartbeat,
-    'zone' | 'host' | 'placesByHost' | 'weight' | 'caches' | 'shelved'
+    'zone' | 'host' | 'weight' | 'caches' | 'shelved'
   >
 }
 

@@ -1,6 +1,7 @@
 /**
  * The phases in which a node holds a placement group, as heartbeats name them. The meaning of each,
- * and the events that lead from one to the next, stand in groups/phases.ts.
+ * and the events that lead from one to the next, stand in groups/phases.ts. Heartbeats carry
+ * the index of a phase, so a change of this list needs a new envelope version.
  */
 export const PHASES = ['syncing', 'ready', 'stale', 'leaving', 'stray'] as const
 export type Phase = typeof PHASES[number]

@@ -24,8 +24,8 @@ export interface Place extends Whereabouts {
 }
 
 /**
- * The weight that a drained node tells (SPEC R45). It loses against every other one, also at a node
- * of an earlier release, and it is not 0: the node stays, and takes what nobody else can.
+ * The weight that a drained node tells (SPEC R45). It loses against every other one, and it is not
+ * 0: the node stays, and takes what nobody else can.
  */
 export const DRAINED_WEIGHT = 2 ** -100
 

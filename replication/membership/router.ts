@@ -209,11 +209,10 @@ export class Router {
     let latest: CacheShape | undefined
     const histories: string[] = []
     this.#shape ??= this.#heardShape()
-    for (const { id, caches, placesByHost } of members.values()) {
+    for (const { id, caches } of members.values()) {
       const theirs = caches[this.cache]
       // A cluster that has begun anew with other settings has records in other places.
       if (theirs === undefined || !this.#isOurs(theirs)) continue
-      if (this.#shape?.history !== undefined && placesByHost !== true) continue // it cannot follow
       histories.push(theirs.history ?? '')
       if (latest === undefined || isLaterShape(theirs, latest)) latest = theirs
       for (const [group, { phase }] of theirs.held) {

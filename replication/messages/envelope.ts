@@ -30,8 +30,12 @@ export const MESSAGE_KINDS = {
 } as const
 export type MessageKind = keyof typeof MESSAGE_KINDS
 
-const VERSION = 5
-/** The checksums of earlier formats leave the version out. */
+/** Raise it with any change of a message that a process of the last release would misread. */
+const VERSION = 6
+/**
+ * The checksums of earlier formats leave the version out. The first release has format 1, and its
+ * nodes must be recognised as such, not taken for damaged messages.
+ */
 const FIRST_CHECKED_VERSION = 3
 const HEADER_BYTES = 16
 const KIND_NAMES = new Map<number, MessageKind>(

@@ -23,7 +23,7 @@ import { decodePart, encodeParts, type MessageKind } from './envelope.js'
 import { PendingRequests, type RequestKind } from './pending-requests.js'
 import { ReplyLane } from './reply-lane.js'
 import { ANSWER_WAITS, NO_ANSWER, refusalOf, replyOf, RequestReply } from './request-reply.js'
-import { isOfOldAsker, mayAnswerOn, replyToken } from './subjects.js'
+import { mayAnswerOn, replyToken } from './subjects.js'
 
 /**
  * A message is nested as deep as a value, and as far as the values lie inside it: reply, page,
@@ -45,8 +45,6 @@ export class Messenger {
   readonly transport: Transport
   /** The first subject that the server has denied. No node or client starts after that. */
   denial: PermissionError | undefined
-  /** Is told of each request of a process that reads only plain heartbeats (SPEC R36). */
-  onOldAsker: (() => void) | undefined
   readonly #limits: Limits
   readonly #onEvent: OnEvent
   readonly #assembler: Assembler
@@ -115,20 +113,19 @@ export class Messenger {
   }
 
   /**
-   * Calls `handle` with every value of this kind, or of these, sent to a matching subject.
+   * Calls `handle` with every value of this kind sent to a matching subject.
    * @param inTurn is given the work on each message, and may put it off or drop it.
    *   Default: it is done at once
    */
   on (
     pattern: string,
-    kind: MessageKind | readonly MessageKind[],
+    kind: MessageKind,
     handle: (value: unknown, subject: string) => void,
     inTurn: (work: () => void, subject: string) => void = work => work()
   ): Subscription {
     const listener = this.#nextListener++
-    const kinds = [kind].flat()
     const take = (message: IncomingMessage): void => {
-      const value = this.#open(message, kinds, listener)
+      const value = this.#open(message, kind, listener)
       if (value === undefined) return
       try {
         handle(value, message.subject)
@@ -189,9 +186,8 @@ export class Messenger {
     const listener = this.#nextListener++
     return this.transport.subscribe(pattern, message => {
       const { replyTo, subject } = message
-      const value = this.#open(message, ['request'], listener)
+      const value = this.#open(message, 'request', listener)
       if (value === undefined || replyTo === undefined || !mayAnswerOn(replyTo, subject)) return
-      if (isOfOldAsker(replyTo)) this.onOldAsker?.()
       const inbox = replyTo.slice(0, replyTo.lastIndexOf('.'))
       this.#answer(subject, replyTo, () => handle(value, subject, inbox, message.traceparent))
         .catch((error: unknown) => this.#reportFailure(subject, error))
@@ -290,10 +286,10 @@ export class Messenger {
   }
 
   /** The value of a message; undefined when it is refused, of another kind, or not complete yet. */
-  #open (message: IncomingMessage, kinds: readonly MessageKind[], listener: number): unknown {
+  #open (message: IncomingMessage, kind: MessageKind, listener: number): unknown {
     try {
       const part = decodePart(message.bytes, message.subject, this.#limits)
-      if (!kinds.includes(part.kind)) return undefined
+      if (part.kind !== kind) return undefined
       const content = this.#assembler.add(`${listener} ${message.replyTo ?? message.subject}`, part)
       if (content === null) return undefined
       if (!isPlainCbor(content, this.#limits.maxValueDepth + DEPTH_AROUND_VALUES)) {
@@ -302,10 +298,11 @@ export class Messenger {
       return decodeCbor(content)
     } catch (error) {
       if (
-        kinds[0] === 'heartbeat' && error instanceof EnvelopeError && error.reason === 'version'
+        kind === 'heartbeat' && error instanceof EnvelopeError && error.reason === 'version'
       ) {
         const words = `a node of another release runs in this cluster (${message.subject}: ` +
-          `${error.message}); give this release another cluster name (UPGRADING.md)`
+          `${error.message}); stop all nodes and clients of the older release, then start those ` +
+          'of the newer one (UPGRADING.md)'
         this.#otherRelease = { words, atMs: this.#clock.monotonicMs() }
       }
       this.#refuse(message.subject, error instanceof EnvelopeError ? error.reason : 'content')
@@ -320,7 +317,7 @@ export class Messenger {
       return
     }
     if (!this.#pending.waitsFor(token)) return // too late
-    const value = this.#open(message, ['reply'], REPLIES)
+    const value = this.#open(message, 'reply', REPLIES)
     if (value === undefined) {
       this.#pending.progressed(token)
       return

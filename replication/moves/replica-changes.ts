@@ -56,13 +56,9 @@ export class ReplicaChanges {
   #assertPossible (replicas: number): void {
     const { cache, shape, self, limits, membership } = this.#context
     const others = [...membership.members.values()].filter(({ caches }) => cache in caches)
-    const older = others.find(({ placesByHost }) => placesByHost !== true)
     const takers = [self, ...others].filter(({ weight = 1 }) => weight > DRAINED_WEIGHT).length
     if (!this.#isInRange(replicas)) {
       throw new ConfigError(`replicas ${replicas}: give a number from 1 to ${limits.maxReplicas}`)
-    }
-    if (older !== undefined) {
-      throw new ConfigError(`${older.id} is of an earlier release: upgrade it first`)
     }
     // Writes that wait for a majority, or for all, would begin to fail.
     if (replicas > shape.replicas && replicas > takers) {

@@ -7,10 +7,9 @@ import { intervals, rosterSaveMs, storeRetryMs } from '../../engine/timing.js'
 import { emptyRoot } from '../../storage/group-digests.js'
 import type { CacheContext } from '../contexts.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
-import { RemoteError } from '../../engine/errors.js'
 import type { PeerClient } from '../peers/peer-client.js'
 import { Remembered } from '../peers/remembered.js'
-import type { CachePeers } from '../groups/cache-peers.js'
+import type { CacheOfMember, CachePeers } from '../groups/cache-peers.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Subscription } from '../transport/transport.js'
 import { isProven, type Phase } from '../membership/phase-names.js'
@@ -112,13 +111,14 @@ export class RosterWatch {
     const isCleared = this.#doubted.has(peer.id) && !this.#mayBeBehind(peer)
     if (isFilled === true || isCleared) this.#look(false)
     this.look()
-    const { store, told } = this.#storeOf(peer)
-    this.#parts.roster.heard(store.id, told)
+    const theirs = this.#parts.peers.cacheOf(peer)
+    if (theirs !== undefined) this.#parts.roster.heard(theirs.store.id, toldBy(peer, theirs))
   }
 
   /** Call it before the next look: that one has the roster written down. */
   saidGoodbye (peer: Member): void {
-    this.#parts.roster.closed(this.#storeOf(peer).store.id)
+    const theirs = this.#parts.peers.cacheOf(peer)
+    if (theirs !== undefined) this.#parts.roster.closed(theirs.store.id)
   }
 
   /** Call it whenever the view may have changed. */
@@ -144,17 +144,18 @@ export class RosterWatch {
     this.#emptyAt.clear()
     this.#doubted.clear()
     const nodes = peers.all().map((peer): RosterNode => {
-      const theirs = [...peers.cacheOf(peer)?.held ?? []]
+      const cache = peers.cacheOf(peer) as CacheOfMember // `all` has no other members
+      const theirs = [...cache.held]
       const empty = theirs.filter(([group, its]) => this.#isEmpty(group, its))
         .map(([group]) => group)
       if (empty.length > 0) this.#emptyAt.set(peer.id, empty)
-      const { keepsFetched = true } = peers.cacheOf(peer) ?? {}
       if (this.#mayBeBehind(peer)) this.#doubted.add(peer.id)
-      const covers = keepsFetched && !this.#doubted.has(peer.id)
+      const covers = cache.keepsFetched && !this.#doubted.has(peer.id)
       const groups = new Map(theirs.map(([group, { phase }]) => [group, hasIn(phase, covers)]))
       if (!isLast) { for (const group of empty) groups.set(group, 'empty') }
       const serves = theirs.some(([, { phase }]) => isProven(phase))
-      return { ...this.#storeOf(peer), life: peer.incarnation, groups, serves }
+      const store = { id: cache.store.id, durable: cache.store.durable, node: peer.id }
+      return { store, told: toldBy(peer, cache), life: peer.incarnation, groups, serves }
     })
     if (roster.look([own, ...nodes], shape.replicas)) this.#saveSoon()
     const isWhole = held.all.length > 0 && held.all.every(group => isProven(held.phase(group)))
@@ -221,26 +222,14 @@ export class RosterWatch {
     })
   }
 
-  /** A node of an older release says no store: its data is taken to live as long as its process. */
-  #storeOf (peer: Member): Pick<RosterNode, 'store' | 'told'> {
-    const { id, durable, openedMs = 0 } = this.#parts.peers.cacheOf(peer)?.store ??
-      { id: `life ${peer.incarnation}`, durable: false }
-    return { store: { id, durable, node: peer.id }, told: { openedMs, count: peer.count ?? 0 } }
-  }
-
   /**
    * Learns from a peer what it knows of the stores.
    * @throws as PeerClient.ask does
    */
   async learn (peer: string): Promise<void> {
     const { roster, client } = this.#parts
-    try {
-      if (roster.learn(await client.ask(client.life(peer), 'roster', {}))) this.#saveSoon()
-      this.#age()
-    } catch (error) {
-      // A node of an older release does not know the question, and has no roster.
-      if (!(error instanceof RemoteError) || error.code !== 'ENVELOPE_REFUSED') throw error
-    }
+    if (roster.learn(await client.ask(client.life(peer), 'roster', {}))) this.#saveSoon()
+    this.#age()
   }
 
   /**
@@ -336,4 +325,8 @@ export class RosterWatch {
     this.#timer?.cancel()
     this.#aging?.cancel()
   }
+}
+
+function toldBy ({ count }: Member, { store }: CacheOfMember): RosterNode['told'] {
+  return { openedMs: store.openedMs ?? 0, count }
 }

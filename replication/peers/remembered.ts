@@ -6,7 +6,6 @@
  * timeout (SPEC R22).
  */
 import { pause } from '../../engine/base/pause.js'
-import { RemoteError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { CacheContext } from '../contexts.js'
 import type { CachePeers } from '../groups/cache-peers.js'
@@ -56,9 +55,8 @@ export class Remembered {
         const own = { from: self.id, incarnation: self.incarnation }
         const answer = await this.#client.ask({ id, incarnation }, 'knows', own)
         if (answer.isKnown) return
-      } catch (error) {
-        // A node of an older release does not know the question.
-        if (error instanceof RemoteError && error.code === 'ENVELOPE_REFUSED') return
+      } catch {
+        // The question is repeated until the peer leaves or the time is over.
       }
       await pause(timers, intervals.rememberedRetryMs)
     }

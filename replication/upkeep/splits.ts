@@ -206,15 +206,9 @@ export class Splits {
   }
 
   #assertPossible (letter: string): void {
-    const { cache, topology, membership } = this.#context
+    const { cache, topology } = this.#context
     const excess = this.#excessOf(topology.history + letter)
     if (excess !== undefined) throw new ConfigError(`${cache} would have ${excess}`)
-    const older = [...membership.members.values()].find(({ caches, placesByHost }) =>
-      cache in caches && placesByHost !== true
-    )
-    if (older !== undefined) {
-      throw new ConfigError(`${older.id} is of an earlier release: upgrade it first`)
-    }
     const { shards } = this.#parts()
     for (const parents of this.#familiesOf(letter)) shards.assertRoomForHeirs(parents, 'asked')
   }

@@ -74,38 +74,23 @@ export function forge (
       })
     }
     case 'hb': {
-      const compact = decodeBeat(value, limits)
-      if (compact !== undefined) {
-        // A partial one has no base under that life. A whole one would vouch for real replicas.
-        return compact.since === 0
-          ? undefined
-          : sealed(
-            random.chance(0.5) ? replaced(subject, 3, NOBODY) : subject,
-            encodeBeat({ ...compact, incarnation: life() })
-          )
-      }
-      const beat = v.safeParse(
-        v.looseObject({
-          incarnation: v.number(),
-          caches: v.record(v.string(), v.looseObject({ held: v.array(v.unknown()) }))
-        }),
-        value
-      )
-      if (!beat.success) return undefined
-      const caches = Object.fromEntries(
-        Object.entries(beat.output.caches).map(([cache, state]) => [cache, { ...state, held: [] }])
-      )
+      const beat = decodeBeat(value, limits)
+      if (beat === undefined) return undefined
       const on = random.chance(0.5) ? replaced(subject, 3, NOBODY) : subject
-      // A copy of a wrong clock would be a second one: no median is right then (SPEC T3).
-      const said = Object.entries(beat.output).filter(([name]) =>
-        on === subject || (name !== 'wallMs' && name !== 'timeMs')
+      // A partial heartbeat has no base under a new incarnation, so nothing of it is believed.
+      if (beat.since > 0) return sealed(on, encodeBeat({ ...beat, incarnation: life() }))
+      return sealed(
+        on,
+        encodeBeat({
+          ...beat,
+          // A copy of a wrong clock would be a second one: no median is right then (SPEC T3).
+          ...on !== subject && { wallMs: undefined, timeMs: undefined },
+          incarnation: life(),
+          fields: { ...beat.fields, leaving: random.chance(0.2) },
+          // With its placement groups it would vouch for real replicas.
+          caches: beat.caches.map(cache => ({ ...cache, groups: [] }))
+        })
       )
-      return sealed(on, {
-        ...Object.fromEntries(said),
-        incarnation: life(),
-        caches,
-        leaving: random.chance(0.2)
-      })
     }
     case 'ack': {
       const ack = v.safeParse(WithLife, value)

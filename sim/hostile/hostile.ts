@@ -3,8 +3,9 @@
  * foreign subject, and forged ones (forgeries.ts). A message without a valid checksum must be
  * refused; one with a valid checksum must do no harm.
  */
+import { decodeCbor } from '../../engine/bytes/cbor.js'
+import { decodeBeat } from '../../replication/membership/beats/compact-beat.js'
 import { decodePart } from '../../replication/messages/envelope.js'
-import { replyToken } from '../../replication/messages/subjects.js'
 import type { Coverage } from '../run/coverage.js'
 import { forge, kindOfSubject } from './forgeries.js'
 import type { SentMessage, SimNetwork } from '../network/network.js'
@@ -97,20 +98,21 @@ export class HostileMessages {
     const kind = random.pick(['d', 'd', 'hb', 'ack', 'ae', 'q', 'n'])
     const samples = this.#recorded.filter(({ subject }) => kindOfSubject(subject) === kind)
     if (samples.length === 0) return
-    // Few heartbeats are plain, and their forgeries are the ones that are believed.
-    const plain = kind === 'hb' && random.chance(0.7)
-      ? samples.filter(({ subject, bytes }) =>
-        decodePart(bytes, subject, this.network().limits).kind === 'heartbeat'
-      )
+    // Few heartbeats are whole, and their forgeries are the ones that are believed.
+    const { limits } = this.network()
+    const whole = kind === 'hb' && random.chance(0.7)
+      ? samples.filter(({ subject, bytes }) => {
+        const { parts, content } = decodePart(bytes, subject, limits)
+        return parts === 1 && decodeBeat(decodeCbor(content), limits)?.since === 0
+      })
       : []
-    const sample = random.pick(plain.length > 0 ? plain : samples)
+    const sample = random.pick(whole.length > 0 ? whole : samples)
     const forgery = forge(random, sample, this.#lives, this.network())
     const [, cluster = '', , sender = ''] = sample.subject.split('.')
     // A forged heartbeat says that a real store holds nothing. Only its node can put that right.
     if (forgery === undefined || (kind === 'hb' && this.isDown(cluster, sender))) return
     this.#coverage.hit(`forged ${kind}`)
-    // An asker of an earlier release makes the heartbeats plain for the rest of the run (SPEC R36).
-    const replyTo = `_INBOX_nobody.${random.chance(0.05) ? 1 : replyToken(1)}`
+    const replyTo = '_INBOX_nobody.1'
     for (const part of forgery.parts) {
       this.network().inject(
         forgery.subject,

@@ -5,7 +5,7 @@
  */
 import type { Inside } from '../../node/inside.js'
 import { decodeBeat } from '../../replication/membership/beats/compact-beat.js'
-import { memberOf, type Heartbeat, type Member } from '../../replication/membership/heartbeat.js'
+import { cachesOf, type Member } from '../../replication/membership/heartbeat.js'
 import { patch } from '../patch.js'
 import type { Surroundings } from '../world/surroundings.js'
 
@@ -20,15 +20,14 @@ export function watchBeats (world: Surroundings, machine: string, inside: Inside
   const said = SAID.get(world) ?? new Map<string, string>()
   SAID.set(world, said)
   patch(inside.messenger, 'send', send => (subject, kind, value) => {
-    if (subject.split('.')[2] === 'hb') {
-      const compact = decodeBeat(value, world.limits)
-      const { incarnation, count = 0 } = compact ?? value as Heartbeat
-      if (compact !== undefined && compact.since > 0) world.coverage.hit('partial-heartbeat')
+    const beat = kind === 'heartbeat' ? decodeBeat(value, world.limits) : undefined
+    if (beat !== undefined) {
+      const { incarnation, count, since } = beat
+      if (since > 0) world.coverage.hit('partial-heartbeat')
       const caches = Object.fromEntries(
         [...inside.replicas].map(([cache, { replicator }]) => [cache, replicator.describe()])
       )
-      const member = memberOf('', { incarnation, leaving: false, weight: 1, caches }, 0)
-      said.set(`${incarnation} ${count}`, holdingsOf(member))
+      said.set(`${incarnation} ${count}`, holdingsOf({ caches: cachesOf(caches) }))
       said.delete(`${incarnation} ${count - KEPT_BEATS}`)
     }
     if (kind === 'hello' && Object.hasOwn(value as object, 'of')) world.coverage.hit('base-missing')
@@ -45,7 +44,7 @@ export function watchBeats (world: Surroundings, machine: string, inside: Inside
   })
 }
 
-function holdingsOf ({ caches }: Member): string {
+function holdingsOf ({ caches }: Pick<Member, 'caches'>): string {
   let text = ''
   for (const [cache, { isStored, keepsFetched, held }] of Object.entries(caches)) {
     text += `${cache} ${isStored} ${keepsFetched}: `

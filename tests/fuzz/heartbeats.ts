@@ -1,19 +1,20 @@
 /**
  * Compact heartbeats, whole and partial, and the bytes of their placement groups. A reader that has
- * the base must refuse a spoiled one, or hand out a heartbeat that the plain schema takes as it is.
+ * the base must refuse a spoiled one, or hand out a heartbeat that the schema takes as it is.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { decodeCbor, encodeCbor, isPlainCbor } from '../../engine/bytes/cbor.js'
 import * as v from '../../engine/checks/schema.js'
 import { limits } from '../../engine/limits.js'
 import { BeatReader } from '../../replication/membership/beats/beat-reader.js'
-import { BeatWriter, type CountedBeat } from '../../replication/membership/beats/beat-writer.js'
+import { BeatWriter } from '../../replication/membership/beats/beat-writer.js'
 import { encodeBeat } from '../../replication/membership/beats/compact-beat.js'
 import { decodeHeld, encodeHeld } from '../../replication/membership/beats/held-bytes.js'
-import { heartbeatSchema, memberOf, phaseSaid,
-  type CacheState } from '../../replication/membership/heartbeat.js'
+import { heartbeatSchema, memberOf, type CacheState,
+  type Heartbeat } from '../../replication/membership/heartbeat.js'
 import { PHASES } from '../../replication/membership/phase-names.js'
 import { SimRandom } from '../../sim/random.js'
+import { cacheStateWith, encodeWhole } from '../support/heartbeats.js'
 import { demand } from './round.js'
 
 const schema = heartbeatSchema(limits)
@@ -21,34 +22,34 @@ const schema = heartbeatSchema(limits)
 function drawHeld (random: SimRandom): CacheState['held'] {
   const root = (): string => random.pick(['', '0123456789abcdef', 'fedcba9876543210'])
   return [0, 5, 300].map(
-    group => [group, random.pick([0, 1, 2 ** 40]), root(), root(),
-      ...phaseSaid(random.pick(PHASES))]
+    group => [group, random.pick([0, 1, 2 ** 40]), root(), root(), random.pick(PHASES)]
   )
 }
 
-const drawBeat = (random: SimRandom, count: number): CountedBeat => ({
+const drawBeat = (random: SimRandom, count: number): Heartbeat => ({
   incarnation: 7,
   count,
+  beganMs: 900,
   leaving: false,
   hears: new Uint8Array([0, random.int(0, 1)]),
   weight: random.int(0, 1),
   timing: { heartbeatMs: 500, failureTimeoutMs: 3000 },
   wallMs: 1000,
   caches: {
-    c: {
+    c: cacheStateWith({
       shards: 512,
       groups: 512,
       replicas: 2,
       isStored: random.chance(0.5),
       held: drawHeld(random)
-    }
+    })
   }
 })
 const BASE = drawBeat(new SimRandom(1), 1)
 
 function takeBeat (value: unknown): string {
   const reader = new BeatReader(limits)
-  reader.read('a', BASE, 0)
+  reader.read('a', encodeWhole(BASE), 0)
   const reading = reader.read('a', value, 0)
   if (reading.is !== 'read') return 'refused'
   const again = v.safeParse(schema, reading.beat)

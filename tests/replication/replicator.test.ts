@@ -8,6 +8,7 @@ import { limits } from '../../engine/limits.js'
 import { Topology } from '../../engine/topology/topology.js'
 import { encodeStateVector } from '../../engine/base/state-vector.js'
 import { InProcessNetwork } from '../../replication/transport/in-process/network.js'
+import { cacheStateWith, encodeWhole, heartbeatWith } from '../support/heartbeats.js'
 import { describeSeed, pickSeed } from '../support/ports.js'
 import { alike, openReplica, type Replica } from '../support/replica.js'
 import { VirtualTime } from '../support/virtual-time.js'
@@ -379,12 +380,15 @@ test('a node that is about to give a group up does not vouch for it', async t =>
   // As a sees it, a better owner came along.
   const strangers = ['x', 'y', 'z', 'u', 'v', 'w'].map(name => ({ id: name }))
   for (const { id } of strangers) {
-    b.messenger.send(`mp.unit.hb.${id}`, 'heartbeat', {
-      incarnation: 7,
-      leaving: false,
-      weight: 100,
-      caches: { prices: { ...SHAPE, held: [] } }
-    })
+    b.messenger.send(
+      `mp.unit.hb.${id}`,
+      'heartbeat',
+      encodeWhole(heartbeatWith({
+        incarnation: 7,
+        weight: 100,
+        caches: { prices: cacheStateWith({ ...SHAPE, store: { id, durable: false } }) }
+      }))
+    )
   }
   await time.advance(100)
   if (a.replicator.held.phase(group) === 'leaving') t.is(await lacking(), 1)

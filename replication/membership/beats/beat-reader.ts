@@ -1,5 +1,5 @@
 /**
- * Makes a whole heartbeat of each that arrives, in whichever form. The last one of each process
+ * Makes a whole heartbeat of each that arrives, whole or partial. The last one of each process
  * life is kept as the base of its next partial one (SPEC R35).
  *
  *   invariants   a heartbeat that is handed out is the one that its node described under that count
@@ -41,10 +41,9 @@ export class BeatReader {
 
   /** @param value the content of a message on the subject of the node `id` */
   read (id: string, value: unknown, nowMs: number): BeatReading {
-    if (!Array.isArray(value)) return this.#keep(id, this.#checked(value), nowMs)
     const told = decodeBeat(value, this.#limits)
     if (told === undefined) return { is: 'refused' }
-    if (told.since === 0) return this.#keep(id, this.#checked(plainOf(told)), nowMs)
+    if (told.since === 0) return this.#keep(id, this.#checked(withFieldNames(told)), nowMs)
     const base = this.#bases.get(keyOf(id, told))
     if (base !== undefined && told.count <= base.count) return { is: 'late' }
     if (base === undefined || !this.fits(told, base.count)) {
@@ -73,7 +72,7 @@ export class BeatReader {
 
   #keep (id: string, beat: Heartbeat | undefined, heardMs: number): BeatReading {
     if (beat === undefined) return { is: 'refused' }
-    const { count = 0 } = beat
+    const { count } = beat
     const key = keyOf(id, beat)
     const known = this.#bases.get(key)
     if (known === undefined ? this.#bases.size < this.#limits.maxBeatBases : known.count < count) {
@@ -103,7 +102,9 @@ function keyOf (id: string, { incarnation }: Pick<NodeLife, 'incarnation'>): str
 }
 
 /** A whole heartbeat under the names of its fields, for the schema to check. */
-function plainOf ({ fields, caches, incarnation, count, wallMs, timeMs }: CompactBeat): unknown {
+function withFieldNames (
+  { fields, caches, incarnation, count, wallMs, timeMs }: CompactBeat
+): unknown {
   const states = caches.map(cache => [cache.name, { ...cache.fields, held: cache.groups }] as const)
   return { ...fields, incarnation, count, wallMs, timeMs, caches: Object.fromEntries(states) }
 }
@@ -129,10 +130,8 @@ function cacheOver (
     const told = groups[next]
     if (told?.[0] !== before[0]) return before
     next++
-    const [group, sequence, root = before[2], cursorRoot = before[3], first, name] = told
-    return name === undefined
-      ? [group, sequence, root, cursorRoot, first]
-      : [group, sequence, root, cursorRoot, first, name]
+    const [group, sequence, root = before[2], cursorRoot = before[3], phase] = told
+    return [group, sequence, root, cursorRoot, phase]
   })
   const checked = checkedFields(fields, schemas)
   return checked === undefined || next < groups.length ? undefined : { ...base, ...checked, held }

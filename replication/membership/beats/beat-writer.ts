@@ -16,9 +16,6 @@ import type { CacheState, Heartbeat } from '../heartbeat.js'
 import { CACHE_FIELDS, NODE_FIELDS, type CompactBeat, type ToldFields } from './compact-beat.js'
 import type { ToldGroup } from './held-bytes.js'
 
-/** A heartbeat of this release. */
-export type CountedBeat = Heartbeat & { readonly count: number }
-
 /** Of a row of values: each as it was last, and the count of the heartbeat that changed it. */
 class Changes {
   readonly #values: unknown[] = []
@@ -59,10 +56,10 @@ export class BeatWriter {
   #nextSince: SentBeat | undefined
 
   /**
-   * Every heartbeat of the node passes here, also one that is sent in its plain form.
+   * Every heartbeat of the node passes here.
    * @param nowMs on the monotonic clock
    */
-  write (beat: CountedBeat, isWhole: boolean, nowMs: number, spanMs: number): CompactBeat {
+  write (beat: Heartbeat, isWhole: boolean, nowMs: number, spanMs: number): CompactBeat {
     const { incarnation, count, wallMs, timeMs } = beat
     this.#noteLayout(beat)
     if (this.#nextSince === undefined || nowMs - this.#nextSince.atMs >= spanMs) {
@@ -81,7 +78,7 @@ export class BeatWriter {
     return { incarnation, count, since, wallMs, timeMs, fields, caches }
   }
 
-  #noteLayout (beat: CountedBeat): void {
+  #noteLayout (beat: Heartbeat): void {
     const layout = JSON.stringify([
       fieldsOf(beat, NODE_FIELDS),
       Object.entries(beat.caches).map((
@@ -109,12 +106,12 @@ function toldFields (state: ToldFields, numbers: object, isTold: IsTold): ToldFi
 
 function toldGroups ({ held }: CacheState, isTold: IsTold): ToldGroup[] {
   const groups: ToldGroup[] = []
-  for (const [group, sequence, root, cursorRoot, ...phase] of held) {
+  for (const [group, sequence, root, cursorRoot, phase] of held) {
     // No short cut: each value has its place in the row.
-    const told = [root, cursorRoot, sequence, phase[0], phase[1]].map(isTold)
+    const told = [root, cursorRoot, sequence, phase].map(isTold)
     if (!told.includes(true)) continue
     groups.push([group, sequence, told[0] ? root : undefined, told[1] ? cursorRoot : undefined,
-      ...phase])
+      phase])
   }
   return groups
 }

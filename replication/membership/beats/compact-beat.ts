@@ -18,10 +18,7 @@ import { decodeHeld, encodeHeld, type ToldGroup } from './held-bytes.js'
 
 type InEveryBeat = 'incarnation' | 'count' | 'wallMs' | 'timeMs'
 
-/**
- * A number keeps its meaning for ever. A reader leaves out a field whose number it does not know,
- * as it does with an unknown name (UPGRADING.md).
- */
+/** A reader ignores a field whose number it does not know. */
 export const NODE_FIELDS = {
   beganMs: 0,
   began: 1,
@@ -31,9 +28,7 @@ export const NODE_FIELDS = {
   host: 5,
   weight: 6,
   timing: 7,
-  shelved: 8,
-  plainMs: 9,
-  placesByHost: 10
+  shelved: 8
 } as const satisfies Record<Exclude<keyof Heartbeat, InEveryBeat | 'caches'>, number>
 
 export const CACHE_FIELDS = {

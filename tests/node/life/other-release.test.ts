@@ -5,7 +5,7 @@ import { connect, createNetwork, openNode } from '../../../index.js'
 
 const SUBJECT = 'mp.old.hb.earlier'
 const CONFIG = { cluster: 'old', caches: { c: { shards: 1, replicas: 1 } } }
-const message = /^a node of another release .*earlier.* format 1, and this release 5.*UPGRADING/
+const message = /^a node of another release .*earlier.* format 1, and this release 6.*UPGRADING/
 
 /** A network on which heartbeats come in the envelope of format 1. */
 function withEarlierNode (t: ExecutionContext) {

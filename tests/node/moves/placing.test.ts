@@ -2,7 +2,6 @@
 import test, { type ExecutionContext } from 'ava'
 import { groupsLeftAt } from '../../../cli/commands/placing/drain.js'
 import type { PlaceChange } from '../../../index.js'
-import type { Member } from '../../../replication/membership/heartbeat.js'
 import { CACHE, type ClusterOptions } from '../../support/cluster.js'
 import { keysOf, startZones } from '../zones/zoned-cluster.js'
 
@@ -106,11 +105,6 @@ test('a change that cannot be is refused whole, by its value (SPEC R44)', async 
   t.regex(refusal({ zone: '' }), /^zone/)
   t.regex(refusal({ host: 'x'.repeat(300) }), /^host/)
   t.regex(refusal({ drained: true }), /^drained is not a setting/)
-  const members = cluster.insides.get('a1')?.membership.members as Map<string, Member>
-  const set = members.set.bind(members)
-  members.set = (id, member) => set(id, { ...member, placesByHost: undefined })
-  await cluster.time.advance(1000)
-  await t.throwsAsync(ask('a1', { weight: 2, zone: 'x' }), { message: /b1 is of an earlier/ })
   t.like(await ask('a1', { zone: undefined }), { weight: 1, zone: 'a' })
   t.deepEqual(cluster.eventsOf('place-changed'), [])
 })

@@ -2,7 +2,6 @@
 import test, { type ExecutionContext } from 'ava'
 import { isChanged } from '../../../cli/commands/placing/replicas.js'
 import { StoreError } from '../../../engine/errors.js'
-import type { Member } from '../../../replication/membership/heartbeat.js'
 import { CACHE, Cluster, type ClusterOptions } from '../../support/cluster.js'
 import { keysOf } from '../zones/zoned-cluster.js'
 
@@ -116,13 +115,6 @@ test('a change that cannot be is refused, and changes nothing (SPEC R46)', async
   await cluster.time.wait(client.place('d', { isDrained: true }))
   await cluster.time.advance(1000)
   await t.throwsAsync(set(4), { message: /4 replicas of .* knows of 3: start more first/ })
-  for (const { membership } of cluster.insides.values()) {
-    const members = membership.members as Map<string, Member>
-    const put = members.set.bind(members)
-    members.set = (id, member) => put(id, { ...member, placesByHost: undefined })
-  }
-  await cluster.time.advance(1000)
-  await t.throwsAsync(set(3), { message: /is of an earlier release/ })
   t.deepEqual(cluster.eventsOf('replicas-changed'), [])
 })
 

@@ -2,7 +2,6 @@
 import test from 'ava'
 import { StoreError } from '../../../engine/errors.js'
 import { conflictBetween, sameShape } from '../../../replication/membership/cache-shape.js'
-import type { Member } from '../../../replication/membership/heartbeat.js'
 import { CACHE, type Cluster } from '../../support/cluster.js'
 import { consuming, FIRST, SPLIT_KEYS, splitCluster } from './split-cluster.js'
 import { limits } from '../../../engine/limits.js'
@@ -94,13 +93,9 @@ test('writes that only a node has which missed two splits reach the others (SPEC
   t.deepEqual([...records.values()], SPLIT_KEYS.map(() => ({ n: 1 })))
 })
 
-test('a split is refused beside an older node, and for another number (SPEC R65)', async t => {
+test('a split is refused for another number, and is made only once (SPEC R65)', async t => {
   const { cluster, client, split } = await splitCluster(t)
   await t.throwsAsync(cluster.time.wait(client.split(CACHE, 3 * FIRST)), { message: /twice as/ })
-  const member = cluster.insides.get('a')?.membership.members.get('b') as Member
-  Object.assign(member, { placesByHost: undefined })
-  t.throws(() => replicaAt(cluster, 'a').splits.split(2 * FIRST), { message: /b is of an earlier/ })
-  await cluster.time.advance(1000)
   await split(2 * FIRST)
   await split(2 * FIRST)
   t.is(cluster.eventsOf('shards-changed').length, 2)
@@ -195,8 +190,7 @@ test('a reader of an heir waits for a large parent, which takes steps (SPEC R61)
 test('refusals after a split say what differs, and that the setting stays (SPEC R65)', t => {
   const first = { shards: 4, groups: 4, replicas: 2 }
   const split = { ...first, shards: 8, history: 's' }
-  t.false(sameShape(split, { ...first, shards: 8 }, true))
+  t.false(sameShape(split, { ...first, shards: 8 }))
   t.regex(conflictBetween({ ...first, shards: 8 }, split), /8 here, 4 there \(the setting stays/)
-  t.deepEqual([true, false].map(follows => sameShape(split, first, follows)), [true, false])
-  t.regex(conflictBetween(split, first), /an earlier release follows none/)
+  t.true(sameShape(split, first))
 })

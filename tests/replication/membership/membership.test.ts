@@ -5,14 +5,19 @@ import { answerRestMs, beatSoonMs, intervals } from '../../../engine/timing.js'
 import type { ReplicationEvent } from '../../../replication/events.js'
 import { NO_FAULTS } from '../../../replication/transport/in-process/faults.js'
 import { InProcessNetwork } from '../../../replication/transport/in-process/network.js'
+import type { CacheState, Heartbeat } from '../../../replication/membership/heartbeat.js'
 import { Membership } from '../../../replication/membership/membership.js'
 import { Messenger } from '../../../replication/messages/messenger.js'
 import { subjectsOf } from '../../../replication/messages/subjects.js'
+import { cacheStateWith, encodeWhole, heartbeatWith } from '../../support/heartbeats.js'
 import { timingWith } from '../../support/timing.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 
 const subjects = subjectsOf('unit')
 const timing = timingWith({ heartbeatMs: 100, failureTimeoutMs: 400 })
+
+const beatWith = (given: Partial<Heartbeat> = {}): unknown[] =>
+  encodeWhole(heartbeatWith({ timing: { heartbeatMs: 100, failureTimeoutMs: 400 }, ...given }))
 
 function world (seed = 1) {
   const time = new VirtualTime(seed)
@@ -48,12 +53,12 @@ function world (seed = 1) {
           weight: 2,
           zone: 'z',
           caches: {
-            prices: {
+            prices: cacheStateWith({
               shards: 4,
               groups: 2,
               replicas: 2,
               held: [[0, 7, 'root', 'cursors', 'ready']]
-            }
+            })
           }
         })
       }
@@ -210,10 +215,9 @@ test('a late heartbeat of a former life does not replace the present one', async
   b.membership.start()
   await time.advance(200)
   take()
-  const late = { incarnation: 1, leaving: false, weight: 1, caches: {} }
-  a.messenger.send(subjects.heartbeat('c'), 'heartbeat', { ...late, incarnation: 8 })
-  a.messenger.send(subjects.heartbeat('c'), 'heartbeat', { ...late, incarnation: 9 })
-  a.messenger.send(subjects.heartbeat('c'), 'heartbeat', { ...late, incarnation: 8 })
+  for (const incarnation of [8, 9, 8]) {
+    a.messenger.send(subjects.heartbeat('c'), 'heartbeat', beatWith({ incarnation }))
+  }
   await time.advance(50)
   t.deepEqual(take().filter(line => line.startsWith('a:')), ['a: c 8 joined',
     'a: c 8 left, replaced', 'a: c 9 joined'])
@@ -233,22 +237,23 @@ test('a node that hears another process under its own name says so once', async 
 test('a heartbeat that is not shaped as one is refused', async t => {
   const { time, open, take } = world()
   const a = open('a', 'a')
-  for (
-    const bad of [null, 1, {}, { incarnation: 'x', leaving: false, weight: 1, caches: {} }, {
-      incarnation: 1,
-      leaving: false,
-      weight: 1,
-      caches: { p: { shards: 1 } }
-    }]
-  ) {
-    a.messenger.send(subjects.heartbeat('x'), 'heartbeat', bad)
-  }
+  const bad = [
+    null,
+    1,
+    {},
+    heartbeatWith(),
+    ['x', ...beatWith().slice(1)],
+    beatWith({ caches: { p: { shards: 1, held: [] } as unknown as CacheState } }),
+    ...['beganMs', 'hears', 'timing'].map(field => beatWith({ [field]: undefined })),
+    ...['store', 'isStored', 'keepsFetched'].map(field =>
+      beatWith({ caches: { p: cacheStateWith({ [field]: undefined }) } })
+    )
+  ]
+  for (const value of bad) a.messenger.send(subjects.heartbeat('x'), 'heartbeat', value)
   await time.advance(10)
-  t.deepEqual(take(), Array.from({ length: 5 }, () => 'message-refused'))
+  t.deepEqual(take(), bad.map(() => 'message-refused'))
   t.is(a.membership.members.size, 0)
 })
-
-const BEAT = { incarnation: 9, leaving: false, weight: 1, caches: {} }
 
 test('the slowest timing in view counts, until its node has left (SPEC R13)', async t => {
   const { time, open, take } = world()
@@ -258,7 +263,7 @@ test('the slowest timing in view counts, until its node has left (SPEC R13)', as
   await time.advance(20)
   t.deepEqual(a.membership.pace, { heartbeatMs: 100, failureTimeoutMs: 400 })
   take()
-  const beat = { ...BEAT, timing: { heartbeatMs: 300, failureTimeoutMs: 1000 } }
+  const beat = beatWith({ timing: { heartbeatMs: 300, failureTimeoutMs: 1000 } })
   b.messenger.send(subjects.heartbeat('x'), 'heartbeat', beat)
   await time.advance(900)
   t.deepEqual(a.membership.pace, { heartbeatMs: 300, failureTimeoutMs: 1000 })
@@ -273,7 +278,7 @@ test('a faster timing than the own changes nothing, and is said to differ (SPEC 
   const { time, open, take } = world()
   const a = open('a', 'a')
   a.membership.start()
-  const beat = { ...BEAT, timing: { heartbeatMs: 20, failureTimeoutMs: 60 } }
+  const beat = beatWith({ timing: { heartbeatMs: 20, failureTimeoutMs: 60 } })
   a.messenger.send(subjects.heartbeat('x'), 'heartbeat', beat)
   await time.advance(300)
   t.deepEqual(take(), ['a: x 9 joined', 'timing-differs'])
@@ -284,33 +289,26 @@ test('a heartbeat that comes late takes nothing back that a later one said', asy
   const { time, open } = world()
   const a = open('a', 'a')
   for (const [count, weight] of [[5, 1], [7, 0], [6, 1], [7, 1]] as const) {
-    a.messenger.send(subjects.heartbeat('x'), 'heartbeat', { ...BEAT, count, weight })
+    a.messenger.send(subjects.heartbeat('x'), 'heartbeat', beatWith({ count, weight }))
   }
   await time.advance(10)
   t.is(a.membership.members.get('x')?.weight, 0)
-})
-
-test('a heartbeat that is too old to say its timing has that of its reader (SPEC R13)', async t => {
-  const { time, open, take } = world()
-  const [a, client] = [open('a', 'a'), open('client', undefined)]
-  a.messenger.send(subjects.heartbeat('x'), 'heartbeat', BEAT)
-  await time.advance(10)
-  t.deepEqual(take(), ['a: x 9 joined', 'client: x 9 joined'])
-  for (const { membership } of [a, client]) {
-    t.deepEqual(membership.pace, { heartbeatMs: 100, failureTimeoutMs: 400 })
-  }
 })
 
 test('no heartbeat can set a timing that no configuration could (SPEC R13)', async t => {
   const { time, open, take } = world()
   const a = open('a', 'a')
   const absurd = { heartbeatMs: Number.MAX_VALUE, failureTimeoutMs: Infinity }
-  a.messenger.send(subjects.heartbeat('x'), 'heartbeat', { ...BEAT, timing: absurd })
+  a.messenger.send(subjects.heartbeat('x'), 'heartbeat', beatWith({ timing: absurd }))
   await time.advance(10)
   t.deepEqual(a.membership.pace, { heartbeatMs: 60_000, failureTimeoutMs: 600_000 })
   take()
   for (const bad of [1, {}, { heartbeatMs: NaN, failureTimeoutMs: 1 }, { heartbeatMs: '1' }]) {
-    a.messenger.send(subjects.heartbeat('y'), 'heartbeat', { ...BEAT, timing: bad })
+    a.messenger.send(
+      subjects.heartbeat('y'),
+      'heartbeat',
+      beatWith({ timing: bad as Heartbeat['timing'] })
+    )
   }
   await time.advance(10)
   t.deepEqual(take(), Array.from({ length: 4 }, () => 'message-refused'))
@@ -328,13 +326,17 @@ for (
     a.membership.start()
     const beat = (id: string, count: number): void => {
       const [heartbeatMs, failureTimeoutMs] = timings[count % timings.length] ?? [0, 0]
-      a.messenger.send(subjects.heartbeat(id), 'heartbeat', {
-        ...BEAT,
-        incarnation: 9 + count % lives,
-        timing: { heartbeatMs, failureTimeoutMs }
-      })
+      a.messenger.send(
+        subjects.heartbeat(id),
+        'heartbeat',
+        beatWith({
+          count: count + 1,
+          incarnation: 9 + count % lives,
+          timing: { heartbeatMs, failureTimeoutMs }
+        })
+      )
     }
-    a.messenger.send(subjects.heartbeat('ghost'), 'heartbeat', BEAT)
+    a.messenger.send(subjects.heartbeat('ghost'), 'heartbeat', beatWith())
     for (let count = 0; count < 50; count++) {
       beat('x', count)
       await time.advance(60)
@@ -392,7 +394,7 @@ test('members that come or fall silent at once are spread over turns (SPEC B6)',
   a.membership.onBeat(work)
   a.membership.onLeft(work)
   count()
-  for (const id of ids) a.messenger.send(subjects.heartbeat(id), 'heartbeat', BEAT)
+  for (const id of ids) a.messenger.send(subjects.heartbeat(id), 'heartbeat', beatWith())
   await time.advance(1)
   t.deepEqual([...a.membership.members.keys()], ids, 'all of them are heard, in their order')
   await time.advance(1000)

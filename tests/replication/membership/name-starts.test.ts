@@ -2,11 +2,12 @@
 import test from 'ava'
 import { limits } from '../../../engine/limits.js'
 import { memberOf } from '../../../replication/membership/heartbeat.js'
+import { heartbeatWith } from '../../support/heartbeats.js'
 import { beginsMs, NameStarts } from '../../../replication/membership/name-starts.js'
 import { OwnName } from '../../../replication/membership/own-name.js'
 
-const member = (id: string, beganMs: number | undefined, incarnation = 1) =>
-  memberOf(id, { incarnation, beganMs, leaving: false, weight: 1, caches: {} }, 0)
+const member = (id: string, beganMs: number, incarnation = 1) =>
+  memberOf(id, heartbeatWith({ incarnation, beganMs }), 0)
 
 function startsOf (bounds: Partial<Record<'maxSilentNames' | 'maxNamesTold', number>> = {}) {
   const clock = { nowMs: 0 }
@@ -22,7 +23,11 @@ const nobody = new Map()
 function givesWay (a: readonly [number, number], b: readonly [number, number]): string[] {
   const gone: string[] = []
   for (const [name, mine, other] of [['a', a, b], ['b', b, a]] as const) {
-    const own = new OwnName({ id: 'x', incarnation: mine[1] }, () => {}, () => gone.push(name))
+    const own = new OwnName(
+      { id: 'x', incarnation: mine[1], beganMs: 0 },
+      () => {},
+      () => gone.push(name)
+    )
     own.begins(mine[0])
     own.heardBeat({ beganMs: other[0], incarnation: other[1] })
     if (gone.includes(name)) throw new Error('a single heartbeat may be of a life that has ended')
@@ -49,9 +54,8 @@ test('a newcomer is told when the last process of its name began (SPEC R17)', t 
   const { clock, starts } = startsOf()
   t.is(starts.told(nobody, 100), undefined)
   starts.fellSilent(member('x', 700))
-  starts.fellSilent(member('old', undefined))
   t.is(starts.told(nobody, 100), undefined, 'nobody asked')
-  for (const id of ['x', 'old', 'new']) starts.greeted({ id, incarnation: 2 }, nobody)
+  for (const id of ['x', 'new']) starts.greeted({ id, incarnation: 2 }, nobody)
   t.deepEqual(starts.told(nobody, 100), { x: 700 })
   clock.nowMs = 101
   t.is(starts.told(nobody, 100), undefined, 'it has joined by then')

@@ -7,8 +7,8 @@ import { startCluster } from '../../../support/cluster.js'
 
 for (const [load, most] of Object.entries(MOST_RECEIVED_BYTES_PER_SECOND)) {
   test(`of 200 ${load} nodes a process hears at most ${most} bytes/s (SPEC R35)`, async t => {
-    const scene = { nodes: 200, isBusy: load === 'busy', isPlain: false }
-    const { receivedBytesPerSecond, heardShare } = await beatCost(scene, intervals.plainEveryBeats)
+    const scene = { nodes: 200, isBusy: load === 'busy' }
+    const { receivedBytesPerSecond, heardShare } = await beatCost(scene, intervals.wholeEveryBeats)
     t.is(heardShare, 1)
     t.true(receivedBytesPerSecond <= most, `${receivedBytesPerSecond} bytes/s`)
   })
@@ -27,6 +27,5 @@ test('whole nodes send as many bytes at 30,000 shards as at 1,000 (SPEC R35)', a
   }
   const [few = 0, many = 0] = bytes
   t.true(few > 0 && many <= 1.01 * few, bytes.join())
-  // Twenty plain heartbeats of 64 placement groups have 58,000 bytes.
   t.true(many < 4500, `${many} bytes in 10 s`)
 })

@@ -3,31 +3,31 @@ import test from 'ava'
 import { decodeCbor, encodeCbor } from '../../../../engine/bytes/cbor.js'
 import { limits, limitsWith } from '../../../../engine/limits.js'
 import { BeatReader } from '../../../../replication/membership/beats/beat-reader.js'
-import { BeatWriter,
-  type CountedBeat } from '../../../../replication/membership/beats/beat-writer.js'
+import { BeatWriter } from '../../../../replication/membership/beats/beat-writer.js'
 import { encodeBeat } from '../../../../replication/membership/beats/compact-beat.js'
-import { phaseSaid, type CacheState } from '../../../../replication/membership/heartbeat.js'
+import type { CacheState, Heartbeat } from '../../../../replication/membership/heartbeat.js'
 import { PHASES } from '../../../../replication/membership/phase-names.js'
 import { SimRandom } from '../../../../sim/random.js'
+import { cacheStateWith, encodeWhole, heartbeatWith } from '../../../support/heartbeats.js'
 import { describeSeed, pickSeed } from '../../../support/ports.js'
 
 const [BEAT_MS, SPAN_BEATS] = [500, 8]
 const ROOTS = ['0123456789abcdef', 'ffffffffffffffff', '0000000000000000', '', 'Not hex'] as const
 
-const beatOf = (count: number, held: CacheState['held'], weight = 1): CountedBeat => ({
-  incarnation: 7,
-  count,
-  leaving: false,
-  weight,
-  wallMs: 1000 + count,
-  timeMs: 2000 + count,
-  caches: { prices: { shards: 4, groups: 2, replicas: 2, held } }
-})
+const beatOf = (count: number, held: CacheState['held'], weight = 1): Heartbeat =>
+  heartbeatWith({
+    incarnation: 7,
+    count,
+    weight,
+    wallMs: 1000 + count,
+    timeMs: 2000 + count,
+    caches: { prices: cacheStateWith({ shards: 4, groups: 2, replicas: 2, held }) }
+  })
 const QUIET: CacheState['held'] = [[0, 1, ROOTS[0], ROOTS[2], 'ready'], [1, 0, ROOTS[1], ROOTS[2],
   'ready']]
 
 /** As it arrives. */
-function written (writer: BeatWriter, beat: CountedBeat, isWhole = false): unknown[] {
+function written (writer: BeatWriter, beat: Heartbeat, isWhole = false): unknown[] {
   const compact = writer.write(beat, isWhole, beat.count * BEAT_MS, SPAN_BEATS * BEAT_MS)
   return decodeCbor(Buffer.from(encodeCbor(encodeBeat(compact)))) as unknown[]
 }
@@ -42,18 +42,19 @@ function inStep (bounds = limits) {
 }
 
 /** Few values, so that many change back; now and then a group or a field comes or goes. */
-function nextBeat (random: SimRandom, last: CountedBeat): CountedBeat {
+function nextBeat (random: SimRandom, last: Heartbeat): Heartbeat {
   const drawn = (
     group: number
   ): CacheState['held'][number] => [group, random.pick([0, 1, 2 ** 40]), random.pick(ROOTS),
-    random.pick(ROOTS), ...phaseSaid(random.pick(PHASES))]
+    random.pick(ROOTS), random.pick(PHASES)]
   const before = last.caches['prices']?.held ?? []
   const held = random.chance(0.01)
     ? [0, 1, 200, 1023].filter(() => random.chance(0.7)).map(drawn)
     : before.map(said => random.chance(0.05) ? drawn(said[0]) : said)
   const beat = beatOf(last.count + 1, held, random.chance(0.05) ? random.int(0, 1) : last.weight)
-  if (random.chance(0.01) === (last.hears !== undefined)) return beat
-  return { ...beat, hears: random.chance(0.9) && last.hears || Buffer.from([0, random.int(0, 2)]) }
+  const hears = random.chance(0.9) ? last.hears : Buffer.from([0, random.int(0, 2)])
+  if (random.chance(0.01) === (last.zone !== undefined)) return { ...beat, hears }
+  return { ...beat, hears, zone: random.chance(0.9) && last.zone || random.pick(['x', 'y']) }
 }
 
 test('whatever is lost, late or doubled, a heartbeat is read as it was said (SPEC R35)', t => {
@@ -61,7 +62,7 @@ test('whatever is lost, late or doubled, a heartbeat is read as it was said (SPE
   t.log(describeSeed(seed))
   const random = new SimRandom(seed)
   const [writer, reader] = [new BeatWriter(), new BeatReader(limits)]
-  const sent: Array<readonly [CountedBeat, unknown[]]> = []
+  const sent: Array<readonly [Heartbeat, unknown[]]> = []
   const outcomes = new Set<string>()
   let [beat, lastRead, cutUntil] = [beatOf(0, QUIET), -Infinity, 0]
   while (beat.count < 5000) {
@@ -93,16 +94,18 @@ test('the bytes of a whole and of a partial heartbeat stay as they are (SPEC R35
   const { writer } = inStep()
   const hex = (value: unknown): string => Buffer.from(encodeCbor(value)).toString('hex')
   const held: CacheState['held'] = [[0, 1, ROOTS[0], ROOTS[2], 'ready'], [1, 300, '', ROOTS[2],
-    'syncing', 'stale']]
+    'stale']]
   t.is(hex(written(writer, beatOf(21, QUIET))), '870715091903fd1907e58080')
   t.is(
     hex(written(writer, beatOf(22, held))),
-    '870716091903fe1907e680818366707269636573804b0114ac0200057374616c65'
+    '870716091903fe1907e68081836670726963657380450112ac0200'
   )
   t.is(
     hex(written(writer, beatOf(23, held), true)),
-    '870717001903ff1907e7828202f48206018183667072696365738382000482010282020258260029010123456789' +
-      'abcdef00000000000000000134ac02000000000000000000057374616c65'
+    '870717001903ff1907e7858200008202f48203408206018207a26b6865617274626561744d731901f4706661' +
+      '696c75726554696d656f75744d73190bb8818366707269636573868200048201028202028203a36269646573' +
+      '746f72656764757261626c65f4686f70656e65644d73008204f48205f558200029010123456789abcdef0000' +
+      '0000000000000132ac02000000000000000000'
   )
 })
 
@@ -123,7 +126,7 @@ test('a partial heartbeat that no node writes is refused, and its base stays', t
     ['a cache is not in the base', 6, [['constructor', [], Buffer.alloc(0)]]],
     ['a field of a cache is a text', 6, [['prices', [[0, 'many']], Buffer.alloc(0)]]],
     ['a group is not in the base', 6, ofPrices(2, 1, 0)],
-    ['a group has no phase', 6, ofPrices(0, 3, 0)],
+    ['a group has no phase', 6, ofPrices(0, 5, 0)],
     ['a root has no form', 6, ofPrices(0, 1 | 3 << 3, 0)],
     ['a root ends early', 6, ofPrices(0, 1 | 1 << 3, 0, 1, 2)]
   ]
@@ -135,7 +138,7 @@ test('a partial heartbeat that no node writes is refused, and its base stays', t
 
 test('bases are bounded, and those of silent lives that are no members are forgotten', t => {
   const { writer, reader } = inStep(limitsWith({ maxMembers: 1, maxBeatBases: 2 }))
-  for (const id of ['b', 'c']) t.is(reader.read(id, beatOf(20, QUIET), 0).is, 'read')
+  for (const id of ['b', 'c']) t.is(reader.read(id, encodeWhole(beatOf(20, QUIET)), 0).is, 'read')
   const outcomes = (count: number): string[] => {
     const value = written(writer, beatOf(count, QUIET))
     return ['a', 'b', 'c'].map(id => reader.read(id, value, 0).is)

@@ -1,7 +1,7 @@
 /** The form in which heartbeats leave, and a listener that lacks the base of a partial one. */
 import test from 'ava'
 import { limits } from '../../../../engine/limits.js'
-import { answerRestMs, intervals, plainEveryMs } from '../../../../engine/timing.js'
+import { answerRestMs, wholeEveryMs } from '../../../../engine/timing.js'
 import { decodeCbor } from '../../../../engine/bytes/cbor.js'
 import { listen } from '../../../../node/life/joining.js'
 import { Membership } from '../../../../replication/membership/membership.js'
@@ -9,6 +9,7 @@ import { decodePart } from '../../../../replication/messages/envelope.js'
 import { Messenger } from '../../../../replication/messages/messenger.js'
 import { subjectsOf } from '../../../../replication/messages/subjects.js'
 import { InProcessNetwork } from '../../../../replication/transport/in-process/network.js'
+import { cacheStateWith } from '../../../support/heartbeats.js'
 import { timingWith } from '../../../support/timing.js'
 import { VirtualTime } from '../../../support/virtual-time.js'
 
@@ -31,7 +32,7 @@ function world (timing = timingWith()) {
       const { kind, content } = decodePart(bytes, subject, limits)
       const value = decodeCbor(content)
       if (Array.isArray(value)) sent.push(value[2] === 0 ? 'whole' : 'partial')
-      else sent.push(kind === 'heartbeat' ? 'plain' : kind)
+      else sent.push(kind)
       return state.isMute || publish(subject, bytes, replyTo)
     }
     const messenger = new Messenger({ transport, ports, limits, onEvent })
@@ -39,12 +40,7 @@ function world (timing = timingWith()) {
     const describe = () => ({
       weight: 1,
       caches: {
-        prices: {
-          shards: 1,
-          groups: 1,
-          replicas: 1,
-          held: [[0, 1, state.root, '', 'ready'] as [number, number, string, string, 'ready']]
-        }
+        prices: cacheStateWith({ held: [[0, 1, state.root, '', 'ready']] })
       }
     })
     const membership = new Membership(
@@ -59,7 +55,7 @@ function world (timing = timingWith()) {
   const start = async <Ids extends string[]>(...ids: Ids) => {
     const nodes = ids.map(id => open(id))
     for (const { membership } of nodes) membership.start()
-    await time.advance(plainEveryMs(timing) + 1.5 * timing.heartbeatMs)
+    await time.advance(wholeEveryMs(timing) + 1.5 * timing.heartbeatMs)
     for (const { sent, events } of nodes) sent.length = events.length = 0
     return nodes as { [At in keyof Ids]: ReturnType<typeof open> }
   }
@@ -68,12 +64,12 @@ function world (timing = timingWith()) {
 
 const countOf = (sent: string[], form: string): number => sent.filter(it => it === form).length
 
-test('one heartbeat in twenty is plain, and the others are partial (SPEC R35)', async t => {
+test('one heartbeat in twenty is whole, and the others are partial (SPEC R35)', async t => {
   const { time, start } = world()
   const [a, b] = await start('a', 'b')
   a.state.root = 'second'
   await time.advance(20_000)
-  t.deepEqual([countOf(a.sent, 'plain'), countOf(a.sent, 'partial'), a.sent.length], [2, 38, 40])
+  t.deepEqual([countOf(a.sent, 'whole'), countOf(a.sent, 'partial'), a.sent.length], [2, 38, 40])
   t.is(b.rootOf('a'), 'second')
 })
 
@@ -125,7 +121,8 @@ async function withoutBase () {
   a.state.root = 'second'
   /** A partial heartbeat that tells only what changed after one that the client has missed. */
   const beat = (count: number): boolean =>
-    a.messenger.send(subjects.heartbeat('a'), 'hint', [1, count, count - 1, null, null, [], []])
+    a.messenger.send(subjects.heartbeat('a'), 'heartbeat', [1, count, count - 1, null, null, [],
+      []])
   time.kill('a')
   return { time, network, timing, a, client, heard, beat }
 }
@@ -160,57 +157,4 @@ test('a node whose hellos are lost does not join past a node that it hears (SPEC
   b.state.isMute = true
   await time.wait(listen(b.context, b.membership), 'the end of listening')
   t.is(b.rootOf('a'), 'first')
-})
-
-const OLD_SIGNS: Record<string, (old: Messenger) => void> = {
-  hello: old => old.send(subjects.hello, 'hello', {}),
-  heartbeat: old =>
-    old.send(subjects.heartbeat('old'), 'heartbeat', {
-      incarnation: 99,
-      leaving: false,
-      weight: 1,
-      caches: {}
-    }),
-  request (old) {
-    const publish = old.transport.publish.bind(old.transport)
-    old.transport.publish = (subject, bytes) => publish(subject, bytes, `${old.transport.inbox}.17`)
-    old.request(subjects.requests('a'), {}, 100, { what: 'get', changes: false }).catch(() => {})
-  }
-}
-
-for (const [sign, show] of Object.entries(OLD_SIGNS)) {
-  test(`a ${sign} of an earlier release makes all heartbeats plain (SPEC R36)`, async t => {
-    const { time, network, open, start } = world()
-    const [a, b] = await start('a', 'b')
-    a.messenger.serve(subjects.requests('a'), () => 1)
-    const old = open('old', false)
-    await time.wait(old.messenger.request(subjects.requests('a'), {}, 100, {
-      what: 'get',
-      changes: false
-    }))
-    old.membership.close()
-    t.false(a.sent.includes('plain'), 'a request of this release is no sign')
-    network.partition('old', 'b')
-    show(old.messenger)
-    await time.advance(200)
-    t.deepEqual([a.sent.at(-1), b.sent.at(-1)], ['plain', 'plain'])
-    const later = open('later')
-    await time.wait(listen(later.context, later.membership), 'the end of listening')
-    later.membership.start()
-    await time.advance(20_000)
-    t.deepEqual([...new Set(later.sent)], ['hello', 'plain'])
-  })
-}
-
-test('a day after the last such sign heartbeats are compact again (SPEC R36)', async t => {
-  const { time, network, timing, open, start } = world(timingWith({ heartbeatMs: 60_000 }))
-  const nodes = await start('a', 'b')
-  network.setFaults({ delayMs: [20_000, 20_000] })
-  const old = open('old', false)
-  old.membership.close()
-  OLD_SIGNS['hello']?.(old.messenger)
-  await time.advance(intervals.oldListenerMs)
-  for (const { sent } of nodes) t.deepEqual([...new Set(sent.splice(0).slice(1))], ['plain'])
-  await time.advance(3 * timing.heartbeatMs)
-  for (const { sent } of nodes) t.true(sent.includes('partial'), sent.join())
 })
