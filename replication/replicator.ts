@@ -58,7 +58,7 @@ import { Regions } from './regions/regions.js'
 import { Repairs } from './repair/repairs.js'
 import { RepairRest } from './repair/repair-rest.js'
 import { Salvage } from './repair/salvage.js'
-import { PeerTrips } from './rounds/peer-trips.js'
+import { SketchTrips } from './rounds/sketch-trips.js'
 import { RepairTally, type RepairFigures } from './rounds/repair-tally.js'
 import { RecordTraces } from './tracing/record-traces.js'
 import { Upkeep } from './upkeep/upkeep.js'
@@ -156,7 +156,7 @@ export class Replicator {
     const inbox = this.inbox = new Inbox(context, merging)
     const stores = { shards, persister, sources }
     const tally = this.#tally = new RepairTally(context)
-    const trips = new PeerTrips(context, { client, shards, held, tally })
+    const trips = new SketchTrips(context, { client, shards, held, tally })
     const asking = { client, trips, tally }
     const exchange = new Exchange(context, { ...stores, ...asking, held, inbox, rest, named })
     this.exchange = exchange
@@ -205,7 +205,7 @@ export class Replicator {
       held,
       moves,
       comparison: new BeatComparison(compared),
-      remembering: [repairs, rest, digests, inbox, named, acks, trips],
+      remembering: [repairs, rest, digests, inbox, named, acks],
       watch,
       flush
     })

@@ -23,7 +23,7 @@ const GROUPS = 64
 const RECORDS_PER_SHARD = 2
 /** Long enough for the heartbeats and rounds that follow a change. */
 const AFTERWARDS_MS = 2000
-const ROUND_OPS = ['round', 'pull', 'cursors', 'digests', 'diffs', 'blocks']
+const ROUND_OPS = ['round', 'pull', 'cursors', 'blocks']
 /** Microseconds since 1970. */
 const A_VERSION = 2n ** 51n
 

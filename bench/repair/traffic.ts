@@ -8,7 +8,7 @@ export type TrafficKind = 'heartbeats' | 'deltas' | 'questions' | 'answers' | 'r
 export interface Tally {
   readonly way: Way
   readonly kind: TrafficKind
-  /** Of a question and its answer, such as 'diffs'; else ''. */
+  /** Of a question and its answer, such as 'pull'; else ''. */
   readonly op: string
   /** With the lines of the NATS protocol around the payloads. */
   bytes: number

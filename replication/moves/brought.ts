@@ -24,7 +24,7 @@ import type { CacheContext } from '../contexts.js'
 import type { KnownByShard } from '../../storage/residency/residency.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import type { PeerClient } from '../peers/peer-client.js'
-import type { Trips } from '../rounds/comparison.js'
+import type { SketchTrips } from '../rounds/sketch-trips.js'
 import { shiftedVector } from '../../engine/split/shifting.js'
 
 interface BroughtGroup {
@@ -50,13 +50,13 @@ interface HolderProgress {
 export class Brought {
   readonly #context: CacheContext
   readonly #client: Pick<PeerClient, 'ask' | 'life'>
-  readonly #trips: Pick<Trips, 'compare'>
+  readonly #trips: Pick<SketchTrips, 'compare'>
   readonly #groups = new Map<number, BroughtGroup>()
 
   constructor (
     context: CacheContext,
     client: Pick<PeerClient, 'ask' | 'life'>,
-    trips: Pick<Trips, 'compare'>
+    trips: Pick<SketchTrips, 'compare'>
   ) {
     this.#context = context
     this.#client = client
@@ -143,7 +143,6 @@ export class Brought {
   async #leaveOutEqual (holder: NodeLife, groups: readonly number[]): Promise<void> {
     for (let open = groups; open.length > 0;) {
       const { facts, unlike, left } = await this.#trips.compare(holder, open)
-      if (unlike === undefined) return
       const differing = new Set(unlike)
       for (
         const { lacking, holder: of } of [...facts.keys()].flatMap(at => this.#groups.get(at) ?? [])
@@ -170,7 +169,7 @@ export class Brought {
         shards: page.map(([, shard, known]) => [shard, known])
       })
       // A later answer would tell of the fetch that the first question has set off.
-      if (isFirst) progress.isFetching = answer.isFetching === true
+      if (isFirst) progress.isFetching = answer.isFetching
       isFirst = false
       const lacks = new Set(answer.lacking)
       for (const [lacking, shard] of page) {

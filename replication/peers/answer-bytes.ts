@@ -6,7 +6,7 @@ import type { PeerAnswer, ShardDiff } from './peer-protocol.js'
 /** A pair of numbers in CBOR, at most: a retired incarnation and its end. */
 const PAIR_BYTES = 15
 
-export type SizedOp = 'resend' | 'pull' | 'diffs' | 'blocks'
+export type SizedOp = 'resend' | 'pull' | 'blocks'
 
 /** A shard whose records were deleted is little else than its floor. */
 export function bytesOfDiff ({ update, known, floor, retired }: ShardDiff): number {
@@ -25,7 +25,6 @@ export function bytesOfBatches (batches: readonly DeltaBatch[] | null): number {
 export const BYTES_OF: { readonly [op in SizedOp]: (answer: PeerAnswer<op>) => number } = {
   resend: groups => sumOf(groups, ([, batches]) => bytesOfBatches(batches)),
   pull: packed => packed.length,
-  diffs: ({ diffs }) => sumOf(diffs, bytesOfDiff),
   blocks: answer => sumOf(answer?.blocks ?? [], block => block.length)
 }
 

@@ -8,7 +8,7 @@ import { decodeStateVector, meet, type StateVector } from '../../engine/base/sta
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Limits } from '../../engine/limits.js'
 import { WHOLE_SHARD, type ColdShard, type Need } from '../../storage/residency/residency.js'
-import type { PeerAnswer, ShardDiff } from './peer-protocol.js'
+import type { DiffsAnswer, ShardDiff } from './peer-protocol.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import { bytesOfDiff } from './answer-bytes.js'
 import { canPatch } from '../../engine/garbage/floor.js'
@@ -27,10 +27,10 @@ export function answerDiffs (
   wanted: ReadonlyArray<readonly [shard: number, known: Uint8Array]>,
   limits: Limits,
   onUnread?: (shard: number) => void
-): PeerAnswer<'diffs'> | Promise<PeerAnswer<'diffs'>> {
+): DiffsAnswer | Promise<DiffsAnswer> {
   const asked = wanted.map(([shard]) => shard)
   const sinceAt = (place: number) => decodeStateVector(wanted[place]?.[1] as Uint8Array, limits)
-  const answer: Omit<PeerAnswer<'diffs'>, 'gone' | 'unproven'> = {
+  const answer: Omit<DiffsAnswer, 'gone' | 'unproven'> = {
     diffs: [],
     rest: [],
     tooLarge: []

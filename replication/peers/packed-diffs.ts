@@ -14,7 +14,7 @@ import { ByteReader } from '../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'
 import type { Limits } from '../../engine/limits.js'
 import { UpdateHeads } from '../../engine/log/update-heads.js'
-import type { PeerAnswer, ShardDiff } from './peer-protocol.js'
+import type { DiffsAnswer, ShardDiff } from './peer-protocol.js'
 
 export type AskedVectors = ReadonlyArray<readonly [shard: number, known: Uint8Array]>
 type Pair = [incarnation: number, clock: number]
@@ -102,7 +102,7 @@ const NO_VECTOR = encodeStateVector(new Map())
 
 /** @param asked as in the question */
 export function packDiffs (
-  answer: PeerAnswer<'diffs'>,
+  answer: DiffsAnswer,
   asked: AskedVectors,
   limits: Limits
 ): Uint8Array {
@@ -136,7 +136,7 @@ export function unpackDiffs (
   bytes: Uint8Array,
   asked: AskedVectors,
   limits: Limits
-): PeerAnswer<'diffs'> {
+): DiffsAnswer {
   const vectors = new Map(asked)
   const unpacker = new Unpacker(bytes)
   const { reader } = unpacker

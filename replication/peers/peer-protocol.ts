@@ -5,13 +5,11 @@
  *   round     where do our groups differ?             first trip: a sketch (round-answer.ts)
  *   pull      everything above these state vectors    second trip; answered up to a size,
  *                                                     the rest is asked for again
- *   digests, diffs                                    the same two, between releases of which one
- *                                                     has no sketches
  *   blocks    the next blocks of one diff             for a diff that is too large for an answer
  *   covers    do you have all of this?                the proof that lets a node give up a group
  *   takes     do you have all of this? If not,      for what a node brings from its last life
  *             fetch it from me
- *   cursors   the committed cursors of these groups   answered up to a number and a size, the rest
+ *   cursors   the committed cursors of these shards   answered up to a number and a size, the rest
  *                                                     is asked for again
  *   vectors   your state vectors of these shards      so that tombstones that all replicas have
  *                                                     seen can be dropped
@@ -54,21 +52,6 @@ export function peerQuestionWithin (limits: Limits) {
     /** As packed-diffs.ts has it. */
     v.object({ op: v.literal('pull'), cache, to, maxBytes, packed: v.bytes }),
     v.object({
-      op: v.literal('digests'),
-      cache,
-      to,
-      groups: few(v.tuple([group, v.string()])),
-      /** Whether the answer may have the committed cursors too: that saves a trip. */
-      withCursors: v.optional(v.boolean())
-    }),
-    v.object({
-      op: v.literal('diffs'),
-      cache,
-      to,
-      maxBytes,
-      shards: few(v.tuple([shard, v.bytes]))
-    }),
-    v.object({
       op: v.literal('blocks'),
       cache,
       to,
@@ -101,10 +84,10 @@ export function peerQuestionWithin (limits: Limits) {
       cache,
       to,
       groups: few(group),
-      /** Of these shards of the groups only. Default: of all. */
-      shards: v.optional(few(shard)),
-      /** How many of them the asker has. A node that does not say so is older, and gets all. */
-      from: v.optional(v.count)
+      /** Of these shards of the groups. */
+      shards: few(shard),
+      /** How many of the cursors the asker has. */
+      from: v.count
     }),
     v.object({ op: v.literal('roster'), cache, to }),
     v.object({
@@ -134,15 +117,26 @@ const DiffEnd = v.object({
 })
 export type DiffEnd = v.InferOutput<typeof DiffEnd>
 
-const ShardDiff = v.object({
-  shard,
+export interface ShardDiff extends DiffEnd {
+  shard: number
   /** To be applied whole. */
-  update: v.bytes,
+  update: Uint8Array
   /** All the sender has seen. */
-  known: v.bytes,
-  ...DiffEnd.entries
-})
-export type ShardDiff = v.InferOutput<typeof ShardDiff>
+  known: Uint8Array
+}
+
+/** The answer to `pull`, unpacked (packed-diffs.ts). */
+export interface DiffsAnswer {
+  diffs: ShardDiff[]
+  /** Shards that did not fit into this answer. */
+  rest: number[]
+  /** Placement groups that were asked about, and that the peer has given up since the round. */
+  gone: number[]
+  /** Placement groups that the peer holds without a proof now. */
+  unproven: number[]
+  /** Shards whose diffs have to be asked for in blocks, each with an estimate of its bytes. */
+  tooLarge: Array<[shard: number, bytes: number]>
+}
 
 /** SentBlocks of engine/blocks/transfer.ts. The last ones come with the end of their diff. */
 export const ShardBlocks = v.pipe(
@@ -160,16 +154,6 @@ export const ShardBlocks = v.pipe(
 )
 export type ShardBlocks = v.InferOutput<typeof ShardBlocks>
 
-/**
- * Per group held: the last sequence published, the digests of its shards, or null when the roots
- * are equal, and whether this node is proven in it, which older releases leave out.
- */
-const HeldDigests = v.array(
-  v.tupleWithRest([group, v.count, v.nullable(v.array(v.string()))], v.boolean())
-)
-export type HeldDigests = v.InferOutput<typeof HeldDigests>
-const ShardCursors = v.array(v.tuple([shard, v.string(), v.bytes]))
-
 export const PeerAnswers = {
   /**
    * Per group the batches asked for, or null when they are no longer kept, or too large for one
@@ -178,30 +162,15 @@ export const PeerAnswers = {
   resend: v.array(v.tuple([group, v.nullable(v.array(DeltaBatch))])),
   round: v.bytes,
   pull: v.bytes,
-  /** With all committed cursors of the groups, where they were asked for and fit. */
-  digests: v.union([HeldDigests, v.object({ digests: HeldDigests, cursors: ShardCursors })]),
-  /**
-   * Updates, each to be applied whole; `rest` did not fit into this answer. Of the groups that were
-   * asked about, `gone` are held no longer, and `unproven` without a proof now: they may have been
-   * given up since the digests were asked for. Shards that are `tooLarge` for such an answer are
-   * named with an estimate of their bytes: their diffs are asked for in blocks.
-   */
-  diffs: v.object({
-    diffs: v.array(ShardDiff),
-    rest: v.array(shard),
-    gone: v.optional(v.array(group), []),
-    unproven: v.optional(v.array(group), []),
-    tooLarge: v.optional(v.array(v.tuple([shard, v.count])), [])
-  }),
   /** Null where the shard is held no longer. */
   blocks: v.nullable(ShardBlocks),
   vectors: v.array(v.tuple([shard, v.bytes])),
   ...ScrubAnswers,
   salvages: v.boolean(),
   covers: v.object({ lacking: v.array(shard) }),
-  /** `isFetching`: as FetchProgress.isAtWorkWith the asker. Earlier releases do not say. */
-  takes: v.object({ lacking: v.array(shard), isFetching: v.optional(v.boolean()) }),
-  cursors: ShardCursors,
+  /** `isFetching`: as FetchProgress.isAtWorkWith the asker. */
+  takes: v.object({ lacking: v.array(shard), isFetching: v.boolean() }),
+  cursors: v.array(v.tuple([shard, v.string(), v.bytes])),
   /** As roster-text.ts writes it. */
   roster: v.string(),
   /** False where the node that asks was not heard yet. */

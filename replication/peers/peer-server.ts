@@ -7,7 +7,7 @@ import { decodeStateVector, encodeStateVector } from '../../engine/base/state-ve
 import { EnvelopeError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import { turnsOf } from '../../engine/turns.js'
-import { asManyAsFit, mayGoOn } from '../messages/shard-lists.js'
+import { asManyAsFit } from '../messages/shard-lists.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
@@ -18,7 +18,7 @@ import { isProven } from '../membership/phase-names.js'
 import type { NamedShards } from './named-shards.js'
 import type { ScrubQuestion } from './scrub-protocol.js'
 import { NO_ANSWER } from '../messages/request-reply.js'
-import { peerQuestionWithin, type HeldDigests, type PeerAnswer, type PeerOp,
+import { peerQuestionWithin, type PeerAnswer, type PeerOp,
   type PeerQuestion } from './peer-protocol.js'
 import { bytesOfBatches } from './answer-bytes.js'
 import { blocksOfDiff, decodePosition, needOfBlocks } from './shard-diffs.js'
@@ -87,13 +87,6 @@ export class PeerServer {
         return this.#round(question)
       case 'pull':
         return this.#pull(question)
-      case 'digests':
-        return shards.withCursors(
-          question.groups.map(([group]) => group),
-          () => this.#digestsAndCursors(question)
-        )
-      case 'diffs':
-        return answerDiffs(this.#context, this.#parts, question.shards, this.#limitsFor(question))
       case 'blocks':
         return this.#blocks(question)
       case 'covers':
@@ -146,9 +139,8 @@ export class PeerServer {
     const { groups, from } = question
     const { topology, limits } = this.#context
     const { cursors } = this.#parts.shards
-    const shards = question.shards?.filter(shard => groups.includes(topology.groupOf(shard))) ??
-      groups.flatMap(group => topology.shardsOf(group))
-    return from === undefined ? cursors.of(shards) : asManyAsFit(cursors.each(shards, from), limits)
+    const shards = question.shards.filter(shard => groups.includes(topology.groupOf(shard)))
+    return asManyAsFit(cursors.each(shards, from), limits)
   }
 
   #resend (
@@ -169,25 +161,6 @@ export class PeerServer {
       answer.push([group, batches])
     }
     return answer
-  }
-
-  #digestsAndCursors (question: Extract<PeerQuestion, { op: 'digests' }>): PeerAnswer<'digests'> {
-    const digests = this.#digests(question.groups)
-    if (question.withCursors !== true) return digests
-    const groups = digests.map(([group]) => group)
-    const cursors = this.#cursors({ ...question, op: 'cursors', groups, from: 0 })
-    return mayGoOn(cursors, this.#context.limits) ? digests : { digests, cursors }
-  }
-
-  #digests (groups: ReadonlyArray<readonly [number, string]>): HeldDigests {
-    const { topology } = this.#context
-    const { shards, outbox, held } = this.#parts
-    return groups.filter(([group]) => held.has(group)).map(([group, root]) => {
-      const digests = shards.root(group) === root
-        ? null
-        : topology.shardsOf(group).map(shard => shards.digest(shard))
-      return [group, outbox.sequence(group), digests, isProven(held.phase(group))]
-    })
   }
 
   #blocks (

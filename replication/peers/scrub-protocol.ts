@@ -1,6 +1,5 @@
 /**
- * The questions of the scrub (replication/scrub/). An earlier release refuses them as not shaped as
- * they should be, and so has no vote.
+ * The questions of the scrub (replication/scrub/).
  *
  *   sums       the contents of a shard at a cut, as engine/scrub/tally.ts adds them up; also the
  *              entries of some buckets. It is asked again while the answer is `later`

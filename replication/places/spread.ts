@@ -1,7 +1,7 @@
 /**
  * How the copies of a cache lie over zones and hosts, in words for status and the page (SPEC R40).
- * The copies that exist are judged, and not the owners: while placement groups move, or a node of
- * an earlier release runs, copies may share what they need not.
+ * The copies that exist are judged, and not the owners: while placement groups move, copies may
+ * share what they need not.
  */
 import { hostOf, isPlaced, zoneOf, type Whereabouts } from './nearness.js'
 
@@ -44,7 +44,7 @@ export function spreadOf (
     if (crowded.length > 0) {
       warnings.push(
         `copies of ${counted(crowded.length, 'placement group')} share a ${level}, and need ` +
-          'not: that lasts while they move, or while a node of an earlier release runs'
+          'not: that lasts while they move'
       )
     }
     if (there === 1 && nodes.length > 1 && replicas > 1) {

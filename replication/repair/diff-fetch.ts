@@ -19,8 +19,8 @@ import { BYTES_OF } from '../peers/answer-bytes.js'
 import type { NamedShards } from '../peers/named-shards.js'
 import type { AskedVectors } from '../peers/packed-diffs.js'
 import { isOutOfReach, type PeerClient } from '../peers/peer-client.js'
-import type { PeerAnswer, ShardBlocks } from '../peers/peer-protocol.js'
-import type { Trips } from '../rounds/comparison.js'
+import type { DiffsAnswer, ShardBlocks } from '../peers/peer-protocol.js'
+import type { SketchTrips } from '../rounds/sketch-trips.js'
 import type { RepairTally } from '../rounds/repair-tally.js'
 import { applyDiff, applyInPieces, retireAsSender, type FetchedDiff } from './apply-diff.js'
 import { AskedShards, takesTurns } from './asked-shards.js'
@@ -31,7 +31,7 @@ import type { Transfers } from './transfers.js'
 
 export interface DiffFetchParts {
   readonly client: PeerClient
-  readonly trips: Trips
+  readonly trips: Pick<SketchTrips, 'compare' | 'diffs'>
   readonly tally: Pick<RepairTally, 'spent' | 'round'>
   readonly shards: ShardSet
   readonly held: HeldGroups
@@ -55,7 +55,7 @@ interface DiffOrder {
   readonly peer: NodeLife
   readonly wanted: readonly number[]
   /** The answer to the first question, where it came with the round. */
-  readonly came: PeerAnswer<'diffs'> | undefined
+  readonly came: DiffsAnswer | undefined
   readonly left: ShardsLeft
   readonly gains: FetchGains
   /** As Exchange.exchange has it. */
@@ -98,7 +98,7 @@ export function hasNothingOf (
 function assertAsked (
   peer: NodeLife,
   page: AskedVectors,
-  { diffs, rest, tooLarge }: PeerAnswer<'diffs'>
+  { diffs, rest, tooLarge }: DiffsAnswer
 ): void {
   const asked = new Set(page.map(([shard]) => shard))
   const named = [...diffs.map(({ shard }) => shard), ...tooLarge.map(([shard]) => shard)]

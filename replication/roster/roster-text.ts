@@ -14,7 +14,7 @@ const Saved = v.object({
     id: v.string(),
     node: v.string(),
     durable: v.boolean(),
-    /** An older release leaves it out. */
+    /** Stored rosters may lack it: it was added without a new schema version. */
     lives: v.optional(v.array(v.count), []),
     told: v.tuple([v.number(), v.number()]),
     isLost: v.boolean(),

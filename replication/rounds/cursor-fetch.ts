@@ -28,32 +28,28 @@ export class CursorFetch {
     this.#parts = parts
   }
 
-  /** Those of some shards. */
   async fetchOf (peer: NodeLife, shards: readonly number[]): Promise<void> {
     const { topology, limits } = this.#context
     for (const some of piecesOf(shards, limits.maxItemsPerRequest)) {
-      await this.fetch(peer, [...new Set(some.map(shard => topology.groupOf(shard)))], some)
+      await this.#fetch(peer, [...new Set(some.map(shard => topology.groupOf(shard)))], some)
     }
   }
 
-  /**
-   * In as many requests as that takes, and no more than there can be cursors.
-   * @param shards of these groups. Default: all
-   */
-  async fetch (peer: NodeLife, groups: number[], shards?: number[]): Promise<void> {
+  /** In as many requests as that takes, and no more than there can be cursors. */
+  async #fetch (peer: NodeLife, groups: number[], shards: number[]): Promise<void> {
     const { client } = this.#parts
     const { topology, limits } = this.#context
     const most = groups.flatMap(group => topology.shardsOf(group)).length *
       (limits.maxConsumerGroups + limits.maxForgottenGroups)
     for (let from = 0; from < most;) {
-      const cursors = await client.ask(peer, 'cursors', { groups, from, ...shards && { shards } })
-      await this.take(cursors)
+      const cursors = await client.ask(peer, 'cursors', { groups, shards, from })
+      await this.#take(cursors)
       if (this.#closed || !mayGoOn(cursors, limits)) return
       from += cursors.length
     }
   }
 
-  async take (cursors: readonly NamedCursor[]): Promise<void> {
+  async #take (cursors: readonly NamedCursor[]): Promise<void> {
     const { limits, ports } = this.#context
     for (const some of piecesOf(cursors, limits.maxMergedAtOnce)) {
       await turnsOf(ports).runAhead(() => this.#merge(some))

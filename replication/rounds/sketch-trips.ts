@@ -18,27 +18,55 @@ import { PROBE_BYTES } from '../../engine/sketch/probes.js'
 import { countOf, differenceOf, isBlank, noSymbols, SUMS_PER_SYMBOL,
   type Symbols } from '../../engine/sketch/symbols.js'
 import { turnsOf } from '../../engine/turns.js'
+import type { ShardSet } from '../../storage/shard-set.js'
 import type { CacheContext } from '../contexts.js'
+import type { HeldGroups } from '../groups/held-groups.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import { isProven } from '../membership/phase-names.js'
 import { packVectors, unpackDiffs, type AskedVectors } from '../peers/packed-diffs.js'
-import type { PeerAnswer } from '../peers/peer-protocol.js'
+import type { PeerClient } from '../peers/peer-client.js'
+import type { DiffsAnswer } from '../peers/peer-protocol.js'
 import { itemsUnlike, type UnlikeItems } from '../sketch/filled-items.js'
 import { decodeRoundAnswer, encodeRoundQuestion, shaped, type FilledItems, type Finding,
   type GroupFacts, type RoundAnswer } from '../sketch/round-bytes.js'
 import { eachSketch, isItemOf, sumOfSketches } from '../sketch/sketch-sum.js'
-import type { Comparison, Trips } from './comparison.js'
-import type { TripParts } from './digest-trips.js'
+import { CursorFetch } from './cursor-fetch.js'
+import type { RepairTally } from './repair-tally.js'
 
-export class SketchTrips implements Trips {
+/** The outcome of one round. The committed cursors of its groups are merged already. */
+export interface Comparison {
+  /** The placement groups that were compared, and that the peer holds. */
+  readonly facts: ReadonlyMap<number, GroupFacts>
+  /** With the diffs of these shards, this node has all that the peer had of those groups. */
+  readonly shards: readonly number[]
+  /** All shards whose entries differ, on whichever side. */
+  readonly unlike: readonly number[]
+  /** The diffs of all `shards`, if these came with the round. */
+  readonly diffs?: DiffsAnswer
+  /** The placement groups that are left for the next round. */
+  readonly left: readonly number[]
+}
+
+export interface TripParts {
+  readonly client: PeerClient
+  readonly shards: ShardSet
+  readonly held: HeldGroups
+  readonly tally: Pick<RepairTally, 'spent'>
+}
+
+/** The two trips of an exchange. Both throw as PeerClient.ask does, and StoreError. */
+export class SketchTrips {
   readonly #context: CacheContext
   readonly #parts: TripParts
+  readonly #cursors: CursorFetch
 
   constructor (context: CacheContext, parts: TripParts) {
     this.#context = context
     this.#parts = parts
+    this.#cursors = new CursorFetch(context, parts)
   }
 
+  /** Compares the first of these placement groups, one at least. */
   async compare (peer: NodeLife, all: readonly number[]): Promise<Comparison> {
     const { limits } = this.#context
     let [groups, theirs] = [all, noSymbols(0)]
@@ -66,12 +94,16 @@ export class SketchTrips implements Trips {
     throw new EnvelopeError('shape', `the answers of ${peer.id} do not tell which shards differ`)
   }
 
-  async diffs (peer: NodeLife, asked: AskedVectors): Promise<PeerAnswer<'diffs'>> {
+  async diffs (peer: NodeLife, asked: AskedVectors): Promise<DiffsAnswer> {
     const packed = packVectors(asked)
     const answer = await this.#parts.client.ask(peer, 'pull', { packed })
     this.#parts.tally.spent('vectors', packed.length)
     this.#parts.tally.spent('diffs', answer.length)
     return shaped(answerOf(peer), () => unpackDiffs(answer, asked, this.#context.limits))
+  }
+
+  close (): void {
+    this.#cursors.close()
   }
 
   async #ask (
@@ -168,9 +200,9 @@ export class SketchTrips implements Trips {
     facts: ReadonlyMap<number, GroupFacts>
   ): Promise<number[]> {
     const { topology } = this.#context
-    const { held, cursors } = this.#parts
+    const { held } = this.#parts
     const withCursors = shardsWith('cursors', items)
-    await cursors.fetchOf(peer, withCursors)
+    await this.#cursors.fetchOf(peer, withCursors)
     // A proof needs the word that the peer still held the group: an answer with diffs has that.
     const witnesses = new Map(withCursors.map(shard => [topology.groupOf(shard), shard]))
     for (const group of facts.keys()) if (isProven(held.phase(group))) witnesses.delete(group)

@@ -16,7 +16,7 @@ export interface SumsOrder {
 
 /**
  * @returns null where the holder cannot be compared at this cut. `silent` where to ask again is of
- *   no use: it has left, does not answer, fails, or is of an earlier release
+ *   no use: it has left, does not answer, or fails
  */
 export async function askSums (
   { client, self, pace, ports: { clock }, nextId }: ScrubContext,

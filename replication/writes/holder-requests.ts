@@ -157,7 +157,6 @@ export class HolderRequests {
       concern,
       timeoutMs: Math.max(0, Math.ceil(leftMs - answerReserveMs(leftMs))),
       restamps,
-      ranges: true,
       writer: this.#writer,
       number,
       first,

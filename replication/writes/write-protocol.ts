@@ -21,13 +21,8 @@ const WriteOutcome = v.object({
   lead: v.optional(v.count),
   /** With `above`, for a delete or replacement: as stampsAbove (engine/write/standing.ts). */
   stamps: v.optional(v.array(v.count)),
-  /**
-   * How far the write concern was reached, when the write failed for that. Of the time only older
-   * releases read anything: the writer knows how long it waited.
-   */
-  concern: v.optional(
-    v.object({ wanted: v.string(), reached: v.count, needed: v.count, timeoutMs: v.number() })
-  )
+  /** How far the write concern was reached, when the write failed for that. */
+  concern: v.optional(v.object({ wanted: v.string(), reached: v.count, needed: v.count }))
 })
 
 export const WriteBatch = v.object({
@@ -41,8 +36,6 @@ export const WriteBatch = v.object({
   timeoutMs: v.count,
   /** Whether the writer dates a write anew that something newer has overtaken. */
   restamps: v.boolean(),
-  /** Whether the writer reads an answer with ranges. One of an older release does not. */
-  ranges: v.optional(v.boolean()),
   /** The process life in which the writes entered. */
   writer: v.count,
   /**
@@ -59,7 +52,7 @@ export const WriteBatch = v.object({
    * reminder, which asks for the outcomes of a batch that had no answer.
    */
   writes: v.optional(v.bytes),
-  /** The contexts of traced writes. An earlier build passes over them. */
+  /** The contexts of traced writes. */
   traces: WriteTraces
 })
 export type WriteBatch = v.InferOutput<typeof WriteBatch>

@@ -68,7 +68,7 @@ export class WriteServer {
     const replicator = this.#options.replicatorOf(batch.cache)
     const take = (writes: Uint8Array) => this.#takeAll(batch, writes, replicator)
     const answer = await this.#taken.once(batch, take) ?? NO_ANSWER
-    return batch.ranges === true && Array.isArray(answer) ? inRanges(answer) : answer
+    return Array.isArray(answer) ? inRanges(answer) : answer
   }
 
   async #takeAll (
@@ -203,8 +203,8 @@ function overtaken (key: string, above: number, lead: number): WriteOutcome {
 
 function outcomeOf (error: unknown): WriteOutcome {
   if (error instanceof WriteConcernError) {
-    const { wanted, reached, needed, timeoutMs } = error
-    return { ...refusalOf(error), concern: { wanted, reached, needed, timeoutMs } }
+    const { wanted, reached, needed } = error
+    return { ...refusalOf(error), concern: { wanted, reached, needed } }
   }
   if (error instanceof MillpondError) return refusalOf(error)
   if (error instanceof TypeError) {

@@ -5,6 +5,9 @@ import { limits } from '../../engine/limits.js'
 import { isLeavingOrStray } from '../../replication/membership/phase-names.js'
 import { InProcessNetwork } from '../../replication/transport/in-process/network.js'
 import { ColdShardError } from '../../storage/residency/residency.js'
+import { noSymbols } from '../../engine/sketch/symbols.js'
+import { packVectors } from '../../replication/peers/packed-diffs.js'
+import { encodeRoundQuestion } from '../../replication/sketch/round-bytes.js'
 import { coldRow, cool } from '../support/cold-shard.js'
 import { describeSeed, pickSeed } from '../support/ports.js'
 import { openReplica, type Replica } from '../support/replica.js'
@@ -83,7 +86,16 @@ test('peers are answered from the row of a cold shard, without its records (SPEC
   const shard = topology.shardOf('k1')
   const group = topology.groupOf(shard)
   const questions = [
-    { op: 'digests', groups: [[group, 'another']] },
+    {
+      op: 'round',
+      q: encodeRoundQuestion({
+        groups: [group],
+        first: noSymbols(1).fill(1),
+        probes: null,
+        had: null,
+        wantsValues: true
+      })
+    },
     { op: 'vectors', shards: [shard] },
     {
       op: 'covers',
@@ -91,7 +103,7 @@ test('peers are answered from the row of a cold shard, without its records (SPEC
       shards: [[shard, encodeStateVector(shards.known(shard))]],
       cursors: []
     },
-    { op: 'diffs', shards: [[shard, encodeStateVector(shards.known(shard))]] }
+    { op: 'pull', packed: packVectors([[shard, encodeStateVector(shards.known(shard))]]) }
   ]
   const inMemory = await time.wait(Promise.all(questions.map(question => ask(a, question))))
   const row = cool(shards, shard)
@@ -102,7 +114,7 @@ test('peers are answered from the row of a cold shard, without its records (SPEC
     new Map(row.known)
   )
   const lacks = encodeStateVector(new Map())
-  await t.throwsAsync(ask(a, { op: 'diffs', shards: [[shard, lacks]] }), {
+  await t.throwsAsync(ask(a, { op: 'pull', packed: packVectors([[shard, lacks]]) }), {
     instanceOf: ColdShardError
   })
 })

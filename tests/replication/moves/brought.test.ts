@@ -48,7 +48,7 @@ function bringing () {
         ? Promise.reject(new TimeoutError('takes at b', 3000))
         : server.answer({ op, cache: 'prices', to: 1, ...question })
   } as unknown as PeerClient
-  const untold = { facts: new Map(), shards: [], left: [] }
+  const untold = { facts: new Map(), shards: [], unlike: [], left: [] }
   const brought = new Brought(context, client, { compare: () => Promise.resolve(untold) })
   /** Asks b with every heartbeat. @returns the groups that do not wait at the end */
   const askFor = async (ms: number): Promise<number[]> => {

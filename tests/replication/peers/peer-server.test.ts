@@ -4,7 +4,8 @@ import { encodeStateVector } from '../../../engine/base/state-vector.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { Topology } from '../../../engine/topology/topology.js'
 import type { CacheContext } from '../../../replication/contexts.js'
-import type { PeerAnswer } from '../../../replication/peers/peer-protocol.js'
+import { packVectors, unpackDiffs } from '../../../replication/peers/packed-diffs.js'
+import type { DiffsAnswer } from '../../../replication/peers/peer-protocol.js'
 import { PeerServer, type PeerServerParts } from '../../../replication/peers/peer-server.js'
 import { del, openShard, put } from '../../engine/shards.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'
@@ -20,6 +21,13 @@ function server (parts: object): PeerServer {
   } as unknown as CacheContext, parts as PeerServerParts)
 }
 const ask = { cache: 'prices', to: 1 }
+
+/** Asks for everything of these shards. */
+async function pull (peer: PeerServer, shards: readonly number[]): Promise<DiffsAnswer> {
+  const asked = shards.map(shard => [shard, encodeStateVector(new Map())] as const)
+  const answer = await peer.answer({ ...ask, op: 'pull', packed: packVectors(asked) })
+  return unpackDiffs(answer as Uint8Array, asked, limits)
+}
 
 test('batches of one group that are too much for an answer are left to an exchange', async t => {
   const batch = (bytes: number) => ({ deltas: [[0, new Uint8Array(bytes)]], cursors: [] })
@@ -40,9 +48,7 @@ test('an answer has several shards within its bound, and names a larger one', as
     held: { has: () => true, phase: () => 'ready' }
   })
   const diffs = async (...shards: number[]): Promise<number[][]> => {
-    const nothing = encodeStateVector(new Map())
-    const question = { ...ask, op: 'diffs', shards: shards.map(id => [id, nothing]) }
-    const answer = await peer.answer(question) as PeerAnswer<'diffs'>
+    const answer = await pull(peer, shards)
     return [answer.diffs.map(diff => diff.shard), answer.rest, answer.tooLarge.map(([id]) => id)]
   }
   t.deepEqual(await diffs(0, 2, 1, 3), [[0, 2], [1, 3], []])
@@ -57,8 +63,7 @@ test('floors count for the bound of an answer, where shards have little else', a
     shards: { ...NEVER_SPILLED, at: () => ({ state: 'resident', shard }) },
     held: { has: () => true, phase: () => 'ready' }
   })
-  const shards = [0, 1, 2].map(id => [id, encodeStateVector(new Map())])
-  const { diffs, rest } = await peer.answer({ ...ask, op: 'diffs', shards }) as PeerAnswer<'diffs'>
+  const { diffs, rest } = await pull(peer, [0, 1, 2])
   t.true((diffs[0]?.floor?.length ?? 0) > limits.maxDiffReplyBytes / 2)
   t.deepEqual([diffs.length, rest], [1, [1, 2]])
 })

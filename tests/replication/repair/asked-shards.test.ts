@@ -8,7 +8,7 @@ import type { CacheContext } from '../../../replication/contexts.js'
 import { NamedShards } from '../../../replication/peers/named-shards.js'
 import { AskedShards } from '../../../replication/repair/asked-shards.js'
 import type { ExchangeParts } from '../../../replication/repair/exchange.js'
-import { digestExchange } from './digest-exchange.js'
+import { roundOf, scriptedExchange } from './scripted-exchange.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
@@ -48,20 +48,24 @@ function fetcher (phase: string | undefined, floorOfPeers?: Floor) {
     timing: { requestTimeoutMs: TIMEOUT_MS },
     onEvent () {}
   }
-  const exchange = digestExchange(context as unknown as CacheContext, {
+  const exchange = scriptedExchange(context as unknown as CacheContext, {
     persister: { unstoredBytes: 0 },
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
-      roomAt: () => limits.maxDiffReplyBytes,
-      ask: async ({ id }: { id: string }, op: string, { groups = [], shards = [] }) =>
-        op === 'digests'
-          ? { digests: groups.map(asked => [asked[0], 5, ['another']]), cursors: [] }
-          : { diffs: await diffs(id, shards), rest: [], gone: [], unproven: [], tooLarge: [] }
+      roomAt: () => limits.maxDiffReplyBytes
+    },
+    trips: {
+      compare: async (_: unknown, groups: number[]) => roundOf(groups, groups),
+      diffs: async ({ id }: { id: string }, shards: Array<[number, Uint8Array]>) => ({
+        diffs: await diffs(id, shards),
+        rest: [],
+        gone: [],
+        unproven: [],
+        tooLarge: []
+      })
     },
     shards: {
       ...NEVER_SPILLED,
-      root: () => 'root',
-      digest: () => 'digest',
       known: (shard: number) => merged.has(shard) ? ALL : new Map(),
       stateVector: (shard: number) => new Map(shard === 1 ? [[7, 1]] : []),
       floor: () => NO_FLOOR,

@@ -9,9 +9,10 @@ import { intervals } from '../../../engine/timing.js'
 import { systemPorts } from '../../../node/system-ports.js'
 import type { CacheContext } from '../../../replication/contexts.js'
 import type { Exchange, ExchangeParts } from '../../../replication/repair/exchange.js'
-import { digestExchange } from './digest-exchange.js'
+import { roundOf, scriptedExchange } from './scripted-exchange.js'
 import { NamedShards } from '../../../replication/peers/named-shards.js'
 import { PeerServer, type PeerServerParts } from '../../../replication/peers/peer-server.js'
+import { CursorFetch, type CursorFetchParts } from '../../../replication/rounds/cursor-fetch.js'
 import { CommittedCursors } from '../../../storage/committed-cursors.js'
 import { NEVER_SPILLED } from '../../support/cold-shard.js'
 
@@ -37,17 +38,19 @@ const persister = { unstoredBytes: 0 }
 
 test('an exchange closed half-way claims nothing that it did not fetch (SPEC R3)', async t => {
   const caughtUp: number[] = []
-  const exchange: Exchange = digestExchange(contextOf(), {
+  const exchange: Exchange = scriptedExchange(contextOf(), {
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
-      roomAt: () => limits.maxDiffReplyBytes,
-      ask: async (_: unknown, op: string) => {
+      roomAt: () => limits.maxDiffReplyBytes
+    },
+    trips: {
+      compare: async () => {
         exchange.close()
-        return op === 'digests' ? [[0, 5, ['another', 'another']], [1, 5, null]] : []
+        return roundOf([0, 1], [0, 2])
       }
     },
-    shards: { ...NEVER_SPILLED, root: () => 'root', digest: () => 'digest' },
+    shards: NEVER_SPILLED,
     held: { phase: () => 'ready' },
     rest: {
       groupRests: () => false,
@@ -80,24 +83,21 @@ async function merging (bytes: number, retired: Array<[life: number, end: number
     floor: null,
     retired
   }
-  const exchange: Exchange = digestExchange(contextOf(), {
+  const exchange: Exchange = scriptedExchange(contextOf(), {
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
-      roomAt: () => limits.maxDiffReplyBytes,
-      ask: async (_: unknown, op: string) => {
-        if (op === 'digests') {
-          return [[0, 5, ['another', 'another']], [1, 5, ['another', 'another']]]
-        }
-        if (op === 'cursors') return []
+      roomAt: () => limits.maxDiffReplyBytes
+    },
+    trips: {
+      compare: async () => roundOf([0, 1], [0, 2, 1, 3]),
+      diffs: async () => {
         setImmediate(count)
         return { diffs: [0, 1, 2, 3].map(shard => ({ shard, ...diff })), rest: [], ...ALL_THERE }
       }
     },
     shards: {
       ...NEVER_SPILLED,
-      root: () => 'root',
-      digest: () => 'digest',
       known: () => new Map(),
       floor: () => NO_FLOOR,
       stateVector: () => new Map([[1, 5]]),
@@ -166,90 +166,37 @@ test('all committed cursors are fetched, in answers of a bounded size (SPEC C3)'
     { shards: { ...NEVER_SPILLED, cursors: theirs } } as unknown as PeerServerParts
   )
   const sizes: number[] = []
-  const exchange = digestExchange(context, {
-    persister,
+  const fetch = new CursorFetch(context, {
     client: {
-      life: (id: string) => ({ id, incarnation: 7 }),
-      roomAt: () => limits.maxDiffReplyBytes,
       ask: async (_: unknown, op: string, question: object) => {
-        if (op === 'digests') return [[0, 5, null], [1, 5, null]]
         const answer = await peer.answer({ op, cache: 'prices', to: 7, ...question })
         sizes.push((answer as unknown[]).length)
         return answer
       }
     },
-    shards: { ...NEVER_SPILLED, root: () => 'root', cursors: ours },
-    held: { has: () => true, phase: () => 'ready' },
-    rest: { groupRests: () => false, fetched: () => {} },
-    inbox: { caughtUp: () => {} },
-    named: new NamedShards(new Topology({ shards: 4, groups: 2 }))
-  } as unknown as ExchangeParts)
-  await exchange.exchange('b', [0, 1])
+    shards: { cursors: ours },
+    held: { has: () => true }
+  } as unknown as CursorFetchParts)
+  await fetch.fetchOf({ id: 'b', incarnation: 7 }, allShards)
   t.is(ours.digest(allShards), theirs.digest(allShards))
   t.deepEqual(sizes, [10, 10, 0])
 })
 
-test('cursors are merged turn by turn, none once the exchange is closed (SPEC C3, B6)', async t => {
+test('cursors are merged turn by turn, none once the fetch is closed (SPEC C3, B6)', async t => {
   const context = contextOf()
   const merged: number[] = []
-  const exchange: Exchange = digestExchange(context, {
-    persister,
+  const fetch: CursorFetch = new CursorFetch(context, {
     client: {
-      life: (id: string) => ({ id, incarnation: 7 }),
-      roomAt: () => limits.maxDiffReplyBytes,
-      ask: async (_: unknown, op: string) => {
-        if (op === 'digests') return [[0, 5, null], [1, 5, null]]
-        setImmediate(() => exchange.close())
-        return Array.from({ length: 1000 }, (__, i) => [i % 4, `g${i}`, new Uint8Array()])
+      ask: async () => {
+        setImmediate(() => fetch.close())
+        return Array.from({ length: 1000 }, (_, i) => [i % 4, `g${i}`, new Uint8Array()])
       }
     },
-    shards: {
-      ...NEVER_SPILLED,
-      root: () => 'root',
-      cursors: { merge: (shard: number) => merged.push(shard) }
-    },
-    held: { has: () => true, phase: () => 'ready' },
-    rest: { groupRests: () => false, fetched: () => {} },
-    inbox: { caughtUp: () => {} },
-    named: new NamedShards(new Topology({ shards: 4, groups: 2 }))
-  } as unknown as ExchangeParts)
-  await exchange.exchange('b', [0, 1])
+    shards: { cursors: { merge: (shard: number) => merged.push(shard) } },
+    held: { has: () => true }
+  } as unknown as CursorFetchParts)
+  await fetch.fetchOf({ id: 'b', incarnation: 7 }, [0, 1, 2, 3])
   t.true(merged.length > 0 && merged.length < 100, `${merged.length} in one turn`)
-})
-
-test('a group that is fetched has the floors of equal shards, too (SPEC E21)', async t => {
-  for (const [phase, expected] of [['syncing', [0, 1, 2, 3]], ['ready', []]] as const) {
-    const asked: number[] = []
-    const exchange = digestExchange(contextOf(), {
-      persister,
-      client: {
-        life: (id: string) => ({ id, incarnation: 7 }),
-        roomAt: () => limits.maxDiffReplyBytes,
-        ask: async (
-          _: unknown,
-          op: string,
-          { shards }: { readonly shards: ReadonlyArray<readonly [number, unknown]> }
-        ) => {
-          if (op === 'digests') return [[0, 5, null], [1, 5, ['digest', 'digest']]]
-          if (op === 'cursors') return []
-          asked.push(...shards.map(([shard]) => shard))
-          return { diffs: [], rest: [], ...ALL_THERE }
-        }
-      },
-      shards: {
-        ...NEVER_SPILLED,
-        root: () => 'root',
-        digest: () => 'digest',
-        known: () => new Map([[7, 1]])
-      },
-      held: { phase: () => phase, has: () => true },
-      rest: { groupRests: () => false, shardRests: () => false, fetched: () => {} },
-      inbox: { caughtUp: () => {} },
-      named: new NamedShards(new Topology({ shards: 4, groups: 2 }))
-    } as unknown as ExchangeParts)
-    await exchange.exchange('b', [0, 1])
-    t.deepEqual(asked.sort((a, b) => a - b), expected)
-  }
 })
 
 /** Fetches four groups of one shard each from a peer that answers like this. */
@@ -257,7 +204,7 @@ async function fetchAll (answer: object, blocks: object | null = null) {
   const heard: Array<[group: number, wasProven: boolean]> = []
   const failed: number[] = []
   let waits = 0
-  const exchange = digestExchange({
+  const exchange = scriptedExchange({
     ...contextOf(),
     topology: new Topology({ shards: 4, groups: 4 })
   }, {
@@ -270,13 +217,13 @@ async function fetchAll (answer: object, blocks: object | null = null) {
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
       roomAt: () => limits.maxDiffReplyBytes,
-      ask: async (_: unknown, op: string) => {
-        if (op === 'digests') return [0, 1, 2, 3].map(group => [group, 5, null, true])
-        if (op === 'blocks') return blocks
-        return op === 'cursors' ? [] : { diffs: [], rest: [], ...ALL_THERE, ...answer }
-      }
+      ask: async () => blocks
     },
-    shards: { ...NEVER_SPILLED, root: () => 'root', known: () => new Map() },
+    trips: {
+      compare: async () => roundOf([0, 1, 2, 3], [0, 1, 2, 3]),
+      diffs: async () => ({ diffs: [], rest: [], ...ALL_THERE, ...answer })
+    },
+    shards: { ...NEVER_SPILLED, known: () => new Map() },
     held: { phase: () => 'syncing', has: () => true },
     rest: {
       groupRests: () => false,
@@ -316,18 +263,20 @@ test('nothing more is fetched than the store keeps up with: writes wait behind i
 
 test('a peer that may have what was deleted has to fetch first (SPEC E21)', async t => {
   const told: string[] = []
-  const exchange = digestExchange({ ...contextOf(), self: { id: 'a', incarnation: 1 } }, {
+  const exchange = scriptedExchange({ ...contextOf(), self: { id: 'a', incarnation: 1 } }, {
     persister,
     client: {
       life: (id: string) => ({ id, incarnation: 7 }),
       roomAt: () => limits.maxDiffReplyBytes,
       ask: async (_: unknown, op: string, { shards }: { readonly shards: readonly unknown[] }) => {
-        if (op === 'digests') return [[0, 5, null, true]]
-        if (op === 'cursors') return []
-        if (op === 'takes') {
-          told.push(`b fetches ${shards.length}`)
-          return { lacking: [0] }
-        }
+        t.is(op, 'takes')
+        told.push(`b fetches ${shards.length}`)
+        return { lacking: [0], isFetching: false }
+      }
+    },
+    trips: {
+      compare: async () => roundOf([0], [0, 2]),
+      diffs: async () => {
         const known = encodeStateVector(new Map())
         const diff = { shard: 0, update: new Uint8Array(), known, floor: null, retired: [] }
         return { diffs: [diff], rest: [], ...ALL_THERE }
@@ -335,7 +284,6 @@ test('a peer that may have what was deleted has to fetch first (SPEC E21)', asyn
     },
     shards: {
       ...NEVER_SPILLED,
-      root: () => 'root',
       known: () => new Map(),
       longMerges: { settle: () => [] },
       floor: () => ({ ...NO_FLOOR, below: new Map([[9, 1]]) })

@@ -105,25 +105,11 @@ test('only the committed cursors that differ are fetched (SPEC R32, C3)', async 
     replicator(name).shards.cursors.commit(group, startOf(shard))
   for (let shard = 0; shard < SHARDS; shard++) for (const at of 'abc') commit(at, shard, 'all')
   const asked: number[] = []
-  hooks.before = question => question.op === 'cursors' && asked.push(...question.shards ?? [-1])
+  hooks.before = question => question.op === 'cursors' && asked.push(...question.shards)
   for (const shard of [7, 8]) commit('a', shard, 'one')
   const has = () => replicator('b').shards.cursors.consumerGroups().get('one') === 2
   await cluster.time.until(has, 'the cursors')
   t.deepEqual(new Set(asked), new Set([7, 8]))
-})
-
-test('a peer that knows no sketches is asked for digests from then on (SPEC R32)', async t => {
-  const { trips, hooks, differ } = await apart(t)
-  let refusals = 0
-  hooks.before = ({ op }) => {
-    if (op !== 'round' && op !== 'pull') return
-    refusals++
-    throw new EnvelopeError('shape', 'the question is not shaped as it should be')
-  }
-  await differ(5)
-  await differ(6)
-  t.deepEqual(trips, ['digests at a', 'diffs at a', 'digests at a', 'diffs at a'])
-  t.is(refusals, 1)
 })
 
 test('a diff that comes with its round counts as fetched (SPEC R30, R34)', async t => {

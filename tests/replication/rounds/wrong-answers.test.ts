@@ -4,7 +4,7 @@ import { encodeCursor, startOf } from '../../../engine/cursor.js'
 import { limits } from '../../../engine/limits.js'
 import { noSymbols } from '../../../engine/sketch/symbols.js'
 import { packDiffs, unpackDiffs, unpackVectors } from '../../../replication/peers/packed-diffs.js'
-import type { PeerAnswer } from '../../../replication/peers/peer-protocol.js'
+import type { DiffsAnswer } from '../../../replication/peers/peer-protocol.js'
 import { decodeRoundAnswer, encodeRoundAnswer,
   encodeRoundQuestion } from '../../../replication/sketch/round-bytes.js'
 import { CACHE } from '../../support/cluster.js'
@@ -13,7 +13,7 @@ import { apart, together } from './three-nodes.js'
 /** Beyond the shards of the cache, and by its number in placement group 0. */
 const NO_SHARD = 1600
 
-type Lie = (first: number, whole: Uint8Array) => Partial<PeerAnswer<'diffs'>>
+type Lie = (first: number, whole: Uint8Array) => Partial<DiffsAnswer>
 const LIES: Record<string, Lie> = {
   'a diff of no shard': (_, update) => ({
     diffs: [{ shard: NO_SHARD, update, known: Uint8Array.of(0), floor: null, retired: [] }]

@@ -63,11 +63,12 @@ test('other floors, pending writes and expiry raise no alarm (SPEC R37)', async 
   t.deepEqual(cluster.alarms, [])
 })
 
-test('a peer of an earlier release has no vote, and is no failure (SPEC R37)', async t => {
+test('a peer that refuses the question has no vote, and is no failure (SPEC R37)', async t => {
   const cluster = await Scrubbed.open(t, ['a', 'b'], { replicas: 3 })
   await cluster.startNode('c', { timing: { scrubPeriodMs: 0 } })
   const { scrub } = cluster.insides.get('c')?.replicas.get(CACHE)?.replicator.upkeep ?? t.fail()
-  scrub.answer = () => Promise.reject(new EnvelopeError('shape', 'as an earlier release'))
+  scrub.answer = () =>
+    Promise.reject(new EnvelopeError('shape', 'the question is not shaped as it should be'))
   await cluster.untilSettled()
   await cluster.round()
   t.like(cluster.scrubOf('a'), { uncomparedShards: 1, differingShards: 0 })

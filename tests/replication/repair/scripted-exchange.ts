@@ -1,0 +1,18 @@
+/** An exchange on made-up parts, whose rounds and diffs the test provides. */
+import type { CacheContext } from '../../../replication/contexts.js'
+import { Exchange, type ExchangeParts } from '../../../replication/repair/exchange.js'
+import type { Comparison } from '../../../replication/rounds/sketch-trips.js'
+
+export function scriptedExchange (context: CacheContext, parts: ExchangeParts): Exchange {
+  return new Exchange(context, {
+    ...parts,
+    tally: { spent: () => {}, round: () => {} },
+    inbox: Object.assign(parts.inbox, { missing: () => ({ state: 'none' }) })
+  })
+}
+
+/** A round in which the peer is proven in these placement groups, and these shards differ. */
+export function roundOf (groups: readonly number[], shards: readonly number[]): Comparison {
+  const facts = new Map(groups.map(group => [group, { sequence: 5, isProven: true }]))
+  return { facts, shards, unlike: shards, left: [] }
+}
