@@ -160,7 +160,6 @@ function describeDrain ({ node, isDrained }: NodeStatus): string {
 
 /** A line where a node does not go by its own timing; nothing where it does, or does not say. */
 function describeTiming ({ node, timing }: NodeStatus): string {
-  if (timing === undefined) return ''
   const { heartbeatMs, failureTimeoutMs, configured } = timing
   const isOwn = heartbeatMs === configured.heartbeatMs &&
     failureTimeoutMs === configured.failureTimeoutMs
@@ -235,11 +234,11 @@ function warnings (nodes: readonly Held[]): string[] {
 function proof (node: string, { waitsFor, lostGroups, scrub }: CacheStatus): string[] {
   return [
     ...waitsFor === undefined ? [] : [`${node} is not ready: ${waitsFor}\n`],
-    ...scrub === undefined || scrub.differingShards === 0
+    ...scrub.differingShards === 0
       ? []
       : [`the scrub of ${node} has found other contents in replicas of shards ` +
         `${scrub.differing.join(', ')}\n`],
-    ...scrub === undefined || scrub.uncomparedShards === 0
+    ...scrub.uncomparedShards === 0
       ? []
       : [`the scrub of ${node} could not compare ${scrub.uncomparedShards} shards with all their ` +
         'replicas, and tries again\n'],

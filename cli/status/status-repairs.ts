@@ -7,7 +7,7 @@ export function describeRepairs (
   nodes: ReadonlyArray<{ readonly node: string, readonly status: CacheStatus }>
 ): string {
   const rows = nodes.flatMap(({ node, status: { repair: of, shardsToFetch } }) => {
-    if (of === undefined || of.rounds + of.waitingGroups + shardsToFetch === 0) return []
+    if (of.rounds + of.waitingGroups + shardsToFetch === 0) return []
     const causes = Object.entries(of.repairedShards).filter(([, shards]) => shards > 0)
     const [last] = of.recent
     return [[

@@ -145,7 +145,7 @@ function figuresOf ({ caches }: NodeStatus): Record<string, CacheFigures> {
         away,
         isStoreFailing,
         lostGroups: status.lostGroups.length,
-        differingShards: status.scrub?.differingShards ?? 0,
+        differingShards: status.scrub.differingShards,
         unreadableShards: status.unreadable.length + status.unlistedUnreadable
       }]
     })

@@ -64,7 +64,7 @@ const CAUSES = {
 
 /** Rounds of anti-entropy since the start of each node, and what they repaired last. */
 function Repairs ({ all }) {
-  const known = all.filter(it => it.figures?.repair)
+  const known = all.filter(it => it.figures)
   const rounds = known.map(({ name, cache, figures: { repair: of, shardsToFetch } }) => [
     name,
     cache,
@@ -99,7 +99,7 @@ function Repairs ({ all }) {
 
 /** The comparison of contents, since the start of each node. */
 function Scrub ({ all }) {
-  const rows = all.filter(it => it.figures?.scrub).map(({ name, cache, figures: { scrub } }) => [
+  const rows = all.filter(it => it.figures).map(({ name, cache, figures: { scrub } }) => [
     name,
     cache,
     scrub.periodMs === 0 ? 'off' : duration(scrub.periodMs),

@@ -75,9 +75,9 @@ export async function browse (
     if (reply.isReading === true) continue
     const found = decodeRecords(reply.records, limit, ofNode)
     records.push(...found.filter(keeps))
-    const last = at + (reply.followed ?? 0)
+    const last = at + reply.followed
     if (reply.more) {
-      next = { shard: shards[last] as number, after: reply.next ?? found.at(-1)?.key ?? null }
+      next = { shard: shards[last] as number, after: reply.next }
     } else next = isOneShard ? null : startOf(shards[last + 1] ?? topology.shardsOf(group + 1)[0])
   }
   return { records, next }

@@ -37,7 +37,7 @@ export interface LetterOwner {
   readonly group: string
 }
 
-/** A letter of an earlier build names no cache. */
+/** Stored dead letters may lack the field `cache`. */
 export function isLetterOf ({ cache, group }: LetterOwner, fields: Fields): boolean {
   return fields['group'] === group && (fields['cache'] ?? cache) === cache &&
     typeof fields['reason'] === 'string' &&

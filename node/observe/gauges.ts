@@ -145,7 +145,7 @@ export function setStatus (shown: Shown, set: SetGauge): void {
     set('millpond_replicas', { cache }, of.replicas)
     set('millpond_away_nodes', { cache }, of.away?.length ?? 0)
     set('millpond_shards_to_fetch', { cache }, of.shardsToFetch)
-    set('millpond_repair_waiting_groups', { cache }, of.repair?.waitingGroups ?? 0)
+    set('millpond_repair_waiting_groups', { cache }, of.repair.waitingGroups)
     const transferBytes = of.transfers.reduce((sum, { bytes }) => sum + bytes, 0)
     set('millpond_transfer_bytes', { cache }, transferBytes)
     set('millpond_unstored_bytes', { cache }, of.unstoredBytes)
@@ -160,9 +160,9 @@ export function setStatus (shown: Shown, set: SetGauge): void {
       of.unreadable.length + of.unlistedUnreadable
     )
     const scrubbed = {
-      differing: of.scrub?.differingShards,
-      uncompared: of.scrub?.uncomparedShards,
-      'partly-compared': of.scrub?.partlyComparedShards
+      differing: of.scrub.differingShards,
+      uncompared: of.scrub.uncomparedShards,
+      'partly-compared': of.scrub.partlyComparedShards
     }
     for (const [outcome, shards = 0] of Object.entries(scrubbed)) {
       set('millpond_scrub_shards', { cache, outcome }, shards)

@@ -95,29 +95,25 @@ export class StatusTotals {
   }
 
   follow ({ caches = {} }: Shown): void {
-    for (const [cache, { fetchedBytes, held, residency, repair }] of Object.entries(caches)) {
+    for (
+      const [cache, { fetchedBytes, held, residency, repair, scrub }] of Object.entries(caches)
+    ) {
       this.#grown('millpond_fetched_bytes_total', { cache }, fetchedBytes)
       const { waitedMs = 0, urgentBytes = 0 } = caches[cache]?.repairLimits ?? {}
       this.#grown('millpond_repair_wait_seconds_total', { cache }, waitedMs / 1000)
       this.#grown('millpond_repair_urgent_bytes_total', { cache }, urgentBytes)
-      this.#grown(
-        'millpond_scrub_comparisons_total',
-        { cache },
-        caches[cache]?.scrub?.compared ?? 0
-      )
+      this.#grown('millpond_scrub_comparisons_total', { cache }, scrub.compared)
       // One by one: their sum falls when a placement group moves away.
       for (const { group, sequence } of held) {
         this.#grown('millpond_published_batches_total', { cache }, sequence, group)
       }
-      if (repair !== undefined) {
-        this.#grown('millpond_repair_rounds_total', { cache }, repair.rounds)
-        this.#grown('millpond_repair_bound_bytes_total', { cache }, repair.boundBytes)
-        for (const [part, bytes] of Object.entries(repair.bytes)) {
-          this.#grown('millpond_repair_bytes_total', { cache, part }, bytes)
-        }
-        for (const [cause, shards] of Object.entries(repair.repairedShards)) {
-          this.#grown('millpond_repaired_shards_total', { cache, cause }, shards)
-        }
+      this.#grown('millpond_repair_rounds_total', { cache }, repair.rounds)
+      this.#grown('millpond_repair_bound_bytes_total', { cache }, repair.boundBytes)
+      for (const [part, bytes] of Object.entries(repair.bytes)) {
+        this.#grown('millpond_repair_bytes_total', { cache, part }, bytes)
+      }
+      for (const [cause, shards] of Object.entries(repair.repairedShards)) {
+        this.#grown('millpond_repaired_shards_total', { cache, cause }, shards)
       }
       for (const { region, bytes, entries, resets } of caches[cache]?.regions ?? []) {
         this.#grown('millpond_region_bytes_total', { cache, region }, bytes)

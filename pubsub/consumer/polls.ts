@@ -6,7 +6,6 @@
  *                a shard that was hinted meanwhile stays dirty
  *                holders are asked in turns: the backlog of one does not hold up the others
  */
-import { ConfigConflictError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { CursorText } from '../consumer-state/positions.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
@@ -104,16 +103,12 @@ export class Polls {
     const begunMs = meter?.begin() ?? 0
     const asking = requests.ask(holder, 'poll', request, requests.begin({ signal: ending }))
     const reply = meter?.until(begunMs, asking) ?? asking
-    const pages = share ?? filter ? reply.then(all => this.#usable(all, holder)) : reply
+    const pages = share ? reply.then(all => this.#usable(all)) : reply
     return { holder, limit, shards: asked.map(shard => [shard, positions.text(shard)]), pages }
   }
 
-  /** @throws ConfigConflictError where the holder knows no filters */
-  #usable (pages: readonly PollPage[], holder: string): PollPage[] {
-    return pages.filter(({ shard, fencedBy, behind, reset, passed }) => {
-      if (this.#wishes?.filter !== undefined && passed === undefined && !behind && !reset) {
-        throw new ConfigConflictError(`node ${holder} knows no filters: upgrade the nodes first`)
-      }
+  #usable (pages: readonly PollPage[]): PollPage[] {
+    return pages.filter(({ shard, fencedBy }) => {
       if (fencedBy !== undefined) this.#scope.share?.refused(shard, fencedBy)
       return fencedBy === undefined
     })

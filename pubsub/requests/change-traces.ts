@@ -1,6 +1,6 @@
 /**
  * The contexts of the changes in a page of a poll (SPEC O3). They travel beside the bytes of the
- * changes, and only to a consumer that asks: one of an earlier build would refuse other bytes.
+ * changes, and only to a consumer that asks.
  */
 import type { Change } from '../../engine/changes.js'
 import * as v from '../../engine/checks/schema.js'

@@ -106,7 +106,7 @@ export function requestWithin (limits: Limits) {
       since: v.nullable(v.count)
     }),
     /** A text that changes whenever a committed cursor here comes to a later generation. */
-    v.object({ op: v.literal('starts'), cache, consumerGroup: v.optional(v.string()) }),
+    v.object({ op: v.literal('starts'), cache, consumerGroup: v.string() }),
     v.object({ op: v.literal('members'), cache, consumerGroup: v.string() }),
     /** The digests of the shards of placement groups, for a consumer that missed hints. */
     v.object({ op: v.literal('digests'), cache, groups: few(group) }),
@@ -303,9 +303,9 @@ export const ReadReplies = {
   scan: v.object({
     records: v.bytes,
     more: v.boolean(),
-    followed: v.optional(v.count),
-    /** The key to go on above, perhaps of a deleted record. Default: that of the last record. */
-    next: v.optional(v.nullable(v.string())),
+    followed: v.count,
+    /** The key to go on above, perhaps of a deleted record. Null at the end of the shard. */
+    next: v.nullable(v.string()),
     /** The page is not there yet, and has to be asked for again (SPEC S24). */
     isReading: v.optional(v.boolean())
   }),

@@ -1,7 +1,4 @@
-/**
- * The status of a node, as it is asked for and answered. Figures that were added by a later release
- * have a default, because nodes of an earlier one leave them out.
- */
+/** The status of a node, as it is asked for and answered. */
 import * as v from '../../engine/checks/schema.js'
 
 /**
@@ -26,7 +23,7 @@ const ConsumerStatus = v.object({
    * Placement groups of the cache that no node in view holds: nothing comes from these, and nothing
    * of them can be committed.
    */
-  groupsWithoutHolder: v.optional(v.count, 0),
+  groupsWithoutHolder: v.count,
   /** Records given to the program since the consumer began. */
   delivered: v.count,
   deliveredAgoMs: v.nullable(v.count),
@@ -138,20 +135,18 @@ const CacheStatus = v.object({
   /** Batches heard of and not merged yet. */
   lag: v.count,
   /** Bytes that were fetched from peers since the node started: to join, and to repair. */
-  fetchedBytes: v.optional(v.count, 0),
+  fetchedBytes: v.count,
   /**
    * Shards that the fetches under way have yet to get. Placement groups are fetched some at a time:
    * those that wait for their turn are `syncing` in `held`.
    */
-  shardsToFetch: v.optional(v.count, 0),
-  /** Absent at a node of an older release. */
-  repair: v.optional(RepairStatus),
+  shardsToFetch: v.count,
+  repair: RepairStatus,
   /** Absent where the cache is of this cluster alone. */
   regions: v.optional(v.array(RegionStatus)),
   /** Large shards that are on their way here in blocks. The percentage is an estimate. */
-  transfers: v.optional(
-    v.array(v.object({ shard: v.count, node: v.string(), bytes: v.count, percent: v.count })),
-    []
+  transfers: v.array(
+    v.object({ shard: v.count, node: v.string(), bytes: v.count, percent: v.count })
   ),
   /**
    * Absent where the node has no limits of repair. Since it started: the sum of the times that
@@ -175,29 +170,26 @@ const CacheStatus = v.object({
    * Consumer groups with committed cursors in shards held here, by name, and the number of these
    * shards: the first limits.maxStatusItems of them ...
    */
-  consumerGroups: v.optional(v.array(v.object({ name: v.string(), shards: v.count })), []),
+  consumerGroups: v.array(v.object({ name: v.string(), shards: v.count })),
   /** ... and how many more there are. */
-  unlistedConsumerGroups: v.optional(v.count, 0),
+  unlistedConsumerGroups: v.count,
   /**
    * Shards that stay behind until the node is upgraded, because a newer release wrote an entry that
    * the node cannot read: the first limits.maxStatusItems of them ...
    */
-  unreadable: v.optional(
-    v.array(
-      v.object({
-        shard: v.count,
-        key: v.string(),
-        field: v.optional(v.string()),
-        /** Of the claim; absent where the entry as a whole has an unknown form. */
-        code: v.optional(v.count)
-      })
-    ),
-    []
+  unreadable: v.array(
+    v.object({
+      shard: v.count,
+      key: v.string(),
+      field: v.optional(v.string()),
+      /** Of the claim; absent where the entry as a whole has an unknown form. */
+      code: v.optional(v.count)
+    })
   ),
   /** ... and how many more there are. */
-  unlistedUnreadable: v.optional(v.count, 0),
-  /** The scrub of this node, since its start (docs/scrub.md). Absent from an earlier release. */
-  scrub: v.optional(v.object({
+  unlistedUnreadable: v.count,
+  /** The scrub of this node, since its start (docs/scrub.md). */
+  scrub: v.object({
     /** As timing.scrubPeriodMs. */
     periodMs: v.number(),
     rounds: v.count,
@@ -212,13 +204,13 @@ const CacheStatus = v.object({
     differing: v.array(v.count),
     /** Placement groups that are not handed over, because of a difference. Absent for none. */
     keptBackGroups: v.optional(v.count)
-  })),
+  }),
   /** The reason for which the node does not have all that it should hold, in words. */
   waitsFor: v.optional(v.string()),
   /** Nodes that are not heard, and whose stores no other node has replaced. */
   away: v.optional(v.array(v.string())),
   /** Placement groups that began without a store that had held them, since the node started. */
-  lostGroups: v.optional(v.array(v.count), [])
+  lostGroups: v.array(v.count)
 })
 export type CacheStatus = v.InferOutput<typeof CacheStatus>
 
@@ -240,7 +232,7 @@ const PaceStatus = v.object({ heartbeatMs: v.number(), failureTimeoutMs: v.numbe
 export const NodeStatus = v.object({
   node: v.string(),
   incarnation: v.count,
-  /** Absent where the node was given none, and in the answer of an earlier release. */
+  /** Absent where the node was given none. */
   zone: v.optional(v.string()),
   host: v.optional(v.string()),
   /** Present while the node is drained. */
@@ -251,17 +243,17 @@ export const NodeStatus = v.object({
   members: v.array(v.string()),
   /**
    * The pace by which the node judges others now, the slowest in view, and the one it is configured
-   * with; they differ while nodes do. Absent in the answer of an earlier release.
+   * with; they differ while nodes do.
    */
-  timing: v.optional(v.object({ ...PaceStatus.entries, configured: PaceStatus })),
+  timing: v.object({ ...PaceStatus.entries, configured: PaceStatus }),
   caches: v.record(v.string(), CacheStatus),
   /**
    * Consumers that run in the node's own process, of all its caches: the first
    * limits.maxStatusItems of them ...
    */
-  consumers: v.optional(v.array(ConsumerStatus), []),
+  consumers: v.array(ConsumerStatus),
   /** ... and how many more there are. */
-  unlistedConsumers: v.optional(v.count, 0)
+  unlistedConsumers: v.count
 })
 export type NodeStatus = v.InferOutput<typeof NodeStatus>
 

@@ -1,7 +1,6 @@
 /**
  * The fields of a record, each with the version that decides against other writes (SPEC I8). It
- * answers why a write had no effect. A holder is asked as by an import, so a node of an earlier
- * release answers too (ADR 72).
+ * answers why a write had no effect. A holder is asked as by an import.
  */
 import type { Value } from '../../engine/base/values.js'
 import type { CallOptions } from '../../engine/calls/call.js'

@@ -3,6 +3,7 @@ import test from 'ava'
 import { describeStatus, statusProblems } from '../../cli/commands/status.js'
 import type { CacheStatus, NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import { ColdCluster } from '../storage/spilling/cold-cluster.js'
+import { DEFAULT_TIMING, NO_MAINTENANCE } from '../support/statuses.js'
 
 const CACHE: CacheStatus = {
   shards: 4,
@@ -21,7 +22,8 @@ const CACHE: CacheStatus = {
   unlistedConsumerGroups: 0,
   unreadable: [],
   unlistedUnreadable: 0,
-  lostGroups: []
+  lostGroups: [],
+  ...NO_MAINTENANCE
 }
 
 function text (of: Partial<CacheStatus>, node: Partial<NodeStatus> = {}): string {
@@ -31,6 +33,7 @@ function text (of: Partial<CacheStatus>, node: Partial<NodeStatus> = {}): string
       node: 'n1',
       incarnation: 1,
       members: ['n1'],
+      timing: DEFAULT_TIMING,
       caches: { offers: { ...CACHE, ...of } },
       consumers: [],
       unlistedConsumers: 0,
@@ -70,7 +73,7 @@ test('a node that goes by slower ones shows both timings (SPEC R13)', t => {
         '500 ms, 3000 ms'
     )
   )
-  t.is(text({}, { timing: { ...configured, configured } }), text({}), 'an older node says none')
+  t.notRegex(text({}), /slower nodes/)
 })
 
 test('consumers that are not listed are said to be of all caches (SPEC B1)', t => {

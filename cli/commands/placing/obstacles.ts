@@ -20,7 +20,7 @@ export function tellingOnce (): (reasons: readonly string[]) => void {
 /** The reasons for which a node keeps placement groups, or their owners are not ready. */
 export function reasonsToWait (status: NodeStatus, all: readonly NodeStatus[]): string[] {
   return Object.entries(status.caches).flatMap(([cache, { held, scrub }]) => [
-    ...scrub?.keptBackGroups === undefined ? [] : [
+    ...scrub.keptBackGroups === undefined ? [] : [
       `${status.node} keeps placement groups of ${cache} in which the contents of replicas have ` +
       'differed, until its scrub finds them equal (docs/scrub.md)'
     ],

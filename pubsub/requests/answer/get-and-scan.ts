@@ -128,10 +128,6 @@ export function scanShard (
     followed++
     if (found === undefined) return true
     next = addAbove(page, found, followed === 0 ? asked.after : null)
-    // A reader from before `waitMs` goes on from the last record, and needs one.
-    while (asked.waitMs === undefined && next !== null && page.records.length === 0) {
-      next = addAbove(page, found, next)
-    }
     if (followed === 0) next ??= behindExcerpt
     looked += found.index.size
     const isFull = next !== null || page.records.length >= most || page.roomBytes <= 0

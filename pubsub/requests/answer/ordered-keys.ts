@@ -43,14 +43,11 @@ export function needOfKeys (
   asked: Asked<'scan'> | Asked<'export'> | Asked<'find'>,
   limits: Limits
 ): { readonly need: Need, readonly terms?: VisitTerms<ReadReply<'scan'> | ReadReply<'export'>> } {
-  const { after, waitMs } = asked
-  // A reader from before `waitMs` cannot go on from a page without records.
-  if ('where' in asked || waitMs === undefined || !shards.isOversize(shard)) {
-    return { need: WHOLE_SHARD }
-  }
+  const { after, waitMs = 0 } = asked
+  if ('where' in asked || !shards.isOversize(shard)) return { need: WHOLE_SHARD }
   const unfinished = () =>
     'limit' in asked
-      ? { records: encodeRecords([]), more: true, isReading: true }
+      ? { records: encodeRecords([]), more: true, followed: 0, next: after, isReading: true }
       : { records: [], resets: [], dropped: 0, more: true }
   return {
     need: { kind: 'page', after, most: 'limit' in asked ? asked.limit : limits.maxWritesPerBatch },

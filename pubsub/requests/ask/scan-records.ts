@@ -66,8 +66,7 @@ async function* scanPages (
       turns.isOver() // a new turn counts from here, and not from the next request
       if (reply === undefined || reply.isReading === true) continue
       const records = decodeRecords(reply.records, limit, limits)
-      const { followed = 0, more } = reply
-      const next = reply.next ?? records.at(-1)?.key ?? null
+      const { followed, more, next } = reply
       const isAhead = next !== null && (followed > 0 || after === null || next > after)
       if (followed > following.length || (more && !isAhead)) {
         throw new EnvelopeError('shape', 'a scan was answered with no position to go on from')

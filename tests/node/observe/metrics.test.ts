@@ -9,6 +9,7 @@ import { limits } from '../../../engine/limits.js'
 import { systemPorts } from '../../../node/system-ports.js'
 import { samplesOf } from './samples.js'
 import type { ConsumerStatus, NodeStatus } from '../../../pubsub/requests/status-protocol.js'
+import { DEFAULT_TIMING, NO_MAINTENANCE } from '../../support/statuses.js'
 
 const EVENTS: {
   readonly [type in MillpondEvent['type']]: readonly [
@@ -270,9 +271,11 @@ function status (phase: string): NodeStatus {
         unlistedConsumerGroups: 2,
         unreadable: [{ shard: 3, key: 'k', field: 'f', code: 9 }],
         unlistedUnreadable: 1,
-        lostGroups: []
+        lostGroups: [],
+        ...NO_MAINTENANCE
       }
     },
+    timing: DEFAULT_TIMING,
     consumers: [],
     unlistedConsumers: 0
   }

@@ -4,6 +4,7 @@ import { limitsWith } from '../../../../engine/limits.js'
 import { Topology } from '../../../../engine/topology/topology.js'
 import { scanShard } from '../../../../pubsub/requests/answer/get-and-scan.js'
 import { decodeRecords } from '../../../../pubsub/requests/record-bytes.js'
+import type { ReadReply } from '../../../../pubsub/requests/request-protocol.js'
 import type { Replicator } from '../../../../replication/replicator.js'
 import { startCluster } from '../../../support/cluster.js'
 import { openShardSet } from '../../../support/open-shard-set.js'
@@ -26,22 +27,22 @@ test('a large shard is scanned in short pages, past any number of deletes (SPEC 
   for (const key of keys.slice(20, 55)) put(key, null)
   const replicator = holderOf(shards)
   const found: string[] = []
-  for (let isMore = true; isMore;) {
-    const after = found.at(-1) ?? null
-    const page = withoutWaiting(scanShard)(
+  let after: string | null = null
+  do {
+    const page: ReadReply<'scan'> = withoutWaiting(scanShard)(
       replicator,
       { cache, shard: 0, after, limit: 100 },
       limits
     )
     const records = decodeRecords(page.records, 10, limits)
-    t.true(records.length > 0, 'a reader goes on from the last record')
+    t.true(records.length > 0, 'no page is empty')
     found.push(...records.map(({ key }) => key))
-    isMore = page.more
-  }
+    after = page.next
+  } while (after !== null)
   t.deepEqual(found, [...keys.slice(0, 20), ...keys.slice(55)])
 })
 
-test('a reader of an earlier release gets a record behind many deletes (SPEC B12)', t => {
+test('a page of deleted records says where to go on (SPEC B12)', t => {
   const few = limitsWith({ maxKeysPerPage: 2 })
   const { shards, put } = openShardSet(1, { shards: 1, groups: 1, limits: few })
   for (const key of 'abcdef') put(key, key === 'f' ? { key } : null)
@@ -51,9 +52,6 @@ test('a reader of an earlier release gets a record behind many deletes (SPEC B12
     more: true,
     next: 'b'
   })
-  t.like(decodeRecords(withoutWaiting(scanShard)(holderOf(shards), asked, few).records, 9, few), [{
-    key: 'f'
-  }])
 })
 
 test('one page has the records of many small shards (SPEC B9)', t => {

@@ -1,0 +1,18 @@
+/** Parts of the status of a node that has not repaired or scrubbed anything. */
+import type { CacheStatus, NodeStatus } from '../../pubsub/requests/status-protocol.js'
+
+export const NO_MAINTENANCE: Pick<CacheStatus, 'repair' | 'scrub'> = {
+  repair: { rounds: 0, bytes: {}, boundBytes: 0, waitingGroups: 0, repairedShards: {}, recent: [] },
+  scrub: {
+    periodMs: 0,
+    rounds: 0,
+    compared: 0,
+    partlyComparedShards: 0,
+    uncomparedShards: 0,
+    differingShards: 0,
+    differing: []
+  }
+}
+
+const PACE = { heartbeatMs: 500, failureTimeoutMs: 3000 }
+export const DEFAULT_TIMING: NodeStatus['timing'] = { ...PACE, configured: PACE }
