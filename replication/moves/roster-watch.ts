@@ -154,8 +154,13 @@ export class RosterWatch {
       const groups = new Map(theirs.map(([group, { phase }]) => [group, hasIn(phase, covers)]))
       if (!isLast) { for (const group of empty) groups.set(group, 'empty') }
       const serves = theirs.some(([, { phase }]) => isProven(phase))
-      const store = { id: cache.store.id, durable: cache.store.durable, node: peer.id }
-      return { store, told: toldBy(peer, cache), life: peer.incarnation, groups, serves }
+      return {
+        store: { id: cache.store.id, durable: cache.store.durable, node: peer.id },
+        told: toldBy(peer, cache),
+        life: peer.incarnation,
+        groups,
+        serves
+      }
     })
     if (roster.look([own, ...nodes], shape.replicas)) this.#saveSoon()
     const isWhole = held.all.length > 0 && held.all.every(group => isProven(held.phase(group)))

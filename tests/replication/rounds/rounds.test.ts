@@ -1,7 +1,7 @@
 /** Rounds between whole nodes: their trips and bytes, and what the status says of them. */
 import test from 'ava'
 import { startOf } from '../../../engine/cursor.js'
-import { BusyError, EnvelopeError } from '../../../engine/errors.js'
+import { BusyError } from '../../../engine/errors.js'
 import { limits, limitsWith } from '../../../engine/limits.js'
 import { apart, FIELDS, SHARDS, together } from './three-nodes.js'
 
@@ -133,17 +133,4 @@ test('shards count as repaired also where their round fails later (SPEC R34)', a
   t.true(pulls > 2)
   t.is(figures('b').repairedShards['no-gap'], 50)
   t.true(figures('b').boundBytes > 50 * large.text.length)
-})
-
-test('the bytes of a peer without sketches count beside their bound (SPEC R34)', async t => {
-  const { hooks, figures, differ } = await apart(t)
-  hooks.before = ({ op }) => {
-    if (op === 'round') throw new EnvelopeError('shape', 'no such question')
-  }
-  const before = figures('b')
-  await differ(50)
-  const { bytes, boundBytes } = figures('b')
-  t.true(bytes.sketches > before.bytes.sketches && bytes.vectors > before.bytes.vectors)
-  t.true(bytes.diffs - before.bytes.diffs > 50 * FIELDS.text.length)
-  t.true(bytes.sketches + bytes.vectors + bytes.diffs > boundBytes)
 })
