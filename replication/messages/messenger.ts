@@ -23,7 +23,7 @@ import { decodePart, encodeParts, type MessageKind } from './envelope.js'
 import { PendingRequests, type RequestKind } from './pending-requests.js'
 import { ReplyLane } from './reply-lane.js'
 import { ANSWER_WAITS, NO_ANSWER, refusalOf, replyOf, RequestReply } from './request-reply.js'
-import { mayAnswerOn, replyToken } from './subjects.js'
+import { mayAnswerOn } from './subjects.js'
 
 /**
  * A message is nested as deep as a value, and as far as the values lie inside it: reply, page,
@@ -153,7 +153,7 @@ export class Messenger {
     kind: RequestKind
   ): Promise<unknown> {
     this.#pending.assertRoom(kind)
-    const token = replyToken(this.#requests++)
+    const token = (this.#requests++).toString(36)
     const replyTo = `${this.transport.inbox}.${token}`
     const publish = (message: unknown): boolean =>
       this.#publish(subject, message, replyTo, kind.traceparent)

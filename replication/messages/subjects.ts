@@ -85,15 +85,3 @@ export function tokenFromEnd (subject: string, n: number): string {
 export function isOfHints (pattern: string): boolean {
   return /^(?:[^.]+\.){3}n\.\*$/.test(pattern)
 }
-
-/**
- * The last token of the subject on which the answer to a request is to come. Its letter says that
- * the asker reads compact heartbeats: earlier releases write the number alone (SPEC R36).
- */
-export function replyToken (request: number): string {
-  return `c${request.toString(36)}`
-}
-
-export function isOfOldAsker (replyTo: string): boolean {
-  return replyTo[replyTo.lastIndexOf('.') + 1] !== 'c'
-}

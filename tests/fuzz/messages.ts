@@ -8,7 +8,6 @@ import { limits } from '../../engine/limits.js'
 import { encodeParts } from '../../replication/messages/envelope.js'
 import type { ReplicationEvent } from '../../replication/events.js'
 import { Messenger } from '../../replication/messages/messenger.js'
-import { replyToken } from '../../replication/messages/subjects.js'
 import type { IncomingMessage, Transport } from '../../replication/transport/transport.js'
 import type { SimRandom } from '../../sim/random.js'
 import { demand } from './round.js'
@@ -95,7 +94,7 @@ export function receiveAnswer (random: SimRandom, content: Uint8Array): string {
   const { messenger, events, deliver } = open()
   const asked = messenger.request('ask', 1, 100, { what: 'question', changes: false })
   asked.catch(() => {}) // its end is checked below
-  const subject = `inbox.${replyToken(0)}`
+  const subject = 'inbox.0'
   for (const bytes of random.shuffle(partsOf('reply', content, subject))) {
     deliver('inbox.*', { subject, bytes })
   }
