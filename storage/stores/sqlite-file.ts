@@ -68,7 +68,12 @@ export function connectTo (path: string): SqliteFile['db'] {
 }
 
 function connectWith (path: string, options: SqlOpening): SqlConnection {
-  return sqliteDriver().connect(path, { ...options, lockWaitMs: intervals.storeLockWaitMs })
+  const db = sqliteDriver().connect(path, { ...options, lockWaitMs: intervals.storeLockWaitMs })
+  // On macOS a plain fsync leaves the data in the cache of the drive. Durability 'async' needs these
+  // too, for its settings and checkpoints. Other systems ignore them. Neither reads the file.
+  db.pragma('fullfsync = ON')
+  db.pragma('checkpoint_fullfsync = ON')
+  return db
 }
 
 /** Fails as SQLite does where the lock still holds. */

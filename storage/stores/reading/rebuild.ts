@@ -7,10 +7,11 @@
  *
  *   invariants   the path has the old file or the whole new one; the old one is never overwritten
  */
-import { closeSync, existsSync, fsyncSync, ftruncateSync, linkSync, openSync, renameSync, rmSync,
+import { closeSync, existsSync, ftruncateSync, linkSync, openSync, renameSync, rmSync,
   statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { errorCodeOf } from '../../../engine/base/thrown.js'
+import { syncFolder } from '../files/sync.js'
 import { openingError } from '../sqlite-errors.js'
 import { bytesOfLog, bytesOfPages, openSqliteFile, type SqliteFile } from '../sqlite-file.js'
 import type { SqliteStoreOptions } from '../sqlite-options.js'
@@ -239,12 +240,7 @@ function replace ({ db, path }: SqliteFile, by: string): void {
     closeSync(old)
   }
   // After a power cut the old file must not be back beside the log of the new one.
-  const folder = openSync(dirname(path), 'r')
-  try {
-    fsyncSync(folder)
-  } finally {
-    closeSync(folder)
-  }
+  syncFolder(dirname(path))
 }
 
 export function isCorruption (error: unknown): boolean {

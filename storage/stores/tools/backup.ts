@@ -5,11 +5,11 @@
  *
  *   invariants   the target is whole, or it is not there
  */
-import { closeSync, existsSync, fsyncSync, openSync, readdirSync, renameSync,
-  statSync } from 'node:fs'
+import { existsSync, readdirSync, renameSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import type { Limits } from '../../../engine/limits.js'
 import { makePrivateFolder } from '../files/modes.js'
+import { syncFile, syncFolder } from '../files/sync.js'
 import { copyStoreFiles, type BeginStep } from './copy-files.js'
 import { advising, assertStoreIsThere, withLockedStore, withScratchFolder } from './tool-file.js'
 import { findDamage, orUnreadable, type StoreDamage } from './verify.js'
@@ -37,9 +37,10 @@ export function backUpStores (
     return withScratchFolder(`${target}.partial-`, folder => {
       const copies = new Map(paths.map(path => [path, backUp(path, folder, limits, begin)]))
       begin?.('writing to the disk')
-      for (const name of [...readdirSync(folder), '.']) syncPath(join(folder, name))
+      for (const name of readdirSync(folder)) syncFile(join(folder, name))
+      syncFolder(folder)
       renameSync(folder, target)
-      syncPath(dirname(target))
+      syncFolder(dirname(target))
       return copies
     })
   })
@@ -59,13 +60,4 @@ function backUp (path: string, folder: string, limits: Limits, begin?: BeginStep
     )
     return { ...damage, fileBytes: statSync(copy).size }
   })
-}
-
-function syncPath (path: string): void {
-  const file = openSync(path, 'r')
-  try {
-    fsyncSync(file)
-  } finally {
-    closeSync(file)
-  }
 }
