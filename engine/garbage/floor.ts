@@ -14,7 +14,7 @@
  *
  *   invariants   no dropped tombstone of a name is newer than both its grave and its cell
  */
-import { hashOfText } from '../base/hash.js'
+import { hash32, hashOfText } from '../base/hash.js'
 import { VERSION_UNITS_PER_MS } from '../base/hlc.js'
 import { covers, decodeStateVector, encodeStateVector, join,
   type StateVector } from '../base/state-vector.js'
@@ -26,8 +26,8 @@ import { endInEras, joinEras, NO_ERAS, readEras, withoutMembers, writeEras,
   type Eras } from './eras.js'
 import { joinSketches, newestSketched, NO_SKETCH, readSketch, SKETCH_CELL_BYTES, sketchedVersion,
   sketchOf, writeSketch, type GraveSketch } from './grave-sketch.js'
-import { bytesOfGraves, findGrave, GRAVE_BYTES, gravesOf, isAfter, joinGraves, NO_GRAVES,
-  readGraves, thinned, type Dated, type Grave, type Graves } from './graves.js'
+import { bytesOfGraves, findGrave, GRAVE_BYTES, gravesOf, hasShortHashes, isAfter, joinGraves,
+  NO_GRAVES, readGraves, thinned, type Dated, type Grave, type Graves } from './graves.js'
 import { joinRemovalGraves, readRemovalGraves, removalGravesOf, writeRemovalGraves,
   type RemovalGraves } from './removal-graves.js'
 
@@ -174,10 +174,17 @@ export function graveOf (floor: Floor, key: string, field?: string): number {
 /** The date of the latest grave of a record, or of one of its fields; -1 in both for none. */
 export function graveDateOf ({ graves }: Floor, key: string, field?: string): Dated {
   if (graves.size === 0) return NO_DATE
-  const ofRecord = findGrave(graves, hashOf(key)) ?? NO_DATE
-  const ofField = field === undefined ? NO_DATE : findGrave(graves, hashOf(key, field)) ?? NO_DATE
+  const ofRecord = graveOfName(graves, key)
+  const ofField = field === undefined ? NO_DATE : graveOfName(graves, key, field)
   const { version, stamp } = isAfter(ofField, ofRecord) ? ofField : ofRecord
   return { version, stamp }
+}
+
+function graveOfName (graves: Graves, key: string, field?: string): Dated {
+  const grave = findGrave(graves, hashOf(key, field)) ?? NO_DATE
+  if (!hasShortHashes(graves)) return grave
+  const migrated = findGrave(graves, shortHashOf(key, field)) ?? NO_DATE
+  return isAfter(migrated, grave) ? migrated : grave
 }
 
 /** Whether a dropped tombstone would have hidden this field of an entry or a write (SPEC E3). */
@@ -234,6 +241,11 @@ function hashOf (key: string, field?: string): bigint {
   // A key with NUL in it would pass for a key and a field.
   const name = key.includes(NUL) ? `${NUL}${key.length}${NUL}${key}` : key
   return hashOfText(field === undefined ? name : `${name}${NUL}${field}`)
+}
+
+/** The hash that graves have in a store of schema 1, and keep when it is migrated (graves.ts). */
+function shortHashOf (key: string, field?: string): bigint {
+  return BigInt(hash32(field === undefined ? key : `${key}${NUL}${field}`))
 }
 
 /** [state vector, newest, graves, sketch, removals, eras]; the last two only as far as needed. */

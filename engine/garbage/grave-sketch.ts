@@ -4,12 +4,15 @@
  * with too many cells gives up a bit, and neighbours become one cell. It is a count-min sketch of
  * one row, with maxima for counts (Cormode and Muthukrishnan, 2005).
  *
+ * A store of schema 1 has graves whose cell is unknown: it kept a short hash of their names
+ * (graves.ts), or no name at all. Their greatest version is the `base`, valid for every name.
+ *
  *   invariants   no forgotten grave of a name is newer than its cell: the only error is towards
  *                "deleted". Joins come to the same in any order
  */
 import type { ByteReader } from '../bytes/byte-reader.js'
 import type { ByteWriter } from '../bytes/byte-writer.js'
-import type { Grave } from './graves.js'
+import { isShortHash, type Grave } from './graves.js'
 
 export interface GraveSketch {
   /** How many bits of a hash name its cell. */
@@ -17,10 +20,14 @@ export interface GraveSketch {
   /** Those that are in use, ascending. */
   readonly cells: Uint32Array
   readonly versions: Float64Array
+  /** Absent unless the shard was migrated. Cell 0 is then in use, with at least this version. */
+  readonly base?: number
 }
 
 export const SKETCH_CELL_BYTES = 12
 const MOST_BITS = 32
+/** Added to the encoded `bits` if a base follows. */
+const HAS_BASE = 0x80
 
 export const NO_SKETCH: GraveSketch = {
   bits: MOST_BITS,
@@ -32,7 +39,20 @@ type Cell = [cell: number, version: number]
 
 export function sketchOf (graves: ReadonlyArray<Pick<Grave, 'hash' | 'version'>>): GraveSketch {
   if (graves.length === 0) return NO_SKETCH
-  return packed(MOST_BITS, graves.map(({ hash, version }) => [cellOf(hash, MOST_BITS), version]))
+  const cells = graves.map(({ hash, version }): Cell => [cellOf(hash, MOST_BITS), version])
+  let base = -1
+  for (const { hash, version } of graves) if (isShortHash(hash)) base = Math.max(base, version)
+  return withBase(packed(MOST_BITS, cells), base)
+}
+
+/** The sketch of graves of any names, none of them newer than `version`. */
+export function sketchOfUnknownNames (version: number): GraveSketch {
+  return withBase(packed(MOST_BITS, [[0, version]]), version)
+}
+
+/** @param base -1 for none */
+function withBase (sketch: GraveSketch, base: number): GraveSketch {
+  return base < 0 ? sketch : { ...sketch, base }
 }
 
 function cellOf (hash: bigint, bits: number): number {
@@ -60,7 +80,8 @@ function merged (a: GraveSketch, b: GraveSketch, bits: number): GraveSketch {
     if (count === 0 || cells[count - 1] !== Math.min(ofA, ofB)) cells[count++] = Math.min(ofA, ofB)
     versions[count - 1] = Math.max(versions[count - 1] as number, version)
   }
-  return { bits, cells: cells.slice(0, count), versions: versions.slice(0, count) }
+  const sketch = { bits, cells: cells.slice(0, count), versions: versions.slice(0, count) }
+  return withBase(sketch, Math.max(a.base ?? -1, b.base ?? -1))
 }
 
 /** The most bits with which the sketch has no more than so many cells. */
@@ -83,16 +104,17 @@ function packed (bits: number, given: Cell[]): GraveSketch {
 }
 
 /** A version that no forgotten grave of the name exceeds; -1 where it had none. */
-export function sketchedVersion ({ bits, cells, versions }: GraveSketch, hash: bigint): number {
+export function sketchedVersion (sketch: GraveSketch, hash: bigint): number {
+  const { bits, cells, versions, base = -1 } = sketch
   const wanted = cellOf(hash, bits)
   for (let from = 0, to = cells.length; from < to;) {
     const middle = (from + to) >>> 1
     const cell = cells[middle] as number
-    if (cell === wanted) return versions[middle] as number
+    if (cell === wanted) return Math.max(base, versions[middle] as number)
     if (cell < wanted) from = middle + 1
     else to = middle
   }
-  return -1
+  return base
 }
 
 /** A version that no forgotten grave exceeds; 0 where there is none. */
@@ -102,10 +124,12 @@ export function newestSketched ({ versions }: GraveSketch): number {
   return newest
 }
 
-/** [number of cells, bits where there are any, then cell and version of each] */
-export function writeSketch (writer: ByteWriter, { bits, cells, versions }: GraveSketch): void {
+/** [number of cells, bits if there are any, base if there is one, cell and version of each] */
+export function writeSketch (writer: ByteWriter, sketch: GraveSketch): void {
+  const { bits, cells, versions, base } = sketch
   writer.count(cells.length)
-  if (cells.length > 0) writer.byte(bits)
+  if (cells.length > 0) writer.byte(base === undefined ? bits : bits + HAS_BASE)
+  if (base !== undefined) writer.count(base)
   cells.forEach((cell, i) => {
     writer.count(cell)
     writer.count(versions[i] as number)
@@ -116,7 +140,9 @@ export function writeSketch (writer: ByteWriter, { bits, cells, versions }: Grav
 export function readSketch (reader: ByteReader, mostCells: number): GraveSketch {
   const count = reader.count()
   if (count === 0) return NO_SKETCH
-  const bits = reader.byte()
+  const head = reader.byte()
+  const bits = head & ~HAS_BASE
+  const base = head === bits ? -1 : reader.count()
   if (count > mostCells || bits > MOST_BITS) {
     throw new RangeError(`a sketch of ${count} cells and ${bits} bits, at most ${mostCells} cells`)
   }
@@ -129,5 +155,8 @@ export function readSketch (reader: ByteReader, mostCells: number): GraveSketch 
     cells[i] = previous = cell
     versions[i] = reader.count()
   }
-  return { bits, cells, versions }
+  if (base >= 0 && (cells[0] !== 0 || (versions[0] as number) < base)) {
+    throw new RangeError(`a sketch is not canonical: its first cell lacks the base ${base}`)
+  }
+  return withBase({ bits, cells, versions }, base)
 }

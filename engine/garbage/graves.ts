@@ -5,6 +5,9 @@
  *
  *   row   hash (8 bytes), version (8), stamp (8), second of the burial (4)
  *
+ * Schema 1 hashed names to 32 bits, and a name cannot be recovered from its hash. So the graves of
+ * a migrated store keep these short hashes, with zeros above them, and sort before all others.
+ *
  *   invariants   hashes ascend; the rows of a table never change
  */
 import type { Entry } from '../record/entry.js'
@@ -62,6 +65,14 @@ function graveAt ({ rows }: Graves, place: number): Grave {
     stamp: rows.getFloat64(at + STAMP_AT),
     sinceS: rows.getUint32(at + SINCE_AT)
   }
+}
+
+export function isShortHash (hash: bigint): boolean {
+  return hash <= 0xffffffffn
+}
+
+export function hasShortHashes ({ size, rows }: Graves): boolean {
+  return size > 0 && rows.getUint32(0) === 0
 }
 
 export function findGrave (graves: Graves, hash: bigint): Grave | undefined {

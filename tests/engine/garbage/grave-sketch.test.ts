@@ -8,7 +8,10 @@ import { joinSketches, NO_SKETCH, readSketch, sketchedVersion, sketchOf, writeSk
 import { assertProperty } from '../../support/properties.js'
 
 const Graves = fc.array(
-  fc.record({ hash: fc.bigInt(0n, 2n ** 64n - 1n), version: fc.nat(50) }),
+  fc.record({
+    hash: fc.oneof(fc.bigInt(0n, 2n ** 64n - 1n), fc.bigInt(0n, 2n ** 32n - 1n)),
+    version: fc.nat(50)
+  }),
   { maxLength: 12 }
 )
 
@@ -39,4 +42,17 @@ test('a sketch that no replica would write is refused', t => {
   for (
     const bytes of [[2, 1, 1, 9, 0, 7], [1, 1, 2, 7], [1, 33, 0, 7], [3, 2, 0, 7, 1, 7, 2, 7], [1]]
   ) t.throws(() => read(...bytes), { instanceOf: RangeError })
+})
+
+test('a forgotten grave with a short hash of schema 1 counts for every name', t => {
+  const [migrated, recent, other] = [5n, 2n ** 63n, 2n ** 62n]
+  const joined = joinSketches(
+    sketchOf([{ hash: migrated, version: 7 }]),
+    sketchOf([{ hash: recent, version: 9 }]),
+    2
+  )
+  const sketch = readSketch(new ByteReader(bytesOf(joined)), 2)
+  t.deepEqual([migrated, recent, other].map(hash => sketchedVersion(sketch, hash)), [7, 9, 7])
+  const firstCellBelowBase = Uint8Array.of(1, 0x81, 7, 0, 6)
+  t.throws(() => readSketch(new ByteReader(firstCellBelowBase), 2), { instanceOf: RangeError })
 })
