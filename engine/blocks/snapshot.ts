@@ -17,7 +17,7 @@ import { readFacts, writeFacts, type FoldFacts } from './facts.js'
 
 /** Raised with every change of a snapshot, a block or a key page. No older snapshot began so. */
 const FORM = 4
-/** It has fewer facts, and the same blocks. */
+/** It has fewer facts, and the same blocks. A file of schema 10 has it until the next fold. */
 const OLD_FORM = 3
 
 /** The dot at which an indexed block begins, and how many entries the blocks before it have. */

@@ -7,20 +7,25 @@
  */
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { isToken } from '../../engine/checks/names.js'
 import { ConfigConflictError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
+import { inTurns } from '../../engine/steps.js'
 import type { OwnStore } from '../../replication/roster/node-stores.js'
 import type { CacheShape } from '../../replication/membership/cache-shape.js'
 import { openMemoryStore } from '../../storage/stores/memory-store.js'
+import { migrateSchema1, removeMigrationCopy } from '../../storage/stores/schema-1/migrate.js'
+import { isSchema1Error } from '../../storage/stores/sqlite-errors.js'
 import { settingIn } from '../../storage/stores/sqlite-file.js'
 import { SPLITS, type Store } from '../../storage/store.js'
 import type { CheckedNodeConfig } from '../config.js'
 import { openGuardedStore } from '../guards/guarded-store.js'
+import { warn } from '../observe/warnings.js'
 import { undoAll } from '../undoing.js'
 import type { Surroundings } from '../wiring.js'
-import { openFile } from './open-file.js'
+import { openFile, type OpenFileOptions } from './open-file.js'
 
 const UNSPLIT = ' (the setting stays as it was before any split)'
 
@@ -82,21 +87,22 @@ export async function openStore (
   const path = config.dataDir === undefined
     ? undefined
     : join(config.dataDir, `${cache}${EXTENSION}`)
-  const onSlow = (): void => onEvent({ type: 'store-slow', cache })
-  const store = open !== undefined
-    ? openGuardedStore(open, cache)
-    : path === undefined
-    ? openMemoryStore()
-    : await openFile(
-      { path, durability: config.durability, shards: shape.shards, limits, onSlow },
-      ports
-    )
   const facts = {
     cluster: config.cluster,
     cache,
     shards: String(shape.shards),
     groups: String(shape.groups)
   }
+  const onSlow = (): void => onEvent({ type: 'store-slow', cache })
+  const store = open !== undefined
+    ? openGuardedStore(open, cache)
+    : path === undefined
+    ? openMemoryStore()
+    : await openOrMigrate(
+      { path, durability: config.durability, shards: shape.shards, limits, onSlow },
+      facts,
+      ports
+    )
   const missing: Array<[name: string, value: string]> = []
   let id: string | undefined
   let openedMs = Math.floor(ports.clock.wallMs())
@@ -104,20 +110,7 @@ export async function openStore (
     id = store.getMeta('store')
     if (id === undefined) missing.push(['store', id = drawStoreId(ports.random)])
     openedMs = Math.max(openedMs, Number(store.getMeta('opened') ?? 0) + 1)
-    for (const [name, wanted] of Object.entries(facts)) {
-      const stored = store.getMeta(name)
-      if (stored === undefined) missing.push([name, wanted])
-      else if (stored !== wanted) {
-        const [place, other] = path === undefined
-          ? ['', 'another store']
-          : [` (${path})`, 'give the node another data directory']
-        throw new ConfigConflictError(
-          `${name} ${wanted} contradicts the data in the store of cache ${cache}${place}, which ` +
-            `was written with ${name} ${stored}: use ${stored}, or ${other}` +
-            (name === 'shards' && store.getMeta(SPLITS) !== undefined ? UNSPLIT : '')
-        )
-      }
-    }
+    missing.push(...missingFacts(facts, name => store.getMeta(name), path))
   } catch (error) {
     await undoAll([() => store.close()], ports.timers)
     throw error
@@ -136,4 +129,55 @@ export async function openStore (
       }
     }
   }
+}
+
+/** The settings that say whose a store is. */
+type Facts = Readonly<Record<'cluster' | 'cache' | 'shards' | 'groups', string>>
+
+/** The facts that the store does not have yet. @throws ConfigConflictError if it has other ones */
+function missingFacts (
+  facts: Facts,
+  settingOf: (name: string) => string | undefined,
+  path: string | undefined
+): Array<[name: string, value: string]> {
+  return Object.entries(facts).filter(([name, wanted]) => {
+    const stored = settingOf(name)
+    if (stored === undefined || stored === wanted) return stored === undefined
+    const [place, other] = path === undefined
+      ? ['', 'another store']
+      : [` (${path})`, 'give the node another data directory']
+    throw new ConfigConflictError(
+      `${name} ${wanted} contradicts the data in the store of cache ${facts.cache}${place}, ` +
+        `which was written with ${name} ${stored}: use ${stored}, or ${other}` +
+        (name === 'shards' && settingOf(SPLITS) !== undefined ? UNSPLIT : '')
+    )
+  })
+}
+
+/**
+ * Migrates a file of schema 1 first, unless it contradicts the facts: a start with wrong settings
+ * leaves it to the old release. The migration needs the engine, which the store thread does not
+ * load, so it runs here in time slices.
+ */
+async function openOrMigrate (
+  { onSlow, ...options }: OpenFileOptions & { readonly onSlow: () => void },
+  facts: Facts,
+  ports: Ports
+): Promise<Store> {
+  const { path, limits } = options
+  const open = (): Promise<Store> => openFile({ ...options, onSlow }, ports)
+  const store = await open().catch(async (error: unknown) => {
+    if (!isSchema1Error(error)) throw error
+    const onStart = (settings: ReadonlyMap<string, string>): void => {
+      missingFacts(facts, name => settings.get(name), path)
+      warn(
+        `migrating the store ${path} from schema version 1; the old release cannot read it again`
+      )
+    }
+    const now = Math.floor(ports.clock.wallMs() * VERSION_UNITS_PER_MS)
+    await inTurns(migrateSchema1({ options, now, onStart }), { ports, limits })
+    return await open()
+  })
+  removeMigrationCopy(path) // a kill may have come between the swap and its removal
+  return store
 }

@@ -10,6 +10,10 @@ export const START_OVER =
   'Move the file and its -wal file aside and start again: the node fetches its shards from the ' +
   'other replicas. With replicas 1 there are none, and only a copy of the file brings them back'
 
+export const MIGRATE_FIRST =
+  'Start a node on this data directory once, which migrates it. For a backup before that, stop ' +
+  'the old node and copy the directory'
+
 const IN_THE_WAY =
   'a file stands where its directory should be. Give the node another data directory, or move ' +
   'that file away'
@@ -73,6 +77,22 @@ export function openingError (doing: string, path: string, cause: unknown): Stor
     changed: 'no',
     retryable: PASSING.has(codeOf(cause))
   })
+}
+
+/** The code of a cause: unlike the class of an error, it crosses the store thread. */
+const SCHEMA_1 = 'MILLPOND_SCHEMA_1'
+
+/** Only a node migrates a store of the first release (schema-1/migrate.ts). */
+export function schema1Error (path: string): StoreError {
+  return new StoreError(
+    `cannot open the store ${path}: it has schema version 1. ${MIGRATE_FIRST}`,
+    Object.assign(new Error('the store has schema version 1'), { code: SCHEMA_1 }),
+    { changed: 'no', retryable: false }
+  )
+}
+
+export function isSchema1Error (error: unknown): boolean {
+  return error instanceof StoreError && errorCodeOf(error.cause) === SCHEMA_1
 }
 
 export function closedError (doing: string, path: string): StoreError {

@@ -12,7 +12,7 @@ import { makePrivateFolder, privateFile, tightenModes } from './files/modes.js'
 import { removeTrail } from './files/page-trail.js'
 import { otherWriterOf } from './other-writer.js'
 import { pageBytesOf, type SqliteStoreOptions } from './sqlite-options.js'
-import { openingError } from './sqlite-errors.js'
+import { openingError, schema1Error } from './sqlite-errors.js'
 import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION, MIGRATIONS } from './sqlite-schema.js'
 import { SpareRoster } from './spare-roster.js'
 import { SQL } from './sqlite-statements.js'
@@ -69,7 +69,7 @@ export function connectTo (path: string): SqliteFile['db'] {
 
 function connectWith (path: string, options: SqlOpening): SqlConnection {
   const db = sqliteDriver().connect(path, { ...options, lockWaitMs: intervals.storeLockWaitMs })
-  // On macOS a plain fsync leaves the data in the cache of the drive. Durability 'async' needs these
+  // On macOS a plain fsync leaves the data in the drive's cache. Durability 'async' needs these
   // too, for its settings and checkpoints. Other systems ignore them. Neither reads the file.
   db.pragma('fullfsync = ON')
   db.pragma('checkpoint_fullfsync = ON')
@@ -181,6 +181,7 @@ function assertOurs (db: SqlConnection, path: string): boolean {
       `cannot open the store ${path}: it is a SQLite file of another program. Check the path`
     )
   }
+  if (version === 1) throw schema1Error(path)
   if (version !== SCHEMA_VERSION && !MIGRATIONS.has(version)) {
     throw new StoreError(
       `cannot open the store ${path}: it has schema version ${version}, this version of ` +

@@ -40,7 +40,10 @@ const NOTES = `CREATE TABLE notes (
     id INTEGER PRIMARY KEY, checksum INTEGER NOT NULL, data BLOB NOT NULL
   ) STRICT`
 
-/** By version, the statements that make a file one of the next version (SPEC S23). */
+/**
+ * By version, the statements that make a file one of the next version (SPEC S23). The release with
+ * schema 10 leaves a file at version 9 until its first commit. For version 1, see schema-1/.
+ */
 export const MIGRATIONS: ReadonlyMap<number, string> = new Map([[9, NOTES]])
 
 export const SCHEMA = `

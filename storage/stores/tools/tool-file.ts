@@ -10,6 +10,7 @@ import { errorCodeOf, messageOf } from '../../../engine/base/thrown.js'
 import { StoreError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
 import { STORE_FOLDER_MODE } from '../files/modes.js'
+import { MIGRATE_FIRST } from '../sqlite-errors.js'
 import { assertNoLink, connectTo, type SqliteFile } from '../sqlite-file.js'
 import { APPLICATION_ID, SCHEMA_VERSION } from '../sqlite-schema.js'
 import { copyStoreFiles, type BeginStep } from './copy-files.js'
@@ -48,6 +49,9 @@ export function withLockedStore<T> (path: string, work: (file: ToolFile) => T): 
       throw new Error('it is a SQLite file of another program. Name a store with --cache')
     }
     const version = pragmaNumber(db, 'user_version')
+    if (version === 1) {
+      throw new Error(`it has schema version 1. ${MIGRATE_FIRST}`)
+    }
     if (version < OLDEST_VERSION || version > SCHEMA_VERSION) {
       throw new Error(`it has schema version ${version}. Run the version of Millpond that wrote it`)
     }

@@ -397,7 +397,7 @@ test('a setting whose name has rotted does not pass for one that was never set',
   }
 })
 
-for (const version of [1, 11]) {
+for (const version of [2, 8, 11]) {
   test(`a file of schema version ${version} is refused in one line, and left as it is`, async t => {
     const path = await createFilled(t)
     const db = openBare(path)
