@@ -228,8 +228,12 @@ test('more batches lost than are kept are repaired by digests', async t => {
 
 test('a difference that no gap shows is found by digests (SPEC R4)', async t => {
   const { a, b, time, write, untilAlike } = await open(t)
+  // No heartbeat shows b the final root. Otherwise b would take itself for the one that is ahead,
+  // because it is not told of the drop, and would leave the repair to a (digest-watch.ts).
+  a.lose = subject => subject.includes('.hb.')
   await write(a, 60)
   await untilAlike(100)
+  a.lose = () => false
   b.replicator.shards.drop(2)
   t.false(alike([a, b]))
   await untilAlike(5000)
