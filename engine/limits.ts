@@ -504,7 +504,7 @@ const usual = Object.freeze({
   maxFailedKeys: 16,
   /**
    * Codes of failed writes that are told apart, by a flush and by warnings: there are about twenty,
-   * and a node of another release may send others.
+   * and a faulty node may send any others.
    */
   maxFailureCodes: 32,
   /**

@@ -158,7 +158,7 @@ function describeDrain ({ node, isDrained }: NodeStatus): string {
   return isDrained === true ? `${node} is drained: it takes only what no other node can\n` : ''
 }
 
-/** A line where a node does not go by its own timing; nothing where it does, or does not say. */
+/** A line where a node does not go by its own timing; nothing where it does. */
 function describeTiming ({ node, timing }: NodeStatus): string {
   const { heartbeatMs, failureTimeoutMs, configured } = timing
   const isOwn = heartbeatMs === configured.heartbeatMs &&

@@ -17,11 +17,9 @@ const cache = v.string()
 const [group, shard] = [v.count, v.count]
 /**
  * The settings by which the reader numbers shards. A node that has begun anew with others refuses
- * the request: its shards of these numbers have other keys. Without them nothing is checked.
+ * the request: its shards of these numbers have other keys.
  */
-const shape = v.optional(
-  v.object({ shards: v.count, groups: v.count, history: v.optional(v.string()) })
-)
+const shape = v.object({ shards: v.count, groups: v.count, history: v.optional(v.string()) })
 /** Checked in full where it is answered. */
 const where = v.custom<Where>(value => typeof value === 'object' && value !== null)
 const maxBytes = v.optional(v.count)

@@ -1,7 +1,8 @@
 /**
- * Forms that nodes of different releases share, and stores outlive: each has the same bytes for
- * ever. Encoding and decoding again would not notice a change. Those of entries and claims are in
- * tests/engine/fields/kinds.test.ts. Two intervals decide what a set shows, and stay the same too.
+ * Pins the values that stores keep and that nodes compare. A round trip through encoder and decoder
+ * would not notice a change. A stored form must stay readable, and a change of any other value
+ * needs a new envelope version (UPGRADING.md). Entries are pinned in
+ * tests/engine/fields/kinds.test.ts.
  */
 import test from 'ava'
 import { digestOf, encodeStateVector } from '../../engine/base/state-vector.js'

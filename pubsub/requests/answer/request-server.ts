@@ -71,9 +71,7 @@ export class RequestServer {
       return inTurns(steps, this.#options, { goesAhead: true }) as Promise<NodeStatus>
     }
     const replicator = replicatorOf(request.cache)
-    if ('shape' in request && request.shape !== undefined) {
-      assertShape(replicator, request.shape, request.op)
-    }
+    if ('shape' in request) assertShape(replicator, request.shape, request.op)
     if (replicator.shards.cursors.unread.size === 0) return this.#of(replicator, request, isLocal)
     const groups = cursorGroupsOf(request, replicator.topology)
     return replicator.shards.withCursors(groups, () => this.#of(replicator, request, isLocal))

@@ -317,7 +317,8 @@ test('a member of a quiet shard finds a start that another has committed (SPEC C
   // As from a member that was cut off, and has died since.
   const [shard, { caches }] = [3, group.insides.get('a') as { caches: Caches }]
   const cursors: Array<[number, Uint8Array]> = [[shard, encodeCursor(startOf(shard, 1))]]
-  const request = { cache: CACHE, consumerGroup: 'g', cursors }
+  const shape = { shards: 16, groups: 8 }
+  const request = { cache: CACHE, shape, consumerGroup: 'g', cursors }
   await group.time.wait(caches.requests.ask(group.holders(shard)[0] as string, 'commit', request))
   await group.rest(6000)
   const again = keys.filter(key => group.cache('a').shardOf(key) === shard)

@@ -129,7 +129,7 @@ test('no more clocks are kept than there are members, and few are named', t => {
   const few = limitsWith({ maxMembers: 12 })
   const time = new ClusterTime({ clock, limits: few, self: 'a', pace })
   for (let i = 0; i < 20; i++) time.heard(`n${i}`, { wallMs: NOW_MS })
-  time.heard('old release', {})
+  time.heard('broken clock', {})
   t.is(time.name, 'the median clock of a, n0, n1, n10, n11, n2, n3, n4 and 5 more')
 })
 

@@ -12,9 +12,10 @@ import { openShardSet } from '../../../support/open-shard-set.js'
 import { decodeChanges } from '../../../../pubsub/requests/change-bytes.js'
 
 const cache = 'prices'
+const shape = { shards: 1, groups: 1 }
 
 function open () {
-  const { shards, put } = openShardSet(1, { shards: 1, groups: 1, indexes: { n: 'equality' } })
+  const { shards, put } = openShardSet(1, { ...shape, indexes: { n: 'equality' } })
   for (let i = 0; i < 5; i++) put(`k${i}`, { n: i })
   shards.flush()
   const replicator = {
@@ -26,7 +27,7 @@ function open () {
   const pollFrom = (cursor: Uint8Array | null) => {
     const [page] = withoutWaiting(poll)(
       replicator,
-      { cache, shards: [[0, cursor]], limit: 100 },
+      { cache, shape, shards: [[0, cursor]], limit: 100 },
       limits
     )
     if (page === undefined) throw new Error('no page')
@@ -57,9 +58,13 @@ test('reading records of a cold shard reads it back or fails by name (SPEC S5)',
   const reads: Array<() => unknown> = [
     () => pollFrom(null),
     () => getRecords(replicator, { cache, keys: ['k1'] }, limits),
-    () => scanShard(replicator, { cache, shard: 0, after: null, limit: 10 }, limits),
+    () => scanShard(replicator, { cache, shape, shard: 0, after: null, limit: 10 }, limits),
     () =>
-      queryPage(replicator, { cache, where: { n: 1 }, shards: [0], after: null, limit: 10 }, limits)
+      queryPage(
+        replicator,
+        { cache, shape, where: { n: 1 }, shards: [0], after: null, limit: 10 },
+        limits
+      )
   ]
   for (const read of reads) t.throws(read, { instanceOf: ColdShardError }, String(read))
 })

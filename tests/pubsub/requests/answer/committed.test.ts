@@ -13,6 +13,8 @@ const at = (generation: number, clock: number): Cursor => {
   return { ...startOf(1, generation), seen, witness: seen }
 }
 
+const shape = { shards: 2, groups: 1 }
+
 /** @param stored resolves when its store has the cursors */
 function holder (stored = Promise.resolve()): Replicator {
   const cursors = new CommittedCursors({ limits, onMoved: () => {}, onEvent: () => {} })
@@ -21,7 +23,7 @@ function holder (stored = Promise.resolve()): Replicator {
     commitCursor: (_: number, group: string, cursor: Cursor) => cursors.commit(group, cursor)
   }
   return {
-    topology: new Topology({ shards: 2, groups: 1 }),
+    topology: new Topology(shape),
     held: { has: () => true, phase: () => 'ready' },
     shards: { cursors },
     writes
@@ -32,6 +34,7 @@ function committing (replicator = holder()) {
   return (cursor: Cursor) =>
     commitCursors(replicator, {
       cache: 'prices',
+      shape,
       consumerGroup: 'test',
       cursors: [[1, encodeCursor(cursor)]]
     }, limits)
@@ -59,7 +62,7 @@ test('no answer tells of a start before the store has it, and others do not wait
   const replicator = holder(new Promise(resolve => store = resolve))
   const commit = committing(replicator)
   const ask = (consumerGroup: string) =>
-    committedCursors(replicator, { cache: 'prices', consumerGroup, groups: [0] }, limits)
+    committedCursors(replicator, { cache: 'prices', shape, consumerGroup, groups: [0] }, limits)
   const answers = {
     first: commit(at(1, 0)),
     again: commit(at(1, 0)),

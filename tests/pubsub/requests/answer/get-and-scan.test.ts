@@ -31,7 +31,7 @@ test('a large shard is scanned in short pages, past any number of deletes (SPEC 
   do {
     const page: ReadReply<'scan'> = withoutWaiting(scanShard)(
       replicator,
-      { cache, shard: 0, after, limit: 100 },
+      { cache, shape: shards.topology.shape, shard: 0, after, limit: 100 },
       limits
     )
     const records = decodeRecords(page.records, 10, limits)
@@ -47,7 +47,7 @@ test('a page of deleted records says where to go on (SPEC B12)', t => {
   const { shards, put } = openShardSet(1, { shards: 1, groups: 1, limits: few })
   for (const key of 'abcdef') put(key, key === 'f' ? { key } : null)
   finish((shards.open(0).keyOrder() as KeyOrder).filling())
-  const asked = { cache, shard: 0, after: null, limit: 100 }
+  const asked = { cache, shape: shards.topology.shape, shard: 0, after: null, limit: 100 }
   t.like(withoutWaiting(scanShard)(holderOf(shards), { ...asked, waitMs: 0 }, few), {
     more: true,
     next: 'b'
@@ -58,7 +58,14 @@ test('one page has the records of many small shards (SPEC B9)', t => {
   const { shards, put } = openShardSet(1, { shards: 100, groups: 1 })
   for (const key of 'abcde') put(key, { key })
   const following = shards.topology.shardsOf(0).slice(1)
-  const asked = { cache, shard: 0, after: null, limit: 100, following }
+  const asked = {
+    cache,
+    shape: shards.topology.shape,
+    shard: 0,
+    after: null,
+    limit: 100,
+    following
+  }
   const { records, ...rest } = withoutWaiting(scanShard)(holderOf(shards), asked, limits)
   t.is(decodeRecords(records, 10, limits).length, 5)
   t.deepEqual(rest, { more: false, followed: 99, next: null })

@@ -20,6 +20,7 @@ function pollIn (phase: Phase, hasSharedTime: boolean): number | undefined {
   const replicator = parts as unknown as Replicator
   const [page] = withoutWaiting(poll)(replicator, {
     cache: 'prices',
+    shape: shards.topology.shape,
     consumerGroup: 'g',
     shards: [[0, null]],
     limit: 10
@@ -43,7 +44,7 @@ test('a group of which nothing may be told holds up no other (SPEC C12, T3)', t 
   const parts = { cache: 'prices', shards, topology: shards.topology, held, hasSharedTime: false }
   const [waiting, ready] = withoutWaiting(poll)(
     parts as unknown as Replicator,
-    { cache: 'prices', shards: [[0, null], [1, null]], limit: 10 },
+    { cache: 'prices', shape: shards.topology.shape, shards: [[0, null], [1, null]], limit: 10 },
     limits
   )
   t.like(waiting, { shard: 0, behind: true, unproven: true })
@@ -65,7 +66,7 @@ function withReader (count: number, limit = 100) {
   const next = (): string[] => {
     const pages = withoutWaiting(poll)(
       replicator,
-      { cache: 'c', shards: [...cursors], limit },
+      { cache: 'c', shape: shards.topology.shape, shards: [...cursors], limit },
       SMALL_IS_LARGE
     )
     return pages.flatMap(({ shard, cursor, changes }) => {

@@ -338,6 +338,7 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
     server.answer({
       op: 'find',
       cache: CACHE,
+      shape: topology.shape,
       where: { price: 1 },
       shards: [group],
       after: null,
@@ -348,7 +349,7 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
   for (
     const query of [{ where: 5 }, { where: null }, { where: { price: [1] } }, { where: [] }, {
       limit: 0
-    }, { limit: limits.maxQueryPage + 1 }, { shards: ['a'] }, { after: 5 }]
+    }, { limit: limits.maxQueryPage + 1 }, { shards: ['a'] }, { after: 5 }, { shape: undefined }]
   ) t.throws(() => ask(query), { code: 'ENVELOPE_REFUSED' }, JSON.stringify(query))
   t.throws(() => ask({ where: {} }), { code: 'QUERY_REFUSED' })
   const other = [0, 1, 2, 3].find(each => !holdersOf(each).includes(a as Replica)) as number
@@ -398,6 +399,7 @@ test('a reply ends after the shard that cost enough, and the query goes on from 
     server.answer({
       op: 'find',
       cache: CACHE,
+      shape: topology.shape,
       where: { price: 1, n: -1 },
       shards: [first, second],
       after: null,
