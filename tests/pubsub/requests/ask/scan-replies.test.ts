@@ -16,7 +16,8 @@ for (const [what, reply] of Object.entries(REPLIES)) {
   test(`a scan fails at a reply that ${what} (SPEC B9)`, async t => {
     const replies = [reply]
     const records = encodeRecords([])
-    const askHolder = () => Promise.resolve({ records, more: false, ...replies.pop() })
+    const last = { records, more: false, followed: 0, next: null }
+    const askHolder = () => Promise.resolve({ ...last, ...replies.pop() })
     const context = {
       limits,
       ports: systemPorts,
