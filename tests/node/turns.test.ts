@@ -7,6 +7,8 @@ import { mock } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
 import { openNode, type MillpondEvent, type MillpondNode, type NodeConfig } from '../../index.js'
+import type { Inside } from '../../node/inside.js'
+import type { CacheReplica } from '../../node/replica/cache-replica.js'
 import { StoreError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
@@ -19,7 +21,6 @@ import type { Transport } from '../../replication/transport/transport.js'
 import type { Store } from '../../storage/store.js'
 import { MemoryDisk } from '../../storage/stores/memory-store.js'
 
-/** A sole replica would publish no deltas. */
 const SHAPE = { shards: 16, groups: 8, replicas: 2 }
 const TIMING = {
   joinWaitMs: 1,
@@ -36,8 +37,10 @@ const READS_IN_VAIN = 30_000
 interface Watched {
   readonly node: MillpondNode
   readonly disk: MemoryDisk
-  /** Messages sent and commits stored so far. */
-  readonly counts: { beats: number, deltas: number, commits: number }
+  /** Heartbeats sent and commits stored so far. */
+  readonly counts: { beats: number, commits: number }
+  /** Batches of deltas flushed so far. A node without peers sends none, but numbers them. */
+  readonly batches: () => number
 }
 
 async function watched (
@@ -46,7 +49,8 @@ async function watched (
   openStore: () => Store = () => disk.open(),
   sent: string[] = []
 ): Promise<Watched> {
-  const counts = { beats: 0, deltas: 0, commits: 0 }
+  const counts = { beats: 0, commits: 0 }
+  let replicas: Inside['replicas'] = new Map()
   const inner = new InProcessNetwork({ limits, ...systemPorts })
   const network = {
     connect: (name: string): Transport => {
@@ -55,7 +59,6 @@ async function watched (
       transport.publish = (subject, bytes, replyTo) => {
         sent.push(subject)
         if (subject.includes('.hb.')) counts.beats++
-        if (subject.includes('.d.')) counts.deltas++
         return publish(subject, bytes, replyTo)
       }
       return transport
@@ -70,24 +73,29 @@ async function watched (
   const node = await openNode(config, {
     network,
     openStore,
+    onInside: inside => {
+      replicas = inside.replicas
+    },
     onEvent: ({ type }: MillpondEvent) => {
       if (type === 'store-committed') counts.commits++
     }
   })
   t.teardown(() => node.close().catch(() => {})) // its disk may have gone
-  return { node, disk, counts }
+  const { outbox, held } = (replicas.get('c') as CacheReplica).replicator
+  const batches = () => held.all.reduce((sum, group) => sum + outbox.sequence(group), 0)
+  return { node, disk, counts, batches }
 }
 
 test('awaited puts let flushes, commits and heartbeats have their turns (SPEC B6, S7)', async t => {
-  const { node, counts } = await watched(t)
+  const { node, counts, batches } = await watched(t)
   const cache = node.cache('c')
-  const before = { ...counts }
+  const before = { ...counts, batches: batches() }
   const had = () =>
-    counts.beats - before.beats >= 3 && counts.deltas - before.deltas >= 3 &&
+    counts.beats - before.beats >= 3 && batches() - before.batches >= 3 &&
     counts.commits - before.commits >= 3
   let puts = 0
   for (; puts < IN_VAIN && !had(); puts++) await cache.put(`k${puts % 100}`, { puts })
-  t.true(had(), `${puts} puts, ${JSON.stringify(counts)}`)
+  t.true(had(), `${puts} puts, ${batches()} batches, ${JSON.stringify(counts)}`)
 })
 
 const ABORTED = { signal: AbortSignal.abort() }

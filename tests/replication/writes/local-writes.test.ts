@@ -64,8 +64,15 @@ async function takenTogether (count: number, concern: WriteConcern) {
   const time = new VirtualTime(1)
   const network = new InProcessNetwork({ limits, ...time.ports('network') })
   const replica = openReplica(network, time, 'a', SHAPE)
-  const { writes, held, topology } = replica.replicator
+  const { writes, held, topology, outbox } = replica.replicator
   await time.until(() => held.in('ready').length === SHAPE.groups, 'a to be ready')
+  // Without peers no delta is sent, so they are collected at the outbox.
+  const deltas: Uint8Array[] = []
+  const addDelta = outbox.addDelta.bind(outbox)
+  outbox.addDelta = (shard, delta, notes) => {
+    deltas.push(delta)
+    addDelta(shard, delta, notes)
+  }
   const take = (key: string): Promise<void> =>
     writes.take(
       topology.shardOf(key),
@@ -75,16 +82,16 @@ async function takenTogether (count: number, concern: WriteConcern) {
     )
   const taken = writes.together(() => Array.from({ length: count }, (_, i) => take(`k${i}`)))
   const next = Promise.allSettled(count > limits.maxAckWaiters ? [take('next')] : [])
-  return { time, replica, next, outcomes: await time.wait(Promise.allSettled(taken)) }
+  return { time, replica, deltas, next, outcomes: await time.wait(Promise.allSettled(taken)) }
 }
 
 test('durable writes of one batch make one delta per shard, and are stored', async t => {
-  const { time, replica, outcomes } = await takenTogether(100, 'durable')
+  const { time, replica, deltas, outcomes } = await takenTogether(100, 'durable')
   t.true(outcomes.every(({ status }) => status === 'fulfilled'))
   t.true(replica.commits() > 0)
   t.is(replica.persister.unstoredBytes, 0)
   await time.advance(100)
-  t.is(replica.batches.flatMap(({ batch }) => batch.deltas).length, SHAPE.shards)
+  t.is(deltas.length, SHAPE.shards)
   replica.close()
 })
 
