@@ -351,17 +351,19 @@ export class ConnectionError extends MillpondError {
   }
 }
 
-/** The NATS server has denied a subject to this login. */
+/** The NATS server has denied a subject to this login, by a permission or by a limit. */
 export class PermissionError extends MillpondError {
   constructor (
     readonly operation: 'publish' | 'subscribe',
     readonly subject: string,
-    changed: Changed = 'no'
+    changed: Changed = 'no',
+    reason =
+      'the user lacks the permission; see millpond permissions, and give the name that it has'
   ) {
     super(
       'PERMISSION_DENIED',
       `NATS refused ${operation === 'publish' ? 'publishing on' : 'subscribing to'} ${subject}: ` +
-        'the user lacks the permission; see millpond permissions, and give the name that it has',
+        reason,
       { changed, retryable: false }
     )
   }

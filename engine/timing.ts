@@ -918,7 +918,7 @@ export const intervals = Object.freeze({
   connectTimeoutMs: 3000,
   /** How long the first connection to NATS may take, over all servers. */
   natsConnectTimeoutMs: 3000,
-  /** One attempt at one server: a second one must still fit into the time for the connection. */
+  /** How long a server has at first to greet. Another one must fit into natsConnectTimeoutMs. */
   natsDialTimeoutMs: 2000,
   /** Between two attempts at the same server ... */
   natsReconnectWaitMs: 250,

@@ -66,8 +66,8 @@ const Nats = v.strictObject({
   servers: v.union([v.string(), v.pipe(v.array(v.string()), v.minLength(1))]),
   /**
    * The login, one of these (docs/security.md): `user` with `pass` or `passFile`; `token` or
-   * `tokenFile`; the seed of an nkey; a JWT with its seed; a function. Files are read anew for each
-   * dial. Default: none.
+   * `tokenFile`; the seed of an nkey; a JWT with its seed; a function. `credsFile` can go with a
+   * token. Files are read anew for each dial. Default: none.
    */
   user: v.optional(v.string()),
   pass: v.optional(v.string()),
@@ -86,10 +86,17 @@ const Nats = v.strictObject({
     v.strictObject({
       caFile: v.optional(v.string()),
       certFile: v.optional(v.string()),
-      keyFile: v.optional(v.string())
+      keyFile: v.optional(v.string()),
+      /** Starts TLS before the greeting, for a server with `handshake_first`. Default: false. */
+      handshakeFirst: v.optional(v.boolean())
     })
   )
 })
+
+const ConnectTimeout = v.optional(
+  v.pipe(v.number(), v.minValue(10), v.maxValue(3_600_000)),
+  intervals.connectTimeoutMs
+)
 
 export const nodeConfig = (limits: Limits) =>
   v.strictObject({
@@ -119,6 +126,12 @@ export const nodeConfig = (limits: Limits) =>
      * node is alone.
      */
     nats: v.optional(Nats),
+    /**
+     * The total time for the first connection to NATS, 10 to 3,600,000 ms; it gets 3 s at least.
+     * Longer waits for a server that is not up yet, is full, or is slow to log in. A refused login
+     * or certificate fails at once. Default 3000.
+     */
+    connectTimeoutMs: ConnectTimeout,
     /**
      * Directory for the caches' SQLite files, made if it is missing. Without one, the data stays
      * in memory and ends with the process.
@@ -211,14 +224,11 @@ export const ClientConfig = v.strictObject({
   zone: v.optional(v.string()),
   host: v.optional(v.string()),
   /**
-   * How long to look for the cluster's nodes once there is a connection, 10 to 3,600,000 ms. The
-   * connection itself may take as long, and 3 s at least over NATS. Longer waits for a cluster that
-   * is being started, shorter fails sooner where there is none. Default 3000.
+   * The total time for the first connection (3 s at least over NATS), and then again the time to
+   * find the cluster's nodes, 10 to 3,600,000 ms. Longer waits for a server or a cluster that is
+   * being started. A refused login or certificate fails at once. Default 3000.
    */
-  connectTimeoutMs: v.optional(
-    v.pipe(v.number(), v.minValue(10), v.maxValue(3_600_000)),
-    intervals.connectTimeoutMs
-  ),
+  connectTimeoutMs: ConnectTimeout,
   /**
    * Intervals (engine/timing.ts). Of them a client uses flushIntervalMs, requestTimeoutMs,
    * heartbeatMs and failureTimeoutMs; the others are of nodes.

@@ -25,7 +25,7 @@ export interface Dial {
    * How long connecting may take, and 3 s at least over NATS. Default: 3 s over NATS, and as long
    * as it likes over another network.
    */
-  readonly connectTimeoutMs?: number
+  readonly connectTimeoutMs?: number | undefined
 }
 
 interface TransportListeners {

@@ -48,8 +48,9 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
     }
     const network = givenNetwork ??
       (nats === undefined ? createNetwork(ports, limits) : undefined)
+    const connectTimeoutMs = nats && checked.connectTimeoutMs
     const context = await turns.run(() =>
-      openContext({ cluster, name, timing, nats, network }, surroundings)
+      openContext({ cluster, name, timing, nats, network, connectTimeoutMs }, surroundings)
     )
     undo.push(() => context.messenger.transport.close())
     if (turns.isOver()) await turns.next()

@@ -64,7 +64,10 @@ export function clientVitals (
 }
 
 /** A line on the first subscription without which it cannot work, if the server refuses one. */
-function refusalProblem ({ refusedPatterns = [] }: Transport): string | undefined {
+function refusalProblem (
+  { refusedPatterns = [], subscriptionProblem }: Transport
+): string | undefined {
+  if (subscriptionProblem !== undefined) return subscriptionProblem
   const found = refusedPatterns.find(pattern => !isOfHints(pattern))
   return found && `NATS refuses subscribing to ${found}: see millpond permissions`
 }

@@ -57,10 +57,15 @@ export interface Transport {
   /** False while the connection is known to be lost, and from the call of close on. */
   readonly connected: boolean
   /**
-   * The patterns that are open, and that the network refuses for lack of a permission. Nothing
-   * comes on them, and `health` names them. Default: none.
+   * The patterns that are open, and that the network refuses. Nothing comes on them, and `health`
+   * names them. Default: none.
    */
   readonly refusedPatterns?: readonly string[]
+  /**
+   * Set while a pattern is refused for another reason than a permission, such as a limit of the
+   * server. `health` fails with this line. Default: none.
+   */
+  readonly subscriptionProblem?: string | undefined
   /**
    * Sends one message, or drops it. The bytes are the caller's again when this returns, and nothing
    * is delivered before that.

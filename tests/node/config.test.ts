@@ -121,7 +121,7 @@ const words: ReadonlyArray<readonly [config: object | undefined, message: string
   [{ caches: { prices: { replica: 3 } } },
     'caches.prices.replica is not a setting; known are replicas, shards, groups, indexes'],
   [{ nats: { servers: 'x', tls: { ca: 'x' } } },
-    'nats.tls.ca is not a setting; known are caFile, certFile, keyFile'],
+    'nats.tls.ca is not a setting; known are caFile, certFile, keyFile, handshakeFirst'],
   [{ timing: { heartbeatMs: 1 } }, 'timing.heartbeatMs must be a number from 10 to 60000, got 1'],
   [{ timing: { heartbeatMs: NaN } },
     'timing.heartbeatMs must be a number from 10 to 60000, got NaN'],
@@ -152,7 +152,8 @@ const words: ReadonlyArray<readonly [config: object | undefined, message: string
   [{ nats: { servers: [] } },
     'nats.servers must be a string, or an array of 1 or more, each a string, got an array'],
   [{ nats: { servers: 'x', pass: 1234 } }, 'nats.pass must be a string, got a number'],
-  [undefined, 'configuration must be an object of cluster, name, caches, nats, dataDir, ' +
+  [undefined,
+    'configuration must be an object of cluster, name, caches, nats, connectTimeoutMs, dataDir, ' +
     'durability, memoryBudgetBytes, zone, host, weight, expectNodes, repair, regions, timing, ' +
     'got undefined'],
   [{ timing: { failureTimeoutMs: 1000 } },

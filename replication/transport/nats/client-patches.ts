@@ -1,126 +1,239 @@
 /**
- * Patches of the NATS client: a dial that it gives up is closed (SPEC K2), a reset before TLS ends
- * no process, a certificate has to name the address that was dialled (SPEC N3), the option
- * `listener` hears of each socket and its server (SPEC N4), and little is believed that came before
- * TLS (SPEC N7). All use its internals: after an upgrade, try their tests without them.
+ * Patches of the NATS client (3.3.1), for what its options cannot do. They use its internals, so
+ * after an upgrade run their tests without each of them.
  *
- * The client (3.3.1) ignores the close of a socket that the server has not greeted yet. Where
- * the greeting comes late, and that socket ends, the client takes this for the end of its present
- * connection. It dials again and keeps the present one, so two sockets feed one parser: messages
- * are damaged, and then none comes until the pings run out.
- *
- * The first dials come before there is a connection to change. So the class is changed, and with it
- * other users of this copy of the client in the process.
+ * The first dial happens before `connect` returns anything that could be patched. Therefore the
+ * method that prepares each dial is wrapped on the client's class. It changes only connections with
+ * the option `listener`, so other users of the client in this process are not affected.
  */
+import type { Socket } from 'node:net'
 import { checkServerIdentity, type PeerCertificate } from 'node:tls'
-import { HUNG_UP } from './nats-errors.js'
+import { HUNG_UP, SOCKET_CLOSED, type DialStage } from './nats-errors.js'
 
 /** A server as the client knows it: given, advertised, or an address of the name of such a one. */
 export interface DialledServer {
   /** As it was given or advertised. */
   readonly src: string
-  /** The host name that its certificate has to have; empty where it is that of `src`. */
+  /** The host name that its certificate has to have; empty if it is that of `src`. */
   readonly tlsName: string
   /** Whether a server has advertised it. */
   readonly gossiped: boolean
 }
 
+/** One socket to one server. A connection has one at a time. */
+export interface Dial {
+  readonly server: DialledServer
+  readonly stage: DialStage
+  /** Closes the socket. The client goes on to the next server. */
+  abort(error: Error): void
+}
+
 export interface DialListener {
-  /** That by which a server was last reached; undefined where all were reached by address. */
+  /** The host name of the last server that was reached by name. */
   readonly hostName: string | undefined
+  started(dial: Dial): void
   /** The server has greeted, and is about to be given the login. */
-  reached(server: DialledServer): void
-  /** A socket has ended, or has never come about. */
-  ended(server: DialledServer, cause: unknown): void
+  greeted(dial: Dial): void
+  loggedIn(dial: Dial): void
+  /** The dial has failed, or its connection has ended. */
+  ended(dial: Dial, cause: unknown): void
 }
 
-/** The part of the client's class of sockets that is changed. */
-interface ClientDial {
+/** The client's NodeTransport, of which it makes one for each dial. */
+interface ClientTransport {
   readonly connected: boolean
-  options?: { readonly tls?: unknown, readonly listener?: unknown }
-  /** All that was received, and not parsed yet. */
+  readonly done: boolean
+  options: { readonly tls?: { readonly handshakeFirst?: boolean } }
+  /** Received, and not parsed yet. */
   yields: Uint8Array[]
-  readonly socket?: {
-    readonly remoteAddress?: string | undefined,
-    readonly destroy: () => unknown,
-    readonly on: (event: 'error' | 'data', listener: () => void) => unknown
+  socket?: Socket
+  connect: (server: DialledServer, options: unknown) => Promise<void>
+  dial: (server: DialledServer) => Promise<Socket>
+  peekInfo: () => Promise<Record<string, unknown>>
+  tlsFirst: (server: DialledServer) => Promise<Socket>
+  startTLS: () => Promise<Socket>
+  loadClientCerts: () => Promise<object>
+  closed: () => Promise<Error | undefined>
+  close: (error: Error) => Promise<void>
+  discard: () => void
+}
+
+type PendingLogin = Promise<void> & { reject(error: unknown): void }
+
+/** The client's ProtocolHandler. */
+export interface ClientProtocol {
+  readonly options: ClientTransport['options'] & { readonly listener?: DialListener }
+  readonly transport: ClientTransport
+  readonly servers: {
+    getServers(): Array<{ src: string, tlsName: string }>,
+    addServer(url: string): void
   }
-  connect: (server: never, options: never) => Promise<void>
-  closed: () => Promise<unknown>
-  startTLS: () => unknown
-  peekInfo: () => unknown
-  setupHandlers: () => unknown
-  close: (error?: Error) => Promise<void>
+  /** The last `-ERR` of a server, other than a denied permission. */
+  lastError: Error | undefined
+  prepare: () => PendingLogin
+  /** Sends a ping. `resolve` is called while the pong is parsed. */
+  flush(pong: { resolve(): void, reject(): void }): unknown
+  flushPending(): void
 }
 
-let isMended = false
-/** Sockets whose server demands a client certificate. */
-const verified = new WeakSet<ClientDial>()
-/** Sockets to an advertised server, with the host name that its certificate may have instead. */
-const otherNames = new WeakMap<ClientDial, string>()
-
-/** In TLS 1.3 a certificate is refused after the handshake, and a reset may lose the alert. */
-async function endOf (dial: ClientDial): Promise<unknown> {
-  dial.socket?.on('data', () => verified.delete(dial))
-  const error = await dial.closed() as { readonly code?: string } | undefined
-  return verified.has(dial) && ['ECONNRESET', 'EPIPE'].includes(error?.code ?? '')
-    ? new Error(HUNG_UP, { cause: error })
-    : error
+export function protocolOf (connection: object): ClientProtocol {
+  return (connection as { readonly protocol: ClientProtocol }).protocol
 }
+
+let isPatched = false
 
 /** Call it before a dial; further calls do nothing. */
-export function patchClient (prototype: ClientDial): void {
-  if (isMended) return
-  isMended = true
-  const { close, connect, peekInfo, startTLS } = prototype
-  prototype.connect = function (this: ClientDial, server, options): Promise<void> {
-    const { listener } = options as { readonly listener?: DialListener }
-    const onEnded = (error: unknown): void => listener?.ended(server, error)
-    const hostName = (server as DialledServer).gossiped ? listener?.hostName : undefined
-    if (hostName !== undefined) otherNames.set(this, hostName)
-    const dialled = connect.call(this, server, options)
-    dialled.then(() => {
-      listener?.reached(server)
-      return endOf(this)
-    }).then(onEnded, onEnded)
-    return dialled
+export function patchClient (protocolClass: { readonly prototype: object }): void {
+  if (isPatched) return
+  isPatched = true
+  const prototype = protocolClass.prototype as ClientProtocol
+  const { prepare } = prototype
+  prototype.prepare = function (this: ClientProtocol): PendingLogin {
+    const login = prepare.call(this)
+    const { transport, options: { listener } } = this
+    if (listener === undefined) return login
+    const { connect } = transport
+    transport.connect = (server, options) =>
+      new PatchedDial(server, this, listener)
+        .run(() => connect.call(transport, server, options), login)
+    return login
   }
-  prototype.peekInfo = async function (this: ClientDial): Promise<unknown> {
-    const { connect_urls: _, ...info } = await peekInfo.call(this) as Record<string, unknown>
-    if (info['tls_verify'] === true) verified.add(this)
-    const hasTls = Boolean(info['tls_required'] || info['tls_available'])
-    if (!hasTls || this.options?.listener === undefined) return info
-    // The client reads all that came before the handshake as if it had come within TLS. Anybody on
-    // the way could add messages there, or name a server of their own to be given the login.
-    this.yields = [Buffer.from(`INFO ${JSON.stringify(info)}\r\n`)]
-    // Only where TLS is required does the client check that it has come about. It takes an offer
-    // of `1` for an offer, makes no handshake for it, and gives the login in the clear.
-    return { ...info, tls_required: true }
+}
+
+class PatchedDial implements Dial {
+  stage: DialStage = 'connect'
+  readonly #transport: ClientTransport
+  #fail: (error: Error) => void = () => {}
+  /** The server demands a client certificate, and has sent nothing yet within TLS. */
+  #isUnverified = false
+  /** What the server has sent before TLS, which is used only to explain a failure. */
+  #cleartext = ''
+
+  constructor (
+    readonly server: DialledServer,
+    private readonly protocol: ClientProtocol,
+    private readonly listener: DialListener
+  ) {
+    this.#transport = protocol.transport
+    this.#trackSocket()
+    this.#distrustCleartext()
+    this.#patchHandshake()
   }
-  prototype.startTLS = function (this: ClientDial): unknown {
-    // The client has no listener while it reads certificates: a reset would end the process.
-    this.socket?.on('error', () => {})
-    // Without a name it gives Node no host, and Node asks the certificate for localhost.
-    const tls = {
-      host: this.socket?.remoteAddress,
-      // Servers advertise addresses, and their certificates often name only the cluster's host.
-      checkServerIdentity: (host: string, certificate: PeerCertificate) => {
-        const error = checkServerIdentity(host, certificate)
-        return checkServerIdentity(otherNames.get(this) ?? host, certificate) && error
-      },
-      ...this.options?.tls as object | undefined
+
+  /** The client cannot cancel a dial, and its `close` ignores a socket without a greeting. */
+  abort (reason: Error): void {
+    if (this.#transport.connected) return void this.#transport.close(reason).catch(() => {})
+    this.#transport.discard()
+    this.#fail(reason)
+  }
+
+  /** The client reports neither the server nor the cause of a failed dial (SPEC N4). */
+  async run (connect: () => Promise<void>, login: PendingLogin): Promise<void> {
+    const [transport, { listener, protocol }] = [this.#transport, this]
+    protocol.lastError = undefined
+    try {
+      await new Promise<void>((resolve, reject) => {
+        this.#fail = reject
+        listener.started(this)
+        if (!transport.done) connect().then(resolve, reject)
+      })
+    } catch (error) {
+      listener.ended(this, error)
+      throw error
     }
-    this.options = { ...this.options, tls }
-    return startTLS.call(this)
+    this.stage = 'login'
+    listener.greeted(this)
+    transport.socket?.once('data', () => this.#isUnverified = false)
+    login.then(() => {
+      this.stage = 'connected'
+      listener.loggedIn(this)
+    }, () => {})
+    void transport.closed().then(error => {
+      const cause = this.#causeOf(error)
+      listener.ended(this, cause)
+      // If a server hangs up during the login, the client waits for its whole timeout.
+      login.reject(cause)
+    })
   }
-  prototype.close = function (this: ClientDial, error?: Error): Promise<void> {
-    if (!this.connected) {
-      // There is no socket before TCP has connected. The client destroys one whose step throws.
-      this.peekInfo = this.setupHandlers = (): never => {
-        throw new Error('the dial was given up')
+
+  #causeOf (error: Error | undefined): Error {
+    // In TLS 1.3 a certificate is refused after the handshake, and a reset may lose the alert.
+    const { code = '' } = (error ?? {}) as { readonly code?: string }
+    if (this.#isUnverified && ['ECONNRESET', 'EPIPE'].includes(code)) {
+      return new Error(HUNG_UP, { cause: error })
+    }
+    const refusal = this.stage === 'login' ? this.protocol.lastError : undefined
+    return refusal ?? error ?? new Error(SOCKET_CLOSED)
+  }
+
+  #trackSocket (): void {
+    const transport = this.#transport
+    const { dial } = transport
+    transport.dial = async server => {
+      const socket = await dial.call(transport, server)
+      this.stage = 'greeting'
+      return socket
+    }
+    // The client's own version keeps its socket in a local variable, where `abort` cannot close it.
+    transport.tlsFirst = async server => {
+      transport.socket = await transport.dial(server)
+      if (transport.done) transport.socket.destroy()
+      const socket = await transport.startTLS()
+      this.stage = 'greeting'
+      return socket
+    }
+  }
+
+  /** SPEC N7 */
+  #distrustCleartext (): void {
+    const transport = this.#transport
+    const { peekInfo } = transport
+    transport.peekInfo = async () => {
+      const greeting = await peekInfo.call(transport)
+      if (transport.options.tls?.handshakeFirst === true) return greeting
+      if (!greeting['tls_required'] && !greeting['tls_available']) return greeting
+      const { connect_urls: _, ...info } = greeting
+      this.#isUnverified = info['tls_verify'] === true
+      this.#cleartext = Buffer.concat(transport.yields).toString()
+      // The client reads all that came before the handshake as if it had come within TLS. Anybody
+      // on the way could add messages there, or name a server of their own to be given the login.
+      transport.yields = [Buffer.from(`INFO ${JSON.stringify(info)}\r\n`)]
+      // The client checks that TLS is in use only if it is required. For `tls_available: 1` it
+      // would make no handshake, and send the login in the clear.
+      return { ...info, tls_required: true }
+    }
+  }
+
+  #patchHandshake (): void {
+    const transport = this.#transport
+    const { startTLS, loadClientCerts } = transport
+    transport.startTLS = () => {
+      this.stage = 'handshake'
+      // The client has no listeners while it reads certificates: a reset would end the process.
+      transport.socket?.on('error', () => {}).once('data', data => this.#cleartext += String(data))
+      const otherName = this.server.gossiped ? this.listener.hostName : undefined
+      const tls = {
+        // For an address the client gives Node no host, and Node checks for localhost (SPEC N3).
+        host: transport.socket?.remoteAddress,
+        // Servers advertise addresses, and their certificates often name only the cluster's host.
+        checkServerIdentity: (host: string, certificate: PeerCertificate) => {
+          const error = checkServerIdentity(host, certificate)
+          return checkServerIdentity(otherName ?? host, certificate) && error
+        },
+        ...transport.options.tls
       }
-      this.socket?.destroy()
+      transport.options = { ...transport.options, tls }
+      return startTLS.call(transport)
     }
-    return close.call(this, error)
+    // The client would start a handshake on a socket that has ended meanwhile, and never finish it.
+    transport.loadClientCerts = async () => {
+      const certificates = await loadClientCerts.call(transport)
+      if (transport.options.tls?.handshakeFirst === true && this.#cleartext.startsWith('INFO')) {
+        throw new Error('it greeted before TLS')
+      }
+      const [, refusal] = /^-ERR '(maximum connections exceeded)'/m.exec(this.#cleartext) ?? []
+      if (refusal === undefined && transport.socket?.readable === true) return certificates
+      throw new Error(refusal ?? SOCKET_CLOSED)
+    }
   }
 }

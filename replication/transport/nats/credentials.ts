@@ -11,11 +11,13 @@ import { messageOf } from '../../../engine/base/thrown.js'
 import { isPlainObject } from '../../../engine/checks/plain.js'
 import { ConfigError } from '../../../engine/errors.js'
 
-/** Paths of files in PEM. Default: the authorities that Node trusts, and no certificate. */
+/** The files are in PEM. Default: the authorities that Node trusts, and no certificate. */
 export interface NatsTls {
   readonly caFile?: string | undefined
   readonly certFile?: string | undefined
   readonly keyFile?: string | undefined
+  /** Starts TLS before the greeting, for a server with `handshake_first`. Default: false. */
+  readonly handshakeFirst?: boolean | undefined
 }
 
 /** The fields of a login in the NATS protocol. */
@@ -26,7 +28,7 @@ export type NatsProof = Partial<
 /** Is called at each dial, and returns at once. Those of `@nats-io/transport-node` fit. */
 export type NatsAuthenticator = (nonce?: string) => NatsProof | void
 
-/** One way to log in at most. Default: none. */
+/** One way to log in at most, except that creds can go with a token. Default: none. */
 export interface NatsCredentials {
   /** With `pass` or `passFile`. */
   readonly user?: string | undefined
@@ -46,16 +48,21 @@ export interface NatsCredentials {
 /** Signs with the seed of an nkey. @throws where that is none */
 export type SignerOf = (seed: Uint8Array) => NatsAuthenticator
 
-/** Settings that exclude each other. */
 export const LOGIN_SECRETS = ['pass', 'passFile', 'token', 'tokenFile', 'nkeyFile', 'credsFile',
   'authenticator'] as const
+
+/** Only creds and a token can be combined, as an auth callout needs both. */
+export function canCombine (a: string, b: string): boolean {
+  return [a, b].includes('credsFile') && [a, b].some(name => name.startsWith('token'))
+}
 
 const SEED = /^\s*(SU[A-Z2-7]{56})\s*$/m
 const JWT = /^\s*([\w-]+\.([\w-]+)\.[\w-]+)\s*$/m
 
 /** Reads all files once. @throws ConfigError naming the setting, its file and the fault */
 export function assertCredentials (given: NatsCredentials, signerOf: SignerOf): void {
-  const [first, second] = LOGIN_SECRETS.filter(name => given[name] !== undefined)
+  const [first, ...others] = LOGIN_SECRETS.filter(name => given[name] !== undefined)
+  const second = others.find(name => !canCombine(first ?? '', name))
   if (second !== undefined) {
     throw new ConfigError(`nats.${first} and nats.${second} are both given: leave one of them out`)
   }
@@ -80,15 +87,15 @@ export function proofOf (given: NatsCredentials, signerOf: SignerOf, nonce?: str
     }
   }
   if (nkeyFile !== undefined) return signed('nkeyFile', nkeyFile, read('nkeyFile', nkeyFile))
+  const line = (name: string, file: string): string => read(name, file).replace(/\r?\n$/, '')
+  const token = tokenFile === undefined ? given.token : line('tokenFile', tokenFile)
   if (credsFile !== undefined) {
     const text = read('credsFile', credsFile)
     const jwt = JWT.exec(text)?.[1]
     if (jwt === undefined) throw faultOf('credsFile', credsFile, 'has no JWT')
-    return { ...signed('credsFile', credsFile, text), jwt }
+    return { ...signed('credsFile', credsFile, text), jwt, auth_token: token }
   }
-  const line = (name: string, file: string): string => read(name, file).replace(/\r?\n$/, '')
   const pass = passFile === undefined ? given.pass : line('passFile', passFile)
-  const token = tokenFile === undefined ? given.token : line('tokenFile', tokenFile)
   return { user, pass, auth_token: token }
 }
 

@@ -1,40 +1,60 @@
 /**
- * Why dials fail. The client tells that of the first one only, and not where a server hangs up on
- * a certificate. It also ends a connection for good whose authenticator throws (SPEC N4).
+ * The dials of one connection: how long each may take, and why it has failed (SPEC N4).
  *
- * A refusal names the server that has refused. That may be one which another server has advertised.
+ * The client has one timeout for a whole dial. That cannot both pass over a dead server soon and
+ * wait for a slow login, so the greeting and the login each have their own here.
  */
 import { messageOf } from '../../../engine/base/thrown.js'
 import { ConfigError, type ConnectionError } from '../../../engine/errors.js'
-import type { DialledServer, DialListener } from './client-patches.js'
+import type { Timer } from '../../../engine/ports.js'
+import { intervals } from '../../../engine/timing.js'
+import type { Dial, DialledServer, DialListener } from './client-patches.js'
 import { expiredOf, proofOf, type NatsProof, type SignerOf } from './credentials.js'
-import { cannotConnect, isOfOwnCertificate, isOfTls, loginRefused } from './nats-errors.js'
+import { cannotConnect, isLoginRefusal, isServerFull, isTlsRefusal, loginRefused,
+  type DialStage } from './nats-errors.js'
 import type { NatsOptions } from './nats-options.js'
+
+/** From the least to the most informative. Dialling again does not help after a refusal. */
+const RANKS = { unreachable: 0, unfinished: 1, full: 2, refused: 3 } as const
+
+interface Failure {
+  readonly rank: number
+  readonly error: ConfigError | ConnectionError
+}
 
 export class Dials implements DialListener {
   hostName: string | undefined
-  /** Once it is set, no dial succeeds any more. */
-  leaving = false
-  /** Hears each new reason for which a connection that was there does not come back. */
+  /** Receives each new reason for which a lost connection does not come back. */
   onFailure: (error: Error) => void = () => {}
-  /** The only server has hung up on the certificate of this side. */
-  isHopeless = false
-  #giveUp = (): void => {}
-  readonly refusal = new Promise<void>(resolve => this.#giveUp = resolve)
-  /** Since the last dial that succeeded. */
-  #failure: ConfigError | ConnectionError | undefined
-  /** By server, the last reason since then: servers that refuse in turn are no news. */
-  readonly #told = new Map<string, string>()
+  /** The total time for the first connection, and the longest that a later login may take. */
+  readonly timeoutMs: number
+  #isStopped = false
+  /** By server, the last failure since the last login. */
+  readonly #failures = new Map<string, Failure>()
+  /** By server, the last reported message: servers that refuse in turn are reported once each. */
+  readonly #reported = new Map<string, string>()
   #unreadable: ConfigError | undefined
   #reached: string | undefined
+  #pending: Dial | undefined
+  #timer: Timer | undefined
+  #greetingMs: number = intervals.natsDialTimeoutMs
+  #loginMs: number
+  #wasGreetingLate = false
 
   constructor (
     private readonly options: NatsOptions,
-    private readonly servers: readonly string[],
+    readonly servers: readonly string[],
     private readonly signerOf: SignerOf
-  ) {}
+  ) {
+    this.timeoutMs = options.connectTimeoutMs ?? intervals.natsConnectTimeoutMs
+    // With one server there is no other to try, so nothing is gained by starting a login again.
+    this.#loginMs = Math.max(intervals.natsDialTimeoutMs, servers.length > 1 ? 0 : this.timeoutMs)
+  }
 
-  /** It is empty where a file cannot be read: the server refuses that, and is dialled again. */
+  /**
+   * The login. It is empty if a file cannot be read, because the client would end the connection
+   * for good on an exception. The server refuses the empty login, and is dialled again.
+   */
   proof (nonce?: string): NatsProof {
     this.#unreadable = undefined
     try {
@@ -51,36 +71,105 @@ export class Dials implements DialListener {
     return this.#reached === undefined ? this.servers : [this.#reached]
   }
 
-  reached (server: DialledServer): void {
+  get isStopped (): boolean {
+    return this.#isStopped
+  }
+
+  /** Whether a server has refused the login or the TLS settings. */
+  get isRefused (): boolean {
+    return [...this.#failures.values()].some(({ rank }) => rank === RANKS.refused)
+  }
+
+  started (dial: Dial): void {
+    if (this.#isStopped) return dial.abort(new Error('the connection was closed'))
+    this.#pending = dial
+    this.#limit(dial, this.#greetingMs, () => this.#wasGreetingLate ||= dial.stage !== 'connect')
+  }
+
+  greeted (dial: Dial): void {
+    const { server } = dial
     this.#reached = this.#nameOf(server)
     if (server.tlsName !== '') this.hostName = server.tlsName
+    this.#limit(dial, this.#loginMs, () => this.#loginMs = this.#doubled(this.#loginMs))
     this.options.onSocket?.(this.#reached)
   }
 
-  succeeded (): void {
-    this.#failure = undefined
-    this.#told.clear()
+  loggedIn (): void {
+    this.#timer?.cancel()
+    this.#pending = undefined
+    this.#failures.clear()
+    this.#reported.clear()
   }
 
-  /** That a server is away is no problem of its own: the loss of the connection tells it. */
-  ended (server: DialledServer, cause: unknown): void {
+  ended ({ server, stage }: Dial, cause: unknown): void {
+    this.#timer?.cancel()
+    this.#pending = undefined
+    if (this.#isStopped) return
     const name = this.#nameOf(server)
-    this.options.onSocket?.(name, cause ? messageOf(cause) : 'the socket was closed')
-    if (!isOfTls(cause)) return
-    this.#note(name, cannotConnect([name], cause, this.options.tls, this.#expired))
-    this.isHopeless = this.servers.length === 1 && isOfOwnCertificate(cause)
-    if (this.isHopeless) this.#giveUp()
+    this.options.onSocket?.(name, messageOf(cause))
+    if (stage === 'connected') return
+    if (isLoginRefusal(cause)) this.refused(cause)
+    else this.#record(name, this.#failureOf(name, stage, cause))
   }
 
+  /** The present server has refused the login, or has ended one that it had accepted. */
   refused (cause: unknown): void {
     const { present, options } = this
-    if (this.#unreadable !== undefined) this.#note('', this.#unreadable) // it is of no server
-    else this.#note(present.join(), loginRefused(present, cause, options, this.#expired))
+    const rank = RANKS.refused
+    if (this.#unreadable !== undefined) return this.#record('', { rank, error: this.#unreadable })
+    const error = loginRefused(present, cause, options, this.#expired)
+    this.#record(present.join(), { rank, error })
   }
 
-  /** For a first connection that has failed. */
+  /**
+   * Every server has failed once more during the first connection. If one was slow to greet, the
+   * next round waits longer. Reconnects keep the limit that has worked.
+   */
+  nextRound (): void {
+    if (this.#wasGreetingLate) this.#greetingMs = this.#doubled(this.#greetingMs)
+    this.#wasGreetingLate = false
+  }
+
+  /** Aborts the dial in progress, and all later ones. An established connection stays open. */
+  stop (): void {
+    this.#isStopped = true
+    this.#pending?.abort(new Error('the connection was closed'))
+  }
+
+  /**
+   * The most informative error for a first connection that is given up.
+   * @param cause the client's last error, which is all there is if no name could be resolved
+   */
   errorOf (cause: unknown): ConfigError | ConnectionError {
-    return this.#failure ?? cannotConnect(this.servers, cause, this.options.tls, this.#expired)
+    const failures = [...this.#failures.values()]
+    const late = new Error(`no answer within ${this.timeoutMs} ms`)
+    if (this.#pending !== undefined) {
+      const { server, stage } = this.#pending
+      failures.push(this.#failureOf(this.#nameOf(server), stage, late))
+    }
+    const [best] = failures.sort((a, b) => b.rank - a.rank)
+    return best !== undefined && best.rank > RANKS.unreachable
+      ? best.error
+      : cannotConnect(this.servers, cause ?? late)
+  }
+
+  #limit (dial: Dial, limitMs: number, onLate: () => void): void {
+    this.#timer?.cancel()
+    this.#timer = this.options.timers.after(limitMs, () => {
+      onLate()
+      dial.abort(new Error(`no answer within ${limitMs} ms`))
+    })
+  }
+
+  #doubled (limitMs: number): number {
+    return Math.max(limitMs, Math.min(2 * limitMs, this.timeoutMs))
+  }
+
+  #failureOf (name: string, stage: DialStage, cause: unknown): Failure {
+    const error = cannotConnect([name], cause, stage, this.options.tls, this.#expired)
+    if (isTlsRefusal(cause)) return { rank: RANKS.refused, error }
+    if (isServerFull(cause)) return { rank: RANKS.full, error }
+    return { rank: stage === 'connect' ? RANKS.unreachable : RANKS.unfinished, error }
   }
 
   get #expired (): string | undefined {
@@ -91,12 +180,19 @@ export class Dials implements DialListener {
     return tlsName === '' || this.servers.includes(src) ? src : `${src} as ${tlsName}`
   }
 
-  #note (server: string, failure: ConfigError | ConnectionError): void {
-    this.#failure = failure
-    if (this.#told.get(server) === failure.message) return
+  #record (server: string, failure: Failure): void {
     // A host name may have new addresses without end.
-    if (this.#told.size >= this.options.limits.maxStatusItems) this.#told.clear()
-    this.#told.set(server, failure.message)
-    if (!this.leaving) this.onFailure(failure)
+    if (this.#failures.size >= this.options.limits.maxStatusItems) {
+      this.#failures.clear()
+      this.#reported.clear()
+    }
+    // A reset can overtake the message of a full server.
+    const isStillFull = failure.rank === RANKS.unfinished &&
+      this.#failures.get(server)?.rank === RANKS.full
+    if (!isStillFull) this.#failures.set(server, failure)
+    // A server that is down or silent needs no report: the lost connection says that.
+    if (failure.rank < RANKS.full || this.#reported.get(server) === failure.error.message) return
+    this.#reported.set(server, failure.error.message)
+    if (!this.#isStopped) this.onFailure(failure.error)
   }
 }

@@ -4,6 +4,9 @@ import { messageOf } from '../../../engine/base/thrown.js'
 import { ConnectionError } from '../../../engine/errors.js'
 import { LOGIN_SECRETS, type NatsCredentials, type NatsTls } from './credentials.js'
 
+/** How far a dial has come. With `handshakeFirst`, the TLS handshake precedes the greeting. */
+export type DialStage = 'connect' | 'greeting' | 'handshake' | 'login' | 'connected'
+
 /** @param expired in words, a credential whose time is over */
 export function loginRefused (
   servers: readonly string[],
@@ -25,15 +28,18 @@ export function loginRefused (
 export function cannotConnect (
   servers: readonly string[],
   cause: unknown,
+  stage: DialStage = 'connect',
   tls?: NatsTls,
   expired?: string
 ): ConnectionError {
   // OpenSSL puts its own source file around the reason.
   const said = messageOf(cause).replace(/^.*SSL routines:[^:]*:([^:]+):.*$/s, '$1')
   const reason = isOfOwnCertificate(said) ? HUNG_UP : said
-  const advice = isOfTls(cause)
+  const advice = isTlsRefusal(cause)
     ? adviceOnTls(reason, tls, expired)
-    : 'start nats-server there, or correct the servers option'
+    : isServerFull(cause)
+    ? 'it is full, so raise max_connections of the server or the account, or close other clients'
+    : adviceAt(stage, tls?.handshakeFirst === true)
   return new ConnectionError(
     `cannot connect to NATS at ${listed(servers)} (${reason}): ${advice}`,
     cause
@@ -42,13 +48,57 @@ export function cannotConnect (
 
 export const HUNG_UP = 'it hung up on the certificate of this side'
 
-export function isOfOwnCertificate (cause: unknown): boolean {
+export const SOCKET_CLOSED = 'the socket was closed'
+
+/** Not 'Authentication Timeout', which says that the login was slow and may succeed next time. */
+export function isLoginRefusal (cause: unknown): boolean {
+  return /authorization violation|authentication (?:expired|revoked)/i.test(messageOf(cause))
+}
+
+export function isServerFull (cause: unknown): boolean {
+  return /maximum .*connections exceeded/i.test(messageOf(cause))
+}
+
+export function isSubscriptionLimit (cause: unknown): boolean {
+  return /maximum subscriptions exceeded/i.test(messageOf(cause))
+}
+
+/** The advice for a subscription that was refused with this error. */
+export function subscriptionLimitReason (error: Error): string {
+  return `${error.message}; raise max_subscriptions of the server, the account or the user`
+}
+
+function isOfOwnCertificate (cause: unknown): boolean {
   return messageOf(cause) === HUNG_UP || /alert .*(?:certificate|unknown ca)/.test(messageOf(cause))
 }
 
-/** The client has no codes for these. */
-export function isOfTls (cause: unknown): boolean {
-  return /'tls'|SSL|certificate|doesn't exist/.test(messageOf(cause))
+/**
+ * The client has no codes for these. Cleartext in place of a handshake is not among them, because
+ * a full server answers so.
+ */
+export function isTlsRefusal (cause: unknown): boolean {
+  const message = messageOf(cause)
+  return /'tls'|SSL|certificate|doesn't exist/.test(message) &&
+    !/wrong version number|packet length too long/.test(message)
+}
+
+function adviceAt (stage: DialStage, isTlsFirst: boolean): string {
+  switch (stage) {
+    case 'greeting':
+      return 'it accepted the connection but sent no NATS greeting; ' + (isTlsFirst
+        ? 'check that it is a NATS server and is not overloaded'
+        : 'a server with handshake_first waits for TLS, so set nats.tls.handshakeFirst; ' +
+          'otherwise check that it is a NATS server and is not overloaded')
+    case 'handshake':
+      return 'it did not complete the TLS handshake; ' +
+        (isTlsFirst ? 'if it has no handshake_first, leave out nats.tls.handshakeFirst; ' : '') +
+        'if it is full, raise max_connections'
+    case 'login':
+      return 'it did not complete the login; if logins are slow, raise connectTimeoutMs and ' +
+        'the authorization timeout of the server'
+    default:
+      return 'start nats-server there, or correct the servers option'
+  }
 }
 
 function adviceOnTls (reason: string, tls: NatsTls | undefined, expired?: string): string {

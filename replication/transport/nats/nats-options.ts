@@ -1,10 +1,9 @@
 /**
  * The options of a NATS connection, checked before a server is dialled.
  *
- * The list of servers gets special care. A client forgets for good a server that is down while it
- * connects for the first time, and it silently ignores credentials inside a URL. Two defaults of
- * the client are replaced: it would give up after ten attempts, and notice a half-open connection
- * only after six minutes.
+ * The client silently ignores credentials inside a URL, so those are refused. Two of its defaults
+ * are replaced: it would give up after ten attempts, and notice a half-open connection only after
+ * six minutes.
  */
 import { assertBounds } from '../../../engine/checks/bounds.js'
 import { assertCalls } from '../../../engine/checks/has-calls.js'
@@ -39,9 +38,9 @@ export interface NatsOptions extends NatsCredentials {
    */
   readonly inboxPrefix?: string
   /**
-   * How long the first connection may take over all servers, in milliseconds from 1 up. Longer
-   * waits for servers that are about to start, shorter tells sooner that none is there. Default:
-   * 3000.
+   * The total time for the first connection, in milliseconds from 1 up. Servers that are down, full
+   * or slow are dialled again until it is over. Also the longest that the login of a reconnect may
+   * take. Default: 3000.
    */
   readonly connectTimeoutMs?: number
   /**
@@ -91,34 +90,44 @@ export function checkNatsOptions (
   return { servers: serverList(options.servers), inboxPrefix }
 }
 
+/** The longest delay that a timer of Node takes. */
+const NEVER_MS = 2 ** 31 - 1
+
+/** The pause before a server is dialled again. */
+export function redialDelayMs ({ random }: NatsOptions): number {
+  return intervals.natsReconnectWaitMs + fractionOf(random) * intervals.natsReconnectJitterMs
+}
+
+function fractionOf (random: Random): number {
+  return random.uint32() / 2 ** 32
+}
+
 /**
  * The options for the NATS client.
- * @param dial `authenticator` is asked when a server has answered: where it throws, the connection
- *   ends for good. `listener` is of client-patches.ts
+ * @param dial `authenticator` is called when a server has greeted; if it throws, the connection
+ *   ends for good. `listener` is read by client-patches.ts, and limits the time of each dial
  */
 export function clientOptions (
   options: NatsOptions,
   servers: readonly string[],
-  random: () => number,
   dial: { readonly authenticator: NatsAuthenticator, readonly listener: DialListener }
 ) {
   // The client takes any scheme, and would connect in the clear.
   const tls = options.tls ?? (servers.some(server => /^tls:/i.test(server)) ? {} : undefined)
   return {
     name: options.name,
-    servers: dialOrder(servers, random),
+    servers: shuffled(servers, options.random),
     noRandomize: true,
-    timeout: intervals.natsDialTimeoutMs,
+    timeout: NEVER_MS,
     maxReconnectAttempts: -1,
     ignoreAuthErrorAbort: true,
-    waitOnFirstConnect: false,
+    waitOnFirstConnect: false, // it cannot be cancelled, and also retries a wrong password
     pingInterval: intervals.natsPingIntervalMs,
     maxPingOut: 2,
-    reconnectDelayHandler: () =>
-      intervals.natsReconnectWaitMs + random() * intervals.natsReconnectJitterMs,
+    reconnectDelayHandler: () => redialDelayMs(options),
     ...dial,
     ...(tls !== undefined &&
-      { tls: Object.fromEntries(Object.entries(tls).filter(([, file]) => file !== undefined)) })
+      { tls: Object.fromEntries(Object.entries(tls).filter(([, value]) => value !== undefined)) })
   }
 }
 
@@ -170,17 +179,14 @@ export function serverList (servers: unknown): string[] {
   return [...new Set(list)]
 }
 
-/**
- * The order to dial in: shuffled, so that many clients spread over the servers, and each server
- * twice, because the client strikes one entry for every failure of the first round.
- */
-function dialOrder (servers: readonly string[], random: () => number): string[] {
+/** Spreads many clients over the servers. */
+function shuffled (servers: readonly string[], random: Random): string[] {
   const order = [...servers]
   for (let i = order.length - 1; i > 0; i--) {
-    const j = Math.floor(random() * (i + 1))
+    const j = Math.floor(fractionOf(random) * (i + 1))
     const swapped = order[i] as string
     order[i] = order[j] as string
     order[j] = swapped
   }
-  return order.length === 1 ? order : [...order, ...order]
+  return order
 }

@@ -10,26 +10,29 @@
  *     both are copied, unless the view is about half or more of its buffer.
  *   An exception in a handler would end the client's read loop for good: none gets through.
  *   Flushes that are pending when the client closes never settle: they are settled here.
- *   A client closed while it looks up a server still connects, and stays connected: that attempt is
- *     made to fail.
+ *   The client does not say which subscription exceeds the server's limit: each one is followed by
+ *     a ping, and is opened again from here after a reconnect.
  */
 import { randomBytes } from 'node:crypto'
-import { AuthorizationError, connect, headers, nkeyAuthenticator, PermissionViolationError,
-  UserAuthenticationExpiredError, type ConnectionOptions, type NatsConnection,
-  type PublishOptions } from '@nats-io/transport-node'
-import { NodeTransport } from '@nats-io/transport-node/lib/node_transport.js'
+import { connect, headers, nkeyAuthenticator, PermissionViolationError, type ConnectionOptions,
+  type NatsConnection, type PublishOptions,
+  type Subscription as ClientSubscription } from '@nats-io/transport-node'
+import { ProtocolHandler } from '@nats-io/transport-node/lib/nats-base-client.js'
 import { ClosedError, ConnectionError, PermissionError } from '../../../engine/errors.js'
+import type { Timer } from '../../../engine/ports.js'
 import { intervals } from '../../../engine/timing.js'
 import { ConnectionListeners } from '../connection-listeners.js'
-import { messagesTooSmall, notConfirmed, reportedBy } from './nats-errors.js'
-import { patchClient } from './client-patches.js'
+import { isLoginRefusal, isServerFull, isSubscriptionLimit, messagesTooSmall, notConfirmed,
+  reportedBy, subscriptionLimitReason } from './nats-errors.js'
+import { patchClient, protocolOf } from './client-patches.js'
 import { assertCredentials, type NatsCredentials } from './credentials.js'
 import { Dials } from './dials.js'
 import { Flushes } from './flushes.js'
 import { incoming } from './incoming.js'
-import { checkNatsOptions, clientOptions, messageRoom, serverList,
+import { checkNatsOptions, clientOptions, messageRoom, redialDelayMs, serverList,
   type NatsOptions } from './nats-options.js'
-import { RefusedSubscriptions } from './refused-subscriptions.js'
+import { RefusedSubscriptions, type Refused } from './refused-subscriptions.js'
+import { pause } from '../../../engine/base/pause.js'
 import { settledWithin } from '../../../engine/base/settled-within.js'
 import { assertMessage } from '../message-checks.js'
 import { assertPattern } from '../subjects-match.js'
@@ -55,36 +58,60 @@ export async function connectNats (options: NatsOptions): Promise<Transport> {
   const { servers, inboxPrefix } = checkNatsOptions(options)
   assertCredentials(options, nkeyAuthenticator)
   const dials = new Dials(options, servers, nkeyAuthenticator)
-  const { random, timers, name, connectTimeoutMs = intervals.natsConnectTimeoutMs } = options
-  const fraction = (): number => random.uint32() / 2 ** 32
-  patchClient(NodeTransport.prototype)
-  const dialling = connect(clientOptions(options, servers, fraction, {
-    authenticator (nonce) {
-      if (dials.leaving) throw new ClosedError(name)
-      return dials.proof(nonce)
-    },
+  const connection = await firstConnection(options, dials)
+  const { maxBytes, isEnough } = messageRoom(connection, options)
+  if (isEnough) return new NatsTransport(connection, options, inboxPrefix, dials)
+  dials.stop()
+  await connection.close()
+  throw messagesTooSmall(dials.present, maxBytes, options.limits.minMessageBytes)
+}
+
+/** Dials the servers in rounds, until one accepts or refuses the login, or the time is over. */
+async function firstConnection (options: NatsOptions, dials: Dials): Promise<NatsConnection> {
+  let deadline: Timer | undefined
+  const timeout = new Promise<undefined>(resolve => {
+    deadline = options.timers.after(dials.timeoutMs, () => resolve(undefined))
+  })
+  let cause: unknown
+  try {
+    do {
+      const round = dialEach(options, dials)
+      try {
+        const connection = await Promise.race([round, timeout])
+        if (connection !== undefined) return connection
+        round.then(late => late.close()).catch(() => {})
+        break
+      } catch (error) {
+        cause = error
+      }
+      dials.nextRound()
+    } while (
+      !dials.isRefused && !await settledWithin(timeout, options.timers, redialDelayMs(options))
+    )
+    const error = dials.errorOf(cause)
+    dials.stop()
+    throw error
+  } finally {
+    deadline?.cancel()
+  }
+}
+
+/** Dials each server once, until one accepts the login. */
+async function dialEach (options: NatsOptions, dials: Dials): Promise<NatsConnection> {
+  patchClient(ProtocolHandler)
+  const connection = await connect(clientOptions(options, dials.servers, {
+    authenticator: nonce => dials.proof(nonce),
     listener: dials
   }) as ConnectionOptions)
-  // The client waits for its time where a server has hung up on a certificate.
-  if (
-    !await settledWithin(Promise.race([dialling, dials.refusal]), timers, connectTimeoutMs) ||
-    dials.isHopeless
-  ) {
-    dials.leaving = true
-    dialling.then(late => late.close()).catch(() => undefined)
-    throw dials.errorOf(new Error(`no answer within ${connectTimeoutMs} ms`))
+  // The client has dropped the servers that failed, and would not try them for a reconnect.
+  const pool = protocolOf(connection).servers
+  for (const url of dials.servers) {
+    if (pool.getServers().some(({ src }) => src === url)) continue
+    pool.addServer(url)
+    // It would expect the host name of the present server in the certificate of this one.
+    for (const server of pool.getServers()) if (server.src === url) server.tlsName = ''
   }
-  try {
-    const connection = await dialling
-    const { maxBytes, isEnough } = messageRoom(connection, options)
-    if (isEnough) return new NatsTransport(connection, options, inboxPrefix, dials)
-    dials.leaving = true
-    await connection.close()
-    throw messagesTooSmall(dials.present, maxBytes, options.limits.minMessageBytes)
-  } catch (error) {
-    if (isLoginError(error)) dials.refused(error)
-    throw error instanceof ConnectionError ? error : dials.errorOf(error)
-  }
+  return connection
 }
 
 /** Reads the files of a login, and dials nothing. @throws ConfigError naming the setting */
@@ -94,14 +121,10 @@ export function assertDiallable (nats?: NatsCredentials & Pick<NatsOptions, 'ser
   assertCredentials(nats, nkeyAuthenticator)
 }
 
-function isLoginError (error: unknown): boolean {
-  return error instanceof AuthorizationError || error instanceof UserAuthenticationExpiredError
-}
-
-/** The part of the NATS client that it does not export. */
-interface ClientProtocol {
-  readonly flushPending?: () => void
-  readonly transport?: { readonly close?: (error: Error) => Promise<void> | undefined }
+/** A subscription of the port, which outlasts those of the client. */
+interface OpenPattern extends Refused {
+  /** Ends the client's subscription. `reopen` makes a new one. */
+  readonly suspend: () => void
 }
 
 /** Errors of a server that are reported within intervals.tallyMs. */
@@ -112,19 +135,20 @@ class NatsTransport implements Transport {
   #up = true
   #dropped = 0
   #leaving: Promise<void> | undefined
+  /** The search for another server, while the present one is in lame duck mode. */
+  #search: Dials | undefined
   readonly #nc: NatsConnection
   readonly #dials: Dials
   readonly #options: NatsOptions
   readonly #flushes: Flushes
   #reported = 0
   readonly #listeners = new ConnectionListeners(error => this.#report(error))
-  readonly #subscriptions = new Set<Subscription>()
+  readonly #subscriptions = new Set<OpenPattern>()
   readonly #refused: RefusedSubscriptions
 
   constructor (nc: NatsConnection, options: NatsOptions, inboxPrefix: string, dials: Dials) {
     this.#nc = nc
     this.#dials = dials
-    dials.succeeded()
     dials.onFailure = error => this.#report(error)
     this.#options = options
     this.#flushes = new Flushes(
@@ -154,6 +178,9 @@ class NatsTransport implements Transport {
   get refusedPatterns (): readonly string[] {
     return this.#refused.patterns
   }
+  get subscriptionProblem (): string | undefined {
+    return this.#refused.limitProblem
+  }
   get dropped (): number {
     return this.#dropped
   }
@@ -171,7 +198,7 @@ class NatsTransport implements Transport {
       options.headers?.set('traceparent', traceparent)
     }
     this.#nc.publish(subject, Buffer.from(bytes), options)
-    if (bytes.length >= LARGE_BYTES) this.#protocol?.flushPending?.()
+    if (bytes.length >= LARGE_BYTES) protocolOf(this.#nc).flushPending()
     this.#flushes.add(bytes.length + subject.length + (replyTo?.length ?? 0) + COMMAND_BYTES)
     return true
   }
@@ -180,35 +207,63 @@ class NatsTransport implements Transport {
     this.#assertOpen()
     assertPattern(pattern, this.#options.limits)
     const deliver = (message: IncomingMessage): void => {
-      if (!this.#subscriptions.has(subscription)) return
+      if (!this.#subscriptions.has(entry)) return
       try {
         onMessage(message)
       } catch (error) {
         this.#report(error)
       }
     }
-    const open = () =>
-      this.#nc.subscribe(pattern, {
+    let inner: ClientSubscription | undefined
+    const suspend = (): void => {
+      inner?.unsubscribe()
+      inner = undefined
+    }
+    const reopen = (): void => {
+      if (inner !== undefined || !this.#up || this.#nc.isClosed()) return
+      const opened = inner = this.#nc.subscribe(pattern, {
         callback: (error, message) => {
-          if (error === null) deliver(incoming(message))
-          else this.#refused.add(refused) // The reason is reported when it comes as a status.
+          if (error === null) return deliver(incoming(message))
+          inner = undefined
+          this.#refused.add(entry) // The reason is reported when it comes as a status.
         }
       })
-    let inner = open()
-    const refused = {
-      pattern,
-      reopen: () => {
-        inner = open()
-      }
+      this.#checkLimit(reason => {
+        if (inner !== opened) return
+        suspend()
+        const error = new PermissionError('subscribe', pattern, 'no', reason)
+        this.#refused.add(entry, error.message)
+        if (this.#refused.noteRefusal(pattern)) this.#reportFew(error)
+      })
     }
-    const subscription = {
-      close: () => {
-        this.#refused.delete(refused)
-        if (this.#subscriptions.delete(subscription)) inner.unsubscribe()
-      }
-    }
-    this.#subscriptions.add(subscription)
-    return subscription
+    const entry = { pattern, reopen, suspend }
+    this.#subscriptions.add(entry)
+    reopen()
+    return { close: () => this.#unsubscribe(entry) }
+  }
+
+  #unsubscribe (entry: OpenPattern): void {
+    this.#refused.delete(entry)
+    this.#subscriptions.delete(entry)
+    entry.suspend()
+  }
+
+  /**
+   * Finds out whether the subscription that was just sent exceeds the server's limit. The server's
+   * error names no subject, but it comes directly before the answer to this ping. The client's
+   * public `flush` and `status` are asynchronous, and lose that order.
+   */
+  #checkLimit (onExceeded: (reason: string) => void): void {
+    const protocol = protocolOf(this.#nc)
+    protocol.flush({
+      resolve () {
+        const error = protocol.lastError
+        if (error === undefined || !isSubscriptionLimit(error)) return
+        protocol.lastError = undefined
+        onExceeded(subscriptionLimitReason(error))
+      },
+      reject () {} // the next connection subscribes again
+    })
   }
 
   onConnection (listener: (connected: boolean) => void): Subscription {
@@ -227,9 +282,10 @@ class NatsTransport implements Transport {
   }
 
   async #leave (): Promise<void> {
-    this.#dials.leaving = true
+    this.#dials.stop()
+    this.#endSearch()
     this.#refused.close()
-    for (const subscription of this.#subscriptions) subscription.close()
+    for (const entry of this.#subscriptions) this.#unsubscribe(entry)
     if (this.#up) {
       await settledWithin(this.#flushes.start(), this.#options.timers, intervals.natsCloseTimeoutMs)
     }
@@ -253,36 +309,40 @@ class NatsTransport implements Transport {
    * which never happens where the send buffer is full: it is told that the connection is broken.
    */
   #breakOff (): void {
-    void this.#protocol?.transport?.close?.(new Error('stale connection'))?.catch(() => {})
+    protocolOf(this.#nc).transport.close(new Error('stale connection')).catch(() => {})
   }
 
-  get #protocol (): ClientProtocol | undefined {
-    return (this.#nc as unknown as { readonly protocol?: ClientProtocol }).protocol
-  }
-
-  /** A server refuses each message by itself: a few a second say enough. */
   #reportedByServer (error: Error): void {
-    if (isLoginError(error)) return this.#dials.refused(error)
+    if (isLoginRefusal(error)) return this.#dials.refused(error)
+    // These are reported with the server or the subject that they concern.
+    if (isSubscriptionLimit(error) || (!this.#up && isServerFull(error))) return
     const denied = error instanceof PermissionViolationError
       ? new PermissionError(error.operation === 'publish' ? 'publish' : 'subscribe', error.subject)
       : undefined
     if (denied?.operation === 'subscribe' && !this.#refused.noteRefusal(denied.subject)) return
+    this.#reportFew(denied ?? reportedBy(error))
+  }
+
+  /** A server refuses each message by itself: a few a second say enough. */
+  #reportFew (error: Error): void {
     if (this.#reported++ === 0) {
       this.#options.timers.after(intervals.tallyMs, () => {
         this.#reported = 0
       })
     }
-    if (this.#reported <= REPORTS_PER_TALLY) this.#report(denied ?? reportedBy(error))
+    if (this.#reported <= REPORTS_PER_TALLY) this.#report(error)
   }
 
   #setUp (up: boolean): void {
     if (up === this.#up) return
     this.#up = up
     if (up) {
-      this.#dials.succeeded()
       this.#checkRoom()
+      for (const { reopen } of this.#subscriptions) reopen()
       this.#refused.retry()
     } else {
+      this.#endSearch()
+      for (const { suspend } of this.#subscriptions) suspend()
       this.#flushes.lost(notConfirmed(this.#options.name))
     }
     // A program that closes its own connection has not lost it.
@@ -290,14 +350,38 @@ class NatsTransport implements Transport {
   }
 
   /**
-   * A server that is about to stop lets its clients go one by one. With another server to go to
-   * there is no need to wait.
+   * A server in lame duck mode closes its connections one by one. It is left as soon as there is
+   * another one, and not before: it still works, and accepts no new connection.
    */
   async #moveAway (): Promise<void> {
-    await settledWithin(this.#flushes.start(), this.#options.timers, intervals.natsCloseTimeoutMs)
-    const others = [this.#options.servers].flat().length > 1 ||
-      (this.#nc.info?.connect_urls?.length ?? 0) > 1
-    if (others && this.connected) await this.#nc.reconnect()
+    if (this.#search !== undefined || !this.connected) return
+    const { onSocket: _, ...options } = this.#options
+    const search = this.#search = new Dials(options, this.#dials.servers, nkeyAuthenticator)
+    while (!await this.#hasOtherServer(search)) {
+      await pause(options.timers, redialDelayMs(options))
+      if (search.isStopped) return
+    }
+    if (search.isStopped) return
+    await settledWithin(this.#flushes.start(), options.timers, intervals.natsCloseTimeoutMs)
+    if (!search.isStopped) await this.#nc.reconnect()
+  }
+
+  /**
+   * In lame duck mode a server advertises only the others. With `no_advertise`, only a trial
+   * connection shows whether a given address, such as a load balancer's, leads to another one.
+   */
+  async #hasOtherServer (search: Dials): Promise<boolean> {
+    const { connect_urls: advertised = [], server_id: present } = this.#nc.info ?? {}
+    if (advertised.length > 0) return true
+    const trial = await dialEach(this.#options, search).catch(() => undefined)
+    const info = trial?.info
+    await trial?.close()
+    return info !== undefined && info.server_id !== present && info.ldm !== true
+  }
+
+  #endSearch (): void {
+    this.#search?.stop()
+    this.#search = undefined
   }
 
   #ended (error: Error | void): void {

@@ -1,7 +1,7 @@
 /**
- * Subscriptions that the server refused, because the user lacks the permission. The client forgets
- * those. The permission may be given at any moment, on the connection that is there, and the server
- * does not say so. Therefore they are opened again at intervals, and with each new connection.
+ * Subscriptions that the server refused, for lack of a permission or because of its limit. Either
+ * may change at any moment on the same connection, and the server does not say so. Therefore they
+ * are opened again at intervals, and with each new connection.
  *
  *   refused (told once) --natsRefusedRetryMs, or a new connection--> asked --refused--> refused
  *                                                                      |
@@ -30,6 +30,8 @@ export class RefusedSubscriptions {
   readonly #asked = new Set<Refused>()
   /** Patterns whose refusal was told, and that do not work since. */
   readonly #told = new Set<string>()
+  /** Those whose last refusal was because of the limit, with the error message. */
+  readonly #overLimit = new Map<Refused, string>()
   #timer: Timer | undefined
 
   constructor (options: RefusedSubscriptionsOptions) {
@@ -41,7 +43,16 @@ export class RefusedSubscriptions {
     return [...this.#waiting, ...this.#asked].map(({ pattern }) => pattern)
   }
 
-  add (refused: Refused): void {
+  /** The message of the first one that is refused because of the limit. */
+  get limitProblem (): string | undefined {
+    const [first] = this.#overLimit.values()
+    return first
+  }
+
+  /** @param limitProblem the error message, if the cause is the server's limit */
+  add (refused: Refused, limitProblem?: string): void {
+    if (limitProblem === undefined) this.#overLimit.delete(refused)
+    else this.#overLimit.set(refused, limitProblem)
     this.#asked.delete(refused)
     this.#waiting.add(refused)
     this.#timer ??= this.#options.timers.after(intervals.natsRefusedRetryMs, () => this.retry())
@@ -49,6 +60,7 @@ export class RefusedSubscriptions {
 
   /** Its user has closed it. */
   delete (refused: Refused): void {
+    this.#overLimit.delete(refused)
     if (this.#waiting.delete(refused) || this.#asked.delete(refused)) {
       this.#told.delete(refused.pattern)
     }
@@ -78,10 +90,9 @@ export class RefusedSubscriptions {
 
   #allow (all: readonly Refused[]): void {
     for (const refused of all) {
-      const { pattern } = refused
-      if (this.#asked.delete(refused) && this.#told.delete(pattern)) {
-        this.#options.onAllowed(pattern)
-      }
+      if (!this.#asked.delete(refused)) continue
+      this.#overLimit.delete(refused)
+      if (this.#told.delete(refused.pattern)) this.#options.onAllowed(refused.pattern)
     }
   }
 
@@ -89,5 +100,6 @@ export class RefusedSubscriptions {
     this.#timer?.cancel()
     this.#waiting.clear()
     this.#asked.clear()
+    this.#overLimit.clear()
   }
 }

@@ -146,7 +146,7 @@ function argsOf ({ tls, authenticator, ...rest }: Access, url: string, place: Pl
     return ['--nats', url, '--config', place.file('own.mjs', text)]
   }
   const flags = Object.entries({ ...rest, ...tls })
-    .flatMap(([name, value]) => value === undefined ? [] : [FLAGS[name] as string, value])
+    .flatMap(([name, value]) => value === undefined ? [] : [FLAGS[name] as string, String(value)])
   return ['--nats', tls === undefined ? url : url.replace('nats:', 'tls:'), ...flags]
 }
 

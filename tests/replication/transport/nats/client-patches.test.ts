@@ -120,7 +120,7 @@ test('no message and no server is believed that is named before TLS (SPEC N7)', 
 test('no greeting makes a client that insists on TLS speak in the clear (SPEC N7)', async t => {
   const flags = [undefined, false, 0, null, 1, 'true', [], {}, true]
   const greetings = flags.flatMap(flag => [{ tls_available: flag }, { tls_required: flag }])
-  for (const greeting of greetings) {
+  await Promise.all(greetings.map(async greeting => {
     let heard = ''
     const server = createServer(socket => {
       socket.on('error', () => {}).on('data', bytes => {
@@ -141,5 +141,5 @@ test('no greeting makes a client that insists on TLS speak in the clear (SPEC N7
     })
     await t.throwsAsync(connecting, { code: 'CONNECTION' })
     t.notRegex(heard, /CONNECT|secret/, JSON.stringify(greeting))
-  }
+  }))
 })
