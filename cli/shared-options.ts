@@ -37,6 +37,7 @@ export function withConnection (command: Command): Command {
     .option('--tls-ca <file>', 'the authority to trust; insists on TLS, as tls:// does')
     .option('--tls-cert <file>', 'a client certificate')
     .option('--tls-key <file>', 'its key')
+    .option('--tls-first', 'start TLS before the greeting, for a server with handshake_first')
 }
 
 export function withSources (command: Command): Command {

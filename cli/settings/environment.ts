@@ -70,6 +70,10 @@ function valueOf (text: string, type: string, variable: string): unknown {
     if (text.trim() !== '' && !Number.isNaN(Number(text))) return Number(text)
     throw new ConfigError(`${variable} ${describe(text)}: give a number`)
   }
+  if (type === 'boolean') {
+    if (text === 'true' || text === 'false') return text === 'true'
+    throw new ConfigError(`${variable} ${describe(text)}: give true or false`)
+  }
   if (type !== 'record') return text
   try {
     return JSON.parse(text)

@@ -3,7 +3,7 @@
  * of the last layer that names it, and remembers that source (SPEC N1).
  */
 import { isPlainObject } from '../../engine/checks/plain.js'
-import { LOGIN_SECRETS } from '../../replication/transport/nats/credentials.js'
+import { canCombine, LOGIN_SECRETS } from '../../replication/transport/nats/credentials.js'
 import { withoutLogin } from '../../replication/transport/nats/nats-options.js'
 
 export type SettingTree = Record<string, unknown>
@@ -37,15 +37,16 @@ export function isAt (
   return beginning.every((name, i) => path[i] === name)
 }
 
-/** A later way to log in takes the place of an earlier one: the two would exclude each other. */
+/** A later way to log in replaces an earlier one, unless the two can be combined. */
 export function overlaid (
   ...layers: ReadonlyArray<readonly GivenSetting[]>
 ): readonly GivenSetting[] {
   return layers.reduce((below, layer) => {
-    const secret = LOGIN_SECRETS.find(name => layer.some(it => isAt(it, 'nats', name)))
-    const replaced = secret === undefined
-      ? []
-      : [...LOGIN_SECRETS, ...secret.startsWith('pass') ? [] : ['user']]
+    const replaced = LOGIN_SECRETS.filter(name => layer.some(it => isAt(it, 'nats', name)))
+      .flatMap(secret => [
+        ...LOGIN_SECRETS.filter(other => !canCombine(secret, other)),
+        ...secret.startsWith('pass') ? [] : ['user']
+      ])
     const stays = (it: GivenSetting): boolean =>
       !replaced.some(name => isAt(it, 'nats', name)) &&
       !layer.some(later => later.path.length === it.path.length && isAt(it, ...later.path))

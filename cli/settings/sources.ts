@@ -31,6 +31,7 @@ const OF_FLAGS = {
   tlsCa: 'nats.tls.caFile',
   tlsCert: 'nats.tls.certFile',
   tlsKey: 'nats.tls.keyFile',
+  tlsFirst: 'nats.tls.handshakeFirst',
   logLevel: 'logLevel',
   metricsHost: 'metrics.host',
   metricsPort: 'metrics.port',
