@@ -7,7 +7,8 @@ import { existsSync } from 'node:fs'
 /** `npm test` runs in a compiled copy of this tree. */
 const isCompiled = existsSync(new URL('index.js', import.meta.url))
 
-const LONGEST = ['tests/real/', 'tests/sim/run/seeds.']
+const LONGEST = ['tests/real/', 'tests/sim/run/seeds.', 'tests/package/', 'tests/node/',
+  'tests/storage/', 'tests/replication/', 'tests/engine/', 'tests/pubsub/']
 
 /** @param {string} file of the tests, compiled or not */
 function rankOf (file) {
@@ -26,7 +27,7 @@ function inOrder (a, b) {
 export default {
   ...isCompiled
     ? {
-      files: ['tests/**/*.test.js', 'tests/**/*.long.js'],
+      files: ['tests/*/*.suite.js', 'tests/**/*.long.js'],
       nodeArguments: ['--enable-source-maps']
     }
     : {

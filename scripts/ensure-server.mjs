@@ -6,6 +6,7 @@ import { spawnSync } from 'node:child_process'
 import { accessSync, constants, existsSync, readdirSync } from 'node:fs'
 import { delimiter, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { root } from './install.mjs'
 
 /** Debian puts it into /usr/sbin, which an ordinary user's PATH does not contain. */
 const EXTRA_DIRECTORIES = ['/usr/sbin', '/usr/local/sbin', '/usr/local/bin', '/opt/homebrew/bin']
@@ -26,6 +27,9 @@ const ELSEWHERE = {
   zsh: 'macOS has it',
   fish: 'macOS: brew install fish'
 }
+
+/** No distribution has this version yet, so Go builds it, once. */
+const NEW_NATS = { name: 'nats-server-2.15', module: 'github.com/nats-io/nats-server/v2@v2.15.3' }
 
 function find (name) {
   const versions = existsSync(POSTGRES) ? readdirSync(POSTGRES) : []
@@ -65,11 +69,30 @@ function install (name) {
   return `apt-get installed ${name}, but it is nowhere to be found`
 }
 
+function ensureNewNatsServer () {
+  const GOBIN = join(root, 'node_modules', '.cache', NEW_NATS.module.replaceAll('/', '-'))
+  const path = join(GOBIN, `nats-server${EXTENSION}`)
+  if (existsSync(path)) return path
+  console.log(`== ${NEW_NATS.name}: go install ${NEW_NATS.module}`)
+  const done = spawnSync('go', ['install', NEW_NATS.module], {
+    env: { ...process.env, GOBIN },
+    stdio: ['ignore', 'inherit', 'inherit']
+  })
+  if (done.status === 0) return path
+  throw new Error(
+    `${NEW_NATS.name} could not be built: ${
+      done.error === undefined ? 'go install failed' : 'Go is not installed'
+    }. ` +
+      `Install Go, or put that version of nats-server into ${GOBIN}.`
+  )
+}
+
 /**
  * @returns {string} the path of the program
  * @throws an Error whose message is one line that says how to get it, when there is none to be had
  */
 function ensureServer (name) {
+  if (name === NEW_NATS.name) return ensureNewNatsServer()
   let path = find(name + EXTENSION)
   if (path === undefined) {
     const debian = PACKAGES[name] ?? name
@@ -85,11 +108,11 @@ function ensureServer (name) {
   return path
 }
 
-/** PATH with the directory of nats-server in it, for processes that start it by its bare name. */
-export function pathWithNatsServer () {
-  const directory = dirname(ensureServer('nats-server'))
+/** A PATH on which `nats-server` is that program, for processes that start it by its bare name. */
+export function pathWithNatsServer (name = 'nats-server') {
+  const directory = dirname(ensureServer(name))
   const path = process.env.PATH ?? ''
-  return path.split(delimiter).includes(directory) ? path : `${path}${delimiter}${directory}`
+  return (name === NEW_NATS.name ? [directory, path] : [path, directory]).join(delimiter)
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {

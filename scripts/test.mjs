@@ -1,9 +1,9 @@
 /**
- * `npm test`: the checks, then all tests but the long ones. `npm run test:real`: the long ones, of
- * real processes under faults, seeds of the simulation, and planted bugs (files `*.long.ts`).
- * `npm run test:only -- <files>`: only the tests in those files.
+ * `npm test`: the checks, then the quick tests of the product.
+ * `npm run test:real`: all other tests. With `-- --ci`, the part of them that CI has time for.
+ * `npm run test:only -- <files>`: the tests in those files, without compiling the tree.
  *
- * The last line is always `N passed, N failed`, with what ava counted.
+ * test-stages.mjs says which tests are which. The last line is always `N passed, N failed`.
  */
 import { spawn } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
@@ -13,57 +13,40 @@ import { runChecks } from './checks.mjs'
 import { compileTree } from './compiled.mjs'
 import { pathWithNatsServer } from './ensure-server.mjs'
 import { ensureInstalled, root } from './install.mjs'
+import { QUICK_STAGES, realStages } from './test-stages.mjs'
+import { writeSuites } from './test-suites.mjs'
 
 const [mode, ...given] = process.argv.slice(2)
-const only = mode === '--only'
-const real = mode === '--real'
-if ((only && given.length === 0) || (!only && !real && mode !== undefined)) {
+const only = mode === '--only' && given.length > 0
+const isCi = given.join(' ') === '--ci'
+const real = mode === '--real' && (given.length === 0 || isCi)
+if (!only && !real && mode !== undefined) {
   console.error(
-    'usage: npm test, npm run test:real, or: npm run test:only -- <files or patterns> [ava options]'
+    'usage: npm test, npm run test:real [-- --ci], or: ' +
+      'npm run test:only -- <files or patterns> [ava options]'
   )
   process.exit(2)
 }
-const LONG = 'tests/**/*.long.js'
-/** The nodes of these tests share one process. */
-const IN_ONE = 'tests/{engine,node,pubsub,replication}/**/*.long.js'
-/** Clusters of real processes under faults and load. A second one would be a fault of its own. */
-const ALONE = ['tests/real/{stories,planted}.long.js', 'tests/{chaos,package,storage}/**/*.long.js',
-  'tests/cli/chaos.long.js', 'tests/examples/pipeline.long.js']
-/** As tests/real/support/thorough.ts says. These only show that a benchmark still runs. */
-const isThorough = process.env.MILLPOND_THOROUGH === '1'
-const LEFT_OUT = isThorough ? [] : ['tests/bench/{repair,sizing,form-and-storage}.long.js']
-/** These have virtual time, so they can live on the processor time that others leave. */
-const VIRTUAL = 'tests/{sim,fuzz}/**/*.long.js'
-/** So long may one of them take at the lowest priority. */
-const VIRTUAL_QUIET_MS = 25 * 60_000
-/** For all stages together. On two cores and a slow day, all of them take 50 minutes. */
-const LONG_TOTAL_MS = (isThorough ? 90 : 58) * 60_000
-/**
- * Two files at a time leave V8's helper threads no processor, and most code runs too briefly to pay
- * its optimizing (ADR 33). Three such files took 0.71 of their CPU with these flags.
- */
-const THRIFTY =
-  '--node-arguments=--interrupt-budget=600000 --single-threaded-gc --min-semi-space-size=16'
-/** A run is the arguments of ava. The runs of a stage are side by side: all but the first yield. */
-const longStages = given.length > 0
-  // An option such as --match may leave one of several runs without tests.
-  ? [[[LONG, '--concurrency=1', '--timeout=5m', ...given]]]
-  : [
-    [[IN_ONE, '--timeout=5m', THRIFTY]],
-    [[LONG, ...[IN_ONE, ...ALONE, VIRTUAL, ...LEFT_OUT].map(files => `!${files}`), '--timeout=5m']],
-    [[...ALONE, '--concurrency=1', '--timeout=5m'], [VIRTUAL, `--timeout=${VIRTUAL_QUIET_MS}`,
-      THRIFTY]]
-  ]
-const stages = only ? [[given]] : real ? longStages : [[['tests/**/*.test.js', THRIFTY]]]
+/** A test at the lowest priority may go this long without a result. */
+const LOW_PRIORITY_QUIET_MS = 25 * 60_000
+/** Ends a run that will not finish: well above what all stages take on a slow machine. */
+const REAL_TOTAL_MS = (isCi ? 50 : 150) * 60_000
+
+// A file for the new server gets it, also when it is run alone.
+const server = given.some(file => file.includes('.nats215.')) ? 'nats-server-2.15' : 'nats-server'
+const stages = only ? [[{ files: given, server }]] : real ? realStages(isCi) : QUICK_STAGES
 
 ensureInstalled()
 if (!only && !real) {
   const failed = await runChecks()
   if (failed.length > 0) stop(`No test was run: ${failed.join('; ')} failed.`)
 }
-let PATH
+/** By the name of a nats-server. The quick tests start none. */
+const paths = new Map()
 try {
-  PATH = pathWithNatsServer()
+  for (const { server: name = 'nats-server' } of only || real ? stages.flat() : []) {
+    paths.set(name, pathWithNatsServer(name))
+  }
 } catch (error) {
   stop(error.message)
 }
@@ -119,9 +102,10 @@ process.exitCode = failed > 0 || passed === 0 ? 1 : 0
 async function runAll () {
   // A few files are not worth compiling all.
   const cwd = only ? root : compileTree('tests')
+  if (!only) writeSuites(cwd)
   const all = { code: 0, counts: {} }
   for (const stage of stages) {
-    const runs = await Promise.all(stage.map((files, at) => runAva(files, cwd, at > 0)))
+    const runs = await Promise.all(stage.map((run, at) => runAva(run, cwd, at > 0)))
     for (const run of runs) {
       process.stdout.write(run.held)
       all.code ||= run.code
@@ -136,25 +120,28 @@ async function runAll () {
 }
 
 /** @param {boolean} yields whether it has the lowest priority, and its output is held back */
-async function runAva (files, cwd, yields) {
+async function runAva ({ files, options = [], server: name = 'nats-server' }, cwd, yields) {
+  const timeout = real ? [`--timeout=${yields ? LOW_PRIORITY_QUIET_MS : '5m'}`] : []
   const fromMs = performance.now()
   let held = ''
   const print = text => yields ? held += text : process.stdout.write(text)
-  print(`== tests: ava ${files.join(' ')}\n`)
-  const leftMs = Math.max(1, Math.round(started + LONG_TOTAL_MS - performance.now()))
+  print(`== tests: ${files.join(' ')}${real ? `, on ${name}` : ''}\n`)
+  const leftMs = Math.max(1, Math.round(started + REAL_TOTAL_MS - performance.now()))
   const directory = mkdtempSync(join(tmpdir(), 'millpond-test-'))
   const file = join(directory, 'counts.json')
   try {
-    const ava = spawn(process.execPath, [join(root, 'scripts', 'ava.mjs'), ...files], {
+    const args = [join(root, 'scripts', 'ava.mjs'), ...files, ...options, ...timeout]
+    const ava = spawn(process.execPath, args, {
       cwd,
       env: {
         ...real && { TEST_TOTAL_MS: String(leftMs) },
-        ...yields && { TEST_QUIET_MS: String(VIRTUAL_QUIET_MS) },
+        ...yields && { TEST_QUIET_MS: String(LOW_PRIORITY_QUIET_MS) },
+        ...real && !isCi && { MILLPOND_THOROUGH: '1' },
         ...process.env,
         // Node reads these at each start, in 0.1 s. Tests start hundreds, and only npm needs them.
         NODE_EXTRA_CA_CERTS: undefined,
         MILLPOND_REGISTRY_CERTS: process.env.NODE_EXTRA_CA_CERTS,
-        PATH,
+        PATH: paths.get(name) ?? process.env.PATH,
         AVA_COUNTS: file,
         MILLPOND_CHECKOUT: root
       },

@@ -83,7 +83,7 @@ export function storm (minutes: number, settings: ChaosSettings): Scenario {
   }
 }
 
-/** A minute of faults in an order that never changes: `npm test` runs it. */
+/** A minute of faults in an order that never changes: the long tests run it. */
 const SCHEDULE = ['node-killed', 'server-killed', 'node-still-briefly', 'disk-lost', 'link-reset',
   'node-stopped']
 

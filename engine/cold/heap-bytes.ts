@@ -1,6 +1,6 @@
 /**
  * About what a shard takes of the heap (SPEC S17). The figures are those of V8 with pointers of 8
- * bytes. tests/storage/budget/account.test.ts holds them against the heap.
+ * bytes. tests/storage/budget/account.long.ts holds them against the heap.
  */
 import type { Entry } from '../record/entry.js'
 import { NO_FLOOR, type Floor } from '../garbage/floor.js'

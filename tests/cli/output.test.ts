@@ -13,6 +13,7 @@ import * as fc from 'fast-check'
 import { OutputError } from '../../connectors/files/output-error.js'
 import { compareKeys, LineWriter, sortByKey, writeNdjson } from '../../cli/output.js'
 import { scriptOf } from '../support/script.js'
+import { runsWithinBudget } from '../support/properties.js'
 
 /** A stream that takes each chunk when `take` says so. */
 function slowStream (take: (chunk: string) => Promise<void>): Writable {
@@ -163,6 +164,6 @@ test('keys are in the order of their UTF-8 bytes', t => {
     fc.property(key, key, (a, b) => {
       t.is(Math.sign(compareKeys(a, b)), Buffer.compare(Buffer.from(a), Buffer.from(b)))
     }),
-    { numRuns: 2000 }
+    runsWithinBudget(t, 2000)
   )
 })

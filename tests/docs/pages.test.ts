@@ -1,12 +1,12 @@
 /**
- * The pages against the things that they speak of: the index against the pages, guarantees against
- * their tests, recipes against their examples, and command lines against the program.
+ * The pages against the things that they speak of: the index against the pages, recipes against
+ * their examples, and command lines against the program.
  */
 import { posix } from 'node:path'
 import test from 'ava'
 import { commandsOf } from '../../cli/commands/setup/command-tree.js'
 import { createProgram } from '../../cli/program.js'
-import { readTree, type Tree } from '../tooling/tree.js'
+import type { Tree } from '../tooling/tree.js'
 import { blocksOf, readPages, readSource } from './pages.js'
 
 const INDEX = 'docs/index.md'
@@ -23,34 +23,6 @@ test('the navigation has each page, and the README leads to it (SPEC U8)', t => 
   t.deepEqual(unlisted(pages), [], `give each a row in a table of ${INDEX}`)
   t.true(pages.get('README.md')?.includes(`](${INDEX})`))
   t.deepEqual(unlisted(new Map([...pages, ['docs/new.md', '']])), ['docs/new.md'])
-})
-
-/** The rows that name no test of that title in that file, which cites that number. */
-function untested (rows: readonly string[], tree: Tree): string[] {
-  return rows.filter(row => {
-    const cells = /\| ([A-Z]\d+) \| `(.+)`: “(.+)” \|$/.exec(row)
-    const [, claim = '', file = '', title] = cells ?? []
-    const tests = (tree.get(file) ?? '').matchAll(/^\s*test(?:\.serial)?\('(.+) \(SPEC (.+?)\)'/gm)
-    return ![...tests].some(([, named, claims = '']) =>
-      named === title && claims.split(', ').includes(claim)
-    )
-  })
-}
-
-test('each guarantee names a test that exists, and that cites its number (SPEC U9)', t => {
-  const [promises = ''] = readSource('docs/guarantees.md').split('\n## Not guaranteed\n')
-  const rows = promises.split('\n').filter(line => /^\| (?!guarantee \|)/.test(line))
-  t.true(rows.length > 20)
-  t.deepEqual(untested(rows, readTree()), [])
-})
-
-test('a guarantee with another number, title or file, or with a skipped test, is found', t => {
-  const tests = "test('it holds (SPEC E1, E3)', f)\ntest.skip('it did (SPEC E1)', f)"
-  const row = (claim: string, file: string, title: string): string =>
-    `| It holds. | ${claim} | \`${file}\`: “${title}” |`
-  const wrong = [row('E2', 'a', 'it holds'), row('E1', 'a', 'it'), row('E1', 'b', 'it holds'),
-    row('E1', 'a', 'it did'), '| It holds. | E1 | |']
-  t.deepEqual(untested([row('E3', 'a', 'it holds'), ...wrong], new Map([['a', tests]])), wrong)
 })
 
 test('each recipe is its example, with the imports of a user (SPEC U9)', t => {

@@ -9,6 +9,7 @@ import { comparePositions, decodeCursor, encodeCursor, forgottenAt, joinCursors,
 import { covers, sameVector, type StateVector } from '../../engine/base/state-vector.js'
 import { fieldsIn } from '../../engine/row/row.js'
 import { dump, openShard, put, type TestShard } from './shards.js'
+import { runsWithinBudget } from '../support/properties.js'
 
 function cursor (
   seen: readonly (readonly [number, number])[],
@@ -177,7 +178,7 @@ test('joining does not depend on the order or on repetition, and never goes back
         }
       }
     ),
-    { numRuns: 5000 }
+    runsWithinBudget(t, 5000)
   )
 })
 
@@ -302,7 +303,7 @@ test('a change below a joined cursor was shown by someone, whatever was lost (SP
         )
       }
     }),
-    { numRuns: 1500 }
+    runsWithinBudget(t, 1500)
   )
   t.true(continued > 300, `only ${continued} readers could go on`)
 })

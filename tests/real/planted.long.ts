@@ -3,7 +3,7 @@ import { extname } from 'node:path'
 import test from 'ava'
 import { judge } from '../../chaos/scenario.js'
 import { schedule } from '../../chaos/scenarios/storm.js'
-import { IS_THOROUGH } from './support/thorough.js'
+import { IS_THOROUGH } from '../support/thorough.js'
 
 /** The bug, and the words in which the verdict tells of it. */
 const BUGS: ReadonlyArray<readonly [bug: string, told: RegExp]> = [

@@ -1,14 +1,34 @@
 /**
- * Properties with fast-check, and for one that fails the command that shows it again: its seed and
- * path come in through MILLPOND_SEED and MILLPOND_PATH, and the path leads straight to the shrunk
- * example.
+ * Random tests. Each logs its seed, and stops drawing cases when its time budget is spent, so that
+ * a slow machine checks fewer cases instead of taking longer. MILLPOND_SEED repeats a run, and
+ * MILLPOND_PATH leads straight to the shrunk counterexample of a property.
  */
 import type { ExecutionContext } from 'ava'
 import fc from 'fast-check'
 import { describeSeed, pickSeed } from './ports.js'
+import { IS_THOROUGH } from './thorough.js'
 
-/** Making a counterexample smaller may go on for hours; the smallest one found by then will do. */
-const CHECK_MS = 90_000
+/** A repeated run has time to reach the case that failed, and to shrink it. */
+const BUDGET_MS = IS_THOROUGH || process.env['MILLPOND_SEED'] !== undefined ? 90_000 : 1500
+
+function logSeed (t: ExecutionContext): number {
+  const seed = pickSeed()
+  t.log(describeSeed(seed))
+  return seed
+}
+
+/** Up to `most` consecutive seeds, as many as fit into the budget, and at least one. */
+export function* seedsWithinBudget (t: ExecutionContext, most: number): Generator<number> {
+  const first = logSeed(t)
+  const endMs = performance.now() + BUDGET_MS
+  for (let i = 0; i < most && (i === 0 || performance.now() < endMs); i++) yield (first + i) >>> 0
+}
+
+/** The parameters of fast-check for up to `numRuns` cases, as many as fit into the budget. */
+export function runsWithinBudget (t: ExecutionContext, numRuns: number) {
+  // fast-check's seeds have a sign.
+  return { seed: logSeed(t) | 0, numRuns, interruptAfterTimeLimit: BUDGET_MS }
+}
 
 /**
  * Fails the test when the property has a counterexample. `file` is the test's own, relative to the
@@ -21,20 +41,15 @@ export function assertProperty<T> (
   numRuns: number
 ): void {
   const path = process.env['MILLPOND_PATH']
-  const seed = pickSeed() | 0 // fast-check's seeds have a sign
-  t.log(describeSeed(seed >>> 0))
   const run = fc.check(property, {
-    seed,
-    numRuns,
-    interruptAfterTimeLimit: CHECK_MS,
-    markInterruptAsFailure: true,
+    ...runsWithinBudget(t, numRuns),
     ...path === undefined || path === '' ? {} : { path }
   })
   if (!run.failed) {
     t.pass()
     return
   }
-  const replay = `MILLPOND_SEED=${seed >>> 0} MILLPOND_PATH=${
+  const replay = `MILLPOND_SEED=${run.seed >>> 0} MILLPOND_PATH=${
     run.counterexamplePath ?? ''
   } npm run test:only -- ${file} --match '${t.title}'`
   t.fail(

@@ -1,7 +1,4 @@
-/**
- * The files of this checkout as text, and the prose among them: documents are prose as a whole, of
- * a source only its comments are.
- */
+/** The source files and documents of this checkout, as text. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { checkout } from '../support/checkout.js'
@@ -9,7 +6,6 @@ import { checkout } from '../support/checkout.js'
 /** Made by tools, or not ours. */
 const SKIPPED = new Set(['node_modules', 'dist', 'coverage', '.git', '.compiled-tests',
   '.compiled-sim', '.compiled-chaos', '.compiled-bench', '.compiled-pipeline', '.compiled-docs'])
-const SOURCE = /\.(?:ts|mjs)$/
 const READ = /\.(?:ts|mjs|md|json)$/
 
 /** Path from the root of the checkout, with slashes, to the text of the file. */
@@ -28,18 +24,4 @@ export function readTree (root = checkout): Tree {
   }
   visit('')
   return tree
-}
-
-export const isSource = (path: string): boolean => SOURCE.test(path)
-export const isDocument = (path: string): boolean => path.endsWith('.md')
-
-/** The lines a person reads as prose: [line number, text]. */
-export function proseOf (path: string, text: string): Array<readonly [number, string]> {
-  const lines = text.split('\n').map((line, i) => [i + 1, line] as const)
-  if (isDocument(path)) return lines
-  if (!isSource(path)) return []
-  return lines.flatMap(([number, line]) => {
-    const comment = /^\s*(?:\/\*\*?|\*|\/\/)(.*)$/.exec(line) ?? /\s\/\/ (.*)$/.exec(line)
-    return comment?.[1] === undefined ? [] : [[number, comment[1]] as const]
-  })
 }

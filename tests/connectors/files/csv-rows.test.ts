@@ -9,6 +9,7 @@ import { readLines } from '../../../connectors/files/lines.js'
 import { ConfigError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { collect, inChunks, rowsOf, summary } from './input-files.js'
+import { runsWithinBudget } from '../../support/properties.js'
 
 function quoted (field: string): string {
   return /[",\r\n]/.test(field) ? `"${field.replaceAll('"', '""')}"` : field
@@ -140,7 +141,7 @@ test('any text at all is read to its end, and alike however the chunks fall', as
       const lines = whole.map(row => Number(row.split(':')[0]))
       t.deepEqual(lines, [...new Set(lines)].sort((a, b) => a - b))
     }),
-    { numRuns: 1000 }
+    runsWithinBudget(t, 1000)
   )
 })
 

@@ -13,7 +13,8 @@ import type { Entry } from '../../../engine/record/entry.js'
 import { changesSince } from '../../../engine/changes.js'
 import { startOf, type Cursor } from '../../../engine/cursor.js'
 import { digestOf, join, meet, type StateVector } from '../../../engine/base/state-vector.js'
-import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
+import { describeSeed, seededRandom } from '../../support/ports.js'
+import { seedsWithinBudget } from '../../support/properties.js'
 import { foldWhole } from '../../../engine/blocks/fold.js'
 import { decodeSnapshot } from '../../../engine/blocks/snapshot.js'
 import { assertWhole, del, dump, openShard, openShardWithClock, put, replace,
@@ -525,9 +526,7 @@ function run (t: ExecutionContext, seed: number): void {
 }
 
 test('replicas that drop tombstones agree, and nothing deleted comes back (SPEC E21)', t => {
-  const seed = pickSeed()
-  t.log(describeSeed(seed), 'npm run test:only -- tests/engine/garbage/garbage.test.ts')
-  for (let i = 0; i < 300; i++) run(t, (seed + i) >>> 0)
+  for (const seed of seedsWithinBudget(t, 300)) run(t, seed)
 })
 
 // The same late events enter at an owner that has dropped a tombstone and at one that has not.

@@ -35,7 +35,7 @@ test('live entries come in order, from any clock on, whatever lies between', t =
   t.deepEqual(clocks(slots, 2 ** 40 + 1), [])
 })
 
-test('a walk stops when it is told to', t => {
+test('a walk over slots stops when it is told to', t => {
   const slots = new Slots(limits)
   slots.append(entriesFrom(0, 3000), 0)
   let visited = 0

@@ -47,7 +47,7 @@ function forged (
   })
 }
 
-test('an update reads back as it was written', t => {
+test('a Yjs update reads back as it was written', t => {
   t.deepEqual(fromYjs(SAMPLE), sampleRuns())
   t.deepEqual(toYjs(fromYjs(SAMPLE)), SAMPLE)
   t.deepEqual(fromYjs(toYjs([])), [])
@@ -65,7 +65,7 @@ test('the order in which incarnations are given does not matter', t => {
   )
 })
 
-test('Yjs reads an update as the log it describes (SPEC E7)', t => {
+test('Yjs reads a Yjs update as the log it describes (SPEC E7)', t => {
   const doc = new Y.Doc()
   Y.applyUpdate(doc, toYjs(sampleRuns().filter(run => run.incarnation !== 5)))
   t.is(doc.store.pendingStructs, null)
@@ -74,7 +74,7 @@ test('Yjs reads an update as the log it describes (SPEC E7)', t => {
   t.is(doc.getArray(ROOT).length, 5)
 })
 
-test('every truncation of an update is refused', t => {
+test('every truncation of a Yjs update is refused', t => {
   for (let length = 0; length < SAMPLE.length; length++) {
     t.throws(
       () => fromYjs(SAMPLE.slice(0, length)),
@@ -84,7 +84,7 @@ test('every truncation of an update is refused', t => {
   }
 })
 
-test('bytes behind an update are refused', t => {
+test('bytes behind a Yjs update are refused', t => {
   for (const extra of [0, 1, 127, 128, 255]) {
     t.throws(() => fromYjs(Uint8Array.of(...SAMPLE, extra)), {
       instanceOf: UpdateRefusedError,
@@ -96,7 +96,7 @@ test('bytes behind an update are refused', t => {
   })
 })
 
-test('an update with any bit flipped is refused, or one that a writer could make (SPEC E6)', t => {
+test('a Yjs update with any bit flipped is refused, or is a valid one (SPEC E6)', t => {
   let refused = 0
   for (let bit = 0; bit < SAMPLE.length * 8; bit++) {
     const flipped = SAMPLE.slice()
@@ -234,14 +234,14 @@ test('incarnations out of order, or twice, are refused', t => {
   })
 })
 
-test('an update larger than the bound is refused unread', t => {
+test('a Yjs update larger than the bound is refused unread', t => {
   t.throws(() => fromYjs(new Uint8Array(limits.maxUpdateBytes + 1)), {
     instanceOf: UpdateRefusedError,
     message: /too-large/
   })
 })
 
-test('an update of a foreign Y.Map or Y.Array is refused', t => {
+test('a Yjs update of a foreign Y.Map or Y.Array is refused', t => {
   const doc = new Y.Doc()
   doc.getMap('records').set('a', { n: 1 })
   t.throws(() => fromYjs(Y.encodeStateAsUpdate(doc)), {

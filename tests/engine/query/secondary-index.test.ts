@@ -5,7 +5,8 @@ import { parseWhere, type IndexDeclaration, type Operators, type Scalar,
 import { SecondaryIndexes, type QueryPage } from '../../../engine/query/secondary-index.js'
 import type { Fields, Value } from '../../../engine/base/values.js'
 import { rowOf } from '../../../engine/row/row.js'
-import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
+import { describeSeed, seededRandom } from '../../support/ports.js'
+import { seedsWithinBudget } from '../../support/properties.js'
 
 const DECLARATION = { country: 'equality', price: 'range' } as const
 
@@ -294,7 +295,5 @@ function randomHistory (t: ExecutionContext, seed: number): void {
 }
 
 test('after any history queries match a filter, and indexes match rebuilt ones (SPEC E20)', t => {
-  const seed = pickSeed()
-  t.log(describeSeed(seed))
-  for (let run = 0; run < 20; run++) randomHistory(t, (seed + run) >>> 0)
+  for (const seed of seedsWithinBudget(t, 20)) randomHistory(t, seed)
 })

@@ -12,7 +12,8 @@ import { SecondaryIndexes } from '../../../engine/query/secondary-index.js'
 import { Shard } from '../../../engine/shard.js'
 import type { Fields } from '../../../engine/base/values.js'
 import type { Write } from '../../../engine/write/write.js'
-import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
+import { describeSeed, seededRandom } from '../../support/ports.js'
+import { seedsWithinBudget } from '../../support/properties.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
 
 const DECLARED: IndexDeclaration = { country: 'equality', price: 'range', sold: 'range' }
@@ -145,9 +146,7 @@ function run (t: ExecutionContext, seed: number): void {
 }
 
 test('after any history of several shards, indexes are those built from scratch (SPEC E20)', t => {
-  const seed = pickSeed()
-  t.log(describeSeed(seed))
-  for (let i = 0; i < 30; i++) run(t, (seed + i) >>> 0)
+  for (const seed of seedsWithinBudget(t, 30)) run(t, seed)
 })
 
 test('an expired field is not found, and is again if the clock goes back before its removal', t => {

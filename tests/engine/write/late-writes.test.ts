@@ -6,7 +6,8 @@ import test, { type ExecutionContext } from 'ava'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import { limitsWith, type Limits } from '../../../engine/limits.js'
 import type { Write } from '../../../engine/write/write.js'
-import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
+import { describeSeed, seededRandom } from '../../support/ports.js'
+import { seedsWithinBudget } from '../../support/properties.js'
 import { del, dump, openShardWithClock, type TestShard } from '../shards.js'
 import { NO_ROW, rowOf, type EntryFields } from '../../../engine/row/row.js'
 
@@ -180,7 +181,5 @@ function replay (t: ExecutionContext, seed: number): void {
 }
 
 test('a log that is read again changes nothing (SPEC E3, E10, E21)', t => {
-  const seed = pickSeed()
-  t.log(describeSeed(seed), 'npm run test:only -- tests/engine/write/late-writes.test.ts')
-  for (let i = 0; i < 400; i++) replay(t, (seed + i) >>> 0)
+  for (const seed of seedsWithinBudget(t, 400)) replay(t, seed)
 })

@@ -29,7 +29,12 @@ const WRITES: readonly Write[] = [
 
 test('writes arrive as they were sent: registers, deletes, operations and who made them', t => {
   const arrived = decodeWrites(encodeWrites(WRITES, SENDER), SENDER, limits)
-  t.deepEqual(arrived.map(({ hasOwnKey: _, ...write }) => write), [...WRITES])
+  // Shapes are shared by the process and count their reads, so compare only what they describe.
+  const plain = ({ row, ...rest }: Pick<(typeof arrived)[number], 'row'>) => ({
+    ...rest,
+    row: [row?.shape.text, row?.bytes]
+  })
+  t.deepEqual(arrived.map(({ hasOwnKey: _, ...write }) => plain(write)), WRITES.map(plain))
 })
 
 test('times of one batch may lie as far apart as times can be', t => {

@@ -5,9 +5,6 @@ import { reportText } from '../../../chaos/report/text.js'
 import { judge, type Scenario } from '../../../chaos/scenario.js'
 import { pickSeed } from '../../support/ports.js'
 
-/** `npm test` runs these: each is short, and has a fault that no other test there does for real. */
-export const QUICK_STORIES = ['nodes-still-2', 'writes-in-a-loop']
-
 export function keepTheirPromises (stories: readonly Scenario[]): void {
   for (const scenario of stories) {
     test.serial(`${scenario.name}: ${scenario.shows}`, async t => {

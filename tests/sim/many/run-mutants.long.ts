@@ -2,7 +2,7 @@
 import test from 'ava'
 import { runTask } from '../../../sim/many/seed-task.js'
 import { mutantNamed } from '../../../sim/mutants/mutants.js'
-import { IS_THOROUGH } from '../../real/support/thorough.js'
+import { IS_THOROUGH } from '../../support/thorough.js'
 
 const SAFETY_MS = 20_000
 const SAMPLE = ['diff-claims-more', 'cursor-overwritten', 'cursors-joined-by-clocks',

@@ -13,6 +13,7 @@ import { Persister } from '../../../storage/write-behind/persister.js'
 import type { PersisterEvent } from '../../../storage/write-behind/persister.js'
 import type { Store, StoreBatch } from '../../../storage/store.js'
 import { batch, bytesOf, readAll } from '../../../testing/store-batches.js'
+import { runsWithinBudget } from '../../support/properties.js'
 
 /** Time stands still until advance() is called. */
 class ManualTimers implements Timers {
@@ -662,7 +663,7 @@ test('whatever fails, a shard is stored as it once was, and in the end as it is'
       await persister.close()
       t.deepEqual(stored(), now)
     }),
-    { numRuns: 300 }
+    runsWithinBudget(t, 300)
   )
 })
 

@@ -17,7 +17,10 @@ import { underAva } from '../../../contracts/under-ava.js'
 import { temporaryFolder } from '../temporary-folder.js'
 import { execInFile } from '../drivers/bare-file.js'
 
-const thread = await sharedStoreThread()
+let thread: Awaited<ReturnType<typeof sharedStoreThread>>
+test.before(async () => {
+  thread = await sharedStoreThread()
+})
 
 function open (path: string, options: Partial<ThreadedStoreOptions> = {}): Store {
   const store = new ThreadedStore(thread, { path, limits, ...options })

@@ -12,7 +12,7 @@ import { histories, play } from './histories.js'
 import { assertWhole, dump, openSmallChunkedShard, type TestShard } from './shards.js'
 import { rowOf } from '../../engine/row/row.js'
 
-const FILE = 'tests/engine/properties.long.ts'
+const FILE = 'tests/engine/properties.test.ts'
 const NOBODY = 0xffffffff
 
 const sure = {

@@ -6,9 +6,10 @@ import test, { type ExecutionContext } from 'ava'
 import { KindError } from '../../../engine/errors.js'
 import type { Operation } from '../../../engine/fields/kinds.js'
 import type { Write } from '../../../engine/write/write.js'
-import { describeSeed, pickSeed, seededRandom } from '../../support/ports.js'
+import { describeSeed, seededRandom } from '../../support/ports.js'
 import { assertWhole, dump, openShard, type TestShard } from '../shards.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
+import { seedsWithinBudget } from '../../support/properties.js'
 
 function run (t: ExecutionContext, seed: number): void {
   const random = seededRandom(seed)
@@ -90,7 +91,5 @@ function run (t: ExecutionContext, seed: number): void {
 }
 
 test('after any history of operations all replicas hold the same bytes (SPEC E1, E2, E18)', t => {
-  const seed = pickSeed()
-  t.log(describeSeed(seed), 'npm run test:only -- tests/engine/write/operations-random.long.ts')
-  for (let i = 0; i < 250; i++) run(t, (seed + i) >>> 0)
+  for (const seed of seedsWithinBudget(t, 250)) run(t, seed)
 })

@@ -1,0 +1,65 @@
+/**
+ * Which tests each command runs, and what may run at the same time.
+ *
+ * Stages run one after the other. The runs of a stage are side by side, and all but the first have
+ * the lowest priority. A run is `{ files, options, server }`: patterns in the compiled tree,
+ * options of ava, and the name of its nats-server in ensure-server.mjs.
+ */
+
+/** The folders that test the tools of verification instead of the product. */
+const HARNESSES = '{bench,chaos,sim,tooling}'
+const LONG = 'tests/**/*.long.js'
+/** The nodes of these tests share one process. */
+const IN_ONE_PROCESS = 'tests/{engine,node,pubsub,replication}/**/*.long.js'
+/** Clusters of real processes under faults and load. A second one would be a fault of its own. */
+const ALONE = ['tests/real/{stories,planted}.long.js', 'tests/chaos/**/*.long.js',
+  'tests/storage/killed.long.js', 'tests/package/installed.long.js', 'tests/cli/chaos.long.js',
+  'tests/examples/pipeline.long.js']
+/** These have virtual time, so they can live on the processor time that others leave. */
+const VIRTUAL = 'tests/{sim,fuzz}/**/*.long.js'
+/** These use features that nats-server 2.9 lacks. */
+const ONLY_NEW_SERVER = 'tests/**/*.nats215.long.js'
+/** These depend on how the server behaves, so they run on both versions. */
+const BOTH_SERVERS = ['tests/replication/{transport,messages}/**/*.long.js',
+  'tests/replication/membership/strangers.long.js', 'tests/replication/regions/gateway.long.js',
+  'tests/node/{nats,connection}.long.js', 'tests/node/observe/health.long.js',
+  'tests/node/cache/fields-nats.long.js', 'tests/node/tracing/over-nats.long.js',
+  'tests/{acceptance,cli,real}/**/*.long.js']
+
+/** What CI has no time for. */
+const NOT_IN_CI = ['tests/bench/{repair,sizing,form-and-storage}.long.js']
+const NOT_IN_CI_ON_NEW_SERVER = []
+
+/**
+ * Several test processes leave V8's helper threads no processor, and most code runs too briefly to
+ * pay for being optimized.
+ */
+const THRIFTY =
+  '--node-arguments=--interrupt-budget=600000 --single-threaded-gc --min-semi-space-size=16'
+/** Twice as many processes as CI has processors: many tests wait for timers or the disk. */
+const SUITE_OPTIONS = ['--serial', '--concurrency=4', THRIFTY]
+
+const not = patterns => patterns.map(pattern => `!${pattern}`)
+
+/** `npm test` */
+export const QUICK_STAGES = [
+  [{ files: ['tests/*/*.suite.js', `!tests/${HARNESSES}/*`], options: SUITE_OPTIONS }]
+]
+
+/** `npm run test:real`, or the part of it that CI runs. */
+export function realStages (isCi) {
+  const skipped = not([ONLY_NEW_SERVER, ...isCi ? NOT_IN_CI : []])
+  const skippedOnNewServer = not(isCi ? [...NOT_IN_CI, ...NOT_IN_CI_ON_NEW_SERVER] : [])
+  const server = 'nats-server-2.15'
+  return [
+    [{ files: [`tests/${HARNESSES}/*.suite.js`], options: SUITE_OPTIONS }],
+    [{ files: [IN_ONE_PROCESS, ...skipped], options: [THRIFTY] }],
+    [{ files: [LONG, ...not([IN_ONE_PROCESS, ...ALONE, VIRTUAL]), ...skipped] }],
+    [{ files: [ONLY_NEW_SERVER, ...BOTH_SERVERS, ...not(ALONE), ...skippedOnNewServer], server }],
+    [
+      { files: [...ALONE, ...skipped], options: ['--concurrency=1'] },
+      { files: [VIRTUAL, ...skipped], options: [THRIFTY] }
+    ],
+    ...isCi ? [] : [[{ files: ALONE, options: ['--concurrency=1'], server }]]
+  ]
+}
