@@ -7,8 +7,7 @@
  *   invariants   a line is never moved: the order is the order of reading, which has to be the same
  *                on every node; a new kind goes last. Codes are never changed or used again
  *
- * A new kind is written only once every node of the cluster can read it (ADR 12): a release that
- * reads it comes before the release that writes it.
+ * A new kind raises the envelope version, so that it never reaches a node that cannot read it.
  */
 import { counter, type CounterKind } from './counter.js'
 import { max, min, type ExtremeKind } from './extreme.js'
