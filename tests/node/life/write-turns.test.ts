@@ -2,6 +2,7 @@
 import test from 'ava'
 import { limitsWith } from '../../../engine/limits.js'
 import { Turns } from '../../../engine/turns.js'
+import { patch } from '../../../sim/patch.js'
 import { startCluster } from '../../support/cluster.js'
 
 test('batches wait for a turn with room, and those beyond the bound come again (B6)', async t => {
@@ -10,7 +11,7 @@ test('batches wait for a turn with room, and those beyond the bound come again (
   const cache = await cluster.client('w')
   let makeRoom = (): void => {}
   const room = new Promise<void>(resolve => makeRoom = resolve)
-  Turns.prototype.run = piece => room.then(piece)
+  t.teardown(patch(Turns.prototype, 'run', () => piece => room.then(piece)))
   let taken = 0
   const calls = Array.from({ length: 24 }, () => cache.increment('k', 'n').then(() => taken++))
   await cluster.time.advance(100)
