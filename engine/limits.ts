@@ -150,8 +150,7 @@ const usual = Object.freeze({
   /** A split or merge of a shard may take so much memory also where the budget is smaller. */
   minSplitRoomBytes: 64 * MIB,
   /**
-   * Placement groups per cache: each costs about 46 bytes in a plain heartbeat, which must fit one
-   * message.
+   * Placement groups per cache: each is listed in a whole heartbeat, which must fit one message.
    */
   maxGroups: 1024,
   /** Replicas of one placement group: each takes every write, and compares it by heartbeats. */

@@ -11,10 +11,12 @@ import { defaultGroups, type CacheShape } from '../replication/membership/cache-
 import { openStore, shelvedCaches, type OpenedStore } from './replica/open-store.js'
 import { checkNodeConfig, type CheckedNodeConfig, type NodeConfig } from './config.js'
 import { openContext } from './connection.js'
+import { listenForOtherRelease } from './life/joining.js'
 import { LocalNode, type MillpondNode } from './life/local-node.js'
 import { nodeVitals } from './life/vitals.js'
 import { vitalsOf } from './observe/health.js'
 import { createNetwork } from './network.js'
+import type { NodeContext } from './node-context.js'
 import { undoAll } from './undoing.js'
 import { surroundingsOf, tellInside, type Wiring } from './wiring.js'
 
@@ -36,22 +38,28 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   const isAlone = nats === undefined && givenNetwork === undefined
   const timing = isAlone ? { ...checked.timing, joinWaitMs: 0 } : checked.timing
   const name = checked.name ?? `node-${ports.random.uint32().toString(36)}`
+  const network = givenNetwork ?? (nats === undefined ? createNetwork(ports, limits) : undefined)
+  const connectTimeoutMs = nats && checked.connectTimeoutMs
+  const connect = (): Promise<NodeContext> =>
+    openContext({ cluster, name, timing, nats, network, connectTimeoutMs }, surroundings)
+  // A migration cannot be undone, so a start that the cluster will refuse must not begin one.
+  async function beforeMigration (): Promise<void> {
+    const context = await connect()
+    await listenForOtherRelease(context).finally(() => context.messenger.transport.close())
+  }
   const own = new Map<string, OpenedStore & { readonly shape: CacheShape }>()
   const undo: Array<() => Promise<void> | void> = []
   try {
     for (const [cache, shape] of shapesOf(checked)) {
       surroundings.metering?.of(cache) // its counters are there before anything counts
-      const opened = await turns.run(() => openStore(checked, cache, shape, surroundings, openOwn))
+      const opened = await turns.run(() =>
+        openStore(checked, cache, shape, surroundings, { openOwn, beforeMigration })
+      )
       own.set(cache, { ...opened, shape })
       undo.push(() => opened.store.close())
       if (checked.memoryBudgetBytes !== undefined) assertSpills(opened)
     }
-    const network = givenNetwork ??
-      (nats === undefined ? createNetwork(ports, limits) : undefined)
-    const connectTimeoutMs = nats && checked.connectTimeoutMs
-    const context = await turns.run(() =>
-      openContext({ cluster, name, timing, nats, network, connectTimeoutMs }, surroundings)
-    )
+    const context = await turns.run(connect)
     undo.push(() => context.messenger.transport.close())
     if (turns.isOver()) await turns.next()
     const shelved = openOwn === undefined ? shelvedCaches(checked, limits) : undefined

@@ -68,8 +68,7 @@ export class CommittedCursors {
   }
 
   /** It grows with those of one consumer group, and seldom with those of another. */
-  startsOf (consumerGroup: string | undefined): number {
-    if (consumerGroup === undefined) return this.#starts // members of earlier builds name none
+  startsOf (consumerGroup: string): number {
     return this.#lastStarts.get(this.#startSlotOf(consumerGroup)) ?? 0
   }
 

@@ -29,7 +29,23 @@ export async function listen (context: ClusterContext, membership: Membership): 
   while (membership.hasUnread && clock.monotonicMs() < untilMs) {
     await pause(timers, answerRestMs(membership.pace))
   }
-  const otherRelease = context.messenger.otherRelease()
+  assertSameRelease(context)
+}
+
+/**
+ * Waits for the heartbeats of the nodes that run, without joining them.
+ * @throws ConfigConflictError when one of them has another format
+ */
+export async function listenForOtherRelease (context: ClusterContext): Promise<void> {
+  const { messenger, subjects, timing, ports } = context
+  const heartbeats = messenger.on(subjects.heartbeats, 'heartbeat', () => {})
+  await pause(ports.timers, timing.joinWaitMs)
+  heartbeats.close()
+  assertSameRelease(context)
+}
+
+function assertSameRelease ({ messenger }: ClusterContext): void {
+  const otherRelease = messenger.otherRelease()
   if (otherRelease !== undefined) throw new ConfigConflictError(otherRelease)
 }
 

@@ -73,16 +73,23 @@ export interface OpenedStore {
   readonly writeSettings: () => void
 }
 
+export interface OpenStoreHooks {
+  /** Opens the program's own store. */
+  readonly openOwn: ((cache: string) => Store) | undefined
+  /** Rejects to leave a store of an earlier release as it is. */
+  readonly beforeMigration: () => Promise<void>
+}
+
 /**
  * Opens a cache's store and checks that it belongs to this cluster and has its shape.
- * @throws StoreError; ConfigConflictError naming what differs; TypeError when `open` gives no Store
+ * @throws StoreError; ConfigConflictError naming what differs; TypeError when `openOwn` gives none
  */
 export async function openStore (
   config: CheckedNodeConfig,
   cache: string,
   shape: CacheShape,
   { limits, ports, onEvent }: Surroundings,
-  open?: (cache: string) => Store
+  { openOwn: open, beforeMigration }: OpenStoreHooks
 ): Promise<OpenedStore> {
   const path = config.dataDir === undefined
     ? undefined
@@ -101,7 +108,8 @@ export async function openStore (
     : await openOrMigrate(
       { path, durability: config.durability, shards: shape.shards, limits, onSlow },
       facts,
-      ports
+      ports,
+      beforeMigration
     )
   const missing: Array<[name: string, value: string]> = []
   let id: string | undefined
@@ -162,12 +170,14 @@ function missingFacts (
 async function openOrMigrate (
   { onSlow, ...options }: OpenFileOptions & { readonly onSlow: () => void },
   facts: Facts,
-  ports: Ports
+  ports: Ports,
+  beforeMigration: () => Promise<void>
 ): Promise<Store> {
   const { path, limits } = options
   const open = (): Promise<Store> => openFile({ ...options, onSlow }, ports)
   const store = await open().catch(async (error: unknown) => {
     if (!isSchema1Error(error)) throw error
+    await beforeMigration()
     const onStart = (settings: ReadonlyMap<string, string>): void => {
       missingFacts(facts, name => settings.get(name), path)
       warn(

@@ -98,12 +98,6 @@ export class HeldGroups {
     return this.#owners[group] ?? []
   }
 
-  /** Whether a group has one replica, which is this node, and no member holds it besides. */
-  isUnshared (group: number): boolean {
-    return this.#context.shape.replicas === 1 && this.#isOwner(group) &&
-      !this.#peers.all().some(member => this.#peers.groupAt(member, group) !== undefined)
-  }
-
   #isOwner (group: number): boolean {
     return this.owners(group).includes(this.#context.self.id)
   }

@@ -29,6 +29,7 @@ export class Dials implements DialListener {
   /** The total time for the first connection, and the longest that a later login may take. */
   readonly timeoutMs: number
   #isStopped = false
+  #reasonToLeave: string | undefined
   /** By server, the last failure since the last login. */
   readonly #failures = new Map<string, Failure>()
   /** By server, the last reported message: servers that refuse in turn are reported once each. */
@@ -94,6 +95,11 @@ export class Dials implements DialListener {
     this.options.onSocket?.(this.#reached)
   }
 
+  /** The reason to report when the present connection ends, in place of the socket's. */
+  leaveBecause (reason: string): void {
+    this.#reasonToLeave = reason
+  }
+
   loggedIn (): void {
     this.#timer?.cancel()
     this.#pending = undefined
@@ -106,7 +112,8 @@ export class Dials implements DialListener {
     this.#pending = undefined
     if (this.#isStopped) return
     const name = this.#nameOf(server)
-    this.options.onSocket?.(name, messageOf(cause))
+    this.options.onSocket?.(name, this.#reasonToLeave ?? messageOf(cause))
+    this.#reasonToLeave = undefined
     if (stage === 'connected') return
     if (isLoginRefusal(cause)) this.refused(cause)
     else this.#record(name, this.#failureOf(name, stage, cause))

@@ -1,5 +1,6 @@
 /**
- * The Transport over a NATS connection, and the only file that knows the NATS client.
+ * The Transport over a NATS connection. No other file imports the NATS client, and only
+ * client-patches.ts knows its internals.
  *
  * The client is made to fit the port against its habits:
  *
@@ -363,7 +364,9 @@ class NatsTransport implements Transport {
     }
     if (search.isStopped) return
     await settledWithin(this.#flushes.start(), options.timers, intervals.natsCloseTimeoutMs)
-    if (!search.isStopped) await this.#nc.reconnect()
+    if (search.isStopped) return
+    this.#dials.leaveBecause('the server is in lame duck mode')
+    await this.#nc.reconnect()
   }
 
   /**

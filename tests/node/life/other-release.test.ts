@@ -1,10 +1,13 @@
 /** A node of an earlier format cannot be read, and may have all the records. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { checksum32, hash32 } from '../../../engine/base/hash.js'
 import { connect, createNetwork, openNode } from '../../../index.js'
+import { CONFIG as RELEASED, unpack } from '../../storage/released/directories.js'
 
-const SUBJECT = 'mp.old.hb.earlier'
-const CONFIG = { cluster: 'old', caches: { c: { shards: 1, replicas: 1 } } }
+const SUBJECT = 'mp.released.hb.earlier'
+const CONFIG = { cluster: 'released', caches: { c: { shards: 1, replicas: 1 } } }
 const message = /^a node of another release .*earlier.* format 1, and this release 6.*UPGRADING/
 
 /** A network on which heartbeats come in the envelope of format 1. */
@@ -26,5 +29,12 @@ test('a node does not start beside one of another format (SPEC R29)', async t =>
 })
 
 test('a client says that the nodes have another format (SPEC R29)', async t => {
-  await t.throwsAsync(connect({ cluster: 'old' }, withEarlierNode(t)), { message })
+  await t.throwsAsync(connect({ cluster: 'released' }, withEarlierNode(t)), { message })
+})
+
+test('a start that is refused leaves a store of schema 1 to its release (SPEC S23)', async t => {
+  const dataDir = unpack(t, 'schema-1/stopped')
+  const before = readFileSync(join(dataDir, 'offers.sqlite'))
+  await t.throwsAsync(openNode({ ...RELEASED, dataDir }, withEarlierNode(t)), { message })
+  t.true(readFileSync(join(dataDir, 'offers.sqlite')).equals(before))
 })

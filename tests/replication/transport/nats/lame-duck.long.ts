@@ -30,10 +30,14 @@ async function greetingOf (port: number): Promise<string> {
 test('it is left for the only server that it advertises', async t => {
   const [first, second] = await twoServers(t)
   await waitFor(async () => (await greetingOf(first.port)).includes(`:${second.port}"`), 'a route')
-  const { changes, problems } = await connectFor(t, first.url)
+  const reasons: unknown[] = []
+  const { changes, problems } = await connectFor(t, first.url, {
+    onSocket: (_, reason) => reason !== undefined && reasons.push(reason)
+  })
   first.signal('SIGUSR2')
   await waitFor(() => changes.length === 2, 'the move', WAIT_MS)
   t.deepEqual([changes, problems], [[false, true], []])
+  t.deepEqual(reasons, ['the server is in lame duck mode'])
 })
 
 test('with no_advertise it is left once its load balancer leads to another server', async t => {
