@@ -1,6 +1,6 @@
 /**
- * How tests run. As many files run at a time as CI has processors, so the files that take minutes
- * begin first: one that begins last would keep a processor waiting.
+ * How tests run. Few files run at a time, so those that take longest begin first:
+ * one that begins last would keep a processor waiting.
  */
 import { existsSync } from 'node:fs'
 

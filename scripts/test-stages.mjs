@@ -9,8 +9,8 @@
 /** The folders that test the tools of verification instead of the product. */
 const HARNESSES = '{bench,chaos,sim,tooling}'
 const LONG = 'tests/**/*.long.js'
-/** The nodes of these tests share one process. */
-const IN_ONE_PROCESS = 'tests/{engine,node,pubsub,replication}/**/*.long.js'
+/** These call the library, and start no Millpond process. */
+const LIBRARY = 'tests/{engine,node,pubsub,replication}/**/*.long.js'
 /** Clusters of real processes under faults and load. A second one would be a fault of its own. */
 const ALONE = ['tests/real/{stories,planted}.long.js', 'tests/chaos/**/*.long.js',
   'tests/storage/killed.long.js', 'tests/package/installed.long.js', 'tests/cli/chaos.long.js',
@@ -34,10 +34,10 @@ const NOT_IN_CI_ON_NEW_SERVER = []
  * Several test processes leave V8's helper threads no processor, and most code runs too briefly to
  * pay for being optimized.
  */
-const THRIFTY =
+const LOW_CPU_V8 =
   '--node-arguments=--interrupt-budget=600000 --single-threaded-gc --min-semi-space-size=16'
 /** Twice as many processes as CI has processors: many tests wait for timers or the disk. */
-const SUITE_OPTIONS = ['--serial', '--concurrency=4', THRIFTY]
+const SUITE_OPTIONS = ['--serial', '--concurrency=4', LOW_CPU_V8]
 
 const not = patterns => patterns.map(pattern => `!${pattern}`)
 
@@ -53,12 +53,12 @@ export function realStages (isCi) {
   const server = 'nats-server-2.15'
   return [
     [{ files: [`tests/${HARNESSES}/*.suite.js`], options: SUITE_OPTIONS }],
-    [{ files: [IN_ONE_PROCESS, ...skipped], options: [THRIFTY] }],
-    [{ files: [LONG, ...not([IN_ONE_PROCESS, ...ALONE, VIRTUAL]), ...skipped] }],
+    [{ files: [LIBRARY, ...skipped], options: [LOW_CPU_V8] }],
+    [{ files: [LONG, ...not([LIBRARY, ...ALONE, VIRTUAL]), ...skipped] }],
     [{ files: [ONLY_NEW_SERVER, ...BOTH_SERVERS, ...not(ALONE), ...skippedOnNewServer], server }],
     [
       { files: [...ALONE, ...skipped], options: ['--concurrency=1'] },
-      { files: [VIRTUAL, ...skipped], options: [THRIFTY] }
+      { files: [VIRTUAL, ...skipped], options: [LOW_CPU_V8] }
     ],
     ...isCi ? [] : [[{ files: ALONE, options: ['--concurrency=1'], server }]]
   ]

@@ -1,5 +1,6 @@
 /**
- * `npm test`: the checks, then the quick tests of the product.
+ * `npm test`: the checks, then the quick tests of the product. With `-- --thorough`, random tests
+ *   run all their cases.
  * `npm run test:real`: all other tests. With `-- --ci`, the part of them that CI has time for.
  * `npm run test:only -- <files>`: the tests in those files, without compiling the tree.
  *
@@ -20,9 +21,10 @@ const [mode, ...given] = process.argv.slice(2)
 const only = mode === '--only' && given.length > 0
 const isCi = given.join(' ') === '--ci'
 const real = mode === '--real' && (given.length === 0 || isCi)
-if (!only && !real && mode !== undefined) {
+const isThorough = real ? !isCi : mode === '--thorough'
+if (!only && !real && !isThorough && mode !== undefined) {
   console.error(
-    'usage: npm test, npm run test:real [-- --ci], or: ' +
+    'usage: npm test [-- --thorough], npm run test:real [-- --ci], or: ' +
       'npm run test:only -- <files or patterns> [ava options]'
   )
   process.exit(2)
@@ -119,12 +121,12 @@ async function runAll () {
   return all
 }
 
-/** @param {boolean} yields whether it has the lowest priority, and its output is held back */
-async function runAva ({ files, options = [], server: name = 'nats-server' }, cwd, yields) {
-  const timeout = real ? [`--timeout=${yields ? LOW_PRIORITY_QUIET_MS : '5m'}`] : []
+/** @param {boolean} isBackground whether it has the lowest priority, and its output is held back */
+async function runAva ({ files, options = [], server: name = 'nats-server' }, cwd, isBackground) {
+  const timeout = real ? [`--timeout=${isBackground ? LOW_PRIORITY_QUIET_MS : '5m'}`] : []
   const fromMs = performance.now()
   let held = ''
-  const print = text => yields ? held += text : process.stdout.write(text)
+  const print = text => isBackground ? held += text : process.stdout.write(text)
   print(`== tests: ${files.join(' ')}${real ? `, on ${name}` : ''}\n`)
   const leftMs = Math.max(1, Math.round(started + REAL_TOTAL_MS - performance.now()))
   const directory = mkdtempSync(join(tmpdir(), 'millpond-test-'))
@@ -135,8 +137,8 @@ async function runAva ({ files, options = [], server: name = 'nats-server' }, cw
       cwd,
       env: {
         ...real && { TEST_TOTAL_MS: String(leftMs) },
-        ...yields && { TEST_QUIET_MS: String(LOW_PRIORITY_QUIET_MS) },
-        ...real && !isCi && { MILLPOND_THOROUGH: '1' },
+        ...isBackground && { TEST_QUIET_MS: String(LOW_PRIORITY_QUIET_MS) },
+        ...isThorough && { MILLPOND_THOROUGH: '1' },
         ...process.env,
         // Node reads these at each start, in 0.1 s. Tests start hundreds, and only npm needs them.
         NODE_EXTRA_CA_CERTS: undefined,
@@ -145,9 +147,9 @@ async function runAva ({ files, options = [], server: name = 'nats-server' }, cw
         AVA_COUNTS: file,
         MILLPOND_CHECKOUT: root
       },
-      stdio: yields ? ['ignore', 'pipe', 'pipe'] : ['ignore', 'inherit', 'inherit']
+      stdio: isBackground ? ['ignore', 'pipe', 'pipe'] : ['ignore', 'inherit', 'inherit']
     })
-    if (yields && ava.pid !== undefined) setPriority(ava.pid, constants.priority.PRIORITY_LOW)
+    if (isBackground && ava.pid !== undefined) setPriority(ava.pid, constants.priority.PRIORITY_LOW)
     for (const output of [ava.stdout, ava.stderr]) output?.setEncoding('utf8').on('data', print)
     // A run that is cancelled must not leave test processes behind.
     for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => ava.kill(signal))

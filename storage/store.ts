@@ -31,6 +31,17 @@ export interface KeptText {
 /** The name of the setting that has the history of splits and merges. Absent for none. */
 export const SPLITS = 'splits'
 
+/** The name of the setting, a PartialStore as JSON, that the migration from schema 1 may write. */
+export const PARTIAL = 'partial'
+
+/** A store that held a part of its cache, and does not know which stores held the rest. */
+export interface PartialStore {
+  /** The placement groups of which it has data. */
+  readonly groups: readonly number[]
+  /** The whole cache has data in at least this many placement groups. */
+  readonly leastGroups: number
+}
+
 /** The changes of one commit. Every blob is the caller's again once commit has returned. */
 export interface StoreBatch {
   /** Deltas to append behind the shard's stored ones, in this order. */

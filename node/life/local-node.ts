@@ -244,7 +244,7 @@ export class LocalNode implements MillpondNode {
     const shards = [...this.#stores.values()].reduce((sum, { shape }) => sum + shape.shards, 0)
     const shared = new MemoryBudget(this.#config.memoryBudgetBytes ?? defaultBudgetBytes(), shards)
     const rates = repairRatesOf(this.#context, this.#config.repair)
-    for (const [cache, { shape, store, identity }] of this.#stores) {
+    for (const [cache, { shape, store, identity, partial }] of this.#stores) {
       const context = {
         ...this.#context,
         onEvent: (event: MillpondEvent) => {
@@ -259,6 +259,7 @@ export class LocalNode implements MillpondNode {
         self: this.#self,
         store: identity,
         expectNodes: this.#config.expectNodes,
+        partial,
         membership: this.#membership,
         rates,
         regions: regionsOf(this.#config, cache)

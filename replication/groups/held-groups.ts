@@ -257,8 +257,14 @@ export class HeldGroups {
 
   /** Nodes that have to come before a group of which no store is known may begin anew. */
   #expected (group: number): number {
-    const missing = this.#context.expectNodes - 1 - this.#peers.all().length
-    return this.#roster.isNew(group) ? Math.max(0, missing) : 0
+    if (!this.#roster.isNew(group)) return 0
+    const { expectNodes, partial } = this.#context
+    if (expectNodes > 1 || partial === undefined) {
+      return Math.max(0, expectNodes - 1 - this.#peers.all().length)
+    }
+    // The number of nodes is unknown, so wait until those in view have the rest of the cache.
+    const withData = new Set([...partial.groups, ...this.#roster.groupsInView])
+    return withData.size < partial.leastGroups ? 1 : 0
   }
 
   /** The groups that this node should hold and may lack something of. */

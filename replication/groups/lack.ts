@@ -48,6 +48,10 @@ export function lackOf (
     return `${id} waits for ${namesOf(shelved)}, which may have ${ofCache} on disk, without ` +
       'running that cache: start each with it, or give its store up with millpond forget'
   }
+  if (expected > 0 && expectNodes === 1) {
+    return `${id} waits for the other nodes of ${cache}, because its migrated store has only a ` +
+      'part of it: start them. If they are lost, start a new node, and set expectNodes to 2'
+  }
   if (expected > 0) {
     return `${id} knows of nobody that held ${ofCache}, and waits for ${expected} more node${
       expected === 1 ? '' : 's'

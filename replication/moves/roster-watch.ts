@@ -188,7 +188,10 @@ export class RosterWatch {
     for (const group of held.all) {
       const phase = held.phase(group)
       if (phase !== undefined) {
-        groups.set(group, phase === 'syncing' ? 'empty' : hasIn(phase, keepsFetched()))
+        // A group that still waits becomes a stray when its node leaves, and must wait again after
+        // the restart. If this store once had all of it, the roster remembers that.
+        const isUnproven = phase === 'syncing' || phase === 'stray'
+        groups.set(group, isUnproven ? 'empty' : hasIn(phase, keepsFetched()))
       }
     }
     return groups

@@ -57,6 +57,8 @@ export class Roster {
   readonly #near = new Set<string>()
   /** The stores that the last life of this node went on without: they may lack what it took. */
   readonly awayAtLastEnd = new Set<string>()
+  /** The groups of which a node in view said at the last look that it has any data. */
+  readonly groupsInView = new Set<number>()
   /** Groups of which a store in view had all, as others say: its heartbeats do not say that. */
   readonly #old = new Set<number>()
   /** By group, the ids of the stores that have something of it; undefined when that changed. */
@@ -92,11 +94,13 @@ export class Roster {
       nodes.some(({ store }) => !this.#inView.has(store.id))
     this.#inView = new Map(nodes.map(({ store }) => [store.id, store.node]))
     const ready = new Map<number, number>()
+    this.groupsInView.clear()
     for (const { store, life, told, groups, serves } of nodes) {
       const before = this.#stores.get(store.id)
       const having = new Map<number, Having>()
       for (const [group, has] of groups) {
         having.set(group, most(HAVING[has], before?.groups.get(group)))
+        if (has !== 'empty') this.groupsInView.add(group)
         if (has === 'ready') ready.set(group, (ready.get(group) ?? 0) + 1)
       }
       if (serves === true) this.#absences.serves(store.id)

@@ -46,6 +46,7 @@ export function assertProperty<T> (
     ...path === undefined || path === '' ? {} : { path }
   })
   if (!run.failed) {
+    if (run.interrupted) t.log(`${run.numRuns} of ${numRuns} cases fitted into the time budget`)
     t.pass()
     return
   }

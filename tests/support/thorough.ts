@@ -1,5 +1,5 @@
 /**
- * Set by `npm run test:real` and `npm run test:all`. Without it, as in CI, random tests run fewer
- * seeds, and long tests that are much like others are left out.
+ * Set by `npm test -- --thorough` and `npm run test:real`. Without it, as in CI, random tests run
+ * fewer cases, and long tests that are much like others are left out.
  */
 export const IS_THOROUGH = process.env['MILLPOND_THOROUGH'] === '1'

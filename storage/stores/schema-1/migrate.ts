@@ -3,7 +3,7 @@
  *
  *   lock the file --> convert each shard into `-migrating` --> swap the tables --> remove the copy
  *
- * The old file is only read until the swap, which is one transaction in it. So after a kill, a
+ * The old contents stay until the swap, which is one transaction in it. So after a kill, a
  * power cut or a full disk it has either all old tables or all new ones. To rename the copy over
  * it would not be safe: a second process that waits for the lock would get that of the old file,
  * and take the log of the new file for its own. Windows also renames nothing over an open file.
@@ -16,7 +16,7 @@ import { errorCodeOf, messageOf } from '../../../engine/base/thrown.js'
 import { MillpondError, StoreError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
 import type { Steps } from '../../../engine/steps.js'
-import type { StoreBatch } from '../../store.js'
+import { PARTIAL, type StoreBatch } from '../../store.js'
 import { encodeCommit } from '../commits/commit-row.js'
 import type { SqlConnection } from '../drivers/connection.js'
 import { tightenModes } from '../files/modes.js'
@@ -28,6 +28,7 @@ import type { SqliteStoreOptions } from '../sqlite-options.js'
 import { SCHEMA, SCHEMA_VERSION } from '../sqlite-schema.js'
 import { blobChecksum, settingChecksum, type DeltaRow } from '../stored-blobs.js'
 import { convertDelta } from './blobs.js'
+import { partialStore } from './coverage.js'
 import { convertShard, unlessMalformed, type RestBlob } from './shards.js'
 
 export interface Migration {
@@ -61,7 +62,7 @@ export function* migrateSchema1 ({ options, now, onStart }: Migration): Steps {
     tightenModes(path) // SQLite gives the log of the swap the mode of the file
     try {
       for (const file of filesOfCopy(path)) rmSync(file, { force: true })
-      yield* writeCopy(old, Number(settings.get('shards') ?? 0), options, now)
+      yield* writeCopy(old, settings, options, now)
       yield
       swapTables(old, copyPathOf(path))
     } finally {
@@ -114,10 +115,12 @@ function readSettings (old: SqlConnection): Map<string, string> {
 
 function* writeCopy (
   old: SqlConnection,
-  shards: number,
+  settings: ReadonlyMap<string, string>,
   options: SqliteStoreOptions,
   now: number
 ): Steps {
+  const [shards, groups] = [Number(settings.get('shards') ?? 0),
+    Number(settings.get('groups') ?? 0)]
   const { limits } = options
   const copy = openSqliteFile({ ...options, path: copyPathOf(options.path) })
   try {
@@ -128,10 +131,16 @@ function* writeCopy (
       SELECT 0 AS seq, data, checksum FROM snapshots WHERE shard = ?
       UNION ALL SELECT seq, data, checksum FROM deltas WHERE shard = ? ORDER BY seq`)
     const damaged = new Map<number, readonly RestBlob[]>()
+    // A shard that is empty because it was damaged was held all the same.
+    const quarantined = old.prepare<[number], { shard: number }>(
+      'SELECT DISTINCT shard FROM quarantine WHERE shard >= 0 AND shard < ?'
+    ).all(shards)
+    const keysByShard = new Map(quarantined.map(({ shard }) => [shard, 0]))
     for (let shard = 0; shard < shards; shard++) {
       const blobs = blobsOf.all(shard, shard)
       if (blobs.length === 0) continue
-      const { folded, rest } = yield* convertShard(shard, blobs, limits, now)
+      const { folded, rest, keys } = yield* convertShard(shard, blobs, limits, now)
+      keysByShard.set(shard, keys)
       if (rest.length > 0) damaged.set(shard, rest)
       if (folded === null) continue
       writeBatch(contents, {
@@ -141,6 +150,12 @@ function* writeCopy (
       })
     }
     for (const [shard, rest] of damaged) appendDamaged(contents, shard, rest)
+    const partial = keysByShard.size > 0 ? partialStore({ shards, groups }, keysByShard) : undefined
+    if (partial !== undefined) {
+      const text = JSON.stringify(partial)
+      copy.db.prepare('INSERT INTO meta (name, value, checksum) VALUES (?, ?, ?)')
+        .run(PARTIAL, text, settingChecksum(PARTIAL, text))
+    }
     copy.db.pragma('wal_checkpoint(TRUNCATE)') // a close would hide its errors
   } finally {
     copy.db.close()

@@ -16,6 +16,7 @@ export interface ConvertedShard {
    * damaged one. Intact deltas among them have the current format, so that a salvage can read them.
    */
   readonly rest: readonly RestBlob[]
+  readonly keys: number
 }
 
 export interface RestBlob {
@@ -77,7 +78,8 @@ export function* convertShard (
       rest.push({ data: converted.update, isIntact: true })
     }
   }
-  return { folded: shard.known.size === 0 ? null : yield* folding(shard, limits), rest }
+  const folded = shard.known.size === 0 ? null : yield* folding(shard, limits)
+  return { folded, rest, keys: shard.index.size }
 }
 
 export function unlessMalformed<T> (decode: () => T): T | undefined {

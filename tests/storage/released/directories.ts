@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
 import type { ExecutionContext } from 'ava'
-import type { Cache, ConsumeOptions, NodeConfig } from '../../../index.js'
+import type { Cache, ConsumeOptions, MillpondNode, NodeConfig } from '../../../index.js'
 import { checkout } from '../../support/checkout.js'
 import { Cluster, type ClusterOptions } from '../../support/cluster.js'
 import { temporaryFolder } from '../stores/temporary-folder.js'
@@ -47,12 +47,18 @@ export class ReleasedCluster extends Cluster {
     this.#t = t
   }
 
-  async open (dataDir: string, config: Partial<NodeConfig> = {}): Promise<Cache> {
+  /** Starts a node, and does not wait until it is ready. */
+  async begin (dataDir: string, config: Partial<NodeConfig> = {}): Promise<MillpondNode> {
     const { name = 'a' } = config
     this.time.setWrong(name, WRITTEN_MS + this.ageMs - (this.time.wallMs() - this.time.nowMs))
     const node = await this.startNode(name, { ...CONFIG, dataDir, ...config })
     this.#t.teardown(() => this.close(name)) // before its directory is removed
-    await this.time.wait(node.whenReady(), `${name} to be ready`)
+    return node
+  }
+
+  async open (dataDir: string, config: Partial<NodeConfig> = {}): Promise<Cache> {
+    const node = await this.begin(dataDir, config)
+    await this.time.wait(node.whenReady(), `${node.name} to be ready`)
     return node.cache('offers')
   }
 

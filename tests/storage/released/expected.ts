@@ -70,3 +70,6 @@ export const CLUSTER_RECORDS: Records = {
   'only-b': { on: 'b' },
   untouched: { same: true }
 }
+
+/** The keys of `schema-1/spread`, each with the fields `{ n: 1 }`. */
+export const SPREAD_KEYS = Array.from({ length: 1000 }, (_, n) => `k${n}`)

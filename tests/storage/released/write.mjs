@@ -13,7 +13,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { gzipSync } from 'node:zlib'
 import { CLUSTER_RECORDS, DAY_MS, EVENT_MS, FORGOTTEN_MS, HOUR_MS, itemOf, ITEMS, RESTARTS, RECORDS,
-  WRITTEN_MS } from './expected.js'
+  SPREAD_KEYS, WRITTEN_MS } from './expected.js'
 
 const DURABLE = { ack: 'durable' }
 const COLLECTING = { tombstoneMinAgeMs: 0, collectIntervalMs: 20 }
@@ -51,6 +51,7 @@ async function writeAll (checkoutOfSchema9) {
   assert(existsSync(join(killed, 'offers.sqlite-wal')))
   await finishStopped(stopped, scratch)
   await writeCluster(scratch)
+  if (schema === 1) await writeSpread(scratch)
   if (checkoutOfSchema9 !== undefined) await writeSchema9(checkoutOfSchema9, scratch)
   rmSync(target, { recursive: true, force: true })
   for (const entry of readdirSync(scratch, { recursive: true, withFileTypes: true })) {
@@ -300,6 +301,22 @@ async function writeCluster (scratch) {
   assert.equal((await a.get('shared')).views, 111)
   assert.equal((await b.get('shared')).views, 1011)
   await Promise.all(pair.map(({ node }) => node.close()))
+}
+
+/** Three nodes with two replicas, so that no node has every placement group. */
+async function writeSpread (scratch) {
+  const network = millpond.createNetwork()
+  const caches = { offers: { shards: 64, replicas: 2 } }
+  const all = await Promise.all(
+    ['a', 'b', 'c'].map(name =>
+      start(join(scratch, 'spread', name), { name, caches, timing: { joinWaitMs: 700 } }, {
+        network
+      })
+    )
+  )
+  await sleep(4000)
+  await Promise.all(SPREAD_KEYS.map(key => all[0].cache.put(key, { n: 1 }, { ack: 'all' })))
+  await Promise.all(all.map(({ node }) => node.close()))
 }
 
 /** The release upgraded a file of schema 9 with its first commit, and each shard with a fold. */

@@ -1,0 +1,13 @@
+/** `expectNodes` holds until the cache has begun, whatever happens to the node meanwhile. */
+import test from 'ava'
+import { Cluster } from '../../support/cluster.js'
+
+test('a node that is stopped while it waits for expectNodes waits again (SPEC R20)', async t => {
+  const cluster = new Cluster(t, { expectNodes: 2 })
+  for (let start = 0; start < 2; start++) {
+    const node = await cluster.startNode('a')
+    await cluster.time.advance(20_000)
+    t.regex(node.waitsFor ?? 'ready', /waits for 1 more node/)
+    await cluster.close('a')
+  }
+})
