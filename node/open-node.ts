@@ -45,7 +45,11 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   // A migration cannot be undone, so a start that the cluster will refuse must not begin one.
   async function beforeMigration (): Promise<void> {
     const context = await connect()
-    await listenForOtherRelease(context).finally(() => context.messenger.transport.close())
+    try {
+      await listenForOtherRelease(context)
+    } finally {
+      await context.messenger.transport.close()
+    }
   }
   const own = new Map<string, OpenedStore & { readonly shape: CacheShape }>()
   const undo: Array<() => Promise<void> | void> = []

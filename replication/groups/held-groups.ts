@@ -29,7 +29,7 @@ export class HeldGroups {
   readonly reunions: Reunions
   readonly #context: CacheContext
   readonly #peers: CachePeers
-  readonly #roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived'>
+  readonly #roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived' | 'groupsInView'>
   readonly #held = new Map<number, HeldState>()
   readonly #listeners: GroupListener[] = []
   readonly #parting = new Set<number>()
@@ -44,7 +44,7 @@ export class HeldGroups {
   constructor (
     context: CacheContext,
     peers: CachePeers,
-    roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived'>,
+    roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived' | 'groupsInView'>,
     keepsBack: (group: number) => boolean = () => false
   ) {
     this.#context = context
