@@ -71,10 +71,14 @@ export function createProgram (end: (status: number) => void): Command {
   withCache(
     program.command('consume').description('print changes as NDJSON, from where the group was')
   )
-    .requiredOption(
-      '--group <group>',
-      'the consumer group whose position is kept; lines that a pipe has taken count as read'
+    .requiredOption('--group <group>', 'the consumer group whose position is kept')
+    .option(
+      '--exec <command>',
+      'run this shell command for each batch, with the lines on its standard input, and commit ' +
+        'the batch if it exits with 0'
     )
+    .option('--commit', 'commit also what a pipe has taken, which its reader may never read')
+    .option('--no-commit', 'commit nothing')
     .option(
       '--from <where>',
       'where a new group begins: earliest (default), latest, or a time such as 2027-01-04T09:00Z',

@@ -1,6 +1,6 @@
 /**
- * `millpond consume`: changes as NDJSON, at the pace of their reader. A batch is committed once
- * standard output has taken all its lines; a batch that was not committed comes again next time.
+ * `millpond consume`: changes as NDJSON, at the pace of their reader. consume-output.ts says when
+ * a batch is committed; one that was not comes again in the next run.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MillpondError } from '../../engine/errors.js'
@@ -13,11 +13,11 @@ import { CommandError, EXIT } from '../failure.js'
 import { notInFuture } from '../flags.js'
 import { observe, type ObservationFlags } from '../observation.js'
 import { atRate } from '../rate.js'
-import { beginPrinting, type Printing } from '../terminal/printing.js'
+import { beginPrinting } from '../terminal/printing.js'
+import { consumeOutput, type ConsumeOutput, type OutputFlags } from './consume-output.js'
 import { EndOfConsumer, Outage } from './outage.js'
-import { printChanges } from './records/lines.js'
 
-export interface ConsumeFlags extends CacheFlags, ObservationFlags {
+export interface ConsumeFlags extends CacheFlags, ObservationFlags, OutputFlags {
   readonly group: string
   readonly from?: 'earliest' | 'latest' | number
   readonly member?: string | true
@@ -36,9 +36,10 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
     server = await serve()
     if (server !== undefined) process.stderr.write(`millpond: metrics at ${server.url}\n`)
     await withClient(flags, async client => {
+      const [output, { signal }] = [consumeOutput(flags, printing.lines), printing]
       try {
-        do await notInFuture('--from', flags.from, () => printAll(client, flags, printing))
-        while (await ending.needsAnother(client.cache(flags.cache), printing.signal))
+        do await notInFuture('--from', flags.from, () => deliverAll(client, flags, output, signal))
+        while (await ending.needsAnother(client.cache(flags.cache), signal))
       } finally {
         isEnding = true
       }
@@ -65,10 +66,11 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
   return EXIT.ok
 }
 
-async function printAll (
+async function deliverAll (
   client: MillpondClient,
   { cache, group, from = 'earliest', member, prefix, rate, untilIdle }: ConsumeFlags,
-  { lines, signal }: Printing
+  output: ConsumeOutput,
+  signal: AbortSignal
 ): Promise<void> {
   const outage = untilIdle === undefined ? undefined : new Outage(client, untilIdle)
   const batches = client.cache(cache).consume({
@@ -84,8 +86,8 @@ async function printAll (
     outage?.begin()
     for await (const batch of batches) {
       outage?.end()
-      if (!await printChanges(batch, lines)) return
-      await commitWithin(batch, commitPatienceMs(client.timing), signal)
+      if (!await output.deliver(batch)) return
+      if (output.commits) await commitWithin(batch, commitPatienceMs(client.timing), signal)
       outage?.begin()
     }
   } finally {

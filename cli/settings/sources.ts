@@ -9,6 +9,7 @@ import { readContext, selectedContext } from './contexts.js'
 import { settingsOfEnvironment } from './environment.js'
 import { BY_DEFAULT, isAt, overlaid, settingsIn, treeOf, type GivenSetting,
   type SettingTree } from './layers.js'
+import { withoutForeignLogins } from './logins.js'
 
 export const USUAL = { cluster: 'millpond', nats: { servers: 'nats://127.0.0.1:4222' } } as const
 export const USUAL_CACHE = 'default'
@@ -69,6 +70,11 @@ export function settingsOfFlags (
   )
 }
 
+/** A context always names servers, so that its login is bound to them. */
+async function layerOfContext (name: string): Promise<GivenSetting[]> {
+  return [...overlaid(settingsIn({ nats: USUAL.nats }, BY_DEFAULT), await readContext(name))]
+}
+
 /** @param isNode a node takes no context that was not named: it would join that cluster unasked */
 async function baseOf ({ config, context }: GivenFlags, isNode: boolean): Promise<GivenSetting[]> {
   const { MILLPOND_CONFIG, MILLPOND_CONTEXT } = process.env
@@ -80,15 +86,15 @@ async function baseOf ({ config, context }: GivenFlags, isNode: boolean): Promis
     throw new ConfigError(`the file ${file} and the context ${name} are both given: give one`)
   }
   // An empty flag is an unset variable of a script, which does not mean the selected context.
-  if (name || context !== undefined) return await readContext(name ?? '')
+  if (name || context !== undefined) return await layerOfContext(name ?? '')
   if (file !== undefined) return file === '' ? [] : await readConfigFile(file)
   const found = findConfigFile()
   if (found !== undefined) return await readConfigFile(found)
   const selected = isNode ? undefined : selectedContext()
-  return selected === undefined ? [] : await readContext(selected)
+  return selected === undefined ? [] : await layerOfContext(selected)
 }
 
-/** A later layer may name other servers and keep the login, which must not go out in the clear. */
+/** A later layer may name the same servers without `tls://`, and keep the login. */
 function keepingTls (layer: readonly GivenSetting[]): GivenSetting[] {
   const secure = layer.filter(it => isAt(it, 'nats', 'servers') && /\btls:/i.test(String(it.value)))
   return [...secure.map(({ source }) => ({ path: ['nats', 'tls'], value: {}, source })), ...layer]
@@ -100,14 +106,8 @@ export class Settings {
   /** @throws ConfigError */
   static async of (flags: GivenFlags, isNode = false): Promise<Settings> {
     const [base, env] = [await baseOf(flags, isNode), settingsOfEnvironment(process.env)]
-    return new Settings(
-      overlaid(
-        settingsIn(USUAL, BY_DEFAULT),
-        keepingTls(base),
-        keepingTls(env),
-        settingsOfFlags(flags)
-      )
-    )
+    const layers = [keepingTls(base), keepingTls(env), settingsOfFlags(flags)]
+    return new Settings(overlaid(settingsIn(USUAL, BY_DEFAULT), ...withoutForeignLogins(layers)))
   }
 
   /** These settings, unchecked, as the library takes them. @throws ConfigError */

@@ -17,7 +17,8 @@ export async function openToAppend (
   path: string,
   header: string | undefined
 ): Promise<AppendedFile> {
-  const file = await open(path, 'a') // one that could read would keep a pipe open
+  // A handle that could read would keep a pipe open. The mode applies only to a new file.
+  const file = await open(path, 'a', 0o600)
   try {
     const stats = await file.stat()
     const isRegular = stats.isFile()

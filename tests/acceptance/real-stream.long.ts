@@ -108,8 +108,8 @@ async function streamThrough (t: ExecutionContext, rows: readonly string[]): Pro
     DEADLINE_MS
   )
 
-  const consumer = startMillpond(t, ['consume', '--group', 'repricer', '--rate', String(RATE),
-    ...cache])
+  const consumer = startMillpond(t, ['consume', '--commit', '--group', 'repricer', '--rate',
+    String(RATE), ...cache])
   const startMs = performance.now()
   const ingest = startMillpond(t, ['ingest', '-', '--format', 'csv', '--key', 'StockCode', '--at',
     'InvoiceDate', ...cache])

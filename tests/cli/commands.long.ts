@@ -74,7 +74,7 @@ test.serial('an export is imported into another cluster, with its group (SPEC I6
     oneNode(t, from),
     startNode(t, [...to.cache, '--name', 'n1', '--shards', '3', '--replicas', '2'])
   ])
-  const consume = ['consume', '--group', 'g', '--until-idle', '300']
+  const consume = ['consume', '--commit', '--group', 'g', '--until-idle', '300']
   await output(t, [...INGEST, ...from.cache], NDJSON)
   await output(t, [...consume, ...from.cache])
   const file = join(temporary(t), 'offers.ndjson.gz')
@@ -90,7 +90,7 @@ test.serial('a consumer group is described and reset, and read by a member', asy
   const where = place()
   await oneNode(t, where)
   const lines = async (...args: string[]) => parseLines(await output(t, [...args, ...where.cache]))
-  const consume = ['consume', '--group', 'g', '--until-idle', '300']
+  const consume = ['consume', '--commit', '--group', 'g', '--until-idle', '300']
   await output(t, [...INGEST, ...where.cache], NDJSON)
   for (const verb of [['describe', 'g'], ['reset', 'g', '--to', 'latest']]) {
     t.like(await millpond(t, ['groups', ...verb, ...where.cache]), { status: 1 })
@@ -132,7 +132,7 @@ test.serial('an ingested record is printed by get, dump and consume', async t =>
   t.is(await output(t, ['dump', ...where.cache]), dump)
   t.is(await output(t, ['dump', '--node', 'n1', ...where.cache]), dump)
 
-  const consume = ['consume', '--group', 'g', '--until-idle', '200', ...where.cache]
+  const consume = ['consume', '--commit', '--group', 'g', '--until-idle', '200', ...where.cache]
   const changes = parseLines<{ key: string }>(await output(t, consume))
   t.deepEqual(
     changes.map(change => Object.keys(change)),
@@ -154,8 +154,8 @@ test.serial('an ingested record is printed by get, dump and consume', async t =>
   t.is(parseLines(await output(t, consume)).length, 3, 'it begins anew')
   t.is(
     parseLines(
-      await output(t, ['consume', '--group', 'other', '--rate', '1000', '--until-idle', '200',
-        ...where.cache])
+      await output(t, ['consume', '--commit', '--group', 'other', '--rate', '1000', '--until-idle',
+        '200', ...where.cache])
     ).length,
     3
   )
@@ -191,11 +191,11 @@ test.serial('a CSV file is ingested, gzip or not, and bad rows are told by line'
   )
   const { status, stdout, stderr } = await millpond(t, ['ingest', file, '--key', 'sku', '--at',
     'at', ...where.cache])
-  t.is(status, 0, stderr)
+  t.is(status, 1, stderr)
   t.like(JSON.parse(stdout), { read: 6, written: 2, rejected: 4 })
   t.deepEqual(
-    stderr.trimEnd().split('\n').map(line => /^millpond: (line \d+): ./.exec(line)?.[1]),
-    ['line 3', 'line 4', 'line 5', 'line 6']
+    stderr.trimEnd().split('\n').map(line => /^millpond: (.+?)[:;] ./.exec(line)?.[1]),
+    ['line 3', 'line 4', 'line 5', 'line 6', '4 of 6 rows were rejected']
   )
   t.is(await output(t, ['get', 'a', ...where.cache]), '{"at":"2024-01-01","price":1.5}\n')
 
@@ -218,9 +218,9 @@ test.serial('a row for a field of another kind is told by line, others are writt
   await client.cache('offers').increment('a', 'price', 1, { ack: 'majority' })
   await client.close()
   const { status, stdout, stderr } = await millpond(t, [...INGEST, ...where.cache], NDJSON)
-  t.is(status, 0, stderr)
+  t.is(status, 1, stderr)
   t.like(JSON.parse(stdout), { read: 4, written: 3, rejected: 1 })
-  t.regex(stderr, /^millpond: line 2: field price is a counter .*\n$/)
+  t.regex(stderr, /^millpond: line 2: field price is a counter .*\n.*1 of 4 rows .*\n$/)
 })
 
 test.serial('ingest waits for as many replicas as --ack names, or says it could not', async t => {
@@ -290,7 +290,8 @@ test.serial('status tells of every node, for people and for programs', async t =
   t.is(cache, 'cache offers: 4 shards in 2 groups, 2 replicas; replicas are identical')
   t.regex(text, /\nn1 +2 +3 +2 +0 +0 +\d+ +0\nn2 +2 +3 +2 +0 +0 +\d+ +0\n/)
   t.notRegex(text, /consumer/)
-  await output(t, ['consume', '--group', 'repricer', '--until-idle', '200', ...where.cache])
+  await output(t, ['consume', '--commit', '--group', 'repricer', '--until-idle', '200',
+    ...where.cache])
   t.regex(
     await output(t, ['status', ...where.cache]),
     /\nconsumer group +shards with a committed cursor\nrepricer +n1 4, n2 4\n$/
@@ -301,8 +302,8 @@ test.serial('a consumer tells of itself in its log and its metrics (SPEC C13)', 
   const where = place()
   const node = await oneNode(t, where)
   await output(t, [...INGEST, ...where.cache], NDJSON)
-  const consumer = startMillpond(t, ['consume', '--group', 'repricer', '--log-level', 'info',
-    '--metrics-port', '0', ...where.cache])
+  const consumer = startMillpond(t, ['consume', '--commit', '--group', 'repricer', '--log-level',
+    'info', '--metrics-port', '0', ...where.cache])
   await waitFor(() => consumer.stdout.split('\n').length === 4, 'three changes')
   const [, url = ''] = /metrics at (\S+)\n/.exec(consumer.stderr) ?? []
   const labels = '{cache="offers",consumer_group="repricer"}'
@@ -377,7 +378,7 @@ test.serial('a consumer follows until it is told to end', async t => {
   const where = place()
   await oneNode(t, where)
   for (const signal of ['SIGTERM', 'SIGINT'] as const) {
-    const consumer = startMillpond(t, ['consume', '--group', signal, ...where.cache])
+    const consumer = startMillpond(t, ['consume', '--commit', '--group', signal, ...where.cache])
     await output(t, [...INGEST, ...where.cache], NDJSON)
     await waitFor(() => parseLines(consumer.stdout).length >= 3, 'three changes')
     const { status, stderr } = await consumer.end(signal)
@@ -409,7 +410,7 @@ test.serial('dump and consume end quietly with a reader, committing what it got'
     ['ingest', '-', '--format', 'csv', '--key', 'key', ...where.cache],
     `key,text\n${rows.join('\n')}\n`
   )
-  for (const command of [['dump'], ['consume', '--group', 'g']]) {
+  for (const command of [['dump'], ['consume', '--commit', '--group', 'g']]) {
     const reader = startMillpond(t, [...command, ...where.cache])
     await new Promise<void>(resolve => {
       reader.child.stdout.once('data', () => resolve())
@@ -419,7 +420,7 @@ test.serial('dump and consume end quietly with a reader, committing what it got'
     t.deepEqual([status, stderr], [0, ''], command.join(' '))
   }
   const rest = parseLines(
-    await output(t, ['consume', '--group', 'g', '--until-idle', '300', ...where.cache])
+    await output(t, ['consume', '--commit', '--group', 'g', '--until-idle', '300', ...where.cache])
   )
   t.true(rest.length >= 10_000, `${rest.length} were left`)
 })
@@ -536,7 +537,9 @@ test.serial('consume ends when its reader has left, though nothing changes (SPEC
   const where = place()
   await oneNode(t, where)
   await output(t, [...INGEST, ...where.cache], NDJSON.split('\n')[0])
-  const command = (group: string): string[] => ['consume', '--group', group, ...where.cache]
+  const command = (
+    group: string
+  ): string[] => ['consume', '--commit', '--group', group, ...where.cache]
   const piped = startMillpond(t, command('pipe'), [], ['sh', '-c', '"$@" | head -1', 'sh'])
   t.regex((await piped.ended).stdout, /^\{"key":"b".*\n$/)
   const socket = startMillpond(t, command('socket'))
@@ -552,13 +555,14 @@ test.serial('consume ends by SIGTERM while its reader stands still (SPEC I5)', a
   const rows = Array.from({ length: 8 }, (_, i) => `k${i},${'\u0001'.repeat(250_000)}\n`)
   const ingest = ['ingest', '-', '--format', 'csv', '--key', 'key', ...where.cache]
   await output(t, ingest, `key,text\n${rows.join('')}`)
-  const { child } = startMillpond(t, ['consume', '--group', 'g', ...where.cache])
+  const { child } = startMillpond(t, ['consume', '--commit', '--group', 'g', ...where.cache])
   await once(child.stdout, 'data')
   child.stdout.pause()
   child.kill('SIGTERM')
   t.deepEqual(await once(child, 'exit'), [0, null])
   child.stdout.resume()
-  const again = await output(t, ['consume', '--group', 'g', '--until-idle', '300', ...where.cache])
+  const again = await output(t, ['consume', '--commit', '--group', 'g', '--until-idle', '300',
+    ...where.cache])
   t.is(parseLines(again).length, rows.length, 'a batch that was cut off comes again')
 })
 

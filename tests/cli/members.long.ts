@@ -36,7 +36,7 @@ test('members read all, while nodes and members are killed (SPEC C24, C27)', asy
   const copy = new ConsumerCopy({ withDeliveries: (_, words) => words })
   const deliveries = new Map<string, number>()
   const member = () => {
-    const started = startMillpond(t, ['consume', ...where, '--group', 'g', '--member'])
+    const started = startMillpond(t, ['consume', '--commit', ...where, '--group', 'g', '--member'])
     createInterface(started.child.stdout).on('line', line => {
       if (!/"shard":\d+}$/.test(line)) return // a kill has cut it
       const change = JSON.parse(line) as Change

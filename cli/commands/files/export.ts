@@ -91,7 +91,7 @@ async function writeFile (
   file: string,
   signal: AbortSignal
 ): Promise<number> {
-  const handle = await open(file, 'wx').catch((error: unknown) => {
+  const handle = await open(file, 'wx', 0o600).catch((error: unknown) => {
     const why = errorCodeOf(error) === 'EEXIST'
       ? 'it exists already, and no export writes over a file: remove it, or name another file, ' +
         'as for the rest of an export with --after'

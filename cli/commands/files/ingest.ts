@@ -5,13 +5,12 @@
  * it is handed over, in the order of the file, and keeps its stamp through every attempt. So a row
  * is handed over once and never again.
  *
- *   row unusable, or refused by     reported with its line, counted, and passed over; with --strict
- *   the cache                       the command ends there
+ *   row unusable, or refused by     reported with its line, counted, and passed over, and exit
+ *   the cache                       status 1; with --strict the command ends there
  *   write unconfirmed               it stands, but on fewer replicas than --ack asked for: counted,
  *                                   and exit status 1
  *   cluster gone for longer than    the command ends and names the first such line: going on would
  *   a write may take                lose row after row
- *   no row could be used            exit status 1
  */
 import { asError, messageOf } from '../../../engine/base/thrown.js'
 import { BusyError, ConfigError, MillpondError } from '../../../engine/errors.js'
@@ -126,6 +125,12 @@ class Ingest {
           textOf(this.#ack)
         } asks for ` +
           'confirmed them in time'
+      )
+    }
+    if (this.#rejected > 0) {
+      throw new CommandError(
+        EXIT.no,
+        `${this.#rejected} of ${this.#read} rows were rejected; the lines above say why`
       )
     }
     return EXIT.ok

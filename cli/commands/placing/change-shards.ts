@@ -1,8 +1,9 @@
 /**
  * `millpond split CACHE` and `millpond merge CACHE` (SPEC R69). The nodes do the work, so it goes
- * on where the command is ended. Once a change is done, a command without `--to` makes another one.
+ * on where the command is ended. `--to` is required, so that a repeated command changes nothing.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { ConfigError } from '../../../engine/errors.js'
 import { intervals } from '../../../engine/timing.js'
 import type { MillpondClient } from '../../../node/client.js'
 import { withClient, type ClusterFlags } from '../../cluster.js'
@@ -21,10 +22,14 @@ export async function runChangeOfShards (
   flags: ShardsFlags
 ): Promise<number> {
   await withClient(flags, async client => {
-    const { shards, waiting } = await progressOf(client, cache)
-    // One shard cannot be halved: the node says why, if it is asked for any other number.
-    const changed = how === 'split' || shards === 1 ? 2 * shards : Math.floor(shards / 2)
-    const wanted = flags.to ?? (waiting.length > 0 ? shards : changed)
+    const wanted = flags.to
+    if (wanted === undefined) {
+      const { shards } = await progressOf(client, cache)
+      throw new ConfigError(
+        `give --to with the number of shards afterwards: cache ${JSON.stringify(cache)} has ` +
+          `${shards}, and a ${how} ${how === 'split' ? 'doubles' : 'halves'} them`
+      )
+    }
     await untilChanged(client, cache, wanted, () => client[how](cache, wanted))
   })
   return EXIT.ok

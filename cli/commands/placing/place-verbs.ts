@@ -65,7 +65,7 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
         .argument('<cache>', 'its name')
     ).option(
       '--to <n>',
-      'the number of shards afterwards, so that a repeated command changes nothing',
+      'required: the number of shards afterwards, so that a repeated command changes nothing',
       wholeNumber('--to', least, limits.maxShards)
     ).addOption(jsonAnywayOption()).action(async (cache: string, flags: ShardsFlags) =>
       end(await runChangeOfShards(how, cache, flags))

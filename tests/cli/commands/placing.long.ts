@@ -124,16 +124,24 @@ test('split and merge change the shards once, and show how far they are (SPEC R6
   const run = (args: string[]) => millpond(t, [...args, ...where])
   await startNode(t, [...where, '--shards', '8', '--replicas', '1', '--name', 'a'])
   t.is((await run(['put', 'k', 'n=1'])).status, 0)
-  for (const flags of [[], ['--to', '16']]) {
-    const { status, stdout, stderr } = await run(['split', 'default', ...flags])
+  for (const how of ['split', 'merge']) {
+    const { status, stderr } = await run([how, 'default'])
+    t.is(status, 2)
+    t.regex(stderr, /give --to .* has 8,/)
+  }
+  for (let repeat = 0; repeat < 2; repeat++) {
+    const { status, stdout, stderr } = await run(['split', 'default', '--to', '16'])
     t.is(status, 0, stderr)
     t.regex(stdout, /\{"cache":"default","shards":16,"nodesLeft":0,"parentsLeft":0\}\n$/)
   }
   const refused = await run(['split', 'default', '--to', '64'])
   t.is(refused.status, 2)
   t.regex(refused.stderr, /default has 16 shards: a split makes twice as many/)
-  t.regex((await run(['merge', 'default'])).stdout, /"shards":8,"nodesLeft":0,"parentsLeft":0\}\n$/)
-  t.regex((await run(['merge', 'default'])).stderr, /a merge only undoes a split/)
+  t.regex(
+    (await run(['merge', 'default', '--to', '8'])).stdout,
+    /"shards":8,"nodesLeft":0,"parentsLeft":0\}\n$/
+  )
+  t.regex((await run(['merge', 'default', '--to', '4'])).stderr, /a merge only undoes a split/)
   t.regex((await run(['get', 'k'])).stdout, /"n":1/)
 })
 
@@ -144,7 +152,7 @@ test('split names a node that is away (SPEC R69)', async t => {
   const [a] = await Promise.all([start('a'), start('b')])
   await a.end('SIGKILL')
   while (!(await run('status')).stdout.includes('b waits for a')) await sleep(50)
-  const { status, stderr } = await run('split', 'default')
+  const { status, stderr } = await run('split', 'default', '--to', '64')
   t.is(status, 0, stderr)
   t.regex(stderr, /a is away, and follows when it is back/)
 })

@@ -21,7 +21,8 @@ async function nodeOf (t: ExecutionContext, expectNodes: number) {
   const consume = (...more: string[]) =>
     startMillpond(
       t,
-      ['consume', '--group', 'g', '--nats', server.url, '--log-level', 'silent', ...more],
+      ['consume', '--commit', '--group', 'g', '--nats', server.url, '--log-level', 'silent',
+        ...more],
       [],
       ['env', 'MILLPOND_TIMING_HEARTBEAT_MS=100', 'MILLPOND_TIMING_FAILURE_TIMEOUT_MS=1000']
     )
@@ -97,7 +98,7 @@ for (const fault of ['breaks for a moment', 'falls silent', 'stalls']) {
     await cache.put('a', { n: 1 })
     const flags = ['--group', 'g', '--nats', link.url, '--until-idle', '4000']
     const isCommitted = untilCommitted(t, link.url)
-    const consumer = startMillpond(t, ['consume', ...flags])
+    const consumer = startMillpond(t, ['consume', '--commit', ...flags])
     await isCommitted
     if (fault === 'breaks for a moment') link.cut()
     else link.silence()

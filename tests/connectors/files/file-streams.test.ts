@@ -1,5 +1,5 @@
 /** Files as the two ends of a pipeline. */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { finished, pipeline } from 'node:stream/promises'
@@ -69,4 +69,10 @@ test('lines reach the file without a mark, and where the pipeline fails', async 
   sink.write({ n: 2 })
   await t.throwsAsync(finished(sink.destroy(new Error('upstream'))), { message: 'upstream' })
   t.is(readFileSync(path, 'utf8'), '{"n":1}\n{"n":2}\n')
+})
+
+test('only its owner can read a file that a FileSink creates (SPEC P10)', async t => {
+  const path = pathOf(t, 'rows.ndjson')
+  await pipeline([{ n: 1 }], new FileSink(path))
+  t.is(statSync(path).mode & 0o777, 0o600)
 })

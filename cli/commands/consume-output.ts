@@ -1,0 +1,75 @@
+/**
+ * Where `millpond consume` sends a batch, and whether that allows its commit. A commit says that
+ * the changes have arrived. A pipe cannot say so: it takes lines that its reader may never read.
+ */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { fstatSync, fsync } from 'node:fs'
+import { promisify } from 'node:util'
+import { OutputError } from '../../connectors/files/output-error.js'
+import { messageOf } from '../../engine/base/thrown.js'
+import { ConfigError } from '../../engine/errors.js'
+import type { WatchedBatch } from '../../pubsub/views/watch.js'
+import { CommandError, EXIT } from '../failure.js'
+import { LineWriter } from '../output.js'
+import { printChanges } from './records/lines.js'
+
+export interface OutputFlags {
+  /** A shell command that gets each batch on its standard input. */
+  readonly exec?: string
+  /** Whether to commit what standard output has taken. Undefined: unless that is a pipe. */
+  readonly commit?: boolean
+}
+
+export interface ConsumeOutput {
+  /** Whether a batch that was delivered is to be committed. */
+  readonly commits: boolean
+  /** @returns false if the reader has left */
+  deliver: (batch: WatchedBatch) => Promise<boolean>
+}
+
+export function consumeOutput ({ exec, commit }: OutputFlags, stdout: LineWriter): ConsumeOutput {
+  // An unset variable of a script would succeed, and commit every batch unread.
+  if (exec?.trim() === '') throw new ConfigError('--exec is empty: give a command')
+  if (exec !== undefined) return { commits: commit ?? true, deliver: batch => execute(exec, batch) }
+  const target = fstatSync(process.stdout.fd)
+  const commits = commit ?? (target.isFile() || target.isCharacterDevice())
+  let mustWarn = !commits && commit === undefined
+  return {
+    commits,
+    async deliver (batch) {
+      if (mustWarn && batch.changes.length > 0) {
+        mustWarn = false
+        process.stderr.write(
+          'millpond: nothing is committed, because a pipe does not tell what its reader has ' +
+            'processed. Use --exec <command>, or give --commit or --no-commit\n'
+        )
+      }
+      if (!await printChanges(batch, stdout)) return false
+      if (commits && target.isFile() && batch.changes.length > 0) await syncStdout()
+      return true
+    }
+  }
+}
+
+async function syncStdout (): Promise<void> {
+  await promisify(fsync)(process.stdout.fd).catch((error: unknown) => {
+    throw new OutputError(`writing the output failed: ${messageOf(error)}`, error)
+  })
+}
+
+/** @throws CommandError unless the command exits with status 0 */
+async function execute (command: string, batch: WatchedBatch): Promise<true> {
+  if (batch.changes.length + batch.resets.length === 0) return true
+  const child = spawn(command, { shell: true, stdio: ['pipe', 'inherit', 'inherit'] })
+  const [[status, signal]] = await Promise.all([
+    once(child, 'exit') as Promise<[number | null, string | null]>,
+    printChanges(batch, new LineWriter(child.stdin)).finally(() => child.stdin.end())
+  ])
+  if (status === 0) return true
+  throw new CommandError(
+    EXIT.no,
+    `the command of --exec ended with ${signal ?? `status ${status}`}; its batch is not ` +
+      'committed, and comes again in the next run'
+  )
+}
