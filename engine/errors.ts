@@ -358,7 +358,8 @@ export class PermissionError extends MillpondError {
     readonly subject: string,
     changed: Changed = 'no',
     reason =
-      'the user lacks the permission; see millpond permissions, and give the name that it has'
+      'the user lacks the permission; see millpond permissions, and give the name that it has ' +
+      'and the consumer groups that it runs'
   ) {
     super(
       'PERMISSION_DENIED',

@@ -60,8 +60,8 @@ export interface MillpondClient {
   forget(store: string, options?: CallOptions): Promise<ForgottenStore[]>
   /**
    * Changes the weight, zone or host of a running node, or drains it. It resolves before any data
-   * has moved; `held` in the status of the node shows the rest. The change ends with the process of
-   * the node, which starts with its settings again (docs/runbook.md, "Resize").
+   * has moved; `held` in the status of the node shows the rest. The node keeps the change in its
+   * stores: it holds after a restart, unless that setting was changed (docs/runbook.md, "Resize").
    * @param change an empty one only asks
    * @returns the place of the node as it is now
    * @throws TypeError, ConfigError at once; rejects with TimeoutError or UnavailableError, after

@@ -122,7 +122,7 @@ export interface Store {
    * hundreds of kilobytes in the largest cluster, and rewritten while nodes come and go, up to ten
    * times a second. A store that knows that the last roster was not kept gives '' for it: then the
    * node waits for stores that it has no name for. `copied` is a few names of nodes, and is
-   * rewritten a few times a day.
+   * rewritten a few times a day. `place` is short, and is there once an operator has changed it.
    */
   getMeta(name: string): string | undefined
   /**

@@ -32,7 +32,7 @@ export function authorizationOf (users: Users | undefined, denied: readonly stri
   const granted = [...roles].map(([user, its]) => {
     const name = SHARED_USERS.has(user) ? '*' : user
     const grantee = { cluster: CHAOS, name, roles: its, regions: [FAR_REGION] }
-    return { user, permissions: permissionsOf(grantee) }
+    return { user, permissions: permissionsOf({ ...grantee, groups: 'all' }) }
   })
   const all = [{ user: ANYONE, permissions: { publish: { allow: ['>'] } } }, ...granted]
     .map(({ user, permissions }) => ({

@@ -12,7 +12,7 @@ import { withContextVerbs } from './context-verbs.js'
 import { dashboardOptionsOf } from './dashboard-settings.js'
 import { unusedVariables } from './environment.js'
 import { nodeSetUpOf, type NodeSetUp } from './node-settings.js'
-import { roles, textOfPermissions, type PermissionFlags } from './permissions.js'
+import { groups, roles, textOfPermissions, type PermissionFlags } from './permissions.js'
 import { Settings } from './sources.js'
 import type { ObservationFlags } from '../observation.js'
 
@@ -50,6 +50,8 @@ export function withSettingsCommands (
     )
     .requiredOption('--role <roles>', `${ROLES.join(', ')}; several with commas between`, roles)
     .option('--name <id>', 'of its node or client; without one, the user is for all nodes')
+    .option('--group <group>', 'a consumer group that a reader may run; repeat it for more', groups)
+    .option('--all-groups', 'a reader may run, reset and forget any consumer group')
     .option('--cluster <name>', 'name of the cluster (default: as for other commands)')
     .option('--regions <clusters>', 'the other regions of a node, with commas between')
     .option('--config <file>', 'has the name of the cluster')

@@ -3,12 +3,14 @@ import { ConfigError } from '../../engine/errors.js'
 import { listedNames } from '../../node/replica/region-settings.js'
 import { permissionsOf, ROLES, type Role } from '../../replication/messages/permissions.js'
 import { checkToken } from '../../replication/messages/subjects.js'
-import { oneOf } from '../flags.js'
+import { groupArgument, oneOf } from '../flags.js'
 import type { Settings } from './sources.js'
 
 export interface PermissionFlags {
   readonly role: readonly Role[]
   readonly name?: string
+  readonly group?: readonly string[]
+  readonly allGroups?: boolean
   readonly regions?: string
   readonly json?: boolean
 }
@@ -17,9 +19,13 @@ export function roles (text: string, earlier: readonly Role[] = []): Role[] {
   return [...earlier, ...text.split(',').map(oneOf('--role', ROLES))]
 }
 
+export function groups (text: string, earlier: readonly string[] = []): string[] {
+  return [...earlier, groupArgument(text)]
+}
+
 /** The name is never that of a file or a context: the user is mostly another one. */
 export function textOfPermissions (
-  { role, name, regions, json }: PermissionFlags,
+  { role, name, group, allGroups, regions, json }: PermissionFlags,
   settings: Settings
 ): string {
   if (name === undefined && !role.includes('node')) {
@@ -28,10 +34,14 @@ export function textOfPermissions (
         'read its answers'
     )
   }
+  if ((group !== undefined || allGroups === true) && !role.includes('reader')) {
+    throw new ConfigError('--group and --all-groups are for the role reader')
+  }
   const permissions = permissionsOf({
     cluster: checkToken('cluster name', settings.at('cluster')?.value as string),
     name: name === undefined ? '*' : checkToken('--name', name),
     roles: role,
+    groups: allGroups === true ? 'all' : group,
     regions: listedNames(regions ?? []).map(region => checkToken('--regions', region))
   })
   if (json === true) return `${JSON.stringify(permissions)}\n`

@@ -29,7 +29,7 @@ import type { NodeContext } from '../node-context.js'
 import { regionsOf } from '../replica/region-settings.js'
 import { Leaving } from './leaving.js'
 import { NodeSelf } from './node-self.js'
-import { changePlace } from './placing.js'
+import { Placing } from './placing.js'
 import { Readiness } from './readiness.js'
 import { replicatorOf, Serving } from './serving.js'
 import { finish, type Steps } from '../../engine/steps.js'
@@ -119,6 +119,7 @@ export class LocalNode implements MillpondNode {
   readonly #replicators = new Map<string, Replicator>()
   readonly #caches: Caches
   readonly #readiness: Readiness
+  readonly #placing: Placing
   readonly #serving: Serving
   readonly #leaving: Leaving
 
@@ -160,10 +161,16 @@ export class LocalNode implements MillpondNode {
     const clock = this.#clock = new HybridClock(ports.clock, limits, membership.time)
     const readiness = this.#readiness = new Readiness(ports, () => this.waitsFor)
     membership.onBeat(() => readiness.look()) // it may run without a cache that is waited for
+    const placing = this.#placing = new Placing(context, {
+      self,
+      membership,
+      replicators,
+      stores: [...stores.values()].map(({ store }) => store)
+    })
     const requests = new RequestServer({
       replicatorOf: cache => replicatorOf(replicators, name, cache),
       status: maxCountAgeMs => this.#status(maxCountAgeMs),
-      place: change => changePlace(context, { self, membership, replicators }, change),
+      place: change => placing.change(change),
       splitsOf: cache => (replicas.get(cache) as CacheReplica).splits,
       setReplicas: (cache, count) => replicas.get(cache)?.replicaChanges.change(count),
       ports: context.ports,
@@ -204,6 +211,7 @@ export class LocalNode implements MillpondNode {
   /** @throws ConfigConflictError, StoreError; the node is then to be abandoned */
   async join (): Promise<void> {
     const { messenger: { transport }, onEvent } = this.#context
+    this.#placing.load()
     // Replicas answer the question who is there (strangers.ts). They are made first, so that a node
     // that leaves now learns that this one is about to join.
     this.#makeReplicas()
@@ -214,6 +222,7 @@ export class LocalNode implements MillpondNode {
     this.#assertFits() // others may have joined meanwhile
     // From here on nothing can refuse this node.
     for (const { writeSettings } of this.#stores.values()) writeSettings()
+    this.#placing.save()
     for (const replica of this.#replicas.values()) replica.hold()
     this.#serving.start()
     transport.onConnection(connected => {
@@ -249,6 +258,7 @@ export class LocalNode implements MillpondNode {
         ...this.#context,
         onEvent: (event: MillpondEvent) => {
           this.#context.onEvent(event)
+          if (event.type === 'store-committed') this.#placing.save()
           if (event.type === 'group-phase' || event.type === 'store-committed') {
             this.#readiness.look()
           }

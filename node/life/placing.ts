@@ -1,36 +1,106 @@
 /**
- * Changes the weight, zone or host of a running node, or drains it (SPEC R44, R45, ADR 81). The
- * node tells its place in each heartbeat, and all compute placement from that. So a change is one
- * more heartbeat, and placement groups move as after a join.
+ * Changes the weight, zone or host of a running node, or drains it (SPEC R44, R45). The node
+ * reports its place in each heartbeat, and all nodes compute placement from that. So a change is
+ * one more heartbeat, and placement groups move as after a join.
  *
- *   invariants   a change is taken whole or not at all, and ends with the process
+ * The change is kept in the store of each cache, with the settings that it replaced. After a
+ * restart it holds for each setting that is still the same, so the operator's last action wins.
  */
+import * as v from '../../engine/checks/schema.js'
 import { UnavailableError } from '../../engine/errors.js'
-import type { NodePlace } from '../../pubsub/requests/status-protocol.js'
+import { NodePlace } from '../../pubsub/requests/status-protocol.js'
 import type { View } from '../../replication/contexts.js'
 import type { Replicator } from '../../replication/replicator.js'
+import type { Store } from '../../storage/store.js'
 import { checkPlaceChange } from '../config.js'
 import type { NodeContext } from '../node-context.js'
 import type { NodeSelf } from './node-self.js'
 
+const SETTING = 'place'
+
+/** The revision tells which store has the last change, if a cache was not run for a while. */
+const StoredPlace = v.object({ revision: v.count, configured: NodePlace, place: NodePlace })
+type StoredPlace = v.InferOutput<typeof StoredPlace>
+
 export interface PlacingParts {
+  /** With the place that its settings give. */
   readonly self: NodeSelf
   readonly membership: Pick<View, 'selfChanged'>
   readonly replicators: ReadonlyMap<string, Pick<Replicator, 'placeGroups'>>
+  readonly stores: readonly Store[]
 }
 
-/** @throws ConfigError; UnavailableError where the node is leaving. Nothing has changed then */
-export function changePlace (
-  { limits, onEvent }: NodeContext,
-  { self, membership, replicators }: PlacingParts,
-  given: unknown
-): NodePlace {
-  const change = checkPlaceChange(given, limits)
-  if (Object.keys(change).length === 0) return self.place
-  if (self.weight === 0) throw new UnavailableError(`${self.name} is leaving`)
-  self.change(change)
-  membership.selfChanged()
-  for (const replicator of replicators.values()) replicator.placeGroups()
-  onEvent({ type: 'place-changed', ...self.place })
-  return self.place
+export class Placing {
+  readonly #context: NodeContext
+  readonly #parts: PlacingParts
+  readonly #configured: NodePlace
+  #revision = 0
+  readonly #unsaved = new Set<Store>()
+
+  constructor (context: NodeContext, parts: PlacingParts) {
+    this.#context = context
+    this.#parts = parts
+    this.#configured = parts.self.place
+  }
+
+  /** Takes the stored change. Call it before the first heartbeat. @throws StoreError */
+  load (): void {
+    const { self, stores } = this.#parts
+    const [last] = stores.flatMap(storedPlace).sort((a, b) => b.revision - a.revision)
+    if (last === undefined) return
+    const current = <Name extends 'weight' | 'zone' | 'host'>(name: Name): NodePlace[Name] =>
+      (this.#configured[name] === last.configured[name] ? last.place : this.#configured)[name]
+    self.change({
+      weight: current('weight'),
+      zone: current('zone') ?? null,
+      host: current('host') ?? null,
+      isDrained: last.place.isDrained
+    })
+    this.#revision = last.revision
+    this.#changed()
+  }
+
+  /** @throws ConfigError; UnavailableError if the node is leaving. Nothing has changed then */
+  change (given: unknown): NodePlace {
+    const { self, membership, replicators } = this.#parts
+    const change = checkPlaceChange(given, this.#context.limits)
+    if (Object.keys(change).length === 0) return self.place
+    if (self.weight === 0) throw new UnavailableError(`${self.name} is leaving`)
+    self.change(change)
+    this.#changed()
+    this.save()
+    membership.selfChanged()
+    for (const replicator of replicators.values()) replicator.placeGroups()
+    return self.place
+  }
+
+  /** Writes the place to the stores that lack it. */
+  save (): void {
+    for (const store of this.#unsaved) {
+      const { place } = this.#parts.self
+      const stored: StoredPlace = { revision: this.#revision, configured: this.#configured, place }
+      try {
+        store.setMeta(SETTING, JSON.stringify(stored))
+        this.#unsaved.delete(store)
+      } catch {
+        // A full disk is a reason to drain a node, so it must not refuse the change. The store
+        // reports its failure with its next commit, and the first commit that succeeds calls again.
+      }
+    }
+  }
+
+  #changed (): void {
+    this.#revision++
+    for (const store of this.#parts.stores) this.#unsaved.add(store)
+    this.#context.onEvent({ type: 'place-changed', ...this.#parts.self.place })
+  }
+}
+
+function storedPlace (store: Store): StoredPlace[] {
+  const text = store.getMeta(SETTING)
+  try {
+    return text === undefined ? [] : [v.parse(StoredPlace, JSON.parse(text))]
+  } catch {
+    return [] // a damaged place costs no data, and must not keep the node from starting
+  }
 }

@@ -4,7 +4,7 @@ import type { HybridClock } from '../../engine/base/hlc.js'
 import { BusyError, EnvelopeError, UnavailableError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { RequestServer } from '../../pubsub/requests/answer/request-server.js'
-import { needsAdmin } from '../../replication/messages/permissions.js'
+import { subjectOfRequest } from '../../replication/messages/permissions.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { Subscription } from '../../replication/transport/transport.js'
 import { NO_ANSWER } from '../../replication/messages/request-reply.js'
@@ -52,20 +52,17 @@ export class Serving {
       this.#context.tracing,
       batch => this.#measured(WRITES, () => this.#takeInTurn(writes, batch)) as Promise<unknown>
     )
-    const answer = (request: unknown, sender: string): unknown =>
-      this.#measured(request, () => this.#inTurn(request, sender))
+    const answer = (request: unknown, subject: string, sender: string): unknown => {
+      const needed = subjectOfRequest(subjects, self.name, request)
+      if (subject !== needed) throw new EnvelopeError('shape', `that is asked on ${needed}`)
+      return this.#measured(request, () => this.#inTurn(request, sender))
+    }
     this.#subscriptions = [
       this.#servePeers(),
       messenger.serve(subjects.writes(self.name), take),
-      messenger.serve(
-        subjects.administration(self.name),
-        (request, _, sender) => answer(request, sender)
-      ),
-      messenger.serve(subjects.requests(self.name), (request, _, sender) => {
-        if (!needsAdmin(request)) return answer(request, sender)
-        const why = `that is asked on ${subjects.administration(self.name)}: upgrade the client`
-        throw new EnvelopeError('shape', why)
-      })
+      messenger.serve(subjects.administration(self.name), answer),
+      messenger.serve(subjects.groupRequests(self.name, '*'), answer),
+      messenger.serve(subjects.requests(self.name), answer)
     ]
   }
 

@@ -2,7 +2,7 @@
  * The subjects that each role needs at a NATS server, and no others (SPEC N5, ADR 68). The table is
  * made of the functions that name the subjects, so a subject cannot be renamed past it.
  */
-import { regionSubjectsOf, subjectsOf } from './subjects.js'
+import { regionSubjectsOf, subjectsOf, tokenOfGroup, type Subjects } from './subjects.js'
 
 export const ROLES = ['node', 'writer', 'reader', 'admin'] as const
 export type Role = typeof ROLES[number]
@@ -19,6 +19,8 @@ export interface Grantee {
   readonly name: string
   /** It has the rights of each. */
   readonly roles: readonly Role[]
+  /** The consumer groups that a reader may run, reset and forget. Default: none. */
+  readonly groups?: readonly string[] | 'all' | undefined
   /** The other regions of a node, as `regions.with` names them. Default: none. */
   readonly regions?: readonly string[] | undefined
 }
@@ -28,15 +30,20 @@ type SubjectGrant = readonly [roles: readonly Role[], publish: string[], subscri
 /** A wildcard in the place of a name, or of a number. */
 const ANY = '*' as string & number
 
-export function permissionsOf ({ cluster, name, roles, regions = [] }: Grantee): Permissions {
+export function permissionsOf (
+  { cluster, name, roles, groups = [], regions = [] }: Grantee
+): Permissions {
   const of = subjectsOf(cluster)
   // With `>` alone this would also match `ae.there.<from>`, the requests to a node named "there".
   const presence = of.presence(ANY, '*.>')
+  const groupTokens = groups === 'all' ? [ANY] : groups.map(tokenOfGroup)
   const table: readonly SubjectGrant[] = [
     [ROLES, [of.hello], [of.hello, of.heartbeats, `${of.inbox(name)}.>`]],
     [['writer', 'admin', 'node'], [of.writes(ANY)], []],
     [['reader', 'admin', 'node'], [of.requests(ANY)], [of.hintsOfCache(ANY)]],
-    [['admin', 'node'], [of.administration(ANY)], []],
+    [['reader'], groupTokens.map(token => of.groupRequests(ANY, token)), []],
+    [['admin', 'node'], [of.groupRequests(ANY, ANY), of.administration(ANY)], []],
+    [['node'], [], [of.groupRequests(name, ANY)]],
     [['node'], [of.heartbeat(name), of.hints(ANY, name)], [of.administration(name)]],
     [['node'], [`${of.inbox(ANY)}.>`], [of.writes(name), of.requests(name)]],
     [['node'], [of.deltas(ANY, name, ANY, ANY)], [of.deltasTo(ANY, name)]],
@@ -55,8 +62,17 @@ export function permissionsOf ({ cluster, name, roles, regions = [] }: Grantee):
 const OF_ADMINS: readonly unknown[] = ['import', 'forget', 'pause', 'place', 'replicas', 'split',
   'merge']
 
-/** Whether a request is taken on the subject `administration` only. */
-export function needsAdmin (request: unknown): boolean {
-  const { op, mayEndPause } = Object(request) as Readonly<Record<string, unknown>>
-  return OF_ADMINS.includes(op) || mayEndPause !== undefined
+/** They name a consumer group and change nothing of it. */
+const OF_OBSERVERS: readonly unknown[] = ['members', 'paused', 'starts', 'cursors']
+
+/**
+ * The subject that shows a NATS server which permission a request needs. A node refuses the request
+ * on any other subject.
+ */
+export function subjectOfRequest (subjects: Subjects, node: string, request: unknown): string {
+  const { op, mayEndPause, consumerGroup, isStart } = Object(request) as Record<string, unknown>
+  if (OF_ADMINS.includes(op) || mayEndPause !== undefined) return subjects.administration(node)
+  const observes = OF_OBSERVERS.includes(op) && isStart !== true
+  if (typeof consumerGroup !== 'string' || observes) return subjects.requests(node)
+  return subjects.groupRequests(node, tokenOfGroup(consumerGroup))
 }

@@ -41,11 +41,21 @@ export function subjectsOf (cluster: string) {
     acksAll: (to: string) => `${p}.ack.${to}.*`,
     writes: (to: string) => `${p}.w.${to}`,
     requests: (to: string) => `${p}.q.${to}`,
+    /** The requests that change a consumer group. The token is `tokenOfGroup`, or a wildcard. */
+    groupRequests: (to: string, token: string) => `${p}.q.${to}.group.${token}`,
     /** The requests that a reader must not make. */
     administration: (to: string) => `${p}.adm.${to}`,
     /** Answers to a node or client lie below it. One token would have no wildcard for them all. */
     inbox: (name: string) => `_INBOX_mp.${cluster}.${name}`
   }
+}
+
+/** The name of a consumer group, which is any text, as one token: `a.b` becomes `a%2Eb`. */
+export function tokenOfGroup (name: string): string {
+  return name.replace(
+    /[^\w-]+/g,
+    text => Buffer.from(text).toString('hex').toUpperCase().replace(/../g, '%$&')
+  )
 }
 
 export type Subjects = ReturnType<typeof subjectsOf>

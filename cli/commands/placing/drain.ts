@@ -89,7 +89,7 @@ export function groupsLeftAt ({ node, isDrained, caches }: NodeStatus): Record<s
   if (isDrained !== true) {
     throw new CommandError(
       EXIT.no,
-      `${node} is drained no longer: it restarted, or that was undone`
+      `${node} is drained no longer: that was undone, or it restarted without a data directory`
     )
   }
   return Object.fromEntries(

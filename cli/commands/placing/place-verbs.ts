@@ -23,7 +23,7 @@ export function withPlaceVerbs (program: Command, end: (status: number) => void)
       program.command(name).description(description).argument('<node>', 'its name', nodeArgument)
     ).addOption(jsonAnywayOption())
 
-  verb('place', 'print the weight, zone and host of a node, or change them until it restarts')
+  verb('place', 'print the weight, zone and host of a node, or change them')
     .option(
       '--to-weight <n>',
       'its share of the data beside that of the others, 0.001 to 1000; a change moves data',

@@ -18,7 +18,7 @@ import type { Messenger } from '../../../replication/messages/messenger.js'
 import type { RequestKind } from '../../../replication/messages/pending-requests.js'
 import { noHolder, type Router } from '../../../replication/membership/router.js'
 import { isToken } from '../../../engine/checks/names.js'
-import { needsAdmin } from '../../../replication/messages/permissions.js'
+import { subjectOfRequest } from '../../../replication/messages/permissions.js'
 import type { Subjects } from '../../../replication/messages/subjects.js'
 import { CHANGES } from '../changing-requests.js'
 import { ReadReplies, type Asked, type ReadRequest, type ReadReply } from '../request-protocol.js'
@@ -213,7 +213,7 @@ export class RequestClient {
   ): Promise<unknown> {
     const { messenger, subjects, ports: { clock } } = this.#options
     const askedMs = clock.monotonicMs()
-    const subject = needsAdmin(request) ? subjects.administration(node) : subjects.requests(node)
+    const subject = subjectOfRequest(subjects, node, request)
     const reply = await messenger.request(subject, request, waitMs, kind)
     this.#sizes.trip(node, clock.monotonicMs() - askedMs)
     return reply

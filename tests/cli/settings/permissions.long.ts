@@ -12,13 +12,16 @@ import { output, startNode } from '../../support/millpond-process.js'
 import { newPlace, newServer } from './places.js'
 
 const USERS = { a: 'node', b: 'node', writer: 'writer', reader: 'reader', admin: 'admin' }
+const ODD_GROUP = 'eu.* > "ü" $x'
+const OWN_GROUPS = ['g', 'h', 'paused', 'unpaused', ODD_GROUP]
 const subjects = subjectsOf('millpond')
 
 async function secured (t: ExecutionContext) {
   t.timeout(180_000)
   const users = await Promise.all(
     Object.entries(USERS).map(async ([user, role]) => {
-      const block = await output(t, ['permissions', '--role', role, '--name', user])
+      const groups = role === 'reader' ? OWN_GROUPS.flatMap(group => ['--group', group]) : []
+      const block = await output(t, ['permissions', '--role', role, '--name', user, ...groups])
       return `{ user: ${user}, password: ${user}\n${block} }`
     })
   )
@@ -61,6 +64,14 @@ const USES: ReadonlyArray<readonly [what: string, roles: string, use: Use]> = [
     }
   }],
   ['resetGroup', 'reader admin', it => it.resetGroup('h', 'latest')],
+  ['resetGroup of an odd name', 'reader admin', it => it.resetGroup(ODD_GROUP, 'latest')],
+  ['resetGroup of another', 'admin', it => it.resetGroup('eu.x', 'latest')],
+  ['describeGroup of another', 'reader admin', it => it.describeGroup('eu.x')],
+  ['consume of another', 'admin', it => all(it.consume({ group: 'eu.x', stopWhenIdleMs: 500 }))],
+  ['forgetGroup of another', 'admin', async (it, _, admin) => {
+    await admin.resetGroup('other', 'latest')
+    await it.forgetGroup('other')
+  }],
   ['pauseGroup', 'admin', it => it.pauseGroup('h')],
   ['forgetGroup', 'reader admin', async it => {
     await it.resetGroup('unpaused', 'latest')
@@ -191,6 +202,12 @@ test.serial('no user speaks for another, hears it, or asks past its role (SPEC N
   await t.throwsAsync(messenger.request(subjects.requests('a'), request, 30_000, kind), {
     message: /asked on mp\.millpond\.adm\.a/
   })
+  const commit = { op: 'commit', cache: 'default', consumerGroup: 'other', cursors: [] }
+  for (const subject of [subjects.requests('a'), subjects.groupRequests('a', 'g')]) {
+    await t.throwsAsync(messenger.request(subject, commit, 30_000, kind), {
+      message: /asked on mp\.millpond\.q\.a\.group\.other/
+    })
+  }
   await ofB.flush()
   t.deepEqual(overheard, [], 'no answer goes where its asker may not publish')
 })

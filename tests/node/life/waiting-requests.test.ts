@@ -16,7 +16,8 @@ test('requests count against their bound until they are answered (SPEC B1)', asy
   }
   const parts = { self: { name: 'a', id: 'a' }, requests: { answer: () => Promise.resolve() } }
   new Serving(context as unknown as NodeContext, parts as unknown as ServingParts).start()
-  const ask = handlers.get(subjects.requests('a')) as () => Promise<unknown>
+  const serve = handlers.get(subjects.requests('a')) as (...all: unknown[]) => Promise<unknown>
+  const ask = () => serve({}, subjects.requests('a'))
   const taken = [ask(), ask()]
   await t.throwsAsync(ask(), { code: 'TOO_BUSY' })
   await Promise.all(taken)

@@ -4,7 +4,7 @@ import { connect, openNode, type MillpondEvent, type NodeConfig } from '../../..
 import { freePort, startNatsServer } from '../../support/nats-server.js'
 
 /** The figures in docs/operations.md. */
-const PER_NODE = 7
+const PER_NODE = 8
 const PER_CLIENT = 3
 const PER_CACHE = 3
 const PER_CONSUMED_CACHE = 1
