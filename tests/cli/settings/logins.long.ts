@@ -5,13 +5,14 @@ import test, { type ExecutionContext } from 'ava'
 import { newPlace } from './places.js'
 
 const TOKEN = 'hush-hush'
+const INFO = { version: '2.9.0', auth_required: true, headers: true, max_payload: 2 ** 20 }
 
 /** A mock server that asks for a login, records it, and refuses it. */
 async function recordingServer (t: ExecutionContext) {
   let received = ''
   const server = createServer(socket => {
     socket.on('error', () => {})
-    socket.write('INFO {"auth_required":true,"headers":true,"max_payload":1048576,"proto":1}\r\n')
+    socket.write(`INFO ${JSON.stringify(INFO)}\r\n`)
     socket.setEncoding('utf8').on('data', (text: string) => {
       received += text
       if (text.includes('PING')) socket.end("-ERR 'Authorization Violation'\r\n")
