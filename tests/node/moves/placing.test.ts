@@ -88,8 +88,8 @@ test('a drained node stands in for one that has died (SPEC R45)', async t => {
   t.is((await cluster.scan(cluster.cache('c1'), 'c1')).size, KEYS.length)
 })
 
-test('a node starts with its settings again (SPEC R44)', async t => {
-  const { place, groupsAt, cluster } = await running(t, ['a1', 'b1', 'c1'])
+test('a node in memory starts with its settings again (SPEC R44)', async t => {
+  const { place, groupsAt, cluster } = await running(t, ['a1', 'b1', 'c1'], { inMemory: true })
   const before = groupsAt('c1')
   await place('c1', { isDrained: true, zone: 'a' })
   await cluster.close('c1')
