@@ -180,6 +180,8 @@ const usual = Object.freeze({
   maxBeginningNodes: 3,
   /** Calls of a handler at a time, and attempts for one key. More is surely a mistake. */
   maxHandlerCalls: 10_000,
+  /** Calls for a failing key before a handling may give it up, by default: 1.5 s of retries. */
+  handlerAttempts: 5,
   /** Enough for a failover. A cache that is not there must not hold a drain for ever. */
   maxDeadLetterRetries: 3,
   /** Of the reason in a dead letter. An error may quote a whole record. */
@@ -855,6 +857,8 @@ const usual = Object.freeze({
   maxEventBytesInFlight: 2 * MIB,
   /** A Source sends a mark behind so many, by default. A database sink holds them all at once. */
   maxRecordsPerMark: 10_000,
+  /** A database sink begins with transactions of so many records, and shrinks none below that. */
+  minRecordsPerTransaction: 16,
   /** A database sink that holds more takes it that a step of its pipeline drops the marks. */
   maxItemsWithoutMark: 2_000_000,
   /** Items that an AsyncMap works on at once, by default: four full questions to a holder. */

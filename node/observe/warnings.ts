@@ -1,10 +1,10 @@
 /**
  * Warnings of the process (`process.on('warning')`), for what a program may overlook: the mistakes
- * of a listener, and failed writes and lost data where nothing listens.
+ * of a listener, and failed writes, lost data and long waits if nothing listens.
  */
-import { messageOf } from '../../engine/base/thrown.js'
+import { messageOf, messageWithCauses } from '../../engine/base/thrown.js'
 import { MillpondError } from '../../engine/errors.js'
-import type { Limits } from '../../engine/limits.js'
+import { limits, type Limits } from '../../engine/limits.js'
 import type { MillpondEvent, OnMillpondEvent } from '../events.js'
 
 type LossEvent = Extract<MillpondEvent, { type: 'write-failed' | 'drain-ended' | 'data-lost' }>
@@ -15,7 +15,7 @@ export function warn (message: string): void {
 
 /**
  * Listens where a program does not: the first failed write of each code and cache is a warning. So
- * is the first loss of a store, and a hand-over that did not end.
+ * is the first loss of a store, a hand-over that did not end, and a handler that keeps failing.
  * @param tell a warning of the process, but for tests
  */
 export function warningOfLosses (
@@ -25,6 +25,7 @@ export function warningOfLosses (
   const codes = new Set<string>()
   /** Two for each cache that the node runs. */
   const losses = new Set<string>()
+  let hasToldRetries = false
   return event => {
     if (event.type === 'write-failed') {
       const code = event.error instanceof MillpondError ? event.error.code : ''
@@ -37,6 +38,14 @@ export function warningOfLosses (
       if (losses.has(kind)) return
       losses.add(kind)
       tell(warningOf(event))
+    } else if (event.type === 'handler-threw' && !hasToldRetries) {
+      if (event.outcome !== 'retry' || event.attempt < limits.handlerAttempts) return
+      hasToldRetries = true
+      tell(
+        `the handler of group ${event.consumerGroup} keeps failing for ` +
+          `${JSON.stringify(event.key)}, and is retried: ${messageWithCauses(event.error)}; to ` +
+          'see later failures, give onEvent'
+      )
     }
   }
 }

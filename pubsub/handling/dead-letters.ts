@@ -1,5 +1,5 @@
 /** Stores a key whose attempts are used up, so that a commit may pass it (SPEC C29). */
-import { messageOf } from '../../engine/base/thrown.js'
+import { messageWithCauses } from '../../engine/base/thrown.js'
 import type { Change } from '../../engine/changes.js'
 import { MillpondError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
@@ -21,7 +21,7 @@ export async function storeDeadLetter (
   },
   limits: Limits
 ): Promise<void> {
-  const reason = messageOf(error).slice(0, limits.maxReasonCharacters).toWellFormed()
+  const reason = messageWithCauses(error).slice(0, limits.maxReasonCharacters).toWellFormed()
   const letter = { reason, ...facts, deleted }
   try {
     await letters.replace(key, { ...letter, record: fields }, { ack: 'durable' })

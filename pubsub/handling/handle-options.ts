@@ -24,7 +24,11 @@ export interface HandleOptions extends Omit<ConsumeOptions, 'tellsCaughtUp' | 'f
   readonly from?: 'earliest' | 'latest' | Date | number
   /** Calls of the handler at a time, 1 to 10,000. Never two for one key. Default 1. */
   readonly concurrency?: number
-  /** Calls for a key that fails each time, 1 to 10,000. Default 5. */
+  /**
+   * Calls for a key that fails each time, 1 to 10,000. After them it goes to `deadLetters`, or else
+   * the handling stops, and `ended` rejects with the handler's error. Default: no limit; but 5 with
+   * `deadLetters`, during a drain, and for an error whose `retryable` is false.
+   */
   readonly attempts?: number
   /** The pause after the first failure of a key. It doubles, up to 30 s. Default 100. */
   readonly backoffMs?: number
@@ -32,7 +36,8 @@ export interface HandleOptions extends Omit<ConsumeOptions, 'tellsCaughtUp' | 'f
    * Takes a key whose attempts are used up: `{ reason, attempts, cache, group, deleted, record }`,
    * with `changedOnly` where the filter has that, and without a record that is too large or deep
    * for a field. Give each group another cache than the one it reads.
-   * Default: the handling stops, and `ended` rejects with the handler's error.
+   * While several keys fail and no call succeeds, the target is taken to be down: keys are then
+   * retried beyond `attempts`, unless that is 1 or their error's `retryable` is false.
    */
   readonly deadLetters?: DeadLetters
   /** As `resets` of a batch. It is awaited after all earlier changes, and before all later ones. */
@@ -44,8 +49,8 @@ export interface Handling {
   pause(): void
   resume(): void
   /**
-   * Reads no more, finishes what was read, retries included, commits that, and ends. A handler may
-   * call it, but must not await it.
+   * Reads no more, finishes what was read, commits that, and ends. It does not wait for the end
+   * of an outage: see `attempts`. A handler may call it, but must not await it.
    * @returns `ended`
    */
   drain(): Promise<void>
@@ -57,8 +62,8 @@ export interface Handling {
 }
 
 export type CheckedHandling =
-  & Required<Pick<HandleOptions, 'concurrency' | 'attempts' | 'backoffMs' | 'onReset'>>
-  & { readonly deadLetters: DeadLetters | undefined }
+  & Required<Pick<HandleOptions, 'concurrency' | 'backoffMs' | 'onReset'>>
+  & { readonly attempts: number | undefined, readonly deadLetters: DeadLetters | undefined }
 
 /** @returns its own options, and those of its consumer. @throws TypeError, ConfigError */
 export function checkHandling (
@@ -71,7 +76,7 @@ export function checkHandling (
   }
   const {
     concurrency = 1,
-    attempts = 5,
+    attempts,
     backoffMs = 100,
     deadLetters,
     onReset = () => {},
@@ -91,6 +96,7 @@ export function checkHandling (
   const ranges = [['concurrency', concurrency, maxHandlerCalls], ['attempts', attempts,
     maxHandlerCalls], ['backoffMs', backoffMs, intervals.maxHandlerBackoffMs]] as const
   for (const [name, given, most] of ranges) {
+    if (given === undefined) continue
     if (Number.isInteger(given) && given >= 1 && given <= most) continue
     throw new ConfigError(`${name} must be an integer from 1 to ${most}, got ${describe(given)}`)
   }

@@ -6,6 +6,7 @@
  *   batches --> keyed-work.ts --> the handler --fails too often--> dead letters, or the stop
  *                    '--> open-batches.ts --> commits
  */
+import { retryableOf } from '../../engine/base/thrown.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
 import type { Change } from '../../engine/changes.js'
 import { handlerBackoffMs } from '../../engine/timing.js'
@@ -21,6 +22,7 @@ import { storeDeadLetter } from './dead-letters.js'
 import type { CheckedHandling, Handler, Handling } from './handle-options.js'
 import { KeyedWork, type JobOutcome, type KeyedJob } from './keyed-work.js'
 import { OpenBatches, type OpenBatch } from './open-batches.js'
+import { Outages } from './outages.js'
 
 export interface HandlingParts extends CheckedHandling {
   readonly context: ConsumerContext
@@ -34,6 +36,7 @@ export class HandlerLoop implements Handling {
   readonly #parts: HandlingParts
   readonly #work: KeyedWork<OpenBatch>
   readonly #batches: OpenBatches
+  readonly #outages = new Outages()
   readonly #stopping = new AbortController()
   /** The loop, and the hand-overs of its member. */
   readonly #waits = new Map<() => void, () => boolean>()
@@ -186,13 +189,20 @@ export class HandlerLoop implements Handling {
     const turns = turnsOf(ports)
     if (turns.isOver()) await turns.next()
     if (!this.#work.isGoing) return 'put-off'
-    if (!this.#keepsOrAbandons(change.shard, terms)) return 'done'
+    if (!this.#keepsOrAbandons(change.shard, terms)) {
+      this.#outages.forget(change.key)
+      return 'done'
+    }
+    const [isToBlame, call] = [this.#outages.isToBlame(change.key), this.#outages.begin()]
     try {
       await parts.handler(change, { attempt, signal: this.#stopping.signal })
+      this.#outages.succeeded(change.key, call)
       return 'done'
     } catch (error) {
       if (this.#isStopped) return 'put-off'
-      const outcome = await this.#afterFailure(change, attempt, error)
+      this.#outages.failed(change.key)
+      const outcome = await this.#afterFailure(change, attempt, error, isToBlame)
+      if (outcome !== 'retry') this.#outages.forget(change.key)
       const of = { cache: router.cache, consumerGroup: group }
       onEvent({ type: 'handler-threw', ...of, key: change.key, attempt, outcome, error })
       if (outcome === 'retry') return handlerBackoffMs(parts.backoffMs, attempt)
@@ -203,12 +213,17 @@ export class HandlerLoop implements Handling {
   async #afterFailure (
     change: Change,
     attempt: number,
-    error: unknown
+    error: unknown,
+    isToBlame: boolean
   ): Promise<'retry' | 'dead-letter' | 'stop'> {
-    const { attempts, deadLetters, consuming, context: { limits, router } } = this.#parts
+    const { attempts: given, deadLetters, consuming, context: { limits, router } } = this.#parts
+    const attempts = given ?? limits.handlerAttempts
     if (attempt < attempts) return 'retry'
+    const isPermanent = retryableOf(error) === false
+    const givesUp = isPermanent || (deadLetters === undefined ? given !== undefined : isToBlame)
+    if (!givesUp && !this.#isDraining) return 'retry'
     try {
-      if (deadLetters === undefined) throw error
+      if (deadLetters === undefined || !givesUp) throw error
       const mode = consuming.filter?.changedOnly === true && { changedOnly: true } as const
       const facts = {
         error,
@@ -220,8 +235,9 @@ export class HandlerLoop implements Handling {
       await storeDeadLetter(deadLetters, change, facts, limits)
       return 'dead-letter'
     } catch (last) {
-      const mayPass = deadLetters !== undefined && mayBeAnswered(last)
-      if (mayPass && attempt < attempts + limits.maxDeadLetterRetries) return 'retry'
+      const mayPass = deadLetters !== undefined && givesUp && mayBeAnswered(last)
+      const hasTime = !this.#isDraining || attempt < attempts + limits.maxDeadLetterRetries
+      if (mayPass && hasTime) return 'retry'
       this.#stop({ error: last })
       return 'stop'
     }

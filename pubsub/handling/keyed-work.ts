@@ -94,11 +94,8 @@ export class KeyedWork<Ticket> {
 
   #joined (earlier: KeyedJob<Ticket>, later: KeyedJob<Ticket>): KeyedJob<Ticket> {
     this.#options.onDone(later.ticket) // no commit passes the earlier one
-    const change = joinChanges(earlier.change, later.change)
-    const traceparents = earlier.change.traceparents?.concat(change.traceparents ?? [])
-      .slice(-this.#options.maxTraces)
-    const joined = traceparents === undefined ? change : { ...change, traceparents }
-    return { ...later, change: joined, ticket: earlier.ticket }
+    const change = joinChanges(earlier.change, later.change, this.#options.maxTraces)
+    return { ...later, change, ticket: earlier.ticket }
   }
 
   /** A stop is for good. */
@@ -146,7 +143,14 @@ export class KeyedWork<Ticket> {
   }
 }
 
-function joinChanges (earlier: Change, { isPartial, ...later }: Change): Change {
+/** One change that stands for two changes of a key. */
+export function joinChanges (earlier: Change, later: Change, maxTraces: number): Change {
+  const change = joinFields(earlier, later)
+  const traceparents = earlier.traceparents?.concat(later.traceparents ?? []).slice(-maxTraces)
+  return traceparents === undefined ? change : { ...change, traceparents }
+}
+
+function joinFields (earlier: Change, { isPartial, ...later }: Change): Change {
   const changed = [...new Set([...earlier.changed, ...later.changed])]
   if (isPartial === undefined) return { ...later, changed }
   const fields = { ...earlier.fields, ...later.fields }

@@ -60,3 +60,14 @@ test('data that is lost, or was not handed over, is a warning (SPEC B5)', t => {
   t.regex(String(told[0]), /before others had all of cache c/)
   t.regex(String(told[1]), /^cache c goes on without the stores of a/)
 })
+
+test('a handler that keeps failing is one warning (SPEC C29)', t => {
+  const told: string[] = []
+  const listen = warningOfLosses({ maxFailureCodes: 3 }, message => told.push(message))
+  const of = { cache: 'c', consumerGroup: 'g', key: 'k', error: new Error('down') }
+  for (let attempt = 1; attempt <= 9; attempt++) {
+    listen({ type: 'handler-threw', ...of, attempt, outcome: 'retry' })
+    t.is(told.length, attempt < 5 ? 0 : 1)
+  }
+  t.regex(String(told[0]), /group g keeps failing for "k", and is retried: down/)
+})

@@ -45,11 +45,14 @@ test('keys run side by side, and each in its order, also on a retry (SPEC C29)',
 test('a key that fails holds up no other, and no commit passes it (SPEC C29)', async t => {
   const { cluster, cache, time, keys } = await filled(t)
   const [done, attempts, error] = [[] as string[], [] as number[], new Error('never')]
-  const handling = cache.handle({ group: 'g', batchSize: 10 }, ({ key }, { attempt }) => {
-    if (key !== 'k50') return done.push(key)
-    attempts.push(attempt)
-    throw error
-  })
+  const handling = cache.handle(
+    { group: 'g', batchSize: 10, attempts: 5 },
+    ({ key }, { attempt }) => {
+      if (key !== 'k50') return done.push(key)
+      attempts.push(attempt)
+      throw error
+    }
+  )
   await t.throwsAsync(time.wait(handling.ended), { is: error })
   t.deepEqual([done.sort(), attempts], [keys.filter(key => key !== 'k50'), [1, 2, 3, 4, 5]])
   t.true(keysOf(await read(cluster, cache, {})).includes('k50'))
@@ -74,12 +77,16 @@ test('a key whose attempts are used up becomes a dead letter (SPEC C29)', async 
   let refusals = 0
   const shaky: Pick<typeof dead, 'replace'> = {
     replace: (...letter) =>
-      refusals++ < 2 ? Promise.reject(new UnavailableError('not now')) : dead.replace(...letter)
+      refusals++ < 6 ? Promise.reject(new UnavailableError('not now')) : dead.replace(...letter)
   }
   await time.wait(handle('i', shaky))
   t.like(await time.wait(dead.get('k7')), { group: 'i' })
   const gone = { replace: () => Promise.reject(new UnavailableError('no such cache')) }
-  await t.throwsAsync(time.wait(handle('j', gone)), { message: 'no such cache' })
+  const stuck = cache.handle({ group: 'j', attempts: 1, deadLetters: gone }, ({ key }) => {
+    if (key === 'k7') throw new Error('no price')
+  })
+  await time.advance(5000)
+  await t.throwsAsync(time.wait(stuck.drain()), { message: 'no such cache' })
   const full = { replace: () => Promise.reject(new Error('full')) }
   await t.throwsAsync(time.wait(handle('h', full)), { message: 'full' })
   t.true(keysOf(await read(cluster, cache, { group: 'h' })).includes('k7'))
@@ -169,4 +176,69 @@ test('a commit that failed is repeated without a further change (SPEC C29)', asy
   await time.wait(sleep(5000))
   t.like(await time.wait(cache.describeGroup('g')), { lag: { keys: 0 } })
   await time.wait(handling.drain())
+})
+
+for (const hasLetters of [false, true]) {
+  const how = hasLetters ? 'with dead letters' : 'by default'
+  test(`an outage of the target loses no key ${how} (SPEC C29)`, async t => {
+    const { cluster, cache, dead, time, sleep, keys } = await filled(t, 20)
+    const [done, target] = [[] as string[], { isDown: true }]
+    const options = { group: 'g', stopWhenIdleMs: 1000, ...hasLetters && { deadLetters: dead } }
+    const { ended } = cache.handle(options, ({ key }) => {
+      if (target.isDown) throw new Error('down')
+      done.push(key)
+    })
+    await time.wait(Promise.race([ended, sleep(45_000)]))
+    target.isDown = false
+    await time.wait(ended)
+    t.deepEqual([done.sort(), (await cluster.scan(dead)).size], [keys, 0])
+  })
+}
+
+test('keys that arrive one by one in an outage leave one dead letter (SPEC C29)', async t => {
+  const { cluster, cache, dead, time, sleep } = await filled(t, 1)
+  const stop = new AbortController()
+  const options = { group: 'g', deadLetters: dead, signal: stop.signal }
+  const { ended } = cache.handle(options, () => Promise.reject(new Error('down')))
+  for (const key of ['a', 'b', 'c']) {
+    await time.wait(sleep(5000).then(() => cache.put(key, { n: 1 })))
+  }
+  await time.wait(sleep(5000))
+  stop.abort()
+  await time.wait(ended)
+  t.deepEqual([...(await cluster.scan(dead)).keys()], ['k0'])
+})
+
+test('keys that fail while others succeed become letters, with the cause (SPEC C29)', async t => {
+  const { cluster, cache, dead, time } = await filled(t)
+  const cause = new Error('bad row', { cause: Object.assign(new Error(''), { code: 'E_PRICE' }) })
+  const options = { group: 'g', deadLetters: dead, stopWhenIdleMs: 1000 }
+  await time.wait(
+    cache.handle(options, ({ key }) => {
+      if (key.endsWith('7')) throw new Error('fetch failed', { cause })
+    }).ended
+  )
+  const reasons = [...(await cluster.scan(dead)).values()].map(({ reason }) => reason)
+  t.deepEqual(reasons, Array.from({ length: 10 }, () => 'fetch failed: bad row: E_PRICE'))
+})
+
+test('an error that is not retryable counts against its key in any case (SPEC C29)', async t => {
+  const { cluster, cache, dead, time } = await filled(t, 5)
+  const error = Object.assign(new Error('bad'), { retryable: false })
+  const refuse = () => Promise.reject(error)
+  await t.throwsAsync(time.wait(cache.handle({ group: 'g' }, refuse).ended), { is: error })
+  await time.wait(
+    cache.handle({ group: 'g', deadLetters: dead, stopWhenIdleMs: 500 }, refuse).ended
+  )
+  t.is((await cluster.scan(dead)).size, 5)
+})
+
+test('a drain does not wait for the end of an outage, and commits no key (SPEC C29)', async t => {
+  const { cluster, cache, dead, time, sleep, keys } = await filled(t, 5)
+  for (const more of [{}, { deadLetters: dead }]) {
+    const handling = cache.handle({ group: 'g', ...more }, () => Promise.reject(new Error('down')))
+    await time.wait(sleep(5000))
+    await t.throwsAsync(time.wait(handling.drain()), { message: 'down' })
+    t.deepEqual(keysOf(await read(cluster, cache, { commits: false })), keys)
+  }
 })
