@@ -1,6 +1,7 @@
 /** millpond/connectors: caches as parts of a pipeline of streams (docs/connectors.md). */
 export { Mark, type MarkFacts } from './common/mark.js'
 export { connectorMetrics } from './common/metrics.js'
+export type { RetryEvent } from './common/retries.js'
 
 // Into a cache, and out of it.
 export { Sink, type SinkCounts } from './streams/sink.js'
@@ -21,10 +22,11 @@ export { MicroBatches, type MicroBatchOptions } from './mapping/micro-batches.js
 // Databases.
 export { ChangeCapture, type ChangeCaptureOptions,
   type ChangeEvent } from './databases/change-capture.js'
-export type { CursorDatabase, CursorOwner } from './databases/database.js'
+export type { CursorDatabase, CursorOwner, StoredCursors } from './databases/database.js'
 export { DatabaseSink, TakenOverError,
   type DatabaseSinkOptions } from './databases/database-sink.js'
-export { postgresDatabase, type PostgresConnection } from './databases/postgres.js'
+export { postgresDatabase, type PostgresConnection,
+  type PostgresPool } from './databases/postgres.js'
 export { sqliteDatabase, type SqliteConnection } from './databases/sqlite.js'
 export { childrenOf, type TableMapping } from './databases/table-mappings.js'
 

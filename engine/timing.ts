@@ -293,7 +293,7 @@ export function sweepIntervalMs ({ heartbeatMs }: Pace): number {
   return heartbeatMs
 }
 
-/** The pause of a key whose handler has thrown so often in a row. */
+/** The delay after so many failures in a row, of a handler or of a connector. */
 export function handlerBackoffMs (firstMs: number, failures: number): number {
   return Math.min(firstMs * 2 ** (failures - 1), intervals.maxHandlerBackoffMs)
 }
@@ -821,6 +821,10 @@ export const intervals = Object.freeze({
   markEveryMs: 1000,
   /** A Source waits so long for the commit of a mark, by default. Slow targets need minutes. */
   markTimeoutMs: 600_000,
+  /** The first delay before a connector tries again. It doubles (handlerBackoffMs). */
+  connectorBackoffMs: 100,
+  /** The time that a database sink aims at for one transaction, by default. */
+  transactionMs: 1000,
   /** PostgreSQL ends the transaction of a database sink that has sent nothing for so long. */
   idleTransactionMs: 30_000,
   /** An event of a sink that is further ahead is a mistake of its own, and of no clock or zone. */

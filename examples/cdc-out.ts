@@ -6,7 +6,7 @@ import { openNode } from '../index.js'
 
 const node = await openNode({ cluster: 'pricing', caches: { offers: { shards: 16 } } })
 const offers = node.cache('offers')
-const db = new Database(':memory:') // or postgresDatabase(client), with a Client of pg
+const db = new Database(':memory:') // or postgresDatabase(pool), with a Pool of pg
 db.exec('CREATE TABLE prices (key text PRIMARY KEY, price real)')
 
 async function follow (): Promise<void> {

@@ -6,6 +6,7 @@
  *
  *   invariants   one transaction at a time, so each shard is written in its order
  *                no item is stored for a shard that another process has claimed since
+ *                a transaction that has committed is not repeated, even if its answer was lost
  */
 import { randomUUID } from 'node:crypto'
 import { Writable } from 'node:stream'
@@ -14,20 +15,32 @@ import { assertCalls } from '../../engine/checks/has-calls.js'
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError, MillpondError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
+import { intervals } from '../../engine/timing.js'
 import { Mark } from '../common/mark.js'
-import { knownOptions } from '../common/options.js'
+import { assertCounts, knownOptions } from '../common/options.js'
+import { isTemporary, Retries } from '../common/retries.js'
 import { callBackAfter, type StreamCallback } from '../common/stage.js'
-import type { CursorDatabase, CursorOwner } from './database.js'
+import { Transactions, transactionsOf } from '../common/transactions.js'
+import type { CursorDatabase, CursorOwner, StoredCursors } from './database.js'
 import { ClaimedShards } from './claimed-shards.js'
 
 export interface DatabaseSinkOptions<T, Tx> {
   /** The name of its cursors in the database. All members of a group give the same. */
   readonly name: string
   /**
-   * Makes the effects of the items since the last mark. It is not called without items or
-   * `mark.resets`. It must not end the transaction. Where it throws, the sink fails.
+   * Makes the effects of the items since the last mark, which stem from one record for each key.
+   * It is not called without items or `mark.resets`. It must not end the transaction. After a
+   * temporary error it is called again with the same items, in a new transaction. Any other error
+   * ends the sink.
    */
   readonly write: (items: readonly T[], tx: Tx, mark: Mark) => unknown
+  /** Attempts for a transaction that fails with a temporary error, from 1 up. Default: no limit. */
+  readonly attempts?: number
+  /**
+   * The time to aim at for one transaction, in milliseconds from 1 up. Longer ones spread the cost
+   * of a commit, and hold their locks longer. Default 1,000.
+   */
+  readonly transactionMs?: number
 }
 
 /** Another process has claimed a shard of which this one was about to store changes. */
@@ -38,9 +51,14 @@ export class TakenOverError extends MillpondError {
   }
 }
 
-/** Its Source has to begin at its cursors: `source.restore(sink.claim)`. One Source for each. */
+/**
+ * Its Source has to begin at its cursors: `source.restore(sink.claim)`. One Source for each.
+ * It retries temporary failures, and emits 'retry' with a RetryEvent each time.
+ */
 export class DatabaseSink<T, Tx> extends Writable {
-  readonly counts = { written: 0, transactions: 0, waiting: 0 }
+  readonly counts = { written: 0, transactions: 0, waiting: 0, retries: 0 }
+  readonly #retries: Retries
+  readonly #transactions: Transactions
   readonly #database: CursorDatabase<Tx>
   readonly #by: CursorOwner
   readonly #claimed: ClaimedShards<Tx>
@@ -49,13 +67,22 @@ export class DatabaseSink<T, Tx> extends Writable {
   #items: T[] = []
   #hasClaimed = false
 
-  /** @throws TypeError */
+  /** @throws TypeError, ConfigError */
   constructor (database: CursorDatabase<Tx>, options: DatabaseSinkOptions<T, Tx>) {
     super({ objectMode: true })
     assertCalls('the database', database, ['claim', 'store'])
-    const { name, write } = knownOptions(options, ['name', 'write'], 'DatabaseSink')
+    const { name, write, attempts, transactionMs = intervals.transactionMs } = knownOptions(
+      options,
+      ['name', 'write', 'attempts', 'transactionMs'],
+      'DatabaseSink'
+    )
     if (typeof name !== 'string') throw new TypeError(`name must be a text, got ${describe(name)}`)
     assertCalls('write', write, [])
+    assertCounts({ transactionMs })
+    this.#retries = new Retries(this, `the DatabaseSink ${describe(name)}`, attempts)
+    Object.defineProperty(this.counts, 'retries', { get: () => this.#retries.count })
+    this.#transactions = new Transactions(transactionMs)
+    transactionsOf.set(this.claim, this.#transactions)
     this.#database = database
     this.#by = { name, owner: randomUUID() }
     this.#claimed = new ClaimedShards(database, this.#by)
@@ -85,6 +112,7 @@ export class DatabaseSink<T, Tx> extends Writable {
 
   /** The program may close its connection once the stream has ended. */
   override _destroy (error: Error | null, destroyed: StreamCallback): void {
+    this.#retries.stop()
     callBackAfter(this.#calls.run(async () => {}), () => destroyed(error))
   }
 
@@ -97,24 +125,45 @@ export class DatabaseSink<T, Tx> extends Writable {
 
   async #store (mark: Mark): Promise<void> {
     const items = this.#items
-    const hasEffects = items.length + mark.resets.length > 0
     this.#items = []
-    const work = async (tx: Tx, owned: ReadonlySet<number>): Promise<void> => {
-      const lost = [...mark.shards, ...mark.resets]
-        .find(shard => mark.shardCursors.has(shard) && !owned.has(shard))
-      if (lost !== undefined) throw new TakenOverError(this.#by.name, lost)
-      if (hasEffects) await this.#write(items, tx, mark)
-    }
-    if (hasEffects || mark.shardCursors.size > 0) {
-      await this.#calls.run(async () => {
-        const lost = await this.#claimed.inherit(mark.shardCursors)
-        if (lost !== undefined) throw new TakenOverError(this.#by.name, lost)
-        await this.#database.store(this.#by, mark.shardCursors, work)
-      })
+    if (items.length + mark.resets.length + mark.shardCursors.size > 0) {
+      await this.#calls.run(() => this.#transact(items, mark))
       this.counts.transactions++
     }
     this.counts.written += this.counts.waiting
     this.counts.waiting = 0
     await mark.commit()
   }
+
+  async #transact (items: readonly T[], mark: Mark): Promise<void> {
+    const { ports: { clock, timers }, closing } = this.#transactions
+    const hasEffects = items.length + mark.resets.length > 0
+    /** What the last attempt that may have committed had found in the database. */
+    let before: StoredCursors | 'unknown' | undefined
+    const work = async (tx: Tx, owned: ReadonlySet<number>, stored?: StoredCursors) => {
+      const lost = [...mark.shards, ...mark.resets]
+        .find(shard => mark.shardCursors.has(shard) && !owned.has(shard))
+      if (lost !== undefined) throw new TakenOverError(this.#by.name, lost)
+      if (typeof before === 'object' && hasCommitted(mark, before, stored)) return
+      if (hasEffects) await this.#write(items, tx, mark)
+      before = stored ?? 'unknown'
+    }
+    const attempt = async (): Promise<void> => {
+      const lost = await this.#claimed.inherit(mark.shardCursors)
+      if (lost !== undefined) throw new TakenOverError(this.#by.name, lost)
+      const beginMs = clock.monotonicMs()
+      const isFirst = before === undefined // a later one may find nothing left to write
+      await this.#database.store(this.#by, mark.shardCursors, work)
+      if (isFirst) this.#transactions.measured(mark, clock.monotonicMs() - beginMs)
+    }
+    const mayRepeat = (error: unknown): boolean => before !== 'unknown' && isTemporary(error)
+    await this.#retries.run(attempt, { timers, closing }, mayRepeat)
+  }
+}
+
+/** Only the owner of a shard moves its cursor, so a cursor that has moved shows a commit. */
+function hasCommitted (mark: Mark, before: StoredCursors, now?: StoredCursors): boolean {
+  return [...mark.shardCursors].some(([shard, cursor]) =>
+    now?.get(shard) === cursor && before.get(shard) !== cursor
+  )
 }

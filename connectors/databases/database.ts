@@ -10,6 +10,9 @@ export interface CursorOwner {
   readonly owner: string
 }
 
+/** By shard. Null for one that was claimed and has no cursor yet. */
+export type StoredCursors = ReadonlyMap<number, string | null>
+
 /** @template Tx what the program's `write` is given to make its effects with */
 export interface CursorDatabase<Tx> {
   /**
@@ -20,11 +23,14 @@ export interface CursorDatabase<Tx> {
   /**
    * In one transaction: does the work, which is told the shards of `cursors` that are still the
    * owner's, and stores the cursors of these. Where anything throws, nothing is stored.
+   * The sink retries an error whose `retryable` is true. A commit may succeed and lose its answer,
+   * so give the work `stored` too: the cursors that the owned shards have in the database. Without
+   * them the sink retries no failure that follows the work.
    */
   store(
     by: CursorOwner,
     cursors: ReadonlyMap<number, string>,
-    work: (tx: Tx, owned: ReadonlySet<number>) => Promise<void>
+    work: (tx: Tx, owned: ReadonlySet<number>, stored?: StoredCursors) => Promise<void>
   ): Promise<void>
 }
 
@@ -38,3 +44,9 @@ export const CURSOR_TABLE = `CREATE TABLE IF NOT EXISTS millpond_cursors (
  * where a statement has failed unseen. A commit would raise no error then.
  */
 export const [BEFORE_WORK, AFTER_WORK] = ['SAVEPOINT millpond_write', 'RELEASE millpond_write']
+
+/** @param rows of `shard` and `cursor` from that table */
+export function cursorsIn (rows: readonly unknown[]): StoredCursors {
+  const typed = rows as ReadonlyArray<{ shard: number | bigint, cursor: string | null }>
+  return new Map(typed.map(({ shard, cursor }) => [Number(shard), cursor]))
+}

@@ -1,15 +1,37 @@
 /**
- * Cursors in the program's PostgreSQL database. It imports no driver: the program has connected.
+ * Cursors in the program's PostgreSQL database. It imports no driver: the program gives a pool.
  * Rows are locked in the order of their shards, so a claim and a store never wait for each other.
  */
+import { messageOf, messageWithCauses } from '../../engine/base/thrown.js'
 import { assertCalls } from '../../engine/checks/has-calls.js'
+import { ConnectionError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
-import { AFTER_WORK, BEFORE_WORK, CURSOR_TABLE, type CursorDatabase } from './database.js'
+import { AFTER_WORK, BEFORE_WORK, CURSOR_TABLE, cursorsIn,
+  type CursorDatabase } from './database.js'
 
-/** A Client of pg is one. A Pool is none: a transaction needs one connection. */
+/** A Client of pg is one. */
 export interface PostgresConnection {
   query(sql: string, values?: unknown[]): Promise<{ rows: unknown[] }>
 }
+
+interface ErrorEmitter {
+  on(event: 'error', listener: () => void): unknown
+  off(event: 'error', listener: () => void): unknown
+}
+
+/** A Pool of pg is one. */
+export interface PostgresPool<C extends PostgresConnection = PostgresConnection>
+  extends ErrorEmitter
+{
+  readonly totalCount: number
+  connect(): Promise<C & ErrorEmitter & { release(destroy?: boolean): void }>
+}
+
+/** Runs the work on one connection. The work calls `onLost` if it finds that connection broken. */
+type WithConnection<C> = <T>(work: (db: C, onLost: () => void) => Promise<T>) => Promise<T>
+
+/** Errors of pg for a connection that broke or timed out while it was made. They have no code. */
+const NOT_CONNECTED = /^Connection terminated|^timeout (?:expired|exceeded)/
 
 /** Two that create the table at once would fail. */
 const CREATE = `SELECT pg_advisory_xact_lock(hashtext('millpond_cursors')); ${CURSOR_TABLE}`
@@ -20,36 +42,84 @@ const BEGIN =
 const CLAIM = `INSERT INTO millpond_cursors (name, owner, shard)
   SELECT $1, $2, shard FROM unnest($3::int[]) AS shard ORDER BY shard
   ON CONFLICT (name, shard) DO UPDATE SET owner = excluded.owner RETURNING cursor`
-const LOCK = `SELECT shard FROM millpond_cursors
+const LOCK = `SELECT shard, cursor FROM millpond_cursors
   WHERE name = $1 AND owner = $2 AND shard = ANY($3::int[]) ORDER BY shard FOR UPDATE`
 const STORE = `UPDATE millpond_cursors AS own SET cursor = given.cursor
   FROM unnest($3::int[], $4::text[]) AS given (shard, cursor)
   WHERE name = $1 AND owner = $2 AND own.shard = given.shard`
 
-/** Give each sink a connection of its own. @throws TypeError */
-export function postgresDatabase<C extends PostgresConnection> (db: C): CursorDatabase<C> {
-  assertCalls('the PostgreSQL client', db, ['query'])
-  if ('totalCount' in db) throw new TypeError('postgresDatabase needs a Client, and got a Pool')
+/**
+ * With a Pool, each transaction takes a connection, so the sink survives a restart of the server.
+ * A single Client cannot connect again: the sink fails with it, and no other sink may share it.
+ * @throws TypeError
+ */
+export function postgresDatabase<C extends PostgresConnection = PostgresConnection> (
+  pool: PostgresPool<C>
+): CursorDatabase<C>
+export function postgresDatabase<C extends PostgresConnection> (client: C): CursorDatabase<C>
+export function postgresDatabase<C extends PostgresConnection> (
+  given: PostgresPool<C> | C
+): CursorDatabase<C> {
+  assertCalls('the PostgreSQL pool or client', given, ['query'])
+  const withConnection: WithConnection<C> = 'totalCount' in given
+    ? connectionsOf(given)
+    : work => work(given, ignore)
   return {
-    async claim ({ name, owner }, shards) {
-      if ((await db.query(HAS_TABLE)).rows.length === 0) await db.query(CREATE)
-      const { rows } = await db.query(CLAIM, [name, owner, shards])
-      return (rows as Array<{ cursor: string | null }>).flatMap(({ cursor }) => cursor ?? [])
-    },
-    async store ({ name, owner }, cursors, work) {
-      const shards = [...cursors.keys()]
-      try {
-        await db.query(BEGIN)
-        const { rows } = await db.query(LOCK, [name, owner, shards])
-        await db.query(BEFORE_WORK)
-        await work(db, new Set((rows as Array<{ shard: number }>).map(({ shard }) => shard)))
-        await db.query(AFTER_WORK)
-        await db.query(STORE, [name, owner, shards, [...cursors.values()]])
-        await db.query('COMMIT')
-      } catch (error) {
-        await db.query('ROLLBACK').catch(() => {}) // the connection may be gone
-        throw error
-      }
+    claim: ({ name, owner }, shards) =>
+      withConnection(async db => {
+        if ((await db.query(HAS_TABLE)).rows.length === 0) await db.query(CREATE)
+        const { rows } = await db.query(CLAIM, [name, owner, shards])
+        return (rows as Array<{ cursor: string | null }>).flatMap(({ cursor }) => cursor ?? [])
+      }),
+    store: ({ name, owner }, cursors, work) =>
+      withConnection(async (db, onLost) => {
+        const shards = [...cursors.keys()]
+        try {
+          await db.query(BEGIN)
+          const stored = cursorsIn((await db.query(LOCK, [name, owner, shards])).rows)
+          await db.query(BEFORE_WORK)
+          await work(db, new Set(stored.keys()), stored)
+          await db.query(AFTER_WORK)
+          await db.query(STORE, [name, owner, shards, [...cursors.values()]])
+          await db.query('COMMIT')
+        } catch (error) {
+          await db.query('ROLLBACK').catch(onLost)
+          throw error
+        }
+      })
+  }
+}
+
+function ignore (): void {}
+
+function connectionsOf<C extends PostgresConnection> (pool: PostgresPool<C>): WithConnection<C> {
+  // The pool drops an idle connection that breaks. Its event would end the process if nothing
+  // listened. One listener serves all sinks of the pool.
+  pool.off('error', ignore)
+  pool.on('error', ignore)
+  return async work => {
+    const db = await pool.connect().catch((error: unknown) => {
+      throw NOT_CONNECTED.test(messageOf(error)) ? connectionLost(error) : error
+    })
+    const state = { isLost: false, hasFailed: false }
+    const onLost = (): void => void (state.isLost = true)
+    db.on('error', onLost)
+    try {
+      return await work(db, onLost)
+    } catch (error) {
+      state.hasFailed = true
+      throw state.isLost ? connectionLost(error) : error
+    } finally {
+      // After a failover, a connection that still works may lead to a server that is read-only.
+      db.release(state.hasFailed)
+      db.off('error', onLost)
     }
   }
+}
+
+function connectionLost (cause: unknown): ConnectionError {
+  return new ConnectionError(
+    `lost the connection to PostgreSQL: ${messageWithCauses(cause)}`,
+    cause
+  )
 }

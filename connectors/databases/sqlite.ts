@@ -1,6 +1,7 @@
 /** Cursors in the program's SQLite database. It imports no driver: the program has opened one. */
 import { assertCalls } from '../../engine/checks/has-calls.js'
-import { AFTER_WORK, BEFORE_WORK, CURSOR_TABLE, type CursorDatabase } from './database.js'
+import { AFTER_WORK, BEFORE_WORK, CURSOR_TABLE, cursorsIn,
+  type CursorDatabase } from './database.js'
 
 /** A Database of better-sqlite3 is one. */
 export interface SqliteConnection {
@@ -11,7 +12,7 @@ export interface SqliteConnection {
 const CLAIM = `INSERT INTO millpond_cursors (name, owner, shard)
   SELECT ?, ?, value FROM json_each(?) WHERE true
   ON CONFLICT (name, shard) DO UPDATE SET owner = excluded.owner RETURNING cursor`
-const OWNED = `SELECT shard FROM millpond_cursors
+const OWNED = `SELECT shard, cursor FROM millpond_cursors
   WHERE name = ? AND owner = ? AND shard IN (SELECT value FROM json_each(?))`
 /** For one shard: joined with a list, SQLite would go through the list for each of its rows. */
 const STORE = `UPDATE millpond_cursors SET cursor = ?
@@ -34,9 +35,9 @@ export function sqliteDatabase<C extends SqliteConnection> (db: C): CursorDataba
       db.exec('BEGIN IMMEDIATE')
       try {
         const rows = db.prepare(OWNED).all(name, owner, JSON.stringify([...cursors.keys()]))
-        const owned = (rows as Array<{ shard: number | bigint }>).map(({ shard }) => Number(shard))
+        const stored = cursorsIn(rows)
         db.exec(BEFORE_WORK)
-        await work(db, new Set(owned))
+        await work(db, new Set(stored.keys()), stored)
         db.exec(AFTER_WORK)
         const store = db.prepare(STORE)
         for (const [shard, cursor] of cursors) store.all(cursor, name, owner, shard)

@@ -28,7 +28,12 @@ export interface SinkOptions extends Omit<PutOptions, 'at' | 'signal'> {
   /** Events that 'coalesce' keeps, from 1 up. Default 131,072. */
   readonly maxWaiting?: number
   /**
-   * For an event that is refused or fails. Default 'fail'.
+   * Attempts for an event that fails with a `retryable` error, from 1 up. Each has `timeoutMs`.
+   * Default: no limit.
+   */
+  readonly attempts?: number
+  /**
+   * For an event that is refused, or fails and is not retried. Default 'fail'.
    *
    *   'fail'       the sink ends with the error. It puts the events that it has taken first, unless
    *                the error is `retryable`
@@ -47,13 +52,14 @@ export interface SinkOptions extends Omit<PutOptions, 'at' | 'signal'> {
 /** Those of put are left to the cache. @throws TypeError, ConfigError */
 export function checkSinkOptions (options: SinkOptions) {
   const given = knownOptions(options, ['ack', 'timeoutMs', 'ttlMs', 'ifForgotten', 'overload',
-    'maxInFlight', 'maxWaiting', 'onFailed', 'columns'], 'Sink')
+    'maxInFlight', 'maxWaiting', 'attempts', 'onFailed', 'columns'], 'Sink')
   const {
     overload = 'wait',
     maxInFlight = limits.maxUnconfirmedRows,
     maxWaiting = overload === 'coalesce' ? limits.maxWaitingEvents : 1,
     onFailed: choice = 'fail',
     columns,
+    attempts,
     ...ofPut
   } = given
   assertOneOf('overload', overload, OVERLOADS)
@@ -66,5 +72,5 @@ export function checkSinkOptions (options: SinkOptions) {
   }
   const [onFailed, eventOf] = [onFailedOf(choice), columns && eventsByColumns(columns)]
   const maxBytesInFlight = given.maxInFlight === undefined ? limits.maxEventBytesInFlight : Infinity
-  return { overload, maxInFlight, maxBytesInFlight, maxWaiting, onFailed, eventOf, ofPut }
+  return { overload, maxInFlight, maxBytesInFlight, maxWaiting, attempts, onFailed, eventOf, ofPut }
 }

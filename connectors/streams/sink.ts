@@ -1,7 +1,7 @@
 /**
  * A Writable that puts events into a cache (SPEC K11).
  *
- *   event --room--> in flight --> written, or failed
+ *   event --room--> in flight, with its retries (sent-events.ts) --> written, or failed
  *         --no room--> dropped ('sample'), or waiting --room--> in flight
  *                                                     --a later event of its fields--> coalesced
  *
@@ -16,7 +16,7 @@ import { finished } from 'node:stream/promises'
 import { asError } from '../../engine/base/thrown.js'
 import type { Fields } from '../../engine/base/values.js'
 import { describe } from '../../engine/checks/plain.js'
-import { BusyError, ClosedError, MillpondError } from '../../engine/errors.js'
+import { ClosedError, MillpondError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Timer } from '../../engine/ports.js'
 import { fieldsIn } from '../../engine/row/row.js'
@@ -24,15 +24,26 @@ import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { Schema } from '../../node/cache/cache-schema.js'
 import { putPartsOf, type PutParts } from '../../node/cache/put-parts.js'
+import { IS_RETRIED, type IsRetried, type PutOptions,
+  type RetriedOptions } from '../../node/cache/write-options.js'
 import { Mark } from '../common/mark.js'
+import { partsOfCache } from '../common/options.js'
+import { Retries } from '../common/retries.js'
 import type { StreamCallback } from '../common/stage.js'
+import { SentEvents } from './sent-events.js'
 import { checkEvent, sendOther, type CheckedEvent, type SinkEvent } from './sink-events.js'
 import { checkSinkOptions, type SinkOptions } from './sink-options.js'
 import { WaitingEvents } from './waiting-events.js'
 
-/** Events, by what has become of them. `waiting` includes the stream's buffer, with its marks. */
+/**
+ * Events, by what has become of them. `waiting` includes the stream's buffer, with its marks.
+ * `retries` counts how often the sink has waited to send failed events again.
+ */
 export type SinkCounts = Readonly<
-  Record<'written' | 'failed' | 'coalesced' | 'dropped' | 'waiting' | 'inFlight', number>
+  Record<
+    'written' | 'failed' | 'coalesced' | 'dropped' | 'waiting' | 'inFlight' | 'retries',
+    number
+  >
 >
 
 /** In the stream, as a mark is. */
@@ -42,15 +53,18 @@ const FLUSH = Object.freeze({})
  * Takes SinkEvents and Marks. An event must not be changed before the callback of its `write`.
  * That callback acknowledges nothing; 'finish' does, for all events that were put and did not fail.
  * End the sink before its node or client is closed. `destroy` drops the events that wait.
+ * It retries temporary failures, and emits 'retry' with a RetryEvent each time.
  */
 export class Sink<S extends Schema = Schema> extends Writable {
   readonly #cache: Cache
   readonly #parts: PutParts
   readonly #options: ReturnType<typeof checkSinkOptions>
   #waiting = new WaitingEvents()
-  readonly #counts = { written: 0, failed: 0, coalesced: 0, dropped: 0, inFlight: 0 }
-  /** Of the keys and values in flight. */
-  #bytes = 0
+  readonly #counts = { failed: 0, coalesced: 0, dropped: 0 }
+  readonly #retries: Retries
+  readonly #sent: SentEvents
+  /** The options of the last write. Nearly all writes share them. */
+  #ofPut: PutOptions & RetriedOptions | undefined
   /** Calls of onFailed that have not ended. */
   #telling = 0
   /** The callback of the event that was taken last, until the stream may go on. */
@@ -60,8 +74,6 @@ export class Sink<S extends Schema = Schema> extends Writable {
   /** While it is ending: is called when nothing is left. */
   #end: (() => void) | undefined
   #error: Error | undefined
-  /** Whether the cache had no room, until the next look. Each refusal costs it an error. */
-  #isCacheFull = false
   #look: Timer | undefined
   /** Each sink has a budget of its own: behind other work it would get a few events a turn. */
   #turnEndsMs: number
@@ -78,10 +90,25 @@ export class Sink<S extends Schema = Schema> extends Writable {
     this.#options = checkSinkOptions(options)
     this.#turnEndsMs = parts.ports.clock.monotonicMs() + intervals.turnBudgetMs
     void cache.putMany([], this.#options.ofPut) // throws what each put would
+    this.#retries = new Retries(this, `a Sink of cache ${cache.name}`, this.#options.attempts)
+    this.#sent = new SentEvents({
+      clock: parts.ports.clock,
+      timers: parts.ports.timers,
+      closing: partsOfCache(cache, 'a Sink').closing,
+      retries: this.#retries,
+      timeoutMs: this.#options.ofPut.timeoutMs ?? intervals.writeTimeoutMs,
+      send: (event, isRetried, written, failed) => this.#send(event, isRetried, written, failed),
+      onFailed: (error, { key, row, atMs, other }) =>
+        this.#failed(error, other?.event ?? { key, fields: fieldsIn(row) as Fields, at: atMs }),
+      onProgress: () => this.#lookAfter(0),
+      onError: error => this.destroy(asError(error))
+    })
   }
 
   get counts (): SinkCounts {
-    return { ...this.#counts, waiting: this.destroyed ? 0 : this.#waiting.size + this.#buffered }
+    const { written, inFlight } = this.#sent
+    const waiting = this.destroyed ? 0 : this.#waiting.size + this.#buffered
+    return { written, ...this.#counts, inFlight, waiting, retries: this.#retries.count }
   }
 
   get #buffered (): number {
@@ -122,6 +149,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
 
   override _destroy (error: Error | null, destroyed: StreamCallback): void {
     this.#look?.cancel()
+    this.#retries.stop()
     this.#counts.dropped += this.#waiting.size + this.#buffered
     this.#waiting = new WaitingEvents()
     destroyed(error)
@@ -146,41 +174,33 @@ export class Sink<S extends Schema = Schema> extends Writable {
 
   /** @returns false where there is no room */
   #put (event: CheckedEvent): boolean {
-    const { maxInFlight, maxBytesInFlight, ofPut } = this.#options
-    if (this.#bytes >= maxBytesInFlight) return false
-    if (this.#isCacheFull || this.#counts.inFlight + this.#telling >= maxInFlight) return false
-    const { key, row, atMs, other } = event
-    const bytes = key.length + row.bytes.length
-    const failed = (error: unknown): void => {
-      this.#counts.inFlight--
-      this.#bytes -= bytes
-      this.#failed(error, other?.event ?? { key, fields: fieldsIn(row) as Fields, at: atMs })
+    const { maxInFlight, maxBytesInFlight } = this.#options
+    const sent = this.#sent
+    if (sent.bytes >= maxBytesInFlight || sent.size + this.#telling >= maxInFlight) return false
+    if (!sent.accepts(event)) return false
+    if (this.#parts.isWindowFull()) {
+      this.#lookAfter(intervals.minWriteRetryMs) // all its writes may be those of others
+      return false
     }
-    try {
-      const written = (): void => this.#written(bytes)
-      if (other !== undefined) sendOther(this.#cache, other.event, ofPut).then(written, failed)
-      else {
-        this.#parts.send(key, row, atMs === undefined ? ofPut : { ...ofPut, at: atMs })
-          .listen(written, failed)
-      }
-    } catch (error) {
-      if (error instanceof BusyError) {
-        this.#isCacheFull = true
-        this.#lookAfter(intervals.minWriteRetryMs) // all its writes may be those of others
-        return false
-      }
-      void Promise.resolve().then(() => failed(error))
-    }
-    this.#counts.inFlight++
-    this.#bytes += bytes
+    sent.add(event)
     return true
   }
 
-  #written (bytes: number): void {
-    this.#bytes -= bytes
-    this.#counts.inFlight--
-    this.#counts.written++
-    this.#lookAfter(0)
+  #send (
+    { key, row, atMs, other }: CheckedEvent,
+    isRetried: IsRetried,
+    written: () => void,
+    failed: (error: unknown) => void
+  ): void {
+    if (this.#ofPut?.[IS_RETRIED] !== isRetried) {
+      this.#ofPut = { ...this.#options.ofPut, [IS_RETRIED]: isRetried }
+    }
+    const options = this.#ofPut
+    if (other !== undefined) sendOther(this.#cache, other.event, options).then(written, failed)
+    else {
+      this.#parts.send(key, row, atMs === undefined ? options : { ...options, at: atMs })
+        .listen(written, failed)
+    }
   }
 
   #failed (thrown: unknown, event: SinkEvent): void {
@@ -212,14 +232,13 @@ export class Sink<S extends Schema = Schema> extends Writable {
   /** Puts what waits, for one turn's time, and lets the stream go on where it can. */
   #goOn (): void {
     this.#look = undefined
-    this.#isCacheFull = false
     this.#turnEndsMs = this.#parts.ports.clock.monotonicMs() + intervals.turnBudgetMs
     this.#waiting.drain(event => !this.destroyed && !this.#isTurnOver && this.#put(event))
     if (this.#waiting.size > 0 && this.#isTurnOver) this.#lookAfter(0)
     // A source that cannot be pushed back piles its events up where no policy applies.
     if (this.#options.overload !== 'wait') this.#backlog = this.#buffered
     if (!this.#isFull) this.#release()
-    else if (this.#waiting.size + this.#counts.inFlight + this.#telling === 0) this.#atRest()
+    else if (this.#waiting.size + this.#sent.size + this.#telling === 0) this.#atRest()
   }
 
   #atRest (): void {

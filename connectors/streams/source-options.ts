@@ -27,6 +27,11 @@ export interface SourceOptions extends Omit<ConsumeOptions, 'tellsCaughtUp'> {
    * fails with TimeoutError where that takes longer, and so does a `checkpoint`. Default 600,000.
    */
   readonly markTimeoutMs?: number
+  /**
+   * Calls of the function of `restore` or `knownKeys` that fail with a temporary error, from 1 up.
+   * Default: no limit.
+   */
+  readonly attempts?: number
 }
 
 /** Those of the consumer are left to the cache. @throws TypeError, ConfigError */
@@ -37,11 +42,16 @@ export function checkSourceOptions (options: SourceOptions) {
     idleAfterMs = intervals.shardQuietMs,
     latenessMs = 0,
     markTimeoutMs = intervals.markTimeoutMs,
+    attempts,
     ...consuming
-  } = knownOptions(options, [...CONSUME_OPTIONS.filter(name => name !== 'tellsCaughtUp'),
-    'markEveryMs', 'markEveryRecords', 'idleAfterMs', 'latenessMs', 'markTimeoutMs'], 'Source')
+  } = knownOptions(
+    options,
+    [...CONSUME_OPTIONS.filter(name => name !== 'tellsCaughtUp'), 'markEveryMs', 'markEveryRecords',
+      'idleAfterMs', 'latenessMs', 'markTimeoutMs', 'attempts'],
+    'Source'
+  )
   const own = { markEveryMs, markEveryRecords, idleAfterMs, markTimeoutMs }
   assertCounts(own)
   assertCounts({ latenessMs }, 0)
-  return { ...own, latenessMs, consuming: { ...consuming, tellsCaughtUp: true } }
+  return { ...own, latenessMs, attempts, consuming: { ...consuming, tellsCaughtUp: true } }
 }

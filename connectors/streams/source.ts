@@ -5,12 +5,14 @@
  *
  *   invariants   nothing is committed but by the commit of a mark
  *                a member gives a shard up behind the commit of a mark that follows its records
+ *                for a DatabaseSink, no key is given twice between two marks
  */
 import { Readable } from 'node:stream'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
 import { asError } from '../../engine/base/thrown.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
+import type { Change } from '../../engine/changes.js'
 import { ClosedError, TimeoutError, UnavailableError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import type { Cache } from '../../node/cache/cache.js'
@@ -18,15 +20,18 @@ import type { Schema } from '../../node/cache/cache-schema.js'
 import type { ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
 import type { CheckedOptions, ConsumedBatch } from '../../pubsub/consumer/options.js'
 import type { From } from '../../pubsub/cursors/from.js'
+import { joinChanges } from '../../pubsub/handling/keyed-work.js'
 import type { Mark } from '../common/mark.js'
 import { partsOfCache } from '../common/options.js'
+import { Retries } from '../common/retries.js'
 import type { StreamCallback } from '../common/stage.js'
+import { transactionsOf, type Transactions } from '../common/transactions.js'
 import { Marks } from './marks.js'
 import { checkSourceOptions, type SourceOptions } from './source-options.js'
 import { Watermark } from './watermark.js'
 
 export type SourceCounts = Readonly<
-  Record<'read' | 'marks' | 'openMarks' | 'failedCommits', number>
+  Record<'read' | 'marks' | 'openMarks' | 'failedCommits' | 'retries', number>
 >
 
 const STALLED =
@@ -41,6 +46,11 @@ export class Source<S extends Schema = Schema> extends Readable {
   readonly #options: ReturnType<typeof checkSourceOptions>
   readonly #marks = new Marks(error => this.#fail(error))
   readonly #watermark: Watermark
+  readonly #retries: Retries
+  /** Set if a DatabaseSink is the end of the pipeline. */
+  #transactions: Transactions | undefined
+  /** For that sink: the latest change of each key, until the next mark. */
+  readonly #held = new Map<string, Change>()
   #consuming: CheckedOptions
   #batches: AsyncGenerator<ConsumedBatch, void, undefined> | undefined
   #tick: Timer | undefined
@@ -64,12 +74,13 @@ export class Source<S extends Schema = Schema> extends Readable {
     this.#parts = partsOfCache(cache, 'a Source')
     this.#options = checkSourceOptions(options)
     this.#consuming = this.#parts.check(this.#options.consuming)
+    this.#retries = new Retries(this, `a Source of cache ${cache.name}`, this.#options.attempts)
     this.#watermark = new Watermark(this.#options.idleAfterMs, this.#options.latenessMs)
   }
 
   get counts (): SourceCounts {
     const { made: marks, open: openMarks, failedCommits } = this.#marks
-    return { read: this.#read, marks, openMarks, failedCommits }
+    return { read: this.#read, marks, openMarks, failedCommits, retries: this.#retries.count }
   }
 
   /**
@@ -81,6 +92,11 @@ export class Source<S extends Schema = Schema> extends Readable {
   restore (cursors: Exclude<From, Date | number | 'earliest' | 'latest'>): this {
     if (this.#batches !== undefined) throw new TypeError('restore must come before the first read')
     this.#consuming = this.#parts.check({ ...this.#options.consuming, from: cursors })
+    this.#transactions = typeof cursors === 'function' ? transactionsOf.get(cursors) : undefined
+    if (this.#transactions !== undefined) {
+      this.#transactions.ports = this.#parts.ports
+      this.#transactions.closing = this.#parts.closing
+    }
     return this
   }
 
@@ -103,6 +119,7 @@ export class Source<S extends Schema = Schema> extends Readable {
   /** Reads no more, and ends the stream behind a last mark. So a pipeline ends in order. */
   stop (): void {
     this.#isStopped = true
+    this.#retries.stop()
     this.#batches?.return().catch((error: unknown) => this.#fail(error))
     this.#resume?.()
   }
@@ -159,12 +176,13 @@ export class Source<S extends Schema = Schema> extends Readable {
       async (shards: readonly number[]): Promise<Awaited<T>> => {
         await this.#inTime(this.#drained())
         if (this.destroyed) throw new ClosedError('the source')
-        return await call(shards)
+        return await this.#retries.run(() => call(shards), this.#parts.ports)
       }
     return {
       ...options,
       from: from.kind === 'own' ? { ...from, textsOf: behindAll(from.textsOf) } : from,
       ...knownKeys && { knownKeys: behindAll(knownKeys) },
+      maxRecords: () => this.#maxRecords,
       onStalled: () => this.#fail(new UnavailableError(STALLED)),
       onMember: member => member.finishing = () => this.#drained()
     }
@@ -184,20 +202,34 @@ export class Source<S extends Schema = Schema> extends Readable {
 
   /** @returns whether the reader wants more */
   #give (batch: ConsumedBatch): boolean {
-    if (batch.resets.length > 0) this.#markNews()
+    const isTooMuch = this.#marks.records + batch.changes.length > this.#maxRecords
+    if (batch.resets.length > 0 || (isTooMuch && this.#marks.records > 0)) this.#markNews()
     const { least } = batch.numbering
     if (least !== this.#least) this.#watermark.follow(this.#parts.readers.router.topology)
     this.#least = least
     const nowMs = this.#readingMs
     for (const change of batch.changes) {
-      const at = change.version === 0 ? undefined : change.version / VERSION_UNITS_PER_MS
+      const at = eventTimeOf(change)
       if (at !== undefined) this.#watermark.note(change.shard, at, nowMs)
-      this.push(Object.assign(change, { at }))
+      if (this.#transactions === undefined) this.push(Object.assign(change, { at }))
+      else this.#hold(change)
     }
     this.#read += batch.changes.length
     this.#marks.note(batch)
-    if (this.#marks.records >= this.#options.markEveryRecords) this.#mark()
+    const most = Math.min(this.#options.markEveryRecords, this.#maxRecords)
+    if (this.#marks.records >= most) this.#mark()
     return this.readableLength < this.readableHighWaterMark
+  }
+
+  get #maxRecords (): number {
+    return this.#transactions?.maxRecords ?? Infinity
+  }
+
+  #hold (change: Change): void {
+    const { maxTracesPerRecord } = this.#parts.readers.limits
+    const earlier = this.#held.get(change.key)
+    this.#held.delete(change.key) // the record moves to the place of its latest change
+    this.#held.set(change.key, earlier ? joinChanges(earlier, change, maxTracesPerRecord) : change)
   }
 
   async #pushedBack (): Promise<void> {
@@ -226,7 +258,16 @@ export class Source<S extends Schema = Schema> extends Readable {
 
   #mark (time = this.#watermark.at(this.#readingMs, this.#marks.isCaughtUp)): Mark | undefined {
     const mark = this.#hasEnded || this.destroyed ? undefined : this.#marks.make(time)
-    if (mark !== undefined) this.push(mark)
+    if (mark === undefined) return undefined
+    const changes = [...this.#held.values()]
+    this.#held.clear()
+    this.#transactions?.recordsOf.set(mark, changes.length)
+    for (const change of changes) this.push(Object.assign(change, { at: eventTimeOf(change) }))
+    this.push(mark)
     return mark
   }
+}
+
+function eventTimeOf ({ version }: Change): number | undefined {
+  return version === 0 ? undefined : version / VERSION_UNITS_PER_MS
 }

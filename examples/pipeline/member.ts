@@ -1,6 +1,6 @@
 // A member of a consumer group. It joins its share of the articles with their offers, and writes
-// them into a table, effectively once. Any error ends it: start it again. Arguments: the URL of
-// NATS, and the URL of PostgreSQL or a file of SQLite.
+// them into a table, effectively once. It waits out a restart of NATS or PostgreSQL. Arguments: the
+// URL of NATS, and the URL of PostgreSQL or a file of SQLite.
 import { pipeline } from 'node:stream/promises'
 import { AsyncMap, DatabaseSink, Source, type SourceRecord } from '../../connectors/index.js'
 import { connect } from '../../index.js'
@@ -34,15 +34,15 @@ const withOffer = new AsyncMap(client.cache('offers'), {
 })
 const sink = new DatabaseSink(db.cursors, {
   name: 'pipeline',
-  async write (rows: readonly unknown[][], _, { resets, numbering }) {
+  async write (rows: readonly unknown[][], tx, { resets, numbering }) {
     console.log(`storing ${rows.length} rows`)
     // After a split or a merge the shards have other numbers.
-    for (const { id } of resets.length > 0 ? await db.query(MOVED, [numbering.least]) : []) {
-      await db.query(REFILE, [numbering.shardOf(id as string), id])
+    for (const { id } of resets.length > 0 ? await db.query(MOVED, [numbering.least], tx) : []) {
+      await db.query(REFILE, [numbering.shardOf(id as string), id], tx)
     }
     // A killed node may have shown writes that nobody had stored. Then their shard is read anew.
-    for (const shard of resets) await db.query(FORGET, [shard])
-    for (const row of rows) await db.query(UPSERT, row) // in the transaction of the cursors
+    for (const shard of resets) await db.query(FORGET, [shard], tx)
+    for (const row of rows) await db.query(UPSERT, row, tx) // in the transaction of the cursors
   }
 })
 

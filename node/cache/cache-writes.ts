@@ -54,6 +54,7 @@ export class CacheWrites<S extends Schema = Schema> {
         return this.#registers(fields)
       },
       send: (key, row, how) => this.dispatcher.start(this.dispatcher.stamped(key, row, how), how),
+      isWindowFull: () => options.forwarder.isFull,
       versionAt: at => options.clock.versionAt(at)
     })
   }

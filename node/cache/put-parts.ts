@@ -9,6 +9,8 @@ export interface PutParts {
   /** The halves of a put. Each throws as put does. */
   readonly check: (key: string, fields: unknown) => Row
   readonly send: (key: string, row: Row, options: PutOptions) => Pick<WriteCall, 'listen'>
+  /** Whether as many writes are in flight as may be. */
+  readonly isWindowFull: () => boolean
   /** @throws as put does for this event time */
   readonly versionAt: (at: Date | number) => number
 }

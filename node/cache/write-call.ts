@@ -15,6 +15,7 @@ import { countsTwice, type Write } from '../../engine/write/write.js'
 import { TAKEN } from '../../replication/writes/local-writes.js'
 import type { WriteCaller } from '../../replication/writes/outgoing-write.js'
 import type { WriteAccount } from './write-account.js'
+import type { IsRetried } from './write-options.js'
 
 export interface WriteCallContext {
   readonly name: string
@@ -29,6 +30,7 @@ export interface WriteCallContext {
 export class WriteCall implements WriteCaller {
   readonly #context: WriteCallContext
   readonly #account: WriteAccount
+  readonly #isRetried: IsRetried | undefined
   readonly #begunMs: number
   #promise: Promise<void> | undefined
   #resolve: ((outcome?: Promise<void>) => void) | undefined
@@ -38,9 +40,10 @@ export class WriteCall implements WriteCaller {
   #error: Error | undefined
   #mayHaveChanged = false
 
-  constructor (context: WriteCallContext, account: WriteAccount) {
+  constructor (context: WriteCallContext, account: WriteAccount, isRetried?: IsRetried) {
     this.#context = context
     this.#account = account
+    this.#isRetried = isRetried
     this.#begunMs = context.meter?.begin() ?? 0
   }
 
@@ -82,7 +85,8 @@ export class WriteCall implements WriteCaller {
     if (this.#error === undefined) this.done.catch((told: unknown) => this.#onFailed?.(told))
     if (this.#error === undefined || urgencyOf(error) > urgencyOf(this.#error)) this.#error = error
     this.#mayHaveChanged ||= !(error instanceof MillpondError) || error.changed !== 'no'
-    this.#account.failed(write.key, error)
+    if (this.#isRetried?.(error) === true) this.#account.settled()
+    else this.#account.failed(write.key, error)
     this.#ended()
     this.#context.onWriteFailed(this.#context.name, write.key, error)
   }

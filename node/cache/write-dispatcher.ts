@@ -25,7 +25,7 @@ import type { Replicator } from '../../replication/replicator.js'
 import type { Router } from '../../replication/membership/router.js'
 import { datedAbove } from '../../replication/writes/overtaking.js'
 import type { WriteForwarder, WriteTerms } from '../../replication/writes/write-forwarder.js'
-import type { AckOptions } from './write-options.js'
+import { IS_RETRIED, type AckOptions, type RetriedOptions } from './write-options.js'
 import { assertIfForgotten, expiring, expiryOf, type Dating } from './dating.js'
 import { UpdatesUnderWay } from './updates-under-way.js'
 import { WriteAccounts, type FailureLimits, type WriteAccount } from './write-account.js'
@@ -127,7 +127,7 @@ export class WriteDispatcher {
   /** As send, without a promise. */
   start (write: Write, options: AckOptions): WriteCall {
     const terms = this.#termsOf(options)
-    const call = this.#call()
+    const call = this.#call(options)
     this.#add(write, terms, call, true)
     return call
   }
@@ -141,7 +141,7 @@ export class WriteDispatcher {
       const elsewhere = writes.filter(write => !this.#isForHere(write))
       if (elsewhere.length > 0) forwarder.assertRoom(elsewhere)
     }
-    const call = this.#call()
+    const call = this.#call(options)
     const dispatchAll = () => writes.forEach((write, i) => this.#add(write, terms, call, i === 0))
     if (local === undefined) dispatchAll()
     else local.writes.together(dispatchAll)
@@ -170,8 +170,8 @@ export class WriteDispatcher {
     return { concern: this.#checkAck(ack, timeoutMs, signal), timeoutMs, signal }
   }
 
-  #call (): WriteCall {
-    return new WriteCall(this.#options, this.#writingIn ?? this.#accounts.now)
+  #call (options: AckOptions & RetriedOptions): WriteCall {
+    return new WriteCall(this.#options, this.#writingIn ?? this.#accounts.now, options[IS_RETRIED])
   }
 
   /**

@@ -31,6 +31,16 @@ export interface AckOptions {
   readonly signal?: AbortSignal
 }
 
+/** Whether the caller sends a write again that has failed with this error. */
+export type IsRetried = (error: unknown) => boolean
+
+/** An option for connectors. No flush reports a failure that the caller is going to retry. */
+export const IS_RETRIED = Symbol('isRetried')
+
+export interface RetriedOptions {
+  readonly [IS_RETRIED]?: IsRetried
+}
+
 export const ACK_OPTIONS = ['ack', 'timeoutMs', 'signal'] as const satisfies ReadonlyArray<
   keyof AckOptions
 >

@@ -237,7 +237,7 @@ export class Consumer implements LiveConsumer {
   async #read (): Promise<ConsumedBatch | null> {
     const { context, positions, behindShards, ending } = this.#scope
     const { slots, ports: { clock } } = context
-    const { batchSize } = this.#options
+    const batchSize = Math.min(this.#options.batchSize, this.#options.maxRecords?.() ?? Infinity)
     const read = (): Promise<Reading> =>
       this.#reader.read(
         Math.min(batchSize, this.#rate.allowed),

@@ -168,6 +168,8 @@ export type CheckedOptions =
     readonly onMember?: (member: GroupMember) => void,
     /** A handling with open work is not idle: its member would leave in the middle of that. */
     readonly isBusy?: () => boolean,
+    /** For the Source of a DatabaseSink: a bound beside `batchSize` that changes as it runs. */
+    readonly maxRecords?: () => number,
     /** For a Source, which must not end as if it had read all. */
     readonly onStalled?: () => void
   }

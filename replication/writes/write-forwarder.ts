@@ -183,6 +183,10 @@ export class WriteForwarder {
     }
   }
 
+  get isFull (): boolean {
+    return this.#underWay.isFull
+  }
+
   hasRoom (writes: readonly Write[]): boolean {
     return this.#underWay.lackOfRoom(writes) === undefined
   }

@@ -25,6 +25,12 @@ export class WritesUnderWay {
     return this.#writes
   }
 
+  get isFull (): boolean {
+    const { maxWritesInFlight, maxWriteBytesInFlight } = this.#limits
+    return this.#writes + this.#leftOver >= maxWritesInFlight ||
+      this.#bytes >= maxWriteBytesInFlight
+  }
+
   /** Why these writes cannot be taken now; undefined when they can. */
   lackOfRoom (writes: readonly Write[]): BusyError | undefined {
     const { maxWritesInFlight, maxWriteBytesInFlight } = this.#limits

@@ -15,6 +15,17 @@ const run = promisify(execFile)
 
 /** @returns its URL */
 export async function startPostgres (scope: Scope): Promise<string> {
+  return (await startRestartablePostgres(scope)).url
+}
+
+export interface PostgresServer {
+  readonly url: string
+  /** Ends all connections, as `pg_ctl stop` does. */
+  stop(): Promise<unknown>
+  start(): Promise<void>
+}
+
+export async function startRestartablePostgres (scope: Scope): Promise<PostgresServer> {
   const { stdout } = await run(process.execPath, ['scripts/ensure-server.mjs', 'postgres'])
   const programs = dirname(realpathSync(stdout.trim().split('\n').at(-1) ?? ''))
   const cwd = mkdtempSync(join(tmpdir(), 'millpond-postgres-'))
@@ -24,26 +35,35 @@ export async function startPostgres (scope: Scope): Promise<string> {
   const as = { cwd, ...isRoot && { uid: NOBODY, gid: NOBODY } }
   await run(join(programs, 'initdb'), ['-D.', '-Utest', '-Atrust', '--no-sync', '--no-locale'], as)
   const port = await freePort()
-  const server = spawn(
-    join(programs, 'postgres'),
-    ['-D.', '-F', '-h127.0.0.1', `-p${port}`, '--unix_socket_directories='],
-    { ...as, stdio: ['ignore', 'ignore', 'pipe'] }
-  )
-  const [ended, stop] = [once(server, 'close'), (): boolean => server.kill('SIGQUIT')]
-  process.prependOnceListener('exit', stop)
-  scope.teardown(() => {
-    stop()
-    return ended
-  })
-  let log = ''
-  server.stderr.setEncoding('utf8').on('data', (text: string) => log += text)
-  await waitFor(
-    () => {
-      if (server.exitCode !== null) throw new Error(`postgres has ended: ${log}`)
-      return log.includes('ready to accept connections')
-    },
-    'postgres',
-    60_000
-  )
-  return `postgres://test@127.0.0.1:${port}/postgres`
+  let shutDown: () => Promise<unknown>
+  const start = async (): Promise<void> => {
+    const server = spawn(
+      join(programs, 'postgres'),
+      ['-D.', '-F', '-h127.0.0.1', `-p${port}`, '--unix_socket_directories='],
+      { ...as, stdio: ['ignore', 'ignore', 'pipe'] }
+    )
+    const [ended, stop] = [once(server, 'close'), (): boolean => server.kill('SIGQUIT')]
+    process.prependOnceListener('exit', stop)
+    scope.teardown(() => {
+      process.off('exit', stop)
+      stop()
+      return ended
+    })
+    shutDown = () => {
+      server.kill('SIGINT')
+      return ended
+    }
+    let log = ''
+    server.stderr.setEncoding('utf8').on('data', (text: string) => log += text)
+    await waitFor(
+      () => {
+        if (server.exitCode !== null) throw new Error(`postgres has ended: ${log}`)
+        return log.includes('ready to accept connections')
+      },
+      'postgres',
+      60_000
+    )
+  }
+  await start()
+  return { url: `postgres://test@127.0.0.1:${port}/postgres`, start, stop: () => shutDown() }
 }

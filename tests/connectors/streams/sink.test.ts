@@ -26,7 +26,15 @@ async function open (t: ExecutionContext, options: SinkOptions) {
 
 const eventsOf = (count: number, keys: number): SinkEvent[] =>
   Array.from({ length: count }, (_, n) => ({ key: `k${n % keys}`, fields: { n } }))
-const NONE = { written: 0, failed: 0, coalesced: 0, dropped: 0, waiting: 0, inFlight: 0 }
+const NONE = {
+  written: 0,
+  failed: 0,
+  coalesced: 0,
+  dropped: 0,
+  waiting: 0,
+  inFlight: 0,
+  retries: 0
+}
 
 for (
   const [overload, counts, n] of [
@@ -78,12 +86,13 @@ test('an event that is refused takes the place of no other (SPEC K11)', async t 
   t.deepEqual(await get('k'), { n: 1 })
 })
 
-test('a put that fails destroys the sink, which does not finish (SPEC K11)', async t => {
-  const { cluster, sink, write, end } = await open(t, { timeoutMs: 100 })
+test('a put whose attempts are used up destroys the sink (SPEC K11)', async t => {
+  const { cluster, sink, write, end } = await open(t, { timeoutMs: 100, attempts: 3 })
   cluster.network.disconnect('far')
   write(eventsOf(3, 3))
   await t.throwsAsync(end(), { code: 'TIMEOUT' })
   t.false(sink.writableFinished)
+  t.is(sink.counts.retries, 2)
 })
 
 test('a sink waits while the writes of others fill its cache (SPEC K11)', async t => {
@@ -97,7 +106,11 @@ test('a sink waits while the writes of others fill its cache (SPEC K11)', async 
 
 test('options that cannot work are refused by name', async t => {
   const { cache } = await open(t, {})
-  for (const odd of [{ overload: 'drop' }, { maxInFlight: 0 }, { at: 1 }, { ttlMs: -1 }]) {
+  for (
+    const odd of [{ overload: 'drop' }, { maxInFlight: 0 }, { attempts: 0 }, { at: 1 }, {
+      ttlMs: -1
+    }]
+  ) {
     t.throws(() => new Sink(cache, odd as never), { message: RegExp(`^${Object.keys(odd)[0]} `) })
   }
 })

@@ -1,0 +1,200 @@
+/**
+ * The events that a sink has sent, in their order, and their retries (SPEC K11, P11).
+ *
+ * A write is dated when it is sent, so a retry would overwrite later events of its key. Therefore
+ * an event stays here until all earlier ones have ended too. After a temporary failure nothing new
+ * is sent. Once all answers are in, the failed events are sent again in order, together with the
+ * later events of their keys.
+ *
+ * An increment that has succeeded is never sent again. Only a repeated delete could undo it, so it
+ * is not sent while a delete of its key is here.
+ */
+import { ClosedError, OutcomeUnknownError } from '../../engine/errors.js'
+import type { Clock } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
+import type { IsRetried } from '../../node/cache/write-options.js'
+import { mayBeAnswered } from '../../pubsub/requests/ask/request-client.js'
+import type { Retries, RetryContext } from '../common/retries.js'
+import type { CheckedEvent } from './sink-events.js'
+
+interface Sent {
+  readonly event: CheckedEvent
+  state: 'pending' | 'written' | 'to-retry' | 'failed'
+  error: unknown
+  /** Of an increment: when the first attempt began that may have counted. */
+  mayCountSinceMs: number | undefined
+  next: Sent | undefined
+}
+
+export interface SentEventsParts extends RetryContext {
+  readonly clock: Pick<Clock, 'monotonicMs'>
+  readonly retries: Retries
+  /** Of one attempt. */
+  readonly timeoutMs: number
+  /** Calls one of the two callbacks, after it has returned. It may throw instead. */
+  readonly send: (
+    event: CheckedEvent,
+    isRetried: IsRetried,
+    written: () => void,
+    failed: (error: unknown) => void
+  ) => void
+  readonly onFailed: (error: unknown, event: CheckedEvent) => void
+  /** Is called when events have left. */
+  readonly onProgress: () => void
+  /** Is called with an error that a listener has thrown. */
+  readonly onError: (error: unknown) => void
+}
+
+export class SentEvents {
+  /** The events that are kept here, and the bytes of their keys and values. */
+  size = 0
+  bytes = 0
+  /** Those of them that have not failed for good. */
+  inFlight = 0
+  written = 0
+  readonly #parts: SentEventsParts
+  #first: Sent | undefined
+  #last: Sent | undefined
+  #pending = 0
+  #attempt = 1
+  /** From a temporary failure until no event is left. */
+  #isRetrying = false
+  /** By key, how many deletes are kept here. */
+  readonly #deletes = new Map<string, number>()
+
+  constructor (parts: SentEventsParts) {
+    this.#parts = parts
+  }
+
+  /** Whether the event can be sent now without a risk to the order of its key. */
+  accepts (event: CheckedEvent): boolean {
+    return !this.#isRetrying && !(isIncrement(event) && this.#deletes.has(event.key))
+  }
+
+  add (event: CheckedEvent): void {
+    const sent: Sent = {
+      event,
+      state: 'pending',
+      error: undefined,
+      mayCountSinceMs: undefined,
+      next: undefined
+    }
+    if (this.#last === undefined) this.#first = sent
+    else this.#last.next = sent
+    this.#last = sent
+    this.inFlight++
+    this.#count(event, 1)
+    this.#send(sent)
+  }
+
+  #count ({ key, row, other }: CheckedEvent, more: number): void {
+    this.size += more
+    this.bytes += more * (key.length + row.bytes.length)
+    if (other === undefined || !('deleted' in other.event)) return
+    const deletes = (this.#deletes.get(key) ?? 0) + more
+    if (deletes === 0) this.#deletes.delete(key)
+    else this.#deletes.set(key, deletes)
+  }
+
+  readonly #isRetried: IsRetried = error =>
+    mayBeAnswered(error) && this.#parts.retries.allowsMoreThan(this.#attempt)
+
+  #send (sent: Sent): void {
+    const isRetried = isIncrement(sent.event) ? this.#ruleOfIncrement(sent) : this.#isRetried
+    const failed = (error: unknown): void => {
+      sent.error = error
+      if (isRetried(error)) {
+        sent.state = 'to-retry'
+        this.#isRetrying = true
+      } else this.#fail(sent, error)
+      this.#answered()
+    }
+    const written = (): void => {
+      sent.state = 'written'
+      this.#answered()
+    }
+    sent.state = 'pending'
+    this.#pending++
+    try {
+      this.#parts.send(sent.event, isRetried, written, failed)
+    } catch (error) {
+      void Promise.resolve().then(() => failed(error))
+    }
+  }
+
+  /** An increment that may have counted is repeated only while the nodes remember its id. */
+  #ruleOfIncrement (sent: Sent): IsRetried {
+    const { clock, timeoutMs } = this.#parts
+    const event = sent.event.other?.event
+    const hasId = event !== undefined && 'id' in event
+    const sentMs = clock.monotonicMs()
+    return error => {
+      if (!mayBeAnswered(error)) return false
+      if (error.changed !== 'no') sent.mayCountSinceMs ??= sentMs
+      if (sent.mayCountSinceMs === undefined) return this.#isRetried(error)
+      // Ids are kept for longer than the longest call. Other events may take one more timeout.
+      const endMs = clock.monotonicMs() + intervals.maxHandlerBackoffMs + 2 * timeoutMs
+      return hasId && endMs - sent.mayCountSinceMs < intervals.maxCallTimeoutMs &&
+        this.#isRetried(error)
+    }
+  }
+
+  #fail (sent: Sent, error: unknown): void {
+    const isInDoubt = sent.mayCountSinceMs !== undefined && mayBeAnswered(error) &&
+      error.changed === 'no'
+    sent.state = 'failed'
+    this.inFlight--
+    const { event } = sent
+    this.#parts.onFailed(isInDoubt ? new OutcomeUnknownError(event.key, error) : error, event)
+  }
+
+  #answered (): void {
+    this.#pending--
+    this.#release()
+    const first = this.#first
+    if (this.#pending === 0 && first !== undefined) this.#retry(first).catch(this.#parts.onError)
+  }
+
+  #release (): void {
+    while (this.#first?.state === 'written' || this.#first?.state === 'failed') {
+      const { event, state, next } = this.#first
+      if (state === 'written') {
+        this.inFlight--
+        this.written++
+      }
+      this.#count(event, -1)
+      this.#first = next
+    }
+    if (this.#first === undefined) {
+      this.#last = undefined
+      this.#isRetrying = false
+      this.#attempt = 1
+    }
+    this.#parts.onProgress()
+  }
+
+  async #retry (first: Sent): Promise<void> {
+    const { retries, closing } = this.#parts
+    if (retries.allowsMoreThan(this.#attempt)) {
+      await retries.backOff(first.error, this.#attempt, this.#parts)
+    }
+    const isStopped = !retries.allowsMoreThan(this.#attempt++)
+    const closed = closing?.aborted === true
+      ? new ClosedError('the node or client of the sink', 'maybe')
+      : undefined
+    const keys = new Set<string>()
+    for (let sent: Sent | undefined = first; sent !== undefined; sent = sent.next) {
+      const { event, state } = sent
+      if (state === 'to-retry' && isStopped) this.#fail(sent, closed ?? sent.error)
+      else if (state === 'to-retry') {
+        keys.add(event.key)
+        this.#send(sent)
+      } else if (state === 'written' && keys.has(event.key) && !isIncrement(event)) this.#send(sent)
+    }
+    this.#release()
+  }
+}
+
+function isIncrement ({ other }: CheckedEvent): boolean {
+  return other !== undefined && 'increment' in other.event
+}
