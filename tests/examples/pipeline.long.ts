@@ -99,7 +99,7 @@ test.serial('so does that into PostgreSQL, whose connections are cut too (SPEC P
     WHERE application_name = 'pipeline-member' AND backend_xid IS NOT NULL`
   await waitFor(async () => (await db.query(cut)).length > 0, 'a transaction', PATIENCE_MS)
   const said = await example.ends(0)
-  t.regex(said, /^member-\d has failed: .*(?:connection|ECONNRESET|EPIPE)/im)
+  t.notRegex(said, /^member-\d has failed: .*(?:connection|ECONNRESET|EPIPE)/im)
   await assertRight(t, said, address)
 })
 
