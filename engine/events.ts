@@ -37,7 +37,7 @@ export type EngineEvent =
    * two processes use one id.
    */
   | { readonly type: 'own-incarnation', readonly shard: number, readonly incarnation: number }
-  /** Entries were merged whose stamps lie too far ahead for the local clock to follow. */
+  /** Entries were merged whose stamps lie more than limits.maxFutureMs ahead. */
   | { readonly type: 'clock-ahead', readonly shard: number, readonly stamp: number }
   /**
    * The shard has more records than it should; the cache needs more shards. Reported above

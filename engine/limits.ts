@@ -221,6 +221,21 @@ const usual = Object.freeze({
    * million writes. A clock that is further ahead was wrong, and begins anew.
    */
   maxBorrowedMs: 1000,
+  /**
+   * Keys of a cache whose versions may run ahead of a writer's clock, each by itself: a few MB.
+   * With more than half as many, all keys may run ahead together until the clock catches up.
+   */
+  maxKeysAhead: 65_536,
+  /**
+   * An event dated by the writer's clock is raised by at most this, above the write before it. It
+   * covers synchronized clocks. More would reorder events that are clearly apart.
+   */
+  maxEventRaiseMs: 100,
+  /** The last write of at least so many keys is remembered for that. Few, so they die young. */
+  minRecentWrites: 512,
+  /** Keys whose raises are remembered, and raises of each: at most about 5 MB. */
+  maxRaisedKeys: 4096,
+  maxRaisesPerKey: 16,
 
   /** Expired records one sweep writes down before it pauses: 3 ms, and more with indexes. */
   maxExpiredPerSweep: 512,

@@ -1,8 +1,6 @@
 /**
- * The node's clock follows the stamps of merged entries, as far as it may. A stamp further ahead is
- * reported, once per limits.maxFutureMs of drift and not with every merge. Event times are not
- * followed: an event of the future would date every later write of this node ahead, to whichever
- * record, and these would win over newer events.
+ * Shows the stamps of merged entries to the node's clock, which notes their lead. A stamp that is
+ * too far ahead is reported, once per limits.maxFutureMs of drift and not with every merge.
  */
 import { VERSION_UNITS_PER_MS } from '../engine/base/hlc.js'
 import type { ShardSetContext } from './shard-set-context.js'

@@ -27,7 +27,7 @@ export interface ByKeyOptions<In, Out> extends AttemptOptions<In> {
   readonly miss?: 'null' | 'error'
   /** Is called for a miss, once for all items that wait for the key. The cache gets the record. */
   readonly load?: Loader
-  /** Of the records that were loaded. Default: they stay. */
+  /** Of the records that were loaded, counted from the end of the load. Default: they stay. */
   readonly ttlMs?: number
   /** Keeps records in this process until they change, as `cache.near`. Its misses travel singly. */
   readonly near?: boolean | NearOptions

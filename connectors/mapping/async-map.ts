@@ -15,6 +15,7 @@ import { handlerBackoffMs } from '../../engine/timing.js'
 import { givenAtOnce } from '../../node/guards/checks.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { CacheRecord, Schema } from '../../node/cache/cache-schema.js'
+import { putPartsOf, type PutParts } from '../../node/cache/put-parts.js'
 import type { NearCache } from '../../pubsub/views/near-cache.js'
 import { partsOfCache } from '../common/options.js'
 import { callBackAfter, type StreamCallback } from '../common/stage.js'
@@ -64,7 +65,7 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
   constructor (cache: Cache<S>, options: ByKeyOptions<In, Out>)
   constructor (cache: Cache<S>, options: ByQueryOptions<In, Out>)
   constructor (given: object, options: ByKeyOptions<In, Out> | ByQueryOptions<In, Out>) {
-    const { ports } = partsOfCache(given, 'an AsyncMap')
+    const { ports, readers } = partsOfCache(given, 'an AsyncMap')
     const checked = checkMapOptions(options)
     super(checked)
     const cache = given as Cache
@@ -75,7 +76,8 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
     this.#ports = ports
     this.#options = checked
     this.#lookups = new Lookups(cache, ports.timers, { timeoutMs, signal: ending })
-    this.#loads = load && new Loads({ cache, ports, load, timeoutMs, ttlMs, ending })
+    const puts = putPartsOf.get(cache) as PutParts
+    this.#loads = load && new Loads({ readers, puts, ports, load, timeoutMs, ttlMs, ending })
     this.#near = near === false ? undefined : cache.near(near === true ? {} : near)
   }
 
@@ -130,7 +132,7 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
     const loads = this.#loads
     const loading = loads?.underWay(key)
     if (loading !== undefined) return await loading
-    const [{ timeoutMs }, askedMs] = [this.#options, this.#ports.clock.wallMs()]
+    const { timeoutMs } = this.#options
     let record = await this.#near?.get(key, { timeoutMs, signal: this.#ending.signal })
     // A near cache hears of a record that was just loaded only some milliseconds later.
     if (record === undefined && (this.#near === undefined || loads !== undefined)) {
@@ -138,7 +140,7 @@ export class AsyncMap<In, Out, S extends Schema = Schema> extends ConcurrentMap<
     }
     if (record !== undefined) return record
     this.#counts.misses++
-    return await loads?.load(key, askedMs)
+    return await loads?.load(key)
   }
 
   async #query (where: Where): Promise<CacheRecord[]> {

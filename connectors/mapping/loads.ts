@@ -3,8 +3,12 @@
  *
  *   a key   --a miss--> loading --its record--> being written --> (forgotten)
  *
+ * A loaded record has no event time, and must not hide an event that is still on its way. So it
+ * gets the lowest version at which it shows: just above the deletes and expired fields of its key.
+ * These are read before the loader is called, so that a delete during the load wins too.
+ *
  *   invariants   a key has one load at a time, until the cache has its record
- *                the record is dated before its miss, so later writes and deletes win over it
+ *                a write or delete that would count without the load wins over the loaded record
  */
 import { own } from '../../engine/base/adopting.js'
 import { checkFields, type Fields } from '../../engine/base/values.js'
@@ -13,7 +17,11 @@ import { onAbort } from '../../engine/calls/on-abort.js'
 import { TimeoutError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import type { Ports } from '../../engine/ports.js'
-import type { Cache } from '../../node/cache/cache.js'
+import { fieldsOf } from '../../engine/record/reading.js'
+import { entriesOf } from '../../engine/record/record.js'
+import type { PutParts } from '../../node/cache/put-parts.js'
+import type { ReadContext } from '../../pubsub/context.js'
+import { readHistory } from '../../pubsub/views/field-versions.js'
 
 /** Null and undefined say that there is no such record. The signal ends with its time. */
 export type Loader = (
@@ -22,7 +30,8 @@ export type Loader = (
 ) => Fields | null | undefined | Promise<Fields | null | undefined>
 
 interface LoadsParts {
-  readonly cache: Cache
+  readonly readers: ReadContext
+  readonly puts: PutParts
   readonly ports: Ports
   readonly load: Loader
   readonly timeoutMs: number
@@ -40,30 +49,29 @@ export class Loads {
     return this.#underWay.get(key)
   }
 
-  /**
-   * @param at when the lookup began that has missed
-   * @throws TimeoutError, AbortedError, as put for its fields, and what the loader throws
-   */
-  load (key: string, at: number): Promise<Fields | undefined> {
+  /** @throws as get, as put for its fields, and what the loader throws */
+  load (key: string): Promise<Fields | undefined> {
     const loading = this.#underWay.get(key) ??
-      this.#loadAndWrite(key, at).finally(() => this.#underWay.delete(key))
+      this.#loadAndWrite(key).finally(() => this.#underWay.delete(key))
     this.#underWay.set(key, loading)
     return loading
   }
 
-  async #loadAndWrite (key: string, at: number): Promise<Fields | undefined> {
-    const { cache, timeoutMs, ttlMs, ending } = this.parts
+  async #loadAndWrite (key: string): Promise<Fields | undefined> {
+    const { readers, puts, timeoutMs, ttlMs, ending } = this.parts
+    const call = { timeoutMs, signal: ending }
+    const { head, buried } = await readHistory(readers, key, call)
+    const written = head && fieldsOf(head, puts.now())
+    if (written !== undefined) return own(written) as Fields
+    const ended = entriesOf(head).filter(entry => !entry.hasClaims)
+    const version = ended.reduce((newest, entry) => Math.max(newest, entry.version), buried) + 1
     this.counts.loads++
     const loaded = await this.#inTime(key) ?? undefined
     if (loaded === undefined) return undefined
     const fields = own(checkFields(loaded, limits)) as Fields
     try {
-      await cache.put(key, fields, {
-        at,
-        signal: ending,
-        ...ttlMs !== undefined && { ttlMs },
-        timeoutMs
-      })
+      const options = { ...call, ...ttlMs !== undefined && { ttlMs } }
+      await puts.sendBackdated(key, puts.check(key, fields), version, options)
     } catch {
       this.counts.failedWriteBacks++ // the next miss loads it again
     }

@@ -3,14 +3,16 @@
  *
  * The wall clock gives the milliseconds, or the time that the nodes agree on (SharedTime) where it
  * is later; the low three digits count within a millisecond. Each version is greater than every
- * version that this clock gave or observed before, so a writer's own order stands although its wall
- * clock goes back. There is one exception: a clock that was far ahead, and alone, goes back once it
- * hears the others. More than 1,000 writes in a millisecond borrow from the next one.
+ * version that this clock gave before, so a writer's own order stands although its wall clock goes
+ * back. There is one exception: a clock that was far ahead, and alone, goes back once it hears the
+ * others. More than 1,000 writes in a millisecond borrow from the next one.
  *
  * The future begins where the nodes say, not where one wall clock does. Versions far in the future
- * are refused where a write enters. A merge refuses no version, because replicas
- * would diverge. Instead the clock declines to follow such a version: one machine with a broken
- * clock must not drag every other clock along.
+ * are refused where a write enters. A merge refuses no version, because replicas would diverge.
+ *
+ * Unlike the clock of the paper, this one does not follow the versions of other writers: one future
+ * version would put the writes to every record ahead of newer events. Versions are compared only
+ * within a record, so they are followed per key (replication/writes/record-clock.ts).
  *
  * Source: Kulkarni, Demirbas et al., "Logical Physical Clocks" (2014).
  */
@@ -41,6 +43,9 @@ export class HybridClock {
   readonly #maxFutureMs: number
   readonly #maxBorrowed: number
   #last = 0
+  #lastWall = 0
+  /** The greatest version that was observed. */
+  #seen = 0
   /** The greatest leads of two spans of limits.maxFutureMs, and the number of the later span. */
   readonly #leads = { span: 0, latest: 0, before: 0 }
 
@@ -57,7 +62,7 @@ export class HybridClock {
   }
 
   /**
-   * A version for a write that is dated by this clock, greater than any given or observed before,
+   * A version for a write that is dated by this clock, greater than any given before,
    * unless these were given while the clock was far ahead, and alone.
    * @throws FutureVersionError when this clock is more than limits.maxFutureMs ahead of the others
    */
@@ -118,7 +123,17 @@ export class HybridClock {
   }
 
   #own (): number {
-    return Math.floor(this.#clock.wallMs() * VERSION_UNITS_PER_MS)
+    return this.#lastWall = Math.floor(this.#clock.wallMs() * VERSION_UNITS_PER_MS)
+  }
+
+  /** The local wall clock as a version, when this clock last read it. */
+  get lastWall (): number {
+    return this.#lastWall
+  }
+
+  /** Whether a version is so far ahead that this clock was wrong when it gave or accepted it. */
+  isStale (version: number): boolean {
+    return version > this.horizon() + this.#maxBorrowed
   }
 
   /**
@@ -127,26 +142,27 @@ export class HybridClock {
    */
   #after (version: number, horizon: number): number {
     const next = Math.max(this.#last + 1, version)
+    if (this.#seen > horizon + this.#maxBorrowed) this.#seen = 0
     this.#last = next > horizon + this.#maxBorrowed ? version : next
     return this.#last
   }
 
   /**
-   * Follows a version seen in an entry of another writer.
-   * @returns false when the version lies too far in the future to follow; the entry is merged all
-   *   the same
+   * Notes the lead of a version seen in an entry of another writer.
+   * @returns false when the version lies more than limits.maxFutureMs ahead; the entry is merged
+   *   all the same
    */
   observe (version: number): boolean {
-    if (version <= this.#last) return true
+    if (version <= this.#seen) return true
     const now = this.now()
     if (version > now + this.#maxFutureMs * VERSION_UNITS_PER_MS) return false
     this.#noteLead(version, now)
-    this.#last = version
+    this.#seen = version
     return true
   }
 
   /**
-   * The most by which a version was ahead of the time when this clock gave or followed it, over the
+   * The most by which a version was ahead of the time when this clock gave or observed it, over the
    * last limits.maxFutureMs at least. An entry may be so much older than its version says.
    */
   lead (): number {

@@ -17,7 +17,7 @@ import { checkedRow, NO_ROW, type Row } from '../../engine/row/row.js'
 import type { TurnPorts } from '../../engine/turns.js'
 import { checkBody, type Write } from '../../engine/write/write.js'
 import type { FieldKinds, NameOf, RegistersOf, Schema } from './cache-schema.js'
-import { assertIfForgotten } from './dating.js'
+import { assertIfForgotten, eventVersion } from './dating.js'
 import { checkRecords } from './many-records.js'
 import { cutPatch, type Patch } from './patch.js'
 import { putPartsOf } from './put-parts.js'
@@ -55,7 +55,10 @@ export class CacheWrites<S extends Schema = Schema> {
       },
       send: (key, row, how) => this.dispatcher.start(this.dispatcher.stamped(key, row, how), how),
       isWindowFull: () => options.forwarder.isFull,
-      versionAt: at => options.clock.versionAt(at)
+      sendBackdated: (key, row, version, how) =>
+        this.dispatcher.send(this.dispatcher.backdated(key, row, version, how.ttlMs), how),
+      now: () => options.clock.now(),
+      versionAt: at => eventVersion(options.clock, at)
     })
   }
 
@@ -127,7 +130,7 @@ export class CacheWrites<S extends Schema = Schema> {
       ...body,
       ...body.operations === undefined
         ? this.dispatcher.stamped(checked, body.row, { at, ifForgotten })
-        : this.dispatcher.mark()
+        : this.dispatcher.mark(checked)
     }))
     return this.dispatcher.sendAll(writes, options)
   }
@@ -266,6 +269,7 @@ export class CacheWrites<S extends Schema = Schema> {
       this.#limits
     )
     const entered = this.dispatcher.mark(
+      checked,
       id === undefined ? id : checkId(id, this.#limits),
       operations.every(({ kind }) => kind === 'remove')
     )

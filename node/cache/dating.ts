@@ -1,6 +1,6 @@
 /** The options of a call that decide the dates of its write, and the checks on them. */
-import { LimitError } from '../../engine/errors.js'
-import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
+import { LimitError, ValueError } from '../../engine/errors.js'
+import { VERSION_UNITS_PER_MS, type HybridClock } from '../../engine/base/hlc.js'
 import type { Write } from '../../engine/write/write.js'
 import { describe } from '../../engine/checks/plain.js'
 
@@ -17,6 +17,26 @@ export type IfForgotten = typeof IF_FORGOTTEN[number]
 export function assertIfForgotten (given: IfForgotten | undefined): void {
   if (given === undefined || IF_FORGOTTEN.includes(given)) return
   throw new TypeError(`ifForgotten must be 'refuse' or 'take', got ${describe(given)}`)
+}
+
+/**
+ * Seconds since 1970 have ten digits from 2001 to 2286. As milliseconds these are January 12 to
+ * April 26 of 1970. Smaller numbers stay usable: programs and tests count events with them.
+ */
+const SECONDS = { from: 1e9, below: 1e10 }
+
+/**
+ * The version of the event time that a program gives to a write.
+ * @throws ValueError if it looks like seconds; as HybridClock.versionAt
+ */
+export function eventVersion (clock: HybridClock, at: Date | number): number {
+  const version = clock.versionAt(at)
+  const ms = Number(at)
+  if (ms < SECONDS.from || ms >= SECONDS.below) return version
+  throw new ValueError(
+    `at is ${ms} ms since 1970 (${new Date(ms).toISOString()}), and would lose to every recent ` +
+      `write; if it counts seconds (${new Date(ms * 1000).toISOString()}), multiply it by 1000`
+  )
 }
 
 /**

@@ -11,6 +11,15 @@ export interface PutParts {
   readonly send: (key: string, row: Row, options: PutOptions) => Pick<WriteCall, 'listen'>
   /** Whether as many writes are in flight as may be. */
   readonly isWindowFull: () => boolean
+  /** As send, with exactly this version. `ttlMs` counts from now, and `at` is not used. */
+  readonly sendBackdated: (
+    key: string,
+    row: Row,
+    version: number,
+    options: PutOptions
+  ) => Promise<void>
+  /** The time of the nodes, as a version. */
+  readonly now: () => number
   /** @throws as put does for this event time */
   readonly versionAt: (at: Date | number) => number
 }

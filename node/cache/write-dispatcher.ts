@@ -24,9 +24,10 @@ import { isReadHere } from '../../replication/membership/phase-names.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { Router } from '../../replication/membership/router.js'
 import { datedAbove } from '../../replication/writes/overtaking.js'
+import type { RecordClock } from '../../replication/writes/record-clock.js'
 import type { WriteForwarder, WriteTerms } from '../../replication/writes/write-forwarder.js'
 import { IS_RETRIED, type AckOptions, type RetriedOptions } from './write-options.js'
-import { assertIfForgotten, expiring, expiryOf, type Dating } from './dating.js'
+import { assertIfForgotten, eventVersion, expiring, expiryOf, type Dating } from './dating.js'
 import { UpdatesUnderWay } from './updates-under-way.js'
 import { WriteAccounts, type FailureLimits, type WriteAccount } from './write-account.js'
 import { WriteCall, type WriteCallContext } from './write-call.js'
@@ -50,9 +51,10 @@ export interface WriteDispatcherOptions extends WriteCallContext {
 export class WriteDispatcher {
   readonly #options: WriteDispatcherOptions
   readonly #accounts: WriteAccounts
+  readonly #records: RecordClock
   /** The account of a call that is making its write right now. */
   #writingIn: WriteAccount | undefined
-  /** The date of the last operation that entered here. */
+  /** The latest date of an operation that entered here. */
   #lastOperation = 0
   readonly #reading = new UpdatesUnderWay()
   #closed = false
@@ -60,28 +62,49 @@ export class WriteDispatcher {
   constructor (options: WriteDispatcherOptions) {
     this.#options = options
     this.#accounts = new WriteAccounts(options.name, options.limits)
+    this.#records = options.forwarder.recordClock
   }
 
   /**
-   * @throws TypeError, FutureVersionError, LimitError on a time that cannot be; FutureVersionError
-   *   also when the write is dated by a clock that is too far ahead of those of the nodes
+   * @throws TypeError, ValueError, FutureVersionError, LimitError on a time that cannot be;
+   *   FutureVersionError also when the write is dated by a clock that is too far ahead of those of
+   *   the nodes
    */
   stamped (key: string, row: Row, { at, ttlMs, ifForgotten }: Dating): Write {
     const { clock } = this.#options
     assertIfForgotten(ifForgotten)
     if (at === undefined) {
       const expires = ttlMs === undefined ? undefined : expiryOf(clock.now(), ttlMs)
-      return expiring(new BareWrite(key, row, clock.next()), expires)
+      return expiring(new BareWrite(key, row, this.#records.next(key)), expires)
     }
-    const version = clock.versionAt(at)
-    const expires = ttlMs === undefined ? undefined : expiryOf(version, ttlMs)
-    // Two stamps: an old replacement is taken in two parts, and an expiry writes right after this
-    // event, before another one of equal time (engine/write/ending-writes.ts).
-    clock.stamp()
-    const stamp = clock.stamp()
-    // Equal, they would say that it has no event time.
-    const dated: Write = new BareWrite(key, row, version, stamp === version ? clock.stamp() : stamp)
+    const time = eventVersion(clock, at)
+    const expires = ttlMs === undefined ? undefined : expiryOf(time, ttlMs)
+    const stamp = this.#eventStamp(key)
+    const dated = this.#event(key, row, this.#records.ofEvent(key, time), stamp)
     return expiring(ifForgotten === 'take' ? { ...dated, takesForgotten: true } : dated, expires)
+  }
+
+  /**
+   * A put with exactly this version, whose time to live counts from now.
+   * @throws TypeError, LimitError on a time to live that cannot be
+   */
+  backdated (key: string, row: Row, version: number, ttlMs: number | undefined): Write {
+    const expires = ttlMs === undefined ? undefined : expiryOf(this.#options.clock.now(), ttlMs)
+    return expiring(this.#event(key, row, version, this.#eventStamp(key)), expires)
+  }
+
+  /**
+   * An event takes two stamps: an old replacement is taken in two parts, and an expiry writes right
+   * after this event, before another one of equal time (engine/write/ending-writes.ts).
+   */
+  #eventStamp (key: string): number {
+    this.#records.stamp(key)
+    return this.#records.stamp(key)
+  }
+
+  #event (key: string, row: Row, version: number, stamp: number): Write {
+    // Equal, they would say that it has no event time.
+    return new BareWrite(key, row, version, stamp === version ? this.#records.stamp(key) : stamp)
   }
 
   /** As stamped, for the records of one call. */
@@ -89,7 +112,7 @@ export class WriteDispatcher {
     const isPlain = dating.at === undefined && dating.ttlMs === undefined
     return records.map(({ key, row }, i) => {
       if (i === 0 || !isPlain) return this.stamped(key, row, dating)
-      return new BareWrite(key, row, this.#options.clock.further())
+      return new BareWrite(key, row, this.#records.further(key))
     })
   }
 
@@ -105,13 +128,19 @@ export class WriteDispatcher {
    * dated ahead only where it has to follow an operation that was.
    * @param id tells the operation from others, if its program may call it again
    */
-  mark (id?: string, isRemoval = false): { version: number, stamp: number, entered: Entered } {
+  mark (
+    key: string,
+    id?: string,
+    isRemoval = false
+  ): { version: number, stamp: number, entered: Entered } {
     const { clock, writer, nextOperation } = this.#options
-    const stamp = clock.stamp()
+    const stamp = this.#records.stamp(key)
     const version = isRemoval
       ? Math.min(stamp, Math.max(clock.now(), this.#lastOperation + 1))
       : stamp
-    this.#lastOperation = version
+    if (version > this.#lastOperation || clock.isStale(this.#lastOperation)) {
+      this.#lastOperation = version
+    }
     const entered = id === undefined ? { writer, sequence: nextOperation() } : enteredAs(id)
     return { version, stamp, entered }
   }
@@ -213,7 +242,7 @@ export class WriteDispatcher {
     this.#checkAck(ack, timeoutMs, signal)
     const { clock } = this.#options
     assertIfForgotten(ifForgotten)
-    if (at !== undefined) clock.versionAt(at)
+    if (at !== undefined) eventVersion(clock, at)
     if (ttlMs !== undefined) expiryOf(clock.now(), ttlMs)
   }
 
@@ -298,7 +327,7 @@ export class WriteDispatcher {
    */
   #datedFor (local: Replicator, shard: number, write: Write): Write {
     const above = hasNoEventTime(write) ? local.shards.standingAbove(shard, write) : 0
-    return above === 0 ? write : datedAbove(write, above, this.#options.clock)
+    return above === 0 ? write : datedAbove(write, above, this.#records)
   }
 
   /**

@@ -50,8 +50,8 @@ export interface WriteOptions extends AckOptions {
   /**
    * When the event happened, a Date or milliseconds since 1970, at most limits.maxFutureMs (60 s)
    * ahead: it decides against other writes of the field. An event of the past may lose to what is
-   * there, and the write resolves all the same; so may one of `new Date()`, which is the beginning
-   * of this millisecond, to a write without `at` of a moment before. Default: now, and after what
+   * there, and the write resolves all the same. A number of ten digits is taken for a mistake of
+   * seconds for milliseconds, and refused with the code VALUE_REFUSED. Default: now, and after what
    * is there, so that the write has its effect however wrong the clock of this process is.
    */
   readonly at?: Date | number

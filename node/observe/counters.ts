@@ -45,7 +45,7 @@ export const COUNTERS = {
   ]],
   millpond_updates_refused_total: ['updates from peers or disk that were not applied', ['cache',
     'reason']],
-  millpond_clock_ahead_total: ['merges with stamps too far ahead for the clock to follow', [
+  millpond_clock_ahead_total: ['merges with stamps that lie too far in the future', [
     'cache'
   ]],
   millpond_log_rebuilds_total: ['times Yjs threw and a log was made anew', ['cache']],

@@ -36,10 +36,22 @@ export async function readFieldVersions (
 
 /** @returns the first entry of the record, which may be a tombstone. @throws as above */
 export async function readEntries (
-  { router, requests, limits }: ReadContext,
+  context: ReadContext,
   key: string,
   options: CallOptions
 ): Promise<Entry | undefined> {
+  return (await readHistory(context, key, options)).head
+}
+
+/**
+ * The entries of a record, and the greatest version among its dropped tombstones (0 for none).
+ * @throws as above
+ */
+export async function readHistory (
+  { router, requests, limits }: ReadContext,
+  key: string,
+  options: CallOptions
+): Promise<{ readonly head: Entry | undefined, readonly buried: number }> {
   const call = requests.begin(options)
   if (router.isUnheard) await requests.heard(router, call)
   const { cache, topology } = router
@@ -54,7 +66,7 @@ export async function readEntries (
   if (found === undefined) throw new EnvelopeError('shape', 'a record was answered with nothing')
   const index: Index = new Map()
   for (const entry of entriesSent(found.entries, limits)) admit(index, entry, UNHEARD)
-  return index.get(key)
+  return { head: index.get(key), buried: found.buried }
 }
 
 export function versionsIn (head: Entry, now: number): FieldVersions | undefined {

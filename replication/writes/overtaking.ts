@@ -25,6 +25,7 @@ import { isClearing, isPut, hasNoEventTime, namesIn, type Write } from '../../en
 import type { OutgoingWrite } from './outgoing-write.js'
 import { WritesInDoubt, hasLater, laterOf, leftOf, overlap, OwnStamps, passEach,
   type Passed } from './passing.js'
+import type { RecordClock } from './record-clock.js'
 
 export type Overtaken =
   | { readonly step: 'send', readonly write: Write }
@@ -70,12 +71,14 @@ const NONE: readonly Ticket[] = []
 
 export class Overtaking {
   readonly #clock: HybridClock
+  readonly #records: RecordClock
   readonly #limits: Limits
   /** By key. */
   readonly #onTheirWay = new Map<string, RecordTickets>()
 
-  constructor (clock: HybridClock, limits: Limits) {
-    this.#clock = clock
+  constructor (records: RecordClock, limits: Limits) {
+    this.#clock = records.clock
+    this.#records = records
     this.#limits = limits
   }
 
@@ -170,7 +173,7 @@ export class Overtaking {
     if (ticket === undefined) return { step: 'send-as-it-is' }
     const { write, mayStand } = outgoing
     // Or calls that come meanwhile would be dated below it too, and this one wait for them again.
-    this.#clock.observe(above)
+    this.#records.observe(write.key, above)
     const { lastEvent } = ticket
     // The holder has taken that one, though its answer may not be here yet.
     const stands = laterOf(outgoing, byDate.get(above), above) ??
@@ -273,7 +276,7 @@ export class Overtaking {
       return this.#refusal(left, above)
     }
     try {
-      const write = datedAbove(left, above, this.#clock)
+      const write = datedAbove(left, above, this.#records)
       tickets.byDate?.delete(ticket.outgoing.write.version)
       tickets.byDate?.set(write.version, ticket)
       noteStamp(tickets, write, ticket.outgoing.call)
@@ -292,14 +295,15 @@ export class Overtaking {
  * @throws ShadowedError when that is dated further ahead than a write may be; FutureVersionError
  *   when this process's clock is
  */
-export function datedAbove (write: Write, above: number, clock: HybridClock): Write {
-  if (!clock.observe(above)) {
+export function datedAbove (write: Write, above: number, records: RecordClock): Write {
+  const { clock } = records
+  if (!records.observe(write.key, above)) {
     throw new ShadowedError(
       write.key,
       `${clock.secondsAhead(above)} s ahead of ${clock.timeName}`
     )
   }
-  const version = clock.next()
+  const version = records.next(write.key)
   return { ...write, version, stamp: version }
 }
 

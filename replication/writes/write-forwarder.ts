@@ -17,6 +17,7 @@ import { Deadlines } from '../../engine/calls/deadlines.js'
 import { CallOrder } from './call-order.js'
 import { OutgoingWrite, type WriteCaller } from './outgoing-write.js'
 import { Overtaking } from './overtaking.js'
+import { RecordClock } from './record-clock.js'
 import { FollowedHolders } from './followed-holders.js'
 import type { LeavingPut, PutBatch } from './puts/put-batch.js'
 import { PutLane } from './puts/put-lane.js'
@@ -36,6 +37,8 @@ export interface WriteTerms extends SubmitOptions {
 }
 
 export class WriteForwarder {
+  /** Dates the writes of this cache, at their call and again when they are overtaken. */
+  readonly recordClock: RecordClock
   readonly #context: CacheAccess
   readonly #router: Router
   readonly #lane: PutLane
@@ -59,7 +62,8 @@ export class WriteForwarder {
     const followed = this.#followed
     const underWay = this.#underWay = new WritesUnderWay(context.limits)
     const deadlines = this.#deadlines = new Deadlines(context.ports)
-    const overtaking = this.#overtaking = new Overtaking(clock, context.limits)
+    this.recordClock = new RecordClock(clock, context.limits)
+    const overtaking = this.#overtaking = new Overtaking(this.recordClock, context.limits)
     const lane = this.#lane = new PutLane(context, {
       router,
       deadlines,

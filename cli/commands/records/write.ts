@@ -1,16 +1,21 @@
 /**
  * `millpond put KEY FIELD...` and `millpond delete KEY`: one write (SPEC I7). Status 2 says that it
  * was refused before anything was sent, or that NATS has denied it. Status 1 says that it failed
- * later, and its line says whether the write may stand.
+ * later, and its line says whether the write may stand. An event that loses to a newer one is no
+ * failure, but the output names the fields that it left as they were.
  */
 import { isUtf8 } from 'node:buffer'
+import { isDeepStrictEqual } from 'node:util'
 import { readBytes } from '../../../connectors/files/input.js'
+import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import { messageOf } from '../../../engine/base/thrown.js'
+import type { Fields } from '../../../engine/base/values.js'
 import { ConfigError, MillpondError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { IfForgotten } from '../../../node/cache/dating.js'
 import type { WriteOptions } from '../../../node/cache/write-options.js'
+import type { FieldVersions } from '../../../pubsub/views/field-versions.js'
 import type { WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { CommandError, EXIT, inFlags } from '../../failure.js'
@@ -33,6 +38,13 @@ export interface DeleteFlags extends WriteFlags {
   readonly fields?: readonly string[]
 }
 
+/** What a write is meant to do. */
+interface Intent {
+  readonly fields: Fields
+  /** The fields that it removes; 'all' are those that it does not set. */
+  readonly removed: readonly string[] | 'all'
+}
+
 export async function runPut (key: string, terms: string[], flags: PutFlags): Promise<number> {
   const fields = fieldsOfTerms(terms.join() === '-' ? [await standardInput()] : terms)
   const { ttl: ttlMs, replace = false } = flags
@@ -40,7 +52,8 @@ export async function runPut (key: string, terms: string[], flags: PutFlags): Pr
     key,
     flags,
     (cache, options) =>
-      cache[replace ? 'replace' : 'put'](key, fields, { ...options, ...ttlMs && { ttlMs } })
+      cache[replace ? 'replace' : 'put'](key, fields, { ...options, ...ttlMs && { ttlMs } }),
+    { fields, removed: replace ? 'all' : [] }
   )
 }
 
@@ -51,17 +64,19 @@ export async function runDelete (key: string, flags: DeleteFlags): Promise<numbe
     key,
     flags,
     (cache, options) =>
-      fields === undefined ? cache.delete(key, options) : cache.unset(key, fields, options)
+      fields === undefined ? cache.delete(key, options) : cache.unset(key, fields, options),
+    { fields: {}, removed: fields ?? 'all' }
   )
 }
 
 async function writeOne (
   key: string,
   flags: WriteFlags,
-  send: (cache: Cache, options: WriteOptions) => Promise<void>
+  send: (cache: Cache, options: WriteOptions) => Promise<void>,
+  intent: Intent
 ): Promise<number> {
   const { cache, at, ifForgotten } = flags
-  const reached = await withClient(flags, async client => {
+  const outcome = await withClient(flags, async client => {
     const ack = flags.ack ?? await mostReplicas(client, cache)
     let written: Promise<void>
     try {
@@ -71,10 +86,48 @@ async function writeOne (
       throw new CommandError(EXIT.unusable, inFlags(messageOf(error)), error)
     }
     await written
-    return ack
+    // A write without event time never loses.
+    const lost = at === undefined ? [] : await reportLost(client.cache(cache), key, at, intent)
+    return { ack, ...lost.length > 0 && { lost } }
   })
-  await writeNdjson([{ cache, key, ack: reached }])
+  await writeNdjson([{ cache, key, ...outcome }])
   return EXIT.ok
+}
+
+/** @returns the fields on which the event had no effect, each with its reason on standard error */
+async function reportLost (
+  cache: Cache,
+  key: string,
+  atMs: number,
+  { fields, removed }: Intent
+): Promise<string[]> {
+  const report = (line: string): void => void process.stderr.write(`millpond: ${line}\n`)
+  let versions: FieldVersions
+  try {
+    versions = await cache.versionsOf(key) ?? {}
+  } catch (error) {
+    // The write has succeeded, and the role `writer` may not read.
+    if (!(error instanceof MillpondError)) throw error
+    report(`written, but could not check whether a newer value wins: ${error.message}`)
+    return []
+  }
+  const current = new Map(Object.entries(versions))
+  const names = new Set([...Object.keys(fields), ...removed === 'all' ? current.keys() : removed])
+  const lost: string[] = []
+  for (const name of names) {
+    const [found, isSet] = [current.get(name), Object.hasOwn(fields, name)]
+    if (found === undefined) {
+      if (!isSet) continue
+      report(`field ${name} is not set: a newer delete wins, or its time to live is over`)
+    } else {
+      const isAsMeant = isSet && isDeepStrictEqual(found.value, fields[name])
+      if (isAsMeant || found.version < Math.round(atMs * VERSION_UNITS_PER_MS)) continue
+      const time = new Date(found.version / VERSION_UNITS_PER_MS).toISOString()
+      report(`field ${name} keeps its newer value of ${time}`)
+    }
+    lost.push(name)
+  }
+  return lost
 }
 
 /** @throws ConfigError */

@@ -69,6 +69,24 @@ test.serial('put and delete write, and get tells the versions (SPEC I7, I8, I12)
   t.like(await millpond(t, ['get', 'k', '--versions', ...flags]), { status: 1, stdout: '' })
 })
 
+test.serial('a put or delete that loses to a newer event says so (SPEC I7)', async t => {
+  const { cache, flags } = await oneNode(t)
+  await cache.put('k', { price: 2, name: 'tea' }, { at: Date.UTC(2024, 0, 2) })
+  await cache.delete('gone')
+  const lostBy = async (...args: string[]) => {
+    const { status, stdout, stderr } = await millpond(t, [...args, '--at', '2024-01-01', ...flags])
+    t.is(status, 0)
+    return { lost: parseLines<{ lost?: string[] }>(stdout)[0]?.lost, stderr }
+  }
+  t.deepEqual(await lostBy('put', 'k', 'price=1', 'name=tea', 'stock=3'), {
+    lost: ['price'],
+    stderr: 'millpond: field price keeps its newer value of 2024-01-02T00:00:00.000Z\n'
+  })
+  t.deepEqual((await lostBy('put', 'gone', 'price=1')).lost, ['price'])
+  t.deepEqual((await lostBy('delete', 'k')).lost?.sort(), ['name', 'price'])
+  t.deepEqual(await lostBy('put', 'k', 'photo={"base64":"AQI="}'), { lost: undefined, stderr: '' })
+})
+
 test.serial('a write that is refused at once is status 2, and later 1 (SPEC I7)', async t => {
   const { cache, flags } = await oneNode(t)
   const future = await millpond(t, ['put', 'k', 'a=1', '--at', '2200-01-01', ...flags])

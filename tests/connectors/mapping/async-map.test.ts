@@ -94,6 +94,38 @@ test('a write or a delete during a load wins over it (SPEC P5)', async t => {
   t.deepEqual(await time.wait(cache.getMany(['k500', 'k501'])), [{ n: 'written' }, undefined])
 })
 
+test('an event wins over a loaded record, however late it comes (SPEC P5)', async t => {
+  const { run, time, cache } = await open(t, { load: () => ({ n: 'loaded' }) })
+  const at = time.wallMs() - 3_600_000
+  await time.wait(cache.delete('k502', { at: at - 1 }))
+  t.deepEqual(await run([500, 501, 502]), ['loaded', 'loaded', 'loaded'])
+  await time.wait(cache.put('k500', { n: 'event' }, { at }))
+  await time.wait(cache.delete('k501', { at }))
+  await time.wait(cache.put('k502', { n: 'event' }, { at }))
+  t.deepEqual(await time.wait(cache.getMany(['k500', 'k501', 'k502'])), [{ n: 'event' }, undefined,
+    { n: 'event' }])
+})
+
+for (const pauseMs of [0, 5000, 20 * 60_000]) {
+  test(`a load is stored ${pauseMs} ms after a delete or an expiry (SPEC P5)`, async t => {
+    const { run, time, cache, mapWith } = await open(t, { load: () => ({ n: 'loaded' }) })
+    const isStored = async (): Promise<void> => {
+      const map = mapWith({ ttlMs: 1000 })
+      await run([1, 500], map)
+      await time.advance(500)
+      t.like(map.counts, { loads: 2, failedWriteBacks: 0 })
+      t.deepEqual(await time.wait(cache.getMany(['k1', 'k500'])), [{ n: 'loaded' }, {
+        n: 'loaded'
+      }])
+    }
+    await time.wait(cache.delete('k1'))
+    await time.advance(pauseMs)
+    await isStored()
+    await time.advance(600 + pauseMs)
+    await isStored()
+  })
+}
+
 test('a load that hangs is ended by its signal, and tried again', async t => {
   const signals: AbortSignal[] = []
   const { run } = await open(t, {

@@ -34,20 +34,16 @@ test('fractions of a millisecond count, and a version is always a safe integer',
   t.true(Number.isSafeInteger(clock.versions.next()))
 })
 
-test('the next version lies above every version observed', t => {
+test('an observed version does not move the clock (SPEC T2)', t => {
   const { versions } = new StoppedClock()
-  const ahead = (NOW_MS + 5_000) * VERSION_UNITS_PER_MS
-  t.true(versions.observe(ahead))
-  t.is(versions.next(), ahead + 1)
-  t.true(versions.observe(3), 'an old version is nothing to follow')
-  t.is(versions.next(), ahead + 2)
+  t.true(versions.observe((NOW_MS + 5_000) * VERSION_UNITS_PER_MS))
+  t.is(versions.next(), NOW_MS * VERSION_UNITS_PER_MS)
 })
 
-test('a version too far in the future is not followed (SPEC E11)', t => {
+test('a version too far in the future is recognized (SPEC E11)', t => {
   const { versions } = new StoppedClock()
   t.true(versions.observe(versions.horizon()))
   t.false(versions.observe(versions.horizon() + 1))
-  t.is(versions.next(), versions.horizon() + 1, 'the last one followed was the horizon itself')
 })
 
 test('an event time becomes a version, whether a Date or milliseconds', t => {

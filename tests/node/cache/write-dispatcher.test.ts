@@ -1,5 +1,6 @@
 /** The way a write takes from where it enters, and the answer its writer gets. */
 import { limits } from '../../../engine/limits.js'
+import { RecordClock } from '../../../replication/writes/record-clock.js'
 import test from 'ava'
 import { KindError, OutcomeUnknownError, StoreError, TimeoutError,
   WriteConcernError } from '../../../engine/errors.js'
@@ -30,10 +31,11 @@ function dispatcherOn (
 ) {
   const [here, elsewhere, failed] = [[] as string[], [] as string[], [] as unknown[]]
   let operations = 0
+  const clock = new HybridClock({ wallMs: () => NOW_MS, monotonicMs: () => 0 }, limits)
   const options: { [name in keyof WriteDispatcherOptions]: unknown } = {
     name: 'prices',
     limits,
-    clock: new HybridClock({ wallMs: () => NOW_MS, monotonicMs: () => 0 }, limits),
+    clock,
     writer: 1,
     nextOperation: () => ++operations,
     monotonic: { monotonicMs: () => 0 },
@@ -56,6 +58,7 @@ function dispatcherOn (
       }
     },
     forwarder: {
+      recordClock: new RecordClock(clock, limits),
       forward: (_: number, write: Write, __: unknown, caller: WriteCall) => {
         elsewhere.push(write.key)
         caller.follow(write, outcome(write))

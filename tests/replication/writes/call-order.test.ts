@@ -7,6 +7,7 @@ import { CallOrder } from '../../../replication/writes/call-order.js'
 import { HybridClock } from '../../../engine/base/hlc.js'
 import { limits } from '../../../engine/limits.js'
 import { Overtaking } from '../../../replication/writes/overtaking.js'
+import { RecordClock } from '../../../replication/writes/record-clock.js'
 import { OutgoingWrite } from '../../../replication/writes/outgoing-write.js'
 import { VirtualTime } from '../../support/virtual-time.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
@@ -24,7 +25,7 @@ function world () {
   const time = new VirtualTime(1)
   const ports = time.ports('order')
   const clock = new HybridClock(ports.clock, limits)
-  const overtaking = new Overtaking(clock, limits)
+  const overtaking = new Overtaking(new RecordClock(clock, limits), limits)
   const names = new Map<OutgoingWrite, string>()
   const sent: string[] = []
   const order = new CallOrder(

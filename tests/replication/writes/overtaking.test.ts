@@ -6,6 +6,7 @@ import { limits } from '../../../engine/limits.js'
 import type { Write } from '../../../engine/write/write.js'
 import { OutgoingWrite } from '../../../replication/writes/outgoing-write.js'
 import { Overtaking } from '../../../replication/writes/overtaking.js'
+import { RecordClock } from '../../../replication/writes/record-clock.js'
 import { WritesInDoubt } from '../../../replication/writes/passing.js'
 import { NO_ROW, rowOf, fieldsIn } from '../../../engine/row/row.js'
 
@@ -14,10 +15,11 @@ const NOW = NOW_MS * 1000
 
 function world () {
   const clock = new HybridClock({ wallMs: () => NOW_MS, monotonicMs: () => 0 }, limits)
-  const overtaking = new Overtaking(clock, limits)
+  const records = new RecordClock(clock, limits)
+  const overtaking = new Overtaking(records, limits)
   let calls = 0
   const begin = (write: Partial<Write>): OutgoingWrite => {
-    const version = write.version ?? clock.next()
+    const version = write.version ?? records.next(write.key ?? 'k')
     const outgoing = new OutgoingWrite({
       onEnded: () => {},
       call: ++calls,
@@ -30,7 +32,7 @@ function world () {
     overtaking.begun(outgoing)
     return outgoing
   }
-  return { overtaking, begin, clock }
+  return { overtaking, begin, clock, records }
 }
 
 test('a write is dated anew, above what stands there', t => {
@@ -44,11 +46,11 @@ test('a write is dated anew, above what stands there', t => {
 })
 
 test('calls that come while a write waits are dated above what stands there', t => {
-  const { overtaking, begin, clock } = world()
+  const { overtaking, begin, records } = world()
   const first = begin({})
   begin({})
   t.is(overtaking.judge(first, NOW + 5000).step, 'wait')
-  t.true(clock.next() > NOW + 5000)
+  t.true(records.next('k') > NOW + 5000)
 })
 
 test('a removal of an element that others add all the time comes to an end', t => {

@@ -1,0 +1,91 @@
+/**
+ * Lets an event dated `new Date()` win over the write that this process made just before it
+ * (SPEC T6).
+ *
+ * A Date has whole milliseconds, and a write without event time has a version in microseconds. That
+ * version may also come from the nodes' time, if the local clock is a little slow. Either way the
+ * write seems newer than an event that the program dated after it. Such an event is therefore
+ * raised just above the write. The raise is remembered, so that later events of the key keep their
+ * order with the raised one.
+ *
+ *   invariants   only events of a key that this process wrote without event time are raised, and
+ *                by little more than limits.maxEventRaiseMs
+ *                while a raise is remembered, a later event time never gets a lower version
+ */
+import { VERSION_UNITS_PER_MS, type HybridClock } from '../../engine/base/hlc.js'
+import { ownText } from '../../engine/base/own-text.js'
+import type { Limits } from '../../engine/limits.js'
+
+/** A write without event time. */
+interface RecentWrite {
+  /** The start of the millisecond of its call, by the local clock, as a version. */
+  readonly called: number
+  readonly version: number
+}
+
+export class RecentWrites {
+  readonly #clock: HybridClock
+  readonly #limits: Limits
+  readonly #maxRaise: number
+  /** The last write of each key, in two generations, so that forgetting needs no walk. */
+  #young = new Map<string, RecentWrite>()
+  #old = new Map<string, RecentWrite>()
+  /** The version that was given when the old generation ended. */
+  #oldUntil = 0
+  /** The writes above which events were raised, by key. The key raised longest ago is first. */
+  readonly #raises = new Map<string, RecentWrite[]>()
+
+  constructor (clock: HybridClock, limits: Limits) {
+    this.#clock = clock
+    this.#limits = limits
+    this.#maxRaise = limits.maxEventRaiseMs * VERSION_UNITS_PER_MS
+  }
+
+  /** @param version that was just given to a write without event time */
+  note (key: string, version: number): void {
+    const wall = this.#clock.lastWall
+    if (version - wall > this.#maxRaise) return
+    // The second case is a clock that was set back: it would not pass the old writes for long.
+    const isOldPassed = wall > this.#oldUntil || this.#oldUntil - wall > this.#maxRaise
+    if (isOldPassed && this.#young.size >= this.#limits.minRecentWrites) {
+      this.#old = this.#young
+      this.#young = new Map()
+      this.#oldUntil = version
+    }
+    this.#young.set(key, { called: wall - wall % VERSION_UNITS_PER_MS, version })
+  }
+
+  /**
+   * @param event the event time as a version; the clock was read after the program chose it
+   * @returns the version of the event
+   */
+  versionOf (key: string, event: number): number {
+    if (this.#young.size === 0) return event
+    const write = this.#young.get(key) ?? this.#old.get(key)
+    const mayFollow = write !== undefined && event % VERSION_UNITS_PER_MS === 0 &&
+      write.called <= event && event < write.version && event <= this.#clock.lastWall
+    if (mayFollow) this.#raiseAbove(key, write)
+    let raised = event
+    for (const { called, version } of this.#raises.get(key) ?? NONE) {
+      if (event < called) continue
+      // One microsecond for each millisecond keeps the order among raised events.
+      raised = Math.max(raised, version + 1 + Math.floor((event - called) / VERSION_UNITS_PER_MS))
+    }
+    return raised
+  }
+
+  #raiseAbove (key: string, write: RecentWrite): void {
+    const { maxRaisedKeys, maxRaisesPerKey } = this.#limits
+    const writes = this.#raises.get(key) ?? []
+    if (writes.at(-1) === write) return
+    if (writes.at(-1)?.called === write.called) writes.pop()
+    if (writes.push(write) > maxRaisesPerKey) writes.shift()
+    this.#raises.delete(key)
+    this.#raises.set(ownText(key), writes)
+    if (this.#raises.size <= maxRaisedKeys) return
+    const [oldest] = this.#raises.keys()
+    this.#raises.delete(oldest as string)
+  }
+}
+
+const NONE: readonly RecentWrite[] = []
