@@ -4,7 +4,7 @@
  */
 import { indexed, type Condition, type IndexDeclaration } from '../engine/query/query.js'
 import type { Limits } from '../engine/limits.js'
-import { currentRow, rowWith } from '../engine/record/reading.js'
+import { currentRow, isSetIn, rowWith } from '../engine/record/reading.js'
 import { NO_ROW, type Row } from '../engine/row/row.js'
 import { SecondaryIndexes, type QueryPage,
   type QueryPageOptions } from '../engine/query/secondary-index.js'
@@ -49,6 +49,7 @@ export class ShardIndexes {
       limits: this.#limits,
       read: key => read(key, true),
       readExpired: key => read(key, false),
+      isSet: (key, field) => isSetIn(found().index.get(key), field),
       keyOrder: () => found().keyOrder()
     })
     this.#indexes.set(shard, indexes)
@@ -58,7 +59,7 @@ export class ShardIndexes {
   /**
    * A page of the records of one shard that meet all conditions, by key. A cold shard is read back,
    * which makes its indexes.
-   * @throws NotIndexedError, ColdShardError
+   * @throws NotIndexedError, QueryError, ColdShardError
    */
   query (shard: number, conditions: readonly Condition[], options: QueryPageOptions): QueryPage {
     const residency = this.#table.at(shard)

@@ -3,8 +3,16 @@ import { address, follow, go, use } from './data.mjs'
 import { Badge, Card, Choice, Failure, html, instant, NoRecords, Note, submitted,
   Table } from './parts.mjs'
 
-const OPERATORS = { '=': 'eq', '<': 'lt', '<=': 'lte', '>': 'gt', '>=': 'gte' }
-const SYNTAX = 'Give conditions with = < <= > >=, each once, and commas between them; or JSON.'
+const OPERATORS = {
+  '=': 'eq',
+  '<': 'lt',
+  '<=': 'lte',
+  '>': 'gt',
+  '>=': 'gte',
+  contains: 'contains'
+}
+const SYNTAX = 'Give conditions with = < <= > >= contains, each once, and commas between them; ' +
+  'or JSON.'
 const NO_MATCH = 'No record. A text of digits needs quotes: zip="75001".'
 const MOST_CHANGES = 20
 
@@ -21,7 +29,7 @@ function whereOf (text) {
   if (text.trim().startsWith('{')) return text
   const where = Object.create(null)
   for (const term of text.split(',')) {
-    const [, field, sign, value] =
+    const [, field, sign, value] = /^\s*([^=<>!]+?)\s+(contains)\s+(\S.*?)\s*$/.exec(term) ??
       /^\s*([^=<>!]+?)\s*(<=|>=|[<>=])\s*([^=<>\s].*?)\s*$/.exec(term) ?? []
     if (field === undefined || where[field]?.[OPERATORS[sign]] !== undefined) return undefined
     where[field] = { ...where[field], [OPERATORS[sign]]: valueOf(value) }

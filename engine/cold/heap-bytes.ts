@@ -12,6 +12,8 @@ import type { Steps } from '../steps.js'
 import { bytesOfClaims } from '../record/entry-size.js'
 import { crowdOf } from '../record/crowds.js'
 import { membersOf } from '../garbage/eras.js'
+import { claimsOf } from '../record/record.js'
+import { someFieldsIn } from '../row/row.js'
 import type { Shape } from '../row/shape.js'
 
 /** An empty shard with its document, and each incarnation in it. */
@@ -28,6 +30,8 @@ const CLAIM_BYTES = 140
 const CROWDED_BYTES = 40
 /** A record in one secondary index. */
 const INDEXED_BYTES = 90
+/** An element of a set or array in one secondary index. */
+const ELEMENT_BYTES = 60
 const FLOOR_BYTES = 1200
 const MAPPED_BYTES = 56
 const HOLE_BYTES = 10
@@ -57,6 +61,18 @@ export function heapOfFloor (floor: Floor): number {
     (below.size + membersOf(eras).size) * MAPPED_BYTES + removals.size * CLAIM_BYTES
 }
 
+function heapInIndexes (entry: Entry, indexed: ReadonlySet<string>): number {
+  if (entry.hasClaims) {
+    const adds = claimsOf(entry).filter(({ kind, field }) => kind === 'add' && indexed.has(field))
+    return adds.length * ELEMENT_BYTES
+  }
+  let bytes = 0
+  for (const value of Object.values(someFieldsIn(entry.row, indexed))) {
+    bytes += INDEXED_BYTES + (Array.isArray(value) ? value.length * ELEMENT_BYTES : 0)
+  }
+  return bytes
+}
+
 /** A guess for entries of which only their number and their bytes in the store are known. */
 export function heapOfStored (entries: number, storedBytes: number): number {
   return entries * (ENTRY_BYTES + KEY_BYTES) + storedBytes
@@ -79,6 +95,7 @@ export function heapOfRow (
 export function* heapOfShard (shard: Shard, indexed: readonly string[]): Steps<number> {
   let [bytes, keyBytes, entries] = [0, 0, 0]
   const shapes = new Set<Shape>()
+  const indexedNames = new Set(indexed)
   yield* shard.walking(entry => {
     const { shape } = entry
     if (!shapes.has(shape) && (payers.get(shape) ?? shard.shard) === shard.shard) {
@@ -90,7 +107,7 @@ export function* heapOfShard (shard: Shard, indexed: readonly string[]): Steps<n
     bytes += heapOfEntry(entry)
     keyBytes += heapOfKey(entry.key)
     if (!entry.isPlain) bytes += (crowdOf(entry)?.size ?? 0) * CROWDED_BYTES
-    for (const field of indexed) if (entry.shape.sets(field)) bytes += INDEXED_BYTES
+    if (indexed.length > 0) bytes += heapInIndexes(entry, indexedNames)
     return true
   })
   const { index, liveEntries, deadEntries, loggedIncarnations, floor } = shard

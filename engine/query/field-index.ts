@@ -5,67 +5,86 @@
  * equality index holds every scalar in a hash map; a range index holds numbers and strings in
  * order. Where only one record has a value, as with most prices in a range index, the bare key
  * stands in place of a set of one key, which would take about 200 bytes.
+ *
+ * An equality index also holds the scalar elements of sets and arrays, for `contains`. They have a
+ * table of their own, because an element is not equal to its field.
  */
 import { LargeMap } from '../large-map.js'
 import type { Limits } from '../limits.js'
 import { ownText } from '../base/own-text.js'
-import { OrderedMap, type Ordered } from '../base/ordered-map.js'
+import { OrderedMap } from '../base/ordered-map.js'
 import { isIndexable, isMetBy, type Condition, type IndexKind, type Scalar } from './query.js'
 import type { Value } from '../base/values.js'
 
 /** The keys that have a certain value; never an empty set. */
 type Posting = string | Set<string>
 
+interface Postings {
+  get(value: Scalar): Posting | undefined
+  set(value: Scalar, posting: Posting): unknown
+  delete(value: Scalar): unknown
+}
+
+export type IndexDump = Array<readonly [value: Scalar | readonly [Scalar], keys: readonly string[]]>
+
 export class FieldIndex {
   readonly #kind: IndexKind
   readonly #ordered = new OrderedMap<Posting>()
   readonly #hashed: LargeMap<Scalar, Posting>
+  /** The one of these two that this kind of index uses. */
+  readonly #byValue: Postings
   readonly #values: LargeMap<string, Scalar>
+  readonly #byElement: LargeMap<Scalar, Posting>
+  readonly #elements: LargeMap<string, Set<Scalar>>
+  /** The keys in whose records the field is a set. */
+  readonly #sets: LargeMap<string, true>
 
   constructor (kind: IndexKind, { maxKeysPerTable }: Limits) {
     this.#hashed = new LargeMap(maxKeysPerTable)
     this.#values = new LargeMap(maxKeysPerTable)
+    this.#byElement = new LargeMap(maxKeysPerTable)
+    this.#elements = new LargeMap(maxKeysPerTable)
+    this.#sets = new LargeMap(maxKeysPerTable)
     this.#kind = kind
+    this.#byValue = kind === 'range' ? this.#ordered : this.#hashed
   }
 
-  /**
-   * Places a key by the value that its record has now; undefined when it has none. Only scalars are
-   * indexed.
-   */
-  set (key: string, value: Value | undefined): void {
+  /** Places a key by the value that its record has now; undefined when it has none. */
+  set (key: string, value: Value | undefined, isSet = false): void {
+    this.#setScalar(key, isIndexable(this.#kind, value) ? value : undefined)
+    if (isSet) this.#sets.set(key, true)
+    else if (this.hasSets) this.#sets.delete(key)
+    if (this.#kind === 'equality' && Array.isArray(value)) this.#setElements(key, value)
+    else if (this.#elements.size > 0) this.#setElements(key, [])
+  }
+
+  #setScalar (key: string, now: Scalar | undefined): void {
     const before = this.#values.get(key)
-    const now = isIndexable(this.#kind, value) ? value : undefined
     if (before === now) return
-    if (before !== undefined) this.#remove(key, before)
+    if (before !== undefined) removeKey(this.#byValue, before, key)
     if (now === undefined) {
       this.#values.delete(key)
       return
     }
-    const kept = typeof now === 'string' ? ownText(now) : now // it was cut out of the whole record
-    this.#values.set(key, kept)
-    const posting = this.#posting(kept)
-    if (posting === undefined) this.#place(kept, key)
-    else if (typeof posting === 'string') this.#place(kept, new Set([posting, key]))
-    else posting.add(key)
+    const value = kept(now)
+    this.#values.set(key, value)
+    addKey(this.#byValue, value, key)
   }
 
-  #remove (key: string, value: Scalar): void {
-    const posting = this.#posting(value)
-    if (typeof posting === 'object') {
-      posting.delete(key)
-      if (posting.size > 1) return
-      for (const last of posting) this.#place(value, last)
-    } else if (this.#kind === 'range') this.#ordered.delete(value as Ordered)
-    else this.#hashed.delete(value)
-  }
-
-  #posting (value: Scalar): Posting | undefined {
-    return this.#kind === 'range' ? this.#ordered.get(value as Ordered) : this.#hashed.get(value)
-  }
-
-  #place (value: Scalar, posting: Posting): void {
-    if (this.#kind === 'range') this.#ordered.set(value as Ordered, posting)
-    else this.#hashed.set(value, posting)
+  #setElements (key: string, list: readonly Value[]): void {
+    const now = new Set(list.filter(element => isIndexable('equality', element)))
+    const elements = this.#elements.get(key) ?? new Set()
+    for (const element of elements) {
+      if (now.delete(element)) continue
+      elements.delete(element)
+      removeKey(this.#byElement, element, key)
+    }
+    for (const element of [...now].map(kept)) {
+      elements.add(element)
+      addKey(this.#byElement, element, key)
+    }
+    if (elements.size > 0) this.#elements.set(key, elements)
+    else this.#elements.delete(key)
   }
 
   /** How many keys meet a condition. Counting ends once there are `enough`. */
@@ -79,7 +98,9 @@ export class FieldIndex {
   }
 
   meets (key: string, condition: Condition): boolean {
-    return isMetBy(condition, this.#values.get(key))
+    return condition.element === undefined
+      ? isMetBy(condition, this.#values.get(key))
+      : this.#elements.get(key)?.has(condition.element) === true
   }
 
   /** The keys that meet a condition, each once, unordered. */
@@ -92,27 +113,60 @@ export class FieldIndex {
     return keys
   }
 
-  /** A key has one value, so no key is in two postings. */
-  #postings ({ values, range }: Condition): Iterable<Posting> {
-    return range === undefined
-      ? [...values].flatMap(value => this.#posting(value) ?? [])
-      : this.#ordered.range(range)
+  /** A key has one value and a condition one element, so no key is in two postings. */
+  #postings ({ values, range, element }: Condition): Iterable<Posting> {
+    if (range !== undefined) return this.#ordered.range(range)
+    return values === undefined
+      ? [element].flatMap(value => this.#byElement.get(value) ?? [])
+      : [...values].flatMap(value => this.#byValue.get(value) ?? [])
   }
 
-  /** Everything in the index, in an order that its history does not change: for comparisons. */
-  dump (): Array<readonly [value: Scalar, keys: readonly string[]]> {
-    const postings: Array<readonly [Scalar, Posting]> = this.#kind === 'range'
-      ? [...this.#ordered]
-      : [...this.#hashed].sort(([a], [b]) => orderOf(a) < orderOf(b) ? -1 : 1)
-    return postings.map((
-      [value, posting]
-    ) => [value, typeof posting === 'string' ? [posting] : [...posting].sort()])
+  /**
+   * Everything in the index, in an order that its history does not change: for comparisons. An
+   * element is shown as an array of one.
+   */
+  dump (): IndexDump {
+    const keysOf = (posting: Posting) =>
+      typeof posting === 'string' ? [posting] : [...posting].sort()
+    const values = this.#kind === 'range' ? [...this.#ordered] : sorted(this.#hashed)
+    return [
+      ...values.map(([value, posting]) => [value, keysOf(posting)] as const),
+      ...sorted(this.#byElement).map(([value, posting]) => [[value], keysOf(posting)] as const)
+    ]
   }
 
-  /** The number of keys that have an indexed value. */
+  /** The number of keys that have an indexed value, or indexed elements. */
   get size (): number {
-    return this.#values.size
+    return this.#values.size + this.#elements.size
   }
+
+  /** Whether the field is a set in any record. */
+  get hasSets (): boolean {
+    return this.#sets.size > 0
+  }
+}
+
+function addKey (postings: Postings, value: Scalar, key: string): void {
+  const posting = postings.get(value)
+  if (posting === undefined) postings.set(value, key)
+  else if (typeof posting === 'string') postings.set(value, new Set([posting, key]))
+  else posting.add(key)
+}
+
+function removeKey (postings: Postings, value: Scalar, key: string): void {
+  const posting = postings.get(value)
+  if (typeof posting !== 'object') return void postings.delete(value)
+  posting.delete(key)
+  if (posting.size === 1) { for (const last of posting) postings.set(value, last) }
+}
+
+/** A text was cut out of the whole record, and would keep that in memory. */
+function kept (value: Scalar): Scalar {
+  return typeof value === 'string' ? ownText(value) : value
+}
+
+function sorted (postings: Iterable<readonly [Scalar, Posting]>) {
+  return [...postings].sort(([a], [b]) => orderOf(a) < orderOf(b) ? -1 : 1)
 }
 
 function orderOf (value: Scalar): string {

@@ -3,17 +3,21 @@
  *
  *   { country: 'France', price: { gte: 1, lt: 2 } }        a scalar means eq
  *
- * Operators: eq, in, lt, lte, gt, gte. Parsing brings each condition into one of two forms, a list
- * of values or one range, so that indexes know no operators. Of several eq and in, the values that
- * all of them name are left; of several bounds, the tightest; of values and bounds, the values
- * within the bounds. Numbers are compared with numbers and strings with strings, by UTF-16 code
- * units. A field that is missing, or of another type, meets no condition.
+ * Operators: eq, in, lt, lte, gt, gte, contains. Parsing brings each condition into one of three
+ * forms: a list of values, one range, or one element of a set or array. Of several eq and in, the
+ * values that all of them name are left; of several bounds, the tightest; of values and bounds, the
+ * values within the bounds. Numbers are compared with numbers and strings with strings, by UTF-16
+ * code units. A field that is missing, or of another type, meets no condition.
+ *
+ * A condition that cannot match is refused, because an empty answer would hide the mistake:
+ * operators that contradict each other, and a comparison of a whole set with a scalar.
  *
  * A query needs an index for at least one condition. Without one it is refused, and the error names
  * the indexed fields: a query that quietly reads every record is fast on the developer's machine
  * and a full stop in production.
  */
 import { LimitError, NotIndexedError, QueryError } from '../errors.js'
+import type { FieldKind } from '../fields/kinds.js'
 import type { Limits } from '../limits.js'
 import { isWithin, type RangeBound, type Ordered, type Range } from '../base/ordered-map.js'
 import { describe, isPlainObject, shortened } from '../checks/plain.js'
@@ -31,14 +35,28 @@ export interface Operators {
   readonly lte?: Ordered
   readonly gt?: Ordered
   readonly gte?: Ordered
+  /** The field is a set or an array with this element, or with all of these. Stands alone. */
+  readonly contains?: Scalar | readonly Scalar[]
 }
 export type Where = { readonly [field: string]: Scalar | Operators }
 
-export type Condition =
-  | { readonly field: string, readonly values: ReadonlySet<Scalar>, readonly range?: undefined }
-  | { readonly field: string, readonly values?: undefined, readonly range: Range }
+export type Condition = Comparison | Containment
 
-const OPERATORS = ['eq', 'in', 'lt', 'lte', 'gt', 'gte']
+type Comparison =
+  & { readonly field: string, readonly element?: undefined }
+  & (
+    | { readonly values: ReadonlySet<Scalar>, readonly range?: undefined }
+    | { readonly values?: undefined, readonly range: Range }
+  )
+
+interface Containment {
+  readonly field: string
+  readonly element: Scalar
+  readonly values?: undefined
+  readonly range?: undefined
+}
+
+const OPERATORS = ['eq', 'in', 'lt', 'lte', 'gt', 'gte', 'contains']
 
 /** @throws TypeError, QueryError, LimitError, ValueError, which name the unusable part */
 export function parseWhere (where: unknown, limits: Limits): Condition[] {
@@ -68,7 +86,9 @@ export function parseWhere (where: unknown, limits: Limits): Condition[] {
       )
     }
   }
-  return fields.map(field => parseCondition(checkName(field, limits), where[field], count, limits))
+  return fields.flatMap(field =>
+    parseCondition(checkName(field, limits), where[field], count, limits)
+  )
 }
 
 function parseCondition (
@@ -76,7 +96,7 @@ function parseCondition (
   condition: unknown,
   count: (value: Scalar) => void,
   limits: Limits
-): Condition {
+): Condition | Condition[] {
   const scalar = (path: string, value: unknown): Scalar => {
     assertScalar(path, value)
     count(value)
@@ -91,6 +111,22 @@ function parseCondition (
         OPERATORS.join(', ')
       }${Array.isArray(condition) ? ` ({ in: [...] } for a list)` : ''}`
     )
+  }
+  if (Object.hasOwn(condition, 'contains')) {
+    const [path, given] = [`${field}.contains`, condition['contains']]
+    if (Object.keys(condition).length > 1) {
+      throw new QueryError(
+        `${path} is for sets and arrays, and the other operators are for scalars, so nothing can ` +
+          'match both; use contains alone'
+      )
+    }
+    const elements = Array.isArray(given) ? parseList(path, given, limits) : [given]
+    if (elements.length > limits.maxQueryConditions) {
+      throw new LimitError(
+        `${path} lists ${elements.length} values, at most ${limits.maxQueryConditions} are allowed`
+      )
+    }
+    return elements.map(element => ({ field, element: scalar(path, element) }))
   }
   let values: Set<Scalar> | undefined
   const meet = (others: readonly Scalar[]): void => {
@@ -108,17 +144,27 @@ function parseCondition (
     } else range = tighter(path, range, operator, scalar(path, operand))
   }
   if (values !== undefined) {
-    return {
-      field,
-      values: range === undefined
-        ? values
-        : new Set([...values].filter(value => isWithin(value, range)))
-    }
+    const left = [...values].filter(value => range === undefined || isWithin(value, range))
+    if (left.length === 0) throw contradiction(field)
+    return { field, values: new Set(left) }
   }
   if (range === undefined) {
     throw new QueryError(`${field} has no condition; use ${OPERATORS.join(', ')}`)
   }
+  if (isEmpty(range)) throw contradiction(field)
   return { field, range }
+}
+
+function isEmpty ({ from, to }: Range): boolean {
+  if (from === undefined || to === undefined) return false
+  return from.value === to.value ? !(from.inclusive && to.inclusive) : from.value > to.value
+}
+
+function contradiction (field: string): QueryError {
+  return new QueryError(
+    `no value meets all operators on ${field}, so nothing can match; all of them must hold, and ` +
+      '{ in: [...] } asks for one of several values'
+  )
 }
 
 function parseList (path: string, list: unknown, { maxQueryInValues }: Limits): unknown[] {
@@ -183,14 +229,51 @@ function isTighter (known: RangeBound | undefined, bound: RangeBound, further: b
   return known === undefined || further || (known.value === bound.value && !bound.inclusive)
 }
 
-export function matches (fields: Fields, conditions: readonly Condition[]): boolean {
-  return conditions.every(condition =>
-    Object.hasOwn(fields, condition.field) && isMetBy(condition, fields[condition.field])
+/**
+ * @param isSet whether a field of this record that reads as an array is a set. Default: none is
+ * @throws QueryError if a set is compared with a scalar
+ */
+export function matches (
+  fields: Fields,
+  conditions: readonly Condition[],
+  isSet?: (field: string) => boolean
+): boolean {
+  return conditions.every(condition => {
+    const { field, element } = condition
+    const value = Object.hasOwn(fields, field) ? fields[field] : undefined
+    if (element === undefined && Array.isArray(value) && isSet?.(field) === true) {
+      throw comparedSet(field)
+    }
+    return isMetBy(condition, value)
+  })
+}
+
+export function isMetBy ({ values, range, element }: Condition, value: unknown): boolean {
+  if (values !== undefined) return values.has(value as Scalar)
+  if (range !== undefined) return isWithin(value, range)
+  return Array.isArray(value) && value.includes(element)
+}
+
+export function comparedSet (field: string): QueryError {
+  return new QueryError(
+    `field ${field} is a set, so no comparison with a value can match; ask for an element with ` +
+      `{ ${JSON.stringify(field)}: { "contains": ... } }`
   )
 }
 
-export function isMetBy ({ values, range }: Condition, value: unknown): boolean {
-  return values === undefined ? isWithin(value, range) : values.has(value as Scalar)
+/** @throws QueryError if no field of this kind can meet the condition */
+export function assertKindCanMeet (kind: FieldKind, condition: Condition): void {
+  const { field, values, range, element } = condition
+  if (kind === 'register' || kind === 'sequenced') return
+  if (kind === 'set') {
+    if (element === undefined) throw comparedSet(field)
+    if (element !== null) return
+    throw new QueryError(`field ${field} is a set, and null is no element: nothing can match`)
+  }
+  if (range?.type === 'number' || [...values ?? []].some(value => typeof value === 'number')) return
+  throw new QueryError(
+    `field ${field} is a ${kind}, so nothing can match; compare it with a number`
+  )
 }
 
 /**
@@ -215,14 +298,15 @@ export function indexed (
   }
   throw new NotIndexedError(
     `no index answers a condition on ${conditions.map(({ field }) => field).join(', ')}; ` +
-      `indexed are ${names.join(', ')}: an equality index answers eq and in, a range index ` +
-      'every operator with numbers and strings. Add a condition on one of them, ' +
+      `indexed are ${names.join(', ')}: an equality index answers eq, in and contains, a range ` +
+      'index every comparison with numbers and strings. Add a condition on one of them, ' +
       "or declare another index in the cache's settings"
   )
 }
 
 function answers (kind: IndexKind, { values, range }: Condition): boolean {
   if (range !== undefined) return kind === 'range'
+  if (values === undefined) return kind === 'equality'
   return [...values].every(value => isIndexable(kind, value))
 }
 

@@ -18,9 +18,9 @@
  *                   its record has
  *                2. the state depends on the records alone, not on their history
  */
-import { FieldIndex } from './field-index.js'
+import { FieldIndex, type IndexDump } from './field-index.js'
 import type { Limits } from '../limits.js'
-import { indexed, matches, type Condition, type IndexDeclaration, type Scalar } from './query.js'
+import { comparedSet, indexed, matches, type Condition, type IndexDeclaration } from './query.js'
 import type { Fields } from '../base/values.js'
 import { sizeOfRow, someFieldsIn, type Row } from '../row/row.js'
 import { pageOfUnordered, type KeyOrder } from './key-order.js'
@@ -37,6 +37,8 @@ export interface SecondaryIndexesOptions {
    * a clock which goes back shows again. Default: `read`.
    */
   readonly readExpired?: (key: string) => Row
+  /** Whether a field that reads as an array is a set. Default: none is. */
+  readonly isSet?: (key: string, field: string) => boolean
   /** As Shard.keyOrder. Default: there is none. */
   readonly keyOrder?: () => KeyOrder | undefined
 }
@@ -69,6 +71,7 @@ export class SecondaryIndexes {
   readonly #limits: Limits
   readonly #read: (key: string) => Row
   readonly #readExpired: (key: string) => Row
+  readonly #isSet: (key: string, field: string) => boolean
   readonly #keyOrder: SecondaryIndexesOptions['keyOrder']
   readonly #fields: ReadonlyMap<string, FieldIndex>
   readonly #indexed: ReadonlySet<string>
@@ -77,10 +80,11 @@ export class SecondaryIndexes {
   #lastBroad: string | undefined
 
   constructor (options: SecondaryIndexesOptions) {
-    const { declaration, read, readExpired = read, limits } = options
+    const { declaration, read, readExpired = read, isSet = () => false, limits } = options
     this.#limits = limits
     this.declaration = declaration
     this.#read = read
+    this.#isSet = isSet
     this.#keyOrder = options.keyOrder
     this.#readExpired = readExpired
     this.#indexed = new Set(Object.keys(declaration))
@@ -108,7 +112,8 @@ export class SecondaryIndexes {
   /** Indexes a record by those of its fields that are indexed; there are none where it is gone. */
   update (key: string, fields: Fields): void {
     for (const [field, index] of this.#fields) {
-      index.set(key, Object.hasOwn(fields, field) ? fields[field] : undefined)
+      const value = Object.hasOwn(fields, field) ? fields[field] : undefined
+      index.set(key, value, Array.isArray(value) && this.#isSet(key, field))
     }
   }
 
@@ -122,7 +127,7 @@ export class SecondaryIndexes {
     const by = this.#mostSelective(indexed(conditions, this.declaration))
     const index = this.#indexOf(by)
     if (index.size <= most) return undefined
-    const text = JSON.stringify([by.field, by.range ?? [...by.values]])
+    const text = JSON.stringify([by.field, by.range, by.element, [...by.values ?? []]])
     if (after === null || text !== this.#lastBroad) {
       const isBroad = index.count(by, most + 1) > most
       if (isBroad || text === this.#lastBroad) this.#lastBroad = isBroad ? text : undefined
@@ -130,15 +135,24 @@ export class SecondaryIndexes {
     return text === this.#lastBroad ? this.#keyOrder?.() : undefined
   }
 
-  /** @throws NotIndexedError when no index answers any of the conditions */
+  /**
+   * @throws NotIndexedError when no index answers any of the conditions; QueryError when a set is
+   *   compared with a scalar
+   */
   query (
     conditions: readonly Condition[],
     { limit, after = null, maxBytes = this.#limits.maxPollReplyBytes }: QueryPageOptions
   ): QueryPage {
     const by = this.#mostSelective(indexed(conditions, this.declaration))
     const refreshed = this.refresh()
+    for (const { field, element } of conditions) {
+      if (element === undefined && this.#fields.get(field)?.hasSets === true) {
+        throw comparedSet(field)
+      }
+    }
     const asked = new Set(conditions.map(({ field }) => field))
-    const meets = (row: Row): boolean => matches(someFieldsIn(row, asked), conditions)
+    const meets = (key: string, row: Row): boolean =>
+      matches(someFieldsIn(row, asked), conditions, field => this.#isSet(key, field))
     const most = this.#limits.maxQueryCandidates
     const [index, order] = [this.#indexOf(by), this.orderFor([by], after)]
     const { keys, next, looked } = order?.isWhole === true
@@ -150,7 +164,7 @@ export class SecondaryIndexes {
     for (; at < keys.length && records.length < limit && (bytes < maxBytes || at === 0); at++) {
       const key = keys[at] as string
       const row = this.#read(key)
-      if (!meets(row)) continue
+      if (!meets(key, row)) continue
       records.push({ key, row })
       bytes += key.length + sizeOfRow(row)
     }
@@ -186,7 +200,7 @@ export class SecondaryIndexes {
   }
 
   /** Everything in the indexes, for comparisons. */
-  dump (): Record<string, Array<readonly [value: Scalar, keys: readonly string[]]>> {
+  dump (): Record<string, IndexDump> {
     this.refresh()
     return Object.fromEntries([...this.#fields].map(([field, index]) => [field, index.dump()]))
   }

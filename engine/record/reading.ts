@@ -136,6 +136,10 @@ export function kindIn (head: Entry, field: string, now: number): FieldKind | un
   return undefined
 }
 
+export function isSetIn (head: Entry | undefined, field: string): boolean {
+  return head !== undefined && !head.isPlain && kindIn(head, field, 0) === 'set'
+}
+
 export function hasExpired (entry: Entry, now: number): boolean {
   const { extra } = entry
   return extra !== null && extra.expires !== 0 && extra.expires <= now

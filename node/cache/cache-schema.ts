@@ -12,7 +12,7 @@ import type { FieldKind, ValueOfKind } from '../../engine/fields/kinds.js'
 import { FIELD_KINDS } from '../../engine/fields/lookup.js'
 import { ConfigError, KindError, MillpondError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import type { Where } from '../../engine/query/query.js'
+import { assertKindCanMeet, parseWhere, type Where } from '../../engine/query/query.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { checkName, type Fields, type Value } from '../../engine/base/values.js'
 
@@ -116,6 +116,14 @@ export class FieldKinds {
       `field ${field} of cache ${this.#cache} is declared a ${declared} and cannot be used as a ` +
         `${kind}${hint}`
     )
+  }
+
+  /** @throws as parseWhere; QueryError also for a condition that its declared field cannot meet */
+  assertWhere (where: Where): void {
+    for (const condition of parseWhere(where, this.#limits)) {
+      const kind = this.#kinds.get(condition.field)
+      if (kind !== undefined) assertKindCanMeet(kind, condition)
+    }
   }
 
   /** @throws KindError when one of the fields is declared as anything but a register */

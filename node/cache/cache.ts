@@ -5,7 +5,7 @@
  */
 import type { Element } from '../../engine/fields/set.js'
 import { KindError } from '../../engine/errors.js'
-import { parseWhere, type Where } from '../../engine/query/query.js'
+import type { Where } from '../../engine/query/query.js'
 import { assertKnown, readOptions } from '../../engine/checks/known.js'
 import { describe } from '../../engine/checks/plain.js'
 import { checkKey, type Fields } from '../../engine/base/values.js'
@@ -259,10 +259,12 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
   /**
    * The records that meet all conditions on indexed fields: `cache.query({ country: 'France',
    * price: { lt: 2 } }, { limit: 100 })`. Operators are eq (a plain value), in, lt, lte, gt and
-   * gte; at least one of the fields must be declared under `indexes` in the nodes' settings. In
-   * pages of bounded size; records written meanwhile may or may not be among them.
-   * @throws TypeError, QueryError, LimitError at once; NotIndexedError (or a RemoteError of its
-   *   code NOT_INDEXED), UnavailableError or TimeoutError while reading
+   * gte, and contains for the elements of a set or array. At least one of the fields must be
+   * declared under `indexes` in the nodes' settings. In pages of bounded size; records written
+   * meanwhile may or may not be among them.
+   * @throws TypeError, QueryError, LimitError at once; while reading NotIndexedError, QueryError
+   *   for a comparison with a set that no schema declares (or a RemoteError of their codes),
+   *   UnavailableError or TimeoutError
    */
   query (
     where: WhereOf<S>,
@@ -275,7 +277,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     if (options.limit !== undefined) checkLimit(options.limit)
     // Asked for page by page, while the caller may change what it gave.
     const asked = structuredClone(where as Where)
-    parseWhere(asked, this.#options.readers.limits)
+    this.#options.kinds.assertWhere(asked)
     const records = queryRecords(this.#options.readers, asked, readOptions(options, QUERY))
     return records as AsyncGenerator<CacheRecord<RecordOf<S>>, void, undefined>
   }

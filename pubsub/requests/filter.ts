@@ -74,11 +74,18 @@ export function checkFilter (filter: unknown, limits: Limits): Filter {
   return structuredClone(Object.fromEntries(given))
 }
 
-/** @param isCleared whether a delete or a replacement is among the changes of a key */
+/**
+ * @param isCleared whether a delete or a replacement is among the changes of a key
+ * @param isSet whether a field that reads as an array is a set
+ * @throws QueryError if `where` compares a set with a scalar
+ */
 export type Filtering = (
   changes: readonly ChangedRecord[],
-  isCleared: (key: string) => boolean
+  isCleared: (key: string) => boolean,
+  isSet?: IsSet
 ) => ChangedRecord[]
+
+type IsSet = (key: string, field: string) => boolean
 
 /** @param filter one that was checked */
 export function filtering (
@@ -89,9 +96,11 @@ export function filtering (
   const [tested, kept] = [new Set(conditions.map(({ field }) => field)), fields && new Set(fields)]
   const isWanted = (key: string): boolean =>
     key.startsWith(prefix) && (sample === 1 || isInSample(key, sample))
-  const shown = (change: ChangedRecord): ChangedRecord | [] => {
-    const { row, changed, deleted } = change
-    if (!deleted && tested.size > 0 && !matches(someFieldsIn(row, tested), conditions)) {
+  const shown = (change: ChangedRecord, isSet?: IsSet): ChangedRecord | [] => {
+    const { key, row, changed, deleted } = change
+    const meets = (): boolean =>
+      matches(someFieldsIn(row, tested), conditions, field => isSet?.(key, field) === true)
+    if (!deleted && tested.size > 0 && !meets()) {
       return unmatched === 'deleted' ? { ...change, deleted: true, row: NO_ROW, changed: [] } : []
     }
     if (kept === undefined) return change
@@ -99,8 +108,8 @@ export function filtering (
     const own = !deleted && part === NO_ROW ? EMPTY_ROW : part
     return { ...change, row: own, changed: changed.filter(name => kept.has(name)) }
   }
-  return (changes, isCleared) => {
-    const all = changes.filter(({ key }) => isWanted(key)).flatMap(shown)
+  return (changes, isCleared, isSet) => {
+    const all = changes.filter(({ key }) => isWanted(key)).flatMap(it => shown(it, isSet))
     return changedOnly === true ? all.map(change => withoutUnchanged(change, isCleared)) : all
   }
 }

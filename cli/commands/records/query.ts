@@ -1,6 +1,7 @@
 /**
  * `millpond query CONDITION...`: the records that meet all conditions, as the lines of a dump, in
- * the order in which they are found (SPEC I9). To find none is status 0; a missing index is 2.
+ * the order in which they are found (SPEC I9). To find none is status 0; a missing index, or a
+ * condition that cannot match, is 2.
  */
 import { MillpondError } from '../../../engine/errors.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
@@ -25,7 +26,11 @@ export async function runQuery (terms: readonly string[], flags: QueryFlags): Pr
         if (!await lines.write(lineOfRecord(record))) return
       }
     } catch (error) {
-      if (!(error instanceof MillpondError) || error.code !== 'NOT_INDEXED') throw error
+      if (!(error instanceof MillpondError)) throw error
+      if (error.code === 'QUERY_REFUSED') {
+        throw new CommandError(EXIT.unusable, `${error.message}, or 'FIELD contains VALUE'`, error)
+      }
+      if (error.code !== 'NOT_INDEXED') throw error
       throw new CommandError(EXIT.unusable, `${error.message}; see --index of millpond node`, error)
     } finally {
       progress.stop()

@@ -53,7 +53,10 @@ export function withRecordVerbs (program: Command, end: (status: number) => void
     .action(async (key: string, flags: DeleteFlags) => end(await runDelete(key, flags)))
 
   verb('query', 'print the records that meet conditions on indexed fields, as NDJSON')
-    .argument('<conditions...>', `such as country=France 'price<2', or one object of JSON`)
+    .argument(
+      '<conditions...>',
+      `such as country=France 'price<2' 'tags contains new', or one object of JSON`
+    )
     .option('--limit <n>', 'records at most (default: all)', wholeNumber('--limit', 1))
     .action(async (terms: string[], flags: QueryFlags) => end(await runQuery(terms, flags)))
 

@@ -1,5 +1,7 @@
 /**
- * Fields and conditions as a user types them: `price=2.5`, `price<2`, or one object of JSON.
+ * Fields and conditions as a user types them: `price=2.5`, `price<2`, `tags contains new`, or
+ * one object of JSON.
+ *
  * A value is JSON where it reads as such, and text otherwise. A number that JavaScript would round
  * stays text, as in a file (SPEC I1).
  */
@@ -48,13 +50,20 @@ export function whereOfTerms (terms: readonly string[]): Where {
 function comparisons (terms: readonly string[]): Fields {
   const byField = new Map<string, Fields>()
   for (const term of terms) {
+    const [, set, element] = /^([^=<>!{]+?) contains (.+)$/s.exec(term) ?? []
+    if (set !== undefined && element !== undefined) {
+      const known = byField.get(set) ?? {}
+      const contains = [...(known['contains'] ?? []) as Value[], valueOfTerm(element)]
+      byField.set(set, { ...known, contains })
+      continue
+    }
     const [, field, sign = '', text = ''] =
       /^([^=<>!{]+)(<=|>=|[<>](?!=)|=)(?!\s*[=<>])(.+)$/s.exec(term) ?? []
     const operator = OPERATOR_OF[sign]
     if (field === undefined || operator === undefined) {
       throw new ConfigError(
         `condition ${describe(term)}: give a field, one of = < <= > >=, and a value, such as ` +
-          `'price<2'; or one object of JSON for all conditions`
+          `'price<2'; or 'tags contains new'; or one object of JSON for all conditions`
       )
     }
     const others = byField.get(field) ?? {}

@@ -33,11 +33,13 @@ const MONITOR: ReadonlySet<string> = new Set<keyof MonitorOptions>([...CALL_OPTI
 
 export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   readonly #readers: ConsumerContext
+  readonly #kinds: CacheOptions['kinds']
   readonly #versionAt = (atMs?: number): () => number => this.beginningAt(atMs)
 
   constructor (options: CacheOptions) {
     super(options)
     this.#readers = options.readers
+    this.#kinds = options.kinds
     consumerPartsOf.set(this, {
       ports: this.#readers.ports,
       readers: this.#readers,
@@ -50,7 +52,9 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
 
   #checked (options: ConsumeOptions): CheckedOptions {
     this.assertOpen()
-    return checkOptions(options, this.#readers.limits, this.#versionAt)
+    const checked = checkOptions(options, this.#readers.limits, this.#versionAt)
+    if (checked.filter?.where !== undefined) this.#kinds.assertWhere(checked.filter.where)
+    return checked
   }
 
   /**
@@ -86,7 +90,7 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
     const handler = given as Handler
     const context = this.#readers
     const [own, rest] = checkHandling(options, handler, context.limits)
-    const consuming = checkOptions(rest, context.limits, this.#versionAt)
+    const consuming = this.#checked(rest)
     if (consuming.from.kind === 'own') {
       throw new ConfigError('handle gives no cursors to keep: use consume, or resetGroup before')
     }

@@ -3,7 +3,7 @@ import { checkKey } from '../../../engine/base/values.js'
 import { CALL_OPTIONS, checkCall, checkCallOptions, NONE,
   type CallOptions } from '../../../engine/calls/call.js'
 import { assertKnown, readOptions } from '../../../engine/checks/known.js'
-import { parseWhere, type Where } from '../../../engine/query/query.js'
+import type { Where } from '../../../engine/query/query.js'
 import { turnsOf } from '../../../engine/turns.js'
 import type { ConsumerContext } from '../../../pubsub/context.js'
 import { checkTexts } from '../../../pubsub/cursors/from.js'
@@ -24,12 +24,14 @@ const WITHIN: ReadonlySet<string> = new Set<keyof QueryWithinOptions>([...CALL_O
 
 export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
   readonly #readers: ConsumerContext
+  readonly #kinds: CacheOptions['kinds']
   readonly #local: CacheOptions['local']
   readonly #versionAt = (atMs?: number): () => number => this.beginningAt(atMs)
 
   constructor (options: CacheOptions) {
     super(options)
     this.#readers = options.readers
+    this.#kinds = options.kinds
     this.#local = options.local
   }
 
@@ -113,7 +115,7 @@ export class CacheViews<S extends Schema = Schema> extends CacheGroups<S> {
     checkCall(options)
     const [readers, asked] = [this.#readers, structuredClone(where as Where)]
     if (options.limit !== undefined) checkPageLimit(options.limit, readers.limits)
-    parseWhere(asked, readers.limits)
+    this.#kinds.assertWhere(asked)
     const result = queryWithin(readers, asked, readOptions(options, WITHIN))
     return turnsOf(readers.ports).atEnd(result) as Promise<QueryResult<CacheRecord<RecordOf<S>>>>
   }

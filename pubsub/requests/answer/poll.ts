@@ -8,6 +8,7 @@ import { decodeCursor, encodeCursor, isStart, startOf,
   type Cursor } from '../../../engine/cursor.js'
 import type { Limits } from '../../../engine/limits.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
+import { isSetIn } from '../../../engine/record/reading.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import type { FencedBy } from '../../groups/served-groups.js'
 import { assertHeld, assertReadable, isProvenHere, isTimelyHere } from './held-shards.js'
@@ -83,7 +84,9 @@ export function poll (
     const own = home === shard
       ? page.changes
       : page.changes.filter(({ key }) => replicator.topology.shardOf(key) === shard)
-    const shown = wanted?.(own, isCleared) ?? own
+    const isSet = (key: string, field: string): boolean =>
+      isSetIn(replicator.shards.headOf(home, key), field)
+    const shown = wanted?.(own, isCleared, isSet) ?? own
     const changes = isLocal ? NOTHING : encodeChanges(shown)
     const next = encodeCursor(page.cursor)
     bytesLeft -= next.length + (isLocal ? bytesOf(shown) : changes.length)

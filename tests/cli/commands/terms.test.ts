@@ -27,5 +27,10 @@ test('conditions on one field are joined (SPEC I9)', t => {
     q: { gt: 0, lte: 5 }
   })
   t.deepEqual(whereOfTerms(['{"c":{"in":[1,2]}}']), { c: { in: [1, 2] } })
+  t.deepEqual(whereOfTerms(['s contains a=b', 's contains 7', 'c=a contains b']), {
+    s: { contains: ['a=b', 7] },
+    c: { eq: 'a contains b' }
+  })
+  t.throws(() => whereOfTerms(['p>2', 'p<1']), { message: /nothing can match/ })
   t.throws(() => whereOfTerms(['a==1']), { code: 'CONFIG_INVALID' })
 })

@@ -17,7 +17,7 @@ test('a scalar means eq, and null is a value like any other', t => {
 test('operators of one field are brought together before anything is looked up', t => {
   t.deepEqual(valuesOf({ n: { in: [3, 1, 3, 2], eq: 3 } }), [3])
   t.deepEqual(valuesOf({ n: { in: [1, 2, 3, 'x', null], gt: 1, lte: 3 } }), [2, 3])
-  t.deepEqual(valuesOf({ n: { eq: 1, in: [2] } }), [])
+  t.throws(() => one({ n: { eq: 1, in: [2] } }), { code: 'QUERY_REFUSED' })
   t.deepEqual(one({ n: { gt: 1, gte: 1, lt: 9, lte: 5 } }).range, {
     type: 'number',
     from: { value: 1, inclusive: false },
@@ -46,7 +46,8 @@ test('conditions hold all or not at all, and never across types', t => {
   t.false(holds({}, { n: null }))
   t.false(holds({}, { constructor: { gte: '' } }), 'what every object inherits is no field')
   t.true(holds({ n: null }, { n: null }))
-  t.false(holds({ n: 3 }, { n: { gt: 4, lt: 2 } }))
+  t.true(holds({ n: [1, null] }, { n: { contains: null } }))
+  t.false(holds({ n: 'ab' }, { n: { contains: 'a' } }))
 })
 
 const wrong: ReadonlyArray<
@@ -155,7 +156,7 @@ test('a condition without an index is left to the records, or refused if alone (
   })
   t.throws(() => usable({ country: { gt: 'A' } }), {
     code: 'NOT_INDEXED',
-    message: /equality index answers eq and in/
+    message: /equality index answers eq, in and contains/
   })
   t.throws(() => usable({ price: { in: [1, null] } }), { code: 'NOT_INDEXED' })
   t.throws(

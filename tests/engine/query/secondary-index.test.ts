@@ -184,7 +184,10 @@ interface Chance {
  */
 function holds (value: Value | undefined, condition: Scalar | Operators): boolean {
   if (typeof condition !== 'object' || condition === null) return value === condition
-  const { eq, in: list, lt, lte, gt, gte } = condition
+  const { eq, in: list, lt, lte, gt, gte, contains } = condition
+  if (contains !== undefined) {
+    return Array.isArray(value) && [contains].flat().every(element => value.includes(element))
+  }
   const ordered = <T extends number | string>(
     bound: T | undefined,
     compare: (own: T, other: T) => boolean
@@ -203,7 +206,7 @@ function drawValue ({ below }: Chance): Value {
     case 1:
       return below(2) === 0
     case 2:
-      return [below(5)]
+      return Array.from({ length: below(4) }, () => below(5))
     case 3:
     case 4:
       return `s${below(8)}`
@@ -224,7 +227,7 @@ function drawWhere (chance: Chance, fields: readonly string[]): Where {
   }
   const condition = (): Scalar | Operators => {
     const bound = below(3) === 0 ? () => `s${below(8)}` : () => below(12) - 4
-    switch (below(7)) {
+    switch (below(8)) {
       case 0:
       case 1:
         return scalar()
@@ -236,6 +239,8 @@ function drawWhere (chance: Chance, fields: readonly string[]): Where {
         return { [['lt', 'lte', 'gt', 'gte'][below(4)] as string]: bound() }
       case 5:
         return { gte: bound(), lt: bound() }
+      case 6:
+        return { contains: below(2) === 0 ? below(5) : [below(5), below(5)] }
       default:
         return { gt: bound(), lte: bound(), in: Array.from({ length: 1 + below(6) }, scalar) }
     }
@@ -266,12 +271,12 @@ function randomHistory (t: ExecutionContext, seed: number): void {
     if (below(50) === 0) indexes.refresh()
     if (step % 10 !== 0) continue
     const where = drawWhere(chance, fields)
-    const conditions = parseWhere(where, limits)
     const expected = [...records].filter(([, record]) =>
       Object.entries(where).every(([field, condition]) => holds(record[field], condition))
     ).map(([found]) => found).sort()
     const found: string[] = []
     try {
+      const conditions = parseWhere(where, limits)
       const limit = 1 + below(40)
       let after: string | null = null
       do {
@@ -280,8 +285,10 @@ function randomHistory (t: ExecutionContext, seed: number): void {
         after = page.next
       } while (after !== null)
     } catch (error) {
-      if ((error as { code?: string }).code === 'NOT_INDEXED') continue
-      throw error
+      const { code } = error as { code?: string }
+      if (code === 'NOT_INDEXED') continue
+      // A query may be refused only if it finds nothing.
+      if (code !== 'QUERY_REFUSED') throw error
     }
     t.deepEqual(found, expected, `${describeSeed(seed)}, step ${step}: ${JSON.stringify(where)}`)
   }
