@@ -3,7 +3,6 @@
  * replicates by itself.
  */
 import { limits as usualLimits, type Limits } from '../../engine/limits.js'
-import { HybridClock } from '../../engine/base/hlc.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
 import { Topology } from '../../engine/topology/topology.js'
 import { turnsOf } from '../../engine/turns.js'
@@ -12,6 +11,7 @@ import { MemoryDisk } from '../../storage/stores/memory-store.js'
 import { Persister } from '../../storage/write-behind/persister.js'
 import { ShardSet } from '../../storage/shard-set.js'
 import type { Store } from '../../storage/store.js'
+import { FollowingClock } from './following-clock.js'
 import { VirtualTime } from './virtual-time.js'
 import { rowOf } from '../../engine/row/row.js'
 
@@ -36,7 +36,7 @@ export function openShardSet (
   const { store = new MemoryDisk().open() } = settings
   const time = new VirtualTime(1)
   const ports = time.ports('node')
-  const clock = new HybridClock(ports.clock, limits)
+  const clock = new FollowingClock(ports.clock, limits)
   const persister = new Persister({
     store,
     timers: ports.timers,

@@ -10,6 +10,7 @@ test('each field has the version of the write that stands, and its kind (SPEC I8
   await time.wait(cache.put('k', { price: 2 }, { at: 3000 }))
   await time.wait(cache.put('k', { price: 9 }, { at: 2000 }))
   await time.wait(cache.unset('k', ['gone']))
+  await time.advance(1) // in the millisecond of the unset, the event would be raised above it
   const at = Math.floor(time.wallMs())
   await time.wait(cache.put('k', { sale: true }, { at, ttlMs: 5000 }))
   await time.wait(cache.increment('k', 'views', 2))
