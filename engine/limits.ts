@@ -508,6 +508,11 @@ const usual = Object.freeze({
    */
   maxWriteBytesInFlight: 256 * MIB,
   /**
+   * Memory of the writes that wait for room behind those, in one cache of a process: a burst of
+   * nearly half a million small ones. Further writes reject with TOO_BUSY.
+   */
+  maxQueuedWriteBytes: 256 * MIB,
+  /**
    * Bytes of writes that one cache of a process has on their way; the others wait for answers.
    * Heartbeats and other calls stand in line behind them, for less than a tenth of a second on one
    * machine, and most of a second at 100 Mbit/s. One batch has some 100 kB.
@@ -856,7 +861,7 @@ const usual = Object.freeze({
   maxExportLineBytes: 4 * MIB,
   /**
    * Rows that `ingest` has handed over and that are not confirmed yet: half of maxWritesInFlight,
-   * so the cache refuses none for their number; where it does for their bytes, `ingest` waits.
+   * so none waits in the cache for their number; if one would for their bytes, `ingest` waits.
    */
   maxUnconfirmedRows: 8192,
   /**

@@ -14,7 +14,6 @@ import type { Limits } from '../../engine/limits.js'
 import { NONE } from '../../engine/calls/call.js'
 import { checkId, checkKey } from '../../engine/base/values.js'
 import { checkedRow, NO_ROW, type Row } from '../../engine/row/row.js'
-import type { TurnPorts } from '../../engine/turns.js'
 import { checkBody, type Write } from '../../engine/write/write.js'
 import type { FieldKinds, NameOf, RegistersOf, Schema } from './cache-schema.js'
 import { assertIfForgotten, eventVersion } from './dating.js'
@@ -29,7 +28,6 @@ import { ACK, type AckOptions, assertOptions, PUT, readPutOptions, refuse, REPEA
 export interface WritesOptions extends WriteDispatcherOptions {
   readonly limits: Limits
   readonly kinds: FieldKinds
-  readonly ports: TurnPorts
   /** Default: the usual one. */
   readonly dispatcherOf?: ((options: WriteDispatcherOptions) => WriteDispatcher) | undefined
 }
@@ -54,7 +52,7 @@ export class CacheWrites<S extends Schema = Schema> {
         return this.#registers(fields)
       },
       send: (key, row, how) => this.dispatcher.start(this.dispatcher.stamped(key, row, how), how),
-      isWindowFull: () => options.forwarder.isFull,
+      isWindowFull: () => this.dispatcher.isWindowFull,
       sendBackdated: (key, row, version, how) =>
         this.dispatcher.send(this.dispatcher.backdated(key, row, version, how.ttlMs), how),
       now: () => options.clock.now(),
@@ -66,8 +64,8 @@ export class CacheWrites<S extends Schema = Schema> {
    * Sets fields of a record; its other fields stay. Readable at once where it was written.
    * @throws TypeError, ValueError, LimitError, KindError (a field declared as another kind),
    *   FutureVersionError (`at`, or without it the clock of this process, is too far ahead),
-   *   ConfigError (a write concern that cannot be reached), ClosedError (nothing changed);
-   *   BusyError (too many writes on their way). Rejects with KindError, or a RemoteError of its
+   *   ConfigError (a write concern that cannot be reached), ClosedError (nothing changed).
+   *   Rejects with BusyError (256 MiB of writes wait already); KindError, or a RemoteError of its
    *   code FIELD_KIND, when the record has a field as another kind (nothing changed),
    *   WriteConcernError (the write stands), TimeoutError or UnavailableError; without `at` with
    *   ShadowedError, when a clock that was far ahead has dated what is there, and rarely with

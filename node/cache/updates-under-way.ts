@@ -1,4 +1,4 @@
-/** Calls that read before they write: who closes the cache waits until they have written. */
+/** Calls that read or wait before they write. A close waits until they have written. */
 export class UpdatesUnderWay {
   readonly #all = new Set<Promise<void>>()
 

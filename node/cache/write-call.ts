@@ -23,6 +23,8 @@ export interface WriteCallContext {
   readonly turns: Pick<Turns, 'giveWay'>
   /** Told of writes that failed after the call returned, whether or not somebody awaits them. */
   readonly onWriteFailed: (cache: string, key: string, error: unknown) => void
+  /** Told of each write that has reached its write concern. */
+  readonly onSettled?: () => void
   /** Told of each write how long it took. */
   readonly meter?: Meter | undefined
 }
@@ -75,6 +77,7 @@ export class WriteCall implements WriteCaller {
 
   settled (): void {
     this.#mayHaveChanged = true
+    this.#context.onSettled?.()
     this.#account.settled()
     this.#ended()
   }

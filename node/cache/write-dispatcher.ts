@@ -1,6 +1,6 @@
 /**
  * Where writes enter: each is given its version, and goes to the replica on this node or to a
- * holder elsewhere.
+ * holder elsewhere. A write that finds no room there waits (write-queue.ts).
  *
  *   version   the event time, or the writer's clock; of the removal of an element, the time of the
  *             nodes
@@ -18,6 +18,7 @@ import type { Clock } from '../../engine/ports.js'
 import { BareWrite, enteredAs, hasNoEventTime, type Entered,
   type Write } from '../../engine/write/write.js'
 import { intervals } from '../../engine/timing.js'
+import type { TurnPorts } from '../../engine/turns.js'
 import { checkConcern, demandOf,
   type WriteConcern } from '../../replication/deltas/write-concern.js'
 import { isReadHere } from '../../replication/membership/phase-names.js'
@@ -31,10 +32,12 @@ import { assertIfForgotten, eventVersion, expiring, expiryOf, type Dating } from
 import { UpdatesUnderWay } from './updates-under-way.js'
 import { WriteAccounts, type FailureLimits, type WriteAccount } from './write-account.js'
 import { WriteCall, type WriteCallContext } from './write-call.js'
+import { WriteQueue, type CallTerms, type WriteOutcomes } from './write-queue.js'
 import { afterColdRead } from './cold-writes.js'
 
 export interface WriteDispatcherOptions extends WriteCallContext {
-  readonly limits: FailureLimits & Pick<Limits, 'maxReplicas'>
+  readonly limits: FailureLimits & Pick<Limits, 'maxReplicas' | 'maxQueuedWriteBytes'>
+  readonly ports: TurnPorts
   readonly clock: HybridClock
   /** The life of this process, by which the operations that enter here are told. */
   readonly writer: number
@@ -57,12 +60,30 @@ export class WriteDispatcher {
   /** The latest date of an operation that entered here. */
   #lastOperation = 0
   readonly #reading = new UpdatesUnderWay()
+  readonly #queue: WriteQueue
+  readonly #callContext: WriteCallContext
   #closed = false
 
   constructor (options: WriteDispatcherOptions) {
     this.#options = options
     this.#accounts = new WriteAccounts(options.name, options.limits)
     this.#records = options.forwarder.recordClock
+    const { name, turns, onWriteFailed, meter, ports, limits, forwarder } = options
+    const queue = this.#queue = new WriteQueue({
+      ports,
+      limits,
+      // An earlier write may have been restamped above this one. It has to arrive first, so that
+      // this one is restamped in turn.
+      canSend: (write, terms) => this.#hasRoom(write, terms) && !forwarder.isRestamping(write.key),
+      send: (write, terms, outcomes) => this.#dispatch(write, terms, outcomes),
+      onBusy: () => this.#reading.begin()
+    })
+    this.#callContext = { name, turns, onWriteFailed, meter, onSettled: () => queue.noteProgress() }
+  }
+
+  /** Whether a write to another process would wait. */
+  get isWindowFull (): boolean {
+    return !this.#queue.isEmpty || this.#options.forwarder.isFull
   }
 
   /**
@@ -146,7 +167,7 @@ export class WriteDispatcher {
   }
 
   /**
-   * @throws ClosedError, ConfigError, TypeError, BusyError at once (nothing changed); rejects as
+   * @throws ClosedError, ConfigError, TypeError at once (nothing changed); rejects as
    * Cache.put says
    */
   send (write: Write, options: AckOptions): Promise<void> {
@@ -161,15 +182,11 @@ export class WriteDispatcher {
     return call
   }
 
-  /** Several writes of one call: either all are sent, or none. Settles when all have ended. */
+  /** Several writes of one call. If it throws, none was sent. Settles when all have ended. */
   sendAll (writes: readonly Write[], options: AckOptions): Promise<void> {
-    const { local, forwarder, turns } = this.#options
+    const { local, turns } = this.#options
     const terms = this.#termsOf(options)
     if (writes.length === 0) return turns.giveWay(0)
-    if (!forwarder.hasRoom(writes)) {
-      const elsewhere = writes.filter(write => !this.#isForHere(write))
-      if (elsewhere.length > 0) forwarder.assertRoom(elsewhere)
-    }
     const call = this.#call(options)
     const dispatchAll = () => writes.forEach((write, i) => this.#add(write, terms, call, i === 0))
     if (local === undefined) dispatchAll()
@@ -178,10 +195,11 @@ export class WriteDispatcher {
   }
 
   /** @throws only while nothing of the call was sent */
-  #add (write: Write, terms: WriteTerms, call: WriteCall, isFirst: boolean): void {
+  #add (write: Write, terms: CallTerms, call: WriteCall, isFirst: boolean): void {
     call.begun()
     try {
-      this.#dispatch(write, terms, call)
+      if (this.#mustWait(write, terms)) this.#queue.add(write, terms, call)
+      else this.#dispatch(write, terms, call)
     } catch (error) {
       if (!isFirst) return call.follow(write, Promise.reject(asError(error)))
       call.settled() // no flush waits for it, or tells of it
@@ -189,18 +207,35 @@ export class WriteDispatcher {
     }
   }
 
-  #termsOf (
-    { ack = 'buffered', timeoutMs = intervals.writeTimeoutMs, signal }: AckOptions
-  ): WriteTerms {
+  #mustWait (write: Write, terms: WriteTerms): boolean {
+    if (!this.isWindowFull && this.#options.local?.writes.isFull !== true) return false
+    if (terms.signal?.aborted === true) return false // it is refused at once
+    return this.#queue.has(write.key) || !this.#hasRoom(write, terms) ||
+      (!this.#queue.isEmpty && !this.#isForHere(write))
+  }
+
+  #hasRoom (write: Write, { concern }: WriteTerms): boolean {
+    const { local, forwarder, router } = this.#options
+    if (local === undefined || !this.#isForHere(write)) return !forwarder.isFull
+    return !local.writes.isFull || demandOf(concern, router.shape.replicas).replicas <= 1
+  }
+
+  #termsOf (options: AckOptions): CallTerms {
+    const { ack = 'buffered', timeoutMs = intervals.writeTimeoutMs, signal } = options
     // An update that was called before may still write what it read.
     if (this.#closed && this.#writingIn === undefined) {
       throw new ClosedError(`cache ${this.#options.name}`)
     }
-    return { concern: this.#checkAck(ack, timeoutMs, signal), timeoutMs, signal }
+    const concern = this.#checkAck(ack, timeoutMs, signal)
+    return { concern, timeoutMs, signal, hasOwnTimeout: options.timeoutMs !== undefined }
   }
 
   #call (options: AckOptions & RetriedOptions): WriteCall {
-    return new WriteCall(this.#options, this.#writingIn ?? this.#accounts.now, options[IS_RETRIED])
+    return new WriteCall(
+      this.#callContext,
+      this.#writingIn ?? this.#accounts.now,
+      options[IS_RETRIED]
+    )
   }
 
   /**
@@ -263,7 +298,7 @@ export class WriteDispatcher {
     return concern
   }
 
-  #dispatch (write: Write, terms: WriteTerms, call: WriteCall): void {
+  #dispatch (write: Write, terms: WriteTerms, call: WriteOutcomes): void {
     const { router, local, forwarder } = this.#options
     const { concern, timeoutMs, signal } = terms
     if (signal?.aborted === true) return call.follow(write, Promise.reject(abortedBy(signal, 'no')))
@@ -294,7 +329,7 @@ export class WriteDispatcher {
     shard: number,
     write: Write,
     terms: WriteTerms,
-    call: WriteCall
+    call: WriteOutcomes
   ): void {
     const { monotonic, forwarder } = this.#options
     void afterColdRead({ shards, monotonic }, shard, write, terms, {
@@ -365,7 +400,7 @@ export class WriteDispatcher {
     await this.#accounts.flush()
   }
 
-  /** Resolves when every call so far that reads before it writes has made its write. */
+  /** Resolves when every call so far that reads before it writes, or waits for room, is sent. */
   allSent (): Promise<void> {
     return this.#reading.ended()
   }

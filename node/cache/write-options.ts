@@ -21,7 +21,8 @@ export interface AckOptions {
    * holder is left after its share: the time divided by the holders, at most
    * `timing.requestTimeoutMs`, and twice that in each next round. Writes that wait for replicas,
    * increments without an `id` and durable operations stay with it until the failure timeout. With
-   * 0 only this process can take the write, where it holds the record ready. Default 5000.
+   * 0 only this process can take the write, where it holds the record ready. Default 5000,
+   * not counting a wait for room in the write window while earlier writes succeed.
    */
   readonly timeoutMs?: number
   /**

@@ -121,6 +121,12 @@ export class LocalWrites {
     return onOwnTaken === undefined ? this.#turns.next() : this.#turns.nextForCall(timeoutMs)
   }
 
+  /** Whether a write that waits for other replicas would be refused with a BusyError. */
+  get isFull (): boolean {
+    const waiting = this.#parts.acks.waiting + (this.#batch?.waiting ?? 0)
+    return waiting >= this.#context.limits.maxAckWaiters
+  }
+
   #writeTraced (shard: number, write: Write, traceparent: string, keepLoser: boolean): void {
     const { shards, traces } = this.#parts
     traces.taking(shard, write.key, traceparent, () => shards.write(shard, write, keepLoser))

@@ -227,6 +227,11 @@ export class Overtaking {
     return this.#anew(left, above, ticket, tickets)
   }
 
+  /** Whether a write to this record has been restamped, and has not ended yet. */
+  isRestamping (key: string): boolean {
+    return this.#onTheirWay.get(key)?.anew?.some(({ of }) => !of.isSettled) === true
+  }
+
   /** Whether a write that is kept back could be refused, were it released before another ends. */
   needsEarlierEnd ({ write, call }: OutgoingWrite): boolean {
     const { anew = [], lastClear = 0 } = this.#onTheirWay.get(write.key) ?? {}

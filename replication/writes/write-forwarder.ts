@@ -1,7 +1,7 @@
 /**
  * Sends writes to a holder of their shard, in batches per holder, and tries another holder when one
- * does not answer. Writes that are on their way are bounded in number: a writer that runs ahead is
- * told at once. Each write ends when its time is up, whatever its holders do (SPEC K1).
+ * does not answer. Writes that are on their way are bounded: the caller holds further ones back
+ * while `isFull`. Each write ends when its time is up, whatever its holders do (SPEC K1).
  *
  *   submit --a plain put--> PutLane ----+
  *          |                  | leaves  +--> WriteSender
@@ -116,7 +116,7 @@ export class WriteForwarder {
     const { concern, timeoutMs, triedHere, signal } = terms
     const refused = this.#closed
       ? new ClosedError('connection')
-      : this.#underWay.lackOfRoom([write])
+      : this.#underWay.lackOfRoom()
     if (refused !== undefined) throw triedHere ?? refused // that says nothing about here
     const group = shard === undefined ? undefined : this.#router.topology.groupOf(shard)
     const isUsual = group !== undefined && triedHere === undefined && signal === undefined
@@ -187,18 +187,14 @@ export class WriteForwarder {
     }
   }
 
+  /** Whether `forward` would throw a BusyError. */
   get isFull (): boolean {
-    return this.#underWay.isFull
+    return !this.#closed && this.#underWay.isFull
   }
 
-  hasRoom (writes: readonly Write[]): boolean {
-    return this.#underWay.lackOfRoom(writes) === undefined
-  }
-
-  /** @throws BusyError when these writes cannot be taken now */
-  assertRoom (writes: readonly Write[]): void {
-    const error = this.#underWay.lackOfRoom(writes)
-    if (error !== undefined) throw error
+  /** Whether a write to this record has been restamped, and has not ended yet. */
+  isRestamping (key: string): boolean {
+    return this.#overtaking.isRestamping(key)
   }
 
   /**

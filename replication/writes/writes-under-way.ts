@@ -1,12 +1,11 @@
 /**
  * Counts the writes of this process that are on their way to holders, and refuses further ones
- * beyond a bound: a writer that runs ahead is told at once. A write that its caller gave up takes
+ * beyond a bound, the write window. A write that its caller gave up takes
  * room until its batch is answered or forgotten, because it may be taken yet.
  */
 import { BusyError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
-import type { Write } from '../../engine/write/write.js'
-import { sizeOf, type OutgoingWrite } from './outgoing-write.js'
+import type { OutgoingWrite } from './outgoing-write.js'
 
 export class WritesUnderWay {
   readonly #limits: Pick<Limits, 'maxWritesInFlight' | 'maxWriteBytesInFlight'>
@@ -31,12 +30,10 @@ export class WritesUnderWay {
       this.#bytes >= maxWriteBytesInFlight
   }
 
-  /** Why these writes cannot be taken now; undefined when they can. */
-  lackOfRoom (writes: readonly Write[]): BusyError | undefined {
-    const { maxWritesInFlight, maxWriteBytesInFlight } = this.#limits
+  /** Why no write can be taken now; undefined when one can. */
+  lackOfRoom (): BusyError | undefined {
     const waiting = this.#writes + this.#leftOver
-    const bytes = writes.reduce((sum, write) => sum + sizeOf(write), this.#bytes)
-    return waiting + writes.length <= maxWritesInFlight && bytes <= maxWriteBytesInFlight
+    return !this.isFull
       ? undefined
       : new BusyError(
         `${waiting} writes of ${this.#bytes} bytes are on their way already, ${this.#leftOver} ` +

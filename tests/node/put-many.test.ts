@@ -55,13 +55,12 @@ for (const where of ['client', 'node']) {
   })
 }
 
-test('a putMany that finds no room for all sends none (SPEC K10)', async t => {
+test('a putMany that finds no room for all waits for it (SPEC K10)', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
   const client = await cluster.client('far')
   for (let n = 1; n < limits.maxWritesInFlight; n++) void client.put(`other${n}`, { n })
-  t.throws(() => client.putMany(recordsOf(2)), { code: 'TOO_BUSY' })
-  await cluster.time.wait(client.flush())
-  t.is(await cluster.time.wait(client.get('k0')), undefined)
+  await cluster.time.wait(client.putMany(recordsOf(2)))
+  t.deepEqual(await cluster.time.wait(client.getMany(['k0', 'k1'])), [{ n: 0 }, { n: 1 }])
 })
 
 test('a call says that its writes stand only where all of them do (SPEC K10)', async t => {

@@ -13,11 +13,12 @@
  *   a write may take                lose row after row
  */
 import { asError, messageOf } from '../../../engine/base/thrown.js'
-import { BusyError, ConfigError, MillpondError } from '../../../engine/errors.js'
+import { ConfigError, MillpondError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
 import { ingestTimeoutMs } from '../../../engine/timing.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { IfForgotten } from '../../../node/cache/dating.js'
+import { putPartsOf } from '../../../node/cache/put-parts.js'
 import type { MillpondClient } from '../../../node/client.js'
 import { textOf, type WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
@@ -142,26 +143,26 @@ class Ingest {
   ): Promise<void> {
     if (isOfDump === true && !this.#isOfDump) this.#beginDump()
     await this.#fewerThan(limits.maxUnconfirmedRows)
-    for (;;) {
-      try {
-        const done = this.#cache.put(key, fields, {
-          ack: this.#ack,
-          timeoutMs: ingestTimeoutMs(this.#client.timing),
-          ...at === undefined ? {} : { at, ifForgotten: this.#ifForgotten }
-        })
-        this.#underWay++
-        done.then(() => {
-          this.#written++
-        }, (error: unknown) => this.#failed(line, error)).finally(() => {
-          this.#underWay--
-          this.#wake?.()
-        })
-        return
-      } catch (error) {
-        if (error instanceof ConfigError) throw error // a write concern the cache cannot reach
-        if (!(error instanceof BusyError)) return this.#failed(line, error)
-        await this.#fewerThan(Math.max(1, this.#underWay))
-      }
+    // Large rows fill the window before their number does, and the queue behind it is bounded.
+    while (this.#underWay > 0 && putPartsOf.get(this.#cache)?.isWindowFull() === true) {
+      await this.#fewerThan(this.#underWay)
+    }
+    try {
+      const done = this.#cache.put(key, fields, {
+        ack: this.#ack,
+        timeoutMs: ingestTimeoutMs(this.#client.timing),
+        ...at === undefined ? {} : { at, ifForgotten: this.#ifForgotten }
+      })
+      this.#underWay++
+      done.then(() => {
+        this.#written++
+      }, (error: unknown) => this.#failed(line, error)).finally(() => {
+        this.#underWay--
+        this.#wake?.()
+      })
+    } catch (error) {
+      if (error instanceof ConfigError) throw error // a write concern the cache cannot reach
+      this.#failed(line, error)
     }
   }
 

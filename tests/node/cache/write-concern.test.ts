@@ -278,18 +278,6 @@ test('a write that fails and that nobody awaits is reported, and does no other h
   await cluster.time.until(() => cluster.eventsOf('write-failed').length === 2, 'the second report')
 })
 
-test('a writer that runs ahead of the cluster is told to slow down (SPEC B2)', async t => {
-  const cluster = await startCluster(t, ['a'], { replicas: 1 })
-  const client = await cluster.client('writer')
-  const writes: Array<Promise<void>> = []
-  t.throws(() => {
-    for (let i = 0; i < 20_000; i++) writes.push(client.put(`k${i}`, { n: i }))
-  }, { code: 'TOO_BUSY' })
-  t.is(writes.length, 16_384)
-  await cluster.time.wait(Promise.all(writes))
-  await cluster.time.wait(client.put('again', { n: 1 }))
-})
-
 const wrong: ReadonlyArray<readonly [string, (cache: Cache) => unknown, string]> = [
   ['an empty key', cache => cache.put('', { n: 1 }), 'VALUE_REFUSED'],
   ['a key that is too long', cache => cache.put('k'.repeat(513), { n: 1 }), 'LIMIT_EXCEEDED'],

@@ -9,6 +9,7 @@ import { Topology } from '../../../engine/topology/topology.js'
 import type { Write } from '../../../engine/write/write.js'
 import type { Phase } from '../../../replication/membership/phase-names.js'
 import type { WriteCall } from '../../../node/cache/write-call.js'
+import { systemPorts } from '../../../node/system-ports.js'
 import { WriteDispatcher,
   type WriteDispatcherOptions } from '../../../node/cache/write-dispatcher.js'
 import { NO_ROW, rowOf } from '../../../engine/row/row.js'
@@ -39,6 +40,7 @@ function dispatcherOn (
     writer: 1,
     nextOperation: () => ++operations,
     monotonic: { monotonicMs: () => 0 },
+    ports: systemPorts,
     turns: { giveWay: () => Promise.resolve() },
     router: { shape: SHAPE, topology: new Topology(SHAPE), holders: () => holders, here: 'here' },
     local: {
@@ -67,8 +69,7 @@ function dispatcherOn (
         elsewhere.push(write.key)
         return Promise.resolve()
       },
-      hasRoom: () => false,
-      assertRoom: () => {},
+      isFull: false,
       takenHere: () => {},
       holderToRead: () => undefined
     },

@@ -161,18 +161,16 @@ test('a write that was lost is not sent again once its caller has given it up', 
 test('writes that were given up take room until their batch is forgotten (SPEC B1)', async t => {
   const { time, forwarder } = forwarding(() => new Promise(() => {}))
   const ending = new AbortController()
-  const full = (): boolean => {
-    try {
-      forwarder.assertRoom(Array.from({ length: limits.maxWritesInFlight }, () => put))
-      return false
-    } catch {
-      return true
-    }
-  }
-  const given = forwarder.submit(0, put, 'buffered', 60_000, { signal: ending.signal })
+  const full = (): boolean => forwarder.isFull
+  const given = Array.from(
+    { length: limits.maxWritesInFlight },
+    (_, n) =>
+      forwarder.submit(0, { ...put, key: `k${n}` }, 'buffered', 60_000, { signal: ending.signal })
+  )
   await time.advance(10)
   ending.abort()
-  await t.throwsAsync(given, { code: 'ABORTED' })
+  await Promise.allSettled(given)
+  await t.throwsAsync(Promise.all(given), { code: 'ABORTED' })
   t.is(forwarder.onTheirWay, 0)
   t.true(full())
   await time.advance(1000)

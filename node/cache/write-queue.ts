@@ -1,0 +1,215 @@
+/**
+ * Writes that wait for room in the write window, in the order of their calls (SPEC K12).
+ *
+ * A put replaces the last waiting write of its key if that is a put of the same fields, and both
+ * calls then end together. The queue is bounded in bytes.
+ *
+ * A write keeps the version of its call. A `timeoutMs` that the caller gave counts from the call.
+ * The default one counts from the last success of any write, so that a long burst does not time out
+ * while the cluster works it off.
+ */
+import { abortedBy } from '../../engine/calls/call.js'
+import { Deadlines } from '../../engine/calls/deadlines.js'
+import { onAbort } from '../../engine/calls/on-abort.js'
+import { BusyError, TimeoutError } from '../../engine/errors.js'
+import type { Limits } from '../../engine/limits.js'
+import { intervals } from '../../engine/timing.js'
+import type { TurnPorts } from '../../engine/turns.js'
+import { hasNoEventTime, isPut, type Write } from '../../engine/write/write.js'
+import { isSameConcern } from '../../replication/deltas/write-concern.js'
+import { sizeOf } from '../../replication/writes/outgoing-write.js'
+import type { WriteTerms } from '../../replication/writes/write-forwarder.js'
+import type { WriteCall } from './write-call.js'
+
+export interface CallTerms extends WriteTerms {
+  readonly hasOwnTimeout: boolean
+}
+
+export type WriteOutcomes = Pick<WriteCall, 'follow' | 'settled' | 'failed'>
+
+export interface WriteQueueParts {
+  readonly ports: TurnPorts
+  readonly limits: Pick<Limits, 'maxQueuedWriteBytes'>
+  readonly canSend: (write: Write, terms: WriteTerms) => boolean
+  /** It may throw. */
+  readonly send: (write: Write, terms: WriteTerms, outcomes: WriteOutcomes) => void
+  /** Is called when the queue stops being empty. @returns what to call when it is empty again */
+  readonly onBusy: () => () => void
+}
+
+/** About the memory of a waiting call, beside its key and values. */
+const CALL_BYTES = 512
+
+class QueuedWrite implements WriteOutcomes {
+  next: QueuedWrite | undefined
+  bytes = 0
+  /** Its time is up, or its signal was aborted. It stays in line until it is the first. */
+  isGivenUp = false
+  stopListening: (() => void) | undefined
+  cancelDeadline: (() => void) | undefined
+
+  constructor (
+    public write: Write,
+    readonly terms: CallTerms,
+    readonly calls: WriteCall[],
+    readonly calledMs: number
+  ) {}
+
+  follow (write: Write, taken: Promise<unknown>): void {
+    for (const call of this.calls) call.follow(write, taken)
+  }
+
+  settled (): void {
+    for (const call of this.calls) call.settled()
+  }
+
+  failed (write: Write, error: unknown): void {
+    for (const call of this.calls) call.failed(write, error)
+  }
+
+  stopWaiting (): void {
+    this.stopListening?.()
+    this.cancelDeadline?.()
+  }
+
+  giveUp (error: Error): void {
+    this.isGivenUp = true
+    this.stopWaiting()
+    this.failed(this.write, error)
+  }
+
+  expire (): void {
+    const what = `write of ${JSON.stringify(this.write.key)} (it waited behind earlier writes)`
+    this.giveUp(new TimeoutError(what, this.terms.timeoutMs, { changed: 'no' }))
+  }
+}
+
+export class WriteQueue {
+  readonly #parts: WriteQueueParts
+  readonly #deadlines: Deadlines
+  readonly #lastOfKey = new Map<string, QueuedWrite>()
+  #first: QueuedWrite | undefined
+  #last: QueuedWrite | undefined
+  #bytes = 0
+  #hasProgress = false
+  #progressMs = -Infinity
+  #onEmpty: (() => void) | undefined
+
+  constructor (parts: WriteQueueParts) {
+    this.#parts = parts
+    this.#deadlines = new Deadlines(parts.ports)
+  }
+
+  get isEmpty (): boolean {
+    return this.#first === undefined
+  }
+
+  has (key: string): boolean {
+    return this.#first !== undefined && this.#lastOfKey.has(key)
+  }
+
+  /** Some write of the cache has succeeded. */
+  noteProgress (): void {
+    this.#hasProgress = true
+  }
+
+  /** At the bound the call rejects with BusyError. @throws what a faulty signal throws */
+  add (write: Write, terms: CallTerms, call: WriteCall): void {
+    const { ports, limits, onBusy } = this.#parts
+    if (this.#bytes >= limits.maxQueuedWriteBytes) {
+      const message =
+        `writes of ${this.#bytes} bytes wait to be sent already; await flush(), and ` +
+        'write again'
+      return call.follow(write, Promise.reject(new BusyError(message)))
+    }
+    const nowMs = ports.clock.monotonicMs()
+    const earlier = this.#lastOfKey.get(write.key)
+    if (earlier !== undefined && replaces(write, terms, earlier)) {
+      this.#charge(earlier, CALL_BYTES + sizeOf(write) - sizeOf(earlier.write))
+      earlier.write = write
+      earlier.calls.push(call)
+      return
+    }
+    const queued = new QueuedWrite(write, terms, [call], nowMs)
+    const { signal, hasOwnTimeout, timeoutMs } = terms
+    queued.stopListening = signal && onAbort(signal, () => queued.giveUp(abortedBy(signal, 'no')))
+    if (hasOwnTimeout) {
+      queued.cancelDeadline = this.#deadlines.after(timeoutMs, () =>
+        queued.expire())
+    }
+    this.#charge(queued, CALL_BYTES + sizeOf(write))
+    this.#lastOfKey.set(write.key, queued)
+    if (this.#last === undefined) this.#first = queued
+    else this.#last.next = queued
+    this.#last = queued
+    if (this.#onEmpty !== undefined) return
+    this.#onEmpty = onBusy()
+    ports.timers.after(0, () => this.#drain())
+  }
+
+  #charge (queued: QueuedWrite, bytes: number): void {
+    queued.bytes += bytes
+    this.#bytes += bytes
+  }
+
+  /** It polls: the room may be held by writes of other processes, whose end is not reported here. */
+  #drain (): void {
+    const { clock, timers } = this.#parts.ports
+    const beginMs = clock.monotonicMs()
+    if (this.#hasProgress) this.#progressMs = beginMs
+    this.#hasProgress = false
+    while (this.#first !== undefined) {
+      const nowMs = clock.monotonicMs()
+      const isTurnOver = nowMs - beginMs >= intervals.turnBudgetMs
+      if (isTurnOver || !this.#advance(this.#first, nowMs)) {
+        timers.after(isTurnOver ? 0 : intervals.minWriteRetryMs, () => this.#drain())
+        return
+      }
+    }
+    this.#onEmpty?.()
+    this.#onEmpty = undefined
+  }
+
+  /** Sends the first write, or ends it. @returns false if it has to wait */
+  #advance (queued: QueuedWrite, nowMs: number): boolean {
+    const { write, terms, calledMs, isGivenUp } = queued
+    const sinceMs = terms.hasOwnTimeout ? calledMs : Math.max(calledMs, this.#progressMs)
+    const leftMs = sinceMs + terms.timeoutMs - nowMs
+    if (!isGivenUp && leftMs > 0 && !this.#parts.canSend(write, terms)) return false
+    this.#first = queued.next
+    queued.next = undefined
+    if (this.#first === undefined) this.#last = undefined
+    if (this.#lastOfKey.get(write.key) === queued) this.#lastOfKey.delete(write.key)
+    this.#bytes -= queued.bytes
+    if (isGivenUp) return true
+    if (leftMs <= 0) {
+      queued.expire()
+      return true
+    }
+    queued.stopWaiting()
+    try {
+      this.#parts.send(write, { ...terms, timeoutMs: timeoutOf(leftMs, terms) }, queued)
+    } catch (error) {
+      queued.failed(write, error)
+    }
+    return true
+  }
+}
+
+/** Rounded, because only writes with the same timeout share a batch and a timer. */
+function timeoutOf (leftMs: number, { hasOwnTimeout, timeoutMs }: CallTerms): number {
+  const stepMs = intervals.writeWaitStepMs
+  if (!hasOwnTimeout) return Math.min(timeoutMs, Math.ceil(leftMs / stepMs) * stepMs)
+  return Math.floor(leftMs < stepMs ? leftMs : leftMs - leftMs % stepMs)
+}
+
+function replaces (write: Write, terms: CallTerms, earlier: QueuedWrite): boolean {
+  return isPlainPut(write, terms) && isPlainPut(earlier.write, earlier.terms) &&
+    write.row.shape.text === earlier.write.row.shape.text &&
+    isSameConcern(terms.concern, earlier.terms.concern)
+}
+
+/** A call with its own timeout or signal may end alone, so it shares its write with no other. */
+function isPlainPut (write: Write, { hasOwnTimeout, signal }: CallTerms): boolean {
+  return isPut(write) && hasNoEventTime(write) && !hasOwnTimeout && signal === undefined
+}
