@@ -93,10 +93,7 @@ const Nats = v.strictObject({
   )
 })
 
-const ConnectTimeout = v.optional(
-  v.pipe(v.number(), v.minValue(10), v.maxValue(3_600_000)),
-  intervals.connectTimeoutMs
-)
+const ConnectTimeout = v.pipe(v.number(), v.minValue(10), v.maxValue(3_600_000))
 
 export const nodeConfig = (limits: Limits) =>
   v.strictObject({
@@ -128,10 +125,10 @@ export const nodeConfig = (limits: Limits) =>
     nats: v.optional(Nats),
     /**
      * The total time for the first connection to NATS, 10 to 3,600,000 ms; it gets 3 s at least.
-     * Longer waits for a server that is not up yet, is full, or is slow to log in. A refused login
-     * or certificate fails at once. Default 3000.
+     * A refused login or certificate fails at once. Default: no limit. The node waits for a server
+     * that is not up yet or is full, and reports that with the event `waiting-for-nats`.
      */
-    connectTimeoutMs: ConnectTimeout,
+    connectTimeoutMs: v.optional(ConnectTimeout),
     /**
      * Directory for the caches' SQLite files, made if it is missing. Without one, the data stays
      * in memory and ends with the process.
@@ -228,7 +225,7 @@ export const ClientConfig = v.strictObject({
    * find the cluster's nodes, 10 to 3,600,000 ms. Longer waits for a server or a cluster that is
    * being started. A refused login or certificate fails at once. Default 3000.
    */
-  connectTimeoutMs: ConnectTimeout,
+  connectTimeoutMs: v.optional(ConnectTimeout, intervals.connectTimeoutMs),
   /**
    * Intervals (engine/timing.ts). Of them a client uses flushIntervalMs, requestTimeoutMs,
    * heartbeatMs and failureTimeoutMs; the others are of nodes.

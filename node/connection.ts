@@ -26,6 +26,8 @@ export interface Dial {
    * as it likes over another network.
    */
   readonly connectTimeoutMs?: number | undefined
+  /** Whether NATS is waited for without a time limit. */
+  readonly waitsForNats?: boolean
 }
 
 interface TransportListeners {
@@ -72,8 +74,8 @@ export async function openContext (dial: Dial, surroundings: Surroundings): Prom
  *   when a network gives no Transport
  */
 async function openTransport (
-  { cluster, nats, network, connectTimeoutMs = 0, name }: Dial,
-  { limits, ports, onEvent }: Surroundings,
+  { cluster, nats, network, connectTimeoutMs = 0, waitsForNats, name }: Dial,
+  { limits, ports, onEvent, connectSignal }: Surroundings,
   { onDenied, onSocket }: TransportListeners
 ): Promise<Transport> {
   const onProblem = (error: unknown): void => {
@@ -90,6 +92,8 @@ async function openTransport (
       random: ports.random,
       onProblem,
       onSocket,
+      onWaiting: waitsForNats === true ? reporterOfWait({ ports, onEvent }) : undefined,
+      signal: connectSignal,
       onAllowed: subject => onEvent({ type: 'subscription-allowed', subject }),
       connectTimeoutMs: Math.max(connectTimeoutMs, intervals.natsConnectTimeoutMs)
     })
@@ -106,4 +110,18 @@ async function openTransport (
     ports,
     onProblem
   })
+}
+
+/** Servers are dialled several times a second, which is too often for a log. */
+function reporterOfWait (
+  { ports: { clock }, onEvent }: Pick<Surroundings, 'ports' | 'onEvent'>
+): (error: Error) => void {
+  const beginMs = clock.monotonicMs()
+  let reportedMs = -Infinity
+  return error => {
+    const nowMs = clock.monotonicMs()
+    if (nowMs - reportedMs < intervals.readyReportMs) return
+    reportedMs = nowMs
+    onEvent({ type: 'waiting-for-nats', forMs: Math.round(nowMs - beginMs), reason: error.message })
+  }
 }

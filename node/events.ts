@@ -18,6 +18,8 @@ export type MillpondEvent =
     /** Over NATS: how the connection was lost, in words. */
     readonly reason?: string
   }
+  /** A node that starts has reached no server yet. It repeats this while it waits. */
+  | { readonly type: 'waiting-for-nats', readonly forMs: number, readonly reason: string }
   /** A trouble of the connection that no call reports: a refused permission, a failed login. */
   | { readonly type: 'connection-problem', readonly error: unknown }
   /** The server takes a subscription again that it had refused for a missing permission. */

@@ -21,9 +21,10 @@ import { undoAll } from './undoing.js'
 import { surroundingsOf, tellInside, type Wiring } from './wiring.js'
 
 /**
- * Opens a node and joins the cluster.
+ * Opens a node and joins the cluster. Without `connectTimeoutMs` it waits for NATS until a server
+ * is there, or `wiring.signal` is aborted.
  * @throws ConfigError, ConfigConflictError (settings against the cluster's or the data directory's;
- *   the name is taken), ConnectionError, PermissionError, StoreError
+ *   the name is taken), ConnectionError, PermissionError, StoreError, AbortedError
  */
 export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promise<MillpondNode> {
   const surroundings = surroundingsOf(wiring, 'openNode')
@@ -40,8 +41,9 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   const name = checked.name ?? `node-${ports.random.uint32().toString(36)}`
   const network = givenNetwork ?? (nats === undefined ? createNetwork(ports, limits) : undefined)
   const connectTimeoutMs = nats && checked.connectTimeoutMs
+  const waitsForNats = connectTimeoutMs === undefined
   const connect = (): Promise<NodeContext> =>
-    openContext({ cluster, name, timing, nats, network, connectTimeoutMs }, surroundings)
+    openContext({ cluster, name, timing, nats, network, connectTimeoutMs, waitsForNats }, surroundings)
   // A migration cannot be undone, so a start that the cluster will refuse must not begin one.
   async function beforeMigration (): Promise<void> {
     const context = await connect()

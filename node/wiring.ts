@@ -1,4 +1,5 @@
 /** The surroundings of a node or client that a program may replace, and their defaults. */
+import { assertSignal } from '../engine/calls/call.js'
 import type { Metering } from '../engine/calls/meters.js'
 import { assertCalls } from '../engine/checks/has-calls.js'
 import { assertKnown } from '../engine/checks/known.js'
@@ -22,6 +23,7 @@ export interface Surroundings {
   readonly ports: Ports
   readonly onEvent: OnMillpondEvent
   readonly isTraced: boolean
+  readonly connectSignal?: AbortSignal | undefined
   readonly metrics?: ProcessMetrics
   readonly metering?: Metering
 }
@@ -71,12 +73,17 @@ export interface Wiring {
    * nothing is measured.
    */
   readonly metrics?: Metrics
+  /**
+   * Ends the wait for the first connection to NATS: openNode or connect rejects with AbortedError.
+   * It has no effect once there is a connection.
+   */
+  readonly signal?: AbortSignal
   /** Is handed the parts of the node or client before it joins: for simulations and tests. */
   readonly onInside?: (inside: Inside) => void
 }
 
 const KNOWN: ReadonlySet<string> = new Set<keyof Wiring>(['network', 'ports', 'limits', 'openStore',
-  'onEvent', 'tracing', 'metrics', 'onInside'])
+  'onEvent', 'tracing', 'metrics', 'signal', 'onInside'])
 
 /** The calls that each part must have, for a mistake to be found before it is met by a timer. */
 const CALLS = [
@@ -97,7 +104,8 @@ export function surroundingsOf (wiring: Wiring, call: 'openNode' | 'connect'): S
   for (const [part, calls] of CALLS) {
     if (wiring[part] !== undefined) assertCalls(part, wiring[part], calls)
   }
-  const { limits = usualLimits, ports, onEvent, tracing = false } = wiring
+  const { limits = usualLimits, ports, onEvent, tracing = false, signal } = wiring
+  if (signal !== undefined) assertSignal(signal)
   assertLimits(limits)
   if (typeof tracing !== 'boolean') {
     throw new TypeError(`tracing must be true or false, got ${describe(tracing)}`)
@@ -105,6 +113,7 @@ export function surroundingsOf (wiring: Wiring, call: 'openNode' | 'connect'): S
   const surroundings = {
     limits,
     isTraced: tracing,
+    connectSignal: signal,
     ports: ports === undefined ? systemPorts : guardedPorts(ports),
     onEvent: onEvent === undefined ? warningOfLosses(limits) : guardedListener(onEvent)
   }

@@ -9,7 +9,7 @@
 import { usualSettings } from '../../node/config.js'
 import { everyStepInTurn } from '../../engine/base/every-step.js'
 import { messageOf } from '../../engine/base/thrown.js'
-import { ClosedError, TimeoutError } from '../../engine/errors.js'
+import { AbortedError, ClosedError, TimeoutError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { MillpondNode } from '../../node/life/local-node.js'
 import type { Logger } from '../../node/observe/logger.js'
@@ -47,14 +47,17 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
   const node = await starting(openNode(config, {
     limits,
     ...measured,
+    signal,
     onEvent (event) {
       if (event.type === 'drain-ended') isHandedOver = false
       return denials.hear(event)
     }
   })).catch(async (error: unknown) => {
     await server?.close()
+    if (error instanceof CommandError && error.cause instanceof AbortedError) return undefined
     throw error
   })
+  if (node === undefined) return logger.info({}, 'stopped')
   denials.started()
   if (config.memoryBudgetBytes !== undefined) keepHeapTight(config.memoryBudgetBytes)
   try {

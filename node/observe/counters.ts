@@ -321,6 +321,7 @@ export function countEvent (event: MillpondEvent, count: Count): void {
     case 'connection':
       return event.connected ? undefined : count('millpond_connection_losses_total')
     case 'connection-problem':
+    case 'waiting-for-nats':
       return count('millpond_connection_problems_total')
     case 'place-changed':
     case 'replicas-changed':

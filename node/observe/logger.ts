@@ -92,6 +92,7 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'region-link':
     case 'upkeep-failed':
     case 'connection-problem':
+    case 'waiting-for-nats':
     case 'write-failed':
     case 'timing-differs':
     case 'clock-differs':

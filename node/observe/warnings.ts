@@ -15,7 +15,8 @@ export function warn (message: string): void {
 
 /**
  * Listens where a program does not: the first failed write of each code and cache is a warning. So
- * is the first loss of a store, a hand-over that did not end, and a handler that keeps failing.
+ * is the first loss of a store, a hand-over that did not end, a handler that keeps failing, and a
+ * wait for NATS.
  * @param tell a warning of the process, but for tests
  */
 export function warningOfLosses (
@@ -26,6 +27,7 @@ export function warningOfLosses (
   /** Two for each cache that the node runs. */
   const losses = new Set<string>()
   let hasToldRetries = false
+  let hasToldWait = false
   return event => {
     if (event.type === 'write-failed') {
       const code = event.error instanceof MillpondError ? event.error.code : ''
@@ -38,6 +40,9 @@ export function warningOfLosses (
       if (losses.has(kind)) return
       losses.add(kind)
       tell(warningOf(event))
+    } else if (event.type === 'waiting-for-nats' && !hasToldWait) {
+      hasToldWait = true
+      tell(`this node waits for NATS: ${event.reason}`)
     } else if (event.type === 'handler-threw' && !hasToldRetries) {
       if (event.outcome !== 'retry' || event.attempt < limits.handlerAttempts) return
       hasToldRetries = true

@@ -205,17 +205,19 @@ test.serial('a password in a URL is not repeated', async t => {
   t.notRegex((await millpond(t, ['status', '--nats', 'nats://me:secret@host'])).stderr, /secret/)
 })
 
-test.serial('a server that is not there is named, by every command that needs one', async t => {
+test.serial('a server that is not there is named, by every one-shot command', async t => {
   const url = `nats://127.0.0.1:${await freePort()}`
-  const commands = [['node'], ['ingest', '-', '--format', 'csv', '--key', 'k'], ['consume',
-    '--group', 'g'], ['get', 'k'], ['dump'], ['forget', 'n1'], ['forget-group', 'g'], ['status'], [
+  const commands = [['ingest', '-', '--format', 'csv', '--key', 'k'], ['consume', '--group', 'g'], [
+    'get',
+    'k'
+  ], ['dump'], ['forget', 'n1'], ['forget-group', 'g'], ['status'], [
     'groups'
   ]]
   await Promise.all(
     commands.map(command =>
       refuses(
         t,
-        [...command, '--nats', url, ...command[0] === 'node' ? ['--log-level', 'silent'] : []],
+        [...command, '--nats', url],
         new RegExp(`cannot connect to NATS at ${url} .*start nats-server.*correct --nats$`, 'm')
       )
     )

@@ -44,6 +44,13 @@ export interface NatsOptions extends NatsCredentials {
    */
   readonly connectTimeoutMs?: number
   /**
+   * If given, the first connection has no time limit. It is called with the reason whenever every
+   * server has failed once more. A refused login or certificate still fails at once.
+   */
+  readonly onWaiting?: ((error: Error) => void) | undefined
+  /** Ends the wait for the first connection with an AbortedError. */
+  readonly signal?: AbortSignal | undefined
+  /**
    * Bytes under way before publish drops, from 1 up. More rides over longer pauses of the server,
    * and is held in memory. Default: limits.maxUnflushedBytes (32 MiB).
    */

@@ -19,6 +19,8 @@ import { connect, headers, nkeyAuthenticator, PermissionViolationError, type Con
   type NatsConnection, type PublishOptions,
   type Subscription as ClientSubscription } from '@nats-io/transport-node'
 import { ProtocolHandler } from '@nats-io/transport-node/lib/nats-base-client.js'
+import { abortedBy } from '../../../engine/calls/call.js'
+import { onAbort } from '../../../engine/calls/on-abort.js'
 import { ClosedError, ConnectionError, PermissionError } from '../../../engine/errors.js'
 import type { Timer } from '../../../engine/ports.js'
 import { intervals } from '../../../engine/timing.js'
@@ -50,10 +52,10 @@ const LARGE_BYTES = 16_384
 const TRACE_HEADER_BYTES = 128
 
 /**
- * Connects, or fails within connectTimeoutMs (default: 3000). A connection once made looks after
- * itself until it is closed: it dials again for as long as it takes.
+ * Connects, or fails within connectTimeoutMs (default: 3000) unless `onWaiting` is given. A
+ * connection once made looks after itself until it is closed: it dials again as long as it takes.
  * @throws ConfigError naming the option that cannot be used; ConnectionError when no server
- *   answers, the login is refused, or the server takes too small messages only
+ *   answers, the login is refused, or the server takes too small messages only; AbortedError
  */
 export async function connectNats (options: NatsOptions): Promise<Transport> {
   const { servers, inboxPrefix } = checkNatsOptions(options)
@@ -69,9 +71,19 @@ export async function connectNats (options: NatsOptions): Promise<Transport> {
 
 /** Dials the servers in rounds, until one accepts or refuses the login, or the time is over. */
 async function firstConnection (options: NatsOptions, dials: Dials): Promise<NatsConnection> {
+  const { signal, onWaiting } = options
+  const assertNotAborted = (): void => {
+    if (signal?.aborted !== true) return
+    dials.stop()
+    throw abortedBy(signal, 'no')
+  }
+  assertNotAborted()
   let deadline: Timer | undefined
+  let stopListening: (() => void) | undefined
   const timeout = new Promise<undefined>(resolve => {
-    deadline = options.timers.after(dials.timeoutMs, () => resolve(undefined))
+    const end = (): void => resolve(undefined)
+    stopListening = signal && onAbort(signal, end)
+    if (onWaiting === undefined) deadline = options.timers.after(dials.timeoutMs, end)
   })
   let cause: unknown
   try {
@@ -85,15 +97,18 @@ async function firstConnection (options: NatsOptions, dials: Dials): Promise<Nat
       } catch (error) {
         cause = error
       }
+      if (!dials.isRefused) onWaiting?.(dials.errorOf(cause))
       dials.nextRound()
     } while (
       !dials.isRefused && !await settledWithin(timeout, options.timers, redialDelayMs(options))
     )
+    assertNotAborted()
     const error = dials.errorOf(cause)
     dials.stop()
     throw error
   } finally {
     deadline?.cancel()
+    stopListening?.()
   }
 }
 

@@ -1,11 +1,11 @@
-/** The log of a node that was ready, and then has to wait for others. */
+/** The log of a node that has to wait, for NATS or for other nodes. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
 import { waitFor } from '../../../testing/wait-for.js'
-import { startNode } from '../../support/millpond-process.js'
-import { startNatsServer } from '../../support/nats-server.js'
+import { startMillpond, startNode } from '../../support/millpond-process.js'
+import { freePort, startNatsServer } from '../../support/nats-server.js'
 
 test('a node logs that it waits for a killed holder, and the end of that (SPEC H9)', async t => {
   t.timeout(180_000)
@@ -24,4 +24,15 @@ test('a node logs that it waits for a killed holder, and the end of that (SPEC H
   t.notRegex(a.stderr, /ready again/)
   await start('b')
   await waitFor(() => a.stderr.includes('"msg":"ready again"'), 'the line of its end', 60_000)
+})
+
+test('a node logs that it waits for NATS, and SIGTERM ends the wait (SPEC N4)', async t => {
+  t.timeout(180_000)
+  const folder = mkdtempSync(join(tmpdir(), 'millpond-'))
+  t.teardown(() => rmSync(folder, { recursive: true, force: true }))
+  const url = `nats://127.0.0.1:${await freePort()}`
+  const node = startMillpond(t, ['node', '--nats', url, '--name', 'a', '--data', folder])
+  const waits = /"level":"warn".*cannot connect to NATS at .*"msg":"waiting-for-nats"/
+  await waitFor(() => waits.test(node.stderr), 'the line of the wait', 120_000)
+  t.like(await node.end('SIGTERM'), { status: 0, stdout: '' })
 })

@@ -145,6 +145,8 @@ const EVENTS: {
   connection: [{ type: 'connection', connected: false }, 'millpond_connection_losses_total 1'],
   'connection-problem': [{ type: 'connection-problem', error: new Error('no') },
     'millpond_connection_problems_total 1'],
+  'waiting-for-nats': [{ type: 'waiting-for-nats', forMs: 0, reason: 'no' },
+    'millpond_connection_problems_total 1'],
   'replicas-changed': [{ type: 'replicas-changed', cache: 'c', replicas: 3, before: 2 }, null],
   'shards-changed': [{ type: 'shards-changed', cache: 'c', shards: 8, before: 4 }, null],
   'place-changed': [{ type: 'place-changed', weight: 2, isDrained: false }, null],
