@@ -134,8 +134,7 @@ export class WriteQueue {
     const { signal, hasOwnTimeout, timeoutMs } = terms
     queued.stopListening = signal && onAbort(signal, () => queued.giveUp(abortedBy(signal, 'no')))
     if (hasOwnTimeout) {
-      queued.cancelDeadline = this.#deadlines.after(timeoutMs, () =>
-        queued.expire())
+      queued.cancelDeadline = this.#deadlines.after(timeoutMs, () => queued.expire())
     }
     this.#charge(queued, CALL_BYTES + sizeOf(write))
     this.#lastOfKey.set(write.key, queued)
@@ -152,7 +151,7 @@ export class WriteQueue {
     this.#bytes += bytes
   }
 
-  /** It polls: the room may be held by writes of other processes, whose end is not reported here. */
+  /** It polls, because writes of other processes may hold the room, and end unnoticed. */
   #drain (): void {
     const { clock, timers } = this.#parts.ports
     const beginMs = clock.monotonicMs()
