@@ -43,7 +43,10 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   const connectTimeoutMs = nats && checked.connectTimeoutMs
   const waitsForNats = connectTimeoutMs === undefined
   const connect = (): Promise<NodeContext> =>
-    openContext({ cluster, name, timing, nats, network, connectTimeoutMs, waitsForNats }, surroundings)
+    openContext(
+      { cluster, name, timing, nats, network, connectTimeoutMs, waitsForNats },
+      surroundings
+    )
   // A migration cannot be undone, so a start that the cluster will refuse must not begin one.
   async function beforeMigration (): Promise<void> {
     const context = await connect()
