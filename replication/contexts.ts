@@ -9,7 +9,7 @@ import type { Limits } from '../engine/limits.js'
 import type { Ports } from '../engine/ports.js'
 import type { Pace, Timing } from '../engine/timing.js'
 import type { Topology } from '../engine/topology/topology.js'
-import type { PartialStore } from '../storage/store.js'
+import type { MigratedStore } from '../storage/store.js'
 import type { OnEvent } from './events.js'
 import type { OwnStore } from './roster/node-stores.js'
 import type { CacheShape } from './membership/cache-shape.js'
@@ -107,8 +107,8 @@ export interface CacheContext extends CacheAccess {
   readonly store: OwnStore
   /** Nodes in view, this one included, without which no placement group begins anew. */
   readonly expectNodes: number
-  /** Set if the store was migrated from a release that kept no roster, and has only a part. */
-  readonly partial?: PartialStore | undefined
+  /** Set if the store was migrated from a release that kept no roster. */
+  readonly migrated?: MigratedStore | undefined
   readonly membership: View
   /** The limits of repair and bootstrap, for all caches of the node. Default: none. */
   readonly rates?: RepairRates | undefined

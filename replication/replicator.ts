@@ -110,6 +110,7 @@ export class Replicator {
     this.#persister = persister
     const peers = new CachePeers(context)
     const roster = this.roster = new Roster({
+      migrated: context.migrated?.groups,
       self: { ...context.store, node: context.self.id },
       clock: context.ports.clock,
       timing: context.timing,

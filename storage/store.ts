@@ -31,11 +31,11 @@ export interface KeptText {
 /** The name of the setting that has the history of splits and merges. Absent for none. */
 export const SPLITS = 'splits'
 
-/** The name of the setting, a PartialStore as JSON, that the migration from schema 1 may write. */
-export const PARTIAL = 'partial'
+/** The name of the setting, a MigratedStore as JSON, that the migration from schema 1 writes. */
+export const MIGRATED = 'migrated'
 
-/** A store that held a part of its cache, and does not know which stores held the rest. */
-export interface PartialStore {
+/** What a store of schema 1 held. It does not know whether other stores held more. */
+export interface MigratedStore {
   /** The placement groups of which it has data. */
   readonly groups: readonly number[]
   /** The whole cache has data in at least this many placement groups. */

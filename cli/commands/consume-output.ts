@@ -9,9 +9,11 @@ import { promisify } from 'node:util'
 import { OutputError } from '../../connectors/files/output-error.js'
 import { messageOf } from '../../engine/base/thrown.js'
 import { ConfigError } from '../../engine/errors.js'
+import { intervals } from '../../engine/timing.js'
 import type { WatchedBatch } from '../../pubsub/views/watch.js'
 import { CommandError, EXIT } from '../failure.js'
 import { LineWriter } from '../output.js'
+import type { Printing } from '../terminal/printing.js'
 import { printChanges } from './records/lines.js'
 
 export interface OutputFlags {
@@ -28,10 +30,18 @@ export interface ConsumeOutput {
   deliver: (batch: WatchedBatch) => Promise<boolean>
 }
 
-export function consumeOutput ({ exec, commit }: OutputFlags, stdout: LineWriter): ConsumeOutput {
+export function consumeOutput (
+  { exec, commit }: OutputFlags,
+  { lines: stdout, signal }: Printing
+): ConsumeOutput {
   // An unset variable of a script would succeed, and commit every batch unread.
   if (exec?.trim() === '') throw new ConfigError('--exec is empty: give a command')
-  if (exec !== undefined) return { commits: commit ?? true, deliver: batch => execute(exec, batch) }
+  if (exec !== undefined) {
+    return {
+      commits: commit ?? true,
+      deliver: batch => execute(exec, batch, signal)
+    }
+  }
   const target = fstatSync(process.stdout.fd)
   const commits = commit ?? (target.isFile() || target.isCharacterDevice())
   let mustWarn = !commits && commit === undefined
@@ -58,14 +68,21 @@ async function syncStdout (): Promise<void> {
   })
 }
 
-/** @throws CommandError unless the command exits with status 0 */
-async function execute (command: string, batch: WatchedBatch): Promise<true> {
+/**
+ * @returns false if the command was ended, because it still ran some time after `stop`
+ * @throws CommandError if it fails by itself
+ */
+async function execute (command: string, batch: WatchedBatch, stop: AbortSignal): Promise<boolean> {
   if (batch.changes.length + batch.resets.length === 0) return true
+  if (stop.aborted) return false
   const child = spawn(command, { shell: true, stdio: ['pipe', 'inherit', 'inherit'] })
+  const endSoon = (): void => void setTimeout(() => child.kill(), intervals.slowReaderMs).unref()
+  stop.addEventListener('abort', endSoon)
   const [[status, signal]] = await Promise.all([
     once(child, 'exit') as Promise<[number | null, string | null]>,
     printChanges(batch, new LineWriter(child.stdin)).finally(() => child.stdin.end())
-  ])
+  ]).finally(() => stop.removeEventListener('abort', endSoon))
+  if (child.killed) return false
   if (status === 0) return true
   throw new CommandError(
     EXIT.no,

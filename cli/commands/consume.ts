@@ -36,7 +36,7 @@ export async function runConsume (flags: ConsumeFlags): Promise<number> {
     server = await serve()
     if (server !== undefined) process.stderr.write(`millpond: metrics at ${server.url}\n`)
     await withClient(flags, async client => {
-      const [output, { signal }] = [consumeOutput(flags, printing.lines), printing]
+      const [output, { signal }] = [consumeOutput(flags, printing), printing]
       try {
         do await notInFuture('--from', flags.from, () => deliverAll(client, flags, output, signal))
         while (await ending.needsAnother(client.cache(flags.cache), signal))

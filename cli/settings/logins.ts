@@ -23,12 +23,20 @@ function addressesIn (layer: Layer): string[] | undefined {
 /**
  * Removes the login of each layer whose servers do not include all that will be dialled. A layer
  * that names no servers gives its login to any.
+ * @param warn is called for each login that is removed
  */
-export function withoutForeignLogins (layers: readonly Layer[]): Layer[] {
+export function withoutForeignLogins (
+  layers: readonly Layer[],
+  warn: (text: string) => void
+): Layer[] {
   const dialled = addressesIn(layers.flat()) ?? []
   return layers.map(layer => {
     const own = addressesIn(layer) ?? dialled
     if (dialled.every(address => own.includes(address))) return layer
-    return layer.filter(it => !LOGIN_PATHS.some(path => isAt(it, ...path)))
+    const login = layer.filter(it => LOGIN_PATHS.some(path => isAt(it, ...path)))
+    if (login[0] !== undefined) {
+      warn(`the login of ${login[0].source} is not sent: it was configured for other servers`)
+    }
+    return layer.filter(it => !login.includes(it))
   })
 }

@@ -107,7 +107,8 @@ export class Settings {
   static async of (flags: GivenFlags, isNode = false): Promise<Settings> {
     const [base, env] = [await baseOf(flags, isNode), settingsOfEnvironment(process.env)]
     const layers = [keepingTls(base), keepingTls(env), settingsOfFlags(flags)]
-    return new Settings(overlaid(settingsIn(USUAL, BY_DEFAULT), ...withoutForeignLogins(layers)))
+    const own = withoutForeignLogins(layers, text => process.stderr.write(`millpond: ${text}\n`))
+    return new Settings(overlaid(settingsIn(USUAL, BY_DEFAULT), ...own))
   }
 
   /** These settings, unchecked, as the library takes them. @throws ConfigError */

@@ -253,7 +253,7 @@ export class LocalNode implements MillpondNode {
     const shards = [...this.#stores.values()].reduce((sum, { shape }) => sum + shape.shards, 0)
     const shared = new MemoryBudget(this.#config.memoryBudgetBytes ?? defaultBudgetBytes(), shards)
     const rates = repairRatesOf(this.#context, this.#config.repair)
-    for (const [cache, { shape, store, identity, partial }] of this.#stores) {
+    for (const [cache, { shape, store, identity, migrated }] of this.#stores) {
       const context = {
         ...this.#context,
         onEvent: (event: MillpondEvent) => {
@@ -269,7 +269,7 @@ export class LocalNode implements MillpondNode {
         self: this.#self,
         store: identity,
         expectNodes: this.#config.expectNodes,
-        partial,
+        migrated,
         membership: this.#membership,
         rates,
         regions: regionsOf(this.#config, cache)

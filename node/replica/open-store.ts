@@ -19,7 +19,7 @@ import { openMemoryStore } from '../../storage/stores/memory-store.js'
 import { migrateSchema1, removeMigrationCopy } from '../../storage/stores/schema-1/migrate.js'
 import { isSchema1Error } from '../../storage/stores/sqlite-errors.js'
 import { settingIn } from '../../storage/stores/sqlite-file.js'
-import { PARTIAL, SPLITS, type PartialStore, type Store } from '../../storage/store.js'
+import { MIGRATED, SPLITS, type MigratedStore, type Store } from '../../storage/store.js'
 import type { CheckedNodeConfig } from '../config.js'
 import { openGuardedStore } from '../guards/guarded-store.js'
 import { warn } from '../observe/warnings.js'
@@ -69,7 +69,7 @@ export interface OpenedStore {
   readonly path: string | undefined
   /** By which other nodes know it again. */
   readonly identity: OwnStore
-  readonly partial: PartialStore | undefined
+  readonly migrated: MigratedStore | undefined
   /** Writes when it was opened, and the settings that it does not have yet. @throws StoreError */
   readonly writeSettings: () => void
 }
@@ -114,13 +114,13 @@ export async function openStore (
     )
   const missing: Array<[name: string, value: string]> = []
   let id: string | undefined
-  let partial: PartialStore | undefined
+  let migrated: MigratedStore | undefined
   let openedMs = Math.floor(ports.clock.wallMs())
   try {
     id = store.getMeta('store')
     if (id === undefined) missing.push(['store', id = drawStoreId(ports.random)])
     openedMs = Math.max(openedMs, Number(store.getMeta('opened') ?? 0) + 1)
-    partial = JSON.parse(store.getMeta(PARTIAL) ?? 'null') as PartialStore | null ?? undefined
+    migrated = JSON.parse(store.getMeta(MIGRATED) ?? 'null') as MigratedStore | null ?? undefined
     missing.push(...missingFacts(facts, name => store.getMeta(name), path))
   } catch (error) {
     await undoAll([() => store.close()], ports.timers)
@@ -130,7 +130,7 @@ export async function openStore (
     store,
     path,
     identity: { id, durable: path !== undefined || open !== undefined, openedMs },
-    partial,
+    migrated,
     writeSettings: () => {
       for (const [name, value] of missing) store.setMeta(name, value)
       try {

@@ -29,7 +29,7 @@ export class HeldGroups {
   readonly reunions: Reunions
   readonly #context: CacheContext
   readonly #peers: CachePeers
-  readonly #roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived' | 'groupsInView'>
+  readonly #roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived' | 'migrated'>
   readonly #held = new Map<number, HeldState>()
   readonly #listeners: GroupListener[] = []
   readonly #parting = new Set<number>()
@@ -44,7 +44,7 @@ export class HeldGroups {
   constructor (
     context: CacheContext,
     peers: CachePeers,
-    roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived' | 'groupsInView'>,
+    roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived' | 'migrated'>,
     keepsBack: (group: number) => boolean = () => false
   ) {
     this.#context = context
@@ -258,13 +258,12 @@ export class HeldGroups {
   /** Nodes that have to come before a group of which no store is known may begin anew. */
   #expected (group: number): number {
     if (!this.#roster.isNew(group)) return 0
-    const { expectNodes, partial } = this.#context
-    if (expectNodes > 1 || partial === undefined) {
+    const { expectNodes, migrated } = this.#context
+    if (expectNodes > 1 || migrated === undefined) {
       return Math.max(0, expectNodes - 1 - this.#peers.all().length)
     }
-    // The number of nodes is unknown, so wait until those in view have the rest of the cache.
-    const withData = new Set([...partial.groups, ...this.#roster.groupsInView])
-    return withData.size < partial.leastGroups ? 1 : 0
+    // The number of nodes is unknown, so wait until enough of the cache has turned up.
+    return this.#roster.migrated.size < migrated.leastGroups ? 1 : 0
   }
 
   /** The groups that this node should hold and may lack something of. */

@@ -50,7 +50,8 @@ export function lackOf (
   }
   if (expected > 0 && expectNodes === 1) {
     return `${id} waits for the other nodes of ${cache}, because its migrated store has only a ` +
-      'part of it: start them. If they are lost, start a new node, and set expectNodes to 2'
+      'part of it: start them. To give their records up, run this and one more node with ' +
+      'expectNodes 2'
   }
   if (expected > 0) {
     return `${id} knows of nobody that held ${ofCache}, and waits for ${expected} more node${

@@ -28,13 +28,17 @@ export interface RosterWatchParts {
   readonly saveRoster: (text: string) => void
 }
 
-/** Of a group that is being fetched there may be nothing, or what the node was given meanwhile. */
+/**
+ * Of a group that is being fetched there may be nothing, or what the node was given meanwhile. Such
+ * a group becomes a stray when its node leaves, so a stray does not show that its store had all.
+ * If it did, the roster remembers that from before.
+ */
 const HAS: { readonly [phase in Phase]: RosterHas } = {
   syncing: 'partial',
   ready: 'ready',
   stale: 'had-all',
   leaving: 'had-all',
-  stray: 'had-all'
+  stray: 'partial'
 }
 
 /** A node that may lose what it has fetched, or may be behind, replaces no store that had it. */
@@ -188,8 +192,6 @@ export class RosterWatch {
     for (const group of held.all) {
       const phase = held.phase(group)
       if (phase !== undefined) {
-        // A group that still waits becomes a stray when its node leaves, and must wait again after
-        // the restart. If this store once had all of it, the roster remembers that.
         const isUnproven = phase === 'syncing' || phase === 'stray'
         groups.set(group, isUnproven ? 'empty' : hasIn(phase, keepsFetched()))
       }

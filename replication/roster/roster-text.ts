@@ -25,7 +25,8 @@ const Saved = v.object({
      */
     isNear: v.boolean(),
     groups: Groups
-  }))
+  })),
+  migrated: v.optional(v.array(v.count), [])
 })
 
 /** A store as the text has it. */
@@ -33,8 +34,9 @@ export interface SavedStore extends KnownStore {
   readonly isNear: boolean
 }
 
-export function rosterText (stores: readonly SavedStore[]): string {
+export function rosterText (stores: readonly SavedStore[], migrated: number[] = []): string {
   return JSON.stringify({
+    ...migrated.length > 0 && { migrated },
     stores: stores.map(({ told, groups, ...store }) => {
       const those = (which: Having): number[] =>
         [...groups].filter(([, having]) => having === which).map(([group]) => group)
@@ -62,13 +64,13 @@ export function unknownRoster (groups: Iterable<number>, nowMs: number): string 
 }
 
 /**
- * The stores in a text.
+ * The stores in a text, and the groups that they have from schema 1.
  * @throws SyntaxError where it cannot be read: nobody would wait for a store that is left out
  */
-export function rosterFrom (text: string): SavedStore[] {
+export function rosterFrom (text: string): { stores: SavedStore[], migrated: number[] } {
   const parsed = v.safeParse(Saved, JSON.parse(text))
   if (!parsed.success) throw new SyntaxError('the roster is not shaped as it should be')
-  return parsed.output.stores.map(({ told: [openedMs, count], groups, ...store }) => ({
+  const stores = parsed.output.stores.map(({ told: [openedMs, count], groups, ...store }) => ({
     ...store,
     told: { openedMs, count },
     groups: new Map(
@@ -77,4 +79,5 @@ export function rosterFrom (text: string): SavedStore[] {
       )
     )
   }))
+  return { stores, migrated: parsed.output.migrated }
 }

@@ -35,7 +35,7 @@ import { byGroup, haveSame, heardAfter, joined, lastLives, lastWordOn, most, ord
   unknownStore, groupsByStore, type BeatId, type Having, type KnownStore } from './known-store.js'
 import type { NodeStore } from './node-stores.js'
 import { HAVING, type NodesWithout, type RosterNode } from './roster-node.js'
-import { rosterFrom, rosterText } from './roster-text.js'
+import { rosterFrom, rosterText, type SavedStore } from './roster-text.js'
 
 const NOBODY: NodesWithout = new Map()
 
@@ -44,6 +44,8 @@ export interface RosterOptions {
   readonly clock: Clock
   readonly timing: Pick<Timing, 'memoryLostAfterMs' | 'diskLostAfterMs'>
   readonly maxStores: number
+  /** The groups that this node's store has from schema 1. Default: none. */
+  readonly migrated?: readonly number[] | undefined
   /** Default: nobody. */
   readonly without?: () => NodesWithout
 }
@@ -57,8 +59,8 @@ export class Roster {
   readonly #near = new Set<string>()
   /** The stores that the last life of this node went on without: they may lack what it took. */
   readonly awayAtLastEnd = new Set<string>()
-  /** The groups of which a node in view said at the last look that it has any data. */
-  readonly groupsInView = new Set<number>()
+  /** The groups of which any store is known to have data from schema 1, which kept no roster. */
+  readonly migrated: Set<number>
   /** Groups of which a store in view had all, as others say: its heartbeats do not say that. */
   readonly #old = new Set<number>()
   /** By group, the ids of the stores that have something of it; undefined when that changed. */
@@ -70,6 +72,7 @@ export class Roster {
 
   constructor (options: RosterOptions) {
     this.#options = options
+    this.migrated = new Set(options.migrated)
     this.#absences = new Absences(options.clock, options.timing)
     this.#inView = new Map([[options.self.id, options.self.node]])
   }
@@ -94,13 +97,11 @@ export class Roster {
       nodes.some(({ store }) => !this.#inView.has(store.id))
     this.#inView = new Map(nodes.map(({ store }) => [store.id, store.node]))
     const ready = new Map<number, number>()
-    this.groupsInView.clear()
     for (const { store, life, told, groups, serves } of nodes) {
       const before = this.#stores.get(store.id)
       const having = new Map<number, Having>()
       for (const [group, has] of groups) {
         having.set(group, most(HAVING[has], before?.groups.get(group)))
-        if (has !== 'empty') this.groupsInView.add(group)
         if (has === 'ready') ready.set(group, (ready.get(group) ?? 0) + 1)
       }
       if (serves === true) this.#absences.serves(store.id)
@@ -294,10 +295,11 @@ export class Roster {
 
   /** The roster as text, for the next life of this node and for others. */
   text (): string {
-    return rosterText([...this.#stores.values()].map(store => ({
+    const stores = [...this.#stores.values()].map(store => ({
       ...store,
       isNear: this.#inView.has(store.id) || this.#near.has(store.id)
-    })))
+    }))
+    return rosterText(stores, [...this.migrated])
   }
 
   /** Takes in the text of an earlier life of this node. @throws SyntaxError where it is damaged */
@@ -305,7 +307,7 @@ export class Roster {
     if (text === undefined) return
     // Those in memory are taken in as well: heartbeats will show whether their processes live.
     const { id: own, node } = this.#options.self
-    for (const { isNear, ...store } of rosterFrom(text)) {
+    for (const { isNear, ...store } of this.#read(text)) {
       if (store.id === own) {
         this.#join({ ...store, node, isMoved: store.isMoved || store.node !== node })
         continue
@@ -325,7 +327,7 @@ export class Roster {
    */
   learn (text: string): boolean {
     this.#changed = false
-    for (const { isNear, ...store } of rosterFrom(text)) {
+    for (const { isNear, ...store } of this.#read(text)) {
       const known = this.#stores.get(store.id)
       if (this.#inView.has(store.id)) {
         // It is there, whatever loss of it that node remembers.
@@ -345,6 +347,13 @@ export class Roster {
     }
     this.#noteGone()
     return this.#changed
+  }
+
+  /** Takes in the migrated groups of a text. @returns its stores */
+  #read (text: string): SavedStore[] {
+    const { stores, migrated } = rosterFrom(text)
+    for (const group of migrated) this.migrated.add(group)
+    return stores
   }
 
   #join (store: KnownStore): void {

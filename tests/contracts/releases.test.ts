@@ -177,7 +177,7 @@ test('a node finds the settings of its store again under their names', async t =
   )
   const older = '{"stores":[{"id":"f00","node":"a","durable":true,"isLost":false,"isMoved":false,' +
     '"isNear":true,"told":[1000,7],"groups":{"all":[2],"part":[5],"unsure":[6]}}]}'
-  t.like(rosterFrom(older)[0], { id: 'f00', lives: [] })
+  t.like(rosterFrom(older).stores[0], { id: 'f00', lives: [] })
 })
 
 test('nodes listen on the same subjects for whether they are there (SPEC R20)', t => {

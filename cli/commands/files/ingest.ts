@@ -5,8 +5,8 @@
  * it is handed over, in the order of the file, and keeps its stamp through every attempt. So a row
  * is handed over once and never again.
  *
- *   row unusable, or refused by     reported with its line, counted, and passed over, and exit
- *   the cache                       status 1; with --strict the command ends there
+ *   row unusable, or refused by     reported with its line and skipped; the exit status is then
+ *   the cache                       1; with --strict the command ends there
  *   write unconfirmed               it stands, but on fewer replicas than --ack asked for: counted,
  *                                   and exit status 1
  *   cluster gone for longer than    the command ends and names the first such line: going on would

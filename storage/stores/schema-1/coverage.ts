@@ -4,22 +4,21 @@
  * That release did not record the other nodes of a cluster, nor which placement groups a node held.
  * The first node to start would take the groups that it lacks for new ones, and serve them as
  * empty. But keys are spread by a hash, so a store with far more empty groups than chance explains
- * cannot be the whole cache. In a cache of a few hundred records or fewer, the two look alike.
+ * cannot be the whole cache. With few records for each group, the two look alike.
  */
 import { Topology } from '../../../engine/topology/topology.js'
-import type { PartialStore } from '../../store.js'
+import type { MigratedStore } from '../../store.js'
 
 /** The probability that a whole store is taken for a partial one is below this. */
 const FALSE_ALARM = 1e-6
 
 /**
  * @param keys by each shard of which anything is stored, the number of its keys
- * @returns undefined if the store may be the whole cache
  */
-export function partialStore (
+export function migratedStore (
   shape: { readonly shards: number, readonly groups: number },
   keys: ReadonlyMap<number, number>
-): PartialStore | undefined {
+): MigratedStore {
   const topology = new Topology(shape)
   const keysPerShard = [...keys.values()].reduce((sum, count) => sum + count, 0) / shape.shards
   const expectedEmpty = [...topology.allGroups()]
@@ -27,8 +26,7 @@ export function partialStore (
   let mostEmpty = Math.floor(expectedEmpty)
   while (tailBound(expectedEmpty, mostEmpty + 1) >= FALSE_ALARM) mostEmpty++
   const groups = [...new Set([...keys.keys()].map(shard => topology.groupOf(shard)))]
-  const leastGroups = shape.groups - mostEmpty
-  return groups.length < leastGroups ? { groups, leastGroups } : undefined
+  return { groups, leastGroups: shape.groups - mostEmpty }
 }
 
 /** The Chernoff bound on the probability of a count of at least `count`, which is above `mean`. */

@@ -16,7 +16,7 @@ import { errorCodeOf, messageOf } from '../../../engine/base/thrown.js'
 import { MillpondError, StoreError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
 import type { Steps } from '../../../engine/steps.js'
-import { PARTIAL, type StoreBatch } from '../../store.js'
+import { MIGRATED, type StoreBatch } from '../../store.js'
 import { encodeCommit } from '../commits/commit-row.js'
 import type { SqlConnection } from '../drivers/connection.js'
 import { tightenModes } from '../files/modes.js'
@@ -28,7 +28,7 @@ import type { SqliteStoreOptions } from '../sqlite-options.js'
 import { SCHEMA, SCHEMA_VERSION } from '../sqlite-schema.js'
 import { blobChecksum, settingChecksum, type DeltaRow } from '../stored-blobs.js'
 import { convertDelta } from './blobs.js'
-import { partialStore } from './coverage.js'
+import { migratedStore } from './coverage.js'
 import { convertShard, unlessMalformed, type RestBlob } from './shards.js'
 
 export interface Migration {
@@ -150,11 +150,10 @@ function* writeCopy (
       })
     }
     for (const [shard, rest] of damaged) appendDamaged(contents, shard, rest)
-    const partial = keysByShard.size > 0 ? partialStore({ shards, groups }, keysByShard) : undefined
-    if (partial !== undefined) {
-      const text = JSON.stringify(partial)
+    if (keysByShard.size > 0) {
+      const text = JSON.stringify(migratedStore({ shards, groups }, keysByShard))
       copy.db.prepare('INSERT INTO meta (name, value, checksum) VALUES (?, ?, ?)')
-        .run(PARTIAL, text, settingChecksum(PARTIAL, text))
+        .run(MIGRATED, text, settingChecksum(MIGRATED, text))
     }
     copy.db.pragma('wal_checkpoint(TRUNCATE)') // a close would hide its errors
   } finally {

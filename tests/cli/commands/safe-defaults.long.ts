@@ -57,6 +57,7 @@ test.serial('a batch is committed only if the command of --exec succeeds (SPEC I
     t.is(status, 1)
     t.true(stderr.includes(`ended with ${cause}; its batch is not committed`), stderr)
   }
+  t.like(await consume(['--exec', 'kill $PPID; exec sleep 600']), { status: 0 }, 'it is ended')
   t.like(await consume(['--exec', ' ']), { status: 2 })
   t.is(await uncommitted(), RECORDS)
   t.like(await consume(['--exec', 'cat >> out']), { status: 0, stderr: '' })

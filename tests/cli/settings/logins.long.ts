@@ -36,7 +36,8 @@ test.serial('the login of a context goes to its own servers only (SPEC N1)', asy
   const [place, own, other] = [newPlace(t), await recordingServer(t), await recordingServer(t)]
   await place.run(['context', 'add', 'prod', '--select', '--nats', `nats://${own.address}`,
     '--nats-token', TOKEN])
-  await place.run(['get', 'k', '--nats', other.address])
+  const { stderr } = await place.run(['get', 'k', '--nats', other.address])
+  t.regex(stderr, /^millpond: the login of context prod is not sent/)
   t.false(other.gotToken(), 'by a flag')
   await place.run(['get', 'k'], `MILLPOND_NATS_SERVERS=${other.address}`)
   t.false(other.gotToken(), 'by a variable')

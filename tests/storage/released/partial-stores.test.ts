@@ -1,7 +1,7 @@
 /** Nodes of schema 1 that held only a part of their cache, and start one after the other. */
 import test from 'ava'
 import { Topology } from '../../../engine/topology/topology.js'
-import { partialStore } from '../../../storage/stores/schema-1/coverage.js'
+import { migratedStore } from '../../../storage/stores/schema-1/coverage.js'
 import { seedsWithinBudget } from '../../support/properties.js'
 import { temporaryFolder } from '../stores/temporary-folder.js'
 import { ReleasedCluster, unpack } from './directories.js'
@@ -29,6 +29,18 @@ test('a migrated part of a cache waits for the rest, also after a restart (SPEC 
   t.deepEqual(await cluster.records(await open('c')), RECORDS)
 })
 
+test('new writes do not pass for the rest of a migrated cache (SPEC S23)', async t => {
+  const cluster = new ReleasedCluster(t)
+  const [a] = await Promise.all([
+    cluster.begin(unpack(t, 'schema-1/spread/a'), { caches }),
+    cluster.begin(unpack(t, 'schema-1/spread/a'), { name: 'same-part', caches })
+  ])
+  const cache = a.cache('offers')
+  await cluster.time.wait(Promise.all(SPREAD_KEYS.map(key => cache.put(`new-${key}`, { n: 1 }))))
+  await cluster.time.advance(5000)
+  t.regex(a.waitsFor ?? 'ready', /migrated store has only a part/)
+})
+
 test('expectNodes lets a migrated part begin without the rest (SPEC S23)', async t => {
   const cluster = new ReleasedCluster(t, { expectNodes: 2 })
   const [a] = await Promise.all([
@@ -45,7 +57,10 @@ test('a whole cache of any size is not taken for a part', t => {
       const topology = new Topology(shape)
       const keys = new Map<number, number>()
       for (let n = 0; n < 1000; n++) {
-        if (n % 10 === 0) t.is(partialStore(shape, keys), undefined, `${n} keys`)
+        if (n % 10 === 0) {
+          const { groups, leastGroups } = migratedStore(shape, keys)
+          t.true(groups.length >= leastGroups, `${n} keys`)
+        }
         const shard = topology.shardOf(`${seed}-${n}`)
         keys.set(shard, (keys.get(shard) ?? 0) + 1)
       }
