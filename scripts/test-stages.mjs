@@ -26,9 +26,13 @@ const BOTH_SERVERS = ['tests/replication/{transport,messages}/**/*.long.js',
   'tests/node/cache/fields-nats.long.js', 'tests/node/tracing/over-nats.long.js',
   'tests/{acceptance,cli,real}/**/*.long.js']
 
-/** What CI has no time for. */
-const NOT_IN_CI = ['tests/bench/{repair,sizing,form-and-storage}.long.js']
-const NOT_IN_CI_ON_NEW_SERVER = []
+/** What CI has no time for: the longest files, and those that only show that a tool still runs. */
+const NOT_IN_CI = ['tests/{bench,chaos}/**/*.long.js', 'tests/real/planted.long.js',
+  'tests/sim/{many/run-mutants,run/outages,run/seeds}.long.js',
+  'tests/cli/{chaos,demo}.long.js', 'tests/dashboard/browser.long.js',
+  'tests/examples/{into-databases,pipeline}.long.js', 'tests/package/installed.long.js']
+/** CI runs these on one version of the server only. */
+const NOT_TWICE_IN_CI = ['tests/{acceptance,cli,real}/**']
 
 /**
  * Several test processes leave V8's helper threads no processor, and most code runs too briefly to
@@ -49,7 +53,7 @@ export const QUICK_STAGES = [
 /** `npm run test:real`, or the part of it that CI runs. */
 export function realStages (isCi) {
   const skipped = not([ONLY_NEW_SERVER, ...isCi ? NOT_IN_CI : []])
-  const skippedOnNewServer = not(isCi ? [...NOT_IN_CI, ...NOT_IN_CI_ON_NEW_SERVER] : [])
+  const skippedOnNewServer = not(isCi ? [...NOT_IN_CI, ...NOT_TWICE_IN_CI] : [])
   const server = 'nats-server-2.15'
   return [
     [{ files: [`tests/${HARNESSES}/*.suite.js`], options: SUITE_OPTIONS }],

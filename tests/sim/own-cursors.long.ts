@@ -7,7 +7,7 @@ import { patch } from '../../sim/patch.js'
 const SEEDS = Number(process.env['MILLPOND_SEEDS'] ?? 6)
 
 /** The database of a program outlives it, and takes a batch whole or not at all. */
-function copyUnderFaults (): Promise<void> {
+function copyUnderFaults (seeds = SEEDS): Promise<void> {
   const fresh = () => ({
     rows: new Map<string, { shard: number, n: unknown, isStale?: boolean }>(),
     cursors: new Map<number, string>()
@@ -32,7 +32,7 @@ function copyUnderFaults (): Promise<void> {
     }
   }
   return simulate({
-    seeds: SEEDS,
+    seeds,
     begin: () => db = fresh(),
     programs: { writer, copier },
     check: records =>
@@ -59,5 +59,6 @@ test.serial('a consumer that goes by its group instead is found', async t => {
   t.teardown(
     patch(StartCursors.prototype, 'settle', () => async (_, cursors) => ({ cursors, left: [] }))
   )
-  await t.throwsAsync(copyUnderFaults(), { instanceOf: SimulationError })
+  // Few seeds meet the bug, and the first that does ends the run.
+  await t.throwsAsync(copyUnderFaults(30), { instanceOf: SimulationError })
 })
