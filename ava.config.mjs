@@ -27,7 +27,7 @@ function inOrder (a, b) {
 export default {
   ...isCompiled
     ? {
-      files: ['tests/*/*.suite.js', 'tests/**/*.long.js'],
+      files: ['tests/**/*.{suite,test,long}.js'],
       nodeArguments: ['--enable-source-maps']
     }
     : {

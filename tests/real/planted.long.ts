@@ -3,7 +3,6 @@ import { extname } from 'node:path'
 import test from 'ava'
 import { judge } from '../../chaos/scenario.js'
 import { schedule } from '../../chaos/scenarios/storm.js'
-import { IS_THOROUGH } from '../support/thorough.js'
 
 /** The bug, and the words in which the verdict tells of it. */
 const BUGS: ReadonlyArray<readonly [bug: string, told: RegExp]> = [
@@ -11,7 +10,7 @@ const BUGS: ReadonlyArray<readonly [bug: string, told: RegExp]> = [
   ['cursor-skips', /was never shown|has not seen/]
 ]
 
-for (const [bug, told] of IS_THOROUGH ? BUGS : BUGS.slice(0, 1)) {
+for (const [bug, told] of BUGS) {
   test.serial(`${bug} is found in a cluster of real processes`, async t => {
     const module = new URL(`../support/plant${extname(import.meta.filename)}`, import.meta.url)
     module.searchParams.set('bug', bug)

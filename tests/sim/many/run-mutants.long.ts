@@ -2,13 +2,12 @@
 import test from 'ava'
 import { runTask } from '../../../sim/many/seed-task.js'
 import { mutantNamed } from '../../../sim/mutants/mutants.js'
-import { IS_THOROUGH } from '../../support/thorough.js'
 
 const SAFETY_MS = 20_000
 const SAMPLE = ['diff-claims-more', 'cursor-overwritten', 'cursors-joined-by-clocks',
   'lost-hints-unnoticed', 'drain-skipped', 'ready-too-early', 'ready-as-fetched',
   'tombstone-dropped', 'gap-ignored', 'ready-by-silence', 'memory-counts-as-store',
-  ...IS_THOROUGH ? ['phase-unchecked-at-server'] : []]
+  'phase-unchecked-at-server']
 
 // One after the other: a mutant is in the classes of the whole process while it runs.
 for (const name of SAMPLE) {

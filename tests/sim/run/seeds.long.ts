@@ -8,15 +8,14 @@ import { SeedPool } from '../../../sim/many/seed-pool.js'
 import { planOf } from '../../../sim/plan/swarm.js'
 import { REGRESSIONS } from '../../../sim/run/regressions.js'
 import { runPlan } from '../../../sim/run/run-seed.js'
-import { IS_THOROUGH } from '../../support/thorough.js'
 import { holds } from '../holds.js'
 import { FIRST_COLD_SEED } from '../../../sim/plan/cold-worlds.js'
 import { FIRST_ZONED_SEED } from '../../../sim/plan/zoned-worlds.js'
 import { FIRST_PLACED_SEED, FIRST_REPLICAS_SEED } from '../../../sim/plan/placed-worlds.js'
 import { FIRST_SCRUB_SEED } from '../../../sim/plan/scrub-worlds.js'
 
-/** Each takes a processor 25 s on a slow day, and CI has an hour. `npm run sim` runs more. */
-const SEEDS = IS_THOROUGH ? 16 : 2
+/** Each takes a processor 25 s on a slow day. `npm run sim` runs more. */
+const SEEDS = 16
 const PER_TEST = 2
 /** As long as `npm run sim` runs them. */
 const SAFETY_MS = 20_000
@@ -81,7 +80,7 @@ test('a seed gives one run, also in another process', async t => {
   t.is(here.events, there.events)
 })
 
-for (const { seed, what } of REGRESSIONS.filter((_, at) => IS_THOROUGH || at % 2 === 0)) {
+for (const { seed, what } of REGRESSIONS) {
   test(`no longer: ${what} (seed ${seed})`, async t => {
     await holds(t, pool, seed, SAFETY_MS)
   })
