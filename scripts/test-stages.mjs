@@ -41,7 +41,7 @@ const NOT_TWICE_IN_CI = ['tests/{acceptance,cli,real}/**']
 const LOW_CPU_V8 =
   '--node-arguments=--interrupt-budget=600000 --single-threaded-gc --min-semi-space-size=16'
 /** Twice as many processes as CI has processors: many tests wait for timers or the disk. */
-const SUITE_OPTIONS = ['--serial', '--concurrency=4', LOW_CPU_V8]
+const SUITE_OPTIONS = ['--concurrency=4', LOW_CPU_V8]
 
 const not = patterns => patterns.map(pattern => `!${pattern}`)
 

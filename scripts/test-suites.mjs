@@ -11,6 +11,8 @@ import { join, sep } from 'node:path'
 /** A larger folder is split, so that no process is still running long after the others. */
 const FILES_PER_SUITE = 45
 
+const SERIAL = "import '../../scripts/serial-tests.mjs'\n"
+
 /** Writes `tests/<folder>/<number>.suite.js` into a compiled tree. */
 export function writeSuites (tree) {
   const tests = join(tree, 'tests')
@@ -23,7 +25,7 @@ export function writeSuites (tree) {
     const count = Math.ceil(imports.length / FILES_PER_SUITE)
     for (let suite = 0; suite < count; suite++) {
       const own = imports.filter((_, at) => at % count === suite)
-      writeFileSync(join(tests, folder.name, `${suite + 1}.suite.js`), own.join(''))
+      writeFileSync(join(tests, folder.name, `${suite + 1}.suite.js`), SERIAL + own.join(''))
     }
   }
 }
