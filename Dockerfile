@@ -1,6 +1,6 @@
 # An image of the command `millpond`, made of the tarball that `npm pack` writes: docs/installing.md.
 # No engine has built it yet. tests/package/installed.long.ts runs its steps without one.
-FROM node:24-bookworm-slim
+FROM node:26-bookworm-slim
 
 # The image's user `node`, by number: Kubernetes cannot verify `runAsNonRoot` for a name.
 USER 1000:1000

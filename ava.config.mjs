@@ -32,7 +32,7 @@ export default {
     }
     : {
       files: ['tests/**/*.test.ts', 'tests/**/*.long.ts'],
-      extensions: { ts: 'module' },
+      extensions: ['ts'],
       nodeArguments: [`--import=${import.meta.resolve('tsx')}`] // for commands in other directories
     },
   workerThreads: false,

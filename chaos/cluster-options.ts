@@ -57,7 +57,8 @@ export function usersOf (
 ): Users | undefined {
   if (isSecure !== true) return undefined
   const users = new Map(nodes.map(name => [name, ['node']] as const)) as Users
-  return new Map([...users, ...clients.map(({ name }, i) =>
-    [name, i === 0 ? ['admin'] as const : ['writer', 'reader'] as const] as const
-  )])
+  return new Map([...users,
+    ...clients.map(({ name }, i) =>
+      [name, i === 0 ? ['admin'] as const : ['writer', 'reader'] as const] as const
+    )])
 }

@@ -933,8 +933,8 @@ export function assertLimits (l: Limits): void {
       'a chunk must have room for entries, and holes in it an end'],
     [
       maxOverheadBytes(l) + l.maxSequencedBytes +
-          l.maxClaimsPerEntry * (l.maxElementLength * 3 + l.maxFieldNameBytes + 64) <=
-        l.maxEntryBytes,
+        l.maxClaimsPerEntry * (l.maxElementLength * 3 + l.maxFieldNameBytes + 64) <=
+      l.maxEntryBytes,
       'an entry must hold its key, and as many claims as it may make'
     ],
     [l.maxEntryBytes * 2 <= l.maxDeltaBytes, 'a delta must hold an entry of the largest size'],

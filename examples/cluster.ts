@@ -5,12 +5,10 @@ import { connect, createNetwork, openNode } from '../index.js'
 const network = createNetwork()
 const nodes = await Promise.all(
   ['north', 'south', 'west'].map(name =>
-    openNode({
-      cluster: 'pricing',
-      name,
-      zone: name,
-      caches: { offers: { shards: 64, replicas: 2 } }
-    }, { network })
+    openNode(
+      { cluster: 'pricing', name, zone: name, caches: { offers: { shards: 64, replicas: 2 } } },
+      { network }
+    )
   )
 )
 

@@ -249,7 +249,9 @@ async function heard (
       timer.cancel()
       resolve()
     }
-    membership.onBeat(() => void (!isOver && isComplete(membership) && end()))
+    membership.onBeat(() => {
+      if (!isOver && isComplete(membership)) end()
+    })
     void isDenied?.then(is => is && end())
   })
   membership.hello()

@@ -43,7 +43,7 @@ Reporter.prototype.endRun = function () {
   endRun.call(this)
   writeCounts(this.stats)
 }
-await import(ava('entrypoints/cli.mjs'))
+await import(ava('entrypoints/cli.js'))
 
 function writeCounts (counts) {
   writeFileSync(process.env.AVA_COUNTS, JSON.stringify(counts ?? {}))

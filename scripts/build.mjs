@@ -1,12 +1,13 @@
 /** Builds dist/ from scratch: a file that was deleted or moved must not survive in the package. */
 import { spawnSync } from 'node:child_process'
-import { chmodSync, cpSync, readFileSync, rmSync } from 'node:fs'
+import { chmodSync, cpSync, existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { ensureInstalled, root } from './install.mjs'
 
-ensureInstalled()
-rmSync(join(root, 'dist'), { recursive: true, force: true })
 const tsc = join(root, 'node_modules', 'typescript', 'bin', 'tsc')
+// `npm ci` runs this file. Installing whenever the lockfile differs could repeat without end.
+if (!existsSync(tsc)) ensureInstalled()
+rmSync(join(root, 'dist'), { recursive: true, force: true })
 const done = spawnSync(process.execPath, [tsc, '-p', 'tsconfig.build.json'], {
   cwd: root,
   stdio: ['ignore', 'inherit', 'inherit']

@@ -24,7 +24,7 @@ const formatter = createFromBuffer(readFileSync(getPath()))
 formatter.setConfig(
   { lineWidth: LINE_WIDTH, indentWidth: 2, useTabs: false, newLineKind: 'lf' },
   {
-    'semiColons': 'asi',
+    'semicolons': 'asi',
     'quoteStyle': 'preferSingle',
     'quoteProps': 'preserve',
     'trailingCommas': 'never',
@@ -48,6 +48,9 @@ formatter.setConfig(
     'exportDeclaration.sortNamedExports': 'maintain'
   }
 )
+// dprint would go on with its default for a setting that it does not know.
+const [unknown] = formatter.getConfigDiagnostics()
+if (unknown !== undefined) throw new Error(`${unknown.propertyName}: ${unknown.message}`)
 
 const check = process.argv.includes('--check')
 const problems = []

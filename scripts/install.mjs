@@ -58,10 +58,8 @@ function sorted (record = {}) {
 }
 
 function requireNode () {
-  const wanted = readJson(join(root, 'package.json')).engines.node.replace('>=', '')
-  const [major, minor] = wanted.split('.').map(Number)
-  const [ownMajor, ownMinor] = process.versions.node.split('.').map(Number)
-  if (ownMajor < major || (ownMajor === major && ownMinor < minor)) {
+  const wanted = Number(readJson(join(root, 'package.json')).engines.node.replace('>=', ''))
+  if (Number.parseInt(process.versions.node) < wanted) {
     fail(`Millpond needs Node ${wanted} or newer; this is ${process.versions.node}.`)
   }
 }
@@ -76,9 +74,7 @@ export function ensureInstalled () {
   requireNode()
   const reason = reasonToInstall()
   if (reason === undefined) return
-  console.log(
-    `== install: npm ci (${reason}; better-sqlite3 may be compiled, which takes about a minute)`
-  )
+  console.log(`== install: npm ci (${reason})`)
   // The npm that runs us, if there is one. Dev dependencies whatever NODE_ENV says: tsx runs
   // everything here.
   const npm = process.env.npm_execpath

@@ -5,6 +5,7 @@
  * the lowest priority. A run is `{ files, options, server }`: patterns in the compiled tree,
  * options of ava, and the name of its nats-server in ensure-server.mjs.
  */
+import { matchesGlob } from 'node:path'
 
 /** The folders that test the tools of verification instead of the product. */
 const HARNESSES = '{bench,chaos,sim,tooling}'
@@ -54,6 +55,10 @@ export const QUICK_STAGES = [
 export function realStages (isCi) {
   const skipped = not([ONLY_NEW_SERVER, ...isCi ? NOT_IN_CI : []])
   const skippedOnNewServer = not(isCi ? [...NOT_IN_CI, ...NOT_TWICE_IN_CI] : [])
+  // ava runs a file that is named in full even if a pattern excludes it.
+  const alone = ALONE.filter(pattern =>
+    !isCi || !NOT_IN_CI.some(each => matchesGlob(pattern, each))
+  )
   const server = 'nats-server-2.15'
   return [
     [{ files: [`tests/${HARNESSES}/*.suite.js`], options: SUITE_OPTIONS }],
@@ -61,7 +66,7 @@ export function realStages (isCi) {
     [{ files: [LONG, ...not([LIBRARY, ...ALONE, VIRTUAL]), ...skipped] }],
     [{ files: [ONLY_NEW_SERVER, ...BOTH_SERVERS, ...not(ALONE), ...skippedOnNewServer], server }],
     [
-      { files: [...ALONE, ...skipped], options: ['--concurrency=1'] },
+      { files: [...alone, ...skipped], options: ['--concurrency=1'] },
       { files: [VIRTUAL, ...skipped], options: [LOW_CPU_V8] }
     ],
     ...isCi ? [] : [[{ files: ALONE, options: ['--concurrency=1'], server }]]

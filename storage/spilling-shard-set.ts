@@ -53,28 +53,32 @@ export class SpillingShardSet extends ShardSet {
     super(context, { ...listener, onChange })
     this.decoded.keepAtMost(Math.ceil(options.budget.bytes / BUDGET_PER_DECODED))
     const decoded = new DecodedRecords({ maxDecodedRecords: 1, maxDecodedBytes: 0 })
-    this.cold = new ColdShards({ ...context, ...options, table: this, folds: this.folds }, {
-      begin: (shard, incarnation) =>
-        emptyShard(context, onEvent => this.begin(shard, incarnation, onEvent)),
-      beginExcerpt: shard =>
-        emptyShard(
-          context,
-          onEvent => makeShard(this.shared, shard, this.incarnationOf(shard), { onEvent, decoded })
-        ),
-      discard: shard => this.indexes.drop(shard),
-      log: shard => this.queue.log(shard),
-      unread: this.cursors.unread,
-      restore: (shard, consumerGroup, cursor) => {
-        this.cursors.restore(shard, consumerGroup, cursor)
-        this.digests.cursorMoved(shard)
-      },
-      foldCold: shard => this.#foldCold(shard),
-      decodedBytes: () => this.decoded.bytes,
-      onLoss: shard => {
-        this.merged(shard, 0)
-        listener.onLoss?.(shard)
+    this.cold = new ColdShards(
+      { ...context, ...options, table: this, folds: this.folds },
+      {
+        begin: (shard, incarnation) =>
+          emptyShard(context, onEvent => this.begin(shard, incarnation, onEvent)),
+        beginExcerpt: shard =>
+          emptyShard(
+            context,
+            onEvent =>
+              makeShard(this.shared, shard, this.incarnationOf(shard), { onEvent, decoded })
+          ),
+        discard: shard => this.indexes.drop(shard),
+        log: shard => this.queue.log(shard),
+        unread: this.cursors.unread,
+        restore: (shard, consumerGroup, cursor) => {
+          this.cursors.restore(shard, consumerGroup, cursor)
+          this.digests.cursorMoved(shard)
+        },
+        foldCold: shard => this.#foldCold(shard),
+        decodedBytes: () => this.decoded.bytes,
+        onLoss: shard => {
+          this.merged(shard, 0)
+          listener.onLoss?.(shard)
+        }
       }
-    })
+    )
   }
 
   override warm (found: Shard): void {

@@ -26,9 +26,11 @@ async function rowsOf (cold: ColdReads): Promise<string[]> {
   for (let number = 0, page; (page = await cold.rows(number)) !== null; number++) {
     assert.ok(page.kind !== 'damaged')
     if (page.kind === 'cursors') found.push(...page.shards.map(shard => `cursors ${shard}`))
-    else {for (const { shard, blob } of blobsIn(page.blobs)) {
+    else {
+      for (const { shard, blob } of blobsIn(page.blobs)) {
         found.push(`${page.kind} ${shard} ${blob.join()}`)
-      }}
+      }
+    }
   }
   return found
 }
@@ -51,8 +53,10 @@ export function coldContract (declare: DeclareDuty): void {
     assert.deepEqual(await cold.mend(1), [])
     assert.deepEqual(await tailOf(cold, 1), [9, 5, 4])
     await store.commit(batch({ drops: [1], deltas: [delta(1, 6)] }))
-    assert.deepEqual([await tailOf(cold, 1), await tailOf(cold, 2)], [[undefined, 6], [undefined,
-      2]])
+    assert.deepEqual(
+      [await tailOf(cold, 1), await tailOf(cold, 2)],
+      [[undefined, 6], [undefined, 2]]
+    )
   })
 
   contract('a start needs the rows alone, and commits go on from them', async (store, _, open) => {

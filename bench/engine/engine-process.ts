@@ -146,9 +146,11 @@ function put ({ records, times, flushes }: Request & { type: 'put' }): Reply {
   for (let i = 0; i < flushes; i++) {
     const batch = Array.from({ length: times }, () => writes.over(records, records)).flat()
     if (i < uncounted) created().put(batch)
-    else {timed(spent, () => {
+    else {
+      timed(spent, () => {
         created().put(batch)
-      })}
+      })
+    }
     created().flush()
   }
   return { spent, records: (flushes - uncounted) * times * records }
@@ -195,9 +197,11 @@ function pauses ({ records, batchSize, batches }: Request & { type: 'pauses' }):
         created().flush()
       }))
       batchMs.push(putMs + (flushMs[i] as number))
-    } else {batchMs.push(pause(() => {
+    } else {
+      batchMs.push(pause(() => {
         created().write(batch)
-      }))}
+      }))
+    }
   }
   return { batchMs, flushMs }
 }

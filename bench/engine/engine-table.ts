@@ -50,9 +50,10 @@ export function engineTable (report: EngineReport): string {
         short(sides.plainMap.encodedBytes)],
       ['encoded / live', short(sides.millpond.encodedToLive), short(sides.yMap.encodedToLive),
         short(sides.plainMap.encodedToLive)],
-      ['heap per record, most', ...[sides.millpond, sides.yMap, sides.plainMap].map(side =>
-        short(side.heapBytes / records)
-      )]
+      ['heap per record, most',
+        ...[sides.millpond, sides.yMap, sides.plainMap].map(side =>
+          short(side.heapBytes / records)
+        )]
     ]),
     `${
       short(heap.records)

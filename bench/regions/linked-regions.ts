@@ -53,15 +53,18 @@ export class LinkedRegions {
   }
 
   async open (region: 'eu' | 'us', n: number): Promise<void> {
-    const node = this.nodes[region][n] = await openNode({
-      cluster: region,
-      name: `${region}${n}`,
-      caches: { [CACHE]: { ...this.shape, replicas: NODES } },
-      regions: { with: region === 'eu' ? 'us' : 'eu' },
-      nats: { servers: this.urls[region] },
-      expectNodes: NODES,
-      timing: { ...TIMING, drainTimeoutMs: 1000 }
-    }, { onEvent: () => {} })
+    const node = this.nodes[region][n] = await openNode(
+      {
+        cluster: region,
+        name: `${region}${n}`,
+        caches: { [CACHE]: { ...this.shape, replicas: NODES } },
+        regions: { with: region === 'eu' ? 'us' : 'eu' },
+        nats: { servers: this.urls[region] },
+        expectNodes: NODES,
+        timing: { ...TIMING, drainTimeoutMs: 1000 }
+      },
+      { onEvent: () => {} }
+    )
     await node.whenReady()
   }
 

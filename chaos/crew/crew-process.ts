@@ -9,7 +9,6 @@ import type { Fields } from '../../engine/base/values.js'
 import { limits } from '../../engine/limits.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { connect } from '../../node/client.js'
-import { optimizeLate } from '../../node/optimize-late.js'
 import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import { SimRandom } from '../../sim/random.js'
 import { FailedCalls, type FailuresOfCode } from '../failed-calls.js'
@@ -108,12 +107,15 @@ class CrewMember {
       Array.from(
         { length: CONNECTIONS },
         (_, i) =>
-          connect({ cluster, name: `${name}-${i}`, nats: { servers: [...servers], ...access } }, {
-            onEvent: event => {
-              if (event.type !== 'handler-failed') return
-              this.#found('handler', `a handler of ${name} threw: ${String(event.error)}`)
+          connect(
+            { cluster, name: `${name}-${i}`, nats: { servers: [...servers], ...access } },
+            {
+              onEvent: event => {
+                if (event.type !== 'handler-failed') return
+                this.#found('handler', `a handler of ${name} threw: ${String(event.error)}`)
+              }
             }
-          })
+          )
       )
     )
     const caches = clients.map(client => client.cache(cache))
@@ -257,6 +259,5 @@ class CrewMember {
 }
 
 endWithSuite()
-optimizeLate()
 await new CrewMember(JSON.parse(process.argv[2] ?? '') as CrewOrders).run()
 process.exit(0)

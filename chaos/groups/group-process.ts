@@ -9,7 +9,6 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Change } from '../../engine/changes.js'
 import { MillpondError } from '../../engine/errors.js'
 import { connect, type MillpondClient } from '../../node/client.js'
-import { optimizeLate } from '../../node/optimize-late.js'
 import type { ClientConfig } from '../../node/config.js'
 import type { ConsumerEvent } from '../../pubsub/events.js'
 import { goneBack, type Shown } from '../../sim/judges/going-back.js'
@@ -148,7 +147,6 @@ function watchOrder (): (changes: readonly Change[], resets: readonly number[]) 
 }
 
 endWithSuite()
-optimizeLate()
 const given = JSON.parse(process.argv[2] ?? '') as GroupOrders | MemberOrders
 await ('workMs' in given ? share(given) : consume(given)).catch((error: unknown) => {
   // Another one goes on from what was committed. Any other status than 0 is a crash.

@@ -23,16 +23,19 @@ export async function connectClient (
 ): Promise<MillpondClient> {
   const { clock } = systemPorts
   const ports = { ...systemPorts, clock: { ...clock, wallMs: () => clock.wallMs() + clockMs } }
-  const client = await connect({ cluster, name, nats }, {
-    ports,
-    // Failed writes are counted by the load.
-    onEvent: event => {
-      if (event.type === 'member-joined') starts.joined(event.node)
-      if (event.type === 'handler-failed') {
-        crashes.push(`a handler of ${name} threw: ${String(event.error)}`)
+  const client = await connect(
+    { cluster, name, nats },
+    {
+      ports,
+      // Failed writes are counted by the load.
+      onEvent: event => {
+        if (event.type === 'member-joined') starts.joined(event.node)
+        if (event.type === 'handler-failed') {
+          crashes.push(`a handler of ${name} threw: ${String(event.error)}`)
+        }
       }
     }
-  })
+  )
   scope.teardown(() => client.close())
   return client
 }

@@ -15,14 +15,17 @@ export interface NeighbourOrders {
 async function run (
   { name, cluster, caches, servers, access, data }: NeighbourOrders
 ): Promise<void> {
-  const node = await openNode({
-    name,
-    cluster,
-    dataDir: data,
-    nats: { servers: [...servers], ...access },
-    // Equal settings: equal keys lie in equal shards, so only the name keeps the caches apart.
-    caches: Object.fromEntries(caches.map(cache => [cache, { replicas: 1, groups: 8 }]))
-  }, { onEvent: () => {} })
+  const node = await openNode(
+    {
+      name,
+      cluster,
+      dataDir: data,
+      nats: { servers: [...servers], ...access },
+      // Equal settings: equal keys lie in equal shards, so only the name keeps the caches apart.
+      caches: Object.fromEntries(caches.map(cache => [cache, { replicas: 1, groups: 8 }]))
+    },
+    { onEvent: () => {} }
+  )
   await node.whenReady()
   process.send?.('ready')
 }

@@ -165,7 +165,7 @@ class Flow {
     this.#pace = pace
     this.#traffic = traffic
     to.setNoDelay() // as both ends have it: Nagle's algorithm would keep messages for 40 ms
-    from.on('data', bytes => this.#take(bytes))
+    from.on('data', (bytes: Buffer) => this.#take(bytes))
     to.on('drain', () => this.#look())
     from.on('error', () => {}) // its close follows
     from.once('close', () => clearTimeout(this.#timer))

@@ -13,9 +13,8 @@ export const deaths: readonly Scenario[] = [
     run: async ({ cluster, sleep }) => {
       await sleep(3000)
       await Promise.all(NAMES.map(name => cluster.kill(name)))
-      await Promise.all([cluster.startNode('b'), sleep(6000).then(() =>
-        Promise.all([cluster.startNode('a'), cluster.startNode('c')])
-      )])
+      await Promise.all([cluster.startNode('b'),
+        sleep(6000).then(() => Promise.all([cluster.startNode('a'), cluster.startNode('c')]))])
       await sleep(2000)
     }
   },

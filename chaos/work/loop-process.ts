@@ -24,14 +24,17 @@ const NOTED_EVERY = 1000
 
 async function run (orders: LoopOrders): Promise<void> {
   const { name, cluster, cache, servers, access, replicas, data, file, records } = orders
-  const node = await openNode({
-    name,
-    cluster,
-    dataDir: data,
-    expectNodes: replicas,
-    nats: { servers: [...servers], ...access },
-    caches: { [cache]: { replicas } }
-  }, { onEvent: () => {} })
+  const node = await openNode(
+    {
+      name,
+      cluster,
+      dataDir: data,
+      expectNodes: replicas,
+      nats: { servers: [...servers], ...access },
+      caches: { [cache]: { replicas } }
+    },
+    { onEvent: () => {} }
+  )
   await node.whenReady()
   const writes = node.cache(cache)
   for (let n = 1;; n++) {

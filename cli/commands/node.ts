@@ -14,7 +14,6 @@ import { intervals } from '../../engine/timing.js'
 import type { MillpondNode } from '../../node/life/local-node.js'
 import type { Logger } from '../../node/observe/logger.js'
 import { openNode } from '../../node/open-node.js'
-import { optimizeLate } from '../../node/optimize-late.js'
 import { CommandError, EXIT, starting } from '../failure.js'
 import { DenialsOfStart } from '../denials.js'
 import { observe } from '../observation.js'
@@ -67,7 +66,6 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
       if (signal.aborted) logger.error({}, 'salvage interrupted: start with --salvage again')
     }
     if (hasAll && !signal.aborted) {
-      optimizeLate() // not before: the few functions that load and fetch shards are hot at once
       // A cache may need others to be restarted first (MillpondNode.whenReady).
       const caches = Object.values(node.status().caches)
       logger.info({

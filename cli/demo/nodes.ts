@@ -22,14 +22,19 @@ export interface DemoCluster {
 
 export async function openCluster (): Promise<DemoCluster> {
   const network = createNetwork()
-  const nodes = await Promise.all(NAMES.map(name =>
-    openNode({
-      cluster: CLUSTER,
-      name,
-      caches: { [CACHE]: { shards: 64, groups: 16, replicas: NAMES.length } },
-      timing: { joinWaitMs: intervals.demoJoinWaitMs }
-    }, { network })
-  ))
+  const nodes = await Promise.all(
+    NAMES.map(name =>
+      openNode(
+        {
+          cluster: CLUSTER,
+          name,
+          caches: { [CACHE]: { shards: 64, groups: 16, replicas: NAMES.length } },
+          timing: { joinWaitMs: intervals.demoJoinWaitMs }
+        },
+        { network }
+      )
+    )
+  )
   while (!nodes.every(isReady)) await sleep(intervals.demoPollMs)
   const client = await connect({ cluster: CLUSTER }, { network })
   return {

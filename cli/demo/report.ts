@@ -43,17 +43,21 @@ export function describeReport (report: DemoReport): string {
         ? ', and every record is what the events say'
         : `, and ${count(replicas.wrongRecords)} RECORDS ARE WRONG`
     }; settled ${drainSeconds} s after the last event\n\n`,
-    table(['consumer', 'takes at most', 'changes delivered', 'events per change', 'largest backlog',
-      'still waiting'], [consumerRow('fast', fast), consumerRow('slow', slow)]),
+    table(
+      ['consumer', 'takes at most', 'changes delivered', 'events per change', 'largest backlog',
+        'still waiting'],
+      [consumerRow('fast', fast), consumerRow('slow', slow)]
+    ),
     `\nThe slow consumer's backlog never exceeded ${count(slow.largestBacklog)} of ${
       count(records)
     } live records, after ${count(events)} events.\n\n`,
-    table(['latency, ms', 'p50', 'p95', 'p99', 'samples'], [
-      latencyRow('write: put called to resolved', report.writeMs),
-      latencyRow('replication: readable on another node', report.replicationMs),
-      latencyRow('delivery to the fast consumer', fast.deliveryMs),
-      latencyRow('delivery to the slow consumer', slow.deliveryMs)
-    ])
+    table(
+      ['latency, ms', 'p50', 'p95', 'p99', 'samples'],
+      [latencyRow('write: put called to resolved', report.writeMs),
+        latencyRow('replication: readable on another node', report.replicationMs),
+        latencyRow('delivery to the fast consumer', fast.deliveryMs),
+        latencyRow('delivery to the slow consumer', slow.deliveryMs)]
+    )
   ].join('')
 }
 

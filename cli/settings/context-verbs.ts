@@ -71,7 +71,10 @@ async function list ({ json }: VerbFlags): Promise<void> {
       return { name, isSelected: name === selected, cluster, servers, cache }
     })
   )
-  if (json === true) return void await writeNdjson(all)
+  if (json === true) {
+    await writeNdjson(all)
+    return
+  }
   const rows = all.map((
     { name, isSelected, cluster = '', servers = '', cache = '' }
   ) => [name + (isSelected ? ' *' : ''), cluster, servers, cache])

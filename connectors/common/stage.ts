@@ -5,7 +5,7 @@
  *   invariants   it takes no item while it has no room, or its reader is behind
  *                a mark leaves behind all earlier items, and before all later ones (SPEC P1)
  */
-import { Transform, type Readable } from 'node:stream'
+import { Transform } from 'node:stream'
 import { asError } from '../../engine/base/thrown.js'
 import { Mark } from './mark.js'
 
@@ -42,11 +42,6 @@ export abstract class Stage<In, Out> extends Transform {
       this.destroy(asError(error))
     }
     this.goOn()
-  }
-
-  /** Node 20 goes on with what is buffered, and its web stream throws where that was cancelled. */
-  override read (size?: number): ReturnType<Readable['read']> {
-    return this.destroyed ? null : super.read(size)
   }
 
   override _read (): void {

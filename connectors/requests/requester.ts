@@ -139,10 +139,11 @@ export class Requester {
       const pauseMs = handlerBackoffMs(intervals.requestAgainMs, times)
       const paused = pauseUnlessAborted(this.#timers, pauseMs, over)
       try {
-        await this.#requests.put(key, { ...record, leftMs }, {
-          ttlMs: leftMs,
-          timeoutMs: Math.min(pauseMs, leftMs)
-        })
+        await this.#requests.put(
+          key,
+          { ...record, leftMs },
+          { ttlMs: leftMs, timeoutMs: Math.min(pauseMs, leftMs) }
+        )
       } catch (error) {
         if (!mayBeAnswered(error)) throw error
       }

@@ -86,8 +86,10 @@ export class Responder {
     if (!isPlainObject(request)) return // it has expired
     let record = await this.#responses.get(key, { signal }) ?? this.#unwritten.get(fields)
     if (record !== undefined) this.counts.repeated++
-    else if (await this.#hasExpired(change, signal)) return void this.counts.expired++
-    else {
+    else if (await this.#hasExpired(change, signal)) {
+      this.counts.expired++
+      return
+    } else {
       const fromMs = this.#clock.monotonicMs()
       this.#unwritten.set(fields, record = await this.#call(request, key, signal))
       // The shard may have moved during a long call. The next responder's answer is left as it is.

@@ -124,11 +124,6 @@ export class Source<S extends Schema = Schema> extends Readable {
     this.#resume?.()
   }
 
-  /** Node 20 goes on with what is buffered, and its web stream throws where that was cancelled. */
-  override read (size?: number): ReturnType<Readable['read']> {
-    return this.destroyed ? null : super.read(size)
-  }
-
   override _read (): void {
     if (this.#batches === undefined) this.#run().catch((error: unknown) => this.#fail(error))
     this.#resume?.()

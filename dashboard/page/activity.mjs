@@ -91,7 +91,7 @@ function Repairs ({ all }) {
   return html`<${Card} title="Anti-entropy">
     <${Table} label="Table of rounds" rows=${rounds} empty="No node tells of its rounds."
       heads=${['Node', 'Cache', 'Rounds#', 'Bytes#', 'Bound#', 'Groups waiting#',
-    'Shards asked for#']} />
+        'Shards asked for#']} />
     <h3>Last repairs</h3>
     <${Table} label="Table of repairs" rows=${last} empty="No shard has lacked anything."
       heads=${['Node', 'Cache', 'When', 'Shards', 'From', 'Why they differed']} /><//>`
@@ -110,7 +110,7 @@ function Scrub ({ all }) {
   return html`<${Card} title="Scrub">
     <${Table} label="Table of the scrub" rows=${rows} empty="No node tells of its scrub."
       heads=${['Node', 'Cache', 'Period', 'Rounds#', 'Comparisons#', 'Shards not compared#',
-    'Shards that differ#']} /><//>`
+        'Shards that differ#']} /><//>`
 }
 
 export function Activity ({ overview: { nodes, events, node: self } }) {
@@ -157,10 +157,10 @@ export function Activity ({ overview: { nodes, events, node: self } }) {
         empty="No node tells of a move, a repair, a hydration or damage." />
       ${unknown.length > 0 && html`<${Note}>There is no status of ${unknown.join(', ')}.<//>`}<//>
     ${
-    memory.length > 0 && html`<${Card} title="Shards in memory and on disk">
+      memory.length > 0 && html`<${Card} title="Shards in memory and on disk">
       <${Table} label="Table of residency" rows=${memory}
         heads=${['Node', 'Cache', 'Resident#', 'Cold#', 'Hydrated#', 'Spilled#', 'Hits#']} /><//>`
-  }
+    }
     <${Repairs} all=${all} />
     <${Scrub} all=${all} />
     <${Card} title="Events of node ${self}" aside=${html`<${Choice} label="Kind of events"

@@ -32,11 +32,10 @@ async function unlock ({ token }) {
   }
 }
 
-const TokenDialog = () =>
-  html`<dialog aria-label="Unlock" onClose=${event => {
-    event.target.firstChild.reset()
-    update({ refusal: undefined })
-  }}><form onSubmit=${submitted(unlock)}>
+const TokenDialog = () => html`<dialog aria-label="Unlock" onClose=${event => {
+  event.target.firstChild.reset()
+  update({ refusal: undefined })
+}}><form onSubmit=${submitted(unlock)}>
     <label>Admin token <input name="token" type="password"
       required pattern="[!-~]+" autocomplete="off" /></label>
     <button>Use token</button>
@@ -76,36 +75,38 @@ function App () {
   return html`<header class="top">
       <div class="brand"><img src="page/icon.svg" alt="" width="26" height="26" /><h1>Millpond</h1>
         ${
-    overview &&
-    html`<span>${overview.cluster} / <b>${overview.node}</b>
+          overview &&
+          html`<span>${overview.cluster} / <b>${overview.node}</b>
           ${' '}<small>${overview.version}</small></span>`
-  }</div>
+        }</div>
       <div class="tools"><${Badge} tone=${tone}>${word}<//>
         <button onClick=${setState({ isPaused: !state.isPaused })}>${
-    state.isPaused ? 'Resume updates' : 'Pause updates'
-  }</button>
+          state.isPaused ? 'Resume updates' : 'Pause updates'
+        }</button>
         <${Access} rights=${rights} /></div>
       <nav aria-label="Views">${
-    VIEWS.map(({ id: to, title: label }) =>
-      html`<a href="#${to}" aria-current=${to === id ? 'page' : undefined}>${label}
+        VIEWS.map((
+          { id: to, title: label }
+        ) => html`<a href="#${to}" aria-current=${to === id ? 'page' : undefined}>${label}
         ${
-        to === 'overview' && troubles.length > 0 &&
-        html` <${Badge} tone=${troubles[0].severity}>${troubles.length} wrong<//>`
-      }</a>`
-    )
-  }</nav>
+          to === 'overview' && troubles.length > 0 &&
+          html` <${Badge} tone=${troubles[0].severity}>${troubles.length} wrong<//>`
+        }</a>`)
+      }</nav>
     </header>
     ${
-    isStale &&
-    html`<p class="banner" role="alert">${since}: ${asked.error ?? 'the node does not answer'}.</p>`
-  }
+      isStale &&
+      html`<p class="banner" role="alert">${since}: ${
+        asked.error ?? 'the node does not answer'
+      }.</p>`
+    }
     ${
-    state.isPaused && html`<p class="banner calm" role="status">${since}: updates are paused.</p>`
-  }
+      state.isPaused && html`<p class="banner calm" role="status">${since}: updates are paused.</p>`
+    }
     <main tabindex="-1" class=${isStale ? 'old' : undefined} aria-label=${title}>${
-    overview && html`<${View} ...${pick(parameters)} name=${name} overview=${overview}
+      overview && html`<${View} ...${pick(parameters)} name=${name} overview=${overview}
       rights=${rights ?? {}} isStale=${isStale} />`
-  }</main><${TokenDialog} />`
+    }</main><${TokenDialog} />`
 }
 
 /** An address may come from anybody, and `ref` or `children` in it are no parameters of a view. */

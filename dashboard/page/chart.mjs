@@ -54,9 +54,9 @@ export function Chart ({ label, points, lines, format, timeOf = it => it.atMs, g
     <div class="times" aria-hidden="true"><span>${clock(fromMs)}</span>
       <span>${pointed !== -1 && clock(times[at])}</span><span>${clock(toMs)}</span></div>
     <ul class="legend">${
-    shown.map(({ name, colour, values }) =>
-      html`<li><i class="c${colour}" />${name} <b>${format(values[at])}</b></li>`
-    )
-  }</ul>
+      shown.map(({ name, colour, values }) =>
+        html`<li><i class="c${colour}" />${name} <b>${format(values[at])}</b></li>`
+      )
+    }</ul>
   </div>`
 }

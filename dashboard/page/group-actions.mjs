@@ -59,19 +59,20 @@ export function Steering ({ rights, cache, group: { name: group, pausedShards, l
       onClick=${() => steer({ action }, () => ({ text: `The group is ${action}d.` }))}>
       ${action === 'pause' ? 'Pause group' : 'Resume group'}</button>`}>
     <form onSubmit=${look} onInput=${() =>
-    update({ preview: undefined, outcome: undefined, edits: (state.form.edits ?? 0) + 1 })}>
+      update({ preview: undefined, outcome: undefined, edits: (state.form.edits ?? 0) + 1 })}>
       <label>Reset to <select value=${target} onInput=${event =>
-    update({ target: event.target.value })}>
+        update({ target: event.target.value })}>
         <option value="earliest">the beginning</option><option value="latest">the end</option>
         <option value="time">a time</option></select></label>
       ${
-    target === 'time' &&
-    html`<label>UTC <input name="time" type="datetime-local" required /></label>`
-  }
+        target === 'time' &&
+        html`<label>UTC <input name="time" type="datetime-local" required /></label>`
+      }
       <button>Preview</button>
       ${
-    preview && html`<button type="button" class="danger" onClick=${reset}>Reset ${group}</button>`
-  }
+        preview &&
+        html`<button type="button" class="danger" onClick=${reset}>Reset ${group}</button>`
+      }
     </form><${Outcome} where="steering" /><//>`
 }
 
@@ -95,20 +96,20 @@ function LetterTable ({ rights, cache, group, letters }) {
       ? html`<button aria-label="Replay ${key}" onClick=${() =>
         settle('replay', key, version)}>Replay</button>
         ${' '}<button aria-label="Discard ${key}" onClick=${() =>
-        settle('discard', key, version)}>Discard</button>`
+          settle('discard', key, version)}>Discard</button>`
       : html`<small>need the admin token</small>`
   ])
   const next = page.value?.next
   return html`<${Failure} of=${page.error} />
     ${
-    rows && html`<${Table} label="Table of dead letters" rows=${rows}
+      rows && html`<${Table} label="Table of dead letters" rows=${rows}
       heads=${['Key', 'Reason', 'Written (UTC)', 'Attempts#', 'Actions#']}
       empty="No dead letter of ${group} in ${next || from ? 'this part of ' : ''}${letters}." />`
-  }
+    }
     <div class="tools">
       <button onClick=${() => from ? update({ from: undefined }) : page.load()}>${
-    from ? 'First page' : 'Refresh'
-  }</button>
+        from ? 'First page' : 'Refresh'
+      }</button>
       ${next && html`<button onClick=${() => update({ from: next })}>Next page</button>`}
       <${Note}>A replay gives the record as it is now to every group of ${cache} once more.<//>
     </div><${Outcome} where="letters" />`

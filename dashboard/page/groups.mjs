@@ -60,14 +60,19 @@ export function GroupTable ({ overview: { caches } }) {
   return html`<${Table} label="Table of consumer groups" rows=${rows}
     empty=${isKnown && 'No consumer group has committed anything yet.'}
     heads=${['Group', 'Cache', 'State', 'Keys waiting#', 'Oldest#', 'Trend#', 'Catches up in#',
-    'Tombstones held#', 'Counted#']} />${caches.map(cache => html`<${Unknown} cache=${cache} />`)}`
+      'Tombstones held#', 'Counted#']} />${
+      caches.map(cache => html`<${Unknown} cache=${cache} />`)
+    }`
 }
 
 function Group ({ overview, rights, cache, group }) {
   const { name, lag, members } = group
   const { value: points = [] } = use('lag', { cache: cache.name, group: name })
-  const chart = (title, at, format) =>
-    html`<${Card} title=${title}><${Chart} label=${title} points=${points} format=${format}
+  const chart = (
+    title,
+    at,
+    format
+  ) => html`<${Card} title=${title}><${Chart} label=${title} points=${points} format=${format}
       timeOf=${it => it[0]} gapMs=${GAP_MS} lines=${[[name, it => it[at]]]} /><//>`
   const seats = (members ?? []).map(it => [
     it.name,
@@ -78,8 +83,8 @@ function Group ({ overview, rights, cache, group }) {
       <${Note}>in ${cache.name}, counted ${ago(cache.consumers.ageMs)}<//></div>
     <dl class="tiles">
       <${Tile} label="Keys waiting" value=${count(lag.keys)} note="in ${
-    count(lag.shards)
-  } shards" />
+        count(lag.shards)
+      } shards" />
       <${Tile} label="Oldest" value=${duration(lag.ageMs)} note="write that waits" />
       <${Tile} label="Trend" value=${trendOf(group)} note="since the look before" />
       <${Tile} label="Catches up in" value=${catchUpOf(group)} note="by that trend" />
@@ -90,10 +95,10 @@ function Group ({ overview, rights, cache, group }) {
       <${Card} title="Members"><${Table} label="Table of members" rows=${seats}
         heads=${['Member', 'State', 'Shards assigned']}
         empty=${
-    members === null
-      ? 'The coordinator does not answer.'
-      : 'None. Consumers without the option member are known to no node.'
-  } /><//>
+          members === null
+            ? 'The coordinator does not answer.'
+            : 'None. Consumers without the option member are known to no node.'
+        } /><//>
       <${Steering} rights=${rights} cache=${cache.name} group=${group} />
     </div>
     <${Letters} overview=${overview} rights=${rights} cache=${cache.name} group=${name} />`

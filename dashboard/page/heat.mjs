@@ -113,27 +113,30 @@ function Cells ({ cache, sample, mode, holders }) {
       onPointerMove=${onPoint} onPointerDown=${onPoint} onClick=${open} onKeyDown=${onKey} />
     <ul class="legend">
       ${
-    UNITS[mode] && html`<li>0 <span class="ramp">${
-      ['empty', ...LEVELS].map(name => html`<i class=${name} />`)
-    }</span>
+        UNITS[mode] &&
+        html`<li>0 <span class="ramp">${
+          ['empty', ...LEVELS].map(name => html`<i class=${name} />`)
+        }</span>
         ${count(mode === 'heat' ? Math.max(most, LEAST_TOP_HEAT) : most)} ${UNITS[mode]}${
-      mode === 'heat' && ', logarithmic'
-    }</li>`
-  }
+          mode === 'heat' && ', logarithmic'
+        }</li>`
+      }
       ${
-    named.map(([name, shards]) => html`<li><i class=${name} />${name} <b>${count(shards)}</b></li>`)
-  }
+        named.map(([name, shards]) =>
+          html`<li><i class=${name} />${name} <b>${count(shards)}</b></li>`
+        )
+      }
       ${
-    UNITS[mode] && most > 0 &&
-    html`<li><a href=${address('records', { cache, shard: sample.least + top, only: 1 })}>
+        UNITS[mode] && most > 0 &&
+        html`<li><a href=${address('records', { cache, shard: sample.least + top, only: 1 })}>
         Most: shard ${sample.least + top}, ${count(most)} ${UNITS[mode]}</a></li>`
-  }
+      }
     </ul>
     <p class="note" role="status">${
-    shard === undefined
-      ? 'Point at a shard for its figures, and click for its records.'
-      : told(shard)
-  }</p>`
+      shard === undefined
+        ? 'Point at a shard for its figures, and click for its records.'
+        : told(shard)
+    }</p>`
 }
 
 export function HeatMap ({ cache, node, holders }) {
@@ -146,8 +149,8 @@ export function HeatMap ({ cache, node, holders }) {
   } aside=${choice}>
     <${Failure} of=${error} />
     ${
-    value && (value.hasHeat || mode !== 'heat')
-      ? html`<${Cells} cache=${cache} sample=${value} mode=${mode} holders=${holders} />`
-      : html`<${Note}>Counting…<//>`
-  }<//>`
+      value && (value.hasHeat || mode !== 'heat')
+        ? html`<${Cells} cache=${cache} sample=${value} mode=${mode} holders=${holders} />`
+        : html`<${Note}>Counting…<//>`
+    }<//>`
 }

@@ -20,8 +20,10 @@ const CHARTS = {
 
 export function Charts ({ history: { points, stepMs }, titles = Object.keys(CHARTS) }) {
   return html`<div class="columns">${
-    titles.map(title =>
-      html`<${Card} title=${title}><${Chart} label=${title} points=${points} gapMs=${stepMs * 5}
+    titles.map(
+      title => html`<${Card} title=${title}><${Chart} label=${title} points=${points} gapMs=${
+        stepMs * 5
+      }
         format=${CHARTS[title][0]} lines=${CHARTS[title][1]} /><//>`
     )
   }</div>`
@@ -35,8 +37,8 @@ export function History ({ overview, span }) {
         value=${isDay ? '24 hours' : '5 minutes'}
         onPick=${picked => go('history', picked === '24 hours' ? { span: 'day' } : {})} />
       <${Note}>Of node ${overview.node} since its start, a point each ${
-    isDay ? 'minute' : 'second'
-  }.
+        isDay ? 'minute' : 'second'
+      }.
         ${' '}Latencies are estimated from the buckets of its histograms.<//>
     </div><${Failure} of=${error} />${value && html`<${Charts} history=${value} />`}`
 }

@@ -51,7 +51,7 @@ export function NodeTable ({ overview: { nodes, gone, node } }) {
   return html`<${Table} label="Table of nodes" rows=${[...nodes.map(it => rowOf(it, node)),
     ...lost]}
     heads=${['Node', 'State', 'Zone', 'Placement groups', 'Records#', 'Batches behind#',
-    'Unstored#', 'Memory#']} />`
+      'Unstored#', 'Memory#']} />`
 }
 
 function Placement ({ nodes, holders }) {
@@ -70,10 +70,8 @@ function Placement ({ nodes, holders }) {
       <small>${held.length}</small></div>`
   }
   return html`${
-    zones.map(zone =>
-      html`<div class="zone"><h3>${zone ?? 'no zone'}</h3>
-        <div>${nodes.filter(it => it.zone === zone).map(it => strip(it.name))}</div></div>`
-    )
+    zones.map(zone => html`<div class="zone"><h3>${zone ?? 'no zone'}</h3>
+        <div>${nodes.filter(it => it.zone === zone).map(it => strip(it.name))}</div></div>`)
   }<ul class="legend">${PHASES.map(phase => html`<li><i class=${phase} />${phase}</li>`)}</ul>`
 }
 
@@ -91,8 +89,10 @@ export function Nodes ({ overview, cache: named }) {
     <${Card} title="Placement by zone"><${Failure} of=${error} />
       ${cache.spread && html`<${Note}>${cache.spread.summary}<//>`}
       ${
-    cache.spread?.warnings.map(text => html`<p><${Badge} tone="warning">warning<//> ${text}</p>`)
-  }
+        cache.spread?.warnings.map(text =>
+          html`<p><${Badge} tone="warning">warning<//> ${text}</p>`
+        )
+      }
       ${holders && html`<${Placement} nodes=${nodes} holders=${holders} />`}<//>
     <${Card} title="Nodes"><${NodeTable} overview=${overview} /><//>`
 }

@@ -21,13 +21,14 @@ function Verdict ({ overview: { troubles, isPartial, node }, isStale }) {
   return html`<section class="card verdict ${tone}" aria-label="Health">
     <div role="status"><h2>${title}</h2>${text && html`<p>${text}</p>`}</div>
     ${
-    troubles.length > 0 && html`<ul>${
-      troubles.map(({ severity, text: what, advice, alert }) =>
-        html`<li><${Badge} tone=${severity}>${severity}<//>
-          <div><b>${what}</b><p>${withCode(advice)} <small>${alert}</small></p></div></li>`
-      )
-    }</ul>`
-  }
+      troubles.length > 0 &&
+      html`<ul>${
+        troubles.map((
+          { severity, text: what, advice, alert }
+        ) => html`<li><${Badge} tone=${severity}>${severity}<//>
+          <div><b>${what}</b><p>${withCode(advice)} <small>${alert}</small></p></div></li>`)
+      }</ul>`
+    }
   </section>`
 }
 
@@ -62,9 +63,10 @@ export function Overview ({ overview, isStale }) {
   return html`<${Verdict} overview=${overview} isStale=${isStale} />
     <${Tiles} overview=${overview} points=${history?.points ?? []} />
     ${
-    history &&
-    html`<${Charts} history=${history} titles=${['Throughput per second', 'Replication delay']} />`
-  }
+      history &&
+      html`<${Charts} history=${history} titles=${['Throughput per second',
+        'Replication delay']} />`
+    }
     <${Card} title="Consumer groups"><${GroupTable} overview=${overview} /><//>
     <${Card} title="Nodes"><${NodeTable} overview=${overview} /><//>`
 }

@@ -35,16 +35,14 @@ export const Badge = ({ tone = '', children }) =>
 export const Note = ({ children }) => html`<p class="note">${children}</p>`
 export const Failure = ({ of }) => of && html`<p class="failure" role="alert">${of}</p>`
 
-export const Card = ({ title, aside, children }) =>
-  html`<section class="card" aria-label=${title}>
+export const Card = ({ title, aside, children }) => html`<section class="card" aria-label=${title}>
     <header><h2>${title}</h2>${aside}</header>${children}
   </section>`
 
 export const Tile = ({ label, value, note }) =>
   html`<div class="tile"><dt>${label}</dt><dd><b>${value}</b><small>${note}</small></dd></div>`
 
-export const Bar = ({ share, label }) =>
-  html`<span class="bar" role="img" aria-label=${label}>
+export const Bar = ({ share, label }) => html`<span class="bar" role="img" aria-label=${label}>
     <i style=${{ width: `${Math.min(100, share * 100)}%` }} /></span>`
 
 /** A heading that ends in # is of a column of numbers. The first cell of a row names it. */
@@ -54,23 +52,24 @@ export function Table ({ label, heads, rows, empty }) {
   const kind = at => heads[at].endsWith('#') ? 'number' : undefined
   return html`<div class="scroll" tabindex="0" role="group" aria-label=${label}><table>
     <thead><tr>${
-    heads.map((_, at) => html`<th scope="col" class=${kind(at)}>${nameOf(at)}</th>`)
-  }</tr></thead>
+      heads.map((_, at) => html`<th scope="col" class=${kind(at)}>${nameOf(at)}</th>`)
+    }</tr></thead>
     <tbody>${
-    rows.map(([name, ...cells]) =>
-      html`<tr><th scope="row">${name}</th>${
-        cells.map((cell, at) =>
-          html`<td class=${kind(at + 1)} data-head=${nameOf(at + 1)}>${cell}</td>`
-        )
-      }</tr>`
-    )
-  }</tbody></table></div>`
+      rows.map(([name, ...cells]) =>
+        html`<tr><th scope="row">${name}</th>${
+          cells.map((cell, at) =>
+            html`<td class=${kind(at + 1)} data-head=${nameOf(at + 1)}>${cell}</td>`
+          )
+        }</tr>`
+      )
+    }</tbody></table></div>`
 }
 
 export const Choice = ({ label, options, value, onPick }) =>
   html`<div class="choice" role="group" aria-label=${label}>${
-    options.map(option =>
-      html`<button type="button" aria-pressed=${option === value} onClick=${() => onPick(option)}>
+    options.map(
+      option => html`<button type="button" aria-pressed=${option === value} onClick=${() =>
+        onPick(option)}>
         ${option}</button>`
     )
   }</div>`
@@ -92,6 +91,7 @@ export const Locked = ({ rights, what, flags }) =>
       ? 'the admin token: press Unlock above.'
       : withCode(`a node that is started with ${flags}.`)
   }<//>`
-export const NoRecords = ({ rights }) =>
-  html`<${Locked} rights=${rights} what="Keys and values need"
+export const NoRecords = (
+  { rights }
+) => html`<${Locked} rights=${rights} what="Keys and values need"
     flags=${'`--admin-token-file` or `--dashboard records`'} />`

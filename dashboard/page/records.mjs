@@ -64,23 +64,23 @@ function Page ({ cache, shard, after, only, where }) {
   return html`<${Card} title=${title} aside=${html`<div>
       <button onClick=${page.load}>Refresh</button>${' '}
       ${
-    next &&
-    html`<a class="button" href=${address('records', { cache, only, ...next })}>Next page</a>`
-  }</div>`}>
+        next &&
+        html`<a class="button" href=${address('records', { cache, only, ...next })}>Next page</a>`
+      }</div>`}>
     <${Failure} of=${page.error} />
     ${
-    rows
-      ? html`<${Table} label="Table of records" rows=${rows} heads=${['Key', 'Fields',
-        'Version (UTC)']}
+      rows
+        ? html`<${Table} label="Table of records" rows=${rows} heads=${['Key', 'Fields',
+          'Version (UTC)']}
         empty=${
-        next ? 'None in these shards. The next page goes on.' : where ? NO_MATCH : 'No record.'
-      } />`
-      : !page.error && html`<${Note}>Reading…<//>`
-  }
+          next ? 'None in these shards. The next page goes on.' : where ? NO_MATCH : 'No record.'
+        } />`
+        : !page.error && html`<${Note}>Reading…<//>`
+    }
     ${
-    hasMore &&
-    html`<${Note}>These are the first ${rows.length}. Narrow the query for the others.<//>`
-  }
+      hasMore &&
+      html`<${Note}>These are the first ${rows.length}. Narrow the query for the others.<//>`
+    }
   <//>`
 }
 
@@ -113,14 +113,14 @@ function OneRecord ({ overview: { health, caches, otherCaches }, cache, name: ke
   }>
       <${Failure} of=${error} />
       ${
-    fields && html`<${Table} label="Table of fields" rows=${fields}
+        fields && html`<${Table} label="Table of fields" rows=${fields}
         heads=${['Field', 'Value', 'Kind', 'Version (UTC)', 'Entered', 'Expires', 'Taken by']}
         empty=${
-      value.deletedVersion
-        ? `Deleted at ${instant(value.deletedVersion)} UTC.`
-        : 'There is no such record.'
-    } />`
-  }
+          value.deletedVersion
+            ? `Deleted at ${instant(value.deletedVersion)} UTC.`
+            : 'There is no such record.'
+        } />`
+      }
       ${value?.unlisted > 0 && html`<${Note}>And ${value.unlisted} more fields.<//>`}<//>
     <${Card} title="Changes as they come"
       aside=${html`<${Badge} tone=${tone}>${word}<//>`}>
@@ -145,8 +145,8 @@ export function Records ({ overview, rights, cache = overview.caches[0].name, na
       ${indexed && html`<${Note}>Indexed: ${indexed.join(', ') || 'no field'}<//>`}
     </div>
     ${
-    name
-      ? html`<${OneRecord} overview=${overview} cache=${cache} name=${name} />`
-      : html`<${Page} cache=${cache} ...${position} />`
-  }`
+      name
+        ? html`<${OneRecord} overview=${overview} cache=${cache} name=${name} />`
+        : html`<${Page} cache=${cache} ...${position} />`
+    }`
 }

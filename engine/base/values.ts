@@ -160,9 +160,11 @@ function approximateNested (value: Value & object): number {
   let bytes = 5
   if (Array.isArray(value)) {
     for (const item of value as readonly Value[]) bytes += approximateBytes(item)
-  } else {for (const [name, item] of Object.entries(value)) {
+  } else {
+    for (const [name, item] of Object.entries(value)) {
       bytes += name.length * MOST_BYTES_PER_UNIT + 5 + approximateBytes(item)
-    }}
+    }
+  }
   return bytes
 }
 

@@ -222,7 +222,7 @@ export class SnapshotReader {
   #areSmall (records: Selection['records']): boolean {
     return [...records].every(([key, stored]) =>
       this.#entriesOf(key, stored).reduce((sum, entry) => sum + weightOfEntry(entry), 0) <=
-        this.#source.limits.maxExcerptItems
+      this.#source.limits.maxExcerptItems
     )
   }
 

@@ -120,9 +120,9 @@ export const counter: FieldKindCells<CounterKind> = {
     if (once === true) {
       // Those that another incarnation took too may have to be remembered for ever.
       const elsewhere = copiesOf(before, writer.incarnation)
-      const left = remembered.filter(claim =>
-        claim.clock >= folded && !elsewhere.has(identityOf(claim))
-      ).length
+      const left =
+        remembered.filter(claim => claim.clock >= folded && !elsewhere.has(identityOf(claim)))
+          .length
       if (left >= writer.limits.maxIdsPerCounter && !isRepeated) {
         throw new CounterFullError(
           `counter ${field} remembers the ids of ${left} increments already; it has room again ` +

@@ -93,9 +93,8 @@ export class BehindShards {
     const over = shards.filter(shard => {
       const behind = this.#shards.get(shard)
       const holders = router.holders(router.topology.groupOf(shard))
-      return behind !== undefined && holders.every(holder =>
-        behind.holders.get(holder) === false
-      ) &&
+      return behind !== undefined &&
+        holders.every(holder => behind.holders.get(holder) === false) &&
         behind.answeredMs - behind.provenSinceMs >= behindPatienceMs(pace())
     })
     for (const shard of over) this.#shards.delete(shard)

@@ -262,7 +262,7 @@ export function checkGroup (group: unknown, limits: Limits): asserts group is st
     )
   }
   checkText(group, 'group', limits.maxConsumerGroupBytes)
-  // The node:sqlite of Node 22 ends a text there, so a store would not read the name back.
+  // SQLite's own functions and tools end a text there.
   if (group.includes('\0')) {
     throw new ConfigError(`group ${describe(group)} holds the character U+0000: leave it out`)
   }

@@ -39,7 +39,7 @@ export function spreadOf (
     summary.push(counted(there, level))
     const crowded = copies.filter(holders =>
       new Set(holders.map(id => names.get(id) ?? id)).size <
-        Math.min(holders.length, replicas, there)
+      Math.min(holders.length, replicas, there)
     )
     if (crowded.length > 0) {
       warnings.push(

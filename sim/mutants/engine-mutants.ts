@@ -99,42 +99,50 @@ export const ENGINE_MUTANTS: readonly Mutant[] = [
     seeds: 20,
     plant: () =>
       all(
-        patch(Shard.prototype, 'write', original =>
-          function (this: Shard, write: Write, keepLoser = false): boolean {
-            return original.call(
-              this,
-              ties(this, write.key, write.version) ? { ...write, stamp: 0 } : write,
-              keepLoser
-            )
-          }),
-        patch(Shard.prototype, 'merge', original =>
-          function (this: Shard, update: Uint8Array, isFromStore = false): MergeResult {
-            let runs: Run[]
-            try {
-              runs = decodeUpdate(update, limits)
-            } catch {
-              return original.call(this, update, isFromStore)
+        patch(
+          Shard.prototype,
+          'write',
+          original =>
+            function (this: Shard, write: Write, keepLoser = false): boolean {
+              return original.call(
+                this,
+                ties(this, write.key, write.version) ? { ...write, stamp: 0 } : write,
+                keepLoser
+              )
             }
-            const losing = (entry: Entry): Entry =>
-              ties(this, entry.key, entry.version)
-                ? new Entry(
-                  entry.key,
-                  entry.version,
-                  0,
-                  entry.row,
-                  entry.clears,
-                  entry.incarnation,
-                  entry.clock
-                )
-                : entry
-            return original.call(
-              this,
-              encodeUpdate(
-                runs.map(run => ({ ...run, entries: run.entries?.map(losing) ?? null }))
-              ),
-              isFromStore
-            )
-          })
+        ),
+        patch(
+          Shard.prototype,
+          'merge',
+          original =>
+            function (this: Shard, update: Uint8Array, isFromStore = false): MergeResult {
+              let runs: Run[]
+              try {
+                runs = decodeUpdate(update, limits)
+              } catch {
+                return original.call(this, update, isFromStore)
+              }
+              const losing = (entry: Entry): Entry =>
+                ties(this, entry.key, entry.version)
+                  ? new Entry(
+                    entry.key,
+                    entry.version,
+                    0,
+                    entry.row,
+                    entry.clears,
+                    entry.incarnation,
+                    entry.clock
+                  )
+                  : entry
+              return original.call(
+                this,
+                encodeUpdate(
+                  runs.map(run => ({ ...run, entries: run.entries?.map(losing) ?? null }))
+                ),
+                isFromStore
+              )
+            }
+        )
       )
   },
   {

@@ -35,15 +35,19 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     plant: () =>
       all(
         passOverGaps(),
-        patch(Inbox.prototype, 'heard', original =>
-          function (this: Inbox, member: Member): number[] {
-            for (const { held } of Object.values(member.caches)) {
-              for (const [group, { sequence }] of held) {
-                this.caughtUp(member.id, member.incarnation, group, sequence)
+        patch(
+          Inbox.prototype,
+          'heard',
+          original =>
+            function (this: Inbox, member: Member): number[] {
+              for (const { held } of Object.values(member.caches)) {
+                for (const [group, { sequence }] of held) {
+                  this.caughtUp(member.id, member.incarnation, group, sequence)
+                }
               }
+              return original.call(this, member)
             }
-            return original.call(this, member)
-          }),
+        ),
         patch(DigestWatch.prototype, 'differs', () => () => false)
       )
   },

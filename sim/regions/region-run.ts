@@ -81,7 +81,7 @@ export class RegionRun {
       for (const untilMs = world.scheduler.nowMs + settleMs; world.scheduler.nowMs < untilMs;) {
         const behind = clusters.flatMap(({ name }) => world.nodesOf(name)).filter(({ inside }) =>
           inside?.replicas.get(REGION_CACHE)?.replicator.topology.history.startsWith(history) !==
-            true
+          true
         )
         if (behind.length === 0) break
         for (const { name } of behind) splitAt(world, name, history)

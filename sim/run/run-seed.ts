@@ -188,9 +188,8 @@ function unsettled (world: World, plan: Plan): Violation | null {
 async function readEverywhere (world: World, plan: Plan): Promise<void> {
   for (const { cluster, cache } of plan.writes.filter(({ kind }) => kind === 'reads')) {
     const records = finalRecords(world.model, `${cluster}/${cache}`, world.nodesOf(cluster), cache)
-    const indexed = plan.clusters.find(({ name }) =>
-      name === cluster
-    )?.caches[cache]?.indexes !== undefined
+    const indexed =
+      plan.clusters.find(({ name }) => name === cluster)?.caches[cache]?.indexes !== undefined
     for (const machine of world.machines.byName.values()) {
       if (machine.cluster === cluster) {
         await checkReads(

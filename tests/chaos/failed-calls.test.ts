@@ -14,6 +14,8 @@ test('an unexpected code is told with its first call, and counted over all proce
     truth.failed.unexcused([]).join(),
     /^calls were refused as LIMIT_EXCEEDED, 3 in all\n +\d+ r1 put 3 \(ack 2, .*\): too large$/
   )
-  t.deepEqual([truth.calls, truth.failed.total, truth.failed.unexcused(['LIMIT_EXCEEDED'])], [3, 3,
-    []])
+  t.deepEqual(
+    [truth.calls, truth.failed.total, truth.failed.unexcused(['LIMIT_EXCEEDED'])],
+    [3, 3, []]
+  )
 })

@@ -115,12 +115,10 @@ test.serial('an ingested record is printed by get, dump and consume', async t =>
   const summary = JSON.parse(await output(t, [...INGEST, ...where.cache], NDJSON)) as {
     seconds: unknown
   }
-  t.deepEqual({ ...summary, seconds: typeof summary.seconds }, {
-    read: 4,
-    written: 4,
-    rejected: 0,
-    seconds: 'number'
-  })
+  t.deepEqual(
+    { ...summary, seconds: typeof summary.seconds },
+    { read: 4, written: 4, rejected: 0, seconds: 'number' }
+  )
 
   t.is(await output(t, ['get', 'b', ...where.cache]), '{"price":2.5}\n')
   t.is(await output(t, ['get', 'ü', ...where.cache]), '{"price":3,"tags":["x"]}\n')
@@ -149,8 +147,10 @@ test.serial('an ingested record is printed by get, dump and consume', async t =>
   const forget = ['forget-group', 'g', ...where.cache]
   t.is(await output(t, forget), '{"cache":"offers","group":"g"}\n')
   const again = await millpond(t, forget)
-  t.deepEqual([again.status, again.stderr], [1,
-    'millpond: no consumer group "g" in cache offers\n'])
+  t.deepEqual(
+    [again.status, again.stderr],
+    [1, 'millpond: no consumer group "g" in cache offers\n']
+  )
   t.is(parseLines(await output(t, consume)).length, 3, 'it begins anew')
   t.is(
     parseLines(
@@ -261,8 +261,8 @@ test.serial('status tells of every node, for people and for programs', async t =
   await waitFor(async () => {
     status = JSON.parse(await output(t, ['status', '--json', ...where.cluster])) as Status
     return new Set(
-          status.nodes.map(({ caches }) => caches.offers.held.map(({ root }) => root).join())
-        ).size === 1 &&
+      status.nodes.map(({ caches }) => caches.offers.held.map(({ root }) => root).join())
+    ).size === 1 &&
       status.nodes.every(({ caches }) => caches.offers.held.every(({ phase }) => phase === 'ready'))
   }, 'two equal replicas')
   t.like(status, { cluster: where.cluster[1], unanswered: [] })
@@ -463,13 +463,16 @@ test.serial('ingest ends with status 1 when no row could be used (SPEC I4)', asy
 
 test.serial('a row before a forgotten delete needs --if-forgotten take (SPEC E28)', async t => {
   const where = place()
-  const node = await openNode({
-    cluster: where.cluster[1] ?? '',
-    name: 'n1',
-    nats: { servers: nats?.url ?? '' },
-    caches: { offers: { shards: 1, replicas: 1 } },
-    timing: { tombstoneMinAgeMs: 100, collectIntervalMs: 500, deleteMemoryMs: 0 }
-  }, { onEvent: () => {} })
+  const node = await openNode(
+    {
+      cluster: where.cluster[1] ?? '',
+      name: 'n1',
+      nats: { servers: nats?.url ?? '' },
+      caches: { offers: { shards: 1, replicas: 1 } },
+      timing: { tombstoneMinAgeMs: 100, collectIntervalMs: 500, deleteMemoryMs: 0 }
+    },
+    { onEvent: () => {} }
+  )
   t.teardown(() => node.close())
   const cache = node.cache('offers')
   const keys = Array.from({ length: limits.minGravesPerShard * 2 }, (_, i) => `k${i}`)

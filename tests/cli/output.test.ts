@@ -146,7 +146,7 @@ test('a process whose output is cut off by its reader ends well with no stack tr
   t.regex(await printed, /^\d{1,6}\n$/)
 })
 
-test('keys are in the order of their UTF-8 bytes', t => {
+test('keys are in the order of their UTF-8 bytes', async t => {
   t.deepEqual(
     sortByKey(['b', 'a', '😀', '\uffee', 'ab', 'Z', ''].map(key => ({ key }))).map(({ key }) =>
       key
@@ -160,7 +160,7 @@ test('keys are in the order of their UTF-8 bytes', t => {
     ),
     maxLength: 5
   })
-  fc.assert(
+  await fc.assert(
     fc.property(key, key, (a, b) => {
       t.is(Math.sign(compareKeys(a, b)), Buffer.compare(Buffer.from(a), Buffer.from(b)))
     }),

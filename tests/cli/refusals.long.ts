@@ -210,9 +210,7 @@ test.serial('a server that is not there is named, by every one-shot command', as
   const commands = [['ingest', '-', '--format', 'csv', '--key', 'k'], ['consume', '--group', 'g'], [
     'get',
     'k'
-  ], ['dump'], ['forget', 'n1'], ['forget-group', 'g'], ['status'], [
-    'groups'
-  ]]
+  ], ['dump'], ['forget', 'n1'], ['forget-group', 'g'], ['status'], ['groups']]
   await Promise.all(
     commands.map(command =>
       refuses(

@@ -60,26 +60,25 @@ export function setting (t: ExecutionContext, harness: ClusterHarness): Setting 
     harness,
     events,
     async node (name, config = {}, wiring = {}) {
-      const node = await openNode({
-        cluster: 'contract',
-        name,
-        caches: CACHES,
-        timing: TIMING,
-        ...harness.config,
-        ...config
-      }, { onEvent, ...harness.wiring, ...wiring })
+      const node = await openNode(
+        { cluster: 'contract', name, caches: CACHES, timing: TIMING, ...harness.config, ...config },
+        { onEvent, ...harness.wiring, ...wiring }
+      )
       opened.push(node)
       return node
     },
     async client (name, config = {}) {
-      const client = await connect({
-        cluster: 'contract',
-        name,
-        timing: TIMING,
-        connectTimeoutMs: 5000,
-        ...harness.config,
-        ...config
-      }, { onEvent, ...harness.wiring })
+      const client = await connect(
+        {
+          cluster: 'contract',
+          name,
+          timing: TIMING,
+          connectTimeoutMs: 5000,
+          ...harness.config,
+          ...config
+        },
+        { onEvent, ...harness.wiring }
+      )
       opened.push(client)
       return client
     }
@@ -138,10 +137,7 @@ export function clusterContract (
         text: 'ö€😀'
       }
       for (let i = 0; i < 50; i++) {
-        await nodes[i % 3]?.cache('prices').put(`k${i}`, {
-          ...value,
-          i
-        }, { ack: 'all' })
+        await nodes[i % 3]?.cache('prices').put(`k${i}`, { ...value, i }, { ack: 'all' })
       }
       for (const cache of [...nodes.map(each => each.cache('prices')), far.cache('prices')]) {
         t.deepEqual(await cache.get('k7'), { ...value, i: 7 })

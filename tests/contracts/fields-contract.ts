@@ -194,10 +194,11 @@ export function fieldsContract (
           currency: 'GBP'
         })
       }
-      await far.patch('k', { currency: { value: 'EUR' }, price: { value: 3 } }, {
-        ...all,
-        at: late.getTime() + 1
-      })
+      await far.patch(
+        'k',
+        { currency: { value: 'EUR' }, price: { value: 3 } },
+        { ...all, at: late.getTime() + 1 }
+      )
       t.deepEqual(
         await near.get('k'),
         { price: 3, currency: 'GBP' },

@@ -38,10 +38,10 @@ test('an id of an operation stands for the same writer and number for ever (SPEC
 
 test('a removal takes back repeated adds of one id for equally long in every release', t => {
   const { removalMemoryMs, removalMarginMs } = intervals
-  t.deepEqual({ removalMemoryMs, removalMarginMs }, {
-    removalMemoryMs: 600_000,
-    removalMarginMs: 60_000
-  })
+  t.deepEqual(
+    { removalMemoryMs, removalMarginMs },
+    { removalMemoryMs: 600_000, removalMarginMs: 60_000 }
+  )
 })
 
 test('equal shards, groups and cursors have the same digests in every release (SPEC R4)', t => {
@@ -148,15 +148,18 @@ test('a node finds the settings of its store again under their names', async t =
   const settings = new Map<string, string>()
   const store = openMemoryStore()
   const setMeta = store.setMeta.bind(store)
-  const node = await openNode({ cluster: 'c', name: 'a', caches: { offers: {} } }, {
-    openStore: () =>
-      replace(store, {
-        setMeta: (name: string, value: string) => {
-          settings.set(name, value)
-          setMeta(name, value)
-        }
-      })
-  })
+  const node = await openNode(
+    { cluster: 'c', name: 'a', caches: { offers: {} } },
+    {
+      openStore: () =>
+        replace(store, {
+          setMeta: (name: string, value: string) => {
+            settings.set(name, value)
+            setMeta(name, value)
+          }
+        })
+    }
+  )
   await node.close()
   t.deepEqual([...settings.keys()].sort(), ['cache', 'cluster', 'groups', 'opened', 'roster',
     'shards', 'store'])

@@ -26,9 +26,11 @@ function decoded ({ bytes: { buffer, length: size } }: Pick<HeatSample, 'bytes'>
 }
 
 test('a node that is lost is shown as gone until it is back (SPEC W7)', async t => {
-  const { viewer, open, network } = await served(t, {}, {
-    caches: { c: { shards: 4, replicas: 2 } }
-  })
+  const { viewer, open, network } = await served(
+    t,
+    {},
+    { caches: { c: { shards: 4, replicas: 2 } } }
+  )
   const alone = await viewer.overviewWhen('all looks', it => !it.isPartial)
   t.like(alone.troubles, [{ alert: 'MillpondTooFewNodes' }])
   await open('b', { zone: 'west' })
@@ -52,9 +54,11 @@ test('a node that is lost is shown as gone until it is back (SPEC W7)', async t 
 })
 
 test('missing copies and losses are told of caches that only others run (SPEC W7)', async t => {
-  const { viewer, open, network } = await served(t, {}, {
-    caches: { c: { shards: 1, replicas: 1 } }
-  })
+  const { viewer, open, network } = await served(
+    t,
+    {},
+    { caches: { c: { shards: 1, replicas: 1 } } }
+  )
   const other = await open('b', { caches: { c: { shards: 1, replicas: 1 }, d: { replicas: 2 } } })
   const replica = (other as LocalNode).inside.replicas.get('d') as CacheReplica
   const status = replica.status.bind(replica)
@@ -141,11 +145,15 @@ test('heat is counted only for viewers, who share a sample of many turns (SPEC W
 })
 
 test('cold shards have their records in the map, and stay cold (SPEC W6)', async t => {
-  const { node, cache } = await served(t, {}, {
-    dataDir: temporaryFolder(t),
-    memoryBudgetBytes: 2 ** 20,
-    caches: { c: { shards: 600, replicas: 1 } }
-  })
+  const { node, cache } = await served(
+    t,
+    {},
+    {
+      dataDir: temporaryFolder(t),
+      memoryBudgetBytes: 2 ** 20,
+      caches: { c: { shards: 600, replicas: 1 } }
+    }
+  )
   for (let i = 0; i < 1200; i++) await cache.put(`k${i}`, { n: i }, { timeoutMs: 60_000 })
   const residency = () => node.status().caches['c']?.residency
   await waitFor(() => Number(residency()?.cold) > 100, 'cold shards')

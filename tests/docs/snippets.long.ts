@@ -107,7 +107,7 @@ async function assertOutputs (t: ExecutionContext, all: readonly Block[]): Promi
     '--module',
     'nodenext',
     '--target',
-    'es2022',
+    'es2025',
     ...all.map(block => `run/${nameOf(block)}.mts`)
   )
   const loader = import.meta.filename.endsWith('.ts')
@@ -138,7 +138,9 @@ test.serial('so do those of the quick start, on three nodes of its settings (SPE
   const nodes = await Promise.all(
     ['a', 'b', 'c'].map(name => openNode({ ...config, name, dataDir: join(project, name) }))
   )
-  t.teardown(async () => void await Promise.all(nodes.map(node => node.close())))
+  t.teardown(async () => {
+    await Promise.all(nodes.map(node => node.close()))
+  })
   await Promise.all(nodes.map(node => node.whenReady()))
   await assertOutputs(
     t,

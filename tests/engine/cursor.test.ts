@@ -50,10 +50,8 @@ test('a cursor reads back as it was written', t => {
     const one of [SAMPLE, ON_THE_WAY, { ...SAMPLE, origin: ORIGIN }, {
       ...ON_THE_WAY,
       origin: ORIGIN
-    }, {
-      ...SAMPLE,
-      round: { since: new Map(), until: SAMPLE.witness, rotation: new Map() }
-    }, startOf(3), startOf(3, 7), forgottenAt(3, 1_700_000_000_000_000), cursor([[1, 1]])]
+    }, { ...SAMPLE, round: { since: new Map(), until: SAMPLE.witness, rotation: new Map() } },
+      startOf(3), startOf(3, 7), forgottenAt(3, 1_700_000_000_000_000), cursor([[1, 1]])]
   ) {
     t.true(sameCursor(decodeCursor(encodeCursor(one), 3, limits), one))
   }
@@ -150,8 +148,8 @@ const cursors = fc.record({
     one.retired.size === 2 ? forgottenAt(one.shard, one.generation + 1) : one
   )
 
-test('joining does not depend on the order or on repetition, and never goes back (SPEC C3)', t => {
-  fc.assert(
+test('joining ignores order and repetition, and never goes back (SPEC C3)', async t => {
+  await fc.assert(
     fc.property(
       fc.array(cursors, { minLength: 1, maxLength: 8 }).chain(all =>
         fc.tuple(
@@ -192,8 +190,8 @@ test('a forgotten group has no cursor from before, and keeps one from after (SPE
   }
 })
 
-test('a reader that reads on stands further on than before (SPEC C3)', t => {
-  fc.assert(fc.property(cursors, vectors, (one, more) => {
+test('a reader that reads on stands further on than before (SPEC C3)', async t => {
+  await fc.assert(fc.property(cursors, vectors, (one, more) => {
     const later = {
       ...one,
       seen: joinCursors({ ...one, witness: one.seen }, { ...one, witness: more }).witness
@@ -236,10 +234,10 @@ test('pieces two readers saw do not make a whole, though each knew of the other 
 
 // Replicas that come back from old copies, readers that go on from whatever is committed there,
 // cursors joined in any order.
-test('a change below a joined cursor was shown by someone, whatever was lost (SPEC C1, C8)', t => {
+test('a change below a joined cursor was shown, whatever was lost (SPEC C1, C8)', async t => {
   const step = fc.tuple(fc.nat(9), fc.nat(2), fc.nat(2), fc.nat(3), fc.nat(3))
   let continued = 0
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 5, maxLength: 60 }), steps => {
       let incarnations = 3
       const replicas = [1, 2, 3].map((id): Replica => ({

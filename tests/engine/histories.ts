@@ -8,7 +8,7 @@
  * with the same clock may. Drawn stamps are multiples of ten and ends of fields lie between them,
  * because that is the stamp with which an expired field is unset.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { isDeepStrictEqual } from 'node:util'
 import { KindError } from '../../engine/errors.js'
 import type { Shard } from '../../engine/shard.js'
@@ -29,10 +29,10 @@ const REPLICAS = 3
 const START = 100
 const names = fc.subarray(['a', 'b', 'c', 'd'], { minLength: 1 })
 const key = fc.constantFrom('k1', 'k2', 'k3', '__proto__', 't1')
-const value = fc.oneof({ weight: 3, arbitrary: fc.nat(9) }, {
-  weight: 1,
-  arbitrary: fc.constantFrom(null, true, '', 'text', [1, { x: [] }], { y: 0.5 })
-})
+const value = fc.oneof(
+  { weight: 3, arbitrary: fc.nat(9) },
+  { weight: 1, arbitrary: fc.constantFrom(null, true, '', 'text', [1, { x: [] }], { y: 0.5 }) }
+)
 const fields: fc.Arbitrary<Fields> = fc.tuple(names, value).map(([all, same]) =>
   Object.fromEntries(all.map((name, i) => [name, i === 0 ? same : i]))
 )
@@ -186,10 +186,10 @@ const STEPS = {
     weight: 1,
     step: fc.record({
       at: replica,
-      by: fc.oneof({ weight: 4, arbitrary: fc.integer({ min: -10, max: 30 }) }, {
-        weight: 1,
-        arbitrary: fc.constant(110)
-      })
+      by: fc.oneof(
+        { weight: 4, arbitrary: fc.integer({ min: -10, max: 30 }) },
+        { weight: 1, arbitrary: fc.constant(110) }
+      )
     })
   },
   expire: { weight: 2, step: fc.record({ at: replica }) },

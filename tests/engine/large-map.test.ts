@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { LargeMap } from '../../engine/large-map.js'
 import { patch } from '../../sim/patch.js'
 import { assertProperty } from '../support/properties.js'
@@ -21,7 +21,7 @@ function change (
   else map.set(key, value)
 }
 
-test('it holds what a Map holds, in whichever tables (SPEC B14)', t => {
+test('it holds what a Map holds, in whichever tables (SPEC B14)', async t => {
   const property = fc.property(changes, fc.integer({ min: 1, max: 6 }), (all, most) => {
     const [large, plain] = [new LargeMap<string, number>(most), new Map<string, number>()]
     for (const [key, value] of all) {
@@ -33,10 +33,10 @@ test('it holds what a Map holds, in whichever tables (SPEC B14)', t => {
     assert.deepEqual([...large.keys()].sort(), [...plain.keys()].sort())
     assert.deepEqual([...large.values()], [...large].map(([, value]) => value))
   })
-  assertProperty(t, FILE, property, 200)
+  await assertProperty(t, FILE, property, 200)
 })
 
-test('an iteration sees each key once that is there throughout (SPEC B14)', t => {
+test('an iteration sees each key once that is there throughout (SPEC B14)', async t => {
   const property = fc.property(changes, changes, (before, meanwhile) => {
     const map = new LargeMap<string, number>(3)
     for (const [key, value] of before) change(map, key, value)
@@ -49,7 +49,7 @@ test('an iteration sees each key once that is there throughout (SPEC B14)', t =>
     }
     assert.deepEqual(seen.filter(key => staying.includes(key)), staying)
   })
-  assertProperty(t, FILE, property, 200)
+  await assertProperty(t, FILE, property, 200)
 })
 
 test('no table has more keys than the first (SPEC B14)', t => {

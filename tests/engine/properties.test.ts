@@ -3,7 +3,7 @@
  * definition says, and merging is commutative, associative and idempotent, down to the bytes.
  */
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { isDeepStrictEqual } from 'node:util'
 import type { StateVector } from '../../engine/base/state-vector.js'
 import { assertProperty } from '../support/properties.js'
@@ -52,8 +52,8 @@ function fed (updates: readonly Uint8Array[]): TestShard {
 
 const copyOf = (shard: TestShard, since?: StateVector): Uint8Array => shard.encode(since).slice()
 
-test('a replica always reads as its entries define, and is whole (SPEC E1, E3, E4, E5, E12)', t => {
-  assertProperty(
+test('a replica reads as its entries define, and is whole (SPEC E1, E3, E4, E5, E12)', async t => {
+  await assertProperty(
     t,
     FILE,
     fc.property(histories, history => {
@@ -65,8 +65,8 @@ test('a replica always reads as its entries define, and is whole (SPEC E1, E3, E
 
 // Two writes of equal version and stamp that meet in a write buffer have no dots yet, and only
 // those can order them.
-test('a replica reads as defined where two writers share a version and stamp (SPEC E2, E3)', t => {
-  assertProperty(
+test('a replica reads as defined if writers share version and stamp (SPEC E2, E3)', async t => {
+  await assertProperty(
     t,
     FILE,
     fc.property(histories, history => {
@@ -76,8 +76,8 @@ test('a replica reads as defined where two writers share a version and stamp (SP
   )
 })
 
-test('merging is commutative, associative and idempotent (SPEC E1, E2)', t => {
-  assertProperty(
+test('merging is commutative, associative and idempotent (SPEC E1, E2)', async t => {
+  await assertProperty(
     t,
     FILE,
     fc.property(histories, history => {
@@ -104,11 +104,11 @@ test('merging is commutative, associative and idempotent (SPEC E1, E2)', t => {
   )
 })
 
-test('deltas in any order or split, diffs and states end in equal bytes (SPEC E1, E2, E6)', t => {
+test('deltas in any order, diffs and states end in equal bytes (SPEC E1, E2, E6)', async t => {
   const shuffled = histories.chain(history =>
-    fc.tuple(fc.constant(history), fc.infiniteStream(fc.nat(1000)).map(stream => stream))
+    fc.tuple(fc.constant(history), fc.iterator(fc.nat(1000), { minLength: Infinity }))
   )
-  assertProperty(
+  await assertProperty(
     t,
     FILE,
     fc.property(shuffled, ([history, chance]) => {
@@ -134,11 +134,11 @@ test('deltas in any order or split, diffs and states end in equal bytes (SPEC E1
   )
 })
 
-test('a buffered write reads as it does once it is flushed (SPEC E5)', t => {
+test('a buffered write reads as it does once it is flushed (SPEC E5)', async t => {
   const quiet = histories.map(history =>
     history.filter(step => step.do === 'write').map(step => ({ ...step, keepLoser: false }))
   )
-  assertProperty(
+  await assertProperty(
     t,
     FILE,
     fc.property(histories, quiet, (history, writes) => {

@@ -46,8 +46,10 @@ test('a record that was read stays as it was, and its reader cannot change it (S
     }, { instanceOf: TypeError })
   }
   shard.write(put('plain', 2, { x: 2 }))
-  t.deepEqual([plain, shard.get('plain'), shard.get('plain')], [{ x: 1, y: [1] }, { x: 2, y: [1] },
-    { x: 2, y: [1] }])
+  t.deepEqual(
+    [plain, shard.get('plain'), shard.get('plain')],
+    [{ x: 1, y: [1] }, { x: 2, y: [1] }, { x: 2, y: [1] }]
+  )
 })
 
 test('reading changes nothing that is encoded', t => {

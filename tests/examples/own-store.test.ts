@@ -35,9 +35,10 @@ storeContract({
 test('a node finds its records again in a store of one’s own', async t => {
   const path = createPath(t)
   const open = () =>
-    openNode({ cluster: 'own-store', name: 'a', caches: { offers: { shards: 4 } } }, {
-      openStore: () => new JsonFileStore(path)
-    })
+    openNode(
+      { cluster: 'own-store', name: 'a', caches: { offers: { shards: 4 } } },
+      { openStore: () => new JsonFileStore(path) }
+    )
   const node = await open()
   await node.cache('offers').put('85123A', { price: 2.55 }, { ack: 'durable' })
   await node.close()

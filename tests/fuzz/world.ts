@@ -149,9 +149,11 @@ export function drawUpdates (random: SimRandom, writers: readonly number[]): Uin
       shard.flush()
       updates.push(...shard.deltas.slice(before))
     } else if (action === 8) shard.merge(random.pick(shards).encode())
-    else {updates.push(
+    else {
+      updates.push(
         shard.encode(random.chance(0.5) ? random.pick(shards).stateVector : undefined)
-      )}
+      )
+    }
   }
   updates.push(...shards.map(shard => shard.encode()))
   return updates

@@ -12,7 +12,11 @@ test('a lost connection is told with its server and the reason (SPEC N4)', async
   const events: MillpondEvent[] = []
   const node = await openNode(
     { cluster: 'c', nats: { servers: server.url }, caches: { offers: { shards: 4 } } },
-    { onEvent: event => void (event.type === 'connection' && events.push(event)) }
+    {
+      onEvent: event => {
+        if (event.type === 'connection') events.push(event)
+      }
+    }
   )
   t.teardown(() => node.close())
   await server.kill()

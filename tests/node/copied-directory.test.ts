@@ -13,12 +13,15 @@ test('a node with a copy of the data of another one does not start (SPEC A2)', a
   t.teardown(() => rmSync(directory, { recursive: true, force: true }))
   const network = createNetwork()
   const open = (name: string, data: string) =>
-    openNode({
-      cluster: 'copied',
-      name,
-      caches: { c: { shards: 4, replicas: 2 } },
-      dataDir: join(directory, data)
-    }, { network })
+    openNode(
+      {
+        cluster: 'copied',
+        name,
+        caches: { c: { shards: 4, replicas: 2 } },
+        dataDir: join(directory, data)
+      },
+      { network }
+    )
   const first = await open('a', 'a')
   await first.cache('c').put('k', { n: 1 }, { ack: 'durable' })
   await first.close()

@@ -157,11 +157,10 @@ test('a start that the cluster refuses leaves no settings in its store (SPEC R9)
   const disk = new MemoryDisk()
   const open = (name: string, shards: number, on: MemoryDisk) =>
     time.wait(
-      openNode({ cluster: 'starts', name, caches: { offers: { shards, replicas: 2 } } }, {
-        network,
-        ports: time.ports(name),
-        openStore: () => on.open()
-      })
+      openNode(
+        { cluster: 'starts', name, caches: { offers: { shards, replicas: 2 } } },
+        { network, ports: time.ports(name), openStore: () => on.open() }
+      )
     )
   const node = await open('a', 4, new MemoryDisk())
   await t.throwsAsync(open('b', 8, disk), { code: 'CONFIG_CONFLICT', message: /shards 8 here/ })

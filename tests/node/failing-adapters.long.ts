@@ -230,10 +230,10 @@ test('a network that never connects is given up in the time of the client', asyn
         arrive = resolve
       })
   }
-  const connecting = connect({ cluster: 'none', connectTimeoutMs: 200 }, {
-    network,
-    ports: time.ports('c')
-  })
+  const connecting = connect(
+    { cluster: 'none', connectTimeoutMs: 200 },
+    { network, ports: time.ports('c') }
+  )
   await t.throwsAsync(time.wait(connecting), { code: 'CONNECTION', message: /within 200 ms/ })
   const late = createNetwork().connect('c')
   arrive(late)
@@ -275,9 +275,8 @@ test('a store that fails as it is read, or gives what it must not, is named', as
     [{ shards: () => ({ [Symbol.iterator]: () => ({ next: () => revoked() }) }) }, {
       name: 'TypeError'
     }, /revoked/],
-    [{ shards: () => ({ [Symbol.iterator]: () => ({ next: () => null }) }) }, {
-      name: 'TypeError'
-    }, /null/],
+    [{ shards: () => ({ [Symbol.iterator]: () => ({ next: () => null }) }) }, { name: 'TypeError' },
+      /null/],
     [{ setMeta: () => Promise.reject(new Error('EIO')) }, { name: 'TypeError' },
       /setMeta.*gave a promise/],
     [rows({ ...row, shard: 4 }), { code: 'STORE' }, /shard 4 .*not one of the shards/],
@@ -325,10 +324,10 @@ test('what connects too late and is no transport is closed', async t => {
         })
       })
   }
-  const client = connect({ cluster: 'failing', connectTimeoutMs: 1000 }, {
-    network,
-    ports: time.ports('c')
-  })
+  const client = connect(
+    { cluster: 'failing', connectTimeoutMs: 1000 },
+    { network, ports: time.ports('c') }
+  )
   await t.throwsAsync(time.wait(client), { code: 'CONNECTION' })
   await time.advance(6000)
   await time.until(() => closed === 1, 'the late thing to be closed')

@@ -13,11 +13,10 @@ async function open (
   limits: Limits,
   onEvent: (event: MillpondEvent) => void = () => {}
 ): Promise<MillpondNode> {
-  const node = await openNode({ ...config, name, timing: { heartbeatMs: 50 } }, {
-    network,
-    limits,
-    onEvent
-  })
+  const node = await openNode(
+    { ...config, name, timing: { heartbeatMs: 50 } },
+    { network, limits, onEvent }
+  )
   t.teardown(() => node.close())
   return node
 }
@@ -78,13 +77,16 @@ test('heartbeats that name too many groups are refused by a node with small limi
   const network = createNetwork()
   await open(t, 'a', network, limitsWith({}))
   const refused: string[] = []
-  const client = connect({ cluster: config.cluster, connectTimeoutMs: 300 }, {
-    network,
-    limits: limitsWith({ maxGroups: 3 }),
-    onEvent: event => {
-      if (event.type === 'message-refused') refused.push(`${event.subject} ${event.reason}`)
+  const client = connect(
+    { cluster: config.cluster, connectTimeoutMs: 300 },
+    {
+      network,
+      limits: limitsWith({ maxGroups: 3 }),
+      onEvent: event => {
+        if (event.type === 'message-refused') refused.push(`${event.subject} ${event.reason}`)
+      }
     }
-  })
+  )
   await t.throwsAsync(client, { code: 'UNAVAILABLE' })
   t.true(refused.some(line => /\.hb\./.test(line)), refused.join(', '))
 })

@@ -93,10 +93,12 @@ for (const [off, byMs] of [['a day ahead', 86_400_000], ['two minutes slow', -12
     const wrong = nodes[2]?.cache('prices')
     const writing = async (): Promise<void> => await wrong?.put('mine', { n: 1 })
     if (byMs < 0) await writing()
-    else {await t.throwsAsync(writing, {
+    else {
+      await t.throwsAsync(writing, {
         code: 'VERSION_IN_FUTURE',
         message: /the clock of wrong is/
-      })}
+      })
+    }
     await put(2, 600_000)
     await Promise.all(keys.map(key => cache.delete(key, { ack: 'all' })))
     for (const each of nodes) {

@@ -9,10 +9,15 @@ import { freePort } from '../support/nats-server.js'
 async function starting (t: ExecutionContext, more: Partial<NodeConfig> = {}) {
   const [port, stop, waits] = [await freePort(), new AbortController(), [] as MillpondEvent[]]
   const nats = { servers: `nats://127.0.0.1:${port}` }
-  const opening = openNode({ cluster: 'c', caches: { c: { shards: 1 } }, nats, ...more }, {
-    signal: stop.signal,
-    onEvent: event => void (event.type === 'waiting-for-nats' && waits.push(event))
-  })
+  const opening = openNode(
+    { cluster: 'c', caches: { c: { shards: 1 } }, nats, ...more },
+    {
+      signal: stop.signal,
+      onEvent: event => {
+        if (event.type === 'waiting-for-nats') waits.push(event)
+      }
+    }
+  )
   t.teardown(() => {
     stop.abort()
     return opening.then(node => node.close(), () => {})

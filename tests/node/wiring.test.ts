@@ -69,7 +69,11 @@ test('a configuration that is refused leaves no timer: a mock might drop it for 
   let pending = 0
   const after = (): { cancel: () => void } => {
     pending++
-    return { cancel: () => void pending-- }
+    return {
+      cancel: () => {
+        pending--
+      }
+    }
   }
   const ports = { ...systemPorts, timers: { after } }
   await t.throwsAsync(openNode({ ...config, cluster: '!' }, { ports }), { code: 'CONFIG_INVALID' })

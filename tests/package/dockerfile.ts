@@ -1,11 +1,10 @@
 /**
  * Runs the steps of the Dockerfile without an engine: a directory stands for the home of the user
- * `node`, and a Node of the same major version for the base image. This shows nothing of the base
+ * `node`, and this Node for the base image. This shows nothing of the base
  * image, of owners and users, of volumes, or of a node that is process 1.
  */
 import { copyFileSync, existsSync, mkdirSync, readdirSync } from 'node:fs'
-import { delimiter, dirname, join } from 'node:path'
-import { nodeOfMajor } from './other-nodes.js'
+import { join } from 'node:path'
 import { outputOfProgram, usersEnv } from './programs.js'
 
 const HOME = '/home/node'
@@ -33,8 +32,7 @@ export function runDockerSteps (dockerfile: string, context: string, home: strin
   }
   const steps: Record<string, (text: string) => unknown> = {
     FROM (text) {
-      const node = nodeOfMajor(Number(/^node:(\d+)-/.exec(text)?.[1]))
-      env['PATH'] = `${dirname(node)}${delimiter}${env['PATH']}`
+      if (!text.startsWith('node:')) throw new Error(`no stand-in for the image ${text}`)
     },
     USER: text => image.user = text,
     WORKDIR: text => image.cwd = text,

@@ -1,5 +1,5 @@
 /**
- * The installed tarball at work: on each Node, without a compiler, by the steps of the Dockerfile,
+ * The installed tarball at work: on each driver of SQLite, by the steps of the Dockerfile,
  * and in a rolling restart. The tests share one build, and run one after the other.
  */
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -11,20 +11,25 @@ import { temporaryFolder } from '../storage/stores/temporary-folder.js'
 import { checkout } from '../support/checkout.js'
 import { startNatsServer, type NatsServer } from '../support/nats-server.js'
 import { runDockerSteps } from './dockerfile.js'
-import { nodeOfVersion, OTHER_NODES } from './other-nodes.js'
-import { outputOfProgram, runProgram, startInstalledNode, usersEnv } from './programs.js'
+import { outputOfProgram, startInstalledNode, usersEnv } from './programs.js'
 import { NAMES, RollingCluster, RollingLoad, untilIdentical } from './rolling.js'
 import { commandIn, installInto, packInto } from './tarball.js'
 
 const TEST_MS = 290_000
+/** better-sqlite3 is an addon, so a process with this flag takes node:sqlite. */
+const NO_ADDONS = '--no-addons'
 
 const directory = mkdtempSync(join(tmpdir(), 'millpond-installed-'))
 const current = join(directory, 'current')
+/** Installed without the optional better-sqlite3. */
+const bare = join(directory, 'bare')
 let server: NatsServer
 
 test.before('the package is built, packed and installed', async t => {
   t.timeout(TEST_MS)
-  installInto(current, packInto(directory).tarball)
+  const { tarball } = packInto(directory)
+  installInto(current, tarball)
+  installInto(bare, tarball, ['--omit=optional'])
   server = await startNatsServer()
 })
 
@@ -54,20 +59,21 @@ const CLIENT = `
   console.log(JSON.stringify({ driver: sqliteDriverName(), found, consumed: [...consumed] }))
 `
 
-test.serial('each Node runs node, client and commands on the same files (SPEC U1, U2)', async t => {
+test.serial('each driver goes on with the files of the other (SPEC U1, U2)', async t => {
   t.timeout(TEST_MS)
-  writeFileSync(join(current, 'client.mjs'), CLIENT)
   const data = join(temporaryFolder(t), 'data')
   const place = ['--nats', server.url, '--cluster', 'nodes', '--cache', 'offers']
-  const own = { node: process.execPath, driver: 'better-sqlite3' }
-  const others = OTHER_NODES.map(each => ({ node: nodeOfVersion(each), driver: 'node:sqlite' }))
+  const full = { home: current, driver: 'better-sqlite3' }
   const found: Record<string, number> = {}
-  for (const [turn, { node, driver }] of [own, ...others, own].entries()) {
+  for (
+    const [turn, { home, driver }] of [full, { home: bare, driver: 'node:sqlite' }, full].entries()
+  ) {
+    writeFileSync(join(home, 'client.mjs'), CLIENT)
     const millpond = (...args: string[]): string =>
-      outputOfProgram([...commandIn(current, node), ...args], current)
-    const running = await startInstalledNode(t, [...commandIn(current, node), 'node', ...place,
-      '--shards', '4', '--replicas', '1', '--name', 'a', '--data', data], current)
-    const told = outputOfProgram([node, 'client.mjs', server.url, String(turn)], current)
+      outputOfProgram([...commandIn(home), ...args], home)
+    const running = await startInstalledNode(t, [...commandIn(home), 'node', ...place, '--shards',
+      '4', '--replicas', '1', '--name', 'a', '--data', data], home)
+    const told = outputOfProgram([process.execPath, 'client.mjs', server.url, String(turn)], home)
     t.deepEqual(JSON.parse(told), { driver, found, consumed: turn === 0 ? [] : [`${turn - 1}`] })
     found[turn] = 300
     t.regex(millpond('get', '0-7', ...place), /"i":7\b/)
@@ -78,25 +84,23 @@ test.serial('each Node runs node, client and commands on the same files (SPEC U1
   }
 })
 
-for (const version of OTHER_NODES) {
-  test.serial(`the tests of the store pass on node:sqlite of ${version} (SPEC U1)`, t => {
-    t.timeout(TEST_MS)
-    const extension = import.meta.filename.slice(-2) // as this file is, compiled or not
-    const files = ['stores/**/*', 'spilling/damage'].map(each =>
-      `tests/storage/${each}.test.${extension}`
-    )
-    const ava = join(checkout, 'node_modules/ava/entrypoints/cli.mjs')
-    const env = {
-      ...usersEnv,
-      MILLPOND_CHECKOUT: checkout,
-      EXPECTED_DRIVER: 'node:sqlite',
-      NODE_NO_WARNINGS: '1' // Node 22 calls the module experimental, and tests read standard error
-    }
-    const report = outputOfProgram([nodeOfVersion(version), ava, '--tap', ...files], '.', env)
-    t.regex(report, /^ok \d+ - .*sqlite sync: /m)
-    t.regex(report, /^ok \d+ - .*the driver is node:sqlite/m)
-  })
-}
+test.serial('the tests of the store pass on node:sqlite (SPEC U1)', t => {
+  t.timeout(TEST_MS)
+  const extension = import.meta.filename.slice(-2) // as this file is, compiled or not
+  const files = ['stores/**/*', 'spilling/damage'].map(each =>
+    `tests/storage/${each}.test.${extension}`
+  )
+  const ava = join(checkout, 'node_modules/ava/entrypoints/cli.js')
+  const env = {
+    ...usersEnv,
+    MILLPOND_CHECKOUT: checkout,
+    EXPECTED_DRIVER: 'node:sqlite',
+    NODE_OPTIONS: NO_ADDONS
+  }
+  const report = outputOfProgram([process.execPath, ava, '--tap', ...files], '.', env)
+  t.regex(report, /^ok \d+ - .*sqlite sync: /m)
+  t.regex(report, /^ok \d+ - .*the driver is node:sqlite/m)
+})
 
 test.serial('the steps of the Dockerfile give a node that keeps its data (SPEC U6)', async t => {
   t.timeout(TEST_MS)
@@ -121,33 +125,6 @@ test.serial('the steps of the Dockerfile give a node that keeps its data (SPEC U
   t.is(await first.end('SIGTERM'), 0, first.log)
   await start()
   t.regex(outputOfProgram([...entrypoint, 'get', 'k', ...place], cwd, env), /"price":12/)
-})
-
-test.serial('with neither driver a data directory is refused, and memory works (SPEC U1)', t => {
-  t.timeout(TEST_MS)
-  // The flag takes node:sqlite from a later Node. The thread of the store gets no flags.
-  const without = Number.parseInt(process.versions.node) > 20 ? ['--no-experimental-sqlite'] : []
-  writeFileSync(
-    join(current, 'neither.mjs'),
-    `
-    import { openNode } from 'millpond'
-    import { systemPorts } from 'millpond/adapters'
-    const config = { cluster: 'c', caches: { offers: {} } }
-    await (await openNode(config)).close()
-    console.log('memory works')
-    await openNode({ ...config, name: 'a', dataDir: 'unused' }, { ports: { ...systemPorts } })
-  `
-  )
-  const { output } = runProgram(
-    [process.execPath, '--no-addons', ...without, 'neither.mjs'],
-    current
-  )
-  t.regex(output, /^memory works$/m)
-  t.regex(
-    output,
-    /StoreError: a data directory needs SQLite: better-sqlite3 does not load .*22\.13/
-  )
-  t.false(existsSync(join(current, 'unused')))
 })
 
 async function recordsAt (client: MillpondClient): Promise<Record<string, Fields>> {

@@ -228,6 +228,6 @@ test.serial('the types of the package are found and valid (SPEC U4)', t => {
   `
   )
   const tsc = join(checkout, 'node_modules/typescript/bin/tsc')
-  mustRun(t, process.execPath, [tsc, '--noEmit', '--strict', '--target', 'ES2022', '--module',
+  mustRun(t, process.execPath, [tsc, '--noEmit', '--strict', '--target', 'ES2025', '--module',
     'NodeNext', '--skipLibCheck', 'program.mts'], directory)
 })

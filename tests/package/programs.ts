@@ -71,7 +71,9 @@ export async function startInstalledNode (
   }
   child.stdout.setEncoding('utf8').on('data', (text: string) => stdout += text)
   child.stderr.setEncoding('utf8').on('data', (text: string) => node.log += text)
-  scope.teardown(async () => void await node.end('SIGKILL'))
+  scope.teardown(async () => {
+    await node.end('SIGKILL')
+  })
   const isReady = (): boolean => {
     if (!running.has(child)) throw new Error(`${args.join(' ')} ended at its start: ${node.log}`)
     return stdout.startsWith('ready ')

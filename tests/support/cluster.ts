@@ -94,8 +94,10 @@ export class Cluster {
     if (bad.length > 0) {
       t.fail(
         `${bad.length} events that must never be: ${
-          JSON.stringify(bad.slice(0, 3), (_, value: unknown) =>
-            value instanceof Error ? String(value.stack) : value)
+          JSON.stringify(
+            bad.slice(0, 3),
+            (_, value: unknown) => value instanceof Error ? String(value.stack) : value
+          )
         }`
       )
     }

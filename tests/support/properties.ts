@@ -4,7 +4,7 @@
  * MILLPOND_PATH leads straight to the shrunk counterexample of a property.
  */
 import type { ExecutionContext } from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describeSeed, pickSeed } from './ports.js'
 import { IS_THOROUGH } from './thorough.js'
 
@@ -27,35 +27,24 @@ export function* seedsWithinBudget (t: ExecutionContext, most: number): Generato
 /** The parameters of fast-check for up to `numRuns` cases, as many as fit into the budget. */
 export function runsWithinBudget (t: ExecutionContext, numRuns: number) {
   // fast-check's seeds have a sign.
-  return { seed: logSeed(t) | 0, numRuns, interruptAfterTimeLimit: BUDGET_MS }
+  return { seed: logSeed(t) | 0, numRuns, plugins: [fc.interruptAfterTimeLimit(BUDGET_MS)] }
 }
 
 /**
  * Fails the test when the property has a counterexample. `file` is the test's own, relative to the
  * repository.
  */
-export function assertProperty<T> (
+export async function assertProperty<T> (
   t: ExecutionContext,
   file: string,
-  property: fc.IProperty<T>,
+  property: fc.Property<T>,
   numRuns: number
-): void {
-  const path = process.env['MILLPOND_PATH']
-  const run = fc.check(property, {
-    ...runsWithinBudget(t, numRuns),
-    ...path === undefined || path === '' ? {} : { path }
-  })
-  if (!run.failed) {
-    if (run.interrupted) t.log(`${run.numRuns} of ${numRuns} cases fitted into the time budget`)
-    t.pass()
-    return
-  }
-  const replay = `MILLPOND_SEED=${run.seed >>> 0} MILLPOND_PATH=${
-    run.counterexamplePath ?? ''
-  } npm run test:only -- ${file} --match '${t.title}'`
-  t.fail(
-    `${fc.defaultReportMessage(run) ?? 'failed'}\n\n${
-      String(run.errorInstance)
-    }\n\nreplay: ${replay}`
+): Promise<void> {
+  const path = process.env['MILLPOND_PATH'] ?? ''
+  const runs = runsWithinBudget(t, numRuns)
+  await t.notThrowsAsync(
+    fc.assert(property, { ...runs, ...path !== '' && { path } }),
+    `to repeat it: MILLPOND_SEED=${runs.seed >>> 0} MILLPOND_PATH=<the path below> ` +
+      `npm run test:only -- ${file} --match '${t.title}'`
   )
 }

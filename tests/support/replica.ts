@@ -115,16 +115,19 @@ export function openReplica (
     saveRoster: () => {},
     sources: new CopySources(undefined, limits),
     createShards: listener =>
-      new ShardSet({
-        topology,
-        limits,
-        clock,
-        persister,
-        incarnation,
-        drawIncarnation: () => ports.random.uint32() || 1,
-        indexes,
-        onEvent: event => onEvent({ ...event, cache: 'prices' })
-      }, { ...listener, onChange: () => {} })
+      new ShardSet(
+        {
+          topology,
+          limits,
+          clock,
+          persister,
+          incarnation,
+          drawIncarnation: () => ports.random.uint32() || 1,
+          indexes,
+          onEvent: event => onEvent({ ...event, cache: 'prices' })
+        },
+        { ...listener, onChange: () => {} }
+      )
   })
   messenger.serve(subjects.peerAll(name), question => replicator.peerServer.answer(question))
   const replica: Replica = {

@@ -114,12 +114,12 @@ function sizesReport (path: string, facts: StoreSizes): StoreReport {
   const row = (name: string, { count, bytes }: StoredAmount): string[] => {
     return [`  ${name.replace(/[A-Z]/, ' $&').toLowerCase()}`, figure(count), figure(bytes)]
   }
-  const parts = table(['', 'count', 'bytes'], [
-    ['  file', '', figure(facts.fileBytes)],
-    ['  wal', '', figure(facts.walBytes)],
-    ...STORE_PARTS.map(part => row(part, facts[part])),
-    ...facts.longestTails.map(tail => row(`tail of shard ${tail.shard}`, tail))
-  ])
+  const parts = table(
+    ['', 'count', 'bytes'],
+    [['  file', '', figure(facts.fileBytes)], ['  wal', '', figure(facts.walBytes)],
+      ...STORE_PARTS.map(part => row(part, facts[part])),
+      ...facts.longestTails.map(tail => row(`tail of shard ${tail.shard}`, tail))]
+  )
   const text = `schema version ${facts.schemaVersion}\n${parts}`
   return { cache: basename(path, '.sqlite'), facts, text }
 }

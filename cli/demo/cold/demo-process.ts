@@ -50,10 +50,10 @@ const tasks = {
       const item = Number(key.slice(key.indexOf('-') + 1))
       const round = roundOf.get(item)
       right[item] = Number(
-        isDeepStrictEqual({ ...fields }, {
-          ...fieldsOf(item),
-          ...round === undefined ? {} : { round }
-        })
+        isDeepStrictEqual(
+          { ...fields },
+          { ...fieldsOf(item), ...round === undefined ? {} : { round } }
+        )
       )
     }
     const pushedOut = hot.filter(shard => node.shards.isSpilled(shard)).length

@@ -67,6 +67,8 @@ export async function runWatched ({ port, json, ...shop }: WatchedFlags): Promis
     })
     return EXIT.ok
   } finally {
-    await everyStepInTurn(open.map(close => async () => void await close()))
+    await everyStepInTurn(open.map(close => async () => {
+      await close()
+    }))
   }
 }

@@ -157,9 +157,11 @@ export class InProcessConnection implements Transport {
       else {
         this.#wire.afterQueued(() => {
           if (this.losses === losses) resolve()
-          else {reject(
+          else {
+            reject(
               new ConnectionError(`${this.name} lost its connection before its messages left`)
-            )}
+            )
+          }
         })
       }
     })

@@ -1,5 +1,5 @@
 /**
- * Patches of the NATS client (3.3.1), for what its options cannot do. They use its internals, so
+ * Patches of the NATS client (3.5.0), for what its options cannot do. They use its internals, so
  * after an upgrade run their tests without each of them.
  *
  * The first dial happens before `connect` returns anything that could be patched. Therefore the
@@ -58,8 +58,6 @@ interface ClientTransport {
   discard: () => void
 }
 
-type PendingLogin = Promise<void> & { reject(error: unknown): void }
-
 /** The client's ProtocolHandler. */
 export interface ClientProtocol {
   readonly options: ClientTransport['options'] & { readonly listener?: DialListener }
@@ -70,7 +68,7 @@ export interface ClientProtocol {
   }
   /** The last `-ERR` of a server, other than a denied permission. */
   lastError: Error | undefined
-  prepare: () => PendingLogin
+  prepare: () => Promise<void>
   /** Sends a ping. `resolve` is called while the pong is parsed. */
   flush(pong: { resolve(): void, reject(): void }): unknown
   flushPending(): void
@@ -88,7 +86,7 @@ export function patchClient (protocolClass: { readonly prototype: object }): voi
   isPatched = true
   const prototype = protocolClass.prototype as ClientProtocol
   const { prepare } = prototype
-  prototype.prepare = function (this: ClientProtocol): PendingLogin {
+  prototype.prepare = function (this: ClientProtocol): Promise<void> {
     const login = prepare.call(this)
     const { transport, options: { listener } } = this
     if (listener === undefined) return login
@@ -120,7 +118,7 @@ class PatchedDial implements Dial {
     this.#patchHandshake()
   }
 
-  /** The client cannot cancel a dial, and its `close` ignores a socket without a greeting. */
+  /** The client cannot cancel a dial, and gives no reason for one that it closes early. */
   abort (reason: Error): void {
     if (this.#transport.connected) return void this.#transport.close(reason).catch(() => {})
     this.#transport.discard()
@@ -128,7 +126,7 @@ class PatchedDial implements Dial {
   }
 
   /** The client reports neither the server nor the cause of a failed dial (SPEC N4). */
-  async run (connect: () => Promise<void>, login: PendingLogin): Promise<void> {
+  async run (connect: () => Promise<void>, login: Promise<void>): Promise<void> {
     const [transport, { listener, protocol }] = [this.#transport, this]
     protocol.lastError = undefined
     try {
@@ -148,12 +146,7 @@ class PatchedDial implements Dial {
       this.stage = 'connected'
       listener.loggedIn(this)
     }, () => {})
-    void transport.closed().then(error => {
-      const cause = this.#causeOf(error)
-      listener.ended(this, cause)
-      // If a server hangs up during the login, the client waits for its whole timeout.
-      login.reject(cause)
-    })
+    void transport.closed().then(error => listener.ended(this, this.#causeOf(error)))
   }
 
   #causeOf (error: Error | undefined): Error {
@@ -174,10 +167,9 @@ class PatchedDial implements Dial {
       this.stage = 'greeting'
       return socket
     }
-    // The client's own version keeps its socket in a local variable, where `abort` cannot close it.
+    // The client's own version connects and shakes hands in one step, which hides the stage.
     transport.tlsFirst = async server => {
       transport.socket = await transport.dial(server)
-      if (transport.done) transport.socket.destroy()
       const socket = await transport.startTLS()
       this.stage = 'greeting'
       return socket
@@ -192,15 +184,10 @@ class PatchedDial implements Dial {
       const greeting = await peekInfo.call(transport)
       if (transport.options.tls?.handshakeFirst === true) return greeting
       if (!greeting['tls_required'] && !greeting['tls_available']) return greeting
-      const { connect_urls: _, ...info } = greeting
-      this.#isUnverified = info['tls_verify'] === true
+      this.#isUnverified = greeting['tls_verify'] === true
       this.#cleartext = Buffer.concat(transport.yields).toString()
-      // The client reads all that came before the handshake as if it had come within TLS. Anybody
-      // on the way could add messages there, or name a server of their own to be given the login.
-      transport.yields = [Buffer.from(`INFO ${JSON.stringify(info)}\r\n`)]
-      // The client checks that TLS is in use only if it is required. For `tls_available: 1` it
-      // would make no handshake, and send the login in the clear.
-      return { ...info, tls_required: true }
+      // For `tls_available: 1` the client would make no handshake, and send the login in the clear.
+      return { ...greeting, tls_required: true }
     }
   }
 
@@ -209,12 +196,9 @@ class PatchedDial implements Dial {
     const { startTLS, loadClientCerts } = transport
     transport.startTLS = () => {
       this.stage = 'handshake'
-      // The client has no listeners while it reads certificates: a reset would end the process.
-      transport.socket?.on('error', () => {}).once('data', data => this.#cleartext += String(data))
+      transport.socket?.once('data', data => this.#cleartext += String(data))
       const otherName = this.server.gossiped ? this.listener.hostName : undefined
       const tls = {
-        // For an address the client gives Node no host, and Node checks for localhost (SPEC N3).
-        host: transport.socket?.remoteAddress,
         // Servers advertise addresses, and their certificates often name only the cluster's host.
         checkServerIdentity: (host: string, certificate: PeerCertificate) => {
           const error = checkServerIdentity(host, certificate)
@@ -225,7 +209,7 @@ class PatchedDial implements Dial {
       transport.options = { ...transport.options, tls }
       return startTLS.call(transport)
     }
-    // The client would start a handshake on a socket that has ended meanwhile, and never finish it.
+    // The client would start a handshake after the server has refused, and lose the reason.
     transport.loadClientCerts = async () => {
       const certificates = await loadClientCerts.call(transport)
       if (transport.options.tls?.handshakeFirst === true && this.#cleartext.startsWith('INFO')) {

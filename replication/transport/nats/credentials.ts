@@ -25,8 +25,11 @@ export type NatsProof = Partial<
   Record<'user' | 'pass' | 'auth_token' | 'nkey' | 'sig' | 'jwt', string | undefined>
 >
 
-/** Is called at each dial, and returns at once. Those of `@nats-io/transport-node` fit. */
-export type NatsAuthenticator = (nonce?: string) => NatsProof | void
+/**
+ * Is called at each dial, and must return at once: a promise is refused. The type allows one so
+ * that the authenticators of `@nats-io/transport-node` fit, which are declared that way.
+ */
+export type NatsAuthenticator = (nonce?: string) => NatsProof | void | Promise<NatsProof | void>
 
 /** One way to log in at most, except that creds can go with a token. Default: none. */
 export interface NatsCredentials {
@@ -81,7 +84,7 @@ export function proofOf (given: NatsCredentials, signerOf: SignerOf, nonce?: str
   if (authenticator !== undefined) return ownProof(authenticator, nonce)
   const signed = (name: string, file: string, text: string): NatsProof => {
     try {
-      return signerOf(Buffer.from(SEED.exec(text)?.[1] ?? ''))(nonce) ?? {}
+      return signerOf(Buffer.from(SEED.exec(text)?.[1] ?? ''))(nonce) as NatsProof
     } catch {
       throw faultOf(name, file, 'has no seed of a user: that is a line which begins with SU')
     }

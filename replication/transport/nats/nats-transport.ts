@@ -15,10 +15,9 @@
  *     a ping, and is opened again from here after a reconnect.
  */
 import { randomBytes } from 'node:crypto'
-import { connect, headers, nkeyAuthenticator, PermissionViolationError, type ConnectionOptions,
-  type NatsConnection, type PublishOptions,
+import { connect, headers, nkeyAuthenticator, PermissionViolationError, ProtocolHandler,
+  type ConnectionOptions, type NatsConnection, type PublishOptions,
   type Subscription as ClientSubscription } from '@nats-io/transport-node'
-import { ProtocolHandler } from '@nats-io/transport-node/lib/nats-base-client.js'
 import { abortedBy } from '../../../engine/calls/call.js'
 import { onAbort } from '../../../engine/calls/on-abort.js'
 import { ClosedError, ConnectionError, PermissionError } from '../../../engine/errors.js'

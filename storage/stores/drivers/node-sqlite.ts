@@ -1,29 +1,26 @@
-/**
- * node:sqlite as the driver, for installations that cannot compile better-sqlite3 (SPEC U1). It
- * calls only what Node 22.13 has, so that every later Node takes the same way.
- */
+/** node:sqlite as the driver, for installations without better-sqlite3 (SPEC U1). */
 import { existsSync } from 'node:fs'
+import process from 'node:process'
+import type { DatabaseSync, StatementSync } from 'node:sqlite'
 import { sqliteError, type SqlConnection, type SqliteDriver, type SqlOpening, type SqlStatement,
   type SqlTransaction } from './connection.js'
-import { fromNodeValue, nodeDatabaseClass, toNodeValue, withSqliteCodes, type NodeDatabase,
-  type NodeRow, type NodeStatement, type OpenNodeDatabase } from './node-module.js'
+import { fromNodeValue, toNodeValue, withSqliteCodes } from './node-values.js'
 
-/** @returns undefined where this Node has none */
-export function loadNodeSqlite (): SqliteDriver | undefined {
-  const Database = nodeDatabaseClass()
-  return Database && {
+export function loadNodeSqlite (): SqliteDriver {
+  const { DatabaseSync: Database } = process.getBuiltinModule('node:sqlite')
+  return {
     name: 'node:sqlite',
     connect: (path, options = {}) => new NodeConnection(Database, path, options)
   }
 }
 
 class NodeConnection implements SqlConnection {
-  readonly #db: NodeDatabase
+  readonly #db: DatabaseSync
   /** Transactions under way, one within the other. */
   #depth = 0
   open = true
 
-  constructor (Database: OpenNodeDatabase, path: string, options: SqlOpening) {
+  constructor (Database: typeof DatabaseSync, path: string, options: SqlOpening) {
     const { lockWaitMs = 0, mustExist = false, isUnsafe = false } = options
     if (mustExist && !existsSync(path)) {
       throw sqliteError('unable to open database file', 'SQLITE_CANTOPEN')
@@ -62,11 +59,8 @@ class NodeConnection implements SqlConnection {
       this.exec(isInner ? 'RELEASE part' : 'COMMIT')
       return result
     } catch (error) {
-      try {
-        this.exec(isInner ? 'ROLLBACK TO part; RELEASE part' : 'ROLLBACK')
-      } catch {
-        // A full disk has ended the transaction already, and Node 22.13 cannot be asked.
-      }
+      // A full disk has ended the transaction already.
+      if (this.#db.isTransaction) this.exec(isInner ? 'ROLLBACK TO part; RELEASE part' : 'ROLLBACK')
       throw error
     } finally {
       this.#depth--
@@ -81,7 +75,7 @@ class NodeConnection implements SqlConnection {
     this.#db.function(
       name,
       { ...options, useBigIntArguments: true, varargs: true },
-      (...values) => run(...values.map(fromNodeValue) as never[])
+      (...values) => toNodeValue(run(...values.map(fromNodeValue) as never[]))
     )
   }
 
@@ -93,10 +87,10 @@ class NodeConnection implements SqlConnection {
 }
 
 class PreparedByNode<Values extends unknown[], Row> implements SqlStatement<Values, Row> {
-  readonly #statement: NodeStatement
+  readonly #statement: StatementSync
   #form: 'named' | 'first' | 'list' = 'named'
 
-  constructor (statement: NodeStatement) {
+  constructor (statement: StatementSync) {
     this.#statement = statement
     statement.setReadBigInts(true)
   }
@@ -126,7 +120,6 @@ class PreparedByNode<Values extends unknown[], Row> implements SqlStatement<Valu
       .map(row => this.#rowOf(row))
   }
 
-  /** The generator keeps the statement alive: the iterator of Node 22.13 does not. */
   *iterate (...values: Values): IterableIterator<Row> {
     const rows = withSqliteCodes(() => this.#statement.iterate(...values.map(toNodeValue)))
     try {
@@ -140,7 +133,7 @@ class PreparedByNode<Values extends unknown[], Row> implements SqlStatement<Valu
     }
   }
 
-  #rowOf (row: NodeRow): Row {
+  #rowOf (row: Record<string, unknown>): Row {
     if (this.#form === 'named') {
       const entries = Object.entries(row).map(([name, value]) => [name, fromNodeValue(value)])
       return Object.fromEntries(entries) as Row

@@ -21,8 +21,6 @@ export function startWorker (workerData: ThreadData, here = import.meta.url): Wo
     resourceLimits: { maxYoungGenerationSizeMb: YOUNG_HEAP_MIB },
     // A module that the flags of the process preload expects to run once: it may open a port.
     env: { ...process.env, NODE_OPTIONS: '' },
-    execArgv: extension === 'js'
-      ? []
-      : ['--import', new URL('../../../scripts/thread/loader.mjs', here).href]
+    execArgv: extension === 'js' ? [] : ['--import', import.meta.resolve('tsx')]
   })
 }

@@ -8,9 +8,10 @@ import type { Cache } from '../../../node/cache/cache.js'
 import { openNode } from '../../../node/open-node.js'
 
 async function mistakesWith (replaced: Partial<Cache>): Promise<string> {
-  const node = await openNode({ cluster: 'calls', caches: { offers: { replicas: 1 } } }, {
-    onEvent: () => {}
-  })
+  const node = await openNode(
+    { cluster: 'calls', caches: { offers: { replicas: 1 } } },
+    { onEvent: () => {} }
+  )
   try {
     const cache = node.cache('offers')
     const truth = new Truth()

@@ -10,13 +10,16 @@ import { newServer } from '../settings/places.js'
 async function nodeOf (t: ExecutionContext, expectNodes: number) {
   t.timeout(120_000)
   const server = await newServer(t, '')
-  const node = await openNode({
-    cluster: 'millpond',
-    nats: { servers: server.url },
-    expectNodes,
-    caches: { default: { shards: 2 } },
-    timing: { heartbeatMs: 100, failureTimeoutMs: 1000 }
-  }, { onEvent () {} })
+  const node = await openNode(
+    {
+      cluster: 'millpond',
+      nats: { servers: server.url },
+      expectNodes,
+      caches: { default: { shards: 2 } },
+      timing: { heartbeatMs: 100, failureTimeoutMs: 1000 }
+    },
+    { onEvent () {} }
+  )
   t.teardown(() => node.close())
   const consume = (...more: string[]) =>
     startMillpond(

@@ -50,17 +50,18 @@ async function certificates (t: ExecutionContext) {
 }
 
 /** A server that demands a client certificate, and what is wrong with that. */
-const mutually = (
-  wrong: (own: Certificates, other: Certificates, place: Place) => NonNullable<Access['tls']>
-) =>
-async (t: ExecutionContext, place: Place): Promise<Trial> => {
-  const [{ made, mutual, tls }, other] = [await certificates(t), await certificates(t)]
-  return {
-    server: mutual,
-    right: { tls },
-    wrong: { tls: { ...tls, ...wrong(made, other.made, place) } }
+const mutually =
+  (
+    wrong: (own: Certificates, other: Certificates, place: Place) => NonNullable<Access['tls']>
+  ) =>
+  async (t: ExecutionContext, place: Place): Promise<Trial> => {
+    const [{ made, mutual, tls }, other] = [await certificates(t), await certificates(t)]
+    return {
+      server: mutual,
+      right: { tls },
+      wrong: { tls: { ...tls, ...wrong(made, other.made, place) } }
+    }
   }
-}
 
 const TRIALS: Record<string, (t: ExecutionContext, place: Place) => Trial | Promise<Trial>> = {
   none: () => ({ server: '', right: {}, wrong: {}, wrongServer: BY_TOKEN }),

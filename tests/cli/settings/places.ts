@@ -40,10 +40,14 @@ export async function nodeWithRecord (t: ExecutionContext, nats: NonNullable<Nod
   const problems: string[] = []
   const caches = { default: { shards: 2, replicas: 1 } }
   const timing = { settleMs: 10, joinWaitMs: 10 } // it is alone
-  const node = await openNode({ cluster: 'millpond', name: 'a', nats, caches, timing }, {
-    onEvent: event =>
-      void (event.type === 'connection-problem' && problems.push(String(event.error)))
-  })
+  const node = await openNode(
+    { cluster: 'millpond', name: 'a', nats, caches, timing },
+    {
+      onEvent: event => {
+        if (event.type === 'connection-problem') problems.push(String(event.error))
+      }
+    }
+  )
   t.teardown(() => node.close())
   await node.whenReady({ timeoutMs: 60_000 })
   await node.cache('default').put('k', { n: 1 })

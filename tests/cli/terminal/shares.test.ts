@@ -45,12 +45,12 @@ test('each step of a backup tells how far it is (SPEC I11)', async t => {
     steps.set(step, [0, total])
     return done => steps.set(step, [done, total])
   }).values()
-  t.deepEqual([...steps], [
-    ['copying bytes', [copy?.fileBytes, copy?.fileBytes]],
-    ['checking pages', [0, undefined]],
-    ['checking blocks', [2, 3]],
-    ['checking commits', [5, 5]],
-    ['checking cursors', [2, 2]],
-    ['writing to the disk', [0, undefined]]
-  ])
+  t.deepEqual(
+    [...steps],
+    [['copying bytes', [copy?.fileBytes, copy?.fileBytes]], ['checking pages', [0, undefined]], [
+      'checking blocks',
+      [2, 3]
+    ], ['checking commits', [5, 5]], ['checking cursors', [2, 2]], ['writing to the disk', [0,
+      undefined]]]
+  )
 })

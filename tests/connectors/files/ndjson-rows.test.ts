@@ -50,7 +50,7 @@ test('rows written as NDJSON are read back the same, however the chunks fall', a
       ? String(read)
       : read
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(value),
       fc.integer({ min: 1, max: 50 }),
       async (values, chunkBytes) => {

@@ -147,8 +147,8 @@ test('text becomes a number when it is a plain decimal, and stays text otherwise
   for (const text of texts) t.is(toFieldValue(text), text)
 })
 
-test('every finite number that prints as a plain decimal is read back the same', t => {
-  fc.assert(
+test('every finite number that prints as a plain decimal is read back the same', async t => {
+  await fc.assert(
     fc.property(
       fc.double({ noNaN: true, min: -1e15, max: 1e15 }).map(number => number + 0),
       number => {
@@ -202,8 +202,8 @@ test('a value that is no time, or outside the years 1970 to 9999, is no event ti
   for (const value of refused) t.is(parseEventTime(value), undefined, String(value))
 })
 
-test('every instant that a Date prints is read back the same', t => {
-  fc.assert(
+test('every instant that a Date prints is read back the same', async t => {
+  await fc.assert(
     fc.property(
       fc.date({ min: new Date(0), max: new Date('9999-12-31T23:59:59.999Z'), noInvalidDate: true }),
       date => {

@@ -49,8 +49,10 @@ test('an event that is retried does not overtake a later one of its key (SPEC K1
   await time.advance(200) // the first three have timed out, and the others have time left
   network.heal()
   await end()
-  t.deepEqual([await get('put'), await get('deleted'), await get('counted')], [{ n: 2, m: 1 },
-    undefined, { n: 1 }])
+  t.deepEqual(
+    [await get('put'), await get('deleted'), await get('counted')],
+    [{ n: 2, m: 1 }, undefined, { n: 1 }]
+  )
 })
 
 test('a retry counts no increment twice (SPEC K11)', async t => {

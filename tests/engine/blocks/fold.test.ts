@@ -1,7 +1,7 @@
 /** Folds, while their shards go on, and what is read from their blocks. */
 import assert from 'node:assert/strict'
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { StateVector } from '../../../engine/base/state-vector.js'
 import { decodeBlock } from '../../../engine/blocks/block.js'
 import { ShardFold, foldWhole, type FoldedShard } from '../../../engine/blocks/fold.js'
@@ -68,8 +68,8 @@ function filled (records: number) {
   return shard
 }
 
-test('the blocks of a fold merge to the shard as it is at the last step (SPEC S9)', t => {
-  assertProperty(
+test('the blocks of a fold merge to the shard as it is at the last step (SPEC S9)', async t => {
+  await assertProperty(
     t,
     FILE,
     fc.property(races, drawn => {
@@ -95,7 +95,7 @@ test('blocks and the deltas behind them answer as their shard does (SPEC S10)', 
     Object.fromEntries(
       changes.map(({ key, row, version }) => [`of ${key}`, { version, fields: fieldsIn(row) }])
     )
-  for (const drawn of fc.sample(races, { seed: seed | 0, numRuns: 200 })) {
+  for (const drawn of await fc.sample(races, { seed: seed | 0, numRuns: 200 })) {
     const { shard, folded, left, vectors } = race(drawn)
     const reader = await readerOf(folded)
     for (const delta of left) {

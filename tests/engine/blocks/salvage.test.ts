@@ -1,7 +1,7 @@
 /** Blocks and deltas of which some are missing. */
 import assert from 'node:assert/strict'
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { decodeBlock } from '../../../engine/blocks/block.js'
 import { foldWhole } from '../../../engine/blocks/fold.js'
 import { ShardRemains } from '../../../engine/blocks/salvage.js'
@@ -24,7 +24,7 @@ function salvaged (blocks: readonly Uint8Array[]) {
   return shard
 }
 
-test('a missing block costs its own entries, and no other record (SPEC S11)', t => {
+test('a missing block costs its own entries, and no other record (SPEC S11)', async t => {
   const property = fc.property(histories, steps => {
     const whole = openShard(1)
     for (const delta of play(steps, false).deltas) whole.merge(delta)
@@ -36,7 +36,7 @@ test('a missing block costs its own entries, and no other record (SPEC S11)', t 
       if (!lost.includes(key)) assert.deepEqual(shard.get(key), whole.get(key))
     }
   })
-  assertProperty(t, FILE, property, 200)
+  await assertProperty(t, FILE, property, 200)
 })
 
 test('a block of an earlier fold brings nothing back that a later one lacks (SPEC S11)', t => {

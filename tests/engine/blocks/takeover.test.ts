@@ -1,7 +1,7 @@
 /** Copies of the entries of ended incarnations change no record, wherever they are merged. */
 import assert from 'node:assert/strict'
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { NO_ROW } from '../../../engine/row/row.js'
 import type { Shard } from '../../../engine/shard.js'
 import { NO_FLOOR } from '../../../engine/garbage/floor.js'
@@ -117,7 +117,7 @@ test('the copies of a counter of many lives do not meet each other (SPEC E29, B6
   t.deepEqual(a.get('k'), { n: 256 })
 })
 
-test('takeovers and eras at any points of a history change no record (SPEC E29, E1)', t => {
+test('takeovers and eras at any points of a history change no record (SPEC E29, E1)', async t => {
   const points = fc.array(fc.boolean(), { minLength: 8 })
   const property = fc.property(histories, points, (steps, takes) => {
     const [plain, heir, peer] = [openShard(1), openShard(2), openShard(3)]
@@ -126,9 +126,11 @@ test('takeovers and eras at any points of a history change no record (SPEC E29, 
       if (takes[at % takes.length] === true) {
         for (const each of [...inherit(heir, () => 7000 - at), ...closeEras(heir)]) peer.merge(each)
       }
-      assert.deepEqual([dump(heir), dump(peer), peer.digest], [dump(plain), dump(plain),
-        heir.digest])
+      assert.deepEqual(
+        [dump(heir), dump(peer), peer.digest],
+        [dump(plain), dump(plain), heir.digest]
+      )
     }
   })
-  assertProperty(t, 'tests/engine/blocks/takeover.test.ts', property, 200)
+  await assertProperty(t, 'tests/engine/blocks/takeover.test.ts', property, 200)
 })

@@ -1,7 +1,7 @@
 /** Diffs that travel in blocks while their sender merges, collects and retires. */
 import assert from 'node:assert/strict'
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { asOneUpdate, IncomingDiff, leastDiffBytes,
   sendBlocks } from '../../../engine/blocks/transfer.js'
 import { canPatch } from '../../../engine/garbage/floor.js'
@@ -54,7 +54,7 @@ const races = fc.record({
   between: fc.array(fc.nat(2), { maxLength: 20 })
 })
 
-test('the blocks merge to the sender as it is at its last answer (SPEC R28)', t => {
+test('the blocks merge to the sender as it is at its last answer (SPEC R28)', async t => {
   const property = fc.property(races, ({ steps, shared, before, between }) => {
     const left = [...play(steps, false).deltas]
     const [from, to] = [openShard(1), openShard(2)]
@@ -66,7 +66,7 @@ test('the blocks merge to the sender as it is at its last answer (SPEC R28)', t 
     transfer(from, to, answer => merge(between[answer]))
     assert.deepEqual(to.encode(), from.encode())
   })
-  assertProperty(t, FILE, property, 400)
+  await assertProperty(t, FILE, property, 400)
 })
 
 for (const isReset of [false, true]) {

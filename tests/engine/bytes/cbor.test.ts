@@ -1,6 +1,6 @@
 /** Values and texts come back from CBOR as they were written. */
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { ByteReader } from '../../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
 import { decodeCbor, encodeCbor } from '../../../engine/bytes/cbor.js'
@@ -9,7 +9,7 @@ import { encodeValues } from '../../../engine/row/value-writer.js'
 
 const roundTrip = (value: unknown): unknown => decodeCbor(Uint8Array.from(encodeCbor(value)))
 
-test('any value that is encoded as CBOR is decoded unchanged', t => {
+test('any value that is encoded as CBOR is decoded unchanged', async t => {
   const text = fc.string({ unit: 'binary', size: 'medium' })
   const { value } = fc.letrec(tie => ({
     value: fc.oneof(
@@ -26,7 +26,7 @@ test('any value that is encoded as CBOR is decoded unchanged', t => {
       })
     )
   }))
-  fc.assert(fc.property(value, given => t.deepEqual(roundTrip(given), given)))
+  await fc.assert(fc.property(value, given => t.deepEqual(roundTrip(given), given)))
 })
 
 test('every reader of texts keeps a leading U+FEFF, at any length', t => {

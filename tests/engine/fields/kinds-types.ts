@@ -77,15 +77,16 @@ export function cells (): void {
 /** A kind with a line in the union only, or in the registry only. */
 export function lines (): void {
   const { counter: _, ...left } = KINDS
+  const registry = (kinds: typeof KINDS): unknown => kinds
   // @ts-expect-error a kind of the union that has no line in the registry
-  void (left satisfies typeof KINDS)
-  void ({
+  registry(left)
+  registry({
     ...KINDS,
     // @ts-expect-error a kind in the registry that is none of the union
     flag: counter
-  } satisfies typeof KINDS)
+  })
   // @ts-expect-error the line of another kind
-  void ({ ...KINDS, max: counter } satisfies typeof KINDS)
+  registry({ ...KINDS, max: counter })
 }
 
 /** The unions of claims, operations and kinds follow from the one union of kinds. */

@@ -1,7 +1,7 @@
 /** The removal of a sequenced field is dropped in the end, and replicas agree all the same. */
 import assert from 'node:assert/strict'
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { VERSION_UNITS_PER_MS } from '../../../engine/base/hlc.js'
 import { covers, meet } from '../../../engine/base/state-vector.js'
 import { canPatch } from '../../../engine/garbage/floor.js'
@@ -141,7 +141,7 @@ const step = fc.oneof(
   { arbitrary: fc.record({ waitMs: fc.constantFrom(MIN_AGE_MS + 1, MEMORY_MS + 1) }), weight: 3 }
 )
 
-test('replicas agree, whenever each of them drops a removal (SPEC E2, E31)', t => {
+test('replicas agree, whenever each of them drops a removal (SPEC E2, E31)', async t => {
   const property = fc.property(fc.array(step, { minLength: 30, maxLength: 80 }), steps => {
     const { all, pull, wait, write, remove, collect, settle } = threeReplicas()
     for (const each of steps) {
@@ -157,5 +157,5 @@ test('replicas agree, whenever each of them drops a removal (SPEC E2, E31)', t =
     for (const shard of all) assert.deepEqual(dump(shard), dump(all[0]))
   })
   const runs = Number(process.env['MILLPOND_RUNS'] ?? 300)
-  assertProperty(t, 'tests/engine/fields/sequenced.test.ts', property, runs)
+  await assertProperty(t, 'tests/engine/fields/sequenced.test.ts', property, runs)
 })

@@ -1,6 +1,6 @@
 /** A grave decides between writes of one event time as its tombstone did (SPEC E2, E3, E21). */
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { hash32 } from '../../../engine/base/hash.js'
 import { decodeFloor, encodeFloor, floorOf, isBuried, joinFloors,
   type Floor } from '../../../engine/garbage/floor.js'
@@ -59,7 +59,7 @@ test('of two graves of a name the later one stays, in whichever order they are j
   }
 })
 
-test('graves are joined and thinned out as a list of them would be (SPEC E28)', t => {
+test('graves are joined and thinned out as a list of them would be (SPEC E28)', async t => {
   const Some = fc.array(fc.record({
     hash: fc.bigInt(0n, 15n).map(n => n % 4n << 62n | n / 4n << 30n),
     version: fc.nat(3),
@@ -67,7 +67,7 @@ test('graves are joined and thinned out as a list of them would be (SPEC E28)', 
     sinceS: fc.nat(3)
   }))
   const hex = (graves: Graves): string => Buffer.from(bytesOfGraves(graves)).toString('hex')
-  assertProperty(
+  await assertProperty(
     t,
     'tests/engine/garbage/floor.test.ts',
     fc.property(Some, Some, fc.nat(8), fc.nat(3), (a, b, most, sinceS) => {

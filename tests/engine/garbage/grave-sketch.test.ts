@@ -1,6 +1,6 @@
 /** The sketch of forgotten graves errs in one direction only (SPEC E28). */
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { ByteReader } from '../../../engine/bytes/byte-reader.js'
 import { ByteWriter } from '../../../engine/bytes/byte-writer.js'
 import { joinSketches, NO_SKETCH, readSketch, sketchedVersion, sketchOf, writeSketch,
@@ -21,8 +21,8 @@ function bytesOf (sketch: GraveSketch): Uint8Array {
   return writer.end()
 }
 
-test('a sketch is bounded, hides no grave, and is the same in any order (SPEC E28)', t => {
-  assertProperty(
+test('a sketch is bounded, hides no grave, and is the same in any order (SPEC E28)', async t => {
+  await assertProperty(
     t,
     'tests/engine/garbage/grave-sketch.test.ts',
     fc.property(fc.array(Graves), fc.integer({ min: 1, max: 40 }), (lists, most) => {

@@ -65,17 +65,9 @@ test('an entry of more parts than this release knows is of a newer one (SPEC E26
 
 test('a claim that begins as no claim of any release begins is no entry at all', t => {
   for (
-    const claim of [[], [4711], [4711, 'price'], [4711, 'price', 0], [4711, '', 0, 1], [
-      4711,
-      7,
-      0,
-      1
-    ], [4711, 'price', -1, 1], [4711, 'price', 1.5, 1], [-1, 'price', 0, 1], [0.5, 'price', 0, 1], [
-      '0',
-      'price',
-      0,
-      1
-    ], [null, 'price', 0, 1], 7, null]
+    const claim of [[], [4711], [4711, 'price'], [4711, 'price', 0], [4711, '', 0, 1], [4711, 7, 0,
+      1], [4711, 'price', -1, 1], [4711, 'price', 1.5, 1], [-1, 'price', 0, 1], [0.5, 'price', 0,
+      1], ['0', 'price', 0, 1], [null, 'price', 0, 1], 7, null]
   ) t.is(decode(claimed(claim)), null, JSON.stringify(claim))
 })
 

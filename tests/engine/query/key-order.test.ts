@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { LargeMap } from '../../../engine/large-map.js'
 import { limitsWith } from '../../../engine/limits.js'
 import { KeyOrder } from '../../../engine/query/key-order.js'
@@ -10,7 +10,7 @@ import { assertProperty } from '../../support/properties.js'
 const FEW = limitsWith({ maxItemsPerStep: 1, maxKeysPerPage: 4 })
 const someKeys = fc.array(fc.nat(40).map(String), { size: 'medium' })
 
-test('pages have each wanted key once, whatever changed between the steps (SPEC B12)', t => {
+test('pages have each wanted key once, whatever changed between the steps (SPEC B12)', async t => {
   const property = fc.property(someKeys, someKeys, someKeys, (first, toggled, wanted) => {
     const index = new LargeMap<string, number>(3)
     for (const key of first) index.set(key, 0)
@@ -32,5 +32,5 @@ test('pages have each wanted key once, whatever changed between the steps (SPEC 
     } while (after !== null)
     assert.deepEqual(found, [...index.keys()].filter(key => wanted.includes(key)).sort())
   })
-  assertProperty(t, 'tests/engine/query/key-order.test.ts', property, 200)
+  await assertProperty(t, 'tests/engine/query/key-order.test.ts', property, 200)
 })

@@ -262,12 +262,14 @@ function randomHistory (t: ExecutionContext, seed: number): void {
   for (let step = 0; step < 3000; step++) {
     const key = `k${below(150)}`
     if (below(5) === 0) del(key)
-    else {put(
+    else {
+      put(
         key,
         Object.fromEntries(
           fields.filter(() => below(3) > 0).map(field => [field, drawValue(chance)])
         )
-      )}
+      )
+    }
     if (below(50) === 0) indexes.refresh()
     if (step % 10 !== 0) continue
     const where = drawWhere(chance, fields)

@@ -110,11 +110,15 @@ test('entries of any version and stamp are told apart, and keep both through eve
         entry.extra = null
         holds({ extra: null, next: null })
         entry.become(stamp, version, rowOf({ a: 2 }), !clears, extra)
-        t.deepEqual([entry.version, entry.stamp, entry.clears, entry.extra, entry.next,
-          entry.incarnation], [stamp, version, !clears, extra, null, 0])
+        t.deepEqual(
+          [entry.version, entry.stamp, entry.clears, entry.extra, entry.next, entry.incarnation],
+          [stamp, version, !clears, extra, null, 0]
+        )
         entry.moveTo(version, stamp)
-        t.deepEqual([entry.version, entry.stamp, entry.clears, entry.extra], [version, stamp,
-          !clears, extra])
+        t.deepEqual(
+          [entry.version, entry.stamp, entry.clears, entry.extra],
+          [version, stamp, !clears, extra]
+        )
       }
     }
   }

@@ -179,9 +179,8 @@ test('random writes and claims give the same record in every order (SPEC E1, E15
           : [...dot, { [pick(['a', 'b', 'c'])]: i }]
       }
       const claims = [claim(), ...below(2) === 0 ? [claim()] : []]
-      return [...dot, claims.filter((one, at) =>
-        claims.findIndex(other => other.field === one.field) === at
-      )]
+      return [...dot,
+        claims.filter((one, at) => claims.findIndex(other => other.field === one.field) === at)]
     })
     assertOrderIrrelevant(t, drafts, describeSeed(seed))
   }

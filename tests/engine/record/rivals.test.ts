@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { contest } from '../../../engine/fields/claims.js'
 import type { Claim } from '../../../engine/fields/kinds.js'
 import { kindOf } from '../../../engine/fields/lookup.js'
@@ -22,14 +22,14 @@ const claim: fc.Arbitrary<Claim> = fc.oneof(
   fc.record({ ...base, kind: fc.constant('counter' as const), ...total })
 )
 
-test('the rivals of a claim are all that it decides or conflicts with (SPEC E1, E19)', t => {
+test('the rivals of a claim are all that it decides or conflicts with (SPEC E1, E19)', async t => {
   const property = fc.property(claim, fc.array(claim, { minLength: 9 }), (one, among) => {
     const matters = (other: Claim): boolean =>
       other.field === one.field &&
       (kindOf(other) !== kindOf(one) || contest(one, other, true) !== 0)
     assert.deepEqual(rivalsOf(one, among).filter(matters), among.filter(matters))
   })
-  assertProperty(t, 'tests/engine/record/rivals.test.ts', property, 500)
+  await assertProperty(t, 'tests/engine/record/rivals.test.ts', property, 500)
 })
 
 test('an add has no rival among the adds of other elements (SPEC B9)', t => {

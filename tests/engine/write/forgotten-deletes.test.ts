@@ -1,6 +1,6 @@
 /** An event either has the effect that it would have with all tombstones there, or is refused. */
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { isDeepStrictEqual } from 'node:util'
 import { EventTooOldError } from '../../../engine/errors.js'
 import type { Operation } from '../../../engine/fields/kinds.js'
@@ -152,10 +152,10 @@ function writeOf (
   return (kind === 'put' ? put : replace)(key, version, { [field]: stamp }, stamp)
 }
 
-test('an event that is taken has the effect that it has with all tombstones (SPEC E28)', t => {
+test('an accepted event has the same effect as with all tombstones (SPEC E28)', async t => {
   let refused = 0
   const History = fc.array(Step, { maxLength: 40, size: 'max' })
-  assertProperty(
+  await assertProperty(
     t,
     'tests/engine/write/forgotten-deletes.test.ts',
     fc.property(History, fc.constantFrom(1, 2, 8), (history, maxGravesPerShard) => {

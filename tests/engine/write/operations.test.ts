@@ -130,16 +130,18 @@ test('an element re-added between flushes stays, and one removed last does not (
 
 test('the greatest and the least value win, in whatever order they come (SPEC E17)', t => {
   const [a, b] = [openShard(1), openShard(2)]
-  operate(a, 'k', { kind: 'max', field: 'high', value: 10 }, {
-    kind: 'min',
-    field: 'low',
-    value: 10
-  })
-  operate(b, 'k', { kind: 'max', field: 'high', value: 30 }, {
-    kind: 'min',
-    field: 'low',
-    value: 5
-  })
+  operate(
+    a,
+    'k',
+    { kind: 'max', field: 'high', value: 10 },
+    { kind: 'min', field: 'low', value: 10 }
+  )
+  operate(
+    b,
+    'k',
+    { kind: 'max', field: 'high', value: 30 },
+    { kind: 'min', field: 'low', value: 5 }
+  )
   t.false(
     operate(b, 'k', { kind: 'max', field: 'high', value: 20 }),
     'a lower value changes nothing'

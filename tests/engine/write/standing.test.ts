@@ -1,6 +1,6 @@
 /** Entries that stand above a write where it is about to be taken. */
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { limitsWith } from '../../../engine/limits.js'
 import type { Fields } from '../../../engine/base/values.js'
 import type { Write } from '../../../engine/write/write.js'
@@ -113,8 +113,8 @@ function countIn (record: Fields | undefined): number {
 }
 
 // An operation that a reset ended is dropped without a word, so its writer must be told before.
-test('a write above which nothing stands, and no other, has its whole effect (SPEC T2, E18)', t => {
-  assertProperty(
+test('only a write with nothing newer has its whole effect (SPEC T2, E18)', async t => {
+  await assertProperty(
     t,
     'tests/engine/write/standing.test.ts',
     fc.property(History, fc.boolean(), (history, isLogged) => {

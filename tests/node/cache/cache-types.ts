@@ -43,7 +43,7 @@ export async function typed (node: MillpondNode, client: MillpondClient): Promis
   same<typeof fields.best, number | undefined>(true)
   same<typeof fields.position, Value | undefined>(true)
   // @ts-expect-error no such field
-  void fields.colour
+  String(fields.colour)
   const [one] = await cache.getMany(['k'])
   same<typeof one, typeof fields | undefined>(true)
   for await (const record of cache.scan()) {
@@ -130,7 +130,7 @@ export async function changes (cache: Cache<Offer>, plain: Cache): Promise<void>
       same<typeof change, Change<Offer>>(true)
       same<typeof change.fields.views, number | undefined>(true)
       // @ts-expect-error no such field
-      void change.fields.colour
+      String(change.fields.colour)
     }
   }
   for await (const batch of cache.watch()) {

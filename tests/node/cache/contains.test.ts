@@ -5,9 +5,10 @@ import { connect, createNetwork, openNode, type Where } from '../../../index.js'
 async function open (t: ExecutionContext) {
   const network = createNetwork()
   const indexes = { tags: 'equality', price: 'range', sizes: 'range' } as const
-  const node = await openNode({ cluster: 'sets', caches: { c: { shards: 4, indexes } } }, {
-    network
-  })
+  const node = await openNode(
+    { cluster: 'sets', caches: { c: { shards: 4, indexes } } },
+    { network }
+  )
   t.teardown(() => node.close())
   const client = await connect({ cluster: 'sets' }, { network })
   t.teardown(() => client.close())

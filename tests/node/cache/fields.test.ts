@@ -132,11 +132,11 @@ test('a field with a time to live is gone after it, wherever it is read (SPEC E2
   )
   await cluster.time.wait(client.put('renewed', { price: 4 }, { ack: 'all' }))
   await cluster.time.wait(
-    client.put('past', { price: 3 }, {
-      at: new Date(Date.UTC(2023, 0, 1)),
-      ttlMs: 10 * SECOND,
-      ack: 'all'
-    })
+    client.put(
+      'past',
+      { price: 3 },
+      { at: new Date(Date.UTC(2023, 0, 1)), ttlMs: 10 * SECOND, ack: 'all' }
+    )
   )
   const read = async (cache: Cache): Promise<unknown> =>
     await cluster.time.wait(cache.getMany(['k', 'only', 'renewed', 'past']))

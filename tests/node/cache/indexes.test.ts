@@ -22,20 +22,25 @@ test('a node indexes what its settings declare, and answers a client holding not
     Array.from(
       { length: 200 },
       (_, i) =>
-        prices.put(`k${i}`, { country: i % 10 === 0 ? 'France' : 'Spain', price: i / 100 }, {
-          ack: 'all'
-        })
+        prices.put(
+          `k${i}`,
+          { country: i % 10 === 0 ? 'France' : 'Spain', price: i / 100 },
+          { ack: 'all' }
+        )
     )
   )
   await prices.delete('k10', { ack: 'all' })
 
   let inside: Inside | undefined
-  const client = await connect({ cluster: 'contract', timing: TIMING }, {
-    network,
-    onInside: found => {
-      inside = found
+  const client = await connect(
+    { cluster: 'contract', timing: TIMING },
+    {
+      network,
+      onInside: found => {
+        inside = found
+      }
     }
-  })
+  )
   t.teardown(() => client.close())
   if (inside === undefined) throw new Error('nothing was handed out')
   const { membership, caches: { requests } } = inside

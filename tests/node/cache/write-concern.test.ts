@@ -42,9 +42,10 @@ for (const ack of ['buffered', 'durable', 'majority', 'all', 1, 2, 3] as const) 
     const needed = { buffered: 1, durable: 1, majority: 2, all: 3 }[ack as string] ?? Number(ack)
     for (const [key, cache] of [['own', cluster.cache('a')], ['far', client]] as const) {
       await cluster.time.wait(cache.put(key, { n: 1 }, { ack }))
-      const holding = (await Promise.all(NAMES.map(name =>
-        cluster.scan(cluster.cache(name), name)
-      ))).filter(records => records.has(key))
+      const holding =
+        (await Promise.all(NAMES.map(name => cluster.scan(cluster.cache(name), name)))).filter(
+          records => records.has(key)
+        )
       t.true(holding.length >= needed, `${holding.length} of ${needed} hold ${key}`)
     }
     await cluster.time.wait(client.delete('own', { ack }))
@@ -271,10 +272,11 @@ test('a write that fails and that nobody awaits is reported, and does no other h
     error: { code: 'TIMEOUT' }
   })
   cluster.network.partition('a', ['b', 'c'])
-  void cluster.cache('a').put(keyHeldBy(cluster, ['a', 'b']), { n: 1 }, {
-    ack: 'all',
-    timeoutMs: 200
-  })
+  void cluster.cache('a').put(
+    keyHeldBy(cluster, ['a', 'b']),
+    { n: 1 },
+    { ack: 'all', timeoutMs: 200 }
+  )
   await cluster.time.until(() => cluster.eventsOf('write-failed').length === 2, 'the second report')
 })
 

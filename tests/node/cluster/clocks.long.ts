@@ -95,8 +95,8 @@ test('after a node a day ahead tried to write, writes of others count (SPEC T3, 
   )
   t.deepEqual(await readAll(cluster, cache), KEYS.map(() => undefined))
   t.deepEqual(
-    await failures(cluster, [() => wrong.put('k', { n: 1 }, { at: cluster.time.wallMs() }), () =>
-      wrong.increment('counter', 'n')]),
+    await failures(cluster, [() => wrong.put('k', { n: 1 }, { at: cluster.time.wallMs() }),
+      () => wrong.increment('counter', 'n')]),
     [],
     'writes that do not go by its clock are taken there'
   )

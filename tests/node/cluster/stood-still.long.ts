@@ -12,11 +12,14 @@ test('who stood still takes nobody for gone whose heartbeats wait (SPEC R15)', a
     '--cache', 'prices'])
   await waitFor(() => node.stdout.includes('ready') || node.stderr.includes('ready'), 'the node')
   const left: MillpondEvent[] = []
-  const client = await connect({ cluster: 'still', nats: { servers: server.url } }, {
-    onEvent: event => {
-      if (event.type === 'member-left') left.push(event)
+  const client = await connect(
+    { cluster: 'still', nats: { servers: server.url } },
+    {
+      onEvent: event => {
+        if (event.type === 'member-left') left.push(event)
+      }
     }
-  })
+  )
   t.teardown(() => client.close())
   const { failureTimeoutMs } = client.timing
   for (let round = 0; round < 2; round++) {

@@ -135,9 +135,10 @@ test('a client that is given nothing to connect to is told of both ways', async 
 
 test('a cluster of other shards is told that groups follow from them', async t => {
   const network = createNetwork()
-  const node = await openNode({ cluster: 'shapes', name: 'a', caches: { offers: { shards: 8 } } }, {
-    network
-  })
+  const node = await openNode(
+    { cluster: 'shapes', name: 'a', caches: { offers: { shards: 8 } } },
+    { network }
+  )
   t.teardown(() => node.close())
   const other = (shape: { shards: number, groups?: number }) =>
     openNode({ cluster: 'shapes', name: 'b', caches: { offers: shape } }, { network })

@@ -93,16 +93,21 @@ test('a listener of ours that throws never throws into the adapter (SPEC B4)', a
   const { time, node, network, listeners } = await openListening()
   const cause = new Error('a mistake')
   const problems: unknown[] = []
-  const client = await time.wait(connect({ cluster: config.cluster }, {
-    network,
-    ports: time.ports('c'),
-    onEvent: event => {
-      if (event.type === 'connection-problem') problems.push(event.error)
-    },
-    onInside: ({ messenger }) => {
-      messenger.transport.onConnection(throwing(cause))
-    }
-  }))
+  const client = await time.wait(
+    connect(
+      { cluster: config.cluster },
+      {
+        network,
+        ports: time.ports('c'),
+        onEvent: event => {
+          if (event.type === 'connection-problem') problems.push(event.error)
+        },
+        onInside: ({ messenger }) => {
+          messenger.transport.onConnection(throwing(cause))
+        }
+      }
+    )
+  )
   for (const listener of listeners) t.notThrows(() => listener(true))
   await Promise.resolve() // events come in microtasks
   t.deepEqual(problems, [cause])

@@ -161,8 +161,8 @@ test('a node gives up a group only after all its owners hold all of it (SPEC R7)
       const holders = [...cluster.nodes].filter(([name, node]) =>
         name !== entry.node &&
         node.status().caches[CACHE]?.held.some(held =>
-            held.group === group && held.phase === 'ready'
-          ) === true
+          held.group === group && held.phase === 'ready'
+        ) === true
       )
       if (holders.length < 2) {
         drops.push(

@@ -35,15 +35,21 @@ test('a subscription that is withdrawn is named until it is allowed again (SPEC 
   t.teardown(() => server.kill())
   const place = { cluster: 'c', nats: { servers: server.url, user: 'u', pass: 'p' } }
   const timing = { settleMs: 10, joinWaitMs: 10 }
-  const node = await openNode({ ...place, name: 'a', caches: { x: { shards: 1 } }, timing }, {
-    onEvent () {}
-  })
+  const node = await openNode(
+    { ...place, name: 'a', caches: { x: { shards: 1 } }, timing },
+    { onEvent () {} }
+  )
   t.teardown(() => node.close())
   await node.whenReady()
   const denied: string[] = []
-  const client = await connect({ ...place, name: 'far', connectTimeoutMs: 30_000 }, {
-    onEvent: event => void (event.type === 'connection-problem' && denied.push(String(event.error)))
-  })
+  const client = await connect(
+    { ...place, name: 'far', connectTimeoutMs: 30_000 },
+    {
+      onEvent: event => {
+        if (event.type === 'connection-problem') denied.push(String(event.error))
+      }
+    }
+  )
   t.teardown(() => client.close())
   await node.cache('x').put('k', { n: 1 })
   await client.cache('x').consume({ group: 'g' }).next()

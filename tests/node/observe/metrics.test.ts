@@ -243,10 +243,12 @@ for (const [event, line] of [...Object.values(EVENTS), TOO_OLD]) {
     metrics.onEvent(event)
     const lines = (await metrics.text()).split('\n')
     if (line === null) t.pass()
-    else {t.true(
+    else {
+      t.true(
         lines.includes(line),
         lines.filter(other => other.startsWith(line.split(/[{ ]/)[0] ?? '')).join('\n')
-      )}
+      )
+    }
   })
 }
 

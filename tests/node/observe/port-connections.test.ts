@@ -60,7 +60,9 @@ const ROWS = {
 for (const [name, row] of Object.entries(ROWS)) {
   test.serial(`of a row of ${name} only the first few are parsed (SPEC H8)`, async t => {
     let parsed = 0
-    const count = (): void => void parsed++
+    const count = (): void => {
+      parsed++
+    }
     subscribe('http.server.request.start', count)
     t.teardown(() => void unsubscribe('http.server.request.start', count))
     const socket = await (await served(t))()

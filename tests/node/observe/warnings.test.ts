@@ -30,12 +30,15 @@ test.serial('without onEvent a failed write warns, and with it does not (SPEC B5
   const config = { caches: { c: { shards: 1, groups: 1, replicas: 1 } }, timing: { joinWaitMs: 1 } }
   const node = await openNode({ cluster: 'warnings', name: 'a', ...config }, { network })
   const heard: string[] = []
-  const client = await connect({ cluster: 'warnings' }, {
-    network,
-    onEvent: ({ type }) => {
-      heard.push(type)
+  const client = await connect(
+    { cluster: 'warnings' },
+    {
+      network,
+      onEvent: ({ type }) => {
+        heard.push(type)
+      }
     }
-  })
+  )
   await node.cache('c').put('k', { n: 1 })
   await client.cache('c').increment('k', 'n').catch(() => {})
   t.true(heard.includes('write-failed'))

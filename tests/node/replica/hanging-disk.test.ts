@@ -42,10 +42,13 @@ test.serial('a node whose disk hangs stands still, and then ends its commit (SPE
   const dataDir = temporaryFolder(t)
   const thread = new StoreThread(startWorker, { ...intervals, storeStallMs: intervals.storeSlowMs })
   const store = new ThreadedStore(thread, { path: join(dataDir, 'c.sqlite'), limits })
-  const node = await openNode({ cluster: 'c', name: 'a', caches: { c: {} } }, {
-    // A roster would stop the event loop as well.
-    openStore: () => replace(store, { setMeta: () => {} })
-  })
+  const node = await openNode(
+    { cluster: 'c', name: 'a', caches: { c: {} } },
+    {
+      // A roster would stop the event loop as well.
+      openStore: () => replace(store, { setMeta: () => {} })
+    }
+  )
   t.teardown(() => node.close())
   await node.whenReady()
 

@@ -16,13 +16,16 @@ async function filled (t: ExecutionContext, ...names: string[]) {
   const folder = temporaryFolder(t)
   const network = createNetwork()
   const open = async (name: string, more: Partial<NodeConfig> = {}): Promise<MillpondNode> => {
-    const node = await openNode({
-      cluster: 'salvage',
-      name,
-      caches: { c: { shards: 1, replicas: names.length } },
-      dataDir: join(folder, name),
-      ...more
-    }, { network, onEvent: () => {} })
+    const node = await openNode(
+      {
+        cluster: 'salvage',
+        name,
+        caches: { c: { shards: 1, replicas: names.length } },
+        dataDir: join(folder, name),
+        ...more
+      },
+      { network, onEvent: () => {} }
+    )
     t.teardown(() => node.close())
     return node
   }

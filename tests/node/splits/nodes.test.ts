@@ -115,10 +115,12 @@ test('a node does not answer a peer about shards of other splits (SPEC R65)', as
 })
 
 test('a split is refused where the budget has no room for the heirs (SPEC R61)', async t => {
-  const { cluster, client } = await splitCluster(t, ['a'], {
-    replicas: 1,
-    limits: { ...limits, minSplitRoomBytes: 1 }
-  }, { memoryBudgetBytes: 1024 })
+  const { cluster, client } = await splitCluster(
+    t,
+    ['a'],
+    { replicas: 1, limits: { ...limits, minSplitRoomBytes: 1 } },
+    { memoryBudgetBytes: 1024 }
+  )
   await t.throwsAsync(cluster.time.wait(client.split(CACHE, 2 * FIRST)), {
     message: /raise memory/
   })
@@ -174,10 +176,12 @@ test('the cursors of a node that closed within a split can be looked at (SPEC R6
 })
 
 test('a reader of an heir waits for a large parent, which takes steps (SPEC R61)', async t => {
-  const { cluster, cache } = await splitCluster(t, ['a'], {
-    replicas: 1,
-    limits: { ...limits, maxItemsPerStep: 4 }
-  }, { memoryBudgetBytes: 2 ** 26 })
+  const { cluster, cache } = await splitCluster(
+    t,
+    ['a'],
+    { replicas: 1, limits: { ...limits, maxItemsPerStep: 4 } },
+    { memoryBudgetBytes: 2 ** 26 }
+  )
   const { splits, replicator: { shards, topology } } = replicaAt(cluster, 'a')
   splits.split(2 * FIRST)
   const heir = topology.shardOf(SPLIT_KEYS[0] as string)

@@ -75,20 +75,26 @@ test.serial('a trace by the conventions leads from put to handler (SPEC O2, O6)'
   )
   const [failed, done] = spans('process prices')
   t.is(spans('inner')[0]?.parentSpanContext?.spanId, idOf(done))
-  t.deepEqual([failed?.status.code, done?.status.code], [SpanStatusCode.ERROR,
-    SpanStatusCode.UNSET])
-  t.deepEqual({ ...failed?.attributes }, {
-    [conventions.ATTR_MESSAGING_SYSTEM]: 'millpond',
-    [conventions.ATTR_MESSAGING_OPERATION_NAME]: 'process',
-    [conventions.ATTR_MESSAGING_OPERATION_TYPE]: conventions.MESSAGING_OPERATION_TYPE_VALUE_PROCESS,
-    [conventions.ATTR_MESSAGING_DESTINATION_NAME]: 'prices',
-    [conventions.ATTR_MESSAGING_DESTINATION_PARTITION_ID]: String(cache.shardOf('secret')),
-    [conventions.ATTR_MESSAGING_CONSUMER_GROUP_NAME]: 'g',
-    [conventions.ATTR_MESSAGING_CLIENT_ID]: 'shop',
-    [conventions.ATTR_ERROR_TYPE]: 'RangeError',
-    'millpond.cluster': 'traced',
-    'millpond.attempt': 1
-  })
+  t.deepEqual(
+    [failed?.status.code, done?.status.code],
+    [SpanStatusCode.ERROR, SpanStatusCode.UNSET]
+  )
+  t.deepEqual(
+    { ...failed?.attributes },
+    {
+      [conventions.ATTR_MESSAGING_SYSTEM]: 'millpond',
+      [conventions.ATTR_MESSAGING_OPERATION_NAME]: 'process',
+      [conventions.ATTR_MESSAGING_OPERATION_TYPE]:
+        conventions.MESSAGING_OPERATION_TYPE_VALUE_PROCESS,
+      [conventions.ATTR_MESSAGING_DESTINATION_NAME]: 'prices',
+      [conventions.ATTR_MESSAGING_DESTINATION_PARTITION_ID]: String(cache.shardOf('secret')),
+      [conventions.ATTR_MESSAGING_CONSUMER_GROUP_NAME]: 'g',
+      [conventions.ATTR_MESSAGING_CLIENT_ID]: 'shop',
+      [conventions.ATTR_ERROR_TYPE]: 'RangeError',
+      'millpond.cluster': 'traced',
+      'millpond.attempt': 1
+    }
+  )
   const version = manifest.devDependencies['@opentelemetry/semantic-conventions']
   const known = new Set<unknown>(Object.values(conventions))
   for (const { attributes, status, events, instrumentationScope } of own) {

@@ -1,6 +1,6 @@
 /** The pause of a consumer group: at all replicas, over restarts and resets. */
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { decodeCursor, encodeCursor, forgottenAt, joinCursors, startOf,
   type Cursor } from '../../../engine/cursor.js'
 import { limits } from '../../../engine/limits.js'
@@ -26,8 +26,10 @@ test('a paused group is given nothing, also by nodes that restart (SPEC C30)', a
   await time.advance(1000)
   keys.push(...await fill(cluster, cache, 'second', 50))
   await time.advance(3000)
-  t.deepEqual([delivered.length, cluster.clients.get('w')?.consumers[0]?.lastError?.code], [50,
-    'GROUP_PAUSED'])
+  t.deepEqual(
+    [delivered.length, cluster.clients.get('w')?.consumers[0]?.lastError?.code],
+    [50, 'GROUP_PAUSED']
+  )
   t.like(await time.wait(cache.describeGroup('g')), { pausedShards: 16, lag: { keys: 50 } })
   t.is(keysOf(await read(cluster, cache, { group: 'other' })).length, 100)
   t.true(await time.wait(cache.resumeGroup('g')))
@@ -72,12 +74,12 @@ test('no commit ends a pause, unless it is asked as an administrator (SPEC C30, 
   t.like(await time.wait(cache.describeGroup('g')), { pausedShards: 16 })
 })
 
-test('the later switch stands, in any order and over new starts (SPEC C30)', t => {
+test('the later switch stands, in any order and over new starts (SPEC C30)', async t => {
   const cursors = fc.tuple(fc.nat(3), fc.integer({ min: 100, max: 105 }), fc.boolean())
     .map(([generation, switchedAt, has]): Cursor => (
       { ...startOf(0, generation), ...has && { switchedAt } }
     ))
-  fc.assert(fc.property(fc.array(cursors, { minLength: 1 }), all => {
+  await fc.assert(fc.property(fc.array(cursors, { minLength: 1 }), all => {
     const joined = all.reduce((a, b) => joinCursors(a, b))
     t.is(joined.switchedAt ?? 0, Math.max(...all.map(({ switchedAt = 0 }) => switchedAt)))
     t.deepEqual(all.reduceRight((a, b) => joinCursors(a, b)), joined)

@@ -1,10 +1,10 @@
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { PositionHistory } from '../../../pubsub/consumer-state/position-history.js'
 
-test('each batch has the cursors of its time, and the shards that moved before it', t => {
+test('each batch has the cursors of its time, and the shards that moved before it', async t => {
   const rounds = fc.array(fc.array(fc.nat(199), { maxLength: 12 }), { maxLength: 30 })
-  fc.assert(fc.property(rounds, all => {
+  await fc.assert(fc.property(rounds, all => {
     const cursors = new Array<number>(200).fill(0)
     const history = new PositionHistory(cursors)
     const batches = all.map(shards => {

@@ -159,9 +159,11 @@ test('consumers see every final value and nothing older despite faults (SPEC C1,
   let n = 0
   for (let round = 0; round < 40; round++) {
     for (let i = 0; i < 20; i++) {
-      cluster.cache('abc'[(i + round) % 3] as string).put(`k${(i * 13 + round) % 50}`, { n: ++n }, {
-        timeoutMs: 60_000
-      }).catch(() => {})
+      cluster.cache('abc'[(i + round) % 3] as string).put(
+        `k${(i * 13 + round) % 50}`,
+        { n: ++n },
+        { timeoutMs: 60_000 }
+      ).catch(() => {})
     }
     await cluster.time.advance(15)
   }

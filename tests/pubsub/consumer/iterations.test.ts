@@ -26,7 +26,7 @@ test('return() ends the wait of a scan and of a query for a node (SPEC K9)', asy
   t.true(cluster.time.nowMs - beganMs < 100)
 })
 
-test('a group is refused whose name a store on Node 22 would cut short (SPEC U1)', async t => {
+test('a group is refused whose name SQLite would cut short (SPEC U1)', async t => {
   const cache = await (await startCluster(t, ['a'])).client('w')
   t.throws(() => cache.consume({ group: 'a\0b' }), { message: /holds the character U\+0000/ })
 })

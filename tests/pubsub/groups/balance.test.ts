@@ -1,14 +1,14 @@
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Topology } from '../../../engine/topology/topology.js'
 import { balance } from '../../../pubsub/groups/balance.js'
 
 const takers = (names: readonly number[]) =>
   names.map(name => ({ name: `m${name}`, near: new Set([name, name + 1]) }))
 
-test('shares are even and whole, and only what must move does (SPEC C24)', t => {
+test('shares are even and whole, and only what must move does (SPEC C24)', async t => {
   const members = fc.uniqueArray(fc.nat(40), { minLength: 1, maxLength: 30 })
-  fc.assert(fc.property(fc.constantFrom(4, 64), members, members, (groups, first, second) => {
+  await fc.assert(fc.property(fc.constantFrom(4, 64), members, members, (groups, first, second) => {
     const topology = new Topology({ shards: 1000, groups })
     const before = balance(topology, takers(first), new Map())
     const after = balance(topology, takers(second), before)

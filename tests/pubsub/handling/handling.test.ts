@@ -65,14 +65,17 @@ test('a key whose attempts are used up becomes a dead letter (SPEC C29)', async 
       if (key === 'k7') throw new Error('no price')
     }).ended
   await time.wait(handle('g', dead))
-  t.deepEqual([...await cluster.scan(dead)], [['k7', {
-    reason: 'no price',
-    attempts: 2,
-    cache: 'prices',
-    group: 'g',
-    deleted: false,
-    record: { n: 1 }
-  }]])
+  t.deepEqual(
+    [...await cluster.scan(dead)],
+    [['k7', {
+      reason: 'no price',
+      attempts: 2,
+      cache: 'prices',
+      group: 'g',
+      deleted: false,
+      record: { n: 1 }
+    }]]
+  )
   t.deepEqual(await read(cluster, cache, {}), [])
   let refusals = 0
   const shaky: Pick<typeof dead, 'replace'> = {

@@ -176,7 +176,9 @@ test('an import ends at an item that cannot be, and goes on by key (SPEC I6)', a
 test('an import outlives lost messages and a holder, and is in the stores (SPEC I6)', async t => {
   const { from, to } = await twoSides(t, { faults: { loss: 0.03, duplicate: 0.1 } })
   let batches = 0
-  const onStored = (): void => void (++batches === 3 && to.cluster.kill('a'))
+  const onStored = (): void => {
+    if (++batches === 3) to.cluster.kill('a')
+  }
   const timeoutMs = 600_000 // the default has room for four attempts, which may all be lost
   await to.time.wait(to.cache.import(await from.exported(), { onStored, timeoutMs }))
   to.cluster.kill('b')

@@ -59,8 +59,10 @@ test('a batch ends at about `batchBytes`', async t => {
   await time.wait(cache.putMany(Array.from({ length: 20 }, (_, i) => [`k${i}`, { text }])))
   for (const reader of [cache, cluster.cache('a')]) {
     const batches = await read(cluster, reader, { batchBytes: 3000, commits: false })
-    t.deepEqual([Math.max(...batches.map(it => it.changes.length)), keysOf(batches).length], [3,
-      20])
+    t.deepEqual(
+      [Math.max(...batches.map(it => it.changes.length)), keysOf(batches).length],
+      [3, 20]
+    )
   }
 })
 

@@ -31,12 +31,15 @@ export async function patientClient (
   config: Partial<ClientConfig> = {},
   onEvent: OnMillpondEvent = () => {}
 ): Promise<MillpondClient> {
-  const client = await connect({
-    cluster: CHAOS,
-    nats: { servers: [...cluster.nats.urls] },
-    connectTimeoutMs: PATIENT.timeoutMs,
-    ...config
-  }, { onEvent })
+  const client = await connect(
+    {
+      cluster: CHAOS,
+      nats: { servers: [...cluster.nats.urls] },
+      connectTimeoutMs: PATIENT.timeoutMs,
+      ...config
+    },
+    { onEvent }
+  )
   scope.teardown(() => client.close())
   return client
 }

@@ -22,30 +22,33 @@ function open (
   const wantedOfStore: number[] = []
   const missing: number[] = []
   const merged: number[] = []
-  const inbox = new Inbox({ cache: 'prices', limits, onEvent: () => {} }, {
-    held: { has: group => group === 0, isParting: () => false },
-    traces: { keep: () => {} },
-    shards: {
-      topology,
-      cursors: NO_CURSORS,
-      withCursors: (_, work) => work(),
-      mergeSoon: (shard, delta: Uint8Array) => {
-        merged.push(shard)
-        return outcomeOf(delta)
-      }
-    },
-    gaps: { gap: () => {} },
-    confirmations: {
-      send: (_, __, ___, sequence) => {
-        confirmed.push(sequence)
-      }
-    },
-    stored: {
-      want: (_, __, ___, sequence) => {
-        wantedOfStore.push(sequence)
+  const inbox = new Inbox(
+    { cache: 'prices', limits, onEvent: () => {} },
+    {
+      held: { has: group => group === 0, isParting: () => false },
+      traces: { keep: () => {} },
+      shards: {
+        topology,
+        cursors: NO_CURSORS,
+        withCursors: (_, work) => work(),
+        mergeSoon: (shard, delta: Uint8Array) => {
+          merged.push(shard)
+          return outcomeOf(delta)
+        }
+      },
+      gaps: { gap: () => {} },
+      confirmations: {
+        send: (_, __, ___, sequence) => {
+          confirmed.push(sequence)
+        }
+      },
+      stored: {
+        want: (_, __, ___, sequence) => {
+          wantedOfStore.push(sequence)
+        }
       }
     }
-  })
+  )
   const receive = (group: number, value: DeltaBatch): void => {
     if (inbox.receive('b', group, value) !== 'whole') missing.push(group)
   }

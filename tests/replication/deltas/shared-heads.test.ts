@@ -1,7 +1,7 @@
 /** Deltas on their way through a batch, and through the row of a commit. */
 import assert from 'node:assert/strict'
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { limits } from '../../../engine/limits.js'
 import { shareHeads, wholeDeltas } from '../../../replication/deltas/shared-heads.js'
 import { deltaAt, encodeCommit, placesIn } from '../../../storage/stores/commits/commit-row.js'
@@ -29,11 +29,11 @@ function throughBoth (given: readonly Uint8Array[]): Buffer[] {
   return [Buffer.concat(sent), Buffer.from(row.data)]
 }
 
-test('deltas, parts of them and other bytes come out as they went in (SPEC E27)', t => {
+test('deltas, parts of them and other bytes come out as they went in (SPEC E27)', async t => {
   const delta = fc.constantFrom('a', 'b', 'price', 'x'.repeat(100)).map(deltaOf)
   const part = fc.tuple(delta, fc.nat(12)).map(([whole, length]) => whole.subarray(0, length))
   const given = fc.array(fc.oneof(delta, part, fc.uint8Array()))
-  assertProperty(t, FILE, fc.property(given, all => void throughBoth(all)), 300)
+  await assertProperty(t, FILE, fc.property(given, all => void throughBoth(all)), 300)
 })
 
 test('a batch and a row have the name of a field once (SPEC E27)', t => {

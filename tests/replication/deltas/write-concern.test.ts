@@ -12,9 +12,7 @@ test('each write concern demands its number of replicas, in memory or in stores'
   t.deepEqual(demands(['buffered', 'durable', 'majority', 'all', 1, 2, 3]), ['buffered: 1',
     'durable: 1 stores', 'majority: 2', 'all: 3', '1: 1', '2: 2', '3: 3'])
   t.deepEqual(
-    demands([{ durable: 1 }, { durable: 3 }, { durable: 'majority' }, {
-      durable: 'all'
-    }]),
+    demands([{ durable: 1 }, { durable: 3 }, { durable: 'majority' }, { durable: 'all' }]),
     ['durable 1: 1 stores', 'durable 3: 3 stores', 'durable majority: 2 stores',
       'durable all: 3 stores']
   )

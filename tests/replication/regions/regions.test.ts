@@ -56,10 +56,13 @@ test('counters and sets are exact, and an id counts once in two regions (SPEC R5
   world.network.heal()
   await world.untilSame()
   for (const node of world.nodes.keys()) {
-    t.deepEqual([...await world.recordsAt(node)], [['k', {
-      set: ['again', 'new', 'stays'],
-      sum: 102
-    }]])
+    t.deepEqual(
+      [...await world.recordsAt(node)],
+      [['k', {
+        set: ['again', 'new', 'stays'],
+        sum: 102
+      }]]
+    )
   }
 })
 

@@ -19,19 +19,24 @@ function holders () {
     all: () => ['a', 'b'].map(id => ({ id, incarnation: 1 }) as Member),
     groupAt: () => ({})
   } as unknown as CachePeers
-  const catchUp = new CatchUp({ limits }, {
-    peers,
-    inbox: { missing: (peer, _, group) => missing.get(`${peer} ${group}`) ?? NONE },
-    rest: { groupRests: (peer, group) => resting.has(`${peer} ${group}`) },
-    repairs: {
-      now: async (peer, groups) => {
-        asked.push(`${peer} ${groups.join()}`)
-        await Promise.resolve()
-        if (silent.has(peer)) throw new Error(`${peer} does not answer`)
-        for (const group of groups) missing.delete(`${peer} ${group}`)
+  const catchUp = new CatchUp(
+    { limits },
+    {
+      peers,
+      inbox: { missing: (peer, _, group) => missing.get(`${peer} ${group}`) ?? NONE },
+      rest: { groupRests: (peer, group) => resting.has(`${peer} ${group}`) },
+      repairs: {
+        now: async (peer, groups) => {
+          asked.push(`${peer} ${groups.join()}`)
+          await Promise.resolve()
+          if (silent.has(peer)) {
+            throw new Error(`${peer} does not answer`)
+          }
+          for (const group of groups) missing.delete(`${peer} ${group}`)
+        }
       }
     }
-  })
+  )
   const failed: string[] = []
   const whole = async (
     isPatient: (group: number) => boolean = () => true

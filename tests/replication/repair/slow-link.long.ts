@@ -95,11 +95,7 @@ test('a large shard comes beside its writers, and a burst of them (SPEC R30)', a
 })
 
 const DEATHS = [['its receiver was closed', ['a'], 'new'], ['its receiver restarts', ['a'], 'new'],
-  ['its sender restarts', ['a'], 'a'], [
-  'its sender is gone',
-  ['a', 'b'],
-  'sender'
-]] as const
+  ['its sender restarts', ['a'], 'a'], ['its sender is gone', ['a', 'b'], 'sender']] as const
 for (const [title, holders, victim] of DEATHS) {
   test(`a transfer goes on after ${title} (SPEC R31)`, async t => {
     const one = { shards: 1, groups: 1, bytes: 3e6, bytesPerSecond: 2e5 }

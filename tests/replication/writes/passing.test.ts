@@ -60,6 +60,8 @@ test('it is taken behind hundreds of its own increments (SPEC T2)', async t => {
 test('the stamps of a record that is written without end are forgotten', t => {
   const stamps = new OwnStamps()
   for (let call = 10; call < 1000; call++) stamps.add(call, call, call - 10)
-  t.deepEqual([stamps.isSince(900, 0), stamps.isSince(990, 990), stamps.isSince(990, 991)], [false,
-    true, false])
+  t.deepEqual(
+    [stamps.isSince(900, 0), stamps.isSince(990, 990), stamps.isSince(990, 991)],
+    [false, true, false]
+  )
 })

@@ -18,8 +18,10 @@ test('only the key of a future version runs ahead, until the clock is there (SPE
   t.true(records.observe('k', NOW + 5000))
   t.true(records.observe('k', NOW + 10))
   t.false(records.observe('k', records.clock.horizon() + 1))
-  t.deepEqual([records.next('other'), records.next('k'), records.stamp('k')], [NOW, NOW + 5001,
-    NOW + 5002])
+  t.deepEqual(
+    [records.next('other'), records.next('k'), records.stamp('k')],
+    [NOW, NOW + 5001, NOW + 5002]
+  )
   time.ms += 6
   t.is(records.next('k'), NOW + 6000)
 })

@@ -73,14 +73,17 @@ function load (folder, module = 'index') {
 }
 
 async function start (dataDir, settings = {}, wiring = {}, release = millpond) {
-  const node = await release.openNode({
-    cluster: 'released',
-    name: 'a',
-    dataDir,
-    caches: { offers: { shards: 4, replicas: 1 } },
-    ...settings,
-    timing: { joinWaitMs: 0, ...settings.timing }
-  }, { ports, onEvent: ({ type }) => events.add(type), ...wiring })
+  const node = await release.openNode(
+    {
+      cluster: 'released',
+      name: 'a',
+      dataDir,
+      caches: { offers: { shards: 4, replicas: 1 } },
+      ...settings,
+      timing: { joinWaitMs: 0, ...settings.timing }
+    },
+    { ports, onEvent: ({ type }) => events.add(type), ...wiring }
+  )
   await node.whenReady?.()
   return { node, cache: node.cache('offers') }
 }
@@ -243,18 +246,24 @@ async function writeExport (cache, scratch) {
 
 async function startCluster (scratch, timingOfA) {
   const network = millpond.createNetwork()
-  const pair = await Promise.all(['a', 'b'].map(name =>
-    start(join(scratch, 'cluster', name), {
-      name,
-      caches: { offers: { shards: 4, replicas: 2 } },
-      ...schema === 10 && { expectNodes: 2 },
-      timing: {
-        joinWaitMs: 700,
-        ...schema === 10 && { drainTimeoutMs: 0 },
-        ...name === 'a' && timingOfA
-      }
-    }, { network })
-  ))
+  const pair = await Promise.all(
+    ['a', 'b'].map(name =>
+      start(
+        join(scratch, 'cluster', name),
+        {
+          name,
+          caches: { offers: { shards: 4, replicas: 2 } },
+          ...schema === 10 && { expectNodes: 2 },
+          timing: {
+            joinWaitMs: 700,
+            ...schema === 10 && { drainTimeoutMs: 0 },
+            ...name === 'a' && timingOfA
+          }
+        },
+        { network }
+      )
+    )
+  )
   await sleep(2000)
   return { network, pair }
 }
@@ -309,9 +318,11 @@ async function writeSpread (scratch) {
   const caches = { offers: { shards: 64, replicas: 2 } }
   const all = await Promise.all(
     ['a', 'b', 'c'].map(name =>
-      start(join(scratch, 'spread', name), { name, caches, timing: { joinWaitMs: 700 } }, {
-        network
-      })
+      start(
+        join(scratch, 'spread', name),
+        { name, caches, timing: { joinWaitMs: 700 } },
+        { network }
+      )
     )
   )
   await sleep(4000)

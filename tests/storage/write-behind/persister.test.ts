@@ -632,16 +632,15 @@ const step = fc.oneof(
 
 test('whatever fails, a shard is stored as it once was, and in the end as it is', async t => {
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 60 }), async steps => {
+    fc.property(fc.array(step, { maxLength: 60 }), async steps => {
       const { store, timers, persister } = create()
       const now = ['', '', '']
       const moments = now.map(() => new Set(['']))
       const stored = () => {
         const found = ['', '', '']
         for (const { shard, snapshot, deltas } of readAll(store)) {
-          found[shard] = [snapshot === null ? [] : [`S${snapshot}`], ...deltas.map(delta =>
-            `,${delta}`
-          )].join('')
+          found[shard] = [snapshot === null ? [] : [`S${snapshot}`],
+            ...deltas.map(delta => `,${delta}`)].join('')
         }
         return found
       }

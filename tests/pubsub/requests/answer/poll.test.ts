@@ -1,7 +1,7 @@
 /** Which nodes tell consumers what has changed. */
 import assert from 'node:assert/strict'
 import test from 'ava'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Fields } from '../../../../engine/base/values.js'
 import { limits, limitsWith } from '../../../../engine/limits.js'
 import { poll } from '../../../../pubsub/requests/answer/poll.js'
@@ -109,15 +109,15 @@ test('a large record that changes all the time starves no other, nor itself (SPE
   t.true(Object.keys(copy.get('large') ?? {}).length > count - 40)
 })
 
-test('a reader of large and small records misses no change (SPEC C1, B15)', t => {
+test('a reader of large and small records misses no change (SPEC C1, B15)', async t => {
   const write = fc.tuple(fc.nat(4), fc.nat(5), fc.boolean())
   const steps = fc.array(fc.option(write, { freq: 4 }), { minLength: 20, maxLength: 80 })
   const property = fc.property(
     steps,
     fc.constantFrom(1, 2),
     fc.constantFrom(2, 9),
-    (all, ...of) => {
-      const { shards, put, next, copy } = withReader(...of)
+    (all, first, second) => {
+      const { shards, put, next, copy } = withReader(first, second)
       all.forEach((step, i) => {
         if (step === null) next()
         else put(`k${step[0]}`, { [`f${step[1]}`]: step[2] ? `${i}${LONG}` : i })
@@ -128,5 +128,5 @@ test('a reader of large and small records misses no change (SPEC C1, B15)', t =>
       }
     }
   )
-  assertProperty(t, 'tests/pubsub/requests/answer/poll.test.ts', property, 300)
+  await assertProperty(t, 'tests/pubsub/requests/answer/poll.test.ts', property, 300)
 })

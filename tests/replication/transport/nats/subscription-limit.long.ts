@@ -48,10 +48,10 @@ test('a node is not healthy if only its last subscription is refused', async t =
   const problemAt = async (limit: number): Promise<string | undefined> => {
     const { url } = await serverFor(t, { config: `max_subscriptions: ${limit}` })
     let transport: Transport | undefined
-    const node = await openNode({ ...NODE, nats: { servers: url } }, {
-      ...quiet,
-      onInside: ({ messenger }) => void (transport = messenger.transport)
-    }).catch((error: unknown) => error as Error)
+    const node = await openNode(
+      { ...NODE, nats: { servers: url } },
+      { ...quiet, onInside: ({ messenger }) => void (transport = messenger.transport) }
+    ).catch((error: unknown) => error as Error)
     if (node instanceof Error) return node.message
     await transport?.flush()
     const { isHealthy, reason } = health(node)

@@ -87,7 +87,10 @@ test('a put does not pass one that has a field in common with it (SPEC K12)', as
 
 test('other fields, and an older event, take nothing from a put (SPEC K12)', async t => {
   const { put, next } = writer()
-  void [put('k', { n: 1 }), put('k', { m: 2 }), put('e', { n: 3 }, 9), put('e', { n: 4 }, 8)]
+  void put('k', { n: 1 })
+  void put('k', { m: 2 })
+  void put('e', { n: 3 }, 9)
+  void put('e', { n: 4 }, 8)
   t.is((await next()).writes.length, 4)
 })
 
@@ -163,7 +166,7 @@ test('a put that was kept back is dated above an earlier one dated anew (SPEC T2
   const { put, next } = writer()
   void put('k', { b: 'first' })
   const first = await next()
-  void [put('k', { a: undefined }), put('k', { a: 1, b: 'second' }), put('k', { a: 2 })]
+  for (const fields of [{ a: undefined }, { a: 1, b: 'second' }, { a: 2 }]) void put('k', fields)
   const unset = await next()
   first.answer([{ ...REFUSED, above: first.writes[0]?.version }])
   const again = await next()

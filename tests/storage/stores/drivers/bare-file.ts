@@ -17,7 +17,7 @@ export function execInFile (path: string, sql: string): void {
 }
 
 const PAGE_BYTES = 4096
-/** The first byte of a page (sqlite.org/fileformat2.html). Node 22.13 has no table dbstat. */
+/** The first byte of a page (sqlite.org/fileformat2.html). */
 const [OVERFLOW_PAGE, INNER_PAGE] = [0, 5]
 
 /** The offset of the first page with rows of a table, in a closed file of 4 KiB pages. */

@@ -1,6 +1,6 @@
 /**
  * The duties of a driver, where the two differ by themselves. tests/package/installed.long.ts runs
- * this file, and all tests of the store, on Nodes that take node:sqlite.
+ * this file, and all tests of the store, on node:sqlite.
  */
 import assert from 'node:assert/strict' // ava does not take the errors of better-sqlite3 for errors
 import { existsSync } from 'node:fs'

@@ -25,7 +25,9 @@ function threadThat (t: ExecutionContext, code: string, patience = {}): StoreThr
       port.on('message', ({ id, body }) => { ${code} })`,
       { eval: true, execArgv: [], workerData, transferList: [workerData.port] }
     )
-    t.teardown(async () => void await worker.terminate())
+    t.teardown(async () => {
+      await worker.terminate()
+    })
     return worker
   }, { ...intervals, ...patience })
 }

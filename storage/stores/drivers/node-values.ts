@@ -1,37 +1,6 @@
-/**
- * The module node:sqlite as Node 22.13 has it, and its values and errors in the forms of
- * connection.ts. The types are written here because those of Node 20 do not know the module.
- */
-import process from 'node:process'
+/** The values and errors of node:sqlite in the forms of connection.ts. */
+import type { SQLInputValue } from 'node:sqlite'
 import { sqliteError } from './connection.js'
-
-export type NodeRow = Record<string, unknown>
-
-export interface NodeStatement {
-  run(...values: unknown[]): { readonly changes: number | bigint }
-  get(...values: unknown[]): NodeRow | undefined
-  all(...values: unknown[]): NodeRow[]
-  iterate(...values: unknown[]): Iterator<NodeRow>
-  setReadBigInts(isOn: boolean): void
-}
-
-export interface NodeDatabase {
-  prepare(sql: string): NodeStatement
-  exec(sql: string): void
-  function(name: string, options: object, run: (...values: unknown[]) => unknown): void
-  close(): void
-}
-
-export type OpenNodeDatabase = new(path: string, options: object) => NodeDatabase
-
-/** @returns undefined before Node 22.13, also where a flag gives a part of the module */
-export function nodeDatabaseClass (): OpenNodeDatabase | undefined {
-  const module = process.getBuiltinModule('node:sqlite') as
-    | { readonly DatabaseSync: OpenNodeDatabase }
-    | undefined
-  const Database = module?.DatabaseSync
-  return Database !== undefined && 'function' in Database.prototype ? Database : undefined
-}
 
 /** Integers are read as bigints: as a number, one that damage has made huge would throw. */
 export function fromNodeValue (value: unknown): unknown {
@@ -44,9 +13,9 @@ export function fromNodeValue (value: unknown): unknown {
 /** Node binds bytes that have no memory behind them as NULL. */
 const NO_BYTES = new Uint8Array(new ArrayBuffer(1), 0, 0)
 
-export function toNodeValue (value: unknown): unknown {
+export function toNodeValue (value: unknown): SQLInputValue {
   if (value instanceof Uint8Array && value.length === 0) return NO_BYTES
-  return value ?? null
+  return (value ?? null) as SQLInputValue
 }
 
 /** By number, from 1 (https://sqlite.org/rescode.html). */
