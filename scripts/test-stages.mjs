@@ -39,8 +39,8 @@ const NOT_TWICE_IN_CI = ['tests/{acceptance,cli,real}/**']
  * Several test processes leave V8's helper threads no processor, and most code runs too briefly to
  * pay for being optimized.
  */
-const LOW_CPU_V8 =
-  '--node-arguments=--interrupt-budget=600000 --single-threaded-gc --min-semi-space-size=16'
+const LOW_CPU_V8 = '--node-arguments=--invocation-count-for-turbofan=30000 ' +
+  '--single-threaded-gc --min-semi-space-size=16'
 /** Twice as many processes as CI has processors: many tests wait for timers or the disk. */
 const SUITE_OPTIONS = ['--concurrency=4', LOW_CPU_V8]
 
