@@ -4,7 +4,6 @@
  * V8 gives an object another hidden class when the object is frozen. Copies of equal fields should
  * get the same class, because that decides how fast records are read (docs/adr/0011):
  *
- *   { ...fields }               smallest size, but once frozen each copy has its own class
  *   Object.assign({}, fields)   one class; the object has room for four fields, and a second
  *                               object holds the others
  *   roomFor(count), then filled one class, and room for exactly the fields there are

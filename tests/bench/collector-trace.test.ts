@@ -53,11 +53,17 @@ test('the trace of a process has its collections, at the times of the meter', as
 test('no thread sweeps while a traced process writes out its trace', async t => {
   const garbage = 'let all = Array.from({ length: 1e6 }, (_, i) => ({ i })); gc()'
   const trace = await traceOf(`${garbage}; all = all.filter(({ i }) => i % 2); gc(); exitTraced()`)
-  const pauses = trace.filter(({ name }) => name === 'V8.GC_MARK_COMPACTOR')
-  const last = pauses.reduce((a, b) => b.ts > a.ts ? b : a)
+  const last = trace.filter(({ name }) => name === 'V8.GC_MC_MARK').reduce((a, b) =>
+    b.ts > a.ts ? b : a
+  )
   // Within the pause other threads help, and the event loop waits for them.
   const endOf = ({ ts, dur = 0 }: V8TraceEvent): number => ts + dur
+  const pauseEnd = Math.max(
+    ...trace.filter(({ name = '', tid }) => tid === last.tid && name.startsWith('V8.GC_MC_')).map(
+      endOf
+    )
+  )
   const sweeps = trace.filter(({ name = '', ts }) => name.includes('SWEEP') && ts > last.ts)
   t.true(sweeps.some(({ tid }) => tid === last.tid))
-  t.deepEqual(sweeps.filter(it => it.tid !== last.tid && endOf(it) > endOf(last)), [])
+  t.deepEqual(sweeps.filter(it => it.tid !== last.tid && endOf(it) > pauseEnd), [])
 })

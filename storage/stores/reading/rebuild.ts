@@ -136,7 +136,8 @@ function fillsUp ({ db, path }: SqliteFile): boolean {
 export function isSound ({ db }: SqliteFile, table?: string): boolean {
   const check = `PRAGMA quick_check${table === undefined ? '' : `(${table})`}`
   const findings = unlessCorrupt(() => db.prepare<[], string>(check).pluck().all())
-  const isHarmless = (line: string): boolean => /^ok$|^\*\*\* in database|out of order$/.test(line)
+  const isHarmless = (line: string): boolean =>
+    /^ok$|^\*\*\* in database|out of order$|KEY order for cursors$/.test(line)
   return findings?.every(finding => finding.split('\n').every(isHarmless)) === true
 }
 

@@ -42,9 +42,5 @@ test('frozen copies of the same fields share one hidden class of V8', t => {
       .slice(VALUES.length)
     t.true(copies.every(copy => haveSameClass(copies[0], copy)), `${count} fields`)
   }
-  const spread = Array.from(
-    { length: 100 },
-    (_, i) => Object.freeze({ ...JSON.parse(`{"a":${i},"b":"text"}`) as object })
-  )
-  t.false(spread.every(copy => haveSameClass(spread[0], copy)), 'the test can tell')
+  t.false(haveSameClass(copyOf({ a: 1 }), copyOf({ b: 1 })), 'the test can tell')
 })
