@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import test from 'ava'
 import { waitFor } from '../../../testing/wait-for.js'
 import { startMillpond, startNode } from '../../support/millpond-process.js'
@@ -18,6 +19,8 @@ test('a node logs that it waits for a killed holder, and the end of that (SPEC H
     startNode(t, ['--nats', nats.url, '--name', name, '--data', join(folder, name), '--shards',
       '16', '--replicas', '1', '--expect-nodes', '2'])
   const [a, b] = await Promise.all([start('a'), start('b')])
+  // Until a heartbeat says that b holds its groups, a would wait for just any second node.
+  await setTimeout(2000)
   await b.end('SIGKILL')
   const waits = /"level":"warn".*"reason":"a waits for b.*"msg":"not ready any more"/
   await waitFor(() => waits.test(a.stderr), 'the line of the wait', 30_000)
