@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
 import { Placement } from '../../../replication/membership/placement.js'
+import { waitFor } from '../../../testing/wait-for.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 import { millpond, startMillpond, startNode } from '../../support/millpond-process.js'
 import { startNatsServer } from '../../support/nats-server.js'
@@ -37,6 +38,9 @@ test('the only node stays drained, keeps its data, and says so (SPEC R45)', asyn
   t.regex(stderr, /a keeps 8 placement groups of default: it hears too few other nodes/)
   t.regex((await millpond(t, ['drain', 'a', '--undo', ...where])).stdout, /"isDrained":false/)
 })
+
+/** Until a heartbeat says that a node holds its groups, the others would not miss it by name. */
+const HEARD_MS = 2000
 
 /** Nodes with one replica on a server of their own. */
 async function clusterOf (t: ExecutionContext, shards = '8') {
@@ -81,9 +85,14 @@ test('a drain that stands still tells what the new owners wait for (SPEC R45)', 
   const start = async (name: string) =>
     await node(name, '--expect-nodes', '3', '--data', temporaryFolder(t))
   const [a] = await Promise.all([start('a'), start('b'), start('c')])
+  await sleep(HEARD_MS)
   await a.end('SIGKILL')
   // Only then has b taken placement groups of the lost node.
-  while (!(await run('status')).stdout.includes('b waits for a')) await sleep(50)
+  await waitFor(
+    async () => (await run('status')).stdout.includes('b waits for a'),
+    'the wait',
+    90_000
+  )
   const drain = startMillpond(t, ['drain', 'b', ...where])
   while (!drain.stderr.includes('c waits for a') && drain.child.exitCode === null) await sleep(50)
   t.regex(drain.stderr, /c waits for a, .* millpond forget\n/)
@@ -150,8 +159,13 @@ test('split names a node that is away (SPEC R69)', async t => {
   const start = async (name: string) =>
     await node(name, '--expect-nodes', '2', '--data', temporaryFolder(t))
   const [a] = await Promise.all([start('a'), start('b')])
+  await sleep(HEARD_MS)
   await a.end('SIGKILL')
-  while (!(await run('status')).stdout.includes('b waits for a')) await sleep(50)
+  await waitFor(
+    async () => (await run('status')).stdout.includes('b waits for a'),
+    'the wait',
+    90_000
+  )
   const { status, stderr } = await run('split', 'default', '--to', '64')
   t.is(status, 0, stderr)
   t.regex(stderr, /a is away, and follows when it is back/)
