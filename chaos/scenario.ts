@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../engine/base/thrown.js'
 import { unlessAborted } from '../engine/calls/call.js'
-import type { WriteConcern } from '../replication/deltas/write-concern.js'
+import { DEFAULT_CONCERN, type WriteConcern } from '../replication/deltas/write-concern.js'
 import { SimRandom } from '../sim/random.js'
 import { waitFor } from '../testing/wait-for.js'
 import type { FaultSpan, NotedFault } from './fault-step.js'
@@ -54,7 +54,8 @@ export interface Scenario extends ClusterOptions {
   readonly name: string
   /** The promise that it puts to the test, as a sentence. */
   readonly shows: string
-  readonly ack: WriteConcern
+  /** Default: that of a write. */
+  readonly ack?: WriteConcern
   /**
    * Processes that write thousands of records a second, beside the few writers whose every answer
    * is judged at once. Default: none.
@@ -148,7 +149,8 @@ export async function judge (
   keepIn?: string
 ): Promise<Verdict> {
   const { signal } = scope
-  const { name, shows, ack, refusesNothing = false, concerns = [ack], run } = scenario
+  const { name, shows, ack = DEFAULT_CONCERN, refusesNothing = false, concerns = [ack], run } =
+    scenario
   const { crew: writers = 0, members: sharers = 0 } = scenario
   const isPaced = writers > 0 && sharers === 0
   const chance = new SimRandom(seed)

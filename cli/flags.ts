@@ -161,7 +161,7 @@ export const indexes: Parse<IndexDeclaration> = text => {
 
 export const writeConcern: Parse<WriteConcern> = text => {
   const [, ofStores, count = text] = /^(durable:)?(.*)$/s.exec(text) ?? []
-  if (text === 'buffered' || text === 'durable') return text
+  if (text === 'in-sync' || text === 'buffered' || text === 'durable') return text
   const replicas = count === 'majority' || count === 'all'
     ? count
     : /^[1-9]\d*$/.test(count)
@@ -169,8 +169,8 @@ export const writeConcern: Parse<WriteConcern> = text => {
     : undefined
   if (replicas !== undefined) return ofStores === undefined ? replicas : { durable: replicas }
   throw new ConfigError(
-    `--ack ${describe(text)}: give buffered, durable, majority, all or a number of replicas, or ` +
-      'durable:2 for the stores of 2, durable:majority or durable:all'
+    `--ack ${describe(text)}: give in-sync, buffered, durable, majority, all or a number of ` +
+      'replicas, or durable:2 for the stores of 2, durable:majority or durable:all'
   )
 }
 

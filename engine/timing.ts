@@ -744,8 +744,8 @@ export const intervals = Object.freeze({
    */
   tellingTimerMs: 20,
   /**
-   * How long a write may take to reach its write concern, where the caller does not say; and how
-   * long a node that closes waits for its writes.
+   * How much longer than the failure timeout a write may take if its caller does not say, and a
+   * closing node waits for its writes.
    */
   writeTimeoutMs: 5000,
   /**

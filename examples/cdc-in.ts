@@ -24,7 +24,7 @@ const capture = new ChangeCapture({
     reviews: { key: 'sku', id: 'id', children: { stars: 'stars' } }
   }
 })
-await pipeline([...events, ...events].reverse(), capture, new Sink(items, { ack: 'durable' }))
+await pipeline([...events, ...events].reverse(), capture, new Sink(items))
 
 const item = await items.get('A')
 console.log(item?.['name'], item?.['price']) // lantern undefined

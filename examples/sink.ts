@@ -10,7 +10,7 @@ function* stockFeed (): Generator<SinkEvent> {
   for (let stock = 9999; stock >= 0; stock--) yield { key: `item-${stock % 10}`, fields: { stock } }
 }
 
-const sink = new Sink(offers, { ack: 'durable', overload: 'coalesce', maxInFlight: 100 })
+const sink = new Sink(offers, { overload: 'coalesce', maxInFlight: 100 })
 await pipeline(stockFeed(), sink)
 
 const { written, coalesced } = sink.counts

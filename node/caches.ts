@@ -10,6 +10,7 @@ import type { HybridClock } from '../engine/base/hlc.js'
 import { turnsOf } from '../engine/turns.js'
 import type { Membership } from '../replication/membership/membership.js'
 import type { Replicator } from '../replication/replicator.js'
+import { defaultWriteTimeoutMs } from '../replication/deltas/write-concern.js'
 import { Router } from '../replication/membership/router.js'
 import { WriteForwarder } from '../replication/writes/write-forwarder.js'
 import { LiveConsumers } from '../pubsub/consumer/live-consumers.js'
@@ -236,6 +237,7 @@ export class Caches {
       kinds,
       clock: this.#clock,
       forwarder,
+      defaultTimeoutMs: () => defaultWriteTimeoutMs(this.#membership.pace),
       dispatcherOf: tracing && (options => new TracedDispatcher(options, tracing)),
       writer: this.#writer,
       nextOperation: () => ++this.#operations,

@@ -20,7 +20,7 @@ import { checkRegions, RegionSettings } from './replica/region-settings.js'
 
 /** Defaults that the command line has in common with a program. */
 export const usualSettings = Object.freeze(
-  { shards: 64, replicas: 2, expectNodes: 1, durability: 'async' } as const
+  { shards: 64, replicas: 2, expectNodes: 1, durability: 'sync' } as const
 )
 
 const wholeNumber = (min: number, max: number) =>
@@ -143,8 +143,8 @@ export const nodeConfig = (limits: Limits) =>
       )
     ),
     /**
-     * 'async': 'durable' writes survive a killed process; 'sync': also a power cut, at the price of
-     * an fsync per commit. Default 'async'.
+     * 'sync': stored writes survive a power cut, at the price of an fsync per commit. 'async': they
+     * survive only a killed process. Default 'sync'.
      */
     durability: v.optional(v.picklist(['async', 'sync']), usualSettings.durability),
     /**

@@ -24,6 +24,7 @@ import { Confirmations } from './deltas/confirmations.js'
 import { DeltaFeed } from './deltas/delta-feed.js'
 import { FirstWrites } from './deltas/first-writes.js'
 import { FlushSchedule } from './deltas/flush-schedule.js'
+import { InSyncPeers } from './deltas/in-sync-peers.js'
 import { Inbox } from './deltas/inbox.js'
 import { logAndPublish } from './deltas/log-and-publish.js'
 import { Outbox } from './deltas/outbox.js'
@@ -118,10 +119,12 @@ export class Replicator {
       without: () => peers.without()
     })
     const client = new PeerClient(context)
-    const acks = this.#acks = new Acks(context)
+    const outbox = this.outbox = new Outbox(context, peers)
+    const inSync = new InSyncPeers(context, peers, outbox)
+    const remembered = (): Promise<void> | undefined => watch.remembered.waiting
+    const acks = this.#acks = new Acks(context, { peers: inSync, persister, remembered })
     const confirmations = this.#confirmations = new Confirmations(context, acks)
     const stored = new StoredConfirmations(context, persister, confirmations)
-    const outbox = this.outbox = new Outbox(context, peers)
     const traces = this.traces = new RecordTraces(context.limits)
     const flushes = this.flushes = new FlushSchedule(context, isOver => {
       try {
@@ -153,7 +156,7 @@ export class Replicator {
     const firstWrites = new FirstWrites(context, held)
     const rest = new RepairRest(context, shards)
     const named = new NamedShards(context.topology)
-    const merging = { shards, held, confirmations, stored, gaps: rest, traces }
+    const merging = { shards, held, stored, gaps: rest, traces }
     const inbox = this.inbox = new Inbox(context, merging)
     const stores = { shards, persister, sources }
     const tally = this.#tally = new RepairTally(context)
@@ -174,6 +177,7 @@ export class Replicator {
       taken: () => feed.groupTaken(),
       dropped: group => {
         shards.drop(group)
+        acks.handedOver(group)
         digests.lost(group)
         inbox.forgetPlacementGroup(group)
         brought.forget(group)
@@ -210,7 +214,7 @@ export class Replicator {
       watch,
       flush
     })
-    const local = { shards, held, outbox, acks, flushes, persister, traces }
+    const local = { shards, held, outbox, acks, inSync, flushes, persister, traces }
     this.writes = new LocalWrites(context, { ...local, remembered: watch.remembered })
     this.#drain = new Drain(context, {
       held,

@@ -15,7 +15,7 @@
  * guaranteed one.
  */
 import type { Fields } from '../engine/base/values.js'
-import { demandOf, textOf, type WriteConcern } from '../replication/deltas/write-concern.js'
+import { textOf, type WriteConcern } from '../replication/deltas/write-concern.js'
 import { kindOfKey } from './judges/field-op.js'
 import { FieldsModel, type Certain } from './judges/model.js'
 
@@ -29,8 +29,8 @@ export interface Op {
   readonly value: string
   readonly order: number
   readonly concern: WriteConcern
-  /** Replicas that must hold the write before it is acknowledged. */
-  readonly needed: number
+  /** Replicas that must hold the write. For 'in-sync' it is known once that is acknowledged. */
+  needed: number
   readonly submittedMs: number
   ackedMs: number | undefined
   outcome: 'open' | 'acked' | 'unchanged' | 'unknown'
@@ -133,7 +133,7 @@ export class Model {
     if (op.outcome !== 'acked' || ackedMs === undefined) return false
     const lost = new Set<string>()
     const fewer = new Set<string>()
-    const { isDurable } = demandOf(op.concern, op.needed)
+    const isDurable = op.concern !== 'buffered'
     for (const { place, machine, fromMs, atMs, destroyed, isHandedOver } of this.losses) {
       if (place !== op.place || ackedMs < fromMs || op.submittedMs > atMs) continue
       if (atMs > untilMs) continue

@@ -55,8 +55,8 @@ function systemOf (cache: Cache, close: () => Promise<void>): System {
   const ending = new AbortController()
   let consumed: Promise<void> | undefined
   return {
-    write: async (puts, { ack, by }) => {
-      const options = ack === undefined ? undefined : { ack }
+    write: async (puts, { ack = 'buffered', by }) => {
+      const options = { ack }
       if (by === 'sink') return await pour(puts, new Sink(cache, options))
       await inFlight(BATCHES_IN_FLIGHT, piecesOf(puts, BATCH), some => {
         if (by === 'putMany') return cache.putMany(some, options)

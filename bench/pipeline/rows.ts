@@ -51,6 +51,7 @@ export const ROWS: readonly PipelineRow[] = [
   { name: 'hot keys, slow consumer', trial: slowConsumer, live: 1000, most: { waiting: 1000 } },
   { name: 'durable puts', trial: written({ ack: 'durable' }), ...ACKNOWLEDGED },
   { name: 'durable putMany', trial: written({ ack: 'durable', by: 'putMany' }), ...ACKNOWLEDGED },
+  { name: 'two replicas, default', trial: written({ ack: 'in-sync' }), replicas: 2 },
   { name: 'two replicas, ack 1', trial: written({ ack: 1 }), replicas: 2, ...ACKNOWLEDGED },
   {
     name: 'two replicas, durable 2',

@@ -61,13 +61,15 @@ async function use (): Promise<void> {
   await sleep(OBSERVED_MS) // the turns of a start are those of 'load'
   const put = async (): Promise<number> => {
     const cache = node.cache('c')
-    for (let i = 0; i < records; i++) await cache.put(`key-${i}`, fieldsOf(i))
+    for (let i = 0; i < records; i++) await cache.put(`key-${i}`, fieldsOf(i), { ack: 'buffered' })
     return records
   }
   await report('awaited puts of new keys', put)
   await report('awaited puts of old keys', put)
   await report('awaited puts of 100 keys', async () => {
-    for (let i = 0; i < records; i++) await node.cache('c').put(`key-${i % 100}`, { i })
+    for (let i = 0; i < records; i++) {
+      await node.cache('c').put(`key-${i % 100}`, { i }, { ack: 'buffered' })
+    }
     return records
   })
   await report('awaited gets', async () => {

@@ -4,7 +4,8 @@
  * which of them had to outlive the losses of nodes.
  */
 import type { Fields } from '../../engine/base/values.js'
-import { demandOf, textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
+import { replicasNeeded, textOf,
+  type WriteConcern } from '../../replication/deltas/write-concern.js'
 import { Model, type Loss } from '../../sim/model.js'
 
 /** A number is the milliseconds after which the write was acknowledged. */
@@ -59,7 +60,7 @@ export async function judgeBursts (
     model.isGuaranteed({
       ...burst,
       place: PLACE,
-      needed: demandOf(burst.concern, replicas).replicas,
+      needed: replicasNeeded(burst.concern, replicas),
       outcome: 'acked',
       ackedMs: ackedMsOf(burst, record)
     })
@@ -117,7 +118,7 @@ class MissedReads {
   /** Takes the bursts in their order. @returns the mistakes, in words */
   *judge (burst: Burst): Generator<string> {
     const acked = this.#acked[burst.block] ??= []
-    const isOfTwo = demandOf(burst.concern, this.#replicas).replicas > 1
+    const isOfTwo = replicasNeeded(burst.concern, this.#replicas) > 1
     for (const [record, answer] of burst.answers.entries()) {
       const ofRecord = acked[record] ??= []
       if (isOfTwo && typeof answer === 'number' && ofRecord.push(burst) > MOST_REMEMBERED) {

@@ -53,7 +53,7 @@ export const intruderFaults: readonly Fault[] = [
         // The verdict asks for each of these records in the end.
         const keys = truth.keptBefore(truth.nowMs).slice(0, TRIED_RECORDS)
         const deletes = await Promise.allSettled(
-          keys.map(key => client.cache(cache).delete(key, { ack: 'durable', timeoutMs: TRIED_MS }))
+          keys.map(key => client.cache(cache).delete(key, { timeoutMs: TRIED_MS }))
         )
         const taken = deletes.filter(({ status }) => status === 'fulfilled').length
         expect(keys.length > 0 && taken === 0, `no delete of a reader is taken; ${taken} were`)

@@ -157,7 +157,7 @@ export class Cluster {
     expectNodes = 1,
     { folder = name, slowMs = 0, repairPeerRate }: StartOptions = {}
   ): Promise<MillpondProcess> {
-    const { inMemory = false, durability = 'async', clocks = {}, imports = [] } = this.options
+    const { inMemory = false, durability = 'sync', clocks = {}, imports = [] } = this.options
     this.onFault(`start ${name}`, 'mend')
     const { clock, under } = this.programs.clockOf(name, clocks[name], this.dataOf(`${name}.clock`))
     const node = await this.starts.timed(name, slowMs, async onSpawn => {

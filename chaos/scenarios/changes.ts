@@ -11,7 +11,6 @@ export const changes: readonly Scenario[] = [
     nodes: NAMES,
     replicas: 2,
     inMemory: true,
-    ack: 'majority',
     run: async ({ cluster, sleep }) => {
       for (const name of NAMES) {
         await sleep(1000)
@@ -26,7 +25,6 @@ export const changes: readonly Scenario[] = [
     shows: 'three nodes become five, and five become two, with all their data',
     nodes: NAMES,
     replicas: 2,
-    ack: 'majority',
     run: async ({ cluster, sleep }) => {
       await sleep(1000)
       await Promise.all([cluster.startNode('d'), cluster.startNode('e')])
@@ -40,7 +38,6 @@ export const changes: readonly Scenario[] = [
     shows: 'weights and zones change, and a node that was drained is not missed (SPEC R44, R45)',
     nodes: NAMES,
     replicas: 2,
-    ack: 'majority',
     run: async ({ cluster, sleep, until }) => {
       await sleep(1500)
       await cluster.client.place('c', { weight: 10, zone: 'west' })
@@ -61,7 +58,6 @@ export const changes: readonly Scenario[] = [
     shows: 'two replicas become three and two again, and a node is killed in each move (SPEC R46)',
     nodes: NAMES,
     replicas: 2,
-    ack: 'majority',
     run: async ({ cluster, sleep, until }) => {
       const followed = (replicas: number) =>
         until(async () => {
@@ -83,7 +79,6 @@ export const changes: readonly Scenario[] = [
     shows: 'the shards are doubled twice and halved, while nodes are down or killed (SPEC R62)',
     nodes: NAMES,
     replicas: 3,
-    ack: { durable: 2 },
     run: async ({ cluster, sleep, until }) => {
       const statuses = () =>
         Promise.all(

@@ -22,7 +22,6 @@ export const cycles: readonly Scenario[] = [{
   shows: 'memory, descriptors, timers and disk come back to their level over 30 cycles of the same',
   nodes: NAMES,
   replicas: 2,
-  ack: 'majority',
   run: async ({ cluster, sleep, expect, restFor }) => {
     const usages: Usage[][] = []
     for (let cycle = 0; cycle < CYCLES; cycle++) {

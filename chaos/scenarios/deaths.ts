@@ -9,7 +9,6 @@ export const deaths: readonly Scenario[] = [
     shows: 'of nodes that were all killed, one that is back long before the others waits for them',
     nodes: NAMES,
     replicas: 2,
-    ack: 'durable',
     run: async ({ cluster, sleep }) => {
       await sleep(3000)
       await Promise.all(NAMES.map(name => cluster.kill(name)))
@@ -24,7 +23,6 @@ export const deaths: readonly Scenario[] = [
     nodes: NAMES,
     smallDisks: NAMES,
     replicas: 2,
-    ack: { durable: 2 },
     run: async ({ cluster, sleep, chance, truth }) => {
       await sleep(4000)
       await Promise.all(NAMES.map(name => cluster.kill(name)))
@@ -42,7 +40,6 @@ export const deaths: readonly Scenario[] = [
     shows: 'a write in two stores outlives the death of all nodes and the loss of one disk',
     nodes: NAMES,
     replicas: 2,
-    ack: { durable: 2 },
     run: async ({ cluster, sleep, chance }) => {
       await sleep(4000)
       await Promise.all(NAMES.map(name => cluster.kill(name)))

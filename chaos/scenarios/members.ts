@@ -15,7 +15,6 @@ export const members: readonly Scenario[] = [{
   servers: NAMES.length,
   replicas: 2,
   shards: SHARDS,
-  ack: { durable: 2 },
   crew: WRITERS,
   members: 2 * NAMES.length,
   run: async ({ cluster, crew, members: group, truth, until, tell }) => {

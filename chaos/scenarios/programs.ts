@@ -18,7 +18,6 @@ export const programs: readonly Scenario[] = [{
   shows: 'a program that awaits one write after the other, and is killed, loses the last moment',
   nodes: ['a', 'b'],
   replicas: 3,
-  ack: 'durable',
   run: async ({ cluster, truth, until, expect }) => {
     const { folder, ...orders } = {
       ...cluster.crewOrders(),

@@ -12,7 +12,6 @@ export const servers: readonly Scenario[] = [{
   servers: 2,
   serverOf: name => AT_FIRST.includes(name) ? 0 : 1,
   replicas: 2,
-  ack: 'durable',
   run: async ({ cluster, sleep }) => {
     const [route] = cluster.nats.routesOf(0)
     for (const awayMs of [800, 7000]) {

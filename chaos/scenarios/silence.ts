@@ -7,7 +7,6 @@ export const silences: readonly Scenario[] = [
     shows: `the only nats-server is away again and again, with ${replicas} replicas`,
     nodes: ['a', 'b', 'c'].slice(0, replicas + 1),
     replicas,
-    ack: 'durable',
     run: async ({ cluster, sleep, chance }) => {
       for (const awayMs of [300, 1500, 5000]) {
         await sleep(chance.between(1500, 2000))
@@ -23,7 +22,6 @@ export const silences: readonly Scenario[] = [
     shows: `nodes stand still, shorter and longer, with ${replicas} replicas`,
     nodes: ['a', 'b', 'c'],
     replicas,
-    ack: replicas === 1 ? 'durable' : 'majority',
     run: async ({ cluster, sleep, chance }) => {
       for (const stillMs of [400, 1500, 5500]) {
         const name = chance.pick(['a', 'b', 'c'])
@@ -39,7 +37,6 @@ export const silences: readonly Scenario[] = [
     shows: 'a node that joins while the only holder stands still is not ready before it has all',
     nodes: ['a'],
     replicas: 2,
-    ack: 1,
     run: async ({ cluster, sleep, until }) => {
       await sleep(1000)
       for (const [name, stillMs] of [['b', 1500], ['c', 5500]] as const) {

@@ -21,7 +21,6 @@ export const silentDamage: readonly Scenario[] = [{
   replicas: 3,
   shards: 16,
   scrubPeriodMs: 2000,
-  ack: 'durable',
   run: async arena => {
     const { cluster, truth, chance, sleep, until } = arena
     for (let i = 0; i < RECORDS; i++) {

@@ -43,8 +43,7 @@ const clusterOf = (nodes: number, replicas = Math.min(3, nodes)) => ({
   smallDisks: ['node-1'],
   cabled: 'node-2',
   clients: [{ name: 'client' }, { name: 'remote', isLinked: true }],
-  ack: { durable: Math.min(2, nodes) },
-  concerns: ['buffered', 'durable', 'majority', { durable: Math.min(2, nodes) }] as const
+  concerns: ['in-sync', 'buffered', 'in-sync', 'majority'] as const
 })
 
 const setUp = ({ nodes, replicas, ratePerSecond, ...settings }: ChaosSettings) => ({

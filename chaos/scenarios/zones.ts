@@ -28,7 +28,6 @@ export const zones: readonly Scenario[] = [{
   servers: 2,
   serverOf: name => LOST.includes(name) ? 1 : 0,
   replicas: 3,
-  ack: 'durable',
   run: async arena => {
     const { cluster, sleep } = arena
     await sleep(1500)

@@ -9,7 +9,7 @@ import type { Truth } from './truth.js'
 
 /** They fall into several placement groups. */
 const RECORDS = 8
-const ALL = { ack: { durable: 'all' } } as const
+const ALL = { ack: 'all' } as const
 const HOUR_MS = 3_600_000
 
 /** With the fields that the call changes; undefined for one that it ends. */

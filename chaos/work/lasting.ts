@@ -8,7 +8,7 @@ import type { Truth } from './truth.js'
 
 /** Under load the put alone may take half of it. */
 export const LASTING_MS = 8000
-const OPTIONS = { ack: { durable: 'all' }, ttlMs: LASTING_MS } as const
+const OPTIONS = { ack: 'all', ttlMs: LASTING_MS } as const
 const LOOK_MS = 1000
 /** The time of the nodes and that of the suite are read from different clocks. */
 const MARGIN_MS = 500

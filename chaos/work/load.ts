@@ -44,7 +44,7 @@ const PAUSE_BESIDE_CREW_MS = 400
 const LONG_PAUSE_MS = 20
 /** Records that change, and whose writes wait for every holder. */
 const CONFIRMED = 4
-const BY_ALL = { durable: 'all' } as const
+const BY_ALL: WriteConcern = 'all'
 const UNJUDGED = 'the final records of the load were not judged'
 const MAX_TRACES = 100
 const SEEN_MS = 60_000

@@ -32,7 +32,7 @@ export class Neighbour {
   static async start (others: OtherCaches, group: string): Promise<Neighbour> {
     for (const [name, cache] of others.caches) {
       await Promise.all([...recordsOf(name)].map(async ([key, fields]) => {
-        await cache.put(key, fields, { ack: 'durable' })
+        await cache.put(key, fields)
       }))
     }
     return new Neighbour(others, group)

@@ -2,7 +2,7 @@
  * One run of the demo: writes the events through all nodes in turn, lets a fast and a slow consumer
  * read, waits until nothing is left to do, and counts.
  *
- *   write latency         from the call of put until its promise resolved ('buffered'), every write
+ *   write latency         from the call of put until its promise resolved, every write
  *   replication, delivery see samples.ts; one write in SAMPLE_EVERY
  *   backlog               records whose last change a consumer was not shown yet, see model.ts
  */

@@ -33,7 +33,7 @@ export interface ResponderOptions extends Pick<HandleOptions, 'member' | 'signal
   readonly concurrency?: number
   /** How long an answer is kept for a request that comes again. Default 600,000. */
   readonly rememberMs?: number
-  /** Of the answers. One that is lost with its node is made again. Default 'buffered'. */
+  /** Of the answers. Default 'in-sync'. */
   readonly ack?: WriteConcern
 }
 
@@ -54,7 +54,7 @@ export class Responder {
   /** @throws TypeError, ConfigError; ClosedError */
   constructor (caches: RequestCaches, options: ResponderOptions, respond: Respond) {
     const { requests, responses, ports } = checkCaches(caches, 'a Responder')
-    const { rememberMs = intervals.answerMemoryMs, ack = 'buffered', ...handling } = knownOptions(
+    const { rememberMs = intervals.answerMemoryMs, ack = 'in-sync', ...handling } = knownOptions(
       options,
       ['group', 'member', 'signal', 'concurrency', 'rememberMs', 'ack'],
       'Responder'

@@ -67,7 +67,7 @@ export function onFailedOf (
     const reason = messageOf(error).toWellFormed()
     const letter = { reason, code: errorCodeOf(error), event: textOfEvent(event) }
     // The event may have no key, and two events of one key are two letters.
-    return given.replace(randomUUID(), letter, { ack: 'durable' })
+    return given.replace(randomUUID(), letter)
   }
 }
 

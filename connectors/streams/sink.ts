@@ -96,7 +96,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
       timers: parts.ports.timers,
       closing: partsOfCache(cache, 'a Sink').closing,
       retries: this.#retries,
-      timeoutMs: this.#options.ofPut.timeoutMs ?? intervals.writeTimeoutMs,
+      timeoutMs: this.#options.ofPut.timeoutMs ?? parts.defaultTimeoutMs(),
       send: (event, isRetried, written, failed) => this.#send(event, isRetried, written, failed),
       onFailed: (error, { key, row, atMs, other }) =>
         this.#failed(error, other?.event ?? { key, fields: fieldsIn(row) as Fields, at: atMs }),

@@ -72,7 +72,7 @@ export async function settleLetter (
     throw new RefusedRequest(409, `its consumer would be given only some fields: ${FROM_SOURCE}`)
   }
   if (source !== undefined) await writeAgain(source, key)
-  await letters.delete(key, { at: (version + 1) / VERSION_UNITS_PER_MS, ack: 'durable' })
+  await letters.delete(key, { at: (version + 1) / VERSION_UNITS_PER_MS })
 }
 
 async function writeAgain (cache: Cache, key: string): Promise<void> {
@@ -89,7 +89,7 @@ async function writeAgain (cache: Cache, key: string): Promise<void> {
           'discard the letter'
       )
     }
-    return await writes.sendAll([rightAfter(head, NO_ROW)], { ack: 'durable' })
+    return await writes.sendAll([rightAfter(head, NO_ROW)], {})
   }
   const again = entries.flatMap(entry => {
     const fields = entry.shape.names.slice(0, entry.shape.set).flatMap(name => {
@@ -108,7 +108,7 @@ async function writeAgain (cache: Cache, key: string): Promise<void> {
   if (again.some(write => wouldEndLater(write, head))) {
     throw new RefusedRequest(409, `a replay would remove fields of a later event: ${FROM_SOURCE}`)
   }
-  await writes.sendAll(again, { ack: 'durable' })
+  await writes.sendAll(again, {})
 }
 
 /** Each replay moves a replacement one stamp on, and a field that expires stays where it is. */

@@ -25,9 +25,9 @@ const handling = offers.handle({
   deadLetters: node.cache('failed'),
   stopWhenIdleMs: 300 // a service leaves this out, and calls handling.drain() on SIGTERM
 }, async ({ key, deleted, fields }) => {
-  if (deleted) return await enriched.delete(key, { ack: 'durable' })
+  if (deleted) return await enriched.delete(key)
   const shipping = await quoteShipping(key, Number(fields['grams']))
-  await enriched.put(key, { shipping }, { ack: 'durable' })
+  await enriched.put(key, { shipping })
 })
 await handling.ended
 

@@ -18,7 +18,7 @@ for (;; await sleep(50)) {
     await pipeline(
       new FileSource(join(folder, name), { key: 'id', at: 'at' }),
       // The file may go once two nodes have it on their disks. A restart fits into that time.
-      new Sink(client.cache(cache), { ack: { durable: 2 } })
+      new Sink(client.cache(cache))
     )
     await rm(join(folder, name))
   }

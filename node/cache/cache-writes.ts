@@ -52,6 +52,7 @@ export class CacheWrites<S extends Schema = Schema> {
         return this.#registers(fields)
       },
       send: (key, row, how) => this.dispatcher.start(this.dispatcher.stamped(key, row, how), how),
+      defaultTimeoutMs: options.defaultTimeoutMs,
       isWindowFull: () => this.dispatcher.isWindowFull,
       sendBackdated: (key, row, version, how) =>
         this.dispatcher.send(this.dispatcher.backdated(key, row, version, how.ttlMs), how),

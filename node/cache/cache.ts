@@ -14,7 +14,6 @@ import { checkBody } from '../../engine/write/write.js'
 import { abortedBy, assertNoOptions, CALL_OPTIONS, checkCall, checkCallOptions, NONE, unlessAborted,
   type Call, type CallOptions } from '../../engine/calls/call.js'
 import type { Meter } from '../../engine/calls/meters.js'
-import { intervals } from '../../engine/timing.js'
 import { checkLimit, queryRecords } from '../../pubsub/requests/ask/query-records.js'
 import { assertNodeName } from '../../pubsub/requests/ask/request-client.js'
 import { scanRecords } from '../../pubsub/requests/ask/scan-records.js'
@@ -211,7 +210,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
     }
     this.dispatcher.check(options)
     const { readers: { ports: { clock } } } = this.#options
-    const { timeoutMs = intervals.writeTimeoutMs, signal } = options
+    const { timeoutMs = this.dispatcher.defaultTimeoutMs, signal } = options
     const begunMs = clock.monotonicMs()
     const read = this.get(key, { timeoutMs, ...signal === undefined ? {} : { signal } })
     const call = this.dispatcher.begin(key)

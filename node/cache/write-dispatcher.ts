@@ -17,13 +17,13 @@ import type { Row } from '../../engine/row/row.js'
 import type { Clock } from '../../engine/ports.js'
 import { BareWrite, enteredAs, hasNoEventTime, type Entered,
   type Write } from '../../engine/write/write.js'
-import { intervals } from '../../engine/timing.js'
 import type { TurnPorts } from '../../engine/turns.js'
-import { checkConcern, demandOf,
+import { checkConcern, DEFAULT_CONCERN, involvesPeers,
   type WriteConcern } from '../../replication/deltas/write-concern.js'
 import { isReadHere } from '../../replication/membership/phase-names.js'
 import type { Replicator } from '../../replication/replicator.js'
 import type { Router } from '../../replication/membership/router.js'
+import { TAKEN } from '../../replication/writes/local-writes.js'
 import { datedAbove } from '../../replication/writes/overtaking.js'
 import type { RecordClock } from '../../replication/writes/record-clock.js'
 import type { WriteForwarder, WriteTerms } from '../../replication/writes/write-forwarder.js'
@@ -46,6 +46,8 @@ export interface WriteDispatcherOptions extends WriteCallContext {
   /** Measures how much of a write's time is left. */
   readonly monotonic: Pick<Clock, 'monotonicMs'>
   readonly router: Router
+  /** It follows the failure timeout, which the nodes agree on while they run. */
+  readonly defaultTimeoutMs: () => number
   readonly forwarder: WriteForwarder
   /** The replica on this node, when it runs the cache. */
   readonly local?: Replicator
@@ -79,6 +81,11 @@ export class WriteDispatcher {
       onBusy: () => this.#reading.begin()
     })
     this.#callContext = { name, turns, onWriteFailed, meter, onSettled: () => queue.noteProgress() }
+  }
+
+  /** The time limit of a write whose caller gives none. */
+  get defaultTimeoutMs (): number {
+    return this.#options.defaultTimeoutMs()
   }
 
   /** Whether a write to another process would wait. */
@@ -215,13 +222,13 @@ export class WriteDispatcher {
   }
 
   #hasRoom (write: Write, { concern }: WriteTerms): boolean {
-    const { local, forwarder, router } = this.#options
+    const { local, forwarder } = this.#options
     if (local === undefined || !this.#isForHere(write)) return !forwarder.isFull
-    return !local.writes.isFull || demandOf(concern, router.shape.replicas).replicas <= 1
+    return !local.writes.isFull || !involvesPeers(concern)
   }
 
   #termsOf (options: AckOptions): CallTerms {
-    const { ack = 'buffered', timeoutMs = intervals.writeTimeoutMs, signal } = options
+    const { ack = DEFAULT_CONCERN, timeoutMs = this.defaultTimeoutMs, signal } = options
     // An update that was called before may still write what it read.
     if (this.#closed && this.#writingIn === undefined) {
       throw new ClosedError(`cache ${this.#options.name}`)
@@ -272,7 +279,7 @@ export class WriteDispatcher {
 
   /** @throws as send does for its options, and as stamped */
   check (
-    { ack = 'buffered', timeoutMs = 0, signal, at, ifForgotten, ttlMs }: AckOptions & Dating
+    { ack = DEFAULT_CONCERN, timeoutMs = 0, signal, at, ifForgotten, ttlMs }: AckOptions & Dating
   ): void {
     this.#checkAck(ack, timeoutMs, signal)
     const { clock } = this.#options
@@ -318,7 +325,7 @@ export class WriteDispatcher {
     }
     if (!this.#isTakenHere(local, shard, dated)) return forwarder.forward(shard, dated, terms, call)
     const here = local.writes.take(shard, dated, concern, timeoutMs, this.#onTakenHere)
-    const taken = demandOf(concern, router.shape.replicas, Infinity).isDurable
+    const taken = concern !== 'buffered' && here !== TAKEN
       ? this.#elsewhereIfStoreFails(here, shard, dated, terms)
       : here
     call.follow(write, signal === undefined ? taken : unlessAborted(taken, signal, 'maybe'))

@@ -7,12 +7,11 @@ import type { IfForgotten } from './dating.js'
 /** The options that every write takes: how far it must get, and how long that may last. */
 export interface AckOptions {
   /**
-   * How much must hold the write before the promise resolves: 'buffered' (one holder's memory),
-   * 'durable' (its store), a number of replicas from 1 to those of the cache, 'majority' or 'all'
-   * (in memory). `{ durable: … }` around a number, 'majority' or 'all' asks for that many stores.
-   * The store of a node without a data directory is memory: there 'durable' promises no more than
-   * 'buffered'. More is safer and slower: one holder costs one round trip, more replicas cost a
-   * flush and a second round trip. Default 'buffered'.
+   * How far the write must get before the promise resolves. The default, 'in-sync', waits until
+   * every in-sync replica has stored it. 'majority', 'all' or a number wait for that many stores,
+   * and fail while there are fewer. 'durable' waits for one disk, and `{ durable: 2 }` for two;
+   * nodes without a disk refuse both. 'buffered' waits only for the memory of one node: it is the
+   * fastest, and a kill loses the last writes.
    */
   readonly ack?: WriteConcern
   /**
@@ -21,7 +20,8 @@ export interface AckOptions {
    * holder is left after its share: the time divided by the holders, at most
    * `timing.requestTimeoutMs`, and twice that in each next round. Writes that wait for replicas,
    * increments without an `id` and durable operations stay with it until the failure timeout. With
-   * 0 only this process can take the write, where it holds the record ready. Default 5000,
+   * 0 only this process can take the write, if it has the record and there is nothing to wait for.
+   * Default: 5 s more than the failure timeout, so 8000,
    * not counting a wait for room in the write window while earlier writes succeed.
    */
   readonly timeoutMs?: number

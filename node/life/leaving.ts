@@ -7,7 +7,7 @@
  */
 import { everyStepAtOnce, everyStepInTurn } from '../../engine/base/every-step.js'
 import { NameTakenError } from '../../engine/errors.js'
-import { intervals } from '../../engine/timing.js'
+import { defaultWriteTimeoutMs } from '../../replication/deltas/write-concern.js'
 import type { Membership } from '../../replication/membership/membership.js'
 import type { CacheReplica } from '../replica/cache-replica.js'
 import type { Caches } from '../caches.js'
@@ -62,7 +62,8 @@ export class Leaving {
     const { caches, membership } = this.#parts
     const replicas = [...this.#parts.replicas.values()]
     const steps = everyStepInTurn([
-      () => caches.close(intervals.writeTimeoutMs), // others wait for the data of this node
+      // The wait is bounded, because others wait for the data of this node.
+      () => caches.close(defaultWriteTimeoutMs(membership.pace)),
       () => this.#drain(),
       ...replicas.map(replica => () => replica.stop()),
       () => membership.close(),

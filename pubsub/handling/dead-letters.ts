@@ -24,10 +24,10 @@ export async function storeDeadLetter (
   const reason = messageWithCauses(error).slice(0, limits.maxReasonCharacters).toWellFormed()
   const letter = { reason, ...facts, deleted }
   try {
-    await letters.replace(key, { ...letter, record: fields }, { ack: 'durable' })
+    await letters.replace(key, { ...letter, record: fields })
   } catch (refusal) {
     if (!(refusal instanceof MillpondError && UNFIT.has(refusal.code))) throw refusal
     // A record may be larger or deeper than one field. It would stop its group for good.
-    await letters.replace(key, letter, { ack: 'durable' })
+    await letters.replace(key, letter)
   }
 }

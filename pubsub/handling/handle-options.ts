@@ -16,7 +16,7 @@ export type Handler<C = Change> = (
 
 /** Any cache is one. */
 export interface DeadLetters {
-  replace(key: string, fields: Fields, options: { readonly ack: 'durable' }): Promise<unknown>
+  replace(key: string, fields: Fields): Promise<unknown>
 }
 
 export interface HandleOptions extends Omit<ConsumeOptions, 'tellsCaughtUp' | 'from'> {

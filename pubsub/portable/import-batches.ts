@@ -26,7 +26,7 @@ const HEAD_BYTES = 1024
 export interface BatchesParts {
   readonly log: ImportLog
   readonly bounds: CallOptions & { readonly timeoutMs: number }
-  /** How many stores must have an entry. Default: most of those that hold it at that time. */
+  /** How many stores must have an entry. Default: those of all in-sync replicas. */
   readonly stores: number | undefined
   readonly takesForgotten: boolean
   readonly onLeftOut: OnLeftOut

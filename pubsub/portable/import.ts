@@ -27,7 +27,7 @@ import { ImportLog } from './import-log.js'
 export interface ImportOptions extends CallOptions {
   /** Passes over all up to this key, and its own entries. Default: nothing is passed over. */
   readonly after?: string
-  /** How many stores must have each record. Default: most of its holders. */
+  /** How many stores must have each record. Default: those of all in-sync replicas. */
   readonly stores?: number
   /**
    * Is told after each batch how far the import is. Where it fails, go on `after` this key: with

@@ -1,122 +1,132 @@
 /**
- * Write concern: which nodes must hold a write before its writer is told that it is done.
+ * Makes writes wait until enough replicas have stored them (write-concern.ts).
  *
- *   waiting for its batch --published as s--> waiting for receivers --enough confirmed >= s--> done
- *                                                              |
- *                                              timeout: WriteConcernError; the write stands
+ *   buffered --flush: published as batch s--> stored here; peers confirm >= s --> done
+ *                                                  |
+ *                                      timeout: WriteConcernError; the write stands
  *
- * A receiver confirms sequences, never single writes: one confirmation serves every writer of a
- * batch. It confirms when it is asked. While a writer waits, each batch of the group asks, and
- * after a while without one an empty batch does: a confirmation may get lost.
+ * The writes of a placement group between two flushes share one wait. A peer confirms sequences,
+ * never single writes, and only when it is asked. While a write waits, each batch of its group
+ * asks. If there is no batch for a while, an empty one does: a confirmation may get lost.
  */
-import { BusyError, WriteConcernError, StoreError } from '../../engine/errors.js'
-import type { Timer } from '../../engine/ports.js'
+import { asError } from '../../engine/base/thrown.js'
+import { Deadlines } from '../../engine/calls/deadlines.js'
+import { BusyError, StoreError, WriteConcernError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
+import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
+import type { InSyncPeers } from './in-sync-peers.js'
 import type { WantedAck } from './outbox.js'
-import { demandOf, textOf, type WriteConcern } from './write-concern.js'
+import { isSameConcern, needsDisk, replicasNeeded, textOf,
+  type WriteConcern } from './write-concern.js'
 
-/** A writer who waits. */
-interface Waiter {
-  readonly shard: number
-  readonly writes: number
-  /** The batch that it waits for, once that is published. */
-  batch: Batch | undefined
+/** Writes of one placement group with the same terms. */
+interface Wait {
+  readonly group: number
+  readonly concern: WriteConcern
+  readonly timeoutMs: number
   readonly needed: number
-  /** Whether only a replica whose store has the write counts. */
-  readonly isDurable: boolean
-  readonly confirmedBy: Set<string>
-  readonly done: () => void
-  readonly giveUp: (error?: Error) => void
-  timer: Timer | undefined
-}
-
-interface Batch {
-  readonly sequence: number
+  readonly shards: Set<number>
+  /** The shards that no flush has logged since. A flush may end before it has logged all. */
+  readonly unlogged: Set<number>
+  writes: number
+  /** Of the batch that has the last of its writes; undefined until that is published. */
+  sequence: number | undefined
   /** On the monotonic clock. */
-  readonly publishedMs: number
-  /** Whether one of its writers waited for stores. */
-  readonly isDurable: boolean
-  readonly waiters: Set<Waiter>
+  publishedMs: number
+  /** The state of this node's store. */
+  own: 'pending' | 'stored' | Error
+  readonly storedBy: Set<string>
+  readonly promise: Promise<void>
+  readonly settle: (error?: Error) => void
+  readonly cancelTimers: Array<() => void>
 }
 
-interface GroupWaiters {
-  readonly unpublished: Set<Waiter>
-  readonly published: Set<Batch>
-  /** When receivers were asked last, on the monotonic clock. */
+interface GroupWaits {
+  /** Oldest first. */
+  readonly all: Set<Wait>
+  /** The wait that new writes may join, until the next flush. */
+  open: Wait | undefined
+  /** When peers were asked last, on the monotonic clock. */
   askedMs: number
 }
 
+type Context = Pick<CacheContext, 'ports' | 'limits' | 'shape' | 'membership'>
+
+export interface AcksParts {
+  readonly peers: InSyncPeers
+  readonly persister: Pick<Persister, 'synced' | 'failure'>
+  /** Resolves once the other nodes will miss this node's store; undefined if they will. */
+  readonly remembered: () => Promise<void> | undefined
+}
+
 export class Acks {
-  readonly #context: Pick<CacheContext, 'ports' | 'limits' | 'shape'>
-  readonly #groups = new Map<number, GroupWaiters>()
+  readonly #context: Context
+  readonly #parts: AcksParts
+  readonly #deadlines: Deadlines
+  readonly #groups = new Map<number, GroupWaits>()
   #count = 0
+  /** Whether this node's store has missed the failure timeout, and is no longer waited for. */
+  #isStoreBehind = false
 
-  constructor (context: Pick<CacheContext, 'ports' | 'limits' | 'shape'>) {
+  constructor (context: Context, parts: AcksParts) {
     this.#context = context
+    this.#parts = parts
+    this.#deadlines = new Deadlines(context.ports)
   }
 
   /**
-   * Waits until the batch that has all of the shard is confirmed by enough receivers beside this
-   * node.
-   * @param writes how many share this wait
-   * @throws WriteConcernError when they do not within timeoutMs; BusyError when too many wait
-   *   already
+   * Resolves when all that is buffered in the shard has reached the write concern. The caller sees
+   * to it that a flush follows. Rejects with WriteConcernError after `timeoutMs`, and with
+   * StoreError if this node's store has failed and no peers can make up for it.
    */
-  async confirmed (
-    group: number,
-    shard: number,
-    concern: WriteConcern,
-    timeoutMs: number,
-    writes = 1
-  ): Promise<void> {
-    const { shape } = this.#context
-    const { replicas: needed, isDurable } = demandOf(concern, shape.replicas, Infinity)
-    if (needed <= 1) return
-    this.assertRoom()
-    const waiters = this.#of(group)
-    await new Promise<void>((resolve, reject) => {
-      const waiter: Waiter = {
-        shard,
-        writes,
-        batch: undefined,
-        needed,
-        isDurable,
-        confirmedBy: new Set(),
-        done: () => this.#settle(group, waiter, resolve),
-        giveUp: error =>
-          this.#settle(
-            group,
-            waiter,
-            () =>
-              reject(
-                error ?? new WriteConcernError(
-                  textOf(concern),
-                  1 + waiter.confirmedBy.size,
-                  needed,
-                  timeoutMs
-                )
-              )
-          ),
-        timer: undefined
-      }
-      waiter.timer = this.#context.ports.timers.after(timeoutMs, () => waiter.giveUp())
-      waiters.unpublished.add(waiter)
-      this.#count += writes
-    })
-  }
-
-  /**
-   * Asked before the write is taken, so that a writer who is turned away knows that nothing
-   * changed.
-   * @param coming writes that were taken, and are about to wait
-   * @throws BusyError
-   */
-  assertRoom (coming = 0): void {
-    const count = this.#count + coming
-    if (count >= this.#context.limits.maxAckWaiters) {
-      throw new BusyError(`${count} writes wait for confirmations already`)
+  stored (group: number, shard: number, concern: WriteConcern, timeoutMs: number): Promise<void> {
+    let waits = this.#groups.get(group)
+    if (waits === undefined) {
+      this.#groups.set(group, waits = { all: new Set(), open: undefined, askedMs: 0 })
     }
+    let wait = waits.open
+    if (wait?.timeoutMs !== timeoutMs || !isSameConcern(wait.concern, concern)) {
+      waits.all.add(wait = waits.open = this.#begin(group, concern, timeoutMs))
+    }
+    wait.shards.add(shard)
+    wait.unlogged.add(shard)
+    wait.writes++
+    this.#count++
+    return wait.promise
+  }
+
+  #begin (group: number, concern: WriteConcern, timeoutMs: number): Wait {
+    let settle: Wait['settle'] = () => {}
+    const promise = new Promise<void>((resolve, reject) => {
+      settle = error => error === undefined ? resolve() : reject(error)
+    })
+    const wait: Wait = {
+      group,
+      concern,
+      timeoutMs,
+      needed: replicasNeeded(concern, this.#context.shape.replicas, Infinity),
+      shards: new Set(),
+      unlogged: new Set(),
+      writes: 0,
+      sequence: undefined,
+      publishedMs: Infinity,
+      own: 'pending',
+      storedBy: new Set(),
+      promise,
+      settle,
+      cancelTimers: [this.#deadlines.after(timeoutMs, () => this.#giveUp(wait))]
+    }
+    return wait
+  }
+
+  /** Call it before a write is taken, so that a refusal changes nothing. @throws BusyError */
+  assertRoom (): void {
+    if (this.isFull) throw new BusyError(`${this.#count} writes wait for confirmations already`)
+  }
+
+  get isFull (): boolean {
+    return this.#count >= this.#context.limits.maxAckWaiters
   }
 
   /** How many writes wait. */
@@ -124,15 +134,9 @@ export class Acks {
     return this.#count
   }
 
-  #of (group: number): GroupWaiters {
-    let waiters = this.#groups.get(group)
-    if (waiters === undefined) {
-      this.#groups.set(
-        group,
-        waiters = { unpublished: new Set(), published: new Set(), askedMs: 0 }
-      )
-    }
-    return waiters
+  /** Resolves when the writes that wait now have ended, in whatever way. */
+  async ended (): Promise<void> {
+    await Promise.allSettled(this.#all().map(({ promise }) => promise))
   }
 
   /**
@@ -141,85 +145,154 @@ export class Acks {
    */
   *wanted (isLogged: (shard: number) => boolean): IterableIterator<WantedAck> {
     const nowMs = this.#context.ports.clock.monotonicMs()
-    for (const [group, waiters] of this.#groups) {
-      const { unpublished, published, askedMs } = waiters
-      const ready = [...unpublished].filter(({ shard }) => isLogged(shard))
-      if (ready.length + published.size === 0) continue
-      const isDue = ready.length > 0 || nowMs - askedMs >= intervals.minReminderMs
-      if (isDue) waiters.askedMs = nowMs
-      const isDurable = [...ready, ...published].some(waiting => waiting.isDurable)
-      const [oldest] = published
-      const isOverdue = nowMs - (oldest?.publishedMs ?? nowMs) >= intervals.minReminderMs
-      yield isOverdue ? { group, isDurable, isDue, isOverdue } : { group, isDurable, isDue }
-    }
-  }
-
-  /** The group's batches up to `sequence` hold everything that was written to these shards. */
-  published (group: number, sequence: number, isLogged: (shard: number) => boolean): void {
-    const unpublished = this.#groups.get(group)?.unpublished ?? new Set()
-    const waiters = new Set([...unpublished].filter(({ shard }) => isLogged(shard)))
-    if (waiters.size === 0) return
-    const isDurable = [...waiters].some(waiter => waiter.isDurable)
-    const publishedMs = this.#context.ports.clock.monotonicMs()
-    const batch: Batch = { sequence, publishedMs, waiters, isDurable }
-    for (const waiter of waiters) {
-      waiter.batch = batch
-      unpublished.delete(waiter)
-    }
-    this.#of(group).published.add(batch)
-  }
-
-  /** A receiver holds everything of the group up to `sequence`, and its store if `isStored`. */
-  confirm (node: string, group: number, sequence: number, isStored: boolean): void {
-    for (const batch of this.#groups.get(group)?.published ?? []) {
-      if (batch.sequence > sequence) break
-      for (const waiter of batch.waiters) {
-        if (waiter.isDurable && !isStored) continue
-        waiter.confirmedBy.add(node)
-        if (1 + waiter.confirmedBy.size >= waiter.needed) waiter.done()
+    for (const [group, waits] of this.#groups) {
+      waits.open = undefined
+      let isNew = false
+      let oldestMs = Infinity
+      for (const { unlogged, sequence, publishedMs } of waits.all) {
+        for (const shard of unlogged) if (isLogged(shard)) unlogged.delete(shard)
+        isNew ||= sequence === undefined && unlogged.size === 0
+        oldestMs = Math.min(oldestMs, publishedMs)
       }
+      if (!isNew && oldestMs === Infinity) continue
+      const isDue = isNew || nowMs - waits.askedMs >= intervals.minReminderMs
+      if (isDue) waits.askedMs = nowMs
+      const isOverdue = nowMs - oldestMs >= intervals.minReminderMs
+      yield isOverdue ? { group, isDue, isOverdue } : { group, isDue }
     }
   }
 
-  /**
-   * A peer has left. Its memory is gone with it; its store may come back, and counts.
-   * Where the peer was only out of touch, it confirms again.
-   */
-  forgetPeer (node: string): void {
-    for (const { published } of this.#groups.values()) {
-      for (const { waiters } of published) {
-        for (const { isDurable, confirmedBy } of waiters) if (!isDurable) confirmedBy.delete(node)
+  /** The group's batches up to `sequence` have all that `wanted` has just found logged. */
+  published (group: number, sequence: number): void {
+    const { ports: { clock }, membership: { pace } } = this.#context
+    for (const wait of this.#groups.get(group)?.all ?? []) {
+      if (wait.sequence !== undefined || wait.unlogged.size > 0) continue
+      wait.sequence = sequence
+      wait.publishedMs = clock.monotonicMs()
+      if (wait.concern === 'in-sync') {
+        const dropOut = (): void => this.#dropOut(wait)
+        wait.cancelTimers.push(this.#deadlines.after(pace.failureTimeoutMs, dropOut))
       }
+      void this.#storeHere(wait)
     }
   }
 
-  /** Tells the writers who still wait how far it got: no confirmation will come any more. */
-  close (): void {
-    for (const { unpublished, published } of [...this.#groups.values()]) {
-      const waiting = [...published].flatMap(({ waiters }) => [...waiters])
-      for (const waiter of [...unpublished, ...waiting]) waiter.giveUp()
+  async #storeHere (wait: Wait): Promise<void> {
+    const { ports: { clock }, membership: { pace } } = this.#context
+    const { persister, peers, remembered } = this.#parts
+    try {
+      // The next attempt of a failed store may be seconds away, and a peer stores it sooner.
+      if (persister.failure !== undefined && peers.receivers(wait.group) > 0) {
+        throw persister.failure
+      }
+      await Promise.all([persister.synced(), remembered()])
+      wait.own = 'stored'
+      const tookMs = clock.monotonicMs() - wait.publishedMs
+      if (tookMs < pace.failureTimeoutMs) this.#isStoreBehind = false
+    } catch (error) {
+      wait.own = asError(error)
+    }
+    this.#check(wait)
+  }
+
+  /** The failure timeout has passed: the replicas that have not stored it are out of sync. */
+  #dropOut (wait: Wait): void {
+    const { group, publishedMs } = wait
+    for (const node of this.#awaitedPeers(wait)) this.#parts.peers.missed(node, group, publishedMs)
+    this.#isStoreBehind ||= wait.own === 'pending'
+    this.review()
+  }
+
+  /** The store of a peer has everything of the group up to `sequence`. */
+  confirm (node: string, group: number, sequence: number): void {
+    const { peers } = this.#parts
+    peers.confirmed(node, group, sequence)
+    for (const wait of this.#groups.get(group)?.all ?? []) {
+      if (wait.sequence === undefined || wait.sequence > sequence) continue
+      if (needsDisk(wait.concern) && !peers.hasDisk(node)) continue
+      wait.storedBy.add(node)
+      this.#check(wait)
+    }
+  }
+
+  /** Call it when a peer may have left the in-sync set. */
+  review (): void {
+    for (const wait of this.#all()) this.#check(wait)
+  }
+
+  /** A peer has left. Its disk may come back and still counts, but its memory is gone. */
+  forgetPeer (node: string, hadDisk: boolean): void {
+    this.#parts.peers.forgetPeer(node)
+    if (!hadDisk) { for (const { storedBy } of this.#all()) storedBy.delete(node) }
+    this.review()
+  }
+
+  /** The stores of all owners have all of the group, and this node has given it up. */
+  handedOver (group: number): void {
+    for (const wait of this.#groups.get(group)?.all ?? []) {
+      if (wait.concern === 'in-sync') this.#end(wait)
     }
   }
 
   /** This replica may have lost the writes: it counts no more, and equal digests prove nothing. */
   damaged (group: number, shard: number): void {
-    const { unpublished = [], published = [] } = this.#groups.get(group) ?? {}
-    for (
-      const waiter of [...unpublished, ...[...published].flatMap(({ waiters }) => [...waiters])]
-    ) {
-      if (waiter.shard === shard) waiter.giveUp(new StoreError(`shard ${shard} was found damaged`))
+    for (const wait of this.#groups.get(group)?.all ?? []) {
+      if (!wait.shards.has(shard)) continue
+      this.#end(wait, new StoreError(`shard ${shard} was found damaged`))
     }
   }
 
-  #settle (group: number, waiter: Waiter, how: () => void): void {
-    waiter.timer?.cancel()
-    const waiters = this.#of(group)
-    waiters.unpublished.delete(waiter)
-    const { batch } = waiter
-    batch?.waiters.delete(waiter)
-    if (batch?.waiters.size === 0) waiters.published.delete(batch)
-    if (waiters.published.size === 0 && waiters.unpublished.size === 0) this.#groups.delete(group)
-    this.#count -= waiter.writes
-    how()
+  /** Tells the writers who still wait how far it got: no confirmation will come any more. */
+  close (): void {
+    for (const wait of this.#all()) this.#giveUp(wait)
   }
+
+  #all (): Wait[] {
+    return [...this.#groups.values()].flatMap(({ all }) => [...all])
+  }
+
+  #awaitedPeers ({ concern, group, storedBy }: Wait): string[] {
+    if (concern !== 'in-sync') return []
+    return this.#parts.peers.of(group).filter(node => !storedBy.has(node))
+  }
+
+  #check (wait: Wait): void {
+    const { concern, group, needed, own } = wait
+    if (wait.sequence === undefined || this.#awaitedPeers(wait).length > 0) return
+    const isInSync = concern === 'in-sync'
+    if (isInSync && own === 'pending' && !this.#isStoreBehind) return
+    if (copiesOf(wait) >= needed) return this.#end(wait)
+    if (typeof own === 'string') return
+    if (isInSync || this.#parts.peers.receivers(group) < needed) this.#end(wait, own)
+  }
+
+  #giveUp (wait: Wait): void {
+    const { concern, needed, own, timeoutMs } = wait
+    const reached = copiesOf(wait)
+    const missing = this.#awaitedPeers(wait).length +
+      Number(concern === 'in-sync' && own === 'pending')
+    this.#end(
+      wait,
+      new WriteConcernError(
+        textOf(concern),
+        reached,
+        Math.max(needed, reached + missing),
+        timeoutMs
+      )
+    )
+  }
+
+  #end (wait: Wait, error?: Error): void {
+    const waits = this.#groups.get(wait.group)
+    if (waits?.all.delete(wait) !== true) return
+    if (waits.open === wait) waits.open = undefined
+    if (waits.all.size === 0) this.#groups.delete(wait.group)
+    for (const cancel of wait.cancelTimers) cancel()
+    this.#count -= wait.writes
+    wait.settle(error)
+  }
+}
+
+function copiesOf ({ own, storedBy }: Wait): number {
+  return storedBy.size + Number(own === 'stored')
 }

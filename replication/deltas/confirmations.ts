@@ -1,8 +1,7 @@
 /**
- * Confirmations: "I hold everything of your placement group up to this sequence", and "my store
- * has it". Confirmations to one sender that come up in the same turn of the event loop leave
- * together. A lost one is made up for by equal digests in a heartbeat, which also says whether the
- * store has everything.
+ * Confirmations: "my store has everything of your placement group up to this sequence". Those to
+ * one sender that come up in the same turn of the event loop leave together. A lost one is made up
+ * for by a heartbeat with equal digests, if it says that the store has everything.
  */
 import { everyStep } from '../../engine/base/every-step.js'
 import { Tally } from '../../engine/base/tally.js'
@@ -15,10 +14,8 @@ import type { Acks } from './acks.js'
 const Confirmation = v.object({
   cache: v.string(),
   incarnation: v.count,
-  /** [placement group, sequence], in memory. */
-  groups: v.array(v.tuple([v.count, v.count])),
-  /** The same, in the store. */
-  stored: v.array(v.tuple([v.count, v.count]))
+  /** [placement group, sequence] */
+  groups: v.array(v.tuple([v.count, v.count]))
 })
 
 /** Batches that wait to be confirmed to a life of a peer: sequences by placement group. */
@@ -26,7 +23,6 @@ interface Unsent {
   readonly node: string
   readonly incarnation: number
   readonly groups: Map<number, number>
-  readonly stored: Map<number, number>
 }
 
 export class Confirmations {
@@ -53,25 +49,16 @@ export class Confirmations {
     )
   }
 
-  /**
-   * Tells the sender, in this life of it, that its group is held here up to `sequence`, in memory
-   * or in the store.
-   */
-  send (
-    node: string,
-    incarnation: number,
-    group: number,
-    sequence: number,
-    isStored: boolean
-  ): void {
+  /** Tells this incarnation of the sender that its group is stored here up to `sequence`. */
+  send (node: string, incarnation: number, group: number, sequence: number): void {
     if (this.#isMute) return
     if (this.#waiting.size === 0) this.#context.ports.timers.after(0, () => this.#sendAll())
     const life = `${node} ${incarnation}`
     let mine = this.#waiting.get(life)
     if (mine === undefined) {
-      this.#waiting.set(life, mine = { node, incarnation, groups: new Map(), stored: new Map() })
+      this.#waiting.set(life, mine = { node, incarnation, groups: new Map() })
     }
-    ;(isStored ? mine.stored : mine.groups).set(group, sequence)
+    mine.groups.set(group, sequence)
   }
 
   /**
@@ -85,12 +72,11 @@ export class Confirmations {
 
   #sendAll (): void {
     const { cache, self, messenger, subjects } = this.#context
-    for (const { node, incarnation, groups, stored } of this.#waiting.values()) {
+    for (const { node, incarnation, groups } of this.#waiting.values()) {
       const isSent = messenger.send(subjects.acks(node, self.id), 'ack', {
         cache,
         incarnation,
-        groups: [...groups],
-        stored: [...stored]
+        groups: [...groups]
       })
       if (!isSent) this.#dropped.add()
     }
@@ -104,10 +90,9 @@ export class Confirmations {
       onEvent({ type: 'message-refused', subject: subjects.acks(self.id, from), reason: 'shape' })
       return
     }
-    const { groups, stored, incarnation } = parsed.output
+    const { groups, incarnation } = parsed.output
     if (parsed.output.cache !== cache || incarnation !== self.incarnation) return
-    for (const [group, sequence] of groups) this.#acks.confirm(from, group, sequence, false)
-    for (const [group, sequence] of stored) this.#acks.confirm(from, group, sequence, true)
+    for (const [group, sequence] of groups) this.#acks.confirm(from, group, sequence)
   }
 
   close (): void {

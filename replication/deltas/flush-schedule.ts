@@ -30,6 +30,8 @@ export class FlushSchedule {
   /** The time that the flush under way has taken so far, over its turns. */
   #tookMs = 0
   #restEndsMs = -Infinity
+  /** As #restEndsMs, but without the flush interval. */
+  #leastRestEndsMs = -Infinity
   #running = false
   #closed = false
 
@@ -52,6 +54,11 @@ export class FlushSchedule {
     this.#arm(Math.max(0, this.#restEndsMs - nowMs))
     // A loop of awaited writes need not give way sooner for a flush that comes early.
     this.#dueMs = Math.max(this.#dueMs, nowMs + timing.flushIntervalMs)
+  }
+
+  /** A writer waits for the flush, and no others are expected to join it. */
+  hurry (): void {
+    this.#arm(Math.max(0, this.#leastRestEndsMs - this.#context.ports.clock.monotonicMs()))
   }
 
   #arm (delayMs: number): void {
@@ -111,6 +118,7 @@ export class FlushSchedule {
       if (isWhole) {
         const restMs = Math.max(timing.flushIntervalMs, flushRestMs(this.#tookMs))
         this.#restEndsMs = clock.monotonicMs() + restMs
+        this.#leastRestEndsMs = clock.monotonicMs() + flushRestMs(this.#tookMs)
         this.#meter?.add(this.#tookMs)
         this.#tookMs = 0
         if (this.#timer !== undefined) this.#arm(restMs) // the flush itself has asked for the next

@@ -18,7 +18,6 @@ import type { CacheContext } from '../contexts.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
 import type { RecordTraces } from '../tracing/record-traces.js'
-import type { Confirmations } from './confirmations.js'
 import type { StoredConfirmations } from './stored-confirmations.js'
 import { GapBuffer } from './gap-buffer.js'
 import { DeltaBatch } from './outbox.js'
@@ -33,8 +32,6 @@ interface PeerPosition {
   heard: number
   /** The greatest sequence whose sender wants it confirmed; 0 for none. */
   wanted: number
-  /** The same, from the store. */
-  wantedOfStore: number
   /** While batches wait for cold shards: resolves once the last of them has been judged. */
   judged?: Promise<void> | undefined
 }
@@ -51,7 +48,6 @@ type InboxContext = Pick<CacheContext, 'cache' | 'limits' | 'onEvent' | 'meterin
 export interface InboxParts {
   readonly shards: Pick<ShardSet, 'mergeSoon' | 'withCursors' | 'cursors' | 'topology'>
   readonly held: Pick<HeldGroups, 'has' | 'isParting'>
-  readonly confirmations: Pick<Confirmations, 'send'>
   readonly stored: Pick<StoredConfirmations, 'want'>
   readonly gaps: GapListener
   readonly traces: Pick<RecordTraces, 'keep'>
@@ -90,7 +86,7 @@ export class Inbox {
     if (groups === undefined) lives.set(incarnation, groups = new Map<number, PeerPosition>())
     let position = groups.get(group)
     if (position === undefined) {
-      groups.set(group, position = { merged: -1, heard: 0, wanted: 0, wantedOfStore: 0 })
+      groups.set(group, position = { merged: -1, heard: 0, wanted: 0 })
     }
     return position
   }
@@ -120,7 +116,7 @@ export class Inbox {
     const { merged, heard } = this.#position(node, batch.incarnation, group)
     if (merged === heard) return 'whole'
     if (batch.overdue === true) return 'overdue'
-    return batch.ack || batch.store === true ? 'waited for' : 'missing'
+    return batch.ack ? 'waited for' : 'missing'
   }
 
   #refuse (node: string, reason: string): void {
@@ -178,7 +174,7 @@ export class Inbox {
     deltas: DeltaBatch['deltas'],
     outcomes: Outcomes
   ): void {
-    const { incarnation, sequence, ack, store = false } = batch
+    const { incarnation, sequence, ack } = batch
     const position = this.#position(node, incarnation, group)
     const meters = this.#context.metering?.of(this.#context.cache)
     if (meters !== undefined) {
@@ -189,7 +185,6 @@ export class Inbox {
     for (const [shard] of unmerged) this.#parts.gaps.gap(node, group, shard)
     position.heard = Math.max(position.heard, sequence)
     if (ack) position.wanted = Math.max(position.wanted, sequence)
-    if (store) position.wantedOfStore = Math.max(position.wantedOfStore, sequence)
     if (sequence <= position.merged) this.#confirm(node, incarnation, group, position)
     else if (isRefused) this.#buffer.drop(position, sequence)
     else if (unmerged.length === 0 && sequence === Math.max(position.merged, 0) + 1) {
@@ -243,17 +238,13 @@ export class Inbox {
     this.#confirm(node, incarnation, group, position)
   }
 
-  /** Confirms what its sender wants confirmed, once it is merged. */
+  /** Confirms what its sender wants confirmed, once it is merged and stored. */
   #confirm (node: string, incarnation: number, group: number, position: PeerPosition): void {
-    const { confirmations, stored, held } = this.#parts
-    const { merged, wanted, wantedOfStore } = position
+    const { stored, held } = this.#parts
+    const { merged, wanted } = position
     if (held.isParting(group)) return
     if (wanted > 0 && merged >= wanted) {
       position.wanted = 0
-      confirmations.send(node, incarnation, group, merged, false)
-    }
-    if (wantedOfStore > 0 && merged >= wantedOfStore) {
-      position.wantedOfStore = 0
       stored.want(node, incarnation, group, merged)
     }
   }

@@ -25,7 +25,7 @@ export function logAndPublish (
   // A write that is not logged yet is in no batch: its writer waits for a later one.
   const isLogged = (shard: number): boolean => shards.isLogged(shard)
   for (const [group, sequence] of outbox.publish([...acks.wanted(isLogged)])) {
-    acks.published(group, sequence, isLogged)
+    acks.published(group, sequence)
   }
   return isWhole
 }

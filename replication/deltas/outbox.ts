@@ -17,10 +17,8 @@ import { SharedHeads, shareHeads } from './shared-heads.js'
 export const DeltaBatch = v.object({
   incarnation: v.count,
   sequence: v.count,
-  /** Whether a writer waits for receivers to confirm. */
+  /** Whether a writer waits for receivers to confirm that they have stored it. */
   ack: v.boolean(),
-  /** Whether they are to confirm as well that their stores have it. */
-  store: v.optional(v.boolean()),
   /** Whether a writer has waited for long: limits of repair give way then (SPEC R43). */
   overdue: v.optional(v.boolean()),
   /** The splits and merges of its sender. Left out for none. */
@@ -38,7 +36,6 @@ interface WaitingBatch {
   deltas: Array<[shard: number, delta: Uint8Array]>
   cursors: Array<[shard: number, consumerGroup: string, cursor: Uint8Array]>
   ack: boolean
-  store: boolean
   overdue?: boolean | undefined
   /** They go with the first batch: no delta is merged before its notes are there. */
   traces?: TraceNote[] | undefined
@@ -47,8 +44,6 @@ interface WaitingBatch {
 /** Writers wait until the batches of a group are confirmed. */
 export interface WantedAck {
   readonly group: number
-  /** Whether some wait for stores. */
-  readonly isDurable: boolean
   /** Whether receivers are asked now, by an empty batch where there is nothing to publish. */
   readonly isDue: boolean
   /** Set where one has waited for intervals.minReminderMs. */
@@ -97,7 +92,7 @@ export class Outbox {
   #of (group: number): WaitingBatch {
     let waiting = this.#waiting.get(group)
     if (waiting === undefined) {
-      this.#waiting.set(group, waiting = { deltas: [], cursors: [], ack: false, store: false })
+      this.#waiting.set(group, waiting = { deltas: [], cursors: [], ack: false })
     }
     return waiting
   }
@@ -106,15 +101,14 @@ export class Outbox {
    * Publishes everything that waits. Receivers notice a batch that the transport dropped, and one
    * that it refused: its number was given out, and the next batch shows the gap. One that is too
    * large to travel is reported, and not published a second time.
-   * @param wanted the groups whose receivers are to confirm, `isDurable`: once their stores have it
+   * @param wanted the groups whose receivers are to confirm
    * @returns for each of these groups the last sequence published
    */
   publish (wanted: readonly WantedAck[] = []): Map<number, number> {
-    for (const { group, isDurable, isDue, isOverdue } of wanted) {
+    for (const { group, isDue, isOverdue } of wanted) {
       const waiting = isDue ? this.#of(group) : this.#waiting.get(group)
       if (waiting === undefined) continue
       waiting.ack = true
-      waiting.store ||= isDurable
       if (isOverdue) waiting.overdue = true
     }
     const { maxPartBytes, maxBatchOverheadBytes, maxCursorsPerCommit } = this.#context.limits
@@ -122,15 +116,15 @@ export class Outbox {
     const few = { maxBytes: room.maxBytes, maxItems: maxCursorsPerCommit }
     for (const [group, waiting] of this.#waiting) {
       this.#waiting.delete(group)
-      const { deltas, cursors, ack, store, overdue } = waiting
+      const { deltas, cursors, ack, overdue } = waiting
       if (deltas.length + cursors.length === 0) this.#send(group, waiting, 0)
       for (const { items, bytes } of packed(deltas, ([, delta]) => delta.length, room)) {
         const { traces } = waiting
-        this.#send(group, { deltas: items, cursors: [], ack, store, overdue, traces }, bytes)
+        this.#send(group, { deltas: items, cursors: [], ack, overdue, traces }, bytes)
         if (traces !== undefined) waiting.traces = undefined
       }
       for (const { items, bytes } of packed(cursors, ([, , cursor]) => cursor.length, few)) {
-        this.#send(group, { deltas: [], cursors: items, ack, store, overdue }, bytes)
+        this.#send(group, { deltas: [], cursors: items, ack, overdue }, bytes)
       }
     }
     this.#waiting = new Map()
@@ -138,7 +132,7 @@ export class Outbox {
   }
 
   #send (group: number, waiting: WaitingBatch, bytes: number): void {
-    const { deltas: whole, cursors, ack, store, traces } = waiting
+    const { deltas: whole, cursors, ack, traces } = waiting
     const { cache, self: { id, incarnation }, messenger, membership, subjects, onEvent } =
       this.#context
     const sequence = this.sequence(group) + 1
@@ -149,7 +143,6 @@ export class Outbox {
     const { deltas, heads } = receivers.length === 0 ? { deltas: whole } : shareHeads(whole)
     const batch: DeltaBatch = { incarnation, sequence, ack, deltas, cursors }
     // Not spread: V8 makes such an object in its runtime, name by name.
-    if (store) batch.store = true
     if (this.#context.topology.history !== '') batch.history = this.#context.topology.history
     if (waiting.overdue === true) batch.overdue = true
     if (heads !== undefined) batch.heads = heads

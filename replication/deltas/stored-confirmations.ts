@@ -1,6 +1,6 @@
 /**
- * Confirms to peers which of their batches the store of this node has, for writers who wait for
- * stores. One wait for the store serves all peers and placement groups that ask meanwhile:
+ * Confirms to peers which of their batches the store of this node has. One wait for the store
+ * serves all peers and placement groups that ask meanwhile:
  *
  *   want --> wanted --the store has it all--> Confirmations
  *               ^            |
@@ -48,13 +48,18 @@ export class StoredConfirmations {
     if (!this.#isWaiting && this.#again === undefined) void this.#confirm()
   }
 
+  /** Resolves when the store has all that it was given. */
+  stored (): Promise<void> {
+    return this.#persister.synced()
+  }
+
   async #confirm (): Promise<void> {
     this.#isWaiting = true
     while (this.#wanted.size > 0 && !this.#closed) {
       const wanted = this.#wanted
       this.#wanted = new Map()
       try {
-        await this.#persister.synced()
+        await this.stored()
       } catch {
         // The persister reports it, and tries again. Of two sequences of a group the later counts.
         const left = [...wanted, ...this.#wanted].filter(([, { node, incarnation }]) =>
@@ -66,7 +71,7 @@ export class StoredConfirmations {
       }
       if (this.#closed) break
       for (const { node, incarnation, group, sequence } of wanted.values()) {
-        this.#confirmations.send(node, incarnation, group, sequence, true)
+        this.#confirmations.send(node, incarnation, group, sequence)
       }
     }
     this.#isWaiting = false

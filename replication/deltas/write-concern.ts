@@ -1,49 +1,51 @@
 /**
- * The write concerns that a writer may ask for before it is told that its write is done, and the
- * demand of each: how many replicas must have the write, in memory or in their stores.
+ * The write concerns: how far a write must get before its writer is told that it is done.
  *
- *   'buffered'          1 replica, in memory        a number, 'majority', 'all'      in memory
- *   'durable'           1 replica, in its store     { durable: one of these }        in stores
- *
- * 'majority' and 'all' count the replicas that the cache is configured with, and the holder that
- * took the write is one of them.
+ * This file has their names and checks. acks.ts does the waiting.
  */
 import { describe } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
+import { intervals, type Pace } from '../../engine/timing.js'
 
 /** How many replicas: a number from 1 to those of the cache, or a part of them. */
 export type ReplicaCount = 'majority' | 'all' | number
 
 /**
- * 'buffered': in the write buffer of one holder (default). 'durable': in that holder's store. A
- * number, 'majority', 'all': held in memory by that many replicas, the holder included. An object
- * asks for stores: `{ durable: 2 }` for those of two replicas, so that the write outlives a lost
- * disk and all processes killed at once, and with `durability: 'sync'` a power cut. The store of a
- * node without a data directory is memory.
+ * - 'in-sync' (default): every in-sync replica has stored the write, and at least one has. A
+ *   replica that does not confirm within the failure timeout drops out until it has caught up.
+ * - A number, 'majority' or 'all': that many of the configured replicas have stored it. The write
+ *   fails while there are fewer.
+ * - 'durable': the node that took the write has stored it.
+ * - 'buffered': it is in the memory of that node.
+ *
+ * A node without a disk stores in memory. It refuses 'durable' and `{ durable: count }`, which is
+ * a count of replicas that have a disk.
  */
 export type WriteConcern =
+  | 'in-sync'
   | 'buffered'
   | 'durable'
   | ReplicaCount
   | { readonly durable: ReplicaCount }
 
-export interface Demand {
-  /** That must have the write. */
-  readonly replicas: number
-  /** Whether in their stores. */
-  readonly isDurable: boolean
+export const DEFAULT_CONCERN = 'in-sync' satisfies WriteConcern
+
+/**
+ * The time limit of a write whose caller gives none. It has to outlast the failure timeout, for
+ * which a write waits when a replica dies.
+ */
+export function defaultWriteTimeoutMs ({ failureTimeoutMs }: Pick<Pace, 'failureTimeoutMs'>) {
+  return failureTimeoutMs + intervals.writeTimeoutMs
 }
 
 /**
+ * The least number of replicas that must have a write.
  * @param most Infinity for a write that was taken: the cache may have fewer replicas since
- * @throws ConfigError when there is no such write concern, or the cache has fewer replicas
+ * @throws ConfigError if there is no such write concern, or the cache has fewer replicas
  */
-export function demandOf (concern: WriteConcern, replicas: number, most = replicas): Demand {
-  if (concern === 'buffered' || concern === 'durable') {
-    return { replicas: 1, isDurable: concern === 'durable' }
-  }
-  const isDurable = isOfStores(concern)
-  const count = isDurable ? concern.durable : concern
+export function replicasNeeded (concern: WriteConcern, replicas: number, most = replicas): number {
+  if (isNamed(concern)) return 1
+  const count = isCountOfDisks(concern) ? concern.durable : concern
   const needed = count === 'majority'
     ? Math.floor(replicas / 2) + 1
     : count === 'all'
@@ -51,43 +53,54 @@ export function demandOf (concern: WriteConcern, replicas: number, most = replic
     : count
   if (!Number.isInteger(needed) || needed < 1 || needed > most) {
     throw new ConfigError(
-      `write concern ${textOf(concern)} cannot be reached: use 'buffered', 'durable', ` +
+      `write concern ${textOf(concern)} cannot be reached: use 'in-sync', 'buffered', 'durable', ` +
         `'majority', 'all' or a number from 1 to ${replicas} (the cache's replicas), or one of ` +
         'the last three as { durable: 2 }'
     )
   }
-  return { replicas: needed, isDurable }
+  return needed
+}
+
+/** Whether the node that takes a write may have to wait for other nodes. */
+export function involvesPeers (concern: WriteConcern): boolean {
+  return concern !== 'buffered' && concern !== 'durable'
+}
+
+export function needsDisk (concern: WriteConcern): boolean {
+  return concern === 'durable' || typeof concern === 'object'
 }
 
 /**
- * The write concern as it is now: an object is the caller's, and may change. The store of one
- * replica is 'durable', however it was asked for.
- * @throws ConfigError as demandOf
+ * Copies an object, which its caller may change later. A count of one disk becomes 'durable'.
+ * @throws ConfigError as replicasNeeded
  */
 export function checkConcern (concern: WriteConcern, replicas: number): WriteConcern {
-  const own = isOfStores(concern) ? { durable: concern.durable } : concern
-  const demand = demandOf(own, replicas)
-  return demand.isDurable && demand.replicas === 1 ? 'durable' : own
+  const own = isCountOfDisks(concern) ? { durable: concern.durable } : concern
+  return replicasNeeded(own, replicas) === 1 && needsDisk(own) ? 'durable' : own
 }
 
-/** Of checked ones. */
+/** Both must have been checked. */
 export function isSameConcern (a: WriteConcern, b: WriteConcern): boolean {
   return a === b || (typeof a === 'object' && typeof b === 'object' && a.durable === b.durable)
 }
 
-/** In words, for errors, reports and names of batches: `2`, `majority`, `durable 2`. */
+/** For errors, reports and names of batches: `2`, `majority`, `durable 2`. */
 export function textOf (concern: WriteConcern): string {
-  if (isOfStores(concern)) return `durable ${partText(concern.durable)}`
-  return concern === 'buffered' || concern === 'durable' ? concern : partText(concern)
+  if (isCountOfDisks(concern)) return `durable ${countText(concern.durable)}`
+  return isNamed(concern) ? concern : countText(concern)
 }
 
-function partText (part: unknown): string {
-  return part === 'majority' || part === 'all' || typeof part === 'number'
-    ? String(part)
-    : describe(part)
+function isNamed (concern: WriteConcern): concern is 'in-sync' | 'buffered' | 'durable' {
+  return concern === 'in-sync' || concern === 'buffered' || concern === 'durable'
 }
 
-function isOfStores (concern: WriteConcern): concern is { readonly durable: ReplicaCount } {
+function countText (count: unknown): string {
+  return count === 'majority' || count === 'all' || typeof count === 'number'
+    ? String(count)
+    : describe(count)
+}
+
+function isCountOfDisks (concern: WriteConcern): concern is { readonly durable: ReplicaCount } {
   if (typeof concern !== 'object' || concern === null) return false
   const names = Object.keys(concern)
   return names.length === 1 && names[0] === 'durable'

@@ -30,7 +30,7 @@ export interface DrainParts {
   readonly held: HeldGroups
   readonly handOver: HandOver
   readonly moves: Pick<GroupMoves, 'keepAll'>
-  readonly writes: Pick<LocalWrites, 'close'>
+  readonly writes: Pick<LocalWrites, 'close' | 'finish'>
   readonly confirmations: Pick<Confirmations, 'mute'>
   readonly peers: Pick<CachePeers, 'all'>
   readonly strangers: Pick<Strangers, 'find'>
@@ -80,6 +80,7 @@ export class Drain {
       })
     })
     this.#isOver = true
+    await this.#parts.writes.finish()
     return isAlone && !this.#isMissed() ? [] : held.all.filter(each => !this.#covered.has(each))
   }
 

@@ -20,7 +20,7 @@ export interface MemberWatchParts {
   readonly moves: GroupMoves
   readonly comparison: BeatComparison
   /** These remember something of each peer, and forget it once the peer has left. */
-  readonly remembering: ReadonlyArray<{ forgetPeer(id: string): void }>
+  readonly remembering: ReadonlyArray<{ forgetPeer(id: string, hadDisk: boolean): void }>
   readonly watch: Pick<RosterWatch, 'heard' | 'saidGoodbye' | 'start' | 'takePart'>
   /** Publishes what is buffered. */
   readonly flush: () => void
@@ -111,12 +111,13 @@ export class MemberWatch {
   }
 
   #left (member: Member, why: LeftFor): void {
-    const { held, remembering, watch } = this.#parts
+    const { held, peers, remembering, watch } = this.#parts
     const { id } = member
     if (why === 'goodbye') watch.saidGoodbye(member)
     if (this.#state !== 'running') return
     held.lostContact(member)
-    for (const each of remembering) each.forgetPeer(id)
+    const hadDisk = peers.cacheOf(member)?.store.durable === true
+    for (const each of remembering) each.forgetPeer(id, hadDisk)
     this.#places.delete(id)
     // Before held.left: otherwise this node would look ready for a moment, until it gets the groups
     // of the one that left. Where the node is back at once, others would fetch all its groups only

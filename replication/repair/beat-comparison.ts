@@ -21,7 +21,7 @@ export interface BeatComparisonParts {
   readonly held: Pick<HeldGroups, 'has'>
   readonly inbox: Pick<Inbox, 'heard'>
   readonly outbox: Pick<Outbox, 'sequence'>
-  readonly acks: Pick<Acks, 'confirm' | 'waiting'>
+  readonly acks: Pick<Acks, 'confirm' | 'waiting' | 'review'>
   readonly digests: Pick<DigestWatch, 'differs'>
   readonly named: Pick<NamedShards, 'of'>
   readonly repairs: Pick<Repairs, 'missing' | 'differing' | 'heard' | 'isMoving' | 'isNeedless'>
@@ -41,6 +41,7 @@ export class BeatComparison {
     for (const group of inbox.heard(member)) repairs.missing(member.id, group)
     this.#compare(member)
     repairs.heard(member.id)
+    acks.review() // the peer may have given a group up
     if (acks.waiting > 0) flushes.soon() // confirmations are asked for again that got lost
   }
 
@@ -53,8 +54,8 @@ export class BeatComparison {
       const root = shards.loggedRoot(group)
       // The peer has all that is here. Its confirmation may have been lost on the way, and is sent
       // only once. One that is about to end has to say so itself: it may have given its name up.
-      if (theirs.root === root && member.weight > 0) {
-        acks.confirm(member.id, group, outbox.sequence(group), isStored)
+      if (isStored && theirs.root === root && member.weight > 0) {
+        acks.confirm(member.id, group, outbox.sequence(group))
       }
       const differs = !repairs.isMoving(group) && !repairs.isNeedless(group) &&
         shards.cursors.isRead(group) &&

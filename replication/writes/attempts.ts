@@ -1,9 +1,10 @@
 /** Which holder the next attempt of a write goes to, and how long that holder may take. */
 import { attemptMs, intervals, type Timing } from '../../engine/timing.js'
+import { involvesPeers } from '../deltas/write-concern.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import type { Router } from '../membership/router.js'
 import type { FollowedHolders } from './followed-holders.js'
-import { namesReplicas, type OutgoingWrite } from './outgoing-write.js'
+import type { OutgoingWrite } from './outgoing-write.js'
 import type { PutTerms } from './puts/put-batch.js'
 
 export class Attempts {
@@ -37,7 +38,7 @@ export class Attempts {
 
   /** As waitMs, for the first attempt of plain puts. */
   firstWaitMs ({ concern, holders }: PutTerms, leftMs: number): number {
-    const hasAllTime = namesReplicas(concern) || (concern === 'durable' && holders <= 1)
+    const hasAllTime = involvesPeers(concern) || (concern === 'durable' && holders <= 1)
     return hasAllTime ? inSteps(leftMs) : attemptMs(this.#timing, inSteps(leftMs), holders)
   }
 

@@ -3,7 +3,7 @@
  * replicas.
  */
 import type { Cursor } from '../../engine/cursor.js'
-import { LogError, MillpondError, TimeoutError, UnavailableError,
+import { ConfigError, LogError, MillpondError, TimeoutError, UnavailableError,
   UpdateRefusedError } from '../../engine/errors.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
@@ -19,7 +19,9 @@ import type { CacheContext } from '../contexts.js'
 import type { Acks } from '../deltas/acks.js'
 import type { FlushSchedule } from '../deltas/flush-schedule.js'
 import type { Outbox } from '../deltas/outbox.js'
-import { demandOf, type WriteConcern } from '../deltas/write-concern.js'
+import type { InSyncPeers } from '../deltas/in-sync-peers.js'
+import { involvesPeers, needsDisk, replicasNeeded, textOf,
+  type WriteConcern } from '../deltas/write-concern.js'
 import type { HeldGroups } from '../groups/held-groups.js'
 import type { Remembered } from '../peers/remembered.js'
 import { isProven } from '../membership/phase-names.js'
@@ -32,6 +34,7 @@ export interface LocalWritesParts {
   readonly held: HeldGroups
   readonly outbox: Outbox
   readonly acks: Acks
+  readonly inSync: Pick<InSyncPeers, 'of'>
   readonly flushes: FlushSchedule
   readonly persister: Pick<Persister, 'synced' | 'backlogged' | 'failure'>
   readonly remembered: Pick<Remembered, 'waiting'>
@@ -42,17 +45,13 @@ export interface LocalWritesParts {
 export const TAKEN: Promise<void> = Promise.resolve()
 
 interface SharedWait {
-  readonly concern: WriteConcern
   readonly timeoutMs: number
   readonly reached: Promise<void>
-  writes: number
 }
 
 /** Writes that are taken together. */
 interface WriteGroup {
-  /** How many of them wait for replicas or stores. */
-  waiting: number
-  /** By shard: its writes share one wait. */
+  /** By shard: its 'durable' writes share one wait. */
   readonly waits: Map<number, SharedWait>
   /** These begin the waits, once all writes are buffered. */
   readonly begins: Array<() => void>
@@ -87,7 +86,8 @@ export class LocalWrites {
    * resolves in a later one: a loop of awaited writes would let no timer run.
    * @param timeoutMs how long that may take, in milliseconds
    * @param onOwnTaken for a write of this process: is called at once, unless that is refused
-   * @throws UnavailableError (code UNAVAILABLE, nothing changed) when this node does not hold the
+   * @throws ConfigError as assertReachable;
+   *   UnavailableError (code UNAVAILABLE, nothing changed) when this node does not hold the
    *   shard's placement group, or has not all of it and needs that (`takes`); BusyError,
    *   KindError, LimitError, LogError (nothing changed); WriteConcernError (the write stands);
    *   StoreError, TimeoutError, or code LOG_FAILED, when a durable write may not be durable
@@ -102,20 +102,20 @@ export class LocalWrites {
     const { shards, acks, persister } = this.#parts
     try {
       this.#assertTaken(shard, write)
-      const { replicas, isDurable } = demandOf(concern, this.#context.shape.replicas)
-      if (replicas > 1) acks.assertRoom(this.#batch?.waiting)
-      if (write.traceparent === undefined) shards.write(shard, write, replicas > 1)
-      else this.#writeTraced(shard, write, write.traceparent, replicas > 1)
+      this.assertReachable(concern)
+      const needsPeers = this.#needsPeers(shard, concern)
+      const waits = needsPeers || (involvesPeers(concern) && this.#context.store.durable)
+      if (waits) acks.assertRoom()
+      if (write.traceparent === undefined) shards.write(shard, write, needsPeers)
+      else this.#writeTraced(shard, write, write.traceparent, needsPeers)
       this.taken++
       onOwnTaken?.(write)
-      if (isDurable || replicas > 1) return this.#reached(shard, concern, timeoutMs)
+      if (waits) return this.stored(shard, concern, timeoutMs)
+      if (concern === 'durable') return this.#storedHereTogether(shard, timeoutMs)
     } catch (error) {
       return Promise.reject(asError(error))
     }
-    if (persister.backlogged || shards.pressure !== undefined) {
-      if (this.#batch === undefined) return this.#brake(timeoutMs)
-      return this.#batch.brake ??= this.#brake(timeoutMs)
-    }
+    if (persister.backlogged || shards.pressure !== undefined) return this.#sharedBrake(timeoutMs)
     if (!this.#isOver(write)) return TAKEN
     // The next writes of other processes come in messages, which have their own pace.
     return onOwnTaken === undefined ? this.#turns.next() : this.#turns.nextForCall(timeoutMs)
@@ -123,8 +123,25 @@ export class LocalWrites {
 
   /** Whether a write that waits for other replicas would be refused with a BusyError. */
   get isFull (): boolean {
-    const waiting = this.#parts.acks.waiting + (this.#batch?.waiting ?? 0)
-    return waiting >= this.#context.limits.maxAckWaiters
+    return this.#parts.acks.isFull
+  }
+
+  /** @throws ConfigError if the concern asks for more replicas than there are, or for a disk */
+  assertReachable (concern: WriteConcern): void {
+    const { self, shape, store } = this.#context
+    replicasNeeded(concern, shape.replicas)
+    if (store.durable || !needsDisk(concern)) return
+    throw new ConfigError(
+      `write concern ${textOf(concern)} needs a disk, and ${self.id} keeps its data in memory: ` +
+        'give the node a data directory, or leave the write concern at its default'
+    )
+  }
+
+  #needsPeers (shard: number, concern: WriteConcern): boolean {
+    const { shape, topology } = this.#context
+    return concern === 'in-sync'
+      ? this.#parts.inSync.of(topology.groupOf(shard)).length > 0
+      : replicasNeeded(concern, shape.replicas) > 1
   }
 
   #writeTraced (shard: number, write: Write, traceparent: string, keepLoser: boolean): void {
@@ -191,7 +208,7 @@ export class LocalWrites {
    */
   together<T> (takeAll: () => T): T {
     if (this.#batch !== undefined) return takeAll() // they join the outer group
-    const batch: WriteGroup = this.#batch = { waiting: 0, waits: new Map(), begins: [] }
+    const batch: WriteGroup = this.#batch = { waits: new Map(), begins: [] }
     try {
       return takeAll()
     } finally {
@@ -200,41 +217,32 @@ export class LocalWrites {
     }
   }
 
-  #reached (shard: number, concern: WriteConcern, timeoutMs: number): Promise<void> {
+  /** Resolves when all that is buffered in the shard has reached the write concern. */
+  stored (shard: number, concern: WriteConcern, timeoutMs: number): Promise<void> {
+    const { acks, flushes, persister, shards } = this.#parts
+    // While other writes wait, more are likely to come, and gain from sharing a flush.
+    if (acks.waiting === 0) flushes.hurry()
+    else flushes.soon()
+    const stored = acks.stored(this.#context.topology.groupOf(shard), shard, concern, timeoutMs)
+    if (!persister.backlogged && shards.pressure === undefined) return stored
+    return Promise.all([stored, this.#sharedBrake(timeoutMs)]).then(() => {})
+  }
+
+  #storedHereTogether (shard: number, timeoutMs: number): Promise<void> {
     const batch = this.#batch
-    if (batch === undefined) return this.#waitFor(shard, { concern, timeoutMs, writes: 1 })
-    batch.waiting++
+    if (batch === undefined) return this.#storedHere(shard, timeoutMs)
     const known = batch.waits.get(shard)
-    if (known?.concern === concern && known.timeoutMs === timeoutMs) {
-      known.writes++
-      return known.reached
-    }
+    if (known?.timeoutMs === timeoutMs) return known.reached
     const reached = new Promise<void>(resolve =>
-      batch.begins.push(() => resolve(this.#waitFor(shard, wait)))
+      batch.begins.push(() => resolve(this.#storedHere(shard, timeoutMs)))
     )
-    const wait: SharedWait = { concern, timeoutMs, writes: 1, reached }
-    batch.waits.set(shard, wait)
+    batch.waits.set(shard, { timeoutMs, reached })
     return reached
   }
 
-  #waitFor (
-    shard: number,
-    { concern, timeoutMs, writes }: Omit<SharedWait, 'reached'>
-  ): Promise<void> {
-    const { shape, topology } = this.#context
-    return demandOf(concern, shape.replicas, Infinity).isDurable
-      ? this.durable(shard, concern, timeoutMs, writes)
-      : this.#parts.acks.confirmed(topology.groupOf(shard), shard, concern, timeoutMs, writes)
-  }
-
-  /** Resolves when as many stores as the concern names have all that is buffered in the shard. */
-  async durable (
-    shard: number,
-    concern: WriteConcern,
-    timeoutMs: number,
-    writes = 1
-  ): Promise<void> {
-    const { held, acks, persister, remembered } = this.#parts
+  /** Resolves when the store of this node has all that is buffered in the shard. */
+  async #storedHere (shard: number, timeoutMs: number): Promise<void> {
+    const { held, persister, remembered } = this.#parts
     const group = this.#context.topology.groupOf(shard)
     this.#log(shard)
     // Another holder stores a put sooner than the next attempt here would (SPEC K4). An operation
@@ -247,12 +255,8 @@ export class LocalWrites {
         timeoutMs,
         remembered.waiting,
         'the other nodes, which were to write down that this one is there'
-      ),
-      acks.confirmed(group, shard, concern, timeoutMs, writes)
+      )
     ])
-    // A node in memory has waited for nothing, and a loop of such writes would let no timer run.
-    const isAtOnce = !this.#context.store.durable && this.#turns.isOver(this.#parts.flushes.dueMs)
-    if (isAtOnce) await this.#turns.next()
   }
 
   /** An operation, a delete of a large record or a long row may take a hundred times as long. */
@@ -261,6 +265,11 @@ export class LocalWrites {
     const isSmall = write.operations === undefined && !isClearing(write) &&
       write.row.bytes.length <= SMALL_ROW_BYTES
     return isSmall ? this.#turns.isOverAtLast(dueMs) : this.#turns.isOver(dueMs)
+  }
+
+  #sharedBrake (timeoutMs: number): Promise<void> {
+    if (this.#batch === undefined) return this.#brake(timeoutMs)
+    return this.#batch.brake ??= this.#brake(timeoutMs)
   }
 
   /**
@@ -336,6 +345,14 @@ export class LocalWrites {
       this.#storing = { starts, wait }
     }
     return this.#storing.wait
+  }
+
+  /** Takes no more writes, and gives those that wait for replicas the time to end. */
+  async finish (): Promise<void> {
+    const { ports: { timers }, membership: { pace } } = this.#context
+    const { acks } = this.#parts
+    this.close()
+    if (acks.waiting > 0) await settledWithin(acks.ended(), timers, pace.failureTimeoutMs)
   }
 
   close (): void {

@@ -26,7 +26,7 @@ import { EnvelopeError, MillpondError, OutcomeUnknownError, RemoteError, Timeout
 import type { Timer } from '../../engine/ports.js'
 import { writeRetryMs } from '../../engine/timing.js'
 import { countsTwice, mustKeepPlace, type Write } from '../../engine/write/write.js'
-import type { WriteConcern } from '../deltas/write-concern.js'
+import { involvesPeers, type WriteConcern } from '../deltas/write-concern.js'
 import type { WriteOutcome } from './write-protocol.js'
 
 /** Is told once how a write has ended, never during the call that began it. Must not throw. */
@@ -142,7 +142,7 @@ export class OutgoingWrite {
   get needsAllTime (): boolean {
     const { operations } = this.#write
     if (this.concern === 'durable') return operations !== undefined
-    return namesReplicas(this.concern) || countsTwice(this.#write)
+    return involvesPeers(this.concern) || countsTwice(this.#write)
   }
 
   /** No holder has taken it: it goes on with a later date, or with less. */
@@ -298,11 +298,6 @@ export class OutgoingWrite {
     this.error = error
     this.#onEnded(this)
   }
-}
-
-/** Whether the holder that is asked may have to wait for others. */
-export function namesReplicas (concern: WriteConcern): boolean {
-  return concern !== 'buffered' && concern !== 'durable' && concern !== 1
 }
 
 /** An answer that cannot be read was sent by a holder that may have taken the write. */

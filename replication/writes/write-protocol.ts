@@ -8,7 +8,7 @@ import { WriteTraces } from '../tracing/write-traces.js'
 
 const ReplicaCount = v.union([v.picklist(['majority', 'all']), v.count])
 const Concern = v.union([
-  v.picklist(['buffered', 'durable']),
+  v.picklist(['in-sync', 'buffered', 'durable']),
   ReplicaCount,
   v.object({ durable: ReplicaCount })
 ])

@@ -8,7 +8,6 @@ import { Entry } from '../../engine/record/entry.js'
 import { fieldsOf } from '../../engine/record/reading.js'
 import { entriesOf } from '../../engine/record/record.js'
 import type { Shard } from '../../engine/shard.js'
-import { demandOf } from '../../replication/deltas/write-concern.js'
 import { describe, type Model, type Op } from '../model.js'
 import { patch, type Undo } from '../patch.js'
 import type { NodeMachine } from '../world/node-machine.js'
@@ -82,8 +81,7 @@ export function checkAcknowledged (
   machines: readonly NodeMachine[],
   goneSince: (sinceMs: number) => ReadonlySet<string>
 ): void {
-  const { isDurable } = demandOf(op.concern, op.needed)
-  if (op.needed < 2 && !isDurable) return
+  if (op.concern === 'buffered') return
   const holding = new Set(
     machines.filter(machine => holds(model, op, machine, shows)).map(({ name }) => name)
   )
@@ -141,7 +139,7 @@ function holds (model: Model, op: Op, machine: NodeMachine, has: typeof shows): 
   // A tombstone was dropped, so all replicas had it.
   if ((op.fields ?? [undefined]).every(name => graveOf(shard.floor, op.key, name) >= 0)) return true
   // In memory a node has nothing more durable.
-  const asksDisk = demandOf(op.concern, op.needed).isDurable && !machine.isInMemory
+  const asksDisk = op.concern !== 'buffered' && !machine.isInMemory
   const isOnDisk = asksDisk && [at, ...replicator.topology.ancestorsOf(at)]
     .some(number => machine.disk(cache).names(number, op.key))
   return (!asksDisk || isOnDisk) && has(model, op, shard, replicator.topology)

@@ -67,9 +67,9 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
         Acks.prototype,
         'confirm',
         original =>
-          function (this: Acks, node, group, sequence, isStored): void {
-            original.call(this, node, group, sequence, isStored)
-            original.call(this, `${node} again`, group, sequence, isStored)
+          function (this: Acks, node, group, sequence): void {
+            original.call(this, node, group, sequence)
+            original.call(this, `${node} again`, group, sequence)
           }
       )
   },

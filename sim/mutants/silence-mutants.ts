@@ -3,7 +3,8 @@
  * two processes of one name the wrong one stays. And those of restarts in turn: nothing is handed
  * over, or ready says nothing.
  */
-import { Acks } from '../../replication/deltas/acks.js'
+import { InSyncPeers } from '../../replication/deltas/in-sync-peers.js'
+import { StoredConfirmations } from '../../replication/deltas/stored-confirmations.js'
 import { BeatReader } from '../../replication/membership/beats/beat-reader.js'
 import type { NodeStart } from '../../replication/membership/heartbeat.js'
 import { OwnName } from '../../replication/membership/own-name.js'
@@ -133,13 +134,16 @@ export const SILENCE_MUTANTS: readonly Mutant[] = [
     seeds: 60,
     plant: () =>
       patch(
-        Acks.prototype,
-        'confirm',
-        original =>
-          function (this: Acks, node: string, group: number, sequence: number): void {
-            original.call(this, node, group, sequence, true)
-          }
+        StoredConfirmations.prototype,
+        'stored',
+        () => () => Promise.resolve()
       )
+  },
+  {
+    name: 'in-sync-peers-ignored',
+    breaks: 'a write with the default concern waits for no other replica',
+    seeds: 200,
+    plant: () => patch(InSyncPeers.prototype, 'of', () => () => [])
   },
   {
     name: 'drain-skipped',

@@ -39,7 +39,7 @@ export function planFor (scenario: Scenario): Plan {
     inMemory = [],
     shape = { shards: 8, groups: 4, replicas: 2 },
     limits = 'usual',
-    concerns = ['majority'],
+    concerns = ['in-sync'],
     writes,
     consumers = [],
     faults = [],

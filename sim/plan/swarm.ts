@@ -32,6 +32,13 @@ const WRITE_KINDS: ReadonlyArray<WritesPlan['kind']> = ['inserts', 'registers', 
 /** These keep the worlds in which they showed a bug; 17 finds a planted one that few others do. */
 const PINNED = new Set([17, ...REGRESSIONS.map(({ seed }) => seed)])
 
+/** The write concerns of a world. Half of all worlds use only the default. */
+const CONCERNS: ReadonlyArray<readonly WriteConcern[]> = [['buffered'], ['in-sync'], ['in-sync'], [
+  'durable',
+  'majority',
+  'all'
+], ['in-sync'], ['buffered', 'in-sync', 'majority', 'all']]
+
 export function planOf (seed: number, safetyMs: number): Plan {
   if (isRegionSeed(seed)) return regionPlan(seed, safetyMs, faultsOf)
   const random = new SimRandom(seed).fork('plan')
@@ -57,10 +64,7 @@ export function planOf (seed: number, safetyMs: number): Plan {
     clusters: fields.clusters.map((cluster, i) => i > 0 ? cluster : withMix(cluster, mix)),
     writes: [...clusters.flatMap(cluster => writesOf(random, cluster)), ...mix.writes,
       ...fields.writes].map((writes, id) => ({ ...writes, id })),
-    concerns: random.pick<readonly WriteConcern[]>([['buffered'], ['buffered', 'durable'], [
-      'buffered',
-      'majority'
-    ], ['durable', 'majority', 'all'], ['majority'], ['buffered', 'durable', 'majority', 'all']]),
+    concerns: random.pick(CONCERNS),
     consumers: [...clusters.flatMap(cluster => consumersOf(random, cluster)), ...mix.consumers],
     faults: spared(
       withSuspensions(seed, [...faultsOf(random, clusters[0] as ClusterPlan, safetyMs),

@@ -3,7 +3,8 @@
  * outcome when the writer does.
  */
 import { MillpondError } from '../../engine/errors.js'
-import { demandOf, textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
+import { replicasNeeded, textOf,
+  type WriteConcern } from '../../replication/deltas/write-concern.js'
 import type { Op } from '../model.js'
 import type { SimRandom } from '../random.js'
 import type { WorkHost, Workplace } from '../world/surroundings.js'
@@ -65,7 +66,7 @@ export class Writer {
       fields,
       order,
       concern,
-      needed: demandOf(concern, options.replicas).replicas,
+      needed: replicasNeeded(concern, options.replicas),
       submittedMs: world.scheduler.nowMs
     }, oversize ? maxEntryBytes : Math.min(padding ?? 0, maxEntryBytes / 4))
     const writeOptions = {

@@ -35,6 +35,10 @@ export interface Watched extends Surroundings {
   readonly machines: Machines
   /** Whether each message arrives, and each process that runs answers soon. */
   readonly isCalm: boolean
+  /** Whether no disk is ever slow or full. */
+  readonly hasSoundDisks: boolean
+  /** How long a change may take until every node knows of it. */
+  readonly lagMs: number
   /** Whether records of this world expire. */
   readonly expires: boolean
   /** Whether a replica has a value that nobody has written (scrub/silent-damage.ts). */
@@ -55,6 +59,8 @@ export class Lookout {
   /** By their digests. */
   readonly #right = new Set<string>()
   #trustedSinceMs = 0
+  /** When a placement group last changed its phase at any node. */
+  #movedMs = 0
 
   constructor (world: Watched, { clusters, pace }: Pick<Plan, 'clusters' | 'pace'>) {
     this.#world = world
@@ -98,6 +104,7 @@ export class Lookout {
 
   /** @throws Violation when too few nodes hold a write that was just acknowledged */
   acknowledged (op: Op, cluster: string): void {
+    if (op.concern === 'in-sync') op.needed = Math.max(1, this.#surelyInSync(op, cluster))
     checkAcknowledged(
       this.#world.model,
       op,
@@ -105,6 +112,16 @@ export class Lookout {
       sinceMs =>
         new Set(this.#gone.filter(({ atMs }) => atMs >= sinceMs).map(({ machine }) => machine))
     )
+  }
+
+  /** How many replicas a write had to wait for. Under faults any but one may have dropped out. */
+  #surelyInSync ({ place, key, submittedMs }: Op, cluster: string): number {
+    const { isCalm, hasSoundDisks, lagMs } = this.#world
+    if (!isCalm || !hasSoundDisks || submittedMs < this.#movedMs + lagMs) return 0
+    return this.#world.nodesOf(cluster).filter(({ inside }) => {
+      const replicator = inside?.replicas.get(place.slice(cluster.length + 1))?.replicator
+      return replicator?.held.phase(replicator.topology.groupOfKey(key)) === 'ready'
+    }).length
   }
 
   reported (host: Host, event: MillpondEvent): void {
@@ -129,6 +146,7 @@ export class Lookout {
   #phase (host: Host, event: Extract<MillpondEvent, { readonly type: 'group-phase' }>): void {
     const { coverage, scheduler } = this.#world
     const id = idOf(host, event.cache, event.group)
+    this.#movedMs = scheduler.nowMs
     if (event.phase === 'dropped') {
       this.gone(host)
       this.#cursors.dropped(host.process?.label, event.cache, event.group)

@@ -4,7 +4,6 @@
  */
 import type { Limits } from '../../engine/limits.js'
 import type { MillpondEvent } from '../../node/events.js'
-import { demandOf } from '../../replication/deltas/write-concern.js'
 import { replicasOf, type HeldRecord } from '../checkers/replicas.js'
 import { Coverage } from '../run/coverage.js'
 import { applyFault } from './faults.js'
@@ -189,9 +188,7 @@ export class World implements Stage, Watched {
     const op = this.model.ops[opId]
     if (op === undefined) return
     const cluster = op.place.split('/')[0] ?? ''
-    const then = demandOf(op.concern, op.needed).isDurable
-      ? this.#whenDurable.get(cluster)
-      : undefined
+    const then = op.concern === 'buffered' ? undefined : this.#whenDurable.get(cluster)
     if (then !== undefined) {
       this.#whenDurable.delete(cluster)
       this.scheduler.after(0, `${cluster} crashes after write ${op.id}`, then)
@@ -260,6 +257,10 @@ export class World implements Stage, Watched {
 
   get isCalm (): boolean {
     return this.#plan.faults.every(({ kind }) => CALM.includes(kind))
+  }
+
+  get hasSoundDisks (): boolean {
+    return !this.#plan.faults.some(({ kind }) => kind === 'slow-disk' || kind === 'full-disk')
   }
 
   get lagMs (): number {

@@ -15,8 +15,8 @@ export interface SqliteStoreOptions {
    */
   readonly path: string
   /**
-   * 'async' (default): commits survive the end of the process; 'sync': they survive a power failure
-   * too, for the price of an fsync each, which takes milliseconds on most disks.
+   * 'sync' (default): commits survive a power failure, for the price of an fsync each, which takes
+   * milliseconds on most disks. 'async': they survive only the end of the process.
    */
   readonly durability?: 'async' | 'sync'
   /**
@@ -54,7 +54,7 @@ const KNOWN: ReadonlySet<string> = new Set<keyof SqliteStoreOptions>(['path', 'd
 /** @throws TypeError naming the option that cannot be */
 export function checkSqliteOptions (options: SqliteStoreOptions): void {
   assertKnown(options, KNOWN, 'openSqliteStore')
-  const { path, durability = 'async', maxFileBytes = Infinity, shards = 1, limits, pace } = options
+  const { path, durability = 'sync', maxFileBytes = Infinity, shards = 1, limits, pace } = options
   const parts: Array<[name: string, value: unknown, isRight: boolean, must: string]> = [
     ['path', path, typeof path === 'string' && path !== '', 'the path of a file'],
     ['durability', durability, ['async', 'sync'].includes(durability), "'async' or 'sync'"],

@@ -107,7 +107,7 @@ export function openReplica (
     shape,
     topology,
     self: { id: name, incarnation },
-    store: { id: `store of ${name}`, durable: false, openedMs: incarnation },
+    store: { id: `store of ${name}`, durable: true, openedMs: incarnation },
     expectNodes: 1,
     membership
   }, {

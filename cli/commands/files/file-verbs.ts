@@ -17,8 +17,8 @@ export function withFileVerbs (program: Command, end: (status: number) => void):
     .addOption(fieldsOption())
     .option(
       '--ack <concern>',
-      'who must hold a row before it counts as written: buffered, durable, majority, all or a ' +
-        'number; durable:2 for the stores of two (default: most of the replicas that are there)',
+      'which replicas must store a row before it counts as written: in-sync, majority, all, a ' +
+        'number, durable, durable:2 or buffered (default: in-sync)',
       writeConcern
     )
     .addOption(ifForgottenOption())
@@ -53,7 +53,7 @@ export function withFileVerbs (program: Command, end: (status: number) => void):
     .option('--after <key>', 'go on behind this key, which has to be in the file', keyArgument)
     .option(
       '--stores <n>',
-      'replicas that must have stored a record (default: most of those that are there)',
+      'replicas that must have stored a record (default: all that are in sync)',
       wholeNumber('--stores', 1, limits.maxReplicas)
     )
     .addOption(ifForgottenOption())

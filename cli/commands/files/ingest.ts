@@ -20,11 +20,11 @@ import type { Cache } from '../../../node/cache/cache.js'
 import type { IfForgotten } from '../../../node/cache/dating.js'
 import { putPartsOf } from '../../../node/cache/put-parts.js'
 import type { MillpondClient } from '../../../node/client.js'
-import { textOf, type WriteConcern } from '../../../replication/deltas/write-concern.js'
+import { DEFAULT_CONCERN, textOf,
+  type WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { readEvents, type EventFlags, type LineEvent } from '../../event-source.js'
 import { CommandError, EXIT } from '../../failure.js'
-import { mostReplicas } from '../../members.js'
 import { writeNdjson } from '../../output.js'
 import { startProgress, type Progress } from '../../terminal/progress.js'
 import { shareOfFile } from '../../terminal/shares.js'
@@ -49,7 +49,7 @@ export async function runIngest (file: string, flags: IngestFlags): Promise<numb
   if (file === '-') interrupt.signal.addEventListener('abort', () => process.stdin.destroy())
   try {
     return await withClient(flags, async client => {
-      const ack = flags.ack ?? await mostReplicas(client, flags.cache)
+      const ack = flags.ack ?? DEFAULT_CONCERN
       const progress = startProgress({ label: 'rows', share, stream: process.stderr })
       const ingest = new Ingest(client, ack, flags, progress)
       return await ingest.run(events, interrupt.signal)

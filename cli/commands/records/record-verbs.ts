@@ -21,8 +21,8 @@ export function withRecordVerbs (program: Command, end: (status: number) => void
       )
       .option(
         '--ack <concern>',
-        'who must hold the write before the command ends: buffered, durable, majority, all or a ' +
-          'number; durable:2 for the stores of two (default: most of the replicas that are there)',
+        'which replicas must store the write before the command ends: in-sync, majority, all, a ' +
+          'number, durable, durable:2 or buffered (default: in-sync)',
         writeConcern
       )
       .addOption(ifForgottenOption())

@@ -16,10 +16,9 @@ import type { Cache } from '../../../node/cache/cache.js'
 import type { IfForgotten } from '../../../node/cache/dating.js'
 import type { WriteOptions } from '../../../node/cache/write-options.js'
 import type { FieldVersions } from '../../../pubsub/views/field-versions.js'
-import type { WriteConcern } from '../../../replication/deltas/write-concern.js'
+import { DEFAULT_CONCERN, type WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
 import { CommandError, EXIT, inFlags } from '../../failure.js'
-import { mostReplicas } from '../../members.js'
 import { writeNdjson } from '../../output.js'
 import { fieldsOfTerms } from './terms.js'
 
@@ -75,9 +74,8 @@ async function writeOne (
   send: (cache: Cache, options: WriteOptions) => Promise<void>,
   intent: Intent
 ): Promise<number> {
-  const { cache, at, ifForgotten } = flags
+  const { ack = DEFAULT_CONCERN, cache, at, ifForgotten } = flags
   const outcome = await withClient(flags, async client => {
-    const ack = flags.ack ?? await mostReplicas(client, cache)
     let written: Promise<void>
     try {
       written = send(client.cache(cache), { ack, ...at !== undefined && { at, ifForgotten } })

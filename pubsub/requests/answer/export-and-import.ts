@@ -9,6 +9,7 @@ import { encodeEntry } from '../../../engine/record/entry-bytes.js'
 import type { Entry } from '../../../engine/record/entry.js'
 import { entriesOf } from '../../../engine/record/record.js'
 import type { Shard } from '../../../engine/shard.js'
+import { DEFAULT_CONCERN } from '../../../replication/deltas/write-concern.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { roomOfReply, type Asked, type ReadReply } from '../request-protocol.js'
 import { assertReadable } from './held-shards.js'
@@ -115,7 +116,9 @@ export async function importUpdates (
   { updates, cursors, stores, timeoutMs }: Asked<'import'>,
   limits: Limits
 ): Promise<null> {
-  const { held, topology, writes } = replicator
+  const { writes } = replicator
+  const concern = stores === null ? DEFAULT_CONCERN : { durable: stores }
+  writes.assertReachable(concern)
   const shards = [...updates, ...cursors].map(([shard]) => shard)
   for (const shard of shards) assertReadable(replicator, shard)
   if (
@@ -137,8 +140,6 @@ export async function importUpdates (
     assertReadable(replicator, shard)
     writes.commitCursor(shard, consumerGroup, decodeCursor(cursor, shard, limits))
   }
-  const owners = held.owners(topology.groupOf(shards[0] ?? 0)).length
-  const concern = { durable: stores ?? Math.floor(owners / 2) + 1 }
-  await Promise.all(shards.map(shard => writes.durable(shard, concern, timeoutMs)))
+  await Promise.all(shards.map(shard => writes.stored(shard, concern, timeoutMs)))
   return null
 }

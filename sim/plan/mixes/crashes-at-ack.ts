@@ -20,7 +20,7 @@ export function crashesAtAck (
       host: random.pick([...nodes, ...clients]),
       pauseMs: random.pick([60, 150]),
       keys: 1,
-      concerns: ['durable']
+      concerns: ['in-sync']
     }],
     faults: Array.from(
       { length: random.int(1, 3) },

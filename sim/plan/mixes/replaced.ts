@@ -25,7 +25,7 @@ export function replaced (
   })
   return {
     writes: [
-      { ...write('inserts', machine), concerns: ['durable'] },
+      { ...write('inserts', machine), concerns: ['in-sync'] },
       write('ended', machine),
       write('ended', random.pick([...nodes, ...clients])),
       write('kept', random.pick([...nodes, ...clients]))

@@ -8,7 +8,7 @@ import type { SimRandom } from '../../random.js'
 import type { WriteConcern } from '../../../replication/deltas/write-concern.js'
 import type { Mix } from './mix.js'
 
-const LEVELS: readonly WriteConcern[] = ['buffered', 'durable', 'majority', 'all']
+const LEVELS: readonly WriteConcern[] = ['buffered', 'in-sync', 'majority', 'all']
 
 export function rolling (
   random: SimRandom,

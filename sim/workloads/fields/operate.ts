@@ -4,7 +4,8 @@
  */
 import { MillpondError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
-import { demandOf, textOf, type WriteConcern } from '../../../replication/deltas/write-concern.js'
+import { replicasNeeded, textOf,
+  type WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { replicasOf, type HeldRecord } from '../../checkers/replicas.js'
 import { keyOf, type Bodies, type FieldKey, type FieldOp } from '../../judges/field-op.js'
 import type { Writer } from '../writer.js'
@@ -41,7 +42,7 @@ export async function operate<K extends FieldKey> (
     key,
     body,
     concern,
-    needed: demandOf(concern, replicas).replicas,
+    needed: replicasNeeded(concern, replicas),
     submittedMs: world.scheduler.nowMs
   })
   try {

@@ -38,6 +38,7 @@ function dispatcherOn (
     limits,
     clock,
     writer: 1,
+    defaultTimeoutMs: () => 5000,
     nextOperation: () => ++operations,
     monotonic: { monotonicMs: () => 0 },
     ports: systemPorts,

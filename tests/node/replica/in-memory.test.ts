@@ -10,7 +10,7 @@ for (const inMemory of [true, false]) {
     const cluster = await startCluster(t, ['a'], { inMemory, replicas: 1 })
     const cache = await cluster.client('w')
     const keys = await fill(cluster, cache, 'k', 3000)
-    await cluster.time.wait(cache.put('k0', { n: 2 }, { ack: 'durable' }))
+    await cluster.time.wait(cache.put('k0', { n: 2 }))
     t.deepEqual(keysOf(await read(cluster, cache, {})), keys)
     await cluster.start('b')
     await cluster.close('a')
@@ -20,7 +20,7 @@ for (const inMemory of [true, false]) {
   })
 }
 
-for (const ack of ['buffered', 'durable', 1, 'all', { durable: 1 }] as const) {
+for (const ack of ['buffered', 'in-sync', 1, 'all'] as const) {
   test.serial(`a loop with ${JSON.stringify(ack)} in memory lets timers run (SPEC B6)`, async t => {
     const node = await openNode({ cluster: 'c', caches: { c: { shards: 4, replicas: 1 } } })
     t.teardown(() => node.close())

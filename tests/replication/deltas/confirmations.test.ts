@@ -58,26 +58,26 @@ function open () {
 
 test('a late confirmation for an old life of a peer takes none from the new one', async t => {
   const { time, sent, confirmations } = open()
-  confirmations.send('b', 8, 0, 1, false)
-  confirmations.send('b', 8, 1, 2, true)
-  confirmations.send('b', 7, 0, 90, true)
-  confirmations.send('b', 8, 2, 3, false)
+  confirmations.send('b', 8, 0, 1)
+  confirmations.send('b', 8, 1, 2)
+  confirmations.send('b', 7, 0, 90)
+  confirmations.send('b', 8, 2, 3)
   await time.advance(1)
   t.deepEqual(sent, [
-    { cache: CACHE, incarnation: 8, groups: [[0, 1], [2, 3]], stored: [[1, 2]] },
-    { cache: CACHE, incarnation: 7, groups: [], stored: [[0, 90]] }
+    { cache: CACHE, incarnation: 8, groups: [[0, 1], [1, 2], [2, 3]] },
+    { cache: CACHE, incarnation: 7, groups: [[0, 90]] }
   ])
   confirmations.close()
 })
 
 test('a process that gave its name up confirms nothing more (SPEC R17)', async t => {
   const { time, sent, confirmations } = open()
-  confirmations.send('b', 7, 0, 1, false)
+  confirmations.send('b', 7, 0, 1)
   await time.advance(1)
   t.is(sent.length, 1)
-  confirmations.send('b', 7, 0, 2, false)
+  confirmations.send('b', 7, 0, 2)
   confirmations.mute()
-  confirmations.send('b', 7, 0, 3, true)
+  confirmations.send('b', 7, 0, 3)
   await time.advance(1)
   t.is(sent.length, 1)
   confirmations.close()

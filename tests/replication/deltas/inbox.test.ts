@@ -19,40 +19,31 @@ function open (
   topology = new Topology({ shards: 4, groups: 2 })
 ) {
   const confirmed: number[] = []
-  const wantedOfStore: number[] = []
   const missing: number[] = []
   const merged: number[] = []
-  const inbox = new Inbox(
-    { cache: 'prices', limits, onEvent: () => {} },
-    {
-      held: { has: group => group === 0, isParting: () => false },
-      traces: { keep: () => {} },
-      shards: {
-        topology,
-        cursors: NO_CURSORS,
-        withCursors: (_, work) => work(),
-        mergeSoon: (shard, delta: Uint8Array) => {
-          merged.push(shard)
-          return outcomeOf(delta)
-        }
-      },
-      gaps: { gap: () => {} },
-      confirmations: {
-        send: (_, __, ___, sequence) => {
-          confirmed.push(sequence)
-        }
-      },
-      stored: {
-        want: (_, __, ___, sequence) => {
-          wantedOfStore.push(sequence)
-        }
+  const inbox = new Inbox({ cache: 'prices', limits, onEvent: () => {} }, {
+    held: { has: group => group === 0, isParting: () => false },
+    traces: { keep: () => {} },
+    shards: {
+      topology,
+      cursors: NO_CURSORS,
+      withCursors: (_, work) => work(),
+      mergeSoon: (shard, delta: Uint8Array) => {
+        merged.push(shard)
+        return outcomeOf(delta)
+      }
+    },
+    gaps: { gap: () => {} },
+    stored: {
+      want: (_, __, ___, sequence) => {
+        confirmed.push(sequence)
       }
     }
-  )
+  })
   const receive = (group: number, value: DeltaBatch): void => {
     if (inbox.receive('b', group, value) !== 'whole') missing.push(group)
   }
-  return { inbox, receive, confirmed, wantedOfStore, missing, merged }
+  return { inbox, receive, confirmed, missing, merged }
 }
 
 const batch = (sequence: number, delta = 1, shard = 0): DeltaBatch => ({
@@ -70,15 +61,13 @@ test('batches in order are merged and confirmed one by one (SPEC R3)', t => {
   t.deepEqual(missing, [])
 })
 
-test('the store is asked once a batch that wants it is merged, also where it comes again', t => {
-  const { receive, confirmed, wantedOfStore } = open()
-  receive(0, batch(1))
-  receive(0, { ...batch(3), store: true })
-  t.deepEqual([confirmed, wantedOfStore], [[1], []])
+test('a batch is confirmed again when it comes again, and never unasked', t => {
+  const { receive, confirmed } = open()
+  receive(0, { ...batch(1), ack: false })
+  t.deepEqual(confirmed, [])
   receive(0, batch(2))
-  t.deepEqual([confirmed, wantedOfStore], [[1, 3], [3]])
-  receive(0, { ...batch(3), store: true })
-  t.deepEqual([confirmed, wantedOfStore], [[1, 3, 3], [3, 3]])
+  receive(0, batch(2))
+  t.deepEqual(confirmed, [2, 2])
 })
 
 test('a batch behind a missing one is merged, but confirmed only when both are (SPEC R3)', t => {

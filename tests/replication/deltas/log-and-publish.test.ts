@@ -16,8 +16,8 @@ test('what a flush has logged is published, and its writers are told (SPEC B6)',
     },
     acks: {
       wanted: function* (isLogged: (shard: number) => boolean) {
-        if (isLogged(1)) yield { group: 0, isDurable: false, isDue: true }
-        if (isLogged(2)) yield { group: 1, isDurable: false, isDue: true }
+        if (isLogged(1)) yield { group: 0, isDue: true }
+        if (isLogged(2)) yield { group: 1, isDue: true }
       },
       published: (group: number, sequence: number) => done.push(`told ${group} of ${sequence}`)
     }

@@ -96,10 +96,10 @@ test('cursors travel in batches that a receiver joins in one turn (SPEC B6)', t 
 
 test('a writer whose write changed nothing is confirmed all the same (SPEC K1)', t => {
   const { outbox, sent } = open()
-  outbox.publish([{ group: 1, isDurable: true, isDue: false }])
+  outbox.publish([{ group: 1, isDue: false }])
   t.deepEqual(sent, [], 'the next batch will do')
-  const published = outbox.publish([{ group: 1, isDurable: true, isDue: true }])
-  t.like(sent[0]?.[1], { sequence: 1, ack: true, store: true, deltas: [], cursors: [] })
+  const published = outbox.publish([{ group: 1, isDue: true }])
+  t.like(sent[0]?.[1], { sequence: 1, ack: true, deltas: [], cursors: [] })
   t.deepEqual([...published], [[1, 1]])
   t.true(outbox.isEmpty)
 })

@@ -24,8 +24,8 @@ function open () {
         })
     },
     {
-      send: (node, incarnation, group, sequence, isStored) => {
-        sent.push(`${node} ${incarnation} ${group} ${sequence} ${isStored ? 'stored' : 'held'}`)
+      send: (node, incarnation, group, sequence) => {
+        sent.push(`${node} ${incarnation} ${group} ${sequence}`)
       }
     }
   )
@@ -43,13 +43,13 @@ test('one wait for the store serves all that asked before it, and the next all s
   confirmations.want('c', 8, 1, 5)
   t.is(waits.length, 1)
   waits[0]?.stored()
-  t.deepEqual(await take(), ['b 7 0 1 stored'])
+  t.deepEqual(await take(), ['b 7 0 1'])
   t.is(waits.length, 2)
   confirmations.want('b', 7, 0, 3)
   waits[1]?.stored()
-  t.deepEqual(await take(), ['b 7 0 2 stored', 'c 8 1 5 stored'])
+  t.deepEqual(await take(), ['b 7 0 2', 'c 8 1 5'])
   waits[2]?.stored()
-  t.deepEqual(await take(), ['b 7 0 3 stored'])
+  t.deepEqual(await take(), ['b 7 0 3'])
   t.is(waits.length, 3)
 })
 
@@ -61,7 +61,7 @@ test('a late wish of an old life of a peer takes none from the new one', async t
   waits[0]?.stored()
   await take()
   waits[1]?.stored()
-  t.deepEqual(await take(), ['b 8 0 1 stored', 'b 7 0 90 stored'])
+  t.deepEqual(await take(), ['b 8 0 1', 'b 7 0 90'])
 })
 
 test('while the store fails, lives that were followed by others are forgotten', async t => {
@@ -76,7 +76,7 @@ test('while the store fails, lives that were followed by others are forgotten', 
   waits[1]?.failed(new Error('the disk is full'))
   await time.advance(500)
   waits[2]?.stored()
-  t.deepEqual(await take(), ['c 9 0 1 stored', 'b 8 0 1 stored'])
+  t.deepEqual(await take(), ['c 9 0 1', 'b 8 0 1'])
 })
 
 test('a store that failed is asked again after a pause, and never after close', async t => {
@@ -92,7 +92,7 @@ test('a store that failed is asked again after a pause, and never after close', 
   waits[1]?.failed(new Error('the disk is full'))
   await time.advance(500)
   waits[2]?.stored()
-  t.deepEqual(await take(), ['b 7 0 2 stored', 'c 8 1 5 stored'])
+  t.deepEqual(await take(), ['b 7 0 2', 'c 8 1 5'])
   confirmations.want('b', 7, 0, 3)
   confirmations.close()
   waits[3]?.stored()

@@ -1,25 +1,21 @@
 /** Write concerns: what each demands, and which cannot be. */
 import test from 'ava'
-import { checkConcern, demandOf, textOf,
+import { checkConcern, needsDisk, replicasNeeded, textOf,
   type WriteConcern } from '../../../replication/deltas/write-concern.js'
 
-test('each write concern demands its number of replicas, in memory or in stores', t => {
-  const demands = (concerns: readonly WriteConcern[]) =>
-    concerns.map(concern => {
-      const { replicas, isDurable } = demandOf(concern, 3)
-      return `${textOf(concern)}: ${replicas}${isDurable ? ' stores' : ''}`
-    })
-  t.deepEqual(demands(['buffered', 'durable', 'majority', 'all', 1, 2, 3]), ['buffered: 1',
-    'durable: 1 stores', 'majority: 2', 'all: 3', '1: 1', '2: 2', '3: 3'])
+test('each write concern needs its number of replicas, and some need disks', t => {
+  const needs = (concerns: readonly WriteConcern[]) =>
+    concerns.map(concern =>
+      `${textOf(concern)}: ${replicasNeeded(concern, 3)}${needsDisk(concern) ? ' disks' : ''}`
+    )
+  t.deepEqual(needs(['in-sync', 'buffered', 'durable', 'majority', 'all', 1, 2, 3]), ['in-sync: 1',
+    'buffered: 1', 'durable: 1 disks', 'majority: 2', 'all: 3', '1: 1', '2: 2', '3: 3'])
   t.deepEqual(
-    demands([{ durable: 1 }, { durable: 3 }, { durable: 'majority' }, { durable: 'all' }]),
-    ['durable 1: 1 stores', 'durable 3: 3 stores', 'durable majority: 2 stores',
-      'durable all: 3 stores']
+    needs([{ durable: 1 }, { durable: 3 }, { durable: 'majority' }, { durable: 'all' }]),
+    ['durable 1: 1 disks', 'durable 3: 3 disks', 'durable majority: 2 disks',
+      'durable all: 3 disks']
   )
-  t.deepEqual(
-    [1, 2, 3, 4, 5].map(replicas => demandOf('majority', replicas).replicas),
-    [1, 2, 2, 3, 3]
-  )
+  t.deepEqual([1, 2, 3, 4, 5].map(count => replicasNeeded('majority', count)), [1, 2, 2, 3, 3])
 })
 
 test('what cannot be reached, or is no write concern, is refused by name', t => {

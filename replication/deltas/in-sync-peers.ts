@@ -1,0 +1,111 @@
+/**
+ * The peers that a write with the default concern waits for. Each node keeps this set for the
+ * writes that it takes, so the nodes need not agree on it.
+ *
+ * A peer is in sync in a placement group if it has fetched the group and confirms in time. One
+ * that misses the failure timeout drops out, so that only the first writes wait that long. It is
+ * back as soon as it confirms a recent batch.
+ */
+import type { CacheContext } from '../contexts.js'
+import type { CachePeers } from '../groups/cache-peers.js'
+import type { Member } from '../membership/heartbeat.js'
+import { isProven } from '../membership/phase-names.js'
+import type { Outbox } from './outbox.js'
+
+/** The last batch that was published at some time. */
+interface Target {
+  readonly sequence: number
+  /** On the monotonic clock. */
+  readonly sinceMs: number
+}
+
+interface Lag {
+  /** Whether the peer is out in every group. Otherwise each group would wait for it in turn. */
+  isSilent: boolean
+  /** The groups in which it is out, with the batch by which it may return. */
+  readonly groups: Map<number, Target>
+}
+
+type Context = Pick<CacheContext, 'ports' | 'membership'>
+
+export class InSyncPeers {
+  readonly #context: Context
+  readonly #peers: Pick<CachePeers, 'groupAt' | 'cacheOf'>
+  readonly #outbox: Pick<Outbox, 'sequence'>
+  readonly #lags = new Map<string, Lag>()
+  /** When each peer last confirmed anything, on the monotonic clock. */
+  readonly #confirmedMs = new Map<string, number>()
+
+  constructor (
+    context: Context,
+    peers: Pick<CachePeers, 'groupAt' | 'cacheOf'>,
+    outbox: Pick<Outbox, 'sequence'>
+  ) {
+    this.#context = context
+    this.#peers = peers
+    this.#outbox = outbox
+  }
+
+  of (group: number): string[] {
+    const inSync: string[] = []
+    for (const member of this.#context.membership.members.values()) {
+      if (this.#isInSync(member, group)) inSync.push(member.id)
+    }
+    return inSync
+  }
+
+  #isInSync (member: Member, group: number): boolean {
+    const phase = this.#peers.groupAt(member, group)?.phase
+    // A node of weight 0 is closing, and stops confirming before it says goodbye.
+    if (member.weight === 0 || !(isProven(phase) || phase === 'stale')) return false
+    const lag = this.#lags.get(member.id)
+    return lag === undefined || !(lag.isSilent || lag.groups.has(group))
+  }
+
+  /** How many peers receive the batches of a group, in sync or not. */
+  receivers (group: number): number {
+    const members = [...this.#context.membership.members.values()]
+    return members.filter(member => this.#peers.groupAt(member, group) !== undefined).length
+  }
+
+  hasDisk (node: string): boolean {
+    return this.#peers.cacheOf(this.#context.membership.members.get(node))?.store.durable === true
+  }
+
+  /** A peer has not confirmed a batch that was published at `publishedMs`. */
+  missed (node: string, group: number, publishedMs: number): void {
+    const lag = this.#lags.get(node) ?? { isSilent: false, groups: new Map() }
+    this.#lags.set(node, lag)
+    // It may have confirmed earlier batches just before it failed.
+    const quietSinceMs = (publishedMs + this.#context.ports.clock.monotonicMs()) / 2
+    lag.isSilent ||= (this.#confirmedMs.get(node) ?? -Infinity) < quietSinceMs
+    lag.groups.set(group, this.#targetNow(group))
+  }
+
+  /** The store of a peer has the batches of a group up to `sequence`. */
+  confirmed (node: string, group: number, sequence: number): void {
+    const now = this.#targetNow(group)
+    this.#confirmedMs.set(node, now.sinceMs)
+    const lag = this.#lags.get(node)
+    const target = lag?.groups.get(group)
+    if (lag === undefined || (target === undefined && !lag.isSilent)) return
+    if (target !== undefined && sequence < target.sequence) return
+    // Under load there is always a later batch, so it is enough to reach a recent one.
+    const isRecent = target !== undefined &&
+      now.sinceMs - target.sinceMs < this.#context.membership.pace.failureTimeoutMs / 2
+    if (sequence < now.sequence && !isRecent) return void lag.groups.set(group, now)
+    lag.groups.delete(group)
+    lag.isSilent = false
+    if (lag.groups.size === 0) this.#lags.delete(node)
+  }
+
+  #targetNow (group: number): Target {
+    const sinceMs = this.#context.ports.clock.monotonicMs()
+    return { sequence: this.#outbox.sequence(group), sinceMs }
+  }
+
+  forgetPeer (node: string): void {
+    this.#lags.delete(node)
+    this.#confirmedMs.delete(node)
+  }
+}
