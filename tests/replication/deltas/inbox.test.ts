@@ -21,25 +21,28 @@ function open (
   const confirmed: number[] = []
   const missing: number[] = []
   const merged: number[] = []
-  const inbox = new Inbox({ cache: 'prices', limits, onEvent: () => {} }, {
-    held: { has: group => group === 0, isParting: () => false },
-    traces: { keep: () => {} },
-    shards: {
-      topology,
-      cursors: NO_CURSORS,
-      withCursors: (_, work) => work(),
-      mergeSoon: (shard, delta: Uint8Array) => {
-        merged.push(shard)
-        return outcomeOf(delta)
-      }
-    },
-    gaps: { gap: () => {} },
-    stored: {
-      want: (_, __, ___, sequence) => {
-        confirmed.push(sequence)
+  const inbox = new Inbox(
+    { cache: 'prices', limits, onEvent: () => {} },
+    {
+      held: { has: group => group === 0, isParting: () => false },
+      traces: { keep: () => {} },
+      shards: {
+        topology,
+        cursors: NO_CURSORS,
+        withCursors: (_, work) => work(),
+        mergeSoon: (shard, delta: Uint8Array) => {
+          merged.push(shard)
+          return outcomeOf(delta)
+        }
+      },
+      gaps: { gap: () => {} },
+      stored: {
+        want: (_, __, ___, sequence) => {
+          confirmed.push(sequence)
+        }
       }
     }
-  })
+  )
   const receive = (group: number, value: DeltaBatch): void => {
     if (inbox.receive('b', group, value) !== 'whole') missing.push(group)
   }
