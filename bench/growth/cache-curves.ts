@@ -58,7 +58,7 @@ async function cacheOf (shards: number, indexes: Record<string, 'range'> = {}): 
 }
 
 async function fill (cache: Cache, records: number): Promise<void> {
-  for (let i = 0; i < records; i++) await cache.put(keyOf(i), { price: i })
+  for (let i = 0; i < records; i++) await cache.put(keyOf(i), { price: i }, { ack: 'buffered' })
   await cache.flush()
 }
 
@@ -148,7 +148,7 @@ async function busyConsumers (consumers: number, scale: number): Promise<Costs> 
       i++, dueMs += 2
     ) {
       if (dueMs > now()) await sleep(dueMs - now())
-      await cache.put(keyOf(i % 256), { price: i })
+      await cache.put(keyOf(i % 256), { price: i }, { ack: 'buffered' })
       putsMs.push(now() - dueMs)
     }
     return { putP99Ms: putsMs.sort((a, b) => b - a)[Math.floor(putsMs.length / 100)] ?? NaN }
@@ -159,7 +159,9 @@ async function busyConsumers (consumers: number, scale: number): Promise<Costs> 
 async function largeRecord (megabytes: number): Promise<Costs> {
   const cache = await cacheOf(1)
   await fill(cache, 100)
-  for (let i = 0; i < megabytes * 20; i++) await cache.put('large', { [i]: 'x'.repeat(50_000) })
+  for (let i = 0; i < megabytes * 20; i++) {
+    await cache.put('large', { [i]: 'x'.repeat(50_000) }, { ack: 'buffered' })
+  }
   await fill(cache, 50)
   await sleep(1000)
   return await withTurns(async () => {
@@ -193,7 +195,7 @@ async function fewDeletes (records: number, scale: number): Promise<Costs> {
   await fill(cache, records)
   await sleep(3000 / scale)
   seen.bytes = 0
-  for (let i = 0; i < deletes; i++) await cache.delete(keyOf(i))
+  for (let i = 0; i < deletes; i++) await cache.delete(keyOf(i), { ack: 'buffered' })
   const agedMs = now() + timing.tombstoneMinAgeMs
   await sleep(500)
   const deletesBytes = seen.bytes

@@ -12,7 +12,7 @@ const MOST_EXTRA_US = 0.5
 /** Each goes once through all keys. */
 const WORK: Readonly<Record<string, (cache: Cache, n: number) => Promise<void>>> = {
   async put (cache, n) {
-    for (const key of KEYS) void cache.put(key, { n })
+    for (const key of KEYS) void cache.put(key, { n }, { ack: 'buffered' })
     await cache.flush()
   },
   async get (cache) {

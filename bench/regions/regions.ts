@@ -89,7 +89,10 @@ async function write (regions: LinkedRegions, writes: readonly BenchWrite[]): Pr
   for (const [place, cache] of caches.entries()) {
     const share = writes.filter((_, i) => i % caches.length === place)
     for (const some of piecesOf(share, 1000)) {
-      await cache.putMany(some.map(({ key, fields }) => [key, fields]), { timeoutMs: 60_000 })
+      await cache.putMany(some.map(({ key, fields }) => [key, fields]), {
+        ack: 'buffered',
+        timeoutMs: 60_000
+      })
     }
   }
 }

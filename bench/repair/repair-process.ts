@@ -22,7 +22,11 @@ async function writeAtPace (isOn: () => boolean): Promise<number[]> {
     if (dueMs > performance.now()) await sleep(dueMs - performance.now())
     if (!isOn()) return await Promise.all(puts)
     const fromMs = Math.min(dueMs, performance.now())
-    const put = cache.put(`written:${puts.length % WRITER_KEYS}`, { number: puts.length })
+    const put = cache.put(
+      `written:${puts.length % WRITER_KEYS}`,
+      { number: puts.length },
+      { ack: 'buffered' }
+    )
     puts.push(put.then(() => performance.now() - fromMs, () => Infinity))
   }
 }
@@ -50,13 +54,15 @@ const tasks = {
       for (const { key, fields } of writes) {
         bytes += encodeCbor([key, ...Object.values(fields)]).length
       }
-      await cache.putMany(writes.map(({ key, fields }) => [key, fields] as const))
+      await cache.putMany(writes.map(({ key, fields }) => [key, fields] as const), {
+        ack: 'buffered'
+      })
     }
     await cache.flush()
     return bytes
   },
   async put (puts: ReadonlyArray<readonly [key: string, fields: Fields]>) {
-    for (const some of piecesOf(puts, BATCH)) await cache.putMany(some)
+    for (const some of piecesOf(puts, BATCH)) await cache.putMany(some, { ack: 'buffered' })
     await cache.flush()
   },
   startWriting () {

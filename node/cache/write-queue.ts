@@ -1,5 +1,5 @@
 /**
- * Writes that wait for room in the write window, in the order of their calls (SPEC K12).
+ * Writes that wait for room in the write window, in the order of their calls (SPEC K14).
  *
  * A put replaces the last waiting write of its key if that is a put of the same fields, and both
  * calls then end together. The queue is bounded in bytes.

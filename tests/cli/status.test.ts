@@ -102,7 +102,7 @@ test('a store that fails is a problem of the status until it works again (SPEC I
   const problems = () =>
     statusProblems({ cluster: 'c', nodes: [cluster.node('a').status()], unanswered: [] })
   cluster.isFull = true
-  await cluster.time.wait(cache.put('k', { n: 1 }))
+  await t.throwsAsync(cluster.time.wait(cache.put('k', { n: 1 })), { code: 'STORE' })
   await cluster.time.until(() => problems().length > 0, 'the failure')
   t.regex(problems().join(), /^a cannot write its store of /)
   cluster.isFull = false

@@ -154,7 +154,9 @@ test('cold shards have their records in the map, and stay cold (SPEC W6)', async
       caches: { c: { shards: 600, replicas: 1 } }
     }
   )
-  for (let i = 0; i < 1200; i++) await cache.put(`k${i}`, { n: i }, { timeoutMs: 60_000 })
+  for (let i = 0; i < 1200; i++) {
+    await cache.put(`k${i}`, { n: i }, { ack: 'buffered', timeoutMs: 60_000 })
+  }
   const residency = () => node.status().caches['c']?.residency
   await waitFor(() => Number(residency()?.cold) > 100, 'cold shards')
   const clock = { nowMs: 0, wallMs: () => clock.nowMs, monotonicMs: () => clock.nowMs += 1000 }

@@ -8,7 +8,7 @@ const good = { cluster: 'c', caches: { prices: {} } }
 
 test('defaults stand in for what is left out', t => {
   t.like(checkNodeConfig(good, limits), {
-    durability: 'async',
+    durability: 'sync',
     weight: 1,
     expectNodes: 1,
     caches: { prices: { shards: 64, replicas: 2 } },

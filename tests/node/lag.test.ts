@@ -13,7 +13,7 @@ test('a write whose message was lost is read two heartbeats later (SPEC R27)', a
   for (const key of KEYS.slice(0, 12)) {
     await time.advance(137) // each time at another point between two heartbeats
     network.partition('a', 'b', 'one-way')
-    await time.wait(a.put(key, { n: 1 }))
+    await time.wait(a.put(key, { n: 1 }, { ack: 'buffered' }))
     await time.advance(60)
     network.heal()
     t.false(await time.wait(b.has(key)), 'the message was lost')
@@ -33,7 +33,7 @@ test('a silent holder fails no call, and delays none once it is missed (SPEC K8)
   }
   await calls()
   network.partition('a', ['b', 'c', 'far'])
-  t.true(await calls() <= FAILURE_TIMEOUT_MS)
+  t.true(await calls() <= FAILURE_TIMEOUT_MS + HEARTBEAT_MS)
   await time.advance(FAILURE_TIMEOUT_MS)
   t.true(await calls() < HEARTBEAT_MS / 10)
 })

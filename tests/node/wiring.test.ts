@@ -50,7 +50,7 @@ test.serial('a listener that fails is told of once and breaks nothing (SPEC B4)'
     const node = await openNode(config, { network, onEvent })
     const client = await connect({ cluster: 'wiring' }, { network, onEvent })
     const offers = client.cache('offers')
-    await offers.put('k', { n: 1 }, { ack: 'durable' })
+    await offers.put('k', { n: 1 })
     for await (const batch of offers.consume({ group: 'g' })) {
       t.is(batch.changes[0]?.key, 'k')
       await batch.commit()

@@ -157,7 +157,7 @@ test('a write that the log does not take is held by no other replica (SPEC R8)',
   const { a, b, time } = await open(t)
   const mend = breakLog(a, 'k')
   await time.wait(
-    t.throwsAsync(a.put('k', 1, 'all', 3000), { code: 'WRITE_CONCERN', message: /1 of 2/ })
+    t.throwsAsync(a.put('k', 1, 'all', 3000), { code: 'WRITE_CONCERN', message: /0 of 2/ })
   )
   t.is(b.get('k'), undefined)
   mend()

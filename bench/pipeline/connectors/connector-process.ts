@@ -59,7 +59,7 @@ const anyPut = (): Put => puts[Math.floor(Math.random() * puts.length)] as Put
 const write = (system: LookedUp, some: readonly Put[]): Promise<unknown> =>
   system === 'redis'
     ? Promise.resolve(peer.write?.(some, {}))
-    : cache.putMany(some, { timeoutMs: 60_000 })
+    : cache.putMany(some, { ack: 'buffered', timeoutMs: 60_000 })
 
 const tasks = {
   async node (servers: string): Promise<void> {

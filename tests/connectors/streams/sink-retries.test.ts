@@ -71,7 +71,7 @@ test('a retry counts no increment twice (SPEC K11)', async t => {
 test('an increment is not retried once its id may be forgotten (SPEC K11)', async t => {
   const slow = { heartbeatMs: 20_000, failureTimeoutMs: 60_000 }
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, timing: slow })
-  const sink = new Sink(cluster.cache('a'), { ack: 'all' }).on('retry', () => {})
+  const sink = new Sink(cluster.cache('a'), { ack: 'all', timeoutMs: 5000 }).on('retry', () => {})
   cluster.network.partition('a', 'b')
   const written = pipeline([{ key: 'k', increment: 'n', id: 'one' }], sink)
   await t.throwsAsync(cluster.time.wait(written, 'the end', limits.idMemoryMs), {

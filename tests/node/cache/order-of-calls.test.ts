@@ -186,7 +186,9 @@ test('a lost put is not acknowledged below an earlier one of a fast clock (SPEC 
   const [fast, own] = [await cluster.client('fast'), await cluster.client('own')]
   await time.wait(fast.put('k', { by: 'fast' }))
   network.setFaults({ loss: 1 })
-  const refused = t.throwsAsync(own.put('k', { by: 'own' }), { code: 'OVERTAKEN' })
+  const refused = t.throwsAsync(own.put('k', { by: 'own' }, { ack: 'buffered' }), {
+    code: 'OVERTAKEN'
+  })
   await time.advance(1700)
   network.setFaults({ loss: 0 })
   await time.wait(refused)
@@ -203,7 +205,7 @@ for (const field of ['a', 'b']) {
     const [fast, own] = [await cluster.client('fast'), await cluster.client('own')]
     await time.wait(fast.put('k', { [field]: 'fast', b: 'fast' }))
     network.setFaults({ loss: 1 })
-    const end = own.put('k', { a: 'lost', b: 'lost' })
+    const end = own.put('k', { a: 'lost', b: 'lost' }, { ack: 'buffered' })
       .then(() => 'done', (error: unknown) => (error as MillpondError).code)
     await time.advance(1700)
     network.setFaults({ loss: 0 })

@@ -181,13 +181,14 @@ test('a closed dispatcher takes nothing', t => {
 
 test('a durable write goes to another holder when the store here fails (SPEC K4)', async t => {
   const failing = (): Promise<void> => Promise.reject(new StoreError('disk full'))
-  const two = dispatcherOn('ready', failing, ['here', 'there'])
-  await two.dispatcher.send(fields('k'), { ack: 'durable' })
-  t.deepEqual([two.here, two.elsewhere], [['k'], ['k']])
+  for (const ack of ['in-sync', 'durable', 'majority'] as const) {
+    const two = dispatcherOn('ready', failing, ['here', 'there'])
+    await two.dispatcher.send(fields('k'), { ack })
+    t.deepEqual([two.here, two.elsewhere], [['k'], ['k']])
+  }
   for (
     const [write, ack, holders] of [
       [fields('k'), 'durable', ['here']],
-      [fields('k'), 'majority', ['here', 'there']],
       [increment('k'), 'durable', ['here', 'there']],
       [raise('k'), 'durable', ['here', 'there']]
     ] as const

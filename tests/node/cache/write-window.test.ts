@@ -14,7 +14,7 @@ async function full (t: ExecutionContext, more: Parameters<typeof limitsWith>[0]
   return { cluster, cache, time, network, get: (key: string) => time.wait(cache.get(key)) }
 }
 
-test('20,000 puts that are not awaited are all written (SPEC K12)', async t => {
+test('20,000 puts that are not awaited are all written (SPEC K14)', async t => {
   const cluster = await startCluster(t, ['a'], { replicas: 1 })
   const cache = await cluster.client('far')
   t.true(limits.maxWritesInFlight < 20_000)
@@ -23,7 +23,7 @@ test('20,000 puts that are not awaited are all written (SPEC K12)', async t => {
   t.is((await cluster.scan(cache)).size, 20_000)
 })
 
-test('writes that wait keep the order of their calls (SPEC K12)', async t => {
+test('writes that wait keep the order of their calls (SPEC K14)', async t => {
   const { cache, time, get } = await full(t)
   void cache.put('k', { a: 1, gone: 1 })
   void cache.increment('k', 'count', 5)
@@ -36,14 +36,14 @@ test('writes that wait keep the order of their calls (SPEC K12)', async t => {
   t.deepEqual(await get('k'), { a: 5, b: 3, count: 50 })
 })
 
-test('puts that wait coalesce, and each call ends (SPEC K12)', async t => {
+test('puts that wait coalesce, and each call ends (SPEC K14)', async t => {
   const { cache, time, get } = await full(t, { maxQueuedWriteBytes: 100_000 })
   const text = 'x'.repeat(10_000) // ten of these would reach the bound
   await time.wait(Promise.all(Array.from({ length: 100 }, (_, n) => cache.put('k', { n, text }))))
   t.like(await get('k'), { n: 99 })
 })
 
-test('at the bound a write rejects, and the flush reports it (SPEC K12, B2)', async t => {
+test('at the bound a write rejects, and the flush reports it (SPEC K14, B2)', async t => {
   const { cache, time, get } = await full(t, { maxQueuedWriteBytes: 1000 })
   const puts = ['a', 'b', 'c'].map(key => cache.put(key, { n: 1 }))
   const refused = t.throwsAsync(puts[2] as Promise<void>, { code: 'TOO_BUSY' })
@@ -52,7 +52,7 @@ test('at the bound a write rejects, and the flush reports it (SPEC K12, B2)', as
   t.deepEqual([await get('b'), await get('c')], [{ n: 1 }, undefined])
 })
 
-test('a burst may take longer than the default timeout (SPEC K12)', async t => {
+test('a burst may take longer than the default timeout (SPEC K14)', async t => {
   const { cluster, cache, time, network } = await full(t)
   network.setFaults({ delayMs: [100, 100] })
   const beginMs = time.wallMs()
@@ -62,7 +62,7 @@ test('a burst may take longer than the default timeout (SPEC K12)', async t => {
   t.is((await cluster.scan(cache)).size, 400 + WINDOW)
 })
 
-test('a write that waits ends with its timeout, its signal, or an outage (SPEC K12)', async t => {
+test('a write that waits ends with its timeout, its signal, or an outage (SPEC K14)', async t => {
   const { cache, time, network, get } = await full(t)
   network.partition('a', 'far')
   const [stop, beginMs] = [new AbortController(), time.wallMs()]
@@ -74,20 +74,20 @@ test('a write that waits ends with its timeout, its signal, or an outage (SPEC K
   t.like(await time.wait(late), { code: 'TIMEOUT', changed: 'no' })
   t.true(time.wallMs() - beginMs < 200)
   t.like(await time.wait(t.throwsAsync(cache.flush())), { failed: 402 + WINDOW })
-  t.true(time.wallMs() - beginMs < 6000)
+  t.true(time.wallMs() - beginMs < 9000)
   network.heal()
   await time.advance(3000)
   t.deepEqual([await get('late'), await get('aborted')], [undefined, undefined])
 })
 
-test('a close sends the writes that wait (SPEC K12)', async t => {
+test('a close sends the writes that wait (SPEC K14)', async t => {
   const { cluster, cache } = await full(t)
   for (let n = 0; n < 100; n++) void cache.put(`k${n}`, { n })
   await cluster.close('far')
   t.is((await cluster.scan(cluster.cache('a'))).size, 100 + WINDOW)
 })
 
-test('the writes of a node wait for room among those that await replicas (SPEC K12)', async t => {
+test('the writes of a node wait for room among those that await replicas (SPEC K14)', async t => {
   const small = limitsWith({ maxAckWaiters: WINDOW, maxWritesInFlight: WINDOW })
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, limits: small })
   const cache = cluster.cache('a')
@@ -98,7 +98,7 @@ test('the writes of a node wait for room among those that await replicas (SPEC K
   t.deepEqual([all.size, all.get('k49')], [50, { n: 'last' }])
 })
 
-test('writes that wait keep their order if a fast clock has written before (SPEC K12)', async t => {
+test('writes that wait keep their order if a fast clock has written before (SPEC K14)', async t => {
   const small = limitsWith({ maxWritesInFlight: 2 })
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2, limits: small })
   const [cache, { time, network }] = [await cluster.client('far'), cluster]

@@ -114,7 +114,7 @@ test.serial('a port that fails later is told once, and the node goes on (SPEC B4
     const offers = node.cache('offers')
     await offers.put('k', { n: 1 })
     broken = parts
-    for (let n = 2; n < 9; n++) await offers.put('k', { n }, { ack: 'durable' })
+    for (let n = 2; n < 9; n++) await offers.put('k', { n })
     t.like(await offers.get('k'), { n: 8 })
     const client = await connect({ cluster: config.cluster }, { network, ports: portsWith({}) })
     await client.cache('offers').increment('k', 'c', 1)

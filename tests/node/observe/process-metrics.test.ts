@@ -64,7 +64,7 @@ test('writes, reads and commits are measured where they take place (SPEC H4)', a
 test('a delta that was lost shows in the delay of replication (SPEC H4)', async t => {
   const { cluster, time, scrape } = await measured(t)
   cluster.network.partition('a', 'b', 'one-way')
-  await time.wait(cluster.cache('a').put('k', { n: 1 }))
+  await time.wait(cluster.cache('a').put('k', { n: 1 }, { ack: 'buffered' }))
   await time.advance(400)
   cluster.network.heal()
   await time.advance(2000)

@@ -23,7 +23,7 @@ test.serial('each replica tells the last writes since the change before (SPEC O3
   t.deepEqual(await delivered(), [last, last])
   t.deepEqual(spans('receive prices').map(linksOf), [last, last])
 
-  await writer.put('k', { n: 20 }, { ack: { durable: 'all' } })
+  await writer.put('k', { n: 20 })
   await plain.put('k', { n: 21 }, { ack: 'all' })
   t.deepEqual(await delivered(), [puts().slice(20), puts().slice(20)])
 
@@ -86,7 +86,7 @@ test.serial('a batch of deltas that is sent again has its contexts (SPEC O3)', a
 test.serial('a node that fetches a record does not get its contexts (SPEC O4)', async t => {
   const cluster = traced(t, { network: createNetwork() })
   const [a] = await cluster.nodes(['a'], true) as [Cache]
-  await a.put('k', { n: 1 }, { ack: 'durable' })
+  await a.put('k', { n: 1 })
   await a.flush()
   const [b] = await cluster.nodes(['b'], true) as [Cache]
   const [[atA], [atB]] = [await next(a, 'ga'), await next(b, 'gb')]

@@ -95,7 +95,7 @@ export class ZonedCluster extends Cluster {
   /** Gives each of the records a value that it has not had before. */
   async write (cache: Cache, keys: readonly string[]): Promise<void> {
     const puts = keys.map(key =>
-      cache.put(key, { value: String(++this.#writes).padEnd(VALUE_BYTES, '.') }, { ack: 'durable' })
+      cache.put(key, { value: String(++this.#writes).padEnd(VALUE_BYTES, '.') })
     )
     await this.time.wait(Promise.all(puts), 'the writes')
   }

@@ -79,7 +79,7 @@ test('a reset that was told outlives the kill of its holder (SPEC C11)', async t
   await time.advance(1000)
   const client = await cluster.client('client')
   const batches = client.consume({ group: 'jobs', batchSize: 1 })
-  await put(cluster, ['seen, and lost'])
+  await time.wait(cluster.cache('a').put('seen, and lost', { n: 1 }, { ack: 'buffered' }))
   await time.wait(batches.next())
   cluster.kill('a')
   await cluster.start('a')

@@ -204,7 +204,7 @@ async function importCutOff (t: ExecutionContext, fromMs: number, toMs: number) 
     cluster.kill('a')
     killedMs = clock.monotonicMs()
   }
-  return await time.wait(cache.import(await from.exported(), { onStored }))
+  return await time.wait(cache.import(await from.exported(), { onStored, stores: 2 }))
 }
 
 test('a holder that waits for a dead one does not use up the attempts of an import', async t => {

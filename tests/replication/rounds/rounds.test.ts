@@ -66,7 +66,7 @@ test('a round ends with values where no symbols keep up with the writes (SPEC R3
   hooks.before = async () => {
     // The probes of the question know nothing of these, and a does not get them in time.
     const some = trips.length > 0 ? [] : [...keys.values()].slice(0, 300)
-    await Promise.all(some.map(key => cluster.cache('b').put(key, FIELDS)))
+    await Promise.all(some.map(key => cluster.cache('b').put(key, FIELDS, { ack: 'buffered' })))
   }
   const { inbox } = replicator('a')
   const receive = inbox.receive.bind(inbox)

@@ -256,7 +256,7 @@ test('a write ends when its time is up, though its holder is silent (SPEC K1)', 
 })
 
 test('a silent holder leaves the next one its part of the time (SPEC K1)', async t => {
-  for (const concern of ['buffered', 'durable', 1] as const) {
+  for (const concern of ['buffered', 'durable'] as const) {
     const { time, forwarder, silent } = forwarding(() => Promise.resolve(), {
       holders: ['silent', 'holder']
     })

@@ -140,10 +140,13 @@ test('a late event that comes during a collection revives nothing (SPEC S24)', a
 
 test('a busy record keeps no other tombstone from being collected (SPEC S24)', async t => {
   const { cluster, cache, time } = await start(t, { timing: COLLECTING })
-  await time.wait(Promise.all([cache.unset('k1', ['n']), cache.delete('k2')]))
+  await time.wait(
+    Promise.all([cache.unset('k1', ['n'], { ack: 'buffered' }),
+      cache.delete('k2', { ack: 'buffered' })])
+  )
   cluster.beforeRead = () => pause(time.ports('disk').timers, 20)
   for (let i = 0; i < 20 && cluster.eventsOf('tombstones-collected').length === 0; i++) {
-    await time.wait(cache.increment('k1', 'sold'))
+    await time.wait(cache.increment('k1', 'sold', 1, { ack: 'buffered' }))
     await time.advance(200)
   }
   t.like(cluster.eventsOf('tombstones-collected'), [{ dropped: 1 }])

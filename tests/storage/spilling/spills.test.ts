@@ -100,7 +100,7 @@ test('with a full disk reads go on, and writes until memory is used up (SPEC S17
   let taken = 0
   await t.throwsAsync(async () => {
     for (; taken < 1000; taken++) {
-      await time.wait(cache.put('k1', { taken })).then(() => time.advance(1))
+      await time.wait(cache.put('k1', { taken }, { ack: 'buffered' })).then(() => time.advance(1))
     }
   }, { code: 'TOO_BUSY', message: /memoryBudgetBytes/ })
   t.deepEqual(await time.wait(cache.get('k1')), { n: 1, taken: taken - 1 })
@@ -145,7 +145,9 @@ test('while the store fails, a collection brings no shard into memory (SPEC S16)
     timing,
     expect: ['store-commit-failed']
   })
-  await time.wait(Promise.all(Array.from({ length: 30 }, (_, i) => cache.delete(keyAt(i)))))
+  await time.wait(
+    Promise.all(Array.from({ length: 30 }, (_, i) => cache.delete(keyAt(i), { ack: 'buffered' })))
+  )
   cluster.isFull = true
   await time.advance(20_000)
   t.is(cluster.residency().resident, 0)
