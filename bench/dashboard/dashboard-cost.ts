@@ -74,6 +74,7 @@ async function costsOf (shards: number, rounds: number, more: Partial<NodeConfig
   const cache = node.cache('c')
   const put = (from: number, count: number, n: number): Promise<void> =>
     cache.putMany(Array.from({ length: count }, (_, i) => [`key-${from + i}`, { n }] as const), {
+      ack: 'buffered',
       timeoutMs: 120_000
     })
   for (let at = 0; at < shards * RECORDS_PER_SHARD; at += PUTS) await put(at, PUTS, 0)

@@ -66,6 +66,11 @@ export function involvesPeers (concern: WriteConcern): boolean {
   return concern !== 'buffered' && concern !== 'durable'
 }
 
+/** Whether one replica can be enough, so that another holder may succeed if one is silent. */
+export function mayTryElsewhere (concern: WriteConcern): boolean {
+  return isNamed(concern)
+}
+
 export function needsDisk (concern: WriteConcern): boolean {
   return concern === 'durable' || typeof concern === 'object'
 }

@@ -1,19 +1,22 @@
 /** Which holder the next attempt of a write goes to, and how long that holder may take. */
-import { attemptMs, intervals, type Timing } from '../../engine/timing.js'
-import { involvesPeers } from '../deltas/write-concern.js'
+import { attemptMs, intervals } from '../../engine/timing.js'
+import type { CacheAccess } from '../contexts.js'
+import { mayTryElsewhere, type WriteConcern } from '../deltas/write-concern.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import type { Router } from '../membership/router.js'
 import type { FollowedHolders } from './followed-holders.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 import type { PutTerms } from './puts/put-batch.js'
 
+type Context = Pick<CacheAccess, 'timing' | 'membership'>
+
 export class Attempts {
-  readonly #timing: Timing
+  readonly #context: Context
   readonly #router: Router
   readonly #followed: FollowedHolders
 
-  constructor (timing: Timing, router: Router, followed: FollowedHolders) {
-    this.#timing = timing
+  constructor (context: Context, router: Router, followed: FollowedHolders) {
+    this.#context = context
     this.#router = router
     this.#followed = followed
   }
@@ -38,8 +41,8 @@ export class Attempts {
 
   /** As waitMs, for the first attempt of plain puts. */
   firstWaitMs ({ concern, holders }: PutTerms, leftMs: number): number {
-    const hasAllTime = involvesPeers(concern) || (concern === 'durable' && holders <= 1)
-    return hasAllTime ? inSteps(leftMs) : attemptMs(this.#timing, inSteps(leftMs), holders)
+    const hasAllTime = !mayTryElsewhere(concern) || (concern !== 'buffered' && holders <= 1)
+    return hasAllTime ? inSteps(leftMs) : this.#shareMs(concern, inSteps(leftMs), holders)
   }
 
   waitMs (outgoing: OutgoingWrite, nowMs: number): number {
@@ -48,10 +51,19 @@ export class Attempts {
     const holders = this.holdersOf(outgoing)
     // Another holder may store it sooner. Where each other one has failed, a slow disk has all the
     // time.
-    const isLastHope = concern === 'durable' && outgoing.untriedOf(holders).length <= 1
+    const isLastHope = concern !== 'buffered' && outgoing.untriedOf(holders).length <= 1
     if (outgoing.needsAllTime || isLastHope) return leftMs
     const silentRounds = Math.floor(outgoing.silences / Math.max(1, holders.length))
-    return attemptMs(this.#timing, leftMs, holders.length - attempts, silentRounds)
+    return this.#shareMs(concern, leftMs, holders.length - attempts, silentRounds)
+  }
+
+  #shareMs (concern: WriteConcern, leftMs: number, holders: number, silentRounds = 0): number {
+    const { timing, membership } = this.#context
+    const shareMs = attemptMs(timing, leftMs, holders, silentRounds)
+    if (concern !== 'in-sync') return shareMs
+    // The holder may have to wait until a silent replica drops out, and then for its own store.
+    const neededMs = membership.pace.failureTimeoutMs + intervals.storeSlowMs
+    return Math.min(leftMs, Math.max(shareMs, neededMs))
   }
 }
 

@@ -24,9 +24,9 @@ import { onAbort } from '../../engine/calls/on-abort.js'
 import { EnvelopeError, MillpondError, OutcomeUnknownError, RemoteError, TimeoutError,
   WriteConcernError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
-import { writeRetryMs } from '../../engine/timing.js'
+import { intervals, writeRetryMs } from '../../engine/timing.js'
 import { countsTwice, mustKeepPlace, type Write } from '../../engine/write/write.js'
-import { involvesPeers, type WriteConcern } from '../deltas/write-concern.js'
+import { mayTryElsewhere, type WriteConcern } from '../deltas/write-concern.js'
 import type { WriteOutcome } from './write-protocol.js'
 
 /** Is told once how a write has ended, never during the call that began it. Must not throw. */
@@ -140,9 +140,8 @@ export class OutgoingWrite {
    * other holder when no answer comes, or when the store is slow.
    */
   get needsAllTime (): boolean {
-    const { operations } = this.#write
-    if (this.concern === 'durable') return operations !== undefined
-    return involvesPeers(this.concern) || countsTwice(this.#write)
+    if (this.concern === 'buffered') return countsTwice(this.#write)
+    return !mayTryElsewhere(this.concern) || this.#write.operations !== undefined
   }
 
   /** No holder has taken it: it goes on with a later date, or with less. */
@@ -208,7 +207,9 @@ export class OutgoingWrite {
     const error = concern === undefined
       ? new RemoteError(code, message, outcome)
       : new WriteConcernError(concern.wanted, concern.reached, concern.needed, this.timeoutMs)
-    const isStoreAtFault = code === 'STORE' || (code === 'TIMEOUT' && this.concern === 'durable')
+    const isStoreAtFault = code === 'STORE' || (code === 'TIMEOUT' && this.concern === 'durable') ||
+      (code === 'WRITE_CONCERN' && this.concern === 'in-sync' &&
+        this.deadlineMs - nowMs > intervals.storeSlowMs)
     this.#wasTaken ||= isStoreAtFault
     const isFinal = code === 'STORE' && changed === 'no' && mustKeepPlace(this.write)
     const isElsewhere = isStoreAtFault && !isFinal && this.write.operations === undefined &&

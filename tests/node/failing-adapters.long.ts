@@ -348,7 +348,7 @@ test('a store that never commits or closes is given up by name (SPEC B4)', async
     const caches = { ...config.caches, orders: { shards: 2 } }
     const wiring = { network, openStore, ports: time.ports('a') }
     const node = await time.wait(openNode({ ...config, caches }, wiring))
-    await time.wait(node.cache('offers').put('k', { n: 1 }))
+    await time.wait(node.cache('offers').put('k', { n: 1 }, { ack: 'buffered' }))
     const begunMs = time.nowMs
     const error = await time.wait(
       t.throwsAsync(node.close(), { code: 'STORE', message: /cache offers did not .* 12000 ms/ })

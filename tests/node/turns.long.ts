@@ -29,6 +29,8 @@ const TIMING = {
   flushIntervalMs: 2,
   storeIntervalMs: 5
 }
+/** Only such writes can end without a turn of the event loop. */
+const BUFFERED = { ack: 'buffered' } as const
 /** A loop that keeps the event loop makes so many rounds in seconds. */
 const IN_VAIN = 3_000_000
 /** The same of rounds that read thousands of records each. */
@@ -94,7 +96,7 @@ test('awaited puts let flushes, commits and heartbeats have their turns (SPEC B6
     counts.beats - before.beats >= 3 && batches() - before.batches >= 3 &&
     counts.commits - before.commits >= 3
   let puts = 0
-  for (; puts < IN_VAIN && !had(); puts++) await cache.put(`k${puts % 100}`, { puts })
+  for (; puts < IN_VAIN && !had(); puts++) await cache.put(`k${puts % 100}`, { puts }, BUFFERED)
   t.true(had(), `${puts} puts, ${batches()} batches, ${JSON.stringify(counts)}`)
 })
 
@@ -150,7 +152,10 @@ for (
 ) {
   test(`${title} in a loop let heartbeats have their turns (SPEC B6)`, async t => {
     const { node, counts } = await watched(t)
-    const writes = Array.from({ length: 2000 }, (_, i) => node.cache('c').put(`k${i}`, { i }))
+    const writes = Array.from(
+      { length: 2000 },
+      (_, i) => node.cache('c').put(`k${i}`, { i }, BUFFERED)
+    )
     await Promise.all(writes)
     const { beats } = counts
     let rounds = 0
@@ -178,7 +183,7 @@ test('a process killed in a loop of awaited puts loses only the last ones (SPEC 
   const { commits } = counts
   let lastStored = -1
   for (let i = 0; i < IN_VAIN && counts.commits - commits < 5; i++) {
-    await node.cache('c').put('k', { i })
+    await node.cache('c').put('k', { i }, BUFFERED)
     lastStored = i
   }
   disk.crash()
@@ -304,7 +309,9 @@ test.serial('a scan begins with a small page, and decodes it in another turn (B6
   const perTurn = countPerTurn(t) // first: it must see a turn begin before the node's timer does
   const { cache, work } = await paced(t, { shards: 1, groups: 1, replicas: 1 })
   const records = 3 * limits.maxRecordsPerPiece
-  await Promise.all(Array.from({ length: records - 1 }, (_, i) => cache.put(`k${i}`, { i })))
+  await Promise.all(
+    Array.from({ length: records - 1 }, (_, i) => cache.put(`k${i}`, { i }, BUFFERED))
+  )
   await cache.flush() // or its timers would begin to count each turn for the scan
   const answer = Reflect.get(RequestServer.prototype, 'answer')
   const answers = mock.method(RequestServer.prototype, 'answer', function (
@@ -332,7 +339,7 @@ test.serial('a scan begins with a small page, and decodes it in another turn (B6
 for (const kind of ['put', 'get', 'increment'] as const) {
   test.serial(`thousands of loops of ${kind} share the budget of a turn (SPEC B6)`, async t => {
     const { cache, work, turns } = await paced(t)
-    const patient = { timeoutMs: intervals.maxCallTimeoutMs }
+    const patient = { ...BUFFERED, timeoutMs: intervals.maxCallTimeoutMs }
     const [loops, rounds, callsPerBudget] = [3000, 4, 100]
     const call = {
       put: (key: string) => cache.put(key, { i: 1 }, patient),
@@ -360,7 +367,9 @@ for (const kind of ['scan', 'query'] as const) {
     const shape = { shards: 1, groups: 1, replicas: 1, indexes: { i: 'range' } } as const
     const { cache, work } = await paced(t, shape)
     const records = limits.maxQueryCandidates
-    await Promise.all(Array.from({ length: records - 1 }, (_, i) => cache.put(`k${i}`, { i })))
+    await Promise.all(
+      Array.from({ length: records - 1 }, (_, i) => cache.put(`k${i}`, { i }, BUFFERED))
+    )
     const perTurn = countPerTurn(t)
     for await (const _ of kind === 'scan' ? cache.scan() : cache.query({ i: { gte: 0 } })) {
       perTurn.add()

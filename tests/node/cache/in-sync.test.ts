@@ -167,3 +167,16 @@ test('no write of a client fails in a rolling restart', async t => {
   const counters = [...(await cluster.scan(cache)).values()]
   t.is(counters.reduce((sum, { n }) => sum + Number(n), 0), count)
 })
+
+test('a default put goes to another holder if the first does not hear it (SPEC K1)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'])
+  const client = await cluster.client('far')
+  const all = keys('k')
+  await cluster.time.wait(client.put('first', { n: 0 }))
+  cluster.network.partition('far', 'a', 'one-way')
+  await cluster.time.wait(Promise.all(all.map(key => client.put(key, { n: 1 }))))
+  for (const name of ['a', 'b']) {
+    const found = await cluster.time.wait(cluster.cache(name).getMany(all))
+    t.deepEqual(found, all.map(() => ({ n: 1 })))
+  }
+})

@@ -41,7 +41,7 @@ test('an element that was added at two holders and removed at one does not come 
   const cluster = await startCluster(t, ['a', 'b'], { timing: { failureTimeoutMs: 60_000 } })
   const client = await takenTwice(
     cluster,
-    (cache, key) => cache.addToSet(key, 'tags', 'x', { timeoutMs: 10_000 }),
+    (cache, key) => cache.addToSet(key, 'tags', 'x', { ack: 'buffered', timeoutMs: 10_000 }),
     (cache, key) => cache.removeFromSet(key, 'tags', 'x')
   )
   const left = await cluster.time.wait(client.getMany(KEYS))
@@ -72,7 +72,7 @@ test('an element that is added again stays, however late a copy of its removal c
       late.push(() => publish(...message))
       return true
     }
-    await each(key => fast.removeFromSet(key, 'tags', 'x', { timeoutMs: 10_000 }))
+    await each(key => fast.removeFromSet(key, 'tags', 'x', { ack: 'buffered', timeoutMs: 10_000 }))
     await time.advance(heardMs)
     await each(key => right.addToSet(key, 'tags', 'x'))
     transport.publish = publish

@@ -18,7 +18,7 @@ test('a node whose store fails is healthy, and not ready until it stores (SPEC H
   const [node, { time }] = [await cluster.startNode('a'), cluster]
   await time.wait(node.whenReady())
   isFull = true
-  await time.wait(cluster.cache('a').put('k', { n: 1 }))
+  await t.throwsAsync(time.wait(cluster.cache('a').put('k', { n: 1 })), { code: 'STORE' })
   await time.advance(1000)
   t.like(health(node), { isHealthy: true, isReady: false })
   t.regex(health(node).reason ?? '', /^a cannot write its store of prices/)
