@@ -80,6 +80,11 @@ export interface Cursor {
   /** Its consumer group was forgotten, and nothing was committed under that name since. */
   readonly isForgotten?: true
   /**
+   * A start that an operator asked for. Any other start after the first generation means that the
+   * group may have missed deletes.
+   */
+  readonly isReplay?: true
+  /**
    * A version-time at which its consumer group was in use. Holders put it on few of the committed
    * cursors, and tell it to no consumer (replication/upkeep/idle-groups.ts).
    */
@@ -102,6 +107,7 @@ const FORMATS: readonly number[] = [WITHOUT_ROUND, WITH_ROUND, FORGOTTEN, WITH_O
 /** Are added to any format but FORGOTTEN. */
 const DATED = 8
 const SWITCHED = 16
+const REPLAY = 32
 const NOTHING = new Uint8Array(0)
 export const ROTATION_PAGES = 1
 
@@ -175,6 +181,7 @@ export function undated (cursor: Cursor): Cursor {
 function joinReaders (a: Cursor, b: Cursor): Cursor {
   const order = comparePositions(a, b)
   const witness = join(a.witness, b.witness)
+  if (isStart(a) && isStart(b)) return a.isReplay === true ? a : b
   if (isStart(a) || isStart(b)) return isStart(a) ? b : a
   // The readers may have begun at different times: each knew only of tombstones from before that.
   const floor = meet(a.floor, b.floor)
@@ -239,7 +246,8 @@ export function entriesBelow (sv: StateVector): number {
 export function encodeCursor (cursor: Cursor): Uint8Array {
   const { origin, isForgotten, usedAt, switchedAt } = cursor
   const body = ByteWriter.begin()
-  const flags = (usedAt === undefined ? 0 : DATED) + (switchedAt === undefined ? 0 : SWITCHED)
+  const flags = (usedAt === undefined ? 0 : DATED) + (switchedAt === undefined ? 0 : SWITCHED) +
+    (cursor.isReplay === true && isStart(cursor) ? REPLAY : 0)
   body.byte(formatOf(cursor) + flags)
   body.count(cursor.shard)
   body.count(cursor.generation)
@@ -282,7 +290,7 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
   let cursor: Cursor
   try {
     const first = reader.byte()
-    const plain = first & ~(DATED | SWITCHED)
+    const plain = first & ~(DATED | SWITCHED | REPLAY)
     const format = plain !== FORGOTTEN && FORMATS.includes(plain) ? plain : first
     if (!FORMATS.includes(format)) {
       throw new CursorError(
@@ -301,6 +309,7 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
     if (format === WITH_ORIGIN || format === WITH_BOTH) {
       cursor = { ...cursor, origin: readOrigin(reader, limits) }
     }
+    if ((first & REPLAY) !== 0) cursor = { ...cursor, isReplay: true }
     if ((first & DATED) !== 0) cursor = { ...cursor, usedAt: reader.count() }
     if ((first & SWITCHED) !== 0) cursor = { ...cursor, switchedAt: reader.count() }
     const body = bytes.subarray(0, bytes.length - reader.left)

@@ -60,6 +60,25 @@ export class NameTakenError extends MillpondError {
   }
 }
 
+/**
+ * Deletes can no longer be delivered to a consumer group, and its program does not handle resets.
+ * Nothing of the reset was committed, so the next consumer of the group is told of it again.
+ */
+export class DeletesMissedError extends MillpondError {
+  constructor (consumerGroup: string, readonly shards: readonly number[]) {
+    super(
+      'DELETES_MISSED',
+      `consumer group ${JSON.stringify(consumerGroup)} may have missed deletes in ` +
+        `${shards.length} of its shards (it was idle for too long or forgotten, or data was lost ` +
+        'or restored), so a copy may have rows that no longer exist. Give the consumer ' +
+        '`knownKeys` (`() => []` if it keeps no copy), or handle `resets` (`onReset` of handle). ' +
+        'Or empty the copy, with any cursors stored in it, and call ' +
+        "resetGroup(group, 'earliest') (millpond groups reset <group> --to earliest)",
+      REFUSED
+    )
+  }
+}
+
 /** A consumer group has members that run, and the call is for one at rest. */
 export class GroupInUseError extends MillpondError {
   constructor (message: string) {

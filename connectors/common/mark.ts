@@ -6,6 +6,7 @@
  */
 
 import type { Numbering } from '../../pubsub/consumer/options.js'
+import { resetNoticeOf } from '../../pubsub/consumer/reset-notice.js'
 
 export interface MarkFacts {
   /** The position in all shards of its Source, for `restore`. */
@@ -16,7 +17,9 @@ export interface MarkFacts {
   readonly shards: ReadonlySet<number>
   /**
    * Shards that are read anew, from the record behind the mark before on. As for `resets` of a
-   * batch, their keys that do not come again are gone. `knownKeys` makes deletes of them.
+   * batch, their keys that do not come again are gone. `knownKeys` makes deletes of them. Without
+   * it, the pipeline fails with DeletesMissedError if deletes may have been missed and its end
+   * commits the mark without reading this property.
    */
   readonly resets: readonly number[]
   /** As that of a batch: the numbers by which `resets` goes. */
@@ -35,11 +38,11 @@ export interface MarkFacts {
 export class Mark implements MarkFacts {
   readonly shardCursors: MarkFacts['shardCursors']
   readonly shards: MarkFacts['shards']
-  readonly resets: MarkFacts['resets']
   readonly numbering: Numbering
   readonly isCaughtUp: boolean
   readonly watermarkMs: number | undefined
   readonly isIdle: boolean
+  readonly #resets: MarkFacts['resets']
   readonly #cursor: () => string
   readonly #commit: () => Promise<boolean>
 
@@ -51,13 +54,17 @@ export class Mark implements MarkFacts {
   ) {
     this.shardCursors = facts.shardCursors
     this.shards = facts.shards
-    this.resets = facts.resets
+    this.#resets = facts.resets
     this.numbering = facts.numbering
     this.isCaughtUp = facts.isCaughtUp
     this.watermarkMs = facts.watermarkMs
     this.isIdle = facts.isIdle
     this.#cursor = cursor
     this.#commit = commit
+  }
+
+  get resets (): MarkFacts['resets'] {
+    return resetNoticeOf.get(this)?.read() ?? this.#resets
   }
 
   get cursor (): string {

@@ -16,6 +16,7 @@ import { describe } from '../../engine/checks/plain.js'
 import { ConfigError, MillpondError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
+import { resetNoticeOf } from '../../pubsub/consumer/reset-notice.js'
 import { Mark } from '../common/mark.js'
 import { assertCounts, knownOptions } from '../common/options.js'
 import { isTemporary, Retries } from '../common/retries.js'
@@ -31,7 +32,8 @@ export interface DatabaseSinkOptions<T, Tx> {
    * Makes the effects of the items since the last mark, which stem from one record for each key.
    * It is not called without items or `mark.resets`. It must not end the transaction. After a
    * temporary error it is called again with the same items, in a new transaction. Any other error
-   * ends the sink.
+   * ends the sink. It has to handle `mark.resets`, unless the Source has `knownKeys`: otherwise
+   * missed deletes end the sink with DeletesMissedError.
    */
   readonly write: (items: readonly T[], tx: Tx, mark: Mark) => unknown
   /** Attempts for a transaction that fails with a temporary error, from 1 up. Default: no limit. */
@@ -126,7 +128,7 @@ export class DatabaseSink<T, Tx> extends Writable {
   async #store (mark: Mark): Promise<void> {
     const items = this.#items
     this.#items = []
-    if (items.length + mark.resets.length + mark.shardCursors.size > 0) {
+    if (items.length + resetsOf(mark).length + mark.shardCursors.size > 0) {
       await this.#calls.run(() => this.#transact(items, mark))
       this.counts.transactions++
     }
@@ -137,15 +139,16 @@ export class DatabaseSink<T, Tx> extends Writable {
 
   async #transact (items: readonly T[], mark: Mark): Promise<void> {
     const { ports: { clock, timers }, closing } = this.#transactions
-    const hasEffects = items.length + mark.resets.length > 0
+    const hasEffects = items.length + resetsOf(mark).length > 0
     /** What the last attempt that may have committed had found in the database. */
     let before: StoredCursors | 'unknown' | undefined
     const work = async (tx: Tx, owned: ReadonlySet<number>, stored?: StoredCursors) => {
-      const lost = [...mark.shards, ...mark.resets]
+      const lost = [...mark.shards, ...resetsOf(mark)]
         .find(shard => mark.shardCursors.has(shard) && !owned.has(shard))
       if (lost !== undefined) throw new TakenOverError(this.#by.name, lost)
       if (typeof before === 'object' && hasCommitted(mark, before, stored)) return
       if (hasEffects) await this.#write(items, tx, mark)
+      resetNoticeOf.get(mark)?.assertHandled() // before the cursors pass the reset for good
       before = stored ?? 'unknown'
     }
     const attempt = async (): Promise<void> => {
@@ -159,6 +162,11 @@ export class DatabaseSink<T, Tx> extends Writable {
     const mayRepeat = (error: unknown): boolean => before !== 'unknown' && isTemporary(error)
     await this.#retries.run(attempt, { timers, closing }, mayRepeat)
   }
+}
+
+/** Reading `mark.resets` here would count as the program having handled them. */
+function resetsOf (mark: Mark): readonly number[] {
+  return resetNoticeOf.get(mark)?.shards ?? mark.resets
 }
 
 /** Only the owner of a shard moves its cursor, so a cursor that has moved shows a commit. */

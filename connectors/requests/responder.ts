@@ -67,7 +67,8 @@ export class Responder {
     this.#respond = respond
     this.#writing = { ttlMs: rememberMs, ack }
     void responses.putMany([], this.#writing) // throws what each put would
-    const usual = { group: 'responders', member: true, concurrency: 64 }
+    // It keeps no copy of the requests, so a reset leaves it nothing to remove.
+    const usual = { group: 'responders', member: true, concurrency: 64, onReset: () => {} }
     this.#handling = requests.handle(
       { ...usual, ...handling, attempts: limits.maxHandlerCalls },
       (change, { signal }) => this.#answer(change, signal)

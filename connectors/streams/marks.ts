@@ -7,6 +7,7 @@
  */
 import { asError } from '../../engine/base/thrown.js'
 import type { ConsumedBatch } from '../../pubsub/consumer/options.js'
+import { ResetNotice, resetNoticeOf } from '../../pubsub/consumer/reset-notice.js'
 import { mayBeAnswered } from '../../pubsub/requests/ask/request-client.js'
 import { Mark, type MarkFacts } from '../common/mark.js'
 
@@ -26,7 +27,9 @@ export class Marks {
   #isOwed = false
   #shardCursors = new Map<number, string>()
   #shards = new Set<number>()
-  #resets: readonly number[] = []
+  #notice: ResetNotice | undefined
+  /** By the number of their mark, until a commit covers it. */
+  readonly #openNotices = new Map<number, ResetNotice>()
   /** Of the batch that has named them. */
   #numbering: ConsumedBatch['numbering'] | undefined
   /** Each with the number of the mark that it waits for. */
@@ -47,8 +50,17 @@ export class Marks {
   note (batch: ConsumedBatch): void {
     this.#batch = batch
     this.#isOwed = true
-    this.#resets = this.#resets.concat(batch.resets)
-    if (batch.resets.length > 0) this.#numbering = batch.numbering
+    const notice = resetNoticeOf.get(batch)
+    if (notice !== undefined) {
+      // The mark takes over the duty to see that the program handles these resets.
+      const { shards = [], missed = [] } = this.#notice ?? {}
+      this.#notice = new ResetNotice(
+        notice.consumerGroup,
+        shards.concat(notice.read()),
+        missed.concat(notice.missed)
+      )
+      this.#numbering = batch.numbering
+    }
     this.records += batch.changes.length
     for (const { shard } of batch.changes) this.#shards.add(shard)
     for (const [shard, cursor] of batch.shardCursors) this.#shardCursors.set(shard, cursor)
@@ -64,24 +76,29 @@ export class Marks {
   make (time: EventTime): Mark | undefined {
     const [batch, shardCursors, shards] = [this.#batch, this.#shardCursors, this.#shards]
     if (batch === undefined) return undefined
-    const number = ++this.made
+    const [number, notice] = [++this.made, this.#notice]
     const facts = {
       ...time,
       isCaughtUp: batch.isCaughtUp,
       shardCursors,
       shards,
-      resets: this.#resets,
+      resets: notice?.shards ?? [],
       numbering: this.#numbering ?? batch.numbering
     }
     this.#numbering = undefined
-    this.#resets = []
+    this.#notice = undefined
     this.#shardCursors = new Map()
     this.#shards = new Set()
     this.#isOwed = false
     this.records = 0
     let commit: Promise<boolean> | undefined
     const commitOnce = (): Promise<boolean> => commit ??= this.#commit(batch, number)
-    return this.#last = new Mark(facts, () => batch.cursor, commitOnce)
+    const mark = this.#last = new Mark(facts, () => batch.cursor, commitOnce)
+    if (notice !== undefined) {
+      resetNoticeOf.set(mark, notice)
+      this.#openNotices.set(number, notice)
+    }
+    return mark
   }
 
   /** Resolves once all marks so far are done. */
@@ -96,6 +113,11 @@ export class Marks {
 
   async #commit (batch: ConsumedBatch, number: number): Promise<boolean> {
     try {
+      for (const [of, notice] of this.#openNotices) {
+        if (of > number) break
+        notice.assertHandled()
+        this.#openNotices.delete(of)
+      }
       await batch.commit()
       this.committed = Math.max(this.committed, number)
       this.lastFailure = undefined

@@ -72,8 +72,11 @@ function mergedCursor (shard: number, sides: readonly Side[]): Cursor {
     .map(name => Math.max(...cursors.map(it => it[name] ?? 0)))
   const dates = { ...usedAt > 0 && { usedAt }, ...switchedAt > generation && { switchedAt } }
   // Its program has yet to be told of a reset, and only a start tells that.
-  const isAnew = cursors.some(it => it.generation > 0 && isStart(it))
-  if (isAnew) return { ...startOf(shard, generation), ...dates }
+  const starts = cursors.filter(it => it.generation > 0 && isStart(it))
+  if (starts.length > 0) {
+    const isReplay = starts.every(it => it.isReplay === true)
+    return { ...startOf(shard, generation), ...dates, ...isReplay && { isReplay } }
+  }
   const both = (of: (cursor: Cursor) => StateVector | undefined): StateVector =>
     sides.map(([it, shift]) => shiftedVector(of(it) ?? EMPTY_VECTOR, shift)).reduce(join)
   const skipped = both(it => it.origin?.skipped)

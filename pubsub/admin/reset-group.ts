@@ -1,6 +1,6 @@
 /** Moves a consumer group to other cursors, or says what would wait there (SPEC C28). */
 import type { CallOptions } from '../../engine/calls/call.js'
-import { decodeCursor, encodeCursor, inGeneration, startOf } from '../../engine/cursor.js'
+import { decodeCursor, encodeCursor, inGeneration, isStart, startOf } from '../../engine/cursor.js'
 import { GroupInUseError } from '../../engine/errors.js'
 import { eachInSteps, inTurns } from '../../engine/steps.js'
 import type { ConsumerContext } from '../context.js'
@@ -64,7 +64,9 @@ async function reset (
       // A generation of another group may be a date, and would end a pause (engine/cursor.ts).
       const next = (standing?.generation ?? Infinity) + 1
       const own = target.generation > next ? inGeneration(target, next) : target
-      cursors.push([shard, encodeCursor(inPlaceOf(own, standing))])
+      const placed = inPlaceOf(own, standing)
+      const isReplay = placed.generation > 0 && isStart(placed)
+      cursors.push([shard, encodeCursor({ ...placed, ...isReplay && { isReplay } })])
     }),
     context
   )

@@ -24,6 +24,8 @@ import { inheritedCursors } from '../../engine/split/inherited-cursors.js'
 
 /** A busy shard moves often between two looks at its digest. A look computes so many at most. */
 const MOST_LACKING_DIGESTS = 256
+/** No start of the first generation is longer: only its shard and its checksum vary in length. */
+const MAX_START_BYTES = encodeCursor(startOf(Number.MAX_SAFE_INTEGER)).length + 5
 const NO_GROUPS: ReadonlySet<number> = new Set()
 const UNREAD = digestOf(new Map())
 const DIGEST_BYTES = UNREAD.length / 2
@@ -194,6 +196,22 @@ export class Positions {
     if (cursor === null) return false
     const decoded = decodeCursor(cursor, shard, this.#limits)
     return decoded.generation > 0 && isStart(decoded)
+  }
+
+  /** Whether nothing was read of the shard, in its first generation. */
+  isUnread (shard: number): boolean {
+    const text = this.text(shard)
+    if (text === null) return true
+    // This is asked for each page, and comparing lengths spares nearly all decoding.
+    if (text.length > MAX_START_BYTES) return false
+    const decoded = decodeCursor(bytesOfCursor(text), shard, this.#limits)
+    return decoded.generation === 0 && isStart(decoded)
+  }
+
+  /** Whether the shard is at a start that an operator asked for. */
+  isReplay (shard: number): boolean {
+    const cursor = this.cursor(shard)
+    return cursor !== null && decodeCursor(cursor, shard, this.#limits).isReplay === true
   }
 
   get isClean (): boolean {

@@ -34,6 +34,7 @@ import { CaughtUp } from '../consumer-state/caught-up.js'
 import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
 import { ConsumerScope } from '../consumer-state/scope.js'
 import { ShardReader, type Reading } from './shard-reader.js'
+import { ResetNotice, resetNoticeOf } from './reset-notice.js'
 import { ToldResets, type Starts } from './told-resets.js'
 import { Wake } from './wake.js'
 import { checkCallOptions, type CallOptions } from '../../engine/calls/call.js'
@@ -57,6 +58,8 @@ export class Consumer implements LiveConsumer {
   readonly #resets: ToldResets
   /** Shards that the next batch names in `resets`. */
   readonly #untold = new LazySet<number>()
+  /** Of the last batch. */
+  #notice: ResetNotice | undefined
   readonly #caughtUp: CaughtUp
   readonly #watch: ChangeWatch
   /** A push would make room for 17. */
@@ -176,6 +179,7 @@ export class Consumer implements LiveConsumer {
 
   /** The next batch with something in it, or at the end why there is none. */
   async next (): Promise<ConsumedBatch | EndReason> {
+    if (!this.#closed) this.#notice?.assertHandled()
     while (!this.#closed) {
       const { context: { router, pace, slots }, positions, behindShards } = this.#scope
       if (router.newShape !== undefined) throw begunAnew(router.cache, router.newShape)
@@ -280,6 +284,7 @@ export class Consumer implements LiveConsumer {
     this.#batchMs = context.ports.clock.monotonicMs()
     const resets = [...this.#untold]
     this.#untold.clear()
+    const notice = this.#notice = this.#noticeOf(resets)
     const cursors = this.#reader.uncommittedNow()
     const told = this.#resets.tell(resets)
     const delivered = report.handOut(changes.length)
@@ -287,14 +292,16 @@ export class Consumer implements LiveConsumer {
     const [member, stillHeld] = [this.#member, this.#member?.stillHeld()]
     const commit = (options?: CallOptions): Promise<void> => {
       const reached = stillHeld?.(cursors()) ?? cursors()
-      const committing = this.#commit(reached, told, delivered, options)
+      const committing = this.#commit(reached, told, notice, delivered, options)
       member?.committing(committing)
       return turnsOf(context.ports).atEnd(committing)
     }
     const [texts, { topology }] = [new BatchCursors(positions, this.#scope.home), positions]
-    return {
+    const batch: ConsumedBatch = {
       changes,
-      resets,
+      get resets () {
+        return notice?.read() ?? resets
+      },
       ...this.#caughtUp.tell(),
       get cursor () {
         return texts.whole
@@ -305,15 +312,26 @@ export class Consumer implements LiveConsumer {
       numbering: { least: topology.shardAt(0), shardOf: key => topology.shardOf(key) },
       commit
     }
+    if (notice !== undefined) resetNoticeOf.set(batch, notice)
+    return batch
+  }
+
+  #noticeOf (resets: readonly number[]): ResetNotice | undefined {
+    if (resets.length === 0) return undefined
+    const isMadeUpFor = this.#options.knownKeys !== undefined || this.#scope.isWatch
+    const missed = isMadeUpFor ? [] : resets.filter(shard => !this.#reader.isReplay(shard))
+    return new ResetNotice(this.#scope.consumerGroup, resets, missed)
   }
 
   async #commit (
     reached: readonly ShardPosition[],
     told: Starts,
+    notice: ResetNotice | undefined,
     delivered: number,
     options: CallOptions = {}
   ): Promise<void> {
     checkCallOptions(options, 'commit')
+    notice?.assertHandled()
     const { context: { requests, limits, meters }, report } = this.#scope
     const begunMs = meters?.cursorCommit.begin() ?? 0
     const cursors = cursorsAt(reached)

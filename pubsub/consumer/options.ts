@@ -92,7 +92,8 @@ export interface ConsumeOptions {
   /**
    * The keys that the program has of some shards, or all its keys. It is called before a batch with
    * `resets`. That batch then begins with a delete of `version` 0 for each of them that is gone,
-   * beyond `batchSize`, and the program has nothing to forget. Default: no such deletes.
+   * beyond `batchSize`, and the program has nothing to forget. A program that keeps no copy gives
+   * `() => []`. Default: the program has to handle `resets`, or ends with DeletesMissedError.
    */
   readonly knownKeys?: KnownKeys
   /** Ends the iteration when aborted. Default: leaving the loop or closing the node ends it. */
@@ -105,6 +106,9 @@ export interface ConsumedBatch<C = Change> {
    * Shards that are being read again from the start: forget their keys that do not come again.
    * The changes of this batch come after that. Nearly always empty; a shard that has had no write
    * since all of it was lost is named to each new consumer.
+   *
+   * If deletes may have been missed, and the program has no `knownKeys` and does not read this
+   * property, then `commit` and the next step of the loop fail with DeletesMissedError.
    */
   readonly resets: readonly number[]
   /**
@@ -139,7 +143,7 @@ export interface ConsumedBatch<C = Change> {
    * consumer reads it again as well (event `consumer-reset` with why `group`), and its next commits
    * count. A member commits nothing of shards that it has lost meanwhile (event `commit-fenced`).
    * @throws TypeError; UnavailableError, TimeoutError when a shard has no holder that answers;
-   *   AbortedError; LimitError (or
+   *   AbortedError; DeletesMissedError (see `resets`); LimitError (or
    *   a RemoteError of its code) when a shard remembers too many consumer groups
    */
   commit(options?: CallOptions): Promise<void>

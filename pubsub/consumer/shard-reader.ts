@@ -7,6 +7,9 @@
  * tombstones: then with the next reading. No replica has seen as much as the cursor, because the
  * node that had was lost: then after a while, once no replica waits for others.
  *
+ * A group is registered in a shard before it is given the first records of it. Its program may
+ * store them and end before it commits, and their deletes have to wait for the next consumer.
+ *
  * The program is told that a shard starts over, and forgets what it has of it. So the start is
  * committed first: a consumer that follows this one would go on from the cursor before it, and the
  * program would not be given again what it forgot.
@@ -17,6 +20,7 @@
  * what it had, and takes away nothing that the second one writes.
  */
 import type { Change } from '../../engine/changes.js'
+import { decodeCursor, encodeCursor, followStart, isStart } from '../../engine/cursor.js'
 import { noHolder } from '../../replication/membership/router.js'
 import { decodeChanges } from '../requests/change-bytes.js'
 import { GivenTraces } from '../requests/change-traces.js'
@@ -24,6 +28,7 @@ import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { PollPage } from '../requests/request-protocol.js'
 import type { Commits, Standing } from './commits.js'
 import { OtherStarts } from './other-starts.js'
+import type { ShardCursor } from '../cursors/cursor-text.js'
 import { Polls, type PollWishes } from './polls.js'
 import { endsOf, type ShardEnds } from '../consumer-state/caught-up.js'
 import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
@@ -70,6 +75,8 @@ export class ShardReader {
   readonly #unreportedResets = new LazySet<number>()
   /** Shards of which the group's cursor was forgotten, and of which nothing was read since. */
   readonly #forgotten = new LazySet<number>()
+  /** Shards whose latest start was asked for, and so is no sign of missed deletes. */
+  readonly #replays = new LazySet<number>()
   readonly #others: OtherStarts
   readonly #traces: GivenTraces | undefined
 
@@ -87,7 +94,8 @@ export class ShardReader {
    * @throws errors that are not mended by trying again
    */
   async read (limit: number, isEager = false): Promise<Reading> {
-    const { context: { router, limits }, positions, behindShards, report, ending } = this.#scope
+    const { context: { router, requests, limits }, positions, behindShards, report, ending } =
+      this.#scope
     this.#followOthers()
     const [holder, shards] = this.#polls.due()
     if (holder === undefined) {
@@ -104,6 +112,8 @@ export class ShardReader {
       pages = await this.#polls.ask(holder, shards, limit)
       const all = pages.map(page => page.decoded ?? decodeChanges(page.changes, page.shard, limits))
       changes = ([] as Change[]).concat(...all) // flat() goes item by item
+      const first = this.#registrationsOf(pages)
+      if (first.length > 0) await this.#commits.write(first, requests.begin({ signal: ending }))
     } catch (error) {
       if (ending.aborted || !mayBeAnswered(error)) throw error
       report.goesOnAfter(error, shards)
@@ -133,6 +143,28 @@ export class ShardReader {
       isStalled: changes.length === 0 && !hasPassed &&
         (pages.length === 0 || pages.some(page => page.behind))
     }
+  }
+
+  /**
+   * For each first page of a shard, a cursor that covers no record, but has the state that the page
+   * was read from. Later tombstones wait for it, and it is reset if one is dropped all the same. A
+   * later generation needs none: its start is committed, and is told as a reset again.
+   */
+  #registrationsOf (pages: readonly PollPage[]): ShardCursor[] {
+    const { context: { limits }, positions, isWatch } = this.#scope
+    if (isWatch) return []
+    return pages.flatMap(({ shard, cursor, behind, reset }): ShardCursor[] => {
+      if (behind || reset || cursor === null || !positions.isUnread(shard)) return []
+      const read = decodeCursor(cursor, shard, limits)
+      if (isStart(read)) return []
+      const { origin } = read
+      return [[shard, encodeCursor({ ...followStart(read, 0), ...origin && { origin } })]]
+    })
+  }
+
+  /** Whether a reset of the shard was asked for, so that no program has to handle it. */
+  isReplay (shard: number): boolean {
+    return this.#replays.has(shard)
   }
 
   /** Moves positions on as the pages say. Shards asked for that have no page stay dirty. */
@@ -180,6 +212,7 @@ export class ShardReader {
     for (const shard of shards) {
       this.#scope.positions.startOver(shard)
       this.#unsavedResets.add(shard)
+      this.#replays.delete(shard)
     }
   }
 
@@ -227,8 +260,13 @@ export class ShardReader {
    * @returns whether it had come anywhere: it may have been forgotten since
    */
   resume (shard: number, cursor: Uint8Array): boolean {
-    const { positions } = this.#scope
-    if (!positions.resume(shard, cursor)) {
+    const { positions, hasOwnCursors } = this.#scope
+    const isKnown = positions.resume(shard, cursor)
+    // A program whose own cursor is at the start has no copy of the shard, or has handled that.
+    if (hasOwnCursors ? positions.isAnew(shard) : positions.isReplay(shard)) {
+      this.#replays.add(shard)
+    }
+    if (!isKnown) {
       this.#forgotten.add(shard)
       return false
     }
@@ -243,7 +281,7 @@ export class ShardReader {
    */
   follow (topology: Topology, parents: readonly number[], anew: ReadonlySet<number>): void {
     const resets = [this.#unsavedResets, this.#unreportedResets, this.#forgotten]
-    passToHeirs(topology, this.#uncommitted, ...resets)
+    passToHeirs(topology, this.#uncommitted, this.#replays, ...resets)
     for (const parent of parents) {
       if (this.#others.has(parent)) {
         for (const it of topology.heirsOf(parent)) this.#uncommitted.add(it)
@@ -269,7 +307,9 @@ export class ShardReader {
     this.#others.forget(shard)
     this.#trail = undefined
     const resets = [this.#unsavedResets, this.#unreportedResets, this.#forgotten]
-    for (const shards of [behindShards, this.#uncommitted, ...resets]) shards.delete(shard)
+    for (const shards of [behindShards, this.#uncommitted, this.#replays, ...resets]) {
+      shards.delete(shard)
+    }
   }
 
   #noteAnswer ({ shard, behind }: PollPage): void {

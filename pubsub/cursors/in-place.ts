@@ -9,6 +9,6 @@ export function inPlaceOf (cursor: Cursor, standing: Cursor | undefined): Cursor
   // A join keeps the lower floor too, and the reader would be reset by the deletes between the two.
   const lowersFloor = !isStart(standing) && !covers(standing.floor, cursor.floor)
   const wouldStay = comparePositions(standing, cursor) > 0 || mayLackDeletes(standing) ||
-    lowersFloor
+    lowersFloor || (isStart(cursor) && !isStart(standing))
   return inGeneration(cursor, standing.generation + Number(wouldStay))
 }

@@ -40,7 +40,11 @@ export interface HandleOptions extends Omit<ConsumeOptions, 'tellsCaughtUp' | 'f
    * retried beyond `attempts`, unless that is 1 or their error's `retryable` is false.
    */
   readonly deadLetters?: DeadLetters
-  /** As `resets` of a batch. It is awaited after all earlier changes, and before all later ones. */
+  /**
+   * As `resets` of a batch. It is awaited after all earlier changes, and before all later ones.
+   * Without it or `knownKeys`, a handling that may have missed deletes stops with
+   * DeletesMissedError.
+   */
   readonly onReset?: (shards: readonly number[]) => unknown
 }
 
@@ -62,7 +66,8 @@ export interface Handling {
 }
 
 export type CheckedHandling =
-  & Required<Pick<HandleOptions, 'concurrency' | 'backoffMs' | 'onReset'>>
+  & Required<Pick<HandleOptions, 'concurrency' | 'backoffMs'>>
+  & { readonly onReset: HandleOptions['onReset'] }
   & { readonly attempts: number | undefined, readonly deadLetters: DeadLetters | undefined }
 
 /** @returns its own options, and those of its consumer. @throws TypeError, ConfigError */
@@ -79,10 +84,13 @@ export function checkHandling (
     attempts,
     backoffMs = 100,
     deadLetters,
-    onReset = () => {},
+    onReset,
     ...rest
   } = options
-  for (const [name, given] of Object.entries({ 'the handler': handler, onReset })) {
+  for (const [name, given] of Object.entries({
+    'the handler': handler,
+    ...onReset !== undefined && { onReset }
+  })) {
     if (typeof given === 'function') continue
     throw new TypeError(`${name} must be a function, got ${describe(given)}`)
   }

@@ -13,6 +13,7 @@ import { handlerBackoffMs } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import { consumeChecked } from '../consumer/consume.js'
 import type { CheckedOptions, ConsumedBatch } from '../consumer/options.js'
+import { resetNoticeOf, type ResetNotice } from '../consumer/reset-notice.js'
 import type { ConsumerContext } from '../context.js'
 import type { Terms } from '../consumer-state/share.js'
 import { withGoneKeys } from '../cursors/gone-keys.js'
@@ -141,22 +142,24 @@ export class HandlerLoop implements Handling {
       await this.#until(() => asked.isAnswered || isOver())
       const { value: batch } = isOver() ? { value: undefined } : await next
       if (batch === undefined) return
-      if (batch.resets.length === 0) this.#take(batch, batch.changes)
-      else await this.#takeReset(batch)
+      const notice = resetNoticeOf.get(batch)
+      if (notice === undefined) this.#take(batch, batch.changes)
+      else await this.#takeReset(batch, notice)
       // Changes that wait in the cache stay current. So as few as can be wait here.
       await this.#until(() => isOver() || (work.ready === 0 && work.size < batchSize + concurrency))
     }
   }
 
   /** The program has all earlier changes first. Deletes of gone keys are its forgetting too. */
-  async #takeReset (batch: ConsumedBatch): Promise<void> {
+  async #takeReset (batch: ConsumedBatch, notice: ResetNotice): Promise<void> {
     const { context, consuming: { knownKeys }, onReset } = this.#parts
     const isAtRest = (): boolean => (this.#isStopped ? this.#work.running : this.#work.size) === 0
     await this.#until(isAtRest)
     if (this.#isStopped) return
+    if (onReset === undefined && knownKeys === undefined) notice.assertHandled()
     const resets = batch.resets.filter(shard => this.#keepsOrAbandons(shard))
     try {
-      if (resets.length > 0) await onReset(resets)
+      if (resets.length > 0) await onReset?.(resets)
       if (knownKeys !== undefined) {
         this.#take(batch, await withGoneKeys(context, batch, knownKeys, this.#stopping.signal))
         await this.#until(isAtRest)

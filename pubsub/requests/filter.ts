@@ -20,8 +20,8 @@ export interface Filter {
   /** Only records that meet these conditions, as of `query` but without indexes; all deletes. */
   readonly where?: Where
   /**
-   * A changed record that does not meet `where` is left out (`'skip'`, the default), or comes as
-   * deleted. A program that keeps a copy needs the latter: the record may have met it before.
+   * A changed record that does not meet `where` comes as deleted (the default), because it may have
+   * met it before. `'skip'` leaves it out, which is only right for a program that keeps no copy.
    */
   readonly unmatched?: 'skip' | 'deleted'
   /** Only these fields of each record. A record comes also where none of them has changed. */
@@ -48,7 +48,8 @@ export function checkFilter (filter: unknown, limits: Limits): Filter {
     throw new TypeError(`filter must be an object such as { prefix }, got ${describe(filter)}`)
   }
   assertKnown(filter, KNOWN, 'filter')
-  const { prefix = '', sample = 1, where, unmatched = 'skip', fields, changedOnly = false } = filter
+  const { prefix = '', sample = 1, where, unmatched = 'deleted', fields, changedOnly = false } =
+    filter
   const refuse = (name: string, what: string): never => {
     throw new ConfigError(`filter.${name} must be ${what}, got ${describe(filter[name])}`)
   }
@@ -101,7 +102,7 @@ export function filtering (
     const meets = (): boolean =>
       matches(someFieldsIn(row, tested), conditions, field => isSet?.(key, field) === true)
     if (!deleted && tested.size > 0 && !meets()) {
-      return unmatched === 'deleted' ? { ...change, deleted: true, row: NO_ROW, changed: [] } : []
+      return unmatched === 'skip' ? [] : { ...change, deleted: true, row: NO_ROW, changed: [] }
     }
     if (kept === undefined) return change
     const part = deleted ? row : keepOf(row, name => kept.has(name))

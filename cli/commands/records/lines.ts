@@ -8,13 +8,13 @@ export function lineOfRecord ({ key, fields, version }: CacheRecord): object {
   return { key, fields: jsonFields(fields), version }
 }
 
-/** @returns false when the reader of standard output has left */
+/**
+ * A reset comes before the changes of its shard: keys of it that do not come again are gone.
+ * @returns false when the reader of standard output has left
+ */
 export async function printChanges (batch: WatchedBatch, lines: LineWriter): Promise<boolean> {
   for (const shard of batch.resets) {
-    process.stderr.write(
-      `millpond: shard ${shard} is read again from the start; keys of it that do not come ` +
-        'again are gone\n'
-    )
+    if (!await lines.write({ reset: true, shard })) return false
   }
   for (const { key, deleted, fields, changed, version, shard } of batch.changes) {
     if (!await lines.write({ key, deleted, fields: jsonFields(fields), changed, version, shard })) {

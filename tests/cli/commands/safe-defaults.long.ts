@@ -65,6 +65,25 @@ test.serial('a batch is committed only if the command of --exec succeeds (SPEC I
   t.is(await uncommitted(), 0)
 })
 
+test.serial('resets are lines of the output, also for --exec (SPEC C36)', async t => {
+  const { run, consume, folder } = await startCluster(t)
+  await consume([], '> first')
+  for (const [flags, tail] of [[[], '> out'], [['--exec', 'cat >> out'], '']] as const) {
+    writeFileSync(join(folder, 'out'), '')
+    t.like(await run(['forget-group', 'g']), { status: 0 })
+    t.like(await consume(flags, tail), { status: 0, stderr: '' })
+    const lines = parseLines<{ reset?: true, shard: number }>(
+      readFileSync(join(folder, 'out'), 'utf8')
+    )
+    const told = new Set<number>()
+    for (const { reset, shard } of lines) {
+      t.is(told.has(shard), reset !== true, 'each shard has one reset, before its changes')
+      told.add(shard)
+    }
+    t.is(lines.length, RECORDS + told.size)
+  }
+})
+
 test.serial('only its owner can read an export (SPEC I6)', async t => {
   const { run, folder } = await startCluster(t)
   t.like(await run(['export', 'all.ndjson']), { status: 0 })

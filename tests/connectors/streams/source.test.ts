@@ -21,7 +21,7 @@ test('a Source that is restored gives exactly what was behind the mark (SPEC P2)
   const { time, cache, keys } = await open(t, 200)
   const options = { group: 'g', batchSize: 7, markEveryRecords: 20, stopWhenIdleMs: 500 }
   const items = await time.wait(through(new Source(cache, options)))
-  t.is(await time.wait(cache.describeGroup('g')), undefined, 'no mark was committed')
+  t.like(await time.wait(cache.describeGroup('g')), { lag: { keys: 200 } }, 'no mark was committed')
   const places = [...items.keys()].filter(place => items[place] instanceof Mark)
   t.true(places.length >= 9)
   for (const place of places) {

@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava'
 import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
 import { startCluster, type Cluster } from '../../support/cluster.js'
+import { acceptResets } from '../cursors/reading.js'
 
 const TIMING = { tombstoneMinAgeMs: 1000, tombstoneMaxAgeMs: 2000, collectIntervalMs: 500 }
 
@@ -139,7 +140,7 @@ test('a late commit covers nothing that another program has forgotten (SPEC C16)
   await deleteAndDrop(cluster)
   const early = copy.open('b')
   let last: ConsumedBatch
-  do last = (await time.wait(early.next())).value as ConsumedBatch
+  do acceptResets(last = (await time.wait(early.next())).value as ConsumedBatch)
   while (!last.changes.some(({ key }) => key === 'too'))
   await copy.slowly(async () => {})
   await time.wait(last.commit())
@@ -157,6 +158,7 @@ test('a late commit that a slow store has made time out can be repeated (SPEC C1
   const batches = copy.open('b')
   const batch = (await time.wait(batches.next())).value as ConsumedBatch
   await time.wait(copy.keep('b'))
+  t.deepEqual(batch.resets, [0])
   copy.keys.clear()
   cluster.commitMs = 300
   await t.throwsAsync(time.wait(batch.commit({ timeoutMs: 200 })), { code: 'TIMEOUT' })

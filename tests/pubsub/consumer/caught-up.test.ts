@@ -3,12 +3,14 @@ import test from 'ava'
 import { pause } from '../../../engine/base/pause.js'
 import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
 import { startCluster } from '../../support/cluster.js'
+import { acceptResets } from '../cursors/reading.js'
 
 const SMALL = { shards: 4, groups: 2, replicas: 1 }
 
 async function untilCaughtUp (batches: AsyncIterable<ConsumedBatch>): Promise<ConsumedBatch[]> {
   const all: ConsumedBatch[] = []
   for await (const batch of batches) {
+    acceptResets(batch)
     await batch.commit()
     if (all.push(batch) > 0 && batch.isCaughtUp) break
   }
@@ -53,7 +55,7 @@ test('a consumer that never commits gets to its end beside deletes (SPEC C11, C1
       await pause(time.ports('program').timers, 100)
     }
   })())
-  t.deepEqual(marks, ['reset', 'caught up'])
+  t.deepEqual(marks, ['caught up'], 'the tombstones wait for its group')
   t.is(keys.size, 300)
 })
 

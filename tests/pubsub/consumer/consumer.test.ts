@@ -8,6 +8,7 @@ import { Topology } from '../../../engine/topology/topology.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { ConsumedBatch, ConsumeOptions } from '../../../pubsub/consumer/options.js'
 import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
+import { acceptResets } from '../cursors/reading.js'
 
 /** The default, which these clusters run with. */
 const HEARTBEAT_MS = 500
@@ -40,6 +41,7 @@ function watch (
   let ended = false
   const running = (async () => {
     for await (const batch of cache.consume({ group: 'test', signal: abort.signal, ...options })) {
+      acceptResets(batch)
       batches.push(batch)
       shown += batch.changes.length
       for (const { key, fields, deleted, version } of batch.changes) {

@@ -2,6 +2,7 @@
 import test from 'ava'
 import { startCluster, type Cluster } from '../../support/cluster.js'
 import { fill, keysOf, read } from '../cursors/reading.js'
+import { acceptResets } from '../cursors/reading.js'
 
 const SHAPE = { shards: 16, groups: 16, replicas: 1 }
 const KEYS = Array.from({ length: 100 }, (_, i) => `k${i}`)
@@ -14,6 +15,7 @@ async function jobs (cluster: Cluster, count: number): Promise<Set<string>> {
     const batches = cluster.cache('a').consume({ group: 'jobs', stopWhenIdleMs: 100 })
     const { value: batch } = await time.wait(batches.next())
     if (batch === undefined) break
+    acceptResets(batch)
     for (const { key } of batch.changes) shown.add(key)
     await time.wait(batch.commit())
     await time.wait(batches.return(undefined))
@@ -42,8 +44,9 @@ for (const lost of ['a', 'b']) {
     const client = await cluster.client('client')
     const running = (async () => {
       for await (const batch of client.consume({ group: 'jobs' })) {
+        const { resets } = batch
         await batch.commit()
-        if (batch.resets.length > 0) return
+        if (resets.length > 0) return
       }
     })()
     await cluster.time.advance(1000)
@@ -63,6 +66,7 @@ for (const lost of ['a', 'b']) {
     cluster.kill(other)
     await cluster.start(other)
     await cluster.untilSettled()
+    acceptResets(batch)
     await cluster.time.wait(Promise.resolve(batch?.commit()))
     await put(cluster, left)
     await cluster.time.wait(batches.return(undefined))

@@ -102,7 +102,7 @@ test('a cursor keeps the shards that have no holder yet (SPEC C22)', async t => 
 
 test('a cursor that cannot be is refused by name, and nothing is committed', async t => {
   const { cluster, cache, time } = await filled(t)
-  const good = lastCursor(await read(cluster, cache, { commits: false }))
+  const good = lastCursor(await read(cluster, cache, { group: 'other', commits: false }))
   for (
     const [bad, message] of [
       [good.slice(0, -5), /is damaged/],
@@ -117,7 +117,7 @@ test('a cursor that cannot be is refused by name, and nothing is committed', asy
     const reading = read(cluster, cache, { from: [good, bad] })
     await t.throwsAsync(reading, { code: 'CURSOR_INVALID', message })
   }
-  t.deepEqual(await time.wait(cache.consumerGroups()), [])
+  t.deepEqual((await time.wait(cache.consumerGroups())).map(({ name }) => name), ['other'])
   for (
     const [from, message] of [[null, /give \[\]/], ['newest', /'latest'.*"newest"/], [[good, 7],
       /from\[1\]/], [1.7e9, /not in seconds/], [new Date(NaN), /a time/], [{}, /a Date/]] as const

@@ -8,6 +8,13 @@ interface Reading extends Partial<ConsumeOptions> {
   readonly mostBatches?: number
 }
 
+/** For a test that keeps no copy, or checks `resets` later: the read lets the consumer go on. */
+export function acceptResets (
+  batch: Pick<ConsumedBatch, 'resets'> | undefined | void
+): readonly number[] {
+  return batch?.resets ?? []
+}
+
 export function read (
   { time }: Cluster,
   cache: Cache,
@@ -16,6 +23,7 @@ export function read (
   return time.wait((async () => {
     const all: ConsumedBatch[] = []
     for await (const batch of cache.consume({ group: 'g', stopWhenIdleMs: 1000, ...options })) {
+      acceptResets(batch)
       if (commits) await batch.commit()
       if (all.push(batch) >= mostBatches) break
     }

@@ -20,8 +20,9 @@ test('a filter gives the same at a node and at a client (SPEC C26)', async t => 
   const where = { price: { lt: 2 } }
   const cases: Array<[Filter, string[]]> = [
     [{ prefix: 'us/' }, ['us/1 {"price":1} price']],
-    [{ prefix: 'eu/', where }, ['eu/1 {"price":1,"name":"x"} price,name', 'eu/3 deleted']],
-    [{ prefix: 'eu/2', where, unmatched: 'deleted' }, ['eu/2 deleted']],
+    [{ prefix: 'eu/', where, unmatched: 'skip' }, ['eu/1 {"price":1,"name":"x"} price,name',
+      'eu/3 deleted']],
+    [{ prefix: 'eu/2', where }, ['eu/2 deleted']],
     [{ prefix: 'eu/', fields: ['name'] }, ['eu/1 {"name":"x"} name', 'eu/2 {} ', 'eu/3 deleted']]
   ]
   for (const [filter, wanted] of cases) {
