@@ -76,8 +76,8 @@ export { AbortedError, BusyError, ClosedError, ConfigConflictError, ConfigError,
   LimitError, LogError, MillpondError, NotIndexedError, OutcomeUnknownError, OvertakenError,
   QueryError, RemoteError, ShadowedError, StoreError, TimeoutError, UnavailableError,
   UpdateRefusedError, ValueError, WriteConcernError, WritesFailedError, NameTakenError,
-  DeletesMissedError, GroupInUseError, GroupPausedError, PermissionError, type Changed,
-  type ErrorFacts, type FailedWrite } from './engine/errors.js'
+  DeletesMissedError, ShardLostError, GroupInUseError, GroupPausedError, PermissionError,
+  type Changed, type ErrorFacts, type FailedWrite } from './engine/errors.js'
 
 // Bounds, and the ports that Wiring takes.
 export { limits, limitsWith, type Limits } from './engine/limits.js'

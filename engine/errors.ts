@@ -79,6 +79,20 @@ export class DeletesMissedError extends MillpondError {
   }
 }
 
+/** A member has lost shards to another one before it committed their batch. */
+export class ShardLostError extends MillpondError {
+  constructor (consumerGroup: string, readonly shards: readonly number[]) {
+    super(
+      'SHARD_LOST',
+      `another member of consumer group ${JSON.stringify(consumerGroup)} has taken over ` +
+        `${shards.length} of the shards of this batch, and is given their changes again: the ` +
+        'batch took longer than member.handOverMs, or this process was paused or cut off. Other ' +
+        'shards may have been committed. Do not repeat the commit; the consumer can go on',
+      { changed: 'maybe', retryable: false }
+    )
+  }
+}
+
 /** A consumer group has members that run, and the call is for one at rest. */
 export class GroupInUseError extends MillpondError {
   constructor (message: string) {

@@ -813,6 +813,8 @@ export const intervals = Object.freeze({
   /** How long the shards of a static member wait for it: a pod is started anew by then. */
   memberAwayMs: 30_000,
   maxMemberAwayMs: 3_600_000,
+  /** How long a live member may go on working on a shard that is to move, by default. */
+  handOverMs: 300_000,
   /** A consumer whose filter lets nothing through is given a batch to commit so often. */
   emptyBatchMs: 1000,
   /** Members of a new group that start so soon after each other share their earliest time. */

@@ -16,8 +16,13 @@ await simulate({
       }
     },
     copier: async ({ cache }) => {
-      for await (const batch of cache.consume({ group: 'copier' })) {
-        for (const { key, fields } of batch.changes) database.set(key, fields['price'])
+      // A crash may lose an order that was copied already. `knownKeys` makes a delete of it.
+      const knownKeys = () => database.keys()
+      for await (const batch of cache.consume({ group: 'copier', knownKeys })) {
+        for (const { key, deleted, fields } of batch.changes) {
+          if (deleted) database.delete(key)
+          else database.set(key, fields['price'])
+        }
         await batch.commit()
       }
     }

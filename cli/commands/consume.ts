@@ -5,6 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MillpondError } from '../../engine/errors.js'
 import { commitPatienceMs, intervals } from '../../engine/timing.js'
+import { commitKept } from '../../pubsub/consumer/commit-kept.js'
 import type { ConsumedBatch } from '../../pubsub/consumer/options.js'
 import type { MillpondClient } from '../../node/client.js'
 import type { MetricsServer } from '../../node/observe/metrics-server.js'
@@ -109,7 +110,7 @@ export async function commitWithin (
   const deadlineMs = performance.now() + patienceMs
   for (;;) {
     try {
-      return await batch.commit()
+      return await commitKept(batch)
     } catch (error) {
       const isLate = performance.now() >= deadlineMs
       if (!(error instanceof MillpondError) || !error.retryable || isLate) throw error

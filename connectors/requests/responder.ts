@@ -19,7 +19,7 @@ import { checkCaches, type RequestCaches } from './request-caches.js'
 
 /**
  * The requester is told the message of an error that it throws, also when it asks again.
- * `key` is the same for each copy of a request. `signal` ends with the responder.
+ * `key` is the same for each copy of a request. `signal` is that of a call of `handle`.
  */
 export type Respond = (
   request: Fields,

@@ -8,11 +8,11 @@ import { decodeCursor, encodeCursor, forgottenAt } from '../../engine/cursor.js'
 import { besides } from '../../engine/calls/all-of.js'
 import { MillpondError } from '../../engine/errors.js'
 import { questionsOf } from '../../replication/messages/shard-lists.js'
+import { commitsOf } from '../consumer/commits.js'
 import type { ConsumerContext } from '../context.js'
 import type { ShardCursor } from '../cursors/cursor-text.js'
 import { sharedBeginning } from '../member/shared-beginning.js'
 import type { ReadReply } from '../requests/request-protocol.js'
-import { commitsOf } from './group-cursors.js'
 
 const MAY_BE_MARKED = 'the group may be forgotten in some shards'
 

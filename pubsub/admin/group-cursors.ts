@@ -1,20 +1,7 @@
 /** The committed cursors of a consumer group, for calls that are no consumer of it. */
 import type { CallOptions } from '../../engine/calls/call.js'
-import { ConsumerScope } from '../consumer-state/scope.js'
-import { Commits } from '../consumer/commits.js'
+import { commitsOf } from '../consumer/commits.js'
 import type { ConsumerContext } from '../context.js'
-
-/** The commits of a call that is about a consumer group. */
-export function commitsOf (
-  context: ConsumerContext,
-  consumerGroup: string,
-  options: CallOptions
-): Commits {
-  // It is no consumer, whose troubles would be told as they come: the call says what failed.
-  const silent = { ...context, onEvent: () => {} }
-  const signal = options.signal ?? new AbortController().signal
-  return new Commits(new ConsumerScope(silent, consumerGroup, signal))
-}
 
 /**
  * By shard, from a proven holder of each; marks of a forgotten group too.

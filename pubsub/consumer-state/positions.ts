@@ -39,6 +39,10 @@ export function cursorsAt (all: readonly ShardPosition[]): Array<[number, Uint8A
   return all.map(([shard, text]) => [shard, bytesOfCursor(text)])
 }
 
+export function textOfCursor (cursor: Uint8Array): CursorText {
+  return Buffer.from(cursor).toString('latin1')
+}
+
 function bytesOfCursor (text: CursorText): Uint8Array {
   const bytes = new Uint8Array(text.length) // a Buffer would keep Node's pool, where it is stored
   for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i)
@@ -136,7 +140,7 @@ export class Positions {
    */
   moveTo (shard: number, cursor: Uint8Array | null): void {
     if (!this.#topology.includes(shard)) return
-    const text = cursor && Buffer.from(cursor).toString('latin1')
+    const text = cursor && textOfCursor(cursor)
     if (text === this.#cursors[shard]) return
     const shared = lastTexts.get(this.#topology)
     if (shared?.get(shard) !== text) shared?.set(shard, text)
@@ -199,8 +203,7 @@ export class Positions {
   }
 
   /** Whether nothing was read of the shard, in its first generation. */
-  isUnread (shard: number): boolean {
-    const text = this.text(shard)
+  isUnread (shard: number, text = this.text(shard)): boolean {
     if (text === null) return true
     // This is asked for each page, and comparing lengths spares nearly all decoding.
     if (text.length > MAX_START_BYTES) return false

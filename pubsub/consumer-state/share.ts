@@ -6,6 +6,7 @@
  *   held     as the beats claim them, and as commits may count
  *   leaving  no longer wanted, and not read. They are held until they are released, which may be
  *            at any time. The consumer forgets them between two batches
+ *   lost     given to another member while still held: work on them is late, and is aborted
  */
 import type { Topology } from '../../engine/topology/topology.js'
 import type { SliceTerm } from '../groups/member-protocol.js'
@@ -22,6 +23,10 @@ export class MemberShare {
   readonly #fenced = new Map<number, number>()
   /** The same for a slice that was to be given up: another member may have had it meanwhile. */
   readonly #spent = new Map<number, number>()
+  /** By slice, the latest term under which it was lost. */
+  readonly #lost = new Map<number, number>()
+  /** By held slice, for the work on it. */
+  readonly #aborts = new Map<number, AbortController>()
   /** By slice, whether it was released. */
   readonly #leaving = new Map<number, boolean>()
   #isDue = false
@@ -78,7 +83,31 @@ export class MemberShare {
     const slice = this.topology.sliceOf(shard)
     const later = (then.get(slice) ?? 0) + 1
     this.#fenced.set(slice, Math.max(later, this.#fenced.get(slice) ?? 0))
-    this.refused(shard, later)
+    this.#fence(slice, later)
+  }
+
+  /** Whether another member was given the shard while this one held it under these terms. */
+  hasLost (shard: number, then = this.held): boolean {
+    const slice = this.topology.sliceOf(shard)
+    return (this.#lost.get(slice) ?? -1) >= (then.get(slice) ?? Infinity)
+  }
+
+  /** For work on a shard that is held now. It is aborted if the shard is lost. */
+  signalOf (shard: number): AbortSignal {
+    return this.#aborts.getOrInsertComputed(
+      this.topology.sliceOf(shard),
+      () => new AbortController()
+    ).signal
+  }
+
+  /** @param later the term of the member that has the slice now. Default: any later one */
+  lose (slice: number, later = (this.held.get(slice) ?? 0) + 1): void {
+    const term = this.held.get(slice)
+    if (term === undefined || term >= later) return
+    this.#lost.set(slice, term)
+    this.#fenced.set(slice, Math.max(later, this.#fenced.get(slice) ?? 0))
+    this.#fence(slice, later)
+    this.#aborts.get(slice)?.abort()
   }
 
   get leaving (): number[] {
@@ -124,6 +153,11 @@ export class MemberShare {
   /** A holder has seen a later term. The refusal may be of a request under an earlier one. */
   refused (shard: number, later: number): void {
     const slice = this.topology.sliceOf(shard)
+    this.lose(slice, later)
+    this.#fence(slice, later)
+  }
+
+  #fence (slice: number, later: number): void {
     if ((this.#wanted.get(slice) ?? later) >= later) return
     this.#fenced.set(slice, later)
     this.isStable = false
@@ -144,7 +178,10 @@ export class MemberShare {
   /** @returns slices. One under a new term is in both: another member may have had it meanwhile */
   apply (): { readonly lost: number[], readonly gained: number[] } {
     const [before, lost] = [this.held, this.leaving.filter(slice => !this.held.has(slice))]
-    for (const slice of lost) this.#leaving.delete(slice)
+    for (const slice of lost) {
+      this.#leaving.delete(slice)
+      this.#aborts.delete(slice)
+    }
     this.held = new Map([...this.#wanted, ...before])
     this.#isDue = false
     this.#shardCount = this.shardsOf([...this.held.keys()]).length

@@ -1,6 +1,6 @@
 /** A consumer group's committed cursors: read when a consumer starts, joined when it commits. */
 import { allOf, besides } from '../../engine/calls/all-of.js'
-import type { Call } from '../../engine/calls/call.js'
+import type { Call, CallOptions } from '../../engine/calls/call.js'
 import { MillpondError } from '../../engine/errors.js'
 import { groupedBy } from '../../engine/base/grouped.js'
 import { piecesOf } from '../../engine/base/pieces.js'
@@ -8,7 +8,8 @@ import { noHolder } from '../../replication/membership/router.js'
 import { mayGoOn, questionsOf } from '../../replication/messages/shard-lists.js'
 import { BEFORE_OTHERS, mayBeAnswered } from '../requests/ask/request-client.js'
 import type { Asked, ReadReply } from '../requests/request-protocol.js'
-import type { ConsumerScope } from '../consumer-state/scope.js'
+import type { ConsumerContext } from '../context.js'
+import { ConsumerScope } from '../consumer-state/scope.js'
 import type { ShardCursor } from '../cursors/cursor-text.js'
 
 const OTHERS = 'cursors of other shards may have been committed'
@@ -201,4 +202,16 @@ export class Commits {
       cursors: cursors.map(([shard, cursor]): [number, Uint8Array] => [shard, cursor])
     }
   }
+}
+
+/** The commits of a call that is about a consumer group. */
+export function commitsOf (
+  context: ConsumerContext,
+  consumerGroup: string,
+  options: CallOptions
+): Commits {
+  // It is no consumer, whose troubles would be told as they come: the call says what failed.
+  const silent = { ...context, onEvent: () => {} }
+  const signal = options.signal ?? new AbortController().signal
+  return new Commits(new ConsumerScope(silent, consumerGroup, signal))
 }

@@ -22,7 +22,7 @@ import { BatchCursors } from '../cursors/batch-cursors.js'
 import { GroupMember } from '../member/group-member.js'
 import type { CheckedMember } from '../member/member-options.js'
 import { StartCursors } from './start-cursors.js'
-import { Commits, type Standing } from './commits.js'
+import { Commits, commitsOf, type Standing } from './commits.js'
 import { watchStarts } from './late-starts.js'
 import { CursorSearch } from './cursor-search.js'
 import type { CheckedOptions, ConsumedBatch } from './options.js'
@@ -146,6 +146,7 @@ export class Consumer implements LiveConsumer {
       onNews: () => this.#wake.now(),
       settlerOfResets: () => this.#resets.settlerOf(this.#resets.tell([])),
       isUntold: shard => this.#untold.has(shard),
+      unfencedCommits: () => commitsOf(this.#scope.context, this.#scope.consumerGroup, {}),
       onGained: shards => this.#search.begin(shards),
       onLost: shards => {
         for (const shard of shards) {
@@ -162,9 +163,8 @@ export class Consumer implements LiveConsumer {
     this.#ending.abort(ENDED)
     this.#wake.end()
     this.#endKeepAlive?.()
-    this.#member?.beats.stop()
-    // Else its program may still commit a batch, and it leaves with the end of the loop.
-    if (this.#closing.aborted) this.#member?.beats.leave()
+    // Its program may still commit a batch, so the member leaves with the end of the loop.
+    this.#member?.end(this.#closing)
     this.#scope.context.watch.remove(this.#watch)
   }
 
@@ -265,7 +265,7 @@ export class Consumer implements LiveConsumer {
     // Without a commit, a filter that lets nothing through would hold back tombstones for ever.
     const isMarked = this.#owesMark || this.#passedLeftMs <= 0
     if (changes.length === 0 && !isMarked && (this.#untold.size === 0 || isMoreToRead)) return null
-    return this.#batchOf(changes)
+    return this.#batchOf(changes, reading.before)
   }
 
   get #owesMark (): boolean {
@@ -278,7 +278,10 @@ export class Consumer implements LiveConsumer {
     return this.#hasPassed ? this.#batchMs + intervals.emptyBatchMs - nowMs : Infinity
   }
 
-  #batchOf (changes: ConsumedBatch['changes']): ConsumedBatch {
+  #batchOf (
+    changes: ConsumedBatch['changes'],
+    before: readonly ShardPosition[] = []
+  ): ConsumedBatch {
     const { context, positions, report } = this.#scope
     this.#hasPassed = false
     this.#batchMs = context.ports.clock.monotonicMs()
@@ -289,10 +292,11 @@ export class Consumer implements LiveConsumer {
     const told = this.#resets.tell(resets)
     const delivered = report.handOut(changes.length)
     context.meters?.delivered(this.#scope.consumerGroup, changes)
-    const [member, stillHeld] = [this.#member, this.#member?.stillHeld()]
+    const [member, ofMember] = [this.#member, this.#member?.batch(before)]
     const commit = (options?: CallOptions): Promise<void> => {
-      const reached = stillHeld?.(cursors()) ?? cursors()
-      const committing = this.#commit(reached, told, notice, delivered, options)
+      const reached = ofMember?.stillHeld(cursors()) ?? cursors()
+      const written = this.#commit(reached, told, notice, delivered, options)
+      const committing = ofMember ? written.then(() => ofMember.committed(reached)) : written
       member?.committing(committing)
       return turnsOf(context.ports).atEnd(committing)
     }
@@ -308,6 +312,9 @@ export class Consumer implements LiveConsumer {
       },
       get shardCursors () {
         return texts.byShard
+      },
+      get signal () {
+        return ofMember?.signal() ?? new AbortController().signal
       },
       numbering: { least: topology.shardAt(0), shardOf: key => topology.shardOf(key) },
       commit
@@ -348,8 +355,22 @@ export class Consumer implements LiveConsumer {
       meters?.cursorCommit.end(begunMs)
     }
     report.committed(delivered)
-    this.#reader.committed(reached, others)
+    this.#reader.committed(reached, others.filter(other => !this.#takesAnew(other)))
     if (others.length > 0) this.#wake.now()
+  }
+
+  /**
+   * A member gives up a shard in which its group has gone back, and is given it again at the
+   * committed cursor, as in late-starts.ts. Following that generation would read all of the shard.
+   * @returns whether it does
+   */
+  #takesAnew ([shard, generation, isBegun = true, mayLack = false]: Standing): boolean {
+    const { positions, hasOwnCursors } = this.#scope
+    const share = this.#member?.share
+    if (share === undefined || hasOwnCursors || !isBegun || mayLack) return false
+    if (!share.keeps(shard) || generation <= positions.generation(shard)) return false
+    share.abandon(shard)
+    return true
   }
 
   status (): ConsumerStatus {
@@ -359,7 +380,7 @@ export class Consumer implements LiveConsumer {
   close (why: EndReason, error?: unknown): void {
     this.#end()
     everyStep([
-      () => this.#member?.leave(),
+      () => void this.#member?.leave(),
       () => this.#scope.context.watch.release(),
       ...this.#closers,
       () => this.#scope.report.ended(why, error)

@@ -137,13 +137,19 @@ export interface ConsumedBatch<C = Change> {
    */
   readonly numbering: Numbering
   /**
+   * Is aborted if a member loses a shard of these changes before it is done with the batch: after
+   * `member.handOverMs`, or after a pause or a partition. Stop writing then, and still commit.
+   */
+  readonly signal: AbortSignal
+  /**
    * Commits everything up to this batch for the group; resolves when a holder of each shard has it.
    * Committing twice does no harm. Where another consumer of the group has started a shard over,
    * the commit does not count there. Once that one has committed something of the shard, this
    * consumer reads it again as well (event `consumer-reset` with why `group`), and its next commits
    * count. A member commits nothing of shards that it has lost meanwhile (event `commit-fenced`).
+   * If it lost one during this batch, the changes are delivered again, and the commit rejects.
    * @throws TypeError; UnavailableError, TimeoutError when a shard has no holder that answers;
-   *   AbortedError; DeletesMissedError (see `resets`); LimitError (or
+   *   AbortedError; DeletesMissedError (see `resets`); ShardLostError; LimitError (or
    *   a RemoteError of its code) when a shard remembers too many consumer groups
    */
   commit(options?: CallOptions): Promise<void>

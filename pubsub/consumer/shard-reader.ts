@@ -31,7 +31,7 @@ import { OtherStarts } from './other-starts.js'
 import type { ShardCursor } from '../cursors/cursor-text.js'
 import { Polls, type PollWishes } from './polls.js'
 import { endsOf, type ShardEnds } from '../consumer-state/caught-up.js'
-import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
+import { cursorsAt, textOfCursor, type ShardPosition } from '../consumer-state/positions.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import { LazyMap, LazySet } from '../../engine/lazy-collections.js'
 import { passToHeirs } from '../../engine/topology/heirs.js'
@@ -42,6 +42,8 @@ export interface Reading {
   /** Shards that are being read again from the start, each named once. */
   readonly resets: readonly number[]
   readonly ends: ShardEnds
+  /** For a member: the positions before this reading, of the shards that have changes in it. */
+  readonly before?: readonly ShardPosition[]
   /** Whether a filter has left out changes. */
   readonly hasPassed: boolean
   /** Nothing new came, and something is left that no replica could answer: try again in a while. */
@@ -108,11 +110,12 @@ export class ShardReader {
     if (!await this.#saveResets()) return NOTHING_READ
     let pages: PollPage[]
     let changes: Change[]
+    let first: ShardCursor[]
     try {
       pages = await this.#polls.ask(holder, shards, limit)
       const all = pages.map(page => page.decoded ?? decodeChanges(page.changes, page.shard, limits))
       changes = ([] as Change[]).concat(...all) // flat() goes item by item
-      const first = this.#registrationsOf(pages)
+      first = this.#registrationsOf(pages)
       if (first.length > 0) await this.#commits.write(first, requests.begin({ signal: ending }))
     } catch (error) {
       if (ending.aborted || !mayBeAnswered(error)) throw error
@@ -124,6 +127,7 @@ export class ShardReader {
       positions.markDirty(shards[0] as number)
       return NOTHING_READ
     }
+    const before = this.#scope.share && this.#positionsBefore(changes, first)
     this.#take(pages, shards, holder)
     changes = this.#traces?.attach(changes, pages) ?? changes
     // Named without a page, a reset would be all that short-lived consumers ever get.
@@ -139,6 +143,7 @@ export class ShardReader {
       changes,
       resets,
       ends: endsOf(pages),
+      ...before && { before },
       hasPassed,
       isStalled: changes.length === 0 && !hasPassed &&
         (pages.length === 0 || pages.some(page => page.behind))
@@ -160,6 +165,17 @@ export class ShardReader {
       const { origin } = read
       return [[shard, encodeCursor({ ...followStart(read, 0), ...origin && { origin } })]]
     })
+  }
+
+  #positionsBefore (
+    changes: readonly Change[],
+    registrations: readonly ShardCursor[]
+  ): ShardPosition[] {
+    const shards = new Set<number>()
+    for (const { shard } of changes) shards.add(shard)
+    const first = registrations.filter(([shard]) => shards.has(shard))
+      .map(([shard, cursor]): ShardPosition => [shard, textOfCursor(cursor)])
+    return [...new Map([...this.#scope.positions.at([...shards]), ...first])]
   }
 
   /** Whether a reset of the shard was asked for, so that no program has to handle it. */

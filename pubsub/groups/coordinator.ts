@@ -8,6 +8,7 @@
  *
  *   invariants   a slice is granted to one life at a time, each time under a greater term
  *                nothing is granted or revoked while gathering
+ *                a member that beats keeps a revoked slice for its `handOverMs`
  */
 import { LimitError } from '../../engine/errors.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
@@ -89,7 +90,7 @@ export class Coordinator {
     const known = this.#seats.get(name)?.beat
     if (known?.life !== life || known.sequence < sequence) this.#hear(beat, sentMs)
     const isGathering = this.#isGathering(beat, nowMs)
-    if (!isGathering) this.#assign(nowMs, beat.failureTimeoutMs)
+    if (!isGathering) this.#assign(nowMs)
     const slices = [...this.#grants]
       .filter(([, grant]) => grant.life === life && grant.revokedMs === undefined)
       .map(([slice, { term }]): SliceTerm => [slice, term])
@@ -100,7 +101,12 @@ export class Coordinator {
     }
     const share = [...this.#targets.values()].filter(target => target === name).length
     const members = [...this.#seats.values()].filter(seat => isThere(seat, nowMs)).length
-    return { slices, members, state: slices.length < share ? 'moving' : 'stable' }
+    const taken = beat.holds.flatMap(([slice, term]): SliceTerm[] => {
+      const later = this.#grants.get(slice)?.term ?? 0
+      return later > term ? [[slice, later]] : []
+    })
+    const state = slices.length < share ? 'moving' : 'stable'
+    return { slices, members, state, ...taken.length > 0 && { taken } }
   }
 
   #hear (beat: MemberBeat, sentMs: number): void {
@@ -155,7 +161,7 @@ export class Coordinator {
     return false
   }
 
-  #assign (nowMs: number, patienceMs: number): void {
+  #assign (nowMs: number): void {
     for (const seat of this.#seats.values()) if (isGone(seat, nowMs)) this.#unseat(seat.name)
     const seats = [...this.#seats.values()]
     // The last balance may have passed over a member that is back now.
@@ -169,11 +175,16 @@ export class Coordinator {
     }
     // A later coordinator begins above this one's terms, as far as the clocks agree.
     const term = Math.max(this.#term + 1, Math.floor(this.clock.wallMs()) * VERSION_UNITS_PER_MS)
+    const handOverMs = new Map(
+      seats.filter(seat => isThere(seat, nowMs)).map(({ beat }) => [beat.life, beat.handOverMs])
+    )
+    const isOverdue = (grant: Grant): boolean =>
+      nowMs - (grant.revokedMs ??= nowMs) >= (handOverMs.get(grant.life) ?? 0)
     for (const [slice, name] of this.#targets) {
       const [{ life, isLast }, grant] = [(this.#seats.get(name) as Seat).beat,
         this.#grants.get(slice)]
       if (grant?.life === life) grant.revokedMs = undefined
-      else if (grant === undefined || nowMs - (grant.revokedMs ??= nowMs) >= patienceMs) {
+      else if (grant === undefined || isOverdue(grant)) {
         if (!isLast) this.#grants.set(slice, { life, term: this.#term = term })
       }
     }

@@ -46,6 +46,8 @@ export function beatWithin (limits: Limits) {
     failureTimeoutMs: v.number(),
     /** How long its slices wait for a later life of its name; 0 where it has no static name. */
     awayMs: ms,
+    /** How long it may keep a slice that was revoked. */
+    handOverMs: ms,
     /** The placement groups that have a replica in its process, host or zone. */
     near: v.pipe(v.array(v.count), v.maxLength(limits.maxItemsPerRequest)),
     /** Its program may still be at work on these. */
@@ -62,6 +64,8 @@ export type MemberBeat = v.InferOutput<ReturnType<typeof beatWithin>>
 export const Assignment = v.object({
   /** It has to give up all others. */
   slices: v.array(v.tuple([v.count, v.count])),
+  /** Slices that it says it holds, with the later term under which they were granted since. */
+  taken: v.optional(v.array(v.tuple([v.count, v.count]))),
   members: v.count,
   /**
    * `moving`: it is to get more soon. `replaced`: a later process has its name. `undated`: the beat

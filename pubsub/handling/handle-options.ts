@@ -10,7 +10,10 @@ import type { ConsumeOptions } from '../consumer/options.js'
 /** A change counts as done when this returns, or its promise resolves. */
 export type Handler<C = Change> = (
   change: C,
-  /** `attempt` counts from 1. `signal` is aborted when the handling stops without a drain. */
+  /**
+   * `attempt` counts from 1. `signal` is aborted when the handling stops without a drain, and when
+   * a member loses the shard during the call. The key is then delivered again.
+   */
   call: { readonly attempt: number, readonly signal: AbortSignal }
 ) => unknown
 

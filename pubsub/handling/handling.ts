@@ -42,6 +42,8 @@ export class HandlerLoop implements Handling {
   /** The loop, and the hand-overs of its member. */
   readonly #waits = new Map<() => void, () => boolean>()
   #member: GroupMember | undefined
+  /** The signal for calls, by the signal of their slice. */
+  readonly #signals = new WeakMap<AbortSignal, AbortSignal>()
   #batchCount = 0
   #isDraining = false
   #failure: { readonly error: unknown } | undefined
@@ -118,6 +120,7 @@ export class HandlerLoop implements Handling {
     })
     for (const remove of listeners) remove()
     await batches.return()
+    await this.#member?.leave() // a program that ends next would cut a redelivery short
     if (this.#failure !== undefined) throw this.#failure.error
   }
 
@@ -187,6 +190,13 @@ export class HandlerLoop implements Handling {
     return false
   }
 
+  #signalFor (shard: number): AbortSignal {
+    const { signal } = this.#stopping
+    const ofShard = this.#member?.share.signalOf(shard)
+    if (ofShard === undefined) return signal
+    return this.#signals.getOrInsertComputed(ofShard, () => AbortSignal.any([signal, ofShard]))
+  }
+
   async #attempt ({ change, terms }: KeyedJob<OpenBatch>, attempt: number): Promise<JobOutcome> {
     const { context: { ports, onEvent, router }, consuming: { group }, ...parts } = this.#parts
     const turns = turnsOf(ports)
@@ -198,11 +208,15 @@ export class HandlerLoop implements Handling {
     }
     const [isToBlame, call] = [this.#outages.isToBlame(change.key), this.#outages.begin()]
     try {
-      await parts.handler(change, { attempt, signal: this.#stopping.signal })
+      await parts.handler(change, { attempt, signal: this.#signalFor(change.shard) })
       this.#outages.succeeded(change.key, call)
       return 'done'
     } catch (error) {
       if (this.#isStopped) return 'put-off'
+      if (this.#member?.share.hasLost(change.shard, terms) === true) {
+        this.#outages.forget(change.key)
+        return 'done' // it was aborted, and the next member is given the key
+      }
       this.#outages.failed(change.key)
       const outcome = await this.#afterFailure(change, attempt, error, isToBlame)
       if (outcome !== 'retry') this.#outages.forget(change.key)

@@ -7,6 +7,7 @@
  */
 import type { Timer, Timers } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
+import { commitKept } from '../consumer/commit-kept.js'
 import type { ConsumedBatch } from '../consumer/options.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 
@@ -57,7 +58,7 @@ export class OpenBatches {
     for (let tried: OpenBatch | undefined; this.#due !== undefined && this.#due !== tried;) {
       tried = this.#due
       try {
-        await tried.commit()
+        await commitKept(tried)
         if (this.#due === tried) this.#due = undefined
       } catch (error) {
         if (!mayBeAnswered(error)) this.onEnd({ error })
@@ -77,6 +78,6 @@ export class OpenBatches {
   async finish (): Promise<void> {
     await this.#committing
     this.#retry?.cancel()
-    await this.#due?.commit()
+    if (this.#due !== undefined) await commitKept(this.#due)
   }
 }

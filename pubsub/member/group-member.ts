@@ -4,14 +4,19 @@
  *   gained   tell the holders the new term --> look for the cursors --> read
  *   lost     the program asks for its next batch --> read no more of them --> the work on earlier
  *            batches and their commits end, while other shards are read --> tell at once --> forget
+ *
+ * A shard that is taken before its work has ended, at `handOverMs` or in a pause or a partition,
+ * aborts that work, and has its changes delivered again (late-work.ts).
  */
 import { settledWithin } from '../../engine/base/settled-within.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
+import { ShardLostError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { ShardPosition } from '../consumer-state/positions.js'
 import { MemberShare } from '../consumer-state/share.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
+import { LateWork, type UnfencedCommits } from './late-work.js'
 import { MemberBeats } from './member-beats.js'
 import type { CheckedMember } from './member-options.js'
 
@@ -21,7 +26,21 @@ export interface GroupMemberParts {
   /** Whether the shard is read anew, and no batch has said so yet. */
   readonly isUntold: (shard: number) => boolean
   readonly settlerOfResets: () => () => Promise<unknown>
+  readonly unfencedCommits: () => UnfencedCommits
   readonly onGained: (shards: readonly number[]) => void
+}
+
+/** What a member does for one of its batches. */
+export interface MemberBatch {
+  /** @returns those of these positions that may be committed */
+  readonly stillHeld: (reached: readonly ShardPosition[]) => ShardPosition[]
+  /**
+   * Call it after the commit.
+   * @throws ShardLostError
+   */
+  readonly committed: (sent: readonly ShardPosition[]) => Promise<void>
+  /** It is aborted if a shard with changes in the batch is lost. */
+  readonly signal: () => AbortSignal
 }
 
 export class GroupMember {
@@ -31,27 +50,54 @@ export class GroupMember {
   finishing: (() => Promise<void>) | undefined
   /** As many as the program has begun. */
   readonly #commits = new Set<Promise<unknown>>()
+  readonly #lateWork: LateWork
+  #batches = 0
+  /** Of the slices that it has handed over. It never rejects. */
+  #redeliveries = Promise.resolve()
+  #stopWaiting: (() => void) | undefined
 
   constructor (
     private readonly scope: ConsumerScope,
-    options: CheckedMember,
+    private readonly options: CheckedMember,
     private readonly parts: GroupMemberParts
   ) {
     this.share = scope.share = new MemberShare(scope.positions.topology, parts.onNews)
     this.beats = new MemberBeats(scope, this.share, options, parts.onNews)
+    this.#lateWork = new LateWork(scope, this.share, parts.unfencedCommits)
     scope.positions.readOnly(this.share)
   }
 
-  /** For a batch that is made now. @returns what leaves those positions that may be committed */
-  stillHeld (): (reached: readonly ShardPosition[]) => ShardPosition[] {
-    const { share, share: { held, leaving }, scope: { report, context: { router } } } = this
+  /**
+   * For a batch that is made now.
+   * @param before the positions before it, of the shards that have changes in it
+   */
+  batch (before: readonly ShardPosition[]): MemberBatch {
+    const {
+      share,
+      share: { held, leaving },
+      scope: { report, consumerGroup, context: { router } }
+    } = this
+    const [number, shards] = [++this.#batches, before.map(([shard]) => shard)]
+    const lost = (): number[] => shards.filter(shard => share.hasLost(shard, held))
+    this.#lateWork.begun(number, before)
+    let signal: AbortSignal | undefined
     const isHeld = (shard: number): boolean => share.mayCommit(shard, held)
     // The batch has no change of a leaving slice, only the cursors of earlier batches.
     const isFenced = (shard: number): boolean =>
       !isHeld(shard) && !leaving.includes(router.topology.sliceOf(shard))
-    return reached => {
-      report.commitFenced(reached.map(([shard]) => shard).filter(isFenced))
-      return reached.filter(([shard]) => isHeld(shard))
+    return {
+      stillHeld: reached => {
+        report.commitFenced(reached.map(([shard]) => shard).filter(isFenced))
+        return reached.filter(([shard]) => isHeld(shard))
+      },
+      committed: async sent => {
+        await this.#lateWork.committed(number, sent)
+        if (lost().length > 0) throw new ShardLostError(consumerGroup, lost())
+      },
+      signal: () =>
+        signal ??= lost().length > 0
+          ? AbortSignal.abort()
+          : AbortSignal.any(shards.filter(it => share.has(it, held)).map(it => share.signalOf(it)))
     }
   }
 
@@ -79,7 +125,7 @@ export class GroupMember {
   }
 
   #handOver (slices: readonly number[]): void {
-    const { share, scope: { positions, context: { ports, pace } }, parts } = this
+    const { share, scope: { positions, context: { ports }, ending }, parts } = this
     const shards = share.shardsOf(slices)
     for (const shard of shards) positions.markClean(shard)
     // A later batch would have the program forget the shard beside its next member.
@@ -89,8 +135,19 @@ export class GroupMember {
       share.release(slices)
       this.beats.beat()
     }
-    if (work.length === 0) release()
-    else void settledWithin(Promise.all(work), ports.timers, pace().failureTimeoutMs).then(release)
+    const redeliver = this.#lateWork.closing(slices)
+    const ended = Promise.all(work)
+    this.#redeliveries = Promise.all([this.#redeliveries, ended.then(redeliver)]).then(() => {})
+    if (work.length === 0) return release()
+    const { promise: over, resolve } = Promise.withResolvers<unknown>()
+    const stopListening = onAbort(ending, () => resolve(undefined))
+    void ended.then(resolve)
+    void settledWithin(over, ports.timers, this.options.handOverMs).then(isInTime => {
+      stopListening()
+      if (!isInTime) { for (const slice of slices) share.lose(slice) }
+      // A member whose consumer has ended gives up all its slices when it leaves.
+      if (!ending.aborted) release()
+    })
   }
 
   /**
@@ -111,9 +168,34 @@ export class GroupMember {
     })
   }
 
-  leave (): void {
-    if (this.finishing === undefined) this.beats.leave()
-    else void this.finishing().then(() => this.beats.leave())
+  /** Its consumer has ended. It keeps its shards while the program finishes, up to the deadline. */
+  end (closing: AbortSignal): void {
+    if (closing.aborted) return this.#leaveNow()
+    const deadline = this.scope.context.ports.timers.after(this.options.handOverMs, () => {
+      for (const slice of this.share.held.keys()) this.share.lose(slice)
+      this.#leaveNow()
+    })
+    const stopListening = onAbort(closing, () => this.#leaveNow())
+    this.#stopWaiting = () => {
+      deadline.cancel()
+      stopListening()
+    }
+  }
+
+  /**
+   * Leaves once the work on its batches has ended.
+   * @returns a promise for that, which never rejects
+   */
+  async leave (): Promise<void> {
+    if (this.finishing !== undefined) await this.finishing()
+    const redeliver = this.#lateWork.closing([...this.share.held.keys()])
+    this.#leaveNow()
+    await Promise.all([redeliver(), this.#redeliveries])
+  }
+
+  #leaveNow (): void {
+    this.#stopWaiting?.()
+    this.beats.leave()
   }
 
   /** A holder that misses it refuses the last member only once this one has asked there. */

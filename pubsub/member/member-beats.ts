@@ -60,26 +60,27 @@ export class MemberBeats {
     if (this.#failure !== undefined) throw this.#failure.error
   }
 
-  /** Beats now, and goes on until `stop`. */
+  /** Beats now, and goes on until `leave`: its program may work on after the consumer's end. */
   beat (): void {
     this.#beatAfter(memberBeatMs(this.scope.context.pace(), true))
     if (this.#timer !== undefined) void this.#send(false)
   }
 
   #beatAfter (waitMs: number): void {
-    const { context: { ports: { timers } }, ending } = this.scope
-    this.stop()
-    if (ending.aborted || this.#failure !== undefined) return
+    const { timers } = this.scope.context.ports
+    this.#stop()
+    if (this.#hasLeft || this.#failure !== undefined) return
     this.#timer = timers.after(waitMs, () => this.beat())
   }
 
-  stop (): void {
+  #stop (): void {
     this.#timer?.cancel()
     this.#timer = undefined
   }
 
   /** Nothing waits for the answer: where the beat is lost, the member is missed a little later. */
   leave (): void {
+    this.#stop()
     if (!this.#hasLeft && this.#sequence > 0) void this.#send(true)
     this.#hasLeft = true
   }
@@ -101,6 +102,7 @@ export class MemberBeats {
         heartbeatMs,
         failureTimeoutMs,
         awayMs: this.options.awayMs,
+        handOverMs: this.options.handOverMs,
         near: router.groupsNear(this.options),
         holds: [...this.share.held],
         fenced: this.share.fenced,
@@ -112,7 +114,7 @@ export class MemberBeats {
       const answer = await requests.ask(node, 'beat', request, call)
       this.#avoided.delete(node)
       const isNewClock = this.#noteClock(node, answer.now, sentMs)
-      if (sequence < this.#answered || node !== this.#coordinator?.node || ending.aborted) return
+      if (sequence < this.#answered || node !== this.#coordinator?.node || this.#hasLeft) return
       this.#answered = sequence
       this.#coordinator.silentSinceMs = undefined
       if (answer.state !== 'undated') this.#take(answer)
@@ -139,7 +141,7 @@ export class MemberBeats {
     return isNew
   }
 
-  #take ({ slices, members, state }: Assignment): void {
+  #take ({ slices, taken = [], members, state }: Assignment): void {
     const { share, scope: { consumerGroup, context } } = this
     if (state === 'replaced') {
       throw new NameTakenError(
@@ -148,6 +150,7 @@ export class MemberBeats {
       )
     }
     this.#members = members
+    for (const [slice, later] of taken) share.lose(slice, later)
     const isTaken = share.assigned(slices)
     const wasStable = share.isStable
     share.isStable = state === 'stable' && isTaken

@@ -18,6 +18,12 @@ export interface MemberOptions {
    * that is removed for good leaves them unread as long. Default 30,000.
    */
   readonly awayMs?: number
+  /**
+   * How long it may go on with a batch or call after one of its shards is to move to another
+   * member: 1 to 3,600,000. Then it loses the shard. Longer allows slower work, and lets a program
+   * that hangs hold the shard up as long. Default 300,000.
+   */
+  readonly handOverMs?: number
   /** It is given shards with a replica in its process first; else on this `host` of nodes ... */
   readonly host?: string
   /** ... else in this zone. Default of both: those of its node or client. */
@@ -27,11 +33,13 @@ export interface MemberOptions {
 export interface CheckedMember {
   readonly name: string | undefined
   readonly awayMs: number
+  readonly handOverMs: number
   readonly host: string | undefined
   readonly zone: string | undefined
 }
 
-const KNOWN: ReadonlySet<string> = new Set<keyof MemberOptions>(['name', 'awayMs', 'host', 'zone'])
+const KNOWN: ReadonlySet<string> = new Set<keyof MemberOptions>(['name', 'awayMs', 'handOverMs',
+  'host', 'zone'])
 
 /** @throws TypeError, ConfigError, LimitError, ValueError */
 export function checkMember (member: unknown, limits: Limits): CheckedMember | undefined {
@@ -41,8 +49,13 @@ export function checkMember (member: unknown, limits: Limits): CheckedMember | u
     throw new TypeError(`member must be true, false or { name }, got ${describe(member)}`)
   }
   assertKnown(member, KNOWN, 'member')
-  const { name, host, zone, awayMs = name === undefined ? 0 : intervals.memberAwayMs } =
-    member as MemberOptions
+  const {
+    name,
+    host,
+    zone,
+    handOverMs = intervals.handOverMs,
+    awayMs = name === undefined ? 0 : intervals.memberAwayMs
+  } = member as MemberOptions
   for (const [option, text] of Object.entries({ name, host, zone })) {
     if (text === undefined) continue
     if (typeof text !== 'string' || text === '') {
@@ -52,14 +65,17 @@ export function checkMember (member: unknown, limits: Limits): CheckedMember | u
     }
     checkText(text, `member.${option}`, limits.maxConsumerGroupBytes)
   }
-  if (!Number.isInteger(awayMs) || awayMs < 0 || awayMs > intervals.maxMemberAwayMs) {
+  for (
+    const [option, ms, least] of [['awayMs', awayMs, 0], ['handOverMs', handOverMs, 1]] as const
+  ) {
+    if (Number.isInteger(ms) && ms >= least && ms <= intervals.maxMemberAwayMs) continue
     throw new ConfigError(
-      `member.awayMs must be an integer from 0 to ${intervals.maxMemberAwayMs}, got ` +
-        describe(awayMs)
+      `member.${option} must be an integer from ${least} to ${intervals.maxMemberAwayMs}, got ` +
+        describe(ms)
     )
   }
   if (name === undefined && awayMs > 0) {
     throw new ConfigError('member.awayMs is for a member that comes back: give it a name')
   }
-  return { name, awayMs, host, zone }
+  return { name, awayMs, handOverMs, host, zone }
 }

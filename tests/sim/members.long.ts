@@ -26,16 +26,20 @@ function underFaults (): Promise<void> {
   const member = async ({ cache, random, sleep }: SimulatedProcess): Promise<void> => {
     const running = new Set<string>()
     const options = { group: 'g', member: true, concurrency: 4, batchSize: 20, backoffMs: 50 }
-    await cache.handle({ ...options, attempts: 1000 }, async (change, { attempt }) => {
-      const key = change.key.valueOf() // a planted bug boxes it
-      if (running.has(key)) world.disorder ??= `${key} was handled twice at once`
-      running.add(key)
-      await sleep(random.int(1, 40))
-      running.delete(key)
-      // A longer run of failures would outlast the wait for rest.
-      if (random.chance(0.3) && attempt < 5) throw new Error('not now')
-      world.handled.set(key, [...world.handled.get(key) ?? [], Number(change.fields['n'])])
-    }).ended
+    // It keeps no copy, and a crash of all nodes may lose a write that it was shown.
+    await cache.handle(
+      { ...options, attempts: 1000, onReset: () => {} },
+      async (change, { attempt }) => {
+        const key = change.key.valueOf() // a planted bug boxes it
+        if (running.has(key)) world.disorder ??= `${key} was handled twice at once`
+        running.add(key)
+        await sleep(random.int(1, 40))
+        running.delete(key)
+        // A longer run of failures would outlast the wait for rest.
+        if (random.chance(0.3) && attempt < 5) throw new Error('not now')
+        world.handled.set(key, [...world.handled.get(key) ?? [], Number(change.fields['n'])])
+      }
+    ).ended
   }
   return simulate({
     seeds: SEEDS,

@@ -7,6 +7,7 @@
  *   mailer     fails for a few items, which become dead letters; a replay succeeds
  *   archive    has no consumer: its lag grows, it holds tombstones back, and it can be reset
  */
+import { commitKept } from '../../../pubsub/consumer/commit-kept.js'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cache } from '../../../node/cache/cache.js'
 import { marketplaceEvents, type MarketplaceOptions } from '../marketplace.js'
@@ -30,7 +31,7 @@ export async function runShop (market: Cache, letters: Cache, options: ShopOptio
   await market.resetGroup('archive', 'latest')
   const read = async (group: string, name: string, more = {}): Promise<void> => {
     for await (const batch of market.consume({ group, member: { name }, signal, ...more })) {
-      await batch.commit()
+      await commitKept(batch)
     }
   }
   const failed = new Set<string>()

@@ -18,8 +18,8 @@ async function open (t: ExecutionContext) {
     time: cluster.time,
     sleep: (ms: number) => pause(cluster.time.ports('test').timers, ms),
     requester: async (name: string, as = name) => new Requester(await cachesOf(name), { name: as }),
-    responder: async (name: string, respond: Respond) =>
-      new Responder(await cachesOf(name), {}, respond)
+    responder: async (name: string, respond: Respond, options = {}) =>
+      new Responder(await cachesOf(name), options, respond)
   }
 }
 
@@ -88,7 +88,7 @@ test('requests that wait end with their requester', async t => {
 
 test('a long call that was made twice leaves the first answer (SPEC P9)', async t => {
   const { time, sleep, requester, responder } = await open(t)
-  await responder('r1', () => sleep(6000).then(() => 'first'))
+  await responder('r1', () => sleep(6000).then(() => 'first'), { member: { handOverMs: 3000 } })
   const it = await requester('q')
   const ask = () =>
     Promise.all(numbersBelow(20).map(n => it.request({ n }, { id: `${n}`, timeoutMs: 30_000 })))

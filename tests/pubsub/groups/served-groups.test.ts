@@ -19,6 +19,7 @@ function served () {
       heartbeatMs: 500,
       failureTimeoutMs: 3000,
       awayMs: 0,
+      handOverMs: 3000,
       near: [],
       holds: [],
       fenced: [],

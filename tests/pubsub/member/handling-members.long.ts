@@ -75,7 +75,13 @@ test('a member forgets no shard that it has lost meanwhile (SPEC C29)', async t 
   const held = new Promise<void>(resolve => release = resolve)
   const forgotten: number[] = []
   const onReset = (shards: readonly number[]) => forgotten.push(...shards)
-  const options = { group: 'g', member: true, concurrency: 100, batchSize: 4, onReset }
+  const options = {
+    group: 'g',
+    member: { handOverMs: 3000 },
+    concurrency: 100,
+    batchSize: 4,
+    onReset
+  }
   const handling = cache.handle(options, () => held)
   await group.rest()
   const other = await group.join('m2')
@@ -116,7 +122,11 @@ test('a shard that comes back is read anew, not from old batches (SPEC C29)', as
       copy.set(key, fields['n'])
       then()
     })
-  const first: Handling = handle(cache, {}, () => copy.size === 1 && first.pause())
+  const first: Handling = handle(
+    cache,
+    { member: { handOverMs: 3000 } },
+    () => copy.size === 1 && first.pause()
+  )
   await group.rest()
   await group.time.wait(cache.putMany(keys.map(key => [key, { n: 2 }])))
   const second = handle(await group.client('m2'), { member: { name: 'x', awayMs: 1000 } })

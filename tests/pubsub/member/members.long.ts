@@ -106,7 +106,7 @@ test('a rolling restart of static members moves nothing (SPEC C24)', async t => 
 test('the commit of a member that was too slow to hand over is refused (SPEC C25)', async t => {
   const group = await Members.start(t)
   const keys = await group.write('k')
-  const slow = await group.join('m1')
+  const slow = await group.join('m1', { member: { handOverMs: 3000 } })
   slow.work = () => group.sleep(6000)
   await group.rest(1500)
   const other = await group.join('m2')
@@ -120,7 +120,8 @@ test('the commit of a member that was too slow to hand over is refused (SPEC C25
   t.true(group.eventsOf('commit-fenced').length > 0)
   const isCommitted = (key: string): boolean =>
     [...group.insides.values()].some(({ replicas }) =>
-      replicas.get(CACHE)?.replicator.shards.cursors.get(group.cache('a').shardOf(key), 'g')
+      replicas.get(CACHE)?.replicator.shards.cursors.standing(group.cache('a').shardOf(key), 'g')
+        ?.seen.size
     )
   t.true(seen.length > 0 && seen.length < keys.length)
   t.deepEqual(seen.filter(isCommitted), [])

@@ -1,6 +1,7 @@
 /** Members of the group `g` in virtual time, each in a process of its own, and what they read. */
 import type { ExecutionContext } from 'ava'
 import { pause } from '../../../engine/base/pause.js'
+import { ShardLostError } from '../../../engine/errors.js'
 import type { Cache } from '../../../node/cache/cache.js'
 import type { ConsumedBatch, ConsumeOptions } from '../../../pubsub/consumer/options.js'
 import { rank } from '../../../replication/membership/placement.js'
@@ -40,7 +41,9 @@ export class Members extends Cluster {
       for await (const batch of batches) {
         await running.work(batch)
         running.keys.push(...batch.changes.map(({ key }) => key))
-        await batch.commit({ timeoutMs: 20_000 })
+        await batch.commit({ timeoutMs: 20_000 }).catch((error: unknown) => {
+          if (!(error instanceof ShardLostError)) throw error
+        })
       }
     }
     const ended = read().catch((error: unknown) => error)
