@@ -110,9 +110,11 @@ export const TimingConfig = v.strictObject({
    */
   memoryLostAfterMs: v.optional(interval(0, 366 * DAY_MS), 60_000),
   /**
-   * The same for a store on disk, whose node can be started again, and for a process that is
-   * connected and never answers. Sensible is more than a machine takes to be repaired or replaced:
-   * 5 minutes to a day. Default 10 minutes.
+   * How long a store on disk may be away before the placement groups that are served without it
+   * stop counting it as a replica, 0 to 366 days. Until then they wait for it after a restart of
+   * their other replicas, because it may be cut off and still take writes. This gives no data up: a
+   * group that no replica serves waits for the store until it returns or `forget` is called.
+   * 5 minutes to a day are sensible. Default 10 minutes.
    */
   diskLostAfterMs: v.optional(interval(0, 366 * DAY_MS), 600_000),
   /**

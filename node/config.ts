@@ -20,7 +20,7 @@ import { checkRegions, RegionSettings } from './replica/region-settings.js'
 
 /** Defaults that the command line has in common with a program. */
 export const usualSettings = Object.freeze(
-  { shards: 64, replicas: 2, expectNodes: 1, durability: 'sync' } as const
+  { shards: 64, replicas: 2, durability: 'sync' } as const
 )
 
 const wholeNumber = (min: number, max: number) =>
@@ -104,7 +104,7 @@ export const nodeConfig = (limits: Limits) =>
     cluster: v.string(),
     /**
      * The node's name, unique in the cluster. Keep it over restarts: placement goes by names, so a
-     * new one moves data. Default: a random one.
+     * new one moves data. Default: the name that it last had in its `dataDir`, else a random one.
      */
     name: v.optional(v.string()),
     /**
@@ -176,9 +176,10 @@ export const nodeConfig = (limits: Limits) =>
      * begins empty: one that no known store has ever had. 1 to limits.maxMembers (512). With the
      * number of nodes that run the cache, a new node does not begin anew while all the others are
      * down, and a cache that is added by rolling restarts begins with the last of them. With more
-     * than there ever are, a new placement group never becomes ready. Default 1.
+     * than there ever are, a new placement group never becomes ready. Default: with `nats`, the
+     * `replicas` of each cache, so a single node needs 1 here or there; without `nats`, 1.
      */
-    expectNodes: v.optional(wholeNumber(1, limits.maxMembers), usualSettings.expectNodes),
+    expectNodes: v.optional(wholeNumber(1, limits.maxMembers)),
     /**
      * Bytes per second that this node fetches to join and to repair, over all its caches, from
      * limits.minAnswerBytes (32,768) up. Less leaves more of a link to others, and leaves records

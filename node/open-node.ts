@@ -38,7 +38,7 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
   // On a network of its own there is no other node to listen for.
   const isAlone = nats === undefined && givenNetwork === undefined
   const timing = isAlone ? { ...checked.timing, joinWaitMs: 0 } : checked.timing
-  const name = checked.name ?? `node-${ports.random.uint32().toString(36)}`
+  let name = checked.name ?? `node-${ports.random.uint32().toString(36)}`
   const network = givenNetwork ?? (nats === undefined ? createNetwork(ports, limits) : undefined)
   const connectTimeoutMs = nats && checked.connectTimeoutMs
   const waitsForNats = connectTimeoutMs === undefined
@@ -68,6 +68,7 @@ export async function openNode (config: NodeConfig, wiring: Wiring = {}): Promis
       undo.push(() => opened.store.close())
       if (checked.memoryBudgetBytes !== undefined) assertSpills(opened)
     }
+    name = checked.name ?? own.values().find(it => it.lastNode !== undefined)?.lastNode ?? name
     const context = await turns.run(connect)
     undo.push(() => context.messenger.transport.close())
     if (turns.isOver()) await turns.next()

@@ -84,6 +84,13 @@ export type ReplicationEvent =
     readonly groups: readonly number[],
     readonly nodes: readonly string[]
   }
+  /** A new cache does not begin before `expectNodes` nodes run it. Reported once. */
+  | { readonly type: 'waiting-for-nodes', readonly cache: string, readonly reason: string }
+  /**
+   * The store of this node has lost records of these placement groups, or may have. They are not
+   * served until another replica has repaired them, or an operator has accepted the loss.
+   */
+  | { readonly type: 'store-damaged', readonly cache: string, readonly groups: readonly number[] }
   /**
    * This node leaves, and the time for it is up (timing.drainTimeoutMs): the others may not have
    * all of these placement groups. They wait for this node's store, unless it was in memory.

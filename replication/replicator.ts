@@ -99,6 +99,8 @@ export class Replicator {
   readonly #drain: Drain
   /** Everything else that stops with the replicator. */
   readonly #closing: ReadonlyArray<{ close(): void }>
+  /** Calls of acceptingDamage that are under way. */
+  #acceptsDamage = 0
   #closed = false
 
   constructor (context: CacheContext, parts: ReplicatorParts) {
@@ -143,6 +145,8 @@ export class Replicator {
         brought.lost(shard, heir => this.shards.known(heir))
         inbox.forgetPlacementGroup(group)
         held.damaged(group)
+        watch.damaged([group])
+        if (this.#acceptsDamage > 0) roster.acceptOwnDamage()
         moves.step()
       },
       onDelta: (shard, delta) => {
@@ -256,9 +260,12 @@ export class Replicator {
   /**
    * Takes back the placement groups of which the store had something.
    * @param stored by shard, the entries that it had
+   * @param damaged the groups of which it has lost records that the roster may not know of
    */
-  restore (stored: KnownByShard): void {
-    const groups = new Set<number>()
+  restore (stored: KnownByShard, damaged: readonly number[] = []): void {
+    if (damaged.length > 0) this.#watch.damaged(damaged)
+    // Also those of which nothing is left: their owners learn of the damage from their holders.
+    const groups = new Set(this.roster.damagedGroups)
     stored.forEach((known, shard) => {
       this.brought.add(shard, known)
       groups.add(this.topology.groupOf(shard))
@@ -278,6 +285,18 @@ export class Replicator {
     const given = giveUp(named, [this.#watch, this.#rollCall, this.upkeep.scrub])
     this.#moves.step()
     return given
+  }
+
+  /** While the work runs, an operator accepts the loss of all that is damaged in this store. */
+  async acceptingDamage<T> (work: () => Promise<T>): Promise<T> {
+    this.#acceptsDamage++
+    try {
+      this.roster.acceptOwnDamage()
+      this.#moves.step()
+      return await work()
+    } finally {
+      this.#acceptsDamage--
+    }
   }
 
   /** The groups that began without a store that had held them, in this life of the node. */

@@ -20,6 +20,15 @@ export const COPIED = 'copied'
 /** The name of the setting with the last change of the number of replicas. */
 export const REPLICAS = 'replicas'
 
+/**
+ * The name of the setting in which a SQLite store lists the shards that have lost records: their
+ * numbers with commas between, or ANY_SHARD. It is written in the transaction that sets the damage
+ * aside, after which the file looks whole. The node empties it once its roster has the damage.
+ */
+export const DAMAGED = 'damaged'
+/** Records were lost, and it is not known of which shards. */
+export const ANY_SHARD = 'any'
+
 /** A setting of a store. */
 export interface KeptText {
   /** @throws StoreError */

@@ -7,6 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { everyStepAtOnce } from '../../engine/base/every-step.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { MillpondClient } from '../../node/client.js'
@@ -32,6 +33,8 @@ import { NodeStarts } from './starts.js'
 import { usageOf, type Usage } from './usage.js'
 
 export const CHAOS_CACHE = 'offers'
+/** An operator lets nodes start for so long before it gives a wiped disk up. */
+const OPERATOR_MS = 4000
 
 export class Cluster {
   readonly nodes = new Map<string, MillpondProcess>()
@@ -62,6 +65,8 @@ export class Cluster {
   readonly #clients: MillpondClient[] = []
   /** Nodes of other caches, to which no fault is done. */
   readonly #neighbours = new Set<string>()
+  /** Nodes that have not been started since their data was removed. */
+  readonly #wiped = new Set<string>()
 
   private constructor (scope: Scope, options: ClusterOptions, folder: string, nats: NatsCluster) {
     this.#scope = scope
@@ -160,7 +165,7 @@ export class Cluster {
     const { inMemory = false, durability = 'sync', clocks = {}, imports = [] } = this.options
     this.onFault(`start ${name}`, 'mend')
     const { clock, under } = this.programs.clockOf(name, clocks[name], this.dataOf(`${name}.clock`))
-    const node = await this.starts.timed(name, slowMs, async onSpawn => {
+    const starting = this.starts.timed(name, slowMs, async onSpawn => {
       const args = nodeArgs({
         name,
         ...this.#cacheSettings,
@@ -179,6 +184,8 @@ export class Cluster {
       const onLog = (text: string): void => this.onLog(name, text)
       return await startNode(this.#scope, args, modules, before, onLog, onSpawn)
     })
+    if (this.#wiped.delete(name)) void this.#forgetWhileStarting(name)
+    const node = await starting
     this.nodes.set(name, node)
     void node.ended.then(({ status, signal, stderr }) => {
       if (this.nodes.get(name) !== node) return
@@ -187,6 +194,15 @@ export class Cluster {
       this.#crashed(name, `ended by itself with ${status ?? signal}: ${stderr.slice(-500)}`)
     })
     return node
+  }
+
+  /** Nodes may wait for a disk that was wiped, and only an operator can say that it is gone. */
+  async #forgetWhileStarting (name: string): Promise<void> {
+    for (;;) {
+      await sleep(OPERATOR_MS, undefined, { ref: false })
+      if (this.starts.open.size === 0) return
+      await this.client.forget(name).catch(() => {}) // a node that is starting may not answer yet
+    }
   }
 
   get #cacheSettings () {
@@ -261,6 +277,7 @@ export class Cluster {
   async wipe (name: string): Promise<void> {
     this.onFault(`wipe ${name}`)
     this.loses(name, true)
+    this.#wiped.add(name)
     const folder = this.dataOf(name)
     // The folder itself stays: it may be a disk of its own.
     for (const file of await readdir(folder).catch(() => [])) {

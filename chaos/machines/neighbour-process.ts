@@ -20,6 +20,7 @@ async function run (
       name,
       cluster,
       dataDir: data,
+      expectNodes: 1,
       nats: { servers: [...servers], ...access },
       // Equal settings: equal keys lie in equal shards, so only the name keeps the caches apart.
       caches: Object.fromEntries(caches.map(cache => [cache, { replicas: 1, groups: 8 }]))

@@ -39,9 +39,10 @@ export function nodeArgs ({ servers, access, expectNodes, ...settings }: NodeSet
     index: Object.entries(INDEXES).map(index => index.join('=')).join(),
     'log-level': 'warn'
   }
-  return Object.entries(flags).flatMap(([flag, value]) =>
+  const args = Object.entries(flags).flatMap(([flag, value]) =>
     value === undefined ? [] : [`--${flag}`, String(value)]
   )
+  return settings.data === undefined ? [...args, '--memory'] : args
 }
 
 /** Runs inside the process of a node, and does to it what no signal can (afflictions.ts). */

@@ -1,7 +1,7 @@
 /**
  * `millpond forget STORE`: says that a store will not come back. Placement groups that wait for it
  * begin without it, and what it alone had is lost. If it comes back all the same, it is merged, and
- * counts again.
+ * counts again. For a node that runs on a damaged store, it accepts the loss of those records.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { withClient, type ClusterFlags } from '../cluster.js'

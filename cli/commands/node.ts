@@ -60,9 +60,12 @@ async function serve (flags: NodeFlags, signal: AbortSignal): Promise<void> {
   denials.started()
   if (config.memoryBudgetBytes !== undefined) keepHeapTight(config.memoryBudgetBytes)
   try {
+    // A damaged node is ready only once the salvage has accepted the loss.
+    const salvaging = flags.salvage === true ? salvage(node, logger) : undefined
+    salvaging?.catch(() => {}) // waited for below, unless the command ends before
     const hasAll = await isReady(node, logger, signal)
-    if (hasAll && flags.salvage === true) {
-      await Promise.race([salvage(node, logger), aborted(signal)])
+    if (hasAll && salvaging !== undefined) {
+      await Promise.race([salvaging, aborted(signal)])
       if (signal.aborted) logger.error({}, 'salvage interrupted: start with --salvage again')
     }
     if (hasAll && !signal.aborted) {

@@ -3,7 +3,8 @@
  * complete.
  *
  * A node that does not answer is named, and the exit status is 1. The others are printed all the
- * same: status is needed most when nodes are silent.
+ * same: status is needed most when nodes are silent. It is 1 as well if a store cannot be written,
+ * or has damage that no replica can repair.
  */
 import { ConfigError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
@@ -77,6 +78,9 @@ export function statusProblems ({ nodes, unanswered, lagProblems = [] }: Cluster
     Object.keys(caches).filter(cache => caches[cache]?.isStoreFailing === true)
       .map(cache => `${node} cannot write its store of ${cache}: see its log, and do not stop it`)
   )
+  failing.push(...new Set(
+    nodes.flatMap(({ caches }) => Object.values(caches).flatMap(({ damage }) => damage ?? []))
+  ))
   if (silent !== '') return [`no answer from ${silent}`, ...failing, ...lagProblems]
   return nodes.length === 0 ? ['no node is heard'] : [...failing, ...lagProblems]
 }

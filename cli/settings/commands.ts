@@ -67,8 +67,9 @@ function withNodeFlags (node: Command): Command {
     .option('--check', 'print all settings with their sources, and start nothing')
     .option(
       '--data <dir>',
-      'directory for the data, made if missing; without it everything stays in memory'
+      'directory for the data and the name of the node, made if missing; give this or --memory'
     )
+    .option('--memory', 'keep the data in memory only: it ends with the process')
     .option(
       '--durability <mode>',
       'async: what is durable survives a killed process; sync: also a power cut, at the price of ' +
@@ -109,9 +110,8 @@ function withNodeFlags (node: Command): Command {
     )
     .option(
       '--expect-nodes <n>',
-      'nodes that must run the cache before one that finds nothing begins it anew',
-      wholeNumber('--expect-nodes', 1, limits.maxMembers),
-      usualSettings.expectNodes
+      'nodes that must run a new cache before it begins; 1 for a single node (default: --replicas)',
+      wholeNumber('--expect-nodes', 1, limits.maxMembers)
     )
     .option(
       '--repair-peer-rate <bytes>',

@@ -41,6 +41,7 @@ export function nodeSetUpOf (given: Settings, flags: GivenFlags): NodeSetUp {
   if (config.dataDir === undefined) assertNeedsNoDisk(settings, flags)
   const checked = settings.checked(() => checkNodeConfig(config, settings.limits))
   settings.checked(() => assertDiallable(checked.nats))
+  assertOnePlace(settings, flags)
   const others = settings.all.filter(it =>
     ['limits', 'metrics', 'dashboard', 'logLevel'].some(of => isAt(it, of))
   )
@@ -61,6 +62,19 @@ function settingsOfCache (given: Settings, flags: GivenFlags): GivenSetting[] {
   }
   return [...settingsIn({}, BY_DEFAULT, ['caches', cache]),
     ...ofFlags.map(it => ({ ...it, path: ['caches', cache, ...it.path] }))]
+}
+
+/** @throws ConfigError unless the data is either on disk, or in memory on request */
+function assertOnePlace (settings: Settings, flags: GivenFlags): void {
+  const dataDir = settings.at('dataDir')
+  if (dataDir !== undefined && flags['memory'] === true) {
+    throw new ConfigError(`--memory and ${nameOfSetting(dataDir)} are both given: give one`)
+  }
+  // `--check` starts nothing, and may be run on a file that leaves the directory to each node.
+  if (dataDir !== undefined || flags['memory'] === true || flags['check'] === true) return
+  throw new ConfigError(
+    'give --data <dir> to keep the data on disk, or --memory to lose it when the process ends'
+  )
 }
 
 /** @throws ConfigError when a setting would promise what the others do not let it keep */

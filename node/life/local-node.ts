@@ -70,7 +70,8 @@ export interface MillpondNode {
    * `dataDir`, where no other node has them. Writes in the damaged ones are given up for good, so a
    * record may lack fields or be as it was before. Consumers of a salvaged shard are reset.
    * Stop writers that do more than puts and deletes until it is done: operations may be lost.
-   * It waits until the node is ready, and may be repeated (docs/reliability.md, "Salvage").
+   * It accepts the loss of what is damaged, waits until the node is ready, and may be repeated
+   * (docs/reliability.md, "Salvage").
    * @returns each shard with such blobs, once all is durable
    * @throws TypeError; rejects with StoreError, ClosedError: some shards may have been salvaged
    */
@@ -221,7 +222,7 @@ export class LocalNode implements MillpondNode {
     for (const replica of this.#replicas.values()) await replica.load()
     this.#assertFits() // others may have joined meanwhile
     // From here on nothing can refuse this node.
-    for (const { writeSettings } of this.#stores.values()) writeSettings()
+    for (const { writeSettings } of this.#stores.values()) writeSettings(this.name)
     this.#placing.save()
     for (const replica of this.#replicas.values()) replica.hold()
     this.#serving.start()
@@ -254,6 +255,10 @@ export class LocalNode implements MillpondNode {
     const shared = new MemoryBudget(this.#config.memoryBudgetBytes ?? defaultBudgetBytes(), shards)
     const rates = repairRatesOf(this.#context, this.#config.repair)
     for (const [cache, { shape, store, identity, migrated }] of this.#stores) {
+      // A migrated store is no new cache, and has its own rule for the nodes that it waits for.
+      const usualNodes = this.#config.nats === undefined || migrated !== undefined
+        ? 1
+        : shape.replicas
       const context = {
         ...this.#context,
         onEvent: (event: MillpondEvent) => {
@@ -268,7 +273,7 @@ export class LocalNode implements MillpondNode {
         topology: new Topology(shape),
         self: this.#self,
         store: identity,
-        expectNodes: this.#config.expectNodes,
+        expectNodes: this.#config.expectNodes ?? usualNodes,
         migrated,
         membership: this.#membership,
         rates,
@@ -322,13 +327,19 @@ export class LocalNode implements MillpondNode {
 
   salvage (none?: never): Promise<SalvagedShard[]> {
     assertNoOptions(none, 'salvage')
-    return this.whenReady().then(async () => {
+    const salvageAll = async (): Promise<SalvagedShard[]> => {
+      await this.whenReady()
       for (const replica of this.#replicas.values()) await replica.check()
       await this.whenReady()
       const reports: SalvagedShard[][] = []
       for (const replica of this.#replicas.values()) reports.push(await replica.salvage())
       return reports.flat()
-    })
+    }
+    // Without that, a node with damage that nobody can repair would never be ready.
+    return [...this.#replicators.values()].reduce(
+      (work, replicator) => () => replicator.acceptingDamage(work),
+      salvageAll
+    )()
   }
 
   statusOf (node: string, options?: StatusOptions): Promise<NodeStatus> {

@@ -35,7 +35,9 @@ export function nodeVitals (
   return {
     isClosed: () => isClosed,
     isConnected: () => messenger.transport.connected,
-    problem: () => refusalProblem(messenger.transport),
+    problem: () =>
+      refusalProblem(messenger.transport) ??
+        replicas.values().map(({ replicator }) => replicator.held.damage).find(Boolean),
     waitsFor () {
       // It serves from memory. But the next node may be the last one that can store (ADR 25).
       const failing = [...replicas].filter(([, replica]) => replica.isStoreFailing)

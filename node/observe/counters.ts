@@ -326,7 +326,9 @@ export function countEvent (event: MillpondEvent, count: Count): void {
     case 'place-changed':
     case 'replicas-changed':
     case 'shards-changed':
+    case 'store-damaged':
     case 'subscription-allowed':
+    case 'waiting-for-nodes':
       return
   }
 }

@@ -10,7 +10,8 @@ import type { Shown } from './gauges.js'
 export interface Health {
   /**
    * False while it starts, while it has no connection, while NATS refuses a subscription that it
-   * needs, and once it has closed. On a client also while a consumer has no node to read from. A
+   * needs, while a store has damage that no replica can repair, and once it has closed.
+   * On a client also while a consumer has no node to read from. A
    * reason to look, not to restart. As `/healthz`.
    */
   readonly isHealthy: boolean

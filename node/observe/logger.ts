@@ -73,6 +73,7 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'own-incarnation':
     case 'config-conflict':
     case 'shard-damaged':
+    case 'store-damaged':
     case 'scrub-differs':
     case 'cold-work-failed':
     case 'handler-failed':
@@ -93,6 +94,7 @@ export function levelOf (event: MillpondEvent): Exclude<LogLevel, 'silent'> {
     case 'upkeep-failed':
     case 'connection-problem':
     case 'waiting-for-nats':
+    case 'waiting-for-nodes':
     case 'write-failed':
     case 'timing-differs':
     case 'clock-differs':

@@ -40,6 +40,8 @@ export function warningOfLosses (
       if (losses.has(kind)) return
       losses.add(kind)
       tell(warningOf(event))
+    } else if (event.type === 'waiting-for-nodes') {
+      tell(event.reason)
     } else if (event.type === 'waiting-for-nats' && !hasToldWait) {
       hasToldWait = true
       tell(`this node waits for NATS: ${event.reason}`)

@@ -33,6 +33,7 @@ import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { readBack } from '../../storage/start/starting.js'
 import { readStartRows, type StartRows } from '../../storage/start/reading-rows.js'
 import { Splits } from '../../replication/upkeep/splits.js'
+import { DamageMark } from './damage-mark.js'
 import { splitPartsOf } from './split-parts.js'
 
 export interface CacheReplicaParts {
@@ -57,6 +58,7 @@ export class CacheReplica {
   onChange: ((shard: number) => void) | undefined
   readonly #store: Store
   readonly #persister: Persister
+  readonly #damage: DamageMark
   readonly #sources: CopySources
   readonly #hints: HintPublisher
   readonly #limits: Limits
@@ -96,7 +98,17 @@ export class CacheReplica {
       limits,
       storeIntervalMs: timing.storeIntervalMs,
       meter: context.metering?.of(cache).storeCommit,
-      onEvent: event => onEvent({ ...event, cache })
+      onEvent: event => {
+        if (event.type === 'store-committed') damage.committed()
+        onEvent({ ...event, cache })
+      }
+    })
+    const damage = this.#damage = new DamageMark({
+      store,
+      topology,
+      isBeingRepaired: shard =>
+        !persister.tails.isPlain(shard) || this.#cold?.hydrating.damaged.has(shard) === true,
+      synced: () => persister.synced()
     })
     this.#hints = new HintPublisher(context, onEvent)
     const kept = (name: string): KeptText => (
@@ -110,7 +122,7 @@ export class CacheReplica {
     this.replicator = new Replicator(withinBudget(context, budget), {
       persister,
       sources,
-      saveRoster: text => store.setMeta(ROSTER, text),
+      saveRoster: text => damage.savingRoster(() => store.setMeta(ROSTER, text)),
       createShards: given => {
         const ofShards: ShardSetContext = {
           topology,
@@ -121,7 +133,10 @@ export class CacheReplica {
           tombstoneMinAgeMs: timing.tombstoneMinAgeMs,
           drawIncarnation: () => drawIncarnation(ports),
           ...indexes === undefined ? {} : { indexes },
-          onEvent: event => onEvent({ ...event, cache })
+          onEvent: event => {
+            if (event.type === 'shard-damaged') damage.reported(event.shard)
+            onEvent({ ...event, cache })
+          }
         }
         const onChange = (shard: number): void => {
           if (topology.isParent(shard)) return topology.heirsOf(shard).forEach(onChange)
@@ -211,7 +226,7 @@ export class CacheReplica {
   hold (): void {
     this.replicaChanges.start()
     this.#sources.restore(this.#loaded.keys())
-    this.replicator.restore(this.#loaded)
+    this.#damage.handOver(damaged => this.replicator.restore(this.#loaded, damaged))
     this.#loaded = new Map()
     this.#cold?.start()
     this.splits.start()
@@ -257,6 +272,7 @@ export class CacheReplica {
       ...shape,
       ...counts,
       ...lack === undefined ? {} : { waitsFor: lack },
+      ...held.damage !== undefined && { damage: held.damage },
       ...away.size === 0 ? {} : { away: [...away].slice(0, maxStatusItems) },
       ...this.#cold === undefined ? {} : { residency: this.#cold.status },
       ...shape.history !== undefined && this.splits.progress,

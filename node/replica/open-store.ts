@@ -70,8 +70,10 @@ export interface OpenedStore {
   /** By which other nodes know it again. */
   readonly identity: OwnStore
   readonly migrated: MigratedStore | undefined
-  /** Writes when it was opened, and the settings that it does not have yet. @throws StoreError */
-  readonly writeSettings: () => void
+  /** The name of the node that last had this file. */
+  readonly lastNode: string | undefined
+  /** Writes when and by which node it was opened, and the settings it lacks. @throws StoreError */
+  readonly writeSettings: (node: string) => void
 }
 
 export interface OpenStoreHooks {
@@ -114,11 +116,13 @@ export async function openStore (
     )
   const missing: Array<[name: string, value: string]> = []
   let id: string | undefined
+  let lastNode: string | undefined
   let migrated: MigratedStore | undefined
   let openedMs = Math.floor(ports.clock.wallMs())
   try {
     id = store.getMeta('store')
     if (id === undefined) missing.push(['store', id = drawStoreId(ports.random)])
+    if (path !== undefined) lastNode = store.getMeta('node')
     openedMs = Math.max(openedMs, Number(store.getMeta('opened') ?? 0) + 1)
     migrated = JSON.parse(store.getMeta(MIGRATED) ?? 'null') as MigratedStore | null ?? undefined
     missing.push(...missingFacts(facts, name => store.getMeta(name), path))
@@ -131,13 +135,15 @@ export async function openStore (
     path,
     identity: { id, durable: path !== undefined || open !== undefined, openedMs },
     migrated,
-    writeSettings: () => {
+    lastNode,
+    writeSettings: node => {
       for (const [name, value] of missing) store.setMeta(name, value)
       try {
+        if (path !== undefined && node !== lastNode) store.setMeta('node', node)
         store.setMeta('opened', String(openedMs))
       } catch {
-        // A full disk keeps no node from starting. Only a clock that is set back before the next
-        // start would make this matter, and the next commit tells of it (store-commit-failed).
+        // A full disk keeps no node from starting. It matters only if the clock is set back, or the
+        // name is left out, at the next start. The next commit reports it (store-commit-failed).
       }
     }
   }

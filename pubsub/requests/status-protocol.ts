@@ -207,6 +207,8 @@ const CacheStatus = v.object({
   }),
   /** The reason for which the node does not have all that it should hold, in words. */
   waitsFor: v.optional(v.string()),
+  /** Says which placement groups are not served because no replica can repair their damage. */
+  damage: v.optional(v.string()),
   /** Nodes that are not heard, and whose stores no other node has replaced. */
   away: v.optional(v.array(v.string())),
   /** Placement groups that began without a store that had held them, since the node started. */

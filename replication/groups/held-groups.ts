@@ -9,7 +9,7 @@ import { Placement } from '../membership/placement.js'
 import type { CachePeers } from './cache-peers.js'
 import type { Roster } from '../roster/roster.js'
 import { isLeavingOrStray, isProven, type Phase } from '../membership/phase-names.js'
-import { lackOf } from './lack.js'
+import { damageOf, lackOf } from './lack.js'
 import { after, type GroupEvent, type HeldState } from './phases.js'
 import { RestartGrace } from './restart-grace.js'
 import { Reunions } from './reunions.js'
@@ -24,12 +24,17 @@ export interface GroupListener {
   proven(group: number): void
 }
 
+type GroupRoster = Pick<
+  Roster,
+  'missing' | 'damagedAt' | 'isNew' | 'isShelved' | 'outlived' | 'migrated'
+>
+
 export class HeldGroups {
   /** The holders that stale groups wait for. */
   readonly reunions: Reunions
   readonly #context: CacheContext
   readonly #peers: CachePeers
-  readonly #roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived' | 'migrated'>
+  readonly #roster: GroupRoster
   readonly #held = new Map<number, HeldState>()
   readonly #listeners: GroupListener[] = []
   readonly #parting = new Set<number>()
@@ -40,11 +45,12 @@ export class HeldGroups {
   #contactLosses = 0
   /** Whether somebody was there who was not heard, when it was asked last. */
   #hasSilent = false
+  #hasReportedWait = false
 
   constructor (
     context: CacheContext,
     peers: CachePeers,
-    roster: Pick<Roster, 'missing' | 'isNew' | 'isShelved' | 'outlived' | 'migrated'>,
+    roster: GroupRoster,
     keepsBack: (group: number) => boolean = () => false
   ) {
     this.#context = context
@@ -248,11 +254,29 @@ export class HeldGroups {
       apart: state?.phase === 'stale' ? [...state.apart.keys()] : [],
       away: missing.filter(store => !this.#roster.isShelved(store)),
       shelved: missing.filter(store => this.#roster.isShelved(store)),
+      damaged: this.#damagedAt(group),
       expected: this.#expected(group),
       conflicts: this.#peers.conflicts(),
       // With a proven holder in view nobody asks any more, and the last answer may be an old one.
       hasSilent: this.#hasSilent && this.#peers.provenAt(group).length === 0
     })
+  }
+
+  /** The nodes whose damage in a group no replica in view can repair. */
+  #damagedAt (group: number): string[] {
+    const nodes = this.#roster.damagedAt(group)
+    const isServed = (): boolean =>
+      isProven(this.phase(group)) || this.#peers.provenAt(group).length > 0
+    return nodes.length === 0 || isServed() ? [] : nodes
+  }
+
+  /** Says which groups are not served because of damage; undefined if there are none. */
+  get damage (): string | undefined {
+    const groups = this.all.filter(group => this.#damagedAt(group).length > 0)
+    if (groups.length === 0) return undefined
+    const nodes = new Set(groups.flatMap(group => this.#damagedAt(group)))
+    const { cache, shape } = this.#context
+    return damageOf([...nodes], `${groups.length} of ${shape.groups} placement groups of ${cache}`)
   }
 
   /** Nodes that have to come before a group of which no store is known may begin anew. */
@@ -287,9 +311,10 @@ export class HeldGroups {
     return expected > 0 && expected <= this.#peers.without().size
   }
 
-  /** Whether stores or nodes have to come before a group can be proven by what is there. */
+  /** Whether a group needs stores, nodes or an operator before what is there can prove it. */
   waits (group: number): boolean {
-    return this.#roster.missing(group).length > 0 || this.#expected(group) > 0
+    return this.#roster.missing(group).length > 0 || this.#expected(group) > 0 ||
+      this.#roster.damagedAt(group).length > 0
   }
 
   /** Whether no holder in view is proven, or can be before such stores or nodes have come. */
@@ -310,6 +335,16 @@ export class HeldGroups {
       const state = this.#held.get(group)
       if (state?.phase === 'syncing') state.allHeard = allHeard
     }
+    if (allHeard && !this.#hasReportedWait) this.#reportWait(groups)
+  }
+
+  /** Says once that a new cache needs more nodes: without a word, a single node seems to hang. */
+  #reportWait (groups: readonly number[]): void {
+    const group = groups.find(it => this.#expected(it) > 0 && this.#roster.missing(it).length === 0)
+    if (group === undefined) return
+    this.#hasReportedWait = true
+    const { cache, onEvent } = this.#context
+    onEvent({ type: 'waiting-for-nodes', cache, reason: this.lack(group) })
   }
 
   /** Somebody may have come since it was asked whether every node is heard. */

@@ -54,6 +54,11 @@ export class JointProof {
       const theirs = unproven.filter(group => peers.groupAt(peer, group) !== undefined)
       if (theirs.length === 0) continue
       await this.#parts.fetch(peer.id, theirs, group => fetched.get(group)?.add(peer.id), grown)
+      // The peer may have found damage only now, as it read its store for this fetch. A new cache
+      // has nothing stored, and its first start is spared a second roster from each node.
+      const isNew = theirs.every(group => roster.isNew(group) && !roster.migrated.has(group))
+      if (isNew || await this.#parts.rosters.of(peer.id)) continue
+      for (const from of fetched.values()) from.delete(peer.id)
     }
     const whole = await this.#parts.whole(unproven, contactLosses)
     for (const [group, from] of fetched) {

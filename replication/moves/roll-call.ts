@@ -1,12 +1,11 @@
 /**
  * Finds out whether every node that runs the cache is heard, for placement groups that no holder
  * has proven (SPEC R20). A process that is connected and does not answer may hold what nobody else
- * has, so it is waited for; but not for ever, for a frozen machine may stay so (SPEC R22):
+ * has, so it is waited for. A frozen machine may stay so, and there are two ways out (SPEC R22):
  *
  *   its store is lost, or a later life has it   overlooked. A machine that lost its power leaves
  *                                               such connections at its server, for minutes
- *   any other one                               given up after diskLostAfterMs without an answer,
- *                                               or by an operator, as `unknown`. That is a loss
+ *   any other one                               an operator gives it up as `unknown`: a loss
  *
  * A process that answers is always waited for: it is loading, and will be heard.
  */
@@ -30,8 +29,8 @@ export interface RollCallParts {
 export class RollCall {
   readonly #context: CacheContext
   readonly #parts: RollCallParts
-  /** Since when each call has found a process that does not answer, on the monotonic clock. */
-  #silentSinceMs: number | undefined
+  /** Whether the last call found a process that does not answer. */
+  #hasSilent = false
   /** Whether such processes are waited for no longer. */
   #isGivenUp = false
   /** The lives of the peers that have told which lives they know to have ended. */
@@ -62,18 +61,16 @@ export class RollCall {
 
   async #areAllHeard (groups: readonly number[]): Promise<boolean> {
     const { peers, roster, strangers } = this.#parts
-    const { ports: { clock }, timing, messenger } = this.#context
-    if (this.#silentSinceMs !== undefined) await this.#learnLives()
+    const { timing, messenger } = this.#context
+    if (this.#hasSilent) await this.#learnLives()
     const heard = peers.all().map(({ incarnation }) => incarnation)
     // Each life costs two dozen questions more, and as a rule none of them listens any more.
-    const ended = this.#silentSinceMs === undefined ? [] : roster.endedLives()
+    const ended = this.#hasSilent ? roster.endedLives() : []
     const once = heard.length === 0 && groups.every(group => roster.isOwn(group))
-    const sinceMs = this.#silentSinceMs ?? clock.monotonicMs()
     const pastSilent = this.#isGivenUp
     const found = await strangers.find([...heard, ...ended], { once, pastSilent })
-    this.#silentSinceMs = found === 'silent' ? sinceMs : undefined
-    this.#isGivenUp = found === 'silent' &&
-      (this.#isGivenUp || clock.monotonicMs() - sinceMs >= timing.diskLostAfterMs)
+    this.#hasSilent = found === 'silent'
+    this.#isGivenUp &&= this.#hasSilent
     if (messenger.otherRelease(timing.failureTimeoutMs) !== undefined) {
       this.rest() // it is not silent, so it is not given up
       return false
@@ -93,7 +90,7 @@ export class RollCall {
 
   /** No placement group waits any more: a process that is silent later may be another one. */
   rest (): void {
-    this.#silentSinceMs = undefined
+    this.#hasSilent = false
     this.#isGivenUp = false
     this.#told.clear()
   }
@@ -108,7 +105,7 @@ export class RollCall {
    * @returns the stores that were waited for here
    */
   giveUp (named: string): NodeStore[] {
-    if (named === UNNAMED && this.#silentSinceMs !== undefined) this.#isGivenUp = true
+    if (named === UNNAMED && this.#hasSilent) this.#isGivenUp = true
     return named === UNNAMED ? this.overlooked : []
   }
 }

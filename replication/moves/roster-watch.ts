@@ -238,7 +238,7 @@ export class RosterWatch {
    */
   async learn (peer: string): Promise<void> {
     const { roster, client } = this.#parts
-    if (roster.learn(await client.ask(client.life(peer), 'roster', {}))) this.#saveSoon()
+    if (roster.learn(await client.ask(client.life(peer), 'roster', {}), peer)) this.#saveSoon()
     this.#age()
   }
 
@@ -253,6 +253,13 @@ export class RosterWatch {
       this.#parts.held.askAgain()
     }
     return given
+  }
+
+  /** The store of this node has lost records of these groups. That is written down at once. */
+  damaged (groups: readonly number[]): void {
+    for (const group of groups) this.#parts.roster.damaged(group)
+    this.#save()
+    this.#context.onEvent({ type: 'store-damaged', cache: this.#context.cache, groups })
   }
 
   /** Groups have begun without these stores. */

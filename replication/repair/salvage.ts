@@ -161,7 +161,7 @@ export class Salvage {
     // One that has handed the group over may still have it on its disk.
     const away = roster.absent.map(({ node }) => node).join(', ')
     if (away !== '') {
-      throw new UnavailableError(`${away} may have it whole: start that, or wait until it is lost`)
+      throw new UnavailableError(`${away} may have it whole: start that, or run millpond forget`)
     }
     return peers.all().filter(peer => peers.groupAt(peer, group) !== undefined).map(({ id }) => id)
   }

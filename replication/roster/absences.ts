@@ -1,6 +1,6 @@
 /**
- * How long stores have been away: one that is away for too long is lost. A store whose node runs
- * without its cache is not away, for the data is there (roster.ts).
+ * How long stores have been away; Roster.age says what follows once their time is up. A store whose
+ * node runs without its cache is not away, for the data is there (roster.ts).
  *
  * The absences of a node that crashes again and again add up, so that it is not waited for without
  * end. The time between them never counts. A store that served meanwhile begins anew: it may be the

@@ -1,5 +1,6 @@
 /** The roster as text, as the store of a node keeps it and as one node tells it to another. */
 import * as v from '../../engine/checks/schema.js'
+import type { DamagedGroups } from './damage.js'
 import { UNNAMED_STORES, unknownStore, type Having, type KnownStore } from './known-store.js'
 
 /** Placement groups by what the store has of them. */
@@ -26,7 +27,9 @@ const Saved = v.object({
     isNear: v.boolean(),
     groups: Groups
   })),
-  migrated: v.optional(v.array(v.count), [])
+  migrated: v.optional(v.array(v.count), []),
+  /** Of the store of the node that wrote the text. */
+  damaged: v.optional(v.array(v.tuple([v.count, v.array(v.string())])), [])
 })
 
 /** A store as the text has it. */
@@ -34,9 +37,14 @@ export interface SavedStore extends KnownStore {
   readonly isNear: boolean
 }
 
-export function rosterText (stores: readonly SavedStore[], migrated: number[] = []): string {
+export function rosterText (
+  stores: readonly SavedStore[],
+  migrated: number[] = [],
+  damaged: DamagedGroups = []
+): string {
   return JSON.stringify({
     ...migrated.length > 0 && { migrated },
+    ...damaged.length > 0 && { damaged },
     stores: stores.map(({ told, groups, ...store }) => {
       const those = (which: Having): number[] =>
         [...groups].filter(([, having]) => having === which).map(([group]) => group)
@@ -64,10 +72,12 @@ export function unknownRoster (groups: Iterable<number>, nowMs: number): string 
 }
 
 /**
- * The stores in a text, and the groups that they have from schema 1.
+ * The stores in a text, the groups that they have from schema 1, and the damage of its writer.
  * @throws SyntaxError where it cannot be read: nobody would wait for a store that is left out
  */
-export function rosterFrom (text: string): { stores: SavedStore[], migrated: number[] } {
+export function rosterFrom (
+  text: string
+): { stores: SavedStore[], migrated: number[], damaged: DamagedGroups } {
   const parsed = v.safeParse(Saved, JSON.parse(text))
   if (!parsed.success) throw new SyntaxError('the roster is not shaped as it should be')
   const stores = parsed.output.stores.map(({ told: [openedMs, count], groups, ...store }) => ({
@@ -79,5 +89,5 @@ export function rosterFrom (text: string): { stores: SavedStore[], migrated: num
       )
     )
   }))
-  return { stores, migrated: parsed.output.migrated }
+  return { stores, migrated: parsed.output.migrated, damaged: parsed.output.damaged }
 }

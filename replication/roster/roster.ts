@@ -1,8 +1,8 @@
 /**
  * The stores that hold each placement group of a cache, as far as this node has heard. Where no
  * holder is proven, the stores on the roster together have all that was acknowledged. So the node
- * that comes back first waits for them, and a store that is gone for too long is declared lost
- * (SPEC R22).
+ * that comes back first waits for them (SPEC R22). A store on disk is waited for until it returns
+ * or an operator gives it up. A store in memory is declared lost once it has been away too long.
  *
  *   added    a holder is heard that is past its first fetch, or that took something before it
  *            was; this node is past its own fetch
@@ -10,6 +10,7 @@
  *            the store is away, and as many holders are ready as there should be: they cover all
  *            that it had. Fewer ready holders prove nothing: others may be cut off and still take
  *            writes. Nor does one that has just come back (roster-watch.ts)
+ *            the store has been away for long, and the group is served here without it
  *            the store was declared lost, or an operator says that it will not come back
  *
  * A store that was in view when this node ended may have outlived it, and may have taken any group
@@ -19,7 +20,8 @@
  * makes it lost. One that nobody here has heard of may have any group.
  *
  * A store is known by an id that it keeps. One in memory lives as long as its process. Where a node
- * of the same name comes back with another store, the old one is lost, and that is known at once.
+ * of the same name comes back with another store, the time of the old one is up at once. If that is
+ * on disk it is still waited for: the node may have been started on the wrong directory.
  *
  * A holder that takes writes while it still fetches the group is on the roster as partial. It is
  * waited for as well, also where it had nothing when it was heard last and did not say goodbye. A
@@ -31,6 +33,7 @@
 import type { Clock } from '../../engine/ports.js'
 import type { Timing } from '../../engine/timing.js'
 import { Absences } from './absences.js'
+import { Damage } from './damage.js'
 import { byGroup, haveSame, heardAfter, joined, lastLives, lastWordOn, most, order, sureOf, UNNAMED,
   unknownStore, groupsByStore, type BeatId, type Having, type KnownStore } from './known-store.js'
 import type { NodeStore } from './node-stores.js'
@@ -55,6 +58,7 @@ export class Roster {
   /** Also those that have nothing any more: what others heard of them before is then known. */
   readonly #stores = new Map<string, KnownStore>()
   readonly #absences: Absences
+  readonly #damage = new Damage()
   /** Stores that were in view when the last life of this node ended, and have not come yet. */
   readonly #near = new Set<string>()
   /** The stores that the last life of this node went on without: they may lack what it took. */
@@ -68,6 +72,8 @@ export class Roster {
   /** The stores in view, each with the name of its node. */
   #inView: ReadonlyMap<string, string>
   #without = NOBODY
+  /** Stores that are away while a node of their name is in view with another store. */
+  readonly #replaced = new Set<string>()
   #changed = false
 
   constructor (options: RosterOptions) {
@@ -119,7 +125,44 @@ export class Roster {
       this.#put(unknownStore(id, node))
     }
     this.#noteGone()
+    this.#forgetRepaired(nodes)
     return this.#changed
+  }
+
+  /** Damage ends when its node has stored all of the group again, or has handed the group over. */
+  #forgetRepaired (nodes: readonly RosterNode[]): void {
+    const repaired = this.#damage.keep((node, group) => {
+      const has = nodes.find(({ store }) => store.node === node)?.groups.get(group)
+      return has !== undefined && has !== 'ready'
+    })
+    this.#changed ||= repaired.has(this.#options.self.node)
+  }
+
+  /** The store of this node has lost records of a group. */
+  damaged (group: number): void {
+    const { self } = this.#options
+    const inSync = this.#of(group).filter(({ id, groups }) =>
+      id !== self.id && groups.get(group) === 'all' && !this.awayAtLastEnd.has(id) &&
+      (this.#inView.has(id) || this.#near.has(id))
+    )
+    this.#damage.found(self.node, group, inSync.map(({ id }) => id))
+  }
+
+  /** The groups in which the store of this node is damaged. */
+  get damagedGroups (): number[] {
+    return this.#damage.of(this.#options.self.node).map(([group]) => group)
+  }
+
+  /** The nodes whose damage keeps a group from being put together of the stores in view. */
+  damagedAt (group: number): string[] {
+    return this.#damage.isAccepted(group) ? [] : this.#unrepaired(group)
+  }
+
+  #unrepaired (group: number): string[] {
+    return this.#damage.unrepaired(
+      group,
+      id => this.#stores.get(id)?.groups.get(group) === 'all' ? this.#inView.get(id) : undefined
+    )
   }
 
   /** Whether a store is at a node that is there without the cache: nothing of it is lost. */
@@ -154,24 +197,32 @@ export class Roster {
     return [...this.#stores.values()].filter(({ id }) => !this.#inView.has(id))
   }
 
+  #present (): KnownStore[] {
+    return [...this.#inView.keys()].flatMap(id => this.#stores.get(id) ?? [])
+  }
+
   #noteGone (): void {
     this.#absences.keep(this.#stores)
     // A directory that was moved to another node took nobody's place: that one may have moved, too.
     const names = new Set(
       [...this.#inView].filter(([id]) => this.#stores.get(id)?.isMoved !== true).map(([, of]) => of)
     )
+    this.#replaced.clear()
     for (const store of [...this.#stores.values()]) {
       if (this.#inView.has(store.id) || this.isShelved(store)) this.#absences.isThere(store.id)
       else {
         this.#absences.isAway(store.id)
-        if (names.has(store.node) && !store.isLost) this.#put({ ...store, isLost: true })
+        if (!names.has(store.node) || store.isLost) continue
+        if (store.durable) this.#replaced.add(store.id)
+        else this.#put({ ...store, isLost: true })
       }
     }
   }
 
   /**
-   * Notes which stores are gone for too long, so that the next life of this node does not wait for
-   * them again. Groups that are proven here go on without them.
+   * Groups that are proven here stop counting stores that have been away for long, so that they do
+   * not wait for them after a restart. Such a store is lost if it was in memory, or if no group
+   * needs it any more.
    * @returns whether the roster is to be written down, and in how many milliseconds the next store
    *   may be lost: Infinity where none is missed
    */
@@ -182,11 +233,13 @@ export class Roster {
     let nextMs = Infinity
     for (const store of this.#away()) {
       if (this.isShelved(store) && !store.isLost) continue
-      const leftMs = this.#absences.leftMs(store)
+      const leftMs = this.#replaced.has(store.id) ? 0 : this.#absences.leftMs(store)
       if (store.isLost || leftMs <= 0) {
         const left = [...store.groups].filter(([group]) => !isProven(group))
-        if (!store.isLost || left.length < store.groups.size) {
-          this.#put({ ...store, isLost: true, groups: new Map(left) })
+        const isNeeded = store.durable && (left.length > 0 || this.#near.has(store.id))
+        const isLost = store.isLost || !isNeeded
+        if (isLost !== store.isLost || left.length < store.groups.size) {
+          this.#put({ ...store, isLost, groups: new Map(left) })
         }
       } else nextMs = Math.min(nextMs, leftMs)
     }
@@ -248,9 +301,13 @@ export class Roster {
     return this.#away().every(({ node, isLost }) => isLost && names.has(node))
   }
 
-  /** The stores of a group that will not come back. */
+  /** The stores of a group that will not come back, and those whose damage nobody can repair. */
   lost (group: number): NodeStore[] {
-    return this.#of(group).filter(store => !this.#inView.has(store.id) && store.isLost)
+    const damaged = this.#unrepaired(group)
+    return [
+      ...this.#of(group).filter(store => !this.#inView.has(store.id) && store.isLost),
+      ...this.#present().filter(({ node }) => damaged.includes(node))
+    ]
   }
 
   /** The process lives that have nothing more to give: their store is lost, or is there. */
@@ -277,12 +334,13 @@ export class Roster {
   beganWithout (lost: ReadonlyMap<number, readonly NodeStore[]>): void {
     for (const [id, its] of groupsByStore(lost)) {
       const store = this.#stores.get(id)
-      if (store !== undefined) this.#leaveOut(store, its)
+      if (store?.isLost === true) this.#leaveOut(store, its)
     }
   }
 
   /**
-   * An operator says that a store will not come back, by its id or the name of its node.
+   * An operator says that a store will not come back, by its id or the name of its node. Of a store
+   * that is there, this accepts the loss of its damaged records.
    * @returns the stores that this is said of. Also one that others cover: the scrub waits for it
    */
   giveUp (named: string): NodeStore[] {
@@ -290,7 +348,15 @@ export class Roster {
       (id === named || node === named) && (!isLost || groups.size > 0 || this.#near.has(id))
     )
     for (const store of given) this.#put({ ...store, told: lastWordOn(store), isLost: true })
-    return given
+    const damaged = this.#present().filter(({ id, node }) =>
+      (id === named || node === named) && this.#damage.accept(node)
+    )
+    return [...given, ...damaged]
+  }
+
+  /** An operator accepts the loss of the damaged records in the store of this node. */
+  acceptOwnDamage (): void {
+    this.#damage.accept(this.#options.self.node)
   }
 
   /** The roster as text, for the next life of this node and for others. */
@@ -299,7 +365,7 @@ export class Roster {
       ...store,
       isNear: this.#inView.has(store.id) || this.#near.has(store.id)
     }))
-    return rosterText(stores, [...this.migrated])
+    return rosterText(stores, [...this.migrated], this.#damage.of(this.#options.self.node))
   }
 
   /** Takes in the text of an earlier life of this node. @throws SyntaxError where it is damaged */
@@ -307,7 +373,7 @@ export class Roster {
     if (text === undefined) return
     // Those in memory are taken in as well: heartbeats will show whether their processes live.
     const { id: own, node } = this.#options.self
-    for (const { isNear, ...store } of this.#read(text)) {
+    for (const { isNear, ...store } of this.#read(text, node)) {
       if (store.id === own) {
         this.#join({ ...store, node, isMoved: store.isMoved || store.node !== node })
         continue
@@ -325,9 +391,9 @@ export class Roster {
    * @returns whether the roster is to be written down
    * @throws SyntaxError where it cannot be read
    */
-  learn (text: string): boolean {
+  learn (text: string, writer: string): boolean {
     this.#changed = false
-    for (const { isNear, ...store } of this.#read(text)) {
+    for (const { isNear, ...store } of this.#read(text, writer)) {
       const known = this.#stores.get(store.id)
       if (this.#inView.has(store.id)) {
         // It is there, whatever loss of it that node remembers.
@@ -349,9 +415,10 @@ export class Roster {
     return this.#changed
   }
 
-  /** Takes in the migrated groups of a text. @returns its stores */
-  #read (text: string): SavedStore[] {
-    const { stores, migrated } = rosterFrom(text)
+  /** Takes in the migrated groups of a text, and the damage of its writer. @returns its stores */
+  #read (text: string, writer: string): SavedStore[] {
+    const { stores, migrated, damaged } = rosterFrom(text)
+    this.#damage.reported(writer, damaged)
     for (const group of migrated) this.migrated.add(group)
     return stores
   }

@@ -15,11 +15,15 @@ import { checkStores, hasOpenJournal, isStoring } from '../checkers/stores.js'
 import { finalRecords, watchLogging } from '../checkers/truth.js'
 import type { Coverage } from './coverage.js'
 import { slowestPace, type Plan } from '../plan/plan.js'
+import { giveUpDestroyed } from '../world/operator.js'
 import { RegionRun } from '../regions/region-run.js'
 import { Trace } from './trace.js'
 import { damageSilently, pauseScrubs } from '../scrub/silent-damage.js'
 import { stackOf, Violation } from '../violation.js'
 import { World } from '../world/world.js'
+
+/** The operator looks so long after the world was healed. */
+const OPERATOR_MS = 8000
 
 export interface RunResult {
   readonly plan: Plan
@@ -137,6 +141,9 @@ async function settle (world: World, plan: Plan): Promise<void> {
   const [fromMs, copiedBefore] = [world.scheduler.nowMs, world.coverage.takeovers]
   for (;;) {
     await runUntil(world, world.scheduler.nowMs + CHECK_EVERY_MS)
+    if (world.scheduler.nowMs >= fromMs + OPERATOR_MS) {
+      for (const { name } of plan.clusters) giveUpDestroyed(world.nodesOf(name))
+    }
     const left = unsettled(world, plan)
     if (left === null) return
     const readings = world.coverage.takeovers > copiedBefore ? 2 : 1

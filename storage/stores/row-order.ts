@@ -5,7 +5,8 @@
  * is out of order is written anew, from its rows as they lie there. So are the snapshots where one
  * has the number of another shard: until it is read, it would pass for that shard's.
  */
-import type { Quarantining } from './reading/quarantine.js'
+import { ANY_SHARD } from '../store.js'
+import { markDamaged, type Quarantining } from './reading/quarantine.js'
 import type { SqliteFile, Statements } from './sqlite-file.js'
 import { ROWS_PER_STEP, SQL } from './sqlite-statements.js'
 
@@ -18,6 +19,8 @@ interface TableInOrder<Id> {
   readonly count: () => number
   /** Writes it anew. */
   readonly anew: string
+  /** Whether records are lost with a row, which nothing else would show. */
+  readonly hasRecords?: boolean
 }
 
 /** Whether the rows lie in the order of their ids, and each is found by its id. */
@@ -77,17 +80,21 @@ export function* mendOrder (
   const commits = numbered(sql.commitIds, sql.hasCommit, SQL.commitsAnew)
   const snapshots = numbered(sql.snapshotIds, sql.hasSnapshot, SQL.snapshotsAnew)
   yield* mended(file, numbered(sql.blockIds, sql.blockBytes, SQL.blocksAnew), aside)
-  return (yield* mended(file, commits, aside)) + (yield* mended(file, snapshots, aside)) +
+  return (yield* mended(file, { ...commits, hasRecords: true }, aside)) +
+    (yield* mended(file, { ...snapshots, hasRecords: true }, aside)) +
     (yield* mended(file, cursorsOf(sql), aside))
 }
 
 function* mended<Id> (
-  { db }: SqliteFile,
+  { db, sql }: SqliteFile,
   table: TableInOrder<Id>,
   aside: Quarantining
 ): Generator<null, number, undefined> {
   if (yield* isInOrder(table)) return 0
   const before = table.count()
-  aside(() => db.exec(table.anew))
+  aside(() => {
+    db.exec(table.anew)
+    if (table.hasRecords === true && table.count() < before) markDamaged(sql, ANY_SHARD)
+  })
   return before - table.count()
 }

@@ -4,6 +4,7 @@ import { dirname, resolve } from 'node:path'
 import { isBytes } from '../../engine/checks/plain.js'
 import { StoreError } from '../../engine/errors.js'
 import { intervals } from '../../engine/timing.js'
+import { ANY_SHARD, DAMAGED } from '../store.js'
 import type { CommitRow } from './commits/commit-row.js'
 import { sqliteError, type SqlConnection, type SqlOpening,
   type SqlStatement } from './drivers/connection.js'
@@ -16,7 +17,8 @@ import { openingError, schema1Error } from './sqlite-errors.js'
 import { APPLICATION_ID, SCHEMA, SCHEMA_VERSION, MIGRATIONS } from './sqlite-schema.js'
 import { SpareRoster } from './spare-roster.js'
 import { SQL } from './sqlite-statements.js'
-import { blockChecksum, cursorChecksum, placeChecksum, type BlobRow } from './stored-blobs.js'
+import { blockChecksum, cursorChecksum, placeChecksum, settingChecksum,
+  type BlobRow } from './stored-blobs.js'
 
 const FILE_HEAD_BYTES = 100
 
@@ -46,11 +48,12 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
       )
     }
     assertNoOtherWriter(path)
+    const wasEmptied = isEmptied(path)
     padIfEmptied(path)
     db = connectWith(privateFile(path), { isUnsafe: isCutShort })
     if (isCutShort) db.pragma('writable_schema = ON')
     const spare = new SpareRoster(path, options.limits.spareDiskBytes)
-    prepareFile(db, path, options, spare)
+    prepareFile(db, path, options, spare, wasEmptied)
     addChecks(db)
     tightenModes(path)
     removeTrail(path)
@@ -100,6 +103,12 @@ export function isLogAlone (path: string): boolean {
   return bytesOfLog(path) > 0 && !existsSync(path)
 }
 
+/** The spare roster is made after the head of the file, so a new store is not mistaken for this. */
+function isEmptied (path: string): boolean {
+  const bytes = statSync(path, { throwIfNoEntry: false })?.size ?? Infinity
+  return bytes < FILE_HEAD_BYTES && existsSync(`${path}-roster`)
+}
+
 /** SQLite takes an emptied file for a new one, and removes its log, which may have every page. */
 function padIfEmptied (path: string): void {
   const bytes = statSync(path, { throwIfNoEntry: false })?.size ?? Infinity
@@ -139,7 +148,8 @@ function prepareFile (
   db: SqlConnection,
   path: string,
   options: SqliteStoreOptions,
-  spare: SpareRoster
+  spare: SpareRoster,
+  wasEmptied: boolean
 ): void {
   const { limits } = options
   // Exclusive before the first access: SQLite then needs no shared memory file, and the lock is
@@ -165,6 +175,9 @@ function prepareFile (
   spare.begin() // before there are tables: no store is without it
   db.transaction(() => {
     db.exec(SCHEMA)
+    if (wasEmptied) {
+      db.prepare(SQL.setMeta).run(DAMAGED, ANY_SHARD, settingChecksum(DAMAGED, ANY_SHARD))
+    }
     db.pragma(`application_id = ${APPLICATION_ID}`)
     db.pragma(`user_version = ${SCHEMA_VERSION}`)
   }).exclusive()

@@ -367,7 +367,7 @@ test.serial('a node serves its metrics, its health and whether it is ready (SPEC
   t.is((await fetch(`${url}/readyz`)).status, 200, 'it printed that it is ready')
   t.deepEqual([(await fetch(url)).status, (await fetch(`${url}/nothing`)).status], [200, 404])
 
-  const { status, stderr } = await millpond(t, ['node', ...where.cache, '--name', 'n2',
+  const { status, stderr } = await millpond(t, ['node', '--memory', ...where.cache, '--name', 'n2',
     '--replicas', '1', '--shards', '4', '--metrics-port', new URL(url).port, '--log-level',
     'silent'])
   t.is(status, 2)

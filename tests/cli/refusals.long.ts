@@ -248,7 +248,7 @@ test.serial('a second process under a taken name is refused, and the first goes 
   const flags = [...where, '--name', 'n1', '--shards', '4', '--replicas', '1', '--log-level',
     'silent']
   await startNode(t, flags)
-  await refuses(t, ['node', ...flags], /node name n1 is taken.*choose another name/)
+  await refuses(t, ['node', '--memory', ...flags], /node name n1 is taken.*choose another name/)
   await output(t, ['status', ...where])
 })
 
@@ -257,7 +257,8 @@ test.serial('settings that contradict the cluster are refused with both values',
   await startNode(t, [...where, '--name', 'n1', '--shards', '4', '--replicas', '1'])
   await refuses(
     t,
-    ['node', ...where, '--name', 'n2', '--shards', '8', '--replicas', '1', '--log-level', 'silent'],
+    ['node', '--memory', ...where, '--name', 'n2', '--shards', '8', '--replicas', '1',
+      '--log-level', 'silent'],
     /cache offers: shards 8 here, 4 there, groups 8 here, 4 there \(groups follow from shards .*n1/
   )
 })

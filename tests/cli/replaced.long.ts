@@ -44,7 +44,7 @@ test('a node that was stopped and replaced ends with status 3 (SPEC R17)', async
 
 test('a node that is replaced before it is ready ends with status 3 too (SPEC R17)', async t => {
   const flags = ['--cluster', 'early', '--nats', nats?.url ?? '', '--cache', 'offers', '--shards',
-    '4', '--log-level', 'info', '--name', 'n1', '--expect-nodes', '2']
+    '4', '--log-level', 'info', '--name', 'n1', '--expect-nodes', '2', '--memory']
   const first = startMillpond(t, ['node', ...flags])
   await waitFor(() => first.stderr.includes('not ready yet'), 'the first one to wait')
   first.child.kill('SIGSTOP')

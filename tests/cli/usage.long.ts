@@ -56,8 +56,8 @@ test('a node whose login may not subscribe ends with one line (SPEC N6)', async 
       'permissions: { subscribe: { deny: ">" } } }] }'
   })
   t.teardown(() => nats.stop())
-  const { status, stderr } = await millpond(t, ['node', '--nats', nats.url, '--nats-user', 'u',
-    '--nats-pass', 'p', '--log-level', 'warn'])
+  const { status, stderr } = await millpond(t, ['node', '--memory', '--nats', nats.url,
+    '--nats-user', 'u', '--nats-pass', 'p', '--log-level', 'warn'])
   t.is(status, 2)
   t.regex(stderr, /^millpond: [^\n]*\n$/)
 })

@@ -61,7 +61,15 @@ export function setting (t: ExecutionContext, harness: ClusterHarness): Setting 
     events,
     async node (name, config = {}, wiring = {}) {
       const node = await openNode(
-        { cluster: 'contract', name, caches: CACHES, timing: TIMING, ...harness.config, ...config },
+        {
+          cluster: 'contract',
+          name,
+          caches: CACHES,
+          timing: TIMING,
+          expectNodes: 1,
+          ...harness.config,
+          ...config
+        },
         { onEvent, ...harness.wiring, ...wiring }
       )
       opened.push(node)

@@ -10,7 +10,6 @@ test('defaults stand in for what is left out', t => {
   t.like(checkNodeConfig(good, limits), {
     durability: 'sync',
     weight: 1,
-    expectNodes: 1,
     caches: { prices: { shards: 64, replicas: 2 } },
     timing: { heartbeatMs: 500, failureTimeoutMs: 3000 }
   })

@@ -11,7 +11,7 @@ test('a lost connection is told with its server and the reason (SPEC N4)', async
   t.teardown(() => server.stop())
   const events: MillpondEvent[] = []
   const node = await openNode(
-    { cluster: 'c', nats: { servers: server.url }, caches: { offers: { shards: 4 } } },
+    { cluster: 'c', nats: { servers: server.url }, caches: { offers: { shards: 4, replicas: 1 } } },
     {
       onEvent: event => {
         if (event.type === 'connection') events.push(event)

@@ -124,7 +124,7 @@ test('a process that closes its node and client can end by itself', async t => {
     const timing = ${JSON.stringify(TIMING)}
     const node = await openNode({ cluster: 'exit', name: 'a', nats, timing, dataDir: ${
       JSON.stringify(join(folder, 'data'))
-    }, caches: { prices: { shards: 4, replicas: 2 } } })
+    }, expectNodes: 1, caches: { prices: { shards: 4, replicas: 2 } } })
     const client = await connect({ cluster: 'exit', nats, timing })
     await client.cache('prices').put('k', { n: 1 }, { ack: 'durable' })
     for await (const batch of client.cache('prices').consume({ group: 'g' })) {

@@ -221,6 +221,14 @@ export class Cluster {
     this.clients.delete(name)
   }
 
+  /** Gives a store up as an operator would, once the nodes have had time to wait for it. */
+  async forget (store: string): Promise<void> {
+    const operator = await this.connect('forgetter')
+    await this.time.advance(10_000)
+    await this.time.wait(operator.forget(store), `${store} to be given up`)
+    await this.close('forgetter')
+  }
+
   /**
    * Waits for all writes that entered at nodes. Replicas may be equal before: a write whose message
    * was lost is on its way until it is sent again.

@@ -1,12 +1,20 @@
 /** The command line as a user starts it, run to its end; chaos/machines/millpond.ts starts it. */
 import type { ExecutionContext } from 'ava'
-import { startMillpond, type Ended } from '../../chaos/machines/millpond.js'
+import { startMillpond, startNode as startAsGiven,
+  type Ended } from '../../chaos/machines/millpond.js'
 
-export { startMillpond, startNode, type Ended,
-  type MillpondProcess } from '../../chaos/machines/millpond.js'
+export { startMillpond, type Ended, type MillpondProcess } from '../../chaos/machines/millpond.js'
 
 /** The reason of a failure may stand at the end of standard output, behind many records. */
 const LAST_CHARACTERS = 4000
+
+/** A node that is in memory and begins a cache alone, unless the arguments say otherwise. */
+export const startNode: typeof startAsGiven = (scope, args, ...rest) =>
+  startAsGiven(scope, [
+    ...args,
+    ...args.includes('--data') ? [] : ['--memory'],
+    ...args.includes('--expect-nodes') ? [] : ['--expect-nodes', '1']
+  ], ...rest)
 
 /** Runs a command to its end. @param input what it reads on standard input */
 export async function millpond (

@@ -37,11 +37,12 @@ All in one process, without a server:
 As a cluster, each in a terminal of its own, in this directory:
 
     nats-server
-    npx millpond node
+    npx millpond node --expect-nodes 1
     node consume.mjs
     node produce.mjs
     npx millpond top
 
+A new cache waits for two nodes, one for each replica; --expect-nodes 1 begins it with one.
 Each further node needs a name and a directory of its own:
 
     npx millpond node --name node-2 --data data-2

@@ -7,10 +7,10 @@
 import { isCount } from '../../../engine/checks/decoded-values.js'
 import { isBytes } from '../../../engine/checks/plain.js'
 import type { Limits } from '../../../engine/limits.js'
-import type { QuarantinedBlob, QuarantinePage } from '../../store.js'
+import { ANY_SHARD, DAMAGED, type QuarantinedBlob, type QuarantinePage } from '../../store.js'
 import { decompress } from '../blocks/compression.js'
 import type { QuarantineRow, Statements } from '../sqlite-file.js'
-import { blobChecksum, blockChecksum } from '../stored-blobs.js'
+import { blobChecksum, blockChecksum, settingChecksum } from '../stored-blobs.js'
 
 /** Runs a transaction that moves blobs into the quarantine. */
 export type Quarantining = (work: () => void) => void
@@ -32,6 +32,14 @@ export function quarantining (sql: Statements, { maxQuarantinedBlobs }: Limits):
       work()
       sql.trimQuarantine.run(earlier - maxQuarantinedBlobs)
     })
+}
+
+/** Adds a shard to the setting DAMAGED. Call it in the transaction that removes the evidence. */
+export function markDamaged (sql: Statements, shard: number | typeof ANY_SHARD): void {
+  const marked = new Set(sql.getMeta.get(DAMAGED)?.value.split(',')).add(String(shard))
+  marked.delete('')
+  const text = marked.has(ANY_SHARD) ? ANY_SHARD : [...marked].join()
+  sql.setMeta.run(DAMAGED, text, settingChecksum(DAMAGED, text))
 }
 
 /** As Store.quarantined, with the errors of the driver. A page is about as large as a commit. */

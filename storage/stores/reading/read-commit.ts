@@ -3,9 +3,10 @@
  * taken out of the file: a number that rotted would pass for one that a shard has come to.
  */
 import { isBytes } from '../../../engine/checks/plain.js'
+import { ANY_SHARD } from '../../store.js'
 import { countPlaces, wholePlaces, type CommitRow } from '../commits/commit-row.js'
 import type { SqliteFile } from '../sqlite-file.js'
-import type { Quarantining } from './quarantine.js'
+import { markDamaged, type Quarantining } from './quarantine.js'
 
 const NOTHING = new Uint8Array(0)
 
@@ -24,6 +25,7 @@ export function readCommit (
   const damaged = countPlaces(found) - countPlaces(places)
   if (damaged > 0) {
     aside(() => {
+      markDamaged(sql, ANY_SHARD)
       sql.keepPlaces.run(found)
       sql.setPlaces.run(places, row.id)
     })

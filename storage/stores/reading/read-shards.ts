@@ -14,7 +14,7 @@ import { NO_SNAPSHOT, putSnapshot, type FileContents } from '../sqlite-contents.
 import type { FoldedRow, SqliteFile } from '../sqlite-file.js'
 import { ROWS_PER_STEP, SQL } from '../sqlite-statements.js'
 import { inspectShard, snapshotChecksum, type DeltaRow } from '../stored-blobs.js'
-import { quarantining, type Quarantining } from './quarantine.js'
+import { markDamaged, quarantining, type Quarantining } from './quarantine.js'
 import { readCommit } from './read-commit.js'
 import { finishRebuild, forgetRebuild } from './rebuild.js'
 import { setAside } from './set-aside.js'
@@ -62,6 +62,7 @@ export function* readShards (
   for (const { shard, folded: upTo, checksum, isGone } of folded) {
     if (isGone === 0 || checksum === snapshotChecksum(NO_SNAPSHOT, shard, upTo)) continue
     // It was a snapshot once. The deltas behind it are lost with it.
+    markDamaged(sql, shard)
     live.folded(shard, putSnapshot(contents, shard, null))
     tails.delete(shard)
     astray++

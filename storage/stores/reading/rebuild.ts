@@ -11,13 +11,14 @@ import { closeSync, existsSync, ftruncateSync, linkSync, openSync, renameSync, r
   statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { errorCodeOf } from '../../../engine/base/thrown.js'
+import { ANY_SHARD } from '../../store.js'
 import { syncFolder } from '../files/sync.js'
 import { openingError } from '../sqlite-errors.js'
 import { bytesOfLog, bytesOfPages, openSqliteFile, type SqliteFile } from '../sqlite-file.js'
 import type { SqliteStoreOptions } from '../sqlite-options.js'
 import { SQL } from '../sqlite-statements.js'
 import { settingChecksum } from '../stored-blobs.js'
-import { inheritQuarantine, type Quarantining } from './quarantine.js'
+import { inheritQuarantine, markDamaged, type Quarantining } from './quarantine.js'
 import type { Limits } from '../../../engine/limits.js'
 
 /** Each with the whole number that its rows are ordered by. */
@@ -83,6 +84,7 @@ export function finishRebuild ({ db, sql }: SqliteFile, aside: Quarantining): nu
   if (told === undefined) return 0
   if (!told.endsWith(ORPHANS_KEPT)) {
     aside(() => {
+      markDamaged(sql, ANY_SHARD)
       db.exec(SQL.keepOrphans)
       sql.setMeta.run(REBUILT, told + ORPHANS_KEPT, settingChecksum(REBUILT, told + ORPHANS_KEPT))
     })

@@ -4,7 +4,7 @@
  */
 import { putSnapshot, type FileContents } from '../sqlite-contents.js'
 import type { DeltaRow, Inspection } from '../stored-blobs.js'
-import type { Quarantining } from './quarantine.js'
+import { markDamaged, type Quarantining } from './quarantine.js'
 
 export function setAside (
   contents: FileContents,
@@ -23,6 +23,7 @@ export function setAside (
   const moved = blocks.filter(id => free.has(id)) // the number of a shard may have rotted
   let folded = 0
   aside(() => {
+    if (!isWhole) markDamaged(sql, shard)
     if (snapshotLost) sql.keepSnapshot.run(shard)
     for (const id of moved) {
       sql.keepBlock.run(id)

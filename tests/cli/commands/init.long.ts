@@ -58,7 +58,11 @@ test.serial('its producer and consumer run beside a node of its settings (SPEC I
   const file = join(folder, 'millpond.config.json')
   writeFileSync(file, readFileSync(file, 'utf8').replace('nats://127.0.0.1:4222', nats.url))
   const config = JSON.parse(readFileSync(file, 'utf8')) as NodeConfig
-  const node = await openNode({ ...config, dataDir: join(folder, config.dataDir ?? '') })
+  const node = await openNode({
+    ...config,
+    expectNodes: 1,
+    dataDir: join(folder, config.dataDir ?? '')
+  })
   t.teardown(() => node.close())
   await node.whenReady()
   const consumer = runScript(t, folder, 'consume')

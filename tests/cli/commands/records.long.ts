@@ -27,6 +27,7 @@ async function oneNode (t: ExecutionContext) {
     name: 'n1',
     nats: { servers: nats.url },
     dataDir: temporaryFolder(t),
+    expectNodes: 1,
     caches: { offers: { shards: 4, replicas: 2, indexes: { price: 'range' } } }
   })
   t.teardown(() => node.close())

@@ -92,7 +92,7 @@ for (const fault of ['breaks for a moment', 'falls silent', 'stalls']) {
     const server = await newServer(t, '')
     // No heartbeat tells of the change before the idle time is over.
     const timing = { heartbeatMs: 5000, failureTimeoutMs: 30_000 }
-    const caches = { default: { shards: 2 } }
+    const caches = { default: { shards: 2, replicas: 1 } }
     const place = { cluster: 'millpond', nats: { servers: server.url }, caches, timing }
     const [link, node] = [await Link.to(t, server.port), await openNode(place, { onEvent () {} })]
     t.teardown(() => node.close())

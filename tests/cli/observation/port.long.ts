@@ -32,7 +32,10 @@ test.serial('the port of a node opens before its store (SPEC H1)', async t => {
   t.false(existsSync(data))
 })
 
-for (const command of [['node'], ['consume', '--commit', '--group', 'g'], ['groups', 'monitor']]) {
+for (
+  const command of [['node', '--memory'], ['consume', '--commit', '--group', 'g'], ['groups',
+    'monitor']]
+) {
   test.serial(`${command[0]} answers before it has reached NATS (SPEC H1)`, async t => {
     const [server, port] = await silentServer(t)
     const isDialed = once(server, 'connection')

@@ -127,7 +127,7 @@ test.serial('nodes, clients and commands do no more than their roles (SPEC N5, N
   t.like(JSON.parse(await output(t, ['put', 'k3', 'n=1', ...flags('writer')])), { ack: 2 })
   const denied = await place.run(['get', 'k2', ...flags('writer')])
   t.regex(denied.stderr, /^millpond: NATS refused publishing on mp\.millpond\.q\.[ab]: .*\n$/)
-  const intruder = await place.run(['node', '--log-level', 'silent', ...flags('admin')])
+  const intruder = await place.run(['node', '--memory', '--log-level', 'silent', ...flags('admin')])
   t.like(intruder, { status: 2, stdout: '' })
   t.regex(intruder.stderr, /^millpond: NATS refused .*\n$/)
   for (const node of nodes) {

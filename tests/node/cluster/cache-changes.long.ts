@@ -100,7 +100,7 @@ test('a cache that is added begins with expectNodes nodes, one by one (SPEC R22,
     t.is((await reads(cluster, cache)).missing, 0)
     t.regex(
       cluster.node(name).status().caches[CACHE]?.waitsFor ?? '',
-      /waits for [12] more nodes? \(expectNodes 3\) to run that cache/
+      /waits for [12] more nodes? before it begins the new cache prices \(expectNodes 3\)/
     )
   }
   t.is((await cluster.scan(cluster.cache('a'))).size, 3)

@@ -9,7 +9,7 @@ test('who stood still takes nobody for gone whose heartbeats wait (SPEC R15)', a
   const server = await startNatsServer()
   t.teardown(() => server.stop())
   const node = startMillpond(t, ['node', '--cluster', 'still', '--nats', server.url, '--name', 'n',
-    '--cache', 'prices'])
+    '--cache', 'prices', '--memory', '--expect-nodes', '1'])
   await waitFor(() => node.stdout.includes('ready') || node.stderr.includes('ready'), 'the node')
   const left: MillpondEvent[] = []
   const client = await connect(

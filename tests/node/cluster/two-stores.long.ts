@@ -12,6 +12,7 @@ async function loseDiskOf (cluster: Cluster, lost: string, others: readonly stri
   for (const name of [lost, ...others]) cluster.kill(name)
   cluster.disks.delete(lost)
   await cluster.start(lost, ...others)
+  await cluster.forget(lost)
   await cluster.untilSettled(120_000)
 }
 

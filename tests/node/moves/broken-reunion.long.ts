@@ -138,6 +138,7 @@ test('a holder that is back without its disk before the exchange is a loss (SPEC
   cluster.disks.delete('b')
   await cluster.startNode('b')
   mend()
+  await cluster.forget('b')
   await cluster.untilSettled()
   t.true(cluster.events.some(({ node, event }) => node === 'a' && event.type === 'data-lost'))
 })

@@ -37,7 +37,11 @@ for (const replicas of [1, 2]) {
 }
 
 test('without a drain such a restart loses what one node had, and says so (SPEC R22)', async t => {
-  const cluster = await startCluster(t, ['a', 'b'], { replicas: 1, timing: { drainTimeoutMs: 0 } })
+  const cluster = await startCluster(t, ['a', 'b'], {
+    replicas: 1,
+    inMemory: true,
+    timing: { drainTimeoutMs: 0 }
+  })
   await fill(cluster, 'a')
   await rollOver(cluster, ['a'])
   t.true((await missing(cluster, 'b')).length > 0)

@@ -62,6 +62,7 @@ test('the command does not end while the new copies are in memory only (SPEC R46
   cluster.disks.delete('a')
   cluster.commitMs = 0
   await cluster.start(...NAMES)
+  await cluster.forget('a')
   await untilAt(2)
   t.is((await cluster.scan(cache)).size, KEYS.length)
 })

@@ -1,6 +1,6 @@
 /**
- * A process that is connected and never answers, as on a frozen machine, is waited for; but not for
- * ever, and no longer than an operator wants.
+ * A process that is connected and never answers, as on a frozen machine, is waited for until an
+ * operator gives it up.
  */
 import test from 'ava'
 import { CACHE, Cluster, startCluster } from '../../support/cluster.js'
@@ -22,23 +22,20 @@ function freeze (cluster: Cluster, name: string): void {
 }
 
 for (const [who, heardBefore] of [['a', true], ['unknown', false]] as const) {
-  for (const how of ['its time is up', 'it is given up'] as const) {
-    const which = heardBefore ? 'a node that froze' : 'a frozen node that was never heard'
-    test(`${which} is waited for until ${how} (SPEC R22)`, async t => {
-      const cluster = await startCluster(t, heardBefore ? ['a', 'b'] : ['a'], OPTIONS)
-      const { time } = cluster
-      freeze(cluster, 'a')
-      if (!heardBefore) await cluster.startNode('b')
-      const operator = await cluster.connect('operator')
-      await time.advance(LOST_AFTER_MS / 2)
-      t.regex(cluster.node('b').waitsFor ?? '', /millpond forget/)
-      t.deepEqual(lostNodes(cluster), [])
-      if (how === 'it is given up') t.is((await time.wait(operator.forget(who))).length, 1)
-      else await time.advance(LOST_AFTER_MS / 2)
-      await time.until(() => cluster.node('b').waitsFor === undefined, 'b to be ready', 12_000)
-      t.deepEqual(lostNodes(cluster), [heardBefore ? 'a' : 'unknown stores'])
-    })
-  }
+  const which = heardBefore ? 'a node that froze' : 'a frozen node that was never heard'
+  test(`${which} is waited for until it is given up (SPEC R22)`, async t => {
+    const cluster = await startCluster(t, heardBefore ? ['a', 'b'] : ['a'], OPTIONS)
+    const { time } = cluster
+    freeze(cluster, 'a')
+    if (!heardBefore) await cluster.startNode('b')
+    const operator = await cluster.connect('operator')
+    await time.advance(LOST_AFTER_MS * 2)
+    t.regex(cluster.node('b').waitsFor ?? '', /millpond forget/)
+    t.deepEqual(lostNodes(cluster), [])
+    t.is((await time.wait(operator.forget(who))).length, 1)
+    await time.until(() => cluster.node('b').waitsFor === undefined, 'b to be ready', 12_000)
+    t.deepEqual(lostNodes(cluster), [heardBefore ? 'a' : 'unknown stores'])
+  })
 }
 
 // A server takes minutes to find that a machine without power has gone.
@@ -87,6 +84,7 @@ test('giving one frozen process up gives up none that freezes later (SPEC R22)',
   const { time } = cluster
   freeze(cluster, 'a')
   const b = await cluster.startNode('b')
+  await cluster.forget('unknown')
   await time.wait(b.whenReady())
   await cluster.startNode('c')
   await cluster.untilSettled()

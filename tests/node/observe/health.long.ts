@@ -36,7 +36,7 @@ test('a subscription that is withdrawn is named until it is allowed again (SPEC 
   const place = { cluster: 'c', nats: { servers: server.url, user: 'u', pass: 'p' } }
   const timing = { settleMs: 10, joinWaitMs: 10 }
   const node = await openNode(
-    { ...place, name: 'a', caches: { x: { shards: 1 } }, timing },
+    { ...place, name: 'a', caches: { x: { shards: 1, replicas: 1 } }, timing },
     { onEvent () {} }
   )
   t.teardown(() => node.close())

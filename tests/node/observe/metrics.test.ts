@@ -117,6 +117,8 @@ const EVENTS: {
     'millpond_cold_failures_total{cache="c"} 1'],
   'shard-damaged': [{ type: 'shard-damaged', cache: 'c', shard: 1, blobs: 2 },
     'millpond_damaged_blobs_total{cache="c"} 2'],
+  'waiting-for-nodes': [{ type: 'waiting-for-nodes', cache: 'c', reason: 'x' }, null],
+  'store-damaged': [{ type: 'store-damaged', cache: 'c', groups: [1] }, null],
   'scrub-differs': [
     { type: 'scrub-differs', cache: 'c', shard: 1, verdict: 'no-majority', nodes: ['a', 'b'] },
     'millpond_scrub_differences_total{cache="c",verdict="no-majority"} 1'

@@ -45,16 +45,26 @@ async function filled (t: ExecutionContext, ...names: string[]) {
   // The folds end meanwhile: each flush makes a block at least.
   for (let i = 0; i < 40; i++) await cache.increment('sum', 'n', 1, { ack: 'durable' })
   await Promise.all(nodes.map(node => node.close()))
-  return { open, damage, network }
+  /** Accepts the loss without a salvage, as `millpond forget` does. */
+  const accept = async (...damaged: MillpondNode[]): Promise<void> => {
+    const client = await connect({ cluster: 'salvage' }, { network })
+    for (const node of damaged) {
+      await waitFor(() => client.nodes.includes(node.name), 'the node')
+      await client.forget(node.name)
+    }
+    await client.close()
+    await Promise.all(damaged.map(node => node.whenReady()))
+  }
+  return { open, damage, accept, network }
 }
 
 const recordsAt = (node: MillpondNode): number => node.status().caches['c']?.records ?? 0
 
 test('the only holder loses one block, and keeps later writes (SPEC S11)', async t => {
-  const { open, damage } = await filled(t, 'a')
+  const { open, damage, accept } = await filled(t, 'a')
   damage('a')
   const node = await open('a')
-  await node.whenReady()
+  await accept(node)
   t.is(recordsAt(node), 0)
   await node.cache('c').increment('sum', 'n', 2)
   await node.cache('c').delete('k999')
@@ -71,10 +81,10 @@ test('the only holder loses one block, and keeps later writes (SPEC S11)', async
 })
 
 test('the blocks of a parent are salvaged into its heirs (SPEC R62)', async t => {
-  const { open, damage, network } = await filled(t, 'a')
+  const { open, damage, accept, network } = await filled(t, 'a')
   damage('a')
   const node = await open('a')
-  await node.whenReady()
+  await accept(node)
   const client = await connect({ cluster: 'salvage' }, { network })
   t.teardown(() => client.close())
   await client.split('c', 2)
@@ -114,10 +124,10 @@ test('a shared cache is not salvaged: another region fills its shard (SPEC R55)'
 })
 
 test('it is refused while a holder is away, and reaches that one later (SPEC S11)', async t => {
-  const { open, damage } = await filled(t, 'a', 'b')
+  const { open, damage, accept } = await filled(t, 'a', 'b')
   for (const name of 'ab') damage(name)
   const [a, b] = await Promise.all([open('a'), open('b')])
-  await Promise.all([a.whenReady(), b.whenReady()])
+  await accept(a, b)
   await b.close()
   t.regex((await a.salvage())[0]?.refused ?? '', /^b may have it whole/)
   const again = await open('b')
@@ -128,10 +138,10 @@ test('it is refused while a holder is away, and reaches that one later (SPEC S11
 })
 
 test('two holders never salvage a shard at once (SPEC S11)', async t => {
-  const { open, damage } = await filled(t, 'a', 'b')
+  const { open, damage, accept } = await filled(t, 'a', 'b')
   for (const name of 'ab') damage(name)
   const nodes = await Promise.all([open('a'), open('b')])
-  await Promise.all(nodes.map(node => node.whenReady()))
+  await accept(...nodes)
   const reports = (await Promise.all(nodes.map(node => node.salvage()))).flat()
   t.is(reports.length, 2)
   t.true(reports.some(({ entries }) => entries === 0))

@@ -66,7 +66,7 @@ export function traced (
     async nodes (names: readonly string[], tracing: boolean): Promise<Cache[]> {
       const wiring = { ...shared, onEvent, tracing }
       const added = await Promise.all(
-        names.map(name => openNode({ ...common, name, caches }, wiring))
+        names.map(name => openNode({ ...common, name, caches, expectNodes: 1 }, wiring))
       )
       opened.push(...added)
       nodes.push(...added)

@@ -28,7 +28,7 @@ async function limitedServer (t: ExecutionContext) {
   return {
     problems,
     async node (config: Omit<NodeConfig, 'cluster'>) {
-      const node = await openNode({ ...shared, ...config }, { onEvent })
+      const node = await openNode({ ...shared, expectNodes: 1, ...config }, { onEvent })
       open.push(node)
       return node
     },

@@ -17,6 +17,7 @@ test('increments cross a gateway in both directions (SPEC R57)', async t => {
       const node = await openNode({
         cluster: name,
         caches: { sums: {} },
+        expectNodes: 1,
         nats: { servers: server.url },
         regions: { with: other }
       })

@@ -36,13 +36,13 @@ function told (gone: RosterNode): string {
   return roster.text()
 }
 
-function open (maxStores = 3) {
+function open (maxStores = 3, memoryLostAfterMs = 60) {
   let nowMs = 0
   const make = (self = a): Roster =>
     new Roster({
       self,
       clock: { monotonicMs: () => nowMs, wallMs: () => 0 },
-      timing: { memoryLostAfterMs: 60, diskLostAfterMs: 600 },
+      timing: { memoryLostAfterMs, diskLostAfterMs: 600 },
       maxStores
     })
   const roster = make()
@@ -63,7 +63,7 @@ function open (maxStores = 3) {
   }
 }
 
-test('a store that is gone is missed, and lost after a time: on disk later (SPEC R22)', t => {
+test('a store that is gone is missed; only one in memory is lost after a time (SPEC R22)', t => {
   const { look, pass, missing, lost } = open()
   t.true(look(holding(a, 'had-all'), holding(b, 'ready'), holding(c, 'ready')))
   t.is(missing(), '')
@@ -71,8 +71,8 @@ test('a store that is gone is missed, and lost after a time: on disk later (SPEC
   t.is(missing(), 'b,c')
   pass(60)
   t.deepEqual([missing(), lost()], ['b', 'c'])
-  pass(540)
-  t.deepEqual([missing(), lost()], ['', 'b,c'])
+  pass(1_000_000)
+  t.deepEqual([missing(), lost()], ['b', 'c'])
   look(holding(a, 'had-all'), holding(b, 'empty'))
   t.deepEqual([missing(), lost()], ['', 'c'], 'one that is back is neither')
 })
@@ -90,11 +90,26 @@ test('a store that handed over, or that enough ready ones cover, is not missed',
   t.is(missing(), '')
 })
 
-test('the name of a node that comes back with another store is a loss at once (SPEC R22)', t => {
-  const { look, missing, lost } = open()
-  look(holding(a, 'had-all'), holding(b, 'ready'))
-  look(holding(a, 'had-all'), holding(store('b', true, 'new disk'), 'empty'))
-  t.deepEqual([missing(), lost()], ['', 'b'])
+test('a node with a new store has lost one in memory, and not one on disk (SPEC R22)', t => {
+  const { roster, look, missing, lost } = open(5)
+  look(holding(a, 'had-all'), holding(b, 'ready'), holding(c, 'ready'))
+  const renewed = [store('b', true, 'new disk'), store('c', false, 'new memory')]
+  look(holding(a, 'had-all'), ...renewed.map(it => holding(it, 'empty')))
+  t.deepEqual([missing(), lost()], ['b', 'c'])
+  roster.age(() => true)
+  t.deepEqual(roster.absent, [], 'a group that is served needs neither')
+})
+
+test('a group that is served stops counting a store on disk after its time (SPEC R22)', t => {
+  const { roster, look, pass, missing } = open()
+  look(holding(a, 'ready'), holding(b, 'ready'))
+  look(holding(a, 'ready'))
+  pass(599)
+  roster.age(() => true)
+  t.is(missing(), 'b')
+  pass(1)
+  roster.age(() => true)
+  t.deepEqual([missing(), roster.absent], ['', []])
 })
 
 test('an operator gives a store up that is gone, and none that is there', t => {
@@ -124,14 +139,14 @@ test('a store that is heard after it was given up is missed by all again (SPEC R
     roster.look([...withE, holding(b, 'ready', 6)], 2)
     roster.heard(b.id, { openedMs: 0, count: 7 })
   }
-  t.true(joined.learn(gone.text()), 'it had not heard of the loss')
+  t.true(joined.learn(gone.text(), 'peer'), 'it had not heard of the loss')
   for (const roster of [there, joined]) {
     roster.look(withE, 2)
     const next = make(d)
     next.load(gone.text())
     t.deepEqual([misses(roster), misses(next)], [true, false])
-    next.learn(roster.text())
-    roster.learn(gone.text())
+    next.learn(roster.text(), 'peer')
+    roster.learn(gone.text(), 'peer')
     t.deepEqual([misses(roster), misses(next)], [true, true])
   }
 })
@@ -154,20 +169,20 @@ test('a roster is bounded, and has itself alone only where no other was', t => {
   look(holding(a, 'ready'))
   t.true(roster.isOwn(0))
   for (let i = 0; i < 10; i++) {
-    t.true(roster.learn(told(holding(store(`n${i}`), 'had-all'))), `n${i}`)
+    t.true(roster.learn(told(holding(store(`n${i}`), 'had-all')), 'peer'), `n${i}`)
   }
   t.false(roster.isOwn(0))
   t.is(roster.missing(0).length, 2, 'three, and the one in view stays')
-  t.false(roster.learn(told(holding(store('n9'), 'had-all'))), 'nothing new')
+  t.false(roster.learn(told(holding(store('n9'), 'had-all')), 'peer'), 'nothing new')
 })
 
 test('of a roster that is full, a store that is lost goes before one that is missed', t => {
   const { roster, look, missing, lost } = open()
   look(holding(a, 'ready'))
-  roster.learn(told(holding(store('n1'), 'had-all')))
-  roster.learn(told(holding(store('n2'), 'had-all')))
+  roster.learn(told(holding(store('n1'), 'had-all')), 'peer')
+  roster.learn(told(holding(store('n2'), 'had-all')), 'peer')
   roster.giveUp('n2')
-  roster.learn(told(holding(store('n3'), 'had-all')))
+  roster.learn(told(holding(store('n3'), 'had-all')), 'peer')
   t.deepEqual([missing(), lost()], ['n1,n3', ''])
 })
 
@@ -182,7 +197,7 @@ test('a holder that has a part is waited for, and the group is as new (SPEC R22)
   next.load(roster.text())
   t.deepEqual([next.missing(0).length, next.isNew(0)], [1, true])
   const other = make()
-  other.learn(roster.text())
+  other.learn(roster.text(), 'peer')
   t.true(other.isNew(0))
   look(holding(a, 'had-all'), holding(b, 'ready'))
   look(holding(a, 'had-all'), holding(b, 'partial'))
@@ -198,9 +213,9 @@ test('what a store said last counts, not which roster is asked (SPEC R22)', t =>
   late.look([...both, holding(b, undefined, 6)], 2)
   for (const roster of [early, late]) roster.look(both, 2)
   t.is(early.missing(0).length, 1)
-  t.false(late.learn(early.text()), 'it handed its groups over since')
+  t.false(late.learn(early.text(), 'peer'), 'it handed its groups over since')
   t.is(late.missing(0).length, 0)
-  t.true(early.learn(late.text()))
+  t.true(early.learn(late.text(), 'peer'))
   t.is(early.missing(0).length, 0)
 })
 
@@ -212,7 +227,7 @@ test('what it said last counts, also where it was given up once and came back (S
   look(holding(a, undefined), holding(b, undefined, 100))
   look(holding(a, undefined))
   t.is(missing(), '')
-  roster.learn(told(holding(b, 'ready', 200)))
+  roster.learn(told(holding(b, 'ready', 200)), 'peer')
   t.is(missing(), 'b', 'it took the group over since')
 })
 
@@ -225,12 +240,12 @@ test('a store that others cover is missed by nobody who heard nothing later of i
   late.look([...both, holding(b, 'ready', 5)], 2)
   late.look([holding(d, 'ready'), holding(a, 'ready')], 2)
   early.look(both, 2)
-  late.learn(early.text())
+  late.learn(early.text(), 'peer')
   t.is(late.missing(0).length, 0)
   early.look([...both, holding(b, 'ready', 5)], 2)
   early.heard(b.id, { openedMs: 0, count: 9 })
   early.look(both, 2)
-  late.learn(early.text())
+  late.learn(early.text(), 'peer')
   t.is(late.missing(0).length, 1, 'it went on, and may have taken something')
 })
 
@@ -240,7 +255,7 @@ test('of a peer one learns of the stores in its view as well (SPEC R22)', t => {
   peer.look([holding(a, undefined), holding(b, 'ready')], 2)
   joining.look([holding(store('d'), 'empty'), holding(a, undefined)], 2)
   t.is(joining.missing(0).length, 0)
-  joining.learn(peer.text())
+  joining.learn(peer.text(), 'peer')
   t.deepEqual(joining.missing(0).map(({ node }) => node), ['b'], 'it may have died a moment ago')
 })
 
@@ -286,13 +301,13 @@ test('all that were near when a node ended are waited for in each group (SPEC R2
 })
 
 test('time without a connection is no absence of others (SPEC R22)', t => {
-  const { roster, look, pass, missing } = open()
-  look(holding(a, 'had-all'), holding(b, 'ready'))
+  const { roster, look, pass, missing } = open(3, 600)
+  look(holding(a, 'had-all'), holding(c, 'ready'))
   look(holding(a, 'had-all'))
   pass(599)
   roster.wasCutOff(500)
   pass(500)
-  t.is(missing(), 'b')
+  t.is(missing(), 'c')
   pass(1)
   t.is(missing(), '')
 })
@@ -309,7 +324,7 @@ test('a node that others saw leave is near no longer', t => {
   other.look([...both, holding(b, undefined, 5)], 2)
   other.look(both, 2)
   next.look(both, 2)
-  next.learn(other.text())
+  next.learn(other.text(), 'peer')
   t.is(next.missing(0).length, 0)
 })
 
@@ -325,43 +340,43 @@ test('a directory that starts under the name of another node does not replace it
 })
 
 test('a store that was back and ready has its whole time again (SPEC R22)', t => {
-  const { look, pass, missing, lost } = open()
-  look(holding(a, undefined), holding(b, 'ready'))
+  const { look, pass, missing, lost } = open(3, 600)
+  look(holding(a, undefined), holding(c, 'ready'))
   look(holding(a, 'empty'))
   pass(590)
-  look(holding(a, 'empty'), holding(b, 'ready'))
+  look(holding(a, 'empty'), holding(c, 'ready'))
   pass(5)
   look(holding(a, 'empty'))
   pass(599)
-  t.deepEqual([missing(), lost()], ['b', ''])
+  t.deepEqual([missing(), lost()], ['c', ''])
   pass(1)
-  t.deepEqual([missing(), lost()], ['', 'b'])
+  t.deepEqual([missing(), lost()], ['', 'c'])
 })
 
 test('the time in which a store was there is no absence (SPEC R22)', t => {
-  const { look, pass, missing, lost } = open()
-  look(holding(a, undefined), holding(b, 'ready'))
+  const { look, pass, missing, lost } = open(3, 600)
+  look(holding(a, undefined), holding(c, 'ready'))
   look(holding(a, 'empty'))
   pass(10)
-  look(holding(a, 'empty'), holding(b, 'had-all'))
+  look(holding(a, 'empty'), holding(c, 'had-all'))
   pass(1000)
   look(holding(a, 'empty'))
   pass(589)
-  t.deepEqual([missing(), lost()], ['b', ''])
+  t.deepEqual([missing(), lost()], ['c', ''])
 })
 
 test('the absences of a node that crashes again and again add up (SPEC R22)', t => {
-  const { look, pass, missing, lost } = open()
-  look(holding(a, 'had-all'), holding(b, 'ready'))
+  const { look, pass, missing, lost } = open(3, 600)
+  look(holding(a, 'had-all'), holding(c, 'ready'))
   look(holding(a, 'had-all'))
   for (let i = 0; i < 6; i++) {
-    t.deepEqual([missing(), lost()], ['b', ''])
+    t.deepEqual([missing(), lost()], ['c', ''])
     pass(100)
-    look(holding(a, 'had-all'), holding(b, 'empty'))
+    look(holding(a, 'had-all'), holding(c, 'empty'))
     pass(10)
     look(holding(a, 'had-all'))
   }
-  t.deepEqual([missing(), lost()], ['', 'b'])
+  t.deepEqual([missing(), lost()], ['', 'c'])
 })
 
 test('a store that is given up, or gone for too long, is so in the next life as well', t => {
@@ -376,7 +391,7 @@ test('a store that is given up, or gone for too long, is so in the next life as 
   const next = make()
   next.load(roster.text())
   t.deepEqual([next.missing(0).length, next.lost(0).length], [0, 2])
-  roster.learn(told(holding(b, 'ready', 9)))
+  roster.learn(told(holding(b, 'ready', 9)), 'peer')
   t.is(roster.lost(0).length, 2, 'an operator has said so, whatever others knew')
 })
 
@@ -404,7 +419,9 @@ test('a store is not lost while its node is there without the cache (SPEC R22)',
   without.delete('b')
   roster.look([holding(a, 'had-all')], 2)
   nowMs += 599
+  roster.age(() => true)
   t.deepEqual(missing(), ['b'], 'it is away from now on')
   nowMs += 1
+  roster.age(() => true)
   t.deepEqual(missing(), [])
 })

@@ -62,7 +62,13 @@ for (
     const dataDir = unpack(t, 'schema-1/stopped')
     changeBySql(join(dataDir, FILE), sql)
     const cluster = new ReleasedCluster(t, { expect: ['shard-damaged'] })
-    const cache = await cluster.open(dataDir)
+    const node = await cluster.begin(dataDir)
+    t.regex(node.status().caches['offers']?.damage ?? '', /the store of a is damaged/)
+    cluster.time.setWrong('operator', cluster.ageMs)
+    await cluster.time.wait(
+      (await cluster.connect('operator', { cluster: 'released' })).forget('a')
+    )
+    const cache = node.cache('offers')
     const records = await cluster.records(cache)
     for (const [key, fields] of Object.entries(RECORDS)) {
       if (cache.shardOf(key) !== 1) t.deepEqual(records[key], fields)

@@ -9,6 +9,7 @@ const REASON = /maximum subscriptions exceeded.*max_subscriptions/
 const NODE = {
   cluster: 'c',
   name: 'a',
+  expectNodes: 1,
   caches: { x: { shards: 1 } },
   timing: { settleMs: 10, joinWaitMs: 10 }
 }
