@@ -3,7 +3,7 @@
  * nodes and on clients, which hold nothing.
  */
 import { UnavailableError } from '../../engine/errors.js'
-import { intervals } from '../../engine/timing.js'
+import { intervals, type Pace } from '../../engine/timing.js'
 import { firstShards, isSameTopology, Topology,
   type TopologyShape } from '../../engine/topology/topology.js'
 import type { Distances } from '../places/distances.js'
@@ -94,6 +94,11 @@ export class Router {
   get isUnheard (): boolean {
     this.#shape ??= this.#heardShape()
     return this.#shape === undefined
+  }
+
+  /** The heartbeat interval and failure timeout that the nodes have agreed on. */
+  get pace (): Pace {
+    return this.#options.membership.pace
   }
 
   /** Whether this process could hear no node, however well they are. */

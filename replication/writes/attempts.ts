@@ -1,6 +1,5 @@
 /** Which holder the next attempt of a write goes to, and how long that holder may take. */
-import { attemptMs, intervals } from '../../engine/timing.js'
-import type { CacheAccess } from '../contexts.js'
+import { attemptMs, intervals, type Timing } from '../../engine/timing.js'
 import { mayTryElsewhere, type WriteConcern } from '../deltas/write-concern.js'
 import type { NodeLife } from '../membership/heartbeat.js'
 import type { Router } from '../membership/router.js'
@@ -8,15 +7,13 @@ import type { FollowedHolders } from './followed-holders.js'
 import type { OutgoingWrite } from './outgoing-write.js'
 import type { PutTerms } from './puts/put-batch.js'
 
-type Context = Pick<CacheAccess, 'timing' | 'membership'>
-
 export class Attempts {
-  readonly #context: Context
+  readonly #timing: Timing
   readonly #router: Router
   readonly #followed: FollowedHolders
 
-  constructor (context: Context, router: Router, followed: FollowedHolders) {
-    this.#context = context
+  constructor (timing: Timing, router: Router, followed: FollowedHolders) {
+    this.#timing = timing
     this.#router = router
     this.#followed = followed
   }
@@ -58,11 +55,10 @@ export class Attempts {
   }
 
   #shareMs (concern: WriteConcern, leftMs: number, holders: number, silentRounds = 0): number {
-    const { timing, membership } = this.#context
-    const shareMs = attemptMs(timing, leftMs, holders, silentRounds)
+    const shareMs = attemptMs(this.#timing, leftMs, holders, silentRounds)
     if (concern !== 'in-sync') return shareMs
     // The holder may have to wait until a silent replica drops out, and then for its own store.
-    const neededMs = membership.pace.failureTimeoutMs + intervals.storeSlowMs
+    const neededMs = this.#router.pace.failureTimeoutMs + intervals.storeSlowMs
     return Math.min(leftMs, Math.max(shareMs, neededMs))
   }
 }

@@ -50,7 +50,7 @@ export class WriteSender {
     this.#context = context
     this.#parts = parts
     this.#requests = new HolderRequests(context, parts.writer)
-    this.#attempts = new Attempts(context, parts.router, parts.followed)
+    this.#attempts = new Attempts(timing, parts.router, parts.followed)
     this.#room = new SendRoom(limits)
     this.gathering = new Gathering(ports, writeBatchDelayMs(timing), () => {
       this.#sendQueue() // writes that have waited for room come first

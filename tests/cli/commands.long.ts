@@ -86,6 +86,11 @@ test.serial('an export is imported into another cluster, with its group (SPEC I6
   t.is(await output(t, [...consume, ...to.cache]), '')
 })
 
+/** The lines of `consume` without its resets. */
+function changesIn (text: string): unknown[] {
+  return parseLines<{ reset?: true }>(text).filter(({ reset }) => reset !== true)
+}
+
 test.serial('a consumer group is described and reset, and read by a member', async t => {
   const where = place()
   await oneNode(t, where)
@@ -101,7 +106,7 @@ test.serial('a consumer group is described and reset, and read by a member', asy
   await lines('groups', 'pause', 'g')
   t.regex(await output(t, ['status', '--lag', ...where.cache]), /tombstones held\n.* g +0 +[1-9]/)
   await lines('groups', 'resume', 'g')
-  const { length: keys } = await lines(...consume, '--member')
+  const { length: keys } = changesIn(await output(t, [...consume, '--member', ...where.cache]))
   t.true(keys > 0)
   t.like(reset, { isReset: true, lag: { keys } })
   t.like(described, { members: [], lag: { keys, keysPerSecond: 0, catchUpMs: null } })
@@ -151,7 +156,7 @@ test.serial('an ingested record is printed by get, dump and consume', async t =>
     [again.status, again.stderr],
     [1, 'millpond: no consumer group "g" in cache offers\n']
   )
-  t.is(parseLines(await output(t, consume)).length, 3, 'it begins anew')
+  t.is(changesIn(await output(t, consume)).length, 3, 'it begins anew')
   t.is(
     parseLines(
       await output(t, ['consume', '--commit', '--group', 'other', '--rate', '1000', '--until-idle',

@@ -261,7 +261,7 @@ test('a silent holder leaves the next one its part of the time (SPEC K1)', async
       holders: ['silent', 'holder']
     })
     const begunMs = time.nowMs
-    await time.wait(forwarder.submit(0, put, concern, 600), String(concern))
+    await time.wait(forwarder.submit(0, put, concern, 600), concern)
     t.is(silent(), 1)
     t.true(time.nowMs - begunMs < 600)
   }
