@@ -36,7 +36,7 @@ export interface LocalWritesParts {
   readonly acks: Acks
   readonly inSync: Pick<InSyncPeers, 'of'>
   readonly flushes: FlushSchedule
-  readonly persister: Pick<Persister, 'synced' | 'backlogged' | 'failure'>
+  readonly persister: Pick<Persister, 'synced' | 'backlogged' | 'failure' | 'hasUnstored'>
   readonly remembered: Pick<Remembered, 'waiting'>
   readonly traces: Pick<RecordTraces, 'taking'>
 }
@@ -345,6 +345,19 @@ export class LocalWrites {
       this.#storing = { starts, wait }
     }
     return this.#storing.wait
+  }
+
+  /**
+   * Waits until the store has all that is logged in these shards, or has failed. A slow disk must
+   * not stop consumers, so the wait ends well before their requests time out. It never rejects.
+   * @returns undefined if there is nothing to wait for
+   */
+  shardsStored (shards: readonly number[]): Promise<unknown> | undefined {
+    const { persister } = this.#parts
+    if (persister.failure !== undefined) return undefined
+    if (!shards.some(shard => persister.hasUnstored(shard))) return undefined
+    const { ports: { timers }, timing } = this.#context
+    return settledWithin(persister.synced(), timers, timing.requestTimeoutMs / 6)
   }
 
   /** Takes no more writes, and gives those that wait for replicas the time to end. */

@@ -65,6 +65,11 @@ export class Persister extends CommitLoop {
     return this.unstored.flatMap(queue => queue.deltasOf(shard))
   }
 
+  /** Whether the store may lack any change of a shard. */
+  hasUnstored (shard: number): boolean {
+    return this.unstored.some(queue => queue.replaces(shard) || queue.deltasOf(shard).length > 0)
+  }
+
   /** Whether the store may lack the last snapshot of a shard, or its drop. */
   isReplacing (shard: number): boolean {
     return this.unstored.some(queue => queue.replaces(shard))

@@ -45,6 +45,7 @@ export function poll (
   }
   const wanted = filter === undefined ? undefined : filterOf(filter, limits)
   const pages: PollPage[] = []
+  const homesOfChanges: number[] = []
   let left = limit
   let bytesLeft = roomOfReply(asked, limits)
   const mayPass = Math.ceil(limits.maxPassedPerPoll / shards.length)
@@ -79,6 +80,7 @@ export function poll (
     // A shard without a page is the first of the next poll.
     if (page.large === 'next' && page.changes.length === 0) return false
     left -= page.changes.length
+    if (page.changes.length > 0) homesOfChanges.push(home)
     const isCleared = (key: string): boolean =>
       isClearedAbove(replicator.shards.headOf(home, key), cursor.seen)
     const own = home === shard
@@ -102,7 +104,7 @@ export function poll (
     pages.push(told)
     return page.large !== 'given' && left > 0 && bytesLeft > 0
   }
-  return replicator.shards.visitEach({
+  const read = replicator.shards.visitEach({
     shards: homes,
     needOf: place =>
       needOfPage(replicator.shards.at(homes[place] as number), cursorAt(place), left),
@@ -110,6 +112,11 @@ export function poll (
     unread: place => pages.push(behindPage(cursorAt(place).shard, true)),
     end: () => pages
   })
+  if (asked.consumerGroup === undefined) return read
+  // If a kill took back a change that a group was given, its copy would have to be rebuilt.
+  const onceStored = (): PollPage[] | Promise<PollPage[]> =>
+    replicator.writes.shardsStored(homesOfChanges)?.then(() => pages) ?? pages
+  return read instanceof Promise ? read.then(onceStored) : onceStored()
 }
 
 /** A program's mistake is refused where it was made, so one here stood in a broken message. */

@@ -133,3 +133,21 @@ test('a record that stops meeting `where` leaves the copy (SPEC C26)', async t =
   t.deepEqual([copy.size, copy.has('k3')], [19, false])
   t.deepEqual(await read(cluster, cache, { filter }), [])
 })
+
+test('a kill takes back no change that a group was given (SPEC C36)', async t => {
+  const timing = { storeIntervalMs: 200 }
+  const cluster = await startCluster(t, ['a'], { shards: 1, groups: 1, replicas: 1, timing })
+  const { time } = cluster
+  const client = await cluster.client('client')
+  const batches = client.consume({ group: 'copy' })
+  for (const key of ['first', 'second', 'third']) {
+    await time.wait(client.put(key, { n: 1 }, { ack: 'buffered' }))
+    const { value: batch } = await time.wait(batches.next())
+    t.true(batch?.changes.some(change => change.key === key))
+    cluster.kill('a')
+    await cluster.start('a')
+    t.deepEqual(await time.wait(client.get(key)), { n: 1 })
+    await time.wait(Promise.resolve(batch?.commit()))
+  }
+  await time.wait(batches.return(undefined))
+})

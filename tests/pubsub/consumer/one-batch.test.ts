@@ -83,9 +83,11 @@ test('a reset that was told outlives the kill of its holder (SPEC C11)', async t
   await time.advance(1000)
   const client = await cluster.client('client')
   const batches = client.consume({ group: 'jobs', batchSize: 1 })
+  cluster.commitMs = 5000
   await time.wait(cluster.cache('a').put('seen, and lost', { n: 1 }, { ack: 'buffered' }))
   await time.wait(batches.next())
   cluster.kill('a')
+  cluster.commitMs = 0
   await cluster.start('a')
   const { value: batch } = await time.wait(batches.next())
   t.deepEqual(batch?.resets, [0])
