@@ -39,11 +39,11 @@ async function putEach (cluster: Cluster, cache: Cache, some: string[]): Promise
 
 /** Cuts the power at all nodes, destroys all disks but one, and reads what is left. */
 async function keysOnDisk (cluster: Cluster, kept: string): Promise<string[]> {
-  for (const name of [...cluster.nodes.keys()]) {
-    cluster.kill(name)
-    if (name !== kept) cluster.disks.delete(name)
-  }
+  const lost = [...cluster.nodes.keys()].filter(name => name !== kept)
+  for (const name of [kept, ...lost]) cluster.kill(name)
+  for (const name of lost) cluster.disks.delete(name)
   await cluster.start('a', 'b')
+  for (const name of lost) await cluster.forget(name)
   await cluster.untilSettled()
   return [...(await cluster.scan(cluster.cache(kept))).keys()].sort()
 }

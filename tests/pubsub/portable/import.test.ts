@@ -204,15 +204,15 @@ async function importCutOff (t: ExecutionContext, fromMs: number, toMs: number) 
     cluster.kill('a')
     killedMs = clock.monotonicMs()
   }
-  return await time.wait(cache.import(await from.exported(), { onStored, stores: 2 }))
+  return await time.wait(cache.import(await from.exported(), { onStored }))
 }
 
 test('a holder that waits for a dead one does not use up the attempts of an import', async t => {
-  await t.notThrowsAsync(importCutOff(t, 4000, 22_000))
+  await t.notThrowsAsync(importCutOff(t, 2000, 22_000))
 })
 
 test('an import that gets no answer does not blame a node that has left', async t => {
-  await t.throwsAsync(importCutOff(t, 4000, Infinity), { message: /^(?!.*nobody listens)/ })
+  await t.throwsAsync(importCutOff(t, 2000, Infinity), { message: /^(?!.*nobody listens)/ })
 })
 
 test('a reset of one cache ends no later counter of the other (SPEC I6)', async t => {

@@ -58,7 +58,10 @@ export class ColdCluster extends Cluster {
   }
 
   async load (records: number): Promise<void> {
-    const puts = Array.from({ length: records }, (_, i) => this.cache('a').put(keyAt(i), { n: i }))
+    const puts = Array.from(
+      { length: records },
+      (_, i) => this.cache('a').put(keyAt(i), { n: i }, { ack: 'buffered' })
+    )
     await this.time.wait(Promise.all(puts))
   }
 

@@ -16,7 +16,8 @@ function pollIn (phase: Phase, hasSharedTime: boolean): number | undefined {
   const { shards, put } = openShardSet(1, { shards: 1, groups: 1 })
   put('k', { n: 1 })
   const held = { has: () => true, phase: () => phase, lack: () => 'it lacks something' }
-  const parts = { cache: 'prices', shards, topology: shards.topology, held, hasSharedTime }
+  const writes = { shardsStored: () => undefined }
+  const parts = { cache: 'prices', shards, topology: shards.topology, held, hasSharedTime, writes }
   const replicator = parts as unknown as Replicator
   const [page] = withoutWaiting(poll)(replicator, {
     cache: 'prices',
