@@ -231,7 +231,7 @@ test.serial('a row for a field of another kind is told by line, others are writt
 test.serial('ingest waits for as many replicas as --ack names, or says it could not', async t => {
   const where = place()
   await oneNode(t, where)
-  for (const ack of ['buffered', 'durable', 'majority', 'all', '1']) {
+  for (const ack of ['in-sync', 'buffered', 'majority', 'all', '1']) {
     t.like(JSON.parse(await output(t, [...INGEST, '--ack', ack, ...where.cache], NDJSON)), {
       written: 4
     })

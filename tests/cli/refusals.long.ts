@@ -57,7 +57,7 @@ const WRONG: Array<[args: string[], line: RegExp]> = [
   [['ingest', 'x.csv'], /'--key <field>' not specified.*see millpond ingest --help/],
   [['ingest', '--key', 'k'], /missing required argument 'file'/],
   [['ingest', 'x.csv', '--key', 'k', '--ack', 'most'],
-    /--ack "most": give buffered, durable, majority, all or a number/],
+    /--ack "most": give in-sync, buffered, durable, majority, all or a number/],
   [['ingest', 'x.csv', '--key', 'k', '--fields', 'a,,b'], /--fields "a,,b"/],
   [['consume'], /'--group <group>' not specified/],
   [['consume', '--group', 'g', '--member', ''], /--member "": give a name/],

@@ -343,7 +343,7 @@ for (const kind of ['put', 'get', 'increment'] as const) {
     const [loops, rounds, callsPerBudget] = [3000, 4, 100]
     const call = {
       put: (key: string) => cache.put(key, { i: 1 }, patient),
-      get: (key: string) => cache.get(key, patient),
+      get: (key: string) => cache.get(key, { timeoutMs: patient.timeoutMs }),
       increment: (key: string) => cache.increment(key, 'n', 1, patient)
     }[kind]
     const perTurn = countPerTurn(t)

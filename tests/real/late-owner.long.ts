@@ -12,6 +12,8 @@ import { settled, startPrograms } from './support/programs.js'
 /** So many that each node is asked first for some. */
 const MAXIMA = keysOf(60)
 const SETS = MAXIMA.map(key => `set ${key}`)
+/** The default would wait for the stopped owner for as long as it stays in view. */
+const BUFFERED = { ...PATIENT, ack: 'buffered' } as const
 
 // An owner that was not taken for gone is ready when it goes on, and refuses nothing for its phase.
 for (const [how, timing] of [['is taken for gone', {}], ['stays in view', NEVER_GONE]] as const) {
@@ -33,16 +35,16 @@ for (const [how, timing] of [['is taken for gone', {}], ['stays in view', NEVER_
 
     a.signal('SIGSTOP')
     await Promise.all([
-      ...MAXIMA.map(key => cache.raiseTo(key, 'top', 7, PATIENT)),
-      ...SETS.map(key => cache.addToSet(key, 'tags', 'goes', PATIENT))
+      ...MAXIMA.map(key => cache.raiseTo(key, 'top', 7, BUFFERED)),
+      ...SETS.map(key => cache.addToSet(key, 'tags', 'goes', BUFFERED))
     ])
     t.deepEqual(
       await b.ask('get', MAXIMA, PATIENT.timeoutMs),
       MAXIMA.map(() => ({ code: 'done', value: { top: 7 } }))
     )
     // At the other holder itself: no copy of these lies behind the operations in the socket.
-    const takenBack = [...await b.ask('delete', MAXIMA, PATIENT),
-      ...await b.ask('remove', SETS, 'goes', PATIENT)]
+    const takenBack = [...await b.ask('delete', MAXIMA, BUFFERED),
+      ...await b.ask('remove', SETS, 'goes', BUFFERED)]
     t.deepEqual(codesOf(takenBack), ['done'])
     if (timing !== NEVER_GONE) await settled([b])
     a.signal('SIGCONT')

@@ -41,7 +41,7 @@ async function oneNode (t: ExecutionContext) {
 test.serial('put and delete write, and get tells the versions (SPEC I7, I8, I12)', async t => {
   const { cache, flags, lines } = await oneNode(t)
   t.deepEqual(await lines(['put', 'k', 'price=2', 'name=tea', '--at', '2024-01-02']), [
-    { cache: 'offers', key: 'k', ack: 1 }
+    { cache: 'offers', key: 'k', ack: 'in-sync' }
   ])
   await lines(['put', 'k', '{"price":1,"photo":{"base64":"AQI="}}', '--at', '2024-01-01'])
   const on = (day: number) => ({

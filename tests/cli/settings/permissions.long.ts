@@ -49,7 +49,7 @@ function codeOf (error: unknown): string {
 type Use = (cache: Cache, client: MillpondClient, admin: Cache) => Promise<unknown>
 
 const USES: ReadonlyArray<readonly [what: string, roles: string, use: Use]> = [
-  ['put', 'writer admin', it => it.put('k', { n: 1 }, { ack: { durable: 2 } })],
+  ['put', 'writer admin', it => it.put('k', { n: 1 })],
   ['increment', 'writer admin', it => it.increment('k', 'count')],
   ['addToSet', 'writer admin', it => it.addToSet('k', 'tags', ['x', 'y'])],
   ['removeFromSet', 'writer admin', it => it.removeFromSet('k', 'tags', 'x')],
@@ -123,8 +123,7 @@ test.serial('nodes, clients and commands do no more than their roles (SPEC N5, N
   t.like(await place.run([...ingest, ...flags('writer')]), { status: 0 })
   t.like(await place.run(['get', 'k2', ...flags('reader')]), { stdout: '{"n":2}\n', stderr: '' })
   t.like(await place.run(['status', ...flags('reader')]), { status: 0, stderr: '' })
-  // It may ask for no status, and waits for most of the replicas all the same (SPEC I7).
-  t.like(JSON.parse(await output(t, ['put', 'k3', 'n=1', ...flags('writer')])), { ack: 2 })
+  t.like(JSON.parse(await output(t, ['put', 'k3', 'n=1', ...flags('writer')])), { ack: 'in-sync' })
   const denied = await place.run(['get', 'k2', ...flags('writer')])
   t.regex(denied.stderr, /^millpond: NATS refused publishing on mp\.millpond\.q\.[ab]: .*\n$/)
   const intruder = await place.run(['node', '--memory', '--log-level', 'silent', ...flags('admin')])
