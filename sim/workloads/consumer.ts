@@ -7,6 +7,7 @@ import { MillpondError } from '../../engine/errors.js'
 import { CommitWatch } from '../checkers/commits.js'
 import { Deliveries } from '../checkers/deliveries.js'
 import type { Timer } from '../../engine/ports.js'
+import type { WatchedBatch } from '../../pubsub/views/watch.js'
 import type { SimRandom } from '../random.js'
 import type { Host, Surroundings } from '../world/surroundings.js'
 import type { Generations } from '../../engine/topology/generations.js'
@@ -20,6 +21,8 @@ export interface ConsumerPlan {
   /** How long one consumer lives on average. */
   readonly lifeMs: number
   readonly commitChance: number
+  /** Whether its consumers call `watch`, and so have no group in the cache. Default: false. */
+  readonly isWatch?: boolean
   /** The machine its consumers run on; default: any of the cluster. */
   readonly host?: string
   /** Whether no fault of the world can take commits back (checkers/commits.ts). Default: false. */
@@ -112,14 +115,12 @@ export class ConsumerGroup {
     this.#commits.begin()
     const take = this.deliveries.begin(this.#world.model)
     const ratePerSecondNow = this.#world.winding ? 5000 : ratePerSecond
-    for await (
-      const batch of host.cacheOf?.(cache).consume({
-        group,
-        batchSize,
-        ratePerSecond: ratePerSecondNow,
-        signal
-      }) ?? []
-    ) {
+    const [source, options] = [host.cacheOf?.(cache), { ratePerSecond: ratePerSecondNow, signal }]
+    const batches: AsyncIterable<WatchedBatch & { commit?(): Promise<void> }> | undefined =
+      this.#plan.isWatch === true
+        ? source?.watch({ from: 'earliest', ...options })
+        : source?.consume({ group, batchSize, ...options })
+    for await (const batch of batches ?? []) {
       const problem = take(batch.changes, batch.resets) ?? this.#commits.wentBack(batch.changes)
       if (problem !== null) {
         this.#world.fail(
@@ -130,7 +131,7 @@ export class ConsumerGroup {
       if (batch.resets.length > 0) this.#world.coverage.hit('consumer-reset', batch.resets.length)
       if (this.#random.chance(commitChance)) {
         try {
-          await batch.commit()
+          await batch.commit?.()
           if (keepsCommits) this.#commits.committed(batch.changes, this.#world.scheduler.nowMs)
         } catch (error) {
           if (!(error instanceof MillpondError)) throw error

@@ -176,7 +176,7 @@ test('a judge takes what its operations allow and turns down the rest', t => {
 test('a removal need not take back an add that was lost before it (SPEC E16)', t => {
   const withLoss = (atMs: number): string | null =>
     judged('ended', [{ adds: 'x' }, { removes: 'x' }], { tags: ['x'] }, model => {
-      Object.assign(model.fields.ops[1] as object, { concern: { durable: 2 } })
+      Object.assign(model.fields.ops[0] as object, { concern: 'buffered', needed: 1 })
       const loss = { place: 'alpha/offers', fromMs: 0, atMs, destroyed: false }
       model.losses = ['n1', 'n2'].map(machine => ({ ...loss, machine }))
     })

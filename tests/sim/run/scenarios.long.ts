@@ -340,7 +340,7 @@ test.serial('ten thousand idle watchers cost a node nothing that grows (SPEC C7)
     writes: [{ kind: 'bulk', host: 'c1', keys: records / 4 }],
     consumers: Array.from(
       { length: watchers },
-      (_, i) => ({ host: 'c2', group: `watcher-${i}`, commitChance: 0 })
+      (_, i) => ({ host: 'c2', group: `watcher-${i}`, isWatch: true })
     )
   })
   const few = await tell(t, world(1), records)

@@ -10,9 +10,8 @@ test.after.always(() => pool.close())
 
 const FINDS: ReadonlyArray<readonly [seed: number, mutants: readonly string[]]> = [
   [FIRST_SPLIT_SEED, ['future-believed-early', 'position-for-one-child']],
-  [FIRST_SPLIT_SEED + 1, ['parent-cursor-for-one-child']],
-  [FIRST_SPLIT_SEED + 10, ['straggler-write-lost']],
-  [FIRST_MERGE_SEED, ['siblings-share-dots']]
+  [FIRST_SPLIT_SEED + 1, ['parent-cursor-for-one-child', 'straggler-write-lost']],
+  [FIRST_MERGE_SEED + 1, ['siblings-share-dots']]
 ]
 
 test.serial('consumers go on where the stores were lost with their splits (SPEC R67)', async t => {
