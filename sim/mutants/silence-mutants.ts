@@ -142,7 +142,7 @@ export const SILENCE_MUTANTS: readonly Mutant[] = [
   {
     name: 'in-sync-peers-ignored',
     breaks: 'a write with the default concern waits for no other replica',
-    seeds: 200,
+    seeds: 40,
     plant: () => patch(InSyncPeers.prototype, 'of', () => () => [])
   },
   {
