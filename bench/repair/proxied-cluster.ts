@@ -49,7 +49,7 @@ export class Proxied {
 
   /** Opens a node in the process, and waits until it is ready. Its store outlasts a `close`. */
   async open (settings: Partial<NodeConfig> = {}): Promise<void> {
-    await this.ask('open', { ...this.config, ...settings }, REPAIR_CACHE)
+    await this.ask('open', { ...this.config, expectNodes: 1, ...settings }, REPAIR_CACHE)
     await this.ask('whenReady', WITHIN_MS)
   }
 

@@ -72,7 +72,7 @@ export class Firehose {
       this.#open.set(block, this.#burst(block, round).finally(() => this.#ended(block, round)))
       // Time that was lost is not made up for: a cluster that recovers is given no flood.
       dueMs = Math.max(dueMs + everyMs, performance.now())
-      await sleep(dueMs - performance.now())
+      await sleep(Math.max(0, dueMs - performance.now()))
     }
     await Promise.all(this.#open.values())
   }
