@@ -24,6 +24,8 @@ import { ReplicationWatch, type Sample } from './samples.js'
  * readers: all share a thread.
  */
 const WRITES_PER_TURN = 128
+/** A write waits for all replicas, so a producer has to keep many in flight. */
+const WRITES_IN_FLIGHT = 4000
 const SAMPLE_EVERY = 97
 
 export interface DemoRunOptions {
@@ -97,16 +99,15 @@ export class DemoRun {
       share: () => this.#share(this.#events)
     })
     const caches = this.#cluster.nodes.map(node => node.cache(CACHE))
-    let underWay: Array<Promise<void>> = []
+    const underWay: Array<Promise<void>> = []
     try {
       for await (const event of events) {
         const at = this.#events % caches.length
         const done = event === null ? undefined : this.#put(at, caches[at], event)
         if (done === undefined) this.#rejected++
         else underWay.push(done)
-        if (underWay.length < WRITES_PER_TURN) continue
-        await Promise.all(underWay)
-        underWay = []
+        if (done === undefined || this.#events % WRITES_PER_TURN !== 0) continue
+        await Promise.all(underWay.splice(0, underWay.length - WRITES_IN_FLIGHT))
         await turn()
         for (const watch of this.#watches) await watch.look()
         progress.update(this.#events, `${this.#slow.backlog} wait for slow`)
