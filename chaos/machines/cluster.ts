@@ -177,7 +177,7 @@ export class Cluster {
         'repair-peer-rate': repairPeerRate,
         'memory-mib': inMemory ? undefined : this.options.memoryMib,
         'scrub-period-ms': this.options.scrubPeriodMs,
-        durability: this.disks.has(name) ? 'sync' : durability
+        durability: inMemory ? undefined : this.disks.has(name) ? 'sync' : durability
       })
       const modules = [afflictions({ clock, slow: slowMs }), ...imports]
       const before = [...this.nats.trusting, ...this.#networks.get(name)?.command ?? [], ...under]

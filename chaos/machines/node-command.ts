@@ -24,7 +24,7 @@ export interface NodeSettings extends Whereabouts {
   readonly 'memory-mib'?: number | undefined
   readonly 'repair-peer-rate'?: number | undefined
   readonly 'scrub-period-ms'?: number | undefined
-  readonly durability?: 'sync' | 'async'
+  readonly durability?: 'sync' | 'async' | undefined
 }
 
 export function nodeArgs ({ servers, access, expectNodes, ...settings }: NodeSettings): string[] {

@@ -15,7 +15,7 @@ const LATE_MS = 1000
 
 export const programs: readonly Scenario[] = [{
   name: 'writes-in-a-loop',
-  shows: 'a program that awaits one write after the other, and is killed, loses the last moment',
+  shows: 'a program that awaits one buffered write after the other loses little in a kill',
   nodes: ['a', 'b'],
   replicas: 3,
   run: async ({ cluster, truth, until, expect }) => {

@@ -38,7 +38,7 @@ async function run (orders: LoopOrders): Promise<void> {
   await node.whenReady()
   const writes = node.cache(cache)
   for (let n = 1;; n++) {
-    await writes.put(`loop${n % records}`, { n })
+    await writes.put(`loop${n % records}`, { n }, { ack: 'buffered' })
     if (n % NOTED_EVERY === 0) appendFileSync(file, `${n} ${Date.now()}\n`)
   }
 }
