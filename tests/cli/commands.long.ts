@@ -156,7 +156,7 @@ test.serial('an ingested record is printed by get, dump and consume', async t =>
     [again.status, again.stderr],
     [1, 'millpond: no consumer group "g" in cache offers\n']
   )
-  t.is(changesIn(await output(t, consume)).length, 3, 'it begins anew')
+  t.is(changesIn(await output(t, consume)).length, 3, 'it starts again')
   t.is(
     parseLines(
       await output(t, ['consume', '--commit', '--group', 'other', '--rate', '1000', '--until-idle',
