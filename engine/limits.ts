@@ -830,8 +830,14 @@ const usual = Object.freeze({
   maxDashboardStreams: 16,
   /** The body of an action: a few names, and a key. */
   maxDashboardBodyBytes: 8 * KIB,
-  /** Nodes that a dashboard asks for their status. Further ones show what their heartbeats say. */
+  /** Nodes that a dashboard asks in one interval. It asks those of a larger cluster less often. */
   maxDashboardNodes: 32,
+  /** Keys that a node counts for a heat map. It finds each key with over 1/1024 of its writes. */
+  maxHotKeyCounters: 1024,
+  /** The hottest keys that a node reports, and that a dashboard shows. */
+  maxHotKeys: 10,
+  /** Incarnations whose node names a store keeps, about 20 bytes each. */
+  maxWriterNames: 1024,
   /** Records on one page of a dashboard: a person reads them. */
   maxDashboardRecords: 50,
   /** Questions to holders for one such page. Empty shards would else keep it waiting. */

@@ -843,6 +843,10 @@ export const intervals = Object.freeze({
   answerMemoryMs: 600_000,
   /** Between two looks at the lag of groups. Each walks through all that waits. */
   monitorMs: 10_000,
+  /** A status lists a node that has left for so long, and longer while a cache lacks nodes. */
+  departedNodeMs: 3_600_000,
+  /** A node counts writes by shard and key for so long after the last request for its heat. */
+  heatIdleMs: 30_000,
   /** Between two points of a dashboard's fine history, and between two samples of its shards. */
   dashboardTickMs: 1000,
   /** Between two points of its coarse history. */

@@ -202,7 +202,7 @@ export class Caches {
     const asked = [...this.#membership.members.values()].flatMap(({ id, caches }) =>
       Object.keys(caches).map(async cache =>
         (await this.requests.ask(id, 'forget', { cache, store }, call))
-          .map(given => ({ ...given, cache }))
+          .map(given => ({ ...given, cache: given.cache ?? cache }))
       )
     )
     if (asked.length === 0) {

@@ -82,6 +82,8 @@ export class Replicator {
   readonly upkeep: Upkeep
   readonly regions: Regions | undefined
   readonly exchange: Pick<Exchange, 'progress' | 'transfers'>
+  /** How many keys were read from this replica since the node started. Readers count them. */
+  keysRead = 0
   readonly #tally: RepairTally
   readonly #repairs: Repairs
   readonly #store: OwnStore

@@ -40,7 +40,7 @@ export function describeConsumers (
     'consumers in the processes of nodes\n',
     table(
       ['node', 'cache', 'consumer group', 'phase', 'for', 'dirty shards', 'behind',
-        'groups without holder', 'delivered', 'uncommitted', 'last delivery', 'last commit',
+        'unavailable groups', 'delivered', 'uncommitted', 'last delivery', 'last commit',
         'last error'],
       rows
     ),
@@ -97,7 +97,7 @@ function ago (ms: number | null): string {
   return ms === null ? 'never' : `${age(ms)} ago`
 }
 
-function age (ms: number): string {
+export function age (ms: number): string {
   const seconds = Math.floor(ms / 1000)
   if (seconds < 120) return `${seconds} s`
   return seconds < 7200 ? `${Math.floor(seconds / 60)} min` : `${Math.floor(seconds / 3600)} h`

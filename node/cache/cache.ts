@@ -124,6 +124,7 @@ export class Cache<out S extends Schema = Schema> extends CacheViews<S> {
       const group = router.topology.groupOf(shard)
       const place = placeToRead(readers, local, key, group)
       if (place === HERE && local?.shards.mustWait(shard) !== true) {
+        if (local !== undefined) local.keysRead++
         const ofLarge = part === undefined ? this.#whole : this.#only(part)
         return local?.shards.record(shard, key, ofLarge) as RecordOf<S> | undefined
       }

@@ -24,6 +24,7 @@ import { assertCacheName, Caches, type StatusOptions } from '../caches.js'
 import type { CheckedNodeConfig } from '../config.js'
 import type { MillpondEvent } from '../events.js'
 import type { Inside } from '../inside.js'
+import { Departures } from './departures.js'
 import { assertFits, listen } from './joining.js'
 import type { NodeContext } from '../node-context.js'
 import { regionsOf } from '../replica/region-settings.js'
@@ -116,6 +117,7 @@ export class LocalNode implements MillpondNode {
   readonly #self: NodeSelf
   readonly #clock: HybridClock
   readonly #membership: Membership
+  readonly #departures: Departures
   readonly #replicas = new Map<string, CacheReplica>()
   readonly #replicators = new Map<string, Replicator>()
   readonly #caches: Caches
@@ -152,13 +154,14 @@ export class LocalNode implements MillpondNode {
         ...self.host !== undefined && { host: self.host },
         ...shelved === undefined ? {} : { shelved },
         caches: Object.fromEntries(
-          [...replicators].map(([cache, replicator]) => [
+          [...replicas].map(([cache, { replicator, splits, stats }]) => [
             cache,
-            { ...replicator.describe(), ...replicas.get(cache)?.splits.told }
+            { ...replicator.describe(), ...splits.told, stats }
           ])
         )
       })
     })
+    this.#departures = new Departures(membership, it => replicas.has(it), ports.clock, limits)
     const clock = this.#clock = new HybridClock(ports.clock, limits, membership.time)
     const readiness = this.#readiness = new Readiness(ports, () => this.waitsFor)
     membership.onBeat(() => readiness.look()) // it may run without a cache that is waited for
@@ -174,6 +177,9 @@ export class LocalNode implements MillpondNode {
       place: change => placing.change(change),
       splitsOf: cache => (replicas.get(cache) as CacheReplica).splits,
       setReplicas: (cache, count) => replicas.get(cache)?.replicaChanges.change(count),
+      heatOf: cache => (replicas.get(cache) as CacheReplica).heat.sample(),
+      writerOf: (cache, id) => replicas.get(cache)?.writers.nameOf(id),
+      forgetNode: named => this.#departures.forget(named),
       ports: context.ports,
       limits
     })
@@ -202,6 +208,7 @@ export class LocalNode implements MillpondNode {
   get inside (): Inside {
     return {
       self: this.#self,
+      departures: this.#departures,
       messenger: this.#context.messenger,
       membership: this.#membership,
       caches: this.#caches,
@@ -307,6 +314,7 @@ export class LocalNode implements MillpondNode {
     return nodeStatus(this.#context, {
       self: this.#self,
       membership: this.#membership,
+      departures: this.#departures,
       replicas: this.#replicas,
       caches: this.#caches,
       shelved: this.#config.shelved?.map(([cache]) => cache) ?? []

@@ -5,11 +5,13 @@ import type { CacheStatus, NodeStatus } from '../../pubsub/requests/status-proto
 import type { CacheReplica } from '../replica/cache-replica.js'
 import type { Caches } from '../caches.js'
 import type { NodeContext } from '../node-context.js'
+import type { Departures } from './departures.js'
 import type { NodeSelf } from './node-self.js'
 
 export interface StatusParts {
   readonly self: NodeSelf
   readonly membership: Pick<Membership, 'members' | 'pace'>
+  readonly departures: Departures
   readonly replicas: ReadonlyMap<string, CacheReplica>
   readonly caches: Pick<Caches, 'consumers'>
   readonly shelved: readonly string[]
@@ -18,7 +20,7 @@ export interface StatusParts {
 /** Records are counted in steps (SPEC B13). */
 export function* nodeStatus (
   { limits: { maxStatusItems }, timing: configured }: NodeContext,
-  { self, membership: { members, pace }, replicas, caches, shelved }: StatusParts,
+  { self, membership: { members, pace }, departures, replicas, caches, shelved }: StatusParts,
   maxCountAgeMs?: number
 ): Steps<NodeStatus> {
   const ofCaches: Array<[string, CacheStatus]> = []
@@ -26,6 +28,7 @@ export function* nodeStatus (
     ofCaches.push([cache, yield* replica.status(maxCountAgeMs)])
   }
   const [{ consumers }, { name, incarnation, zone, host }] = [caches, self]
+  const departed = departures.list()
   return {
     node: name,
     incarnation,
@@ -34,6 +37,7 @@ export function* nodeStatus (
     ...self.place.isDrained && { isDrained: true },
     ...shelved.length > 0 && { shelved: [...shelved] },
     members: [name, ...members.keys()].sort(),
+    ...departed.length > 0 && { departed },
     timing: {
       heartbeatMs: pace.heartbeatMs,
       failureTimeoutMs: pace.failureTimeoutMs,

@@ -16,12 +16,13 @@ import { HintPublisher } from '../../pubsub/hints/hints.js'
 import type { CacheStatus } from '../../pubsub/requests/status-protocol.js'
 import type { CacheContext } from '../../replication/contexts.js'
 import type { SalvagedShard } from '../../replication/repair/salvage.js'
+import type { CacheStats } from '../../replication/membership/heartbeat.js'
 import { Replicator } from '../../replication/replicator.js'
 import { ReplicaChanges } from '../../replication/moves/replica-changes.js'
 import { CopySources } from '../../replication/scrub/copy-sources.js'
 import { unknownRoster } from '../../replication/roster/roster-text.js'
 import { Persister } from '../../storage/write-behind/persister.js'
-import type { KnownByShard, ShardCounts } from '../../storage/residency/residency.js'
+import type { KnownByShard } from '../../storage/residency/residency.js'
 import { ShardSet } from '../../storage/shard-set.js'
 import { COPIED, type KeptText, REPLICAS, ROSTER, SPLITS, type Store } from '../../storage/store.js'
 import type { OnMillpondEvent } from '../events.js'
@@ -34,7 +35,11 @@ import { readBack } from '../../storage/start/starting.js'
 import { readStartRows, type StartRows } from '../../storage/start/reading-rows.js'
 import { Splits } from '../../replication/upkeep/splits.js'
 import { DamageMark } from './damage-mark.js'
+import { RecordCounts } from './record-counts.js'
+import { ShardHeat } from './shard-heat.js'
 import { splitPartsOf } from './split-parts.js'
+import { HEARTBEAT_WINDOW_MS, STATUS_WINDOW_MS, Traffic } from './traffic.js'
+import { WriterNames, WRITERS } from './writer-names.js'
 
 export interface CacheReplicaParts {
   readonly store: Store
@@ -56,6 +61,11 @@ export class CacheReplica {
   readonly splits: Splits
   /** Hears of each write and each merged delta, in the middle of them: it may only count. */
   onChange: ((shard: number) => void) | undefined
+  readonly heat: ShardHeat
+  readonly writers: WriterNames
+  readonly #traffic: Traffic
+  readonly #counts: RecordCounts
+  readonly #indexes: IndexDeclaration | undefined
   readonly #store: Store
   readonly #persister: Persister
   readonly #damage: DamageMark
@@ -70,7 +80,6 @@ export class CacheReplica {
   #rows: Promise<StartRows | null> | undefined
   #cold: ColdShards | undefined
   #loaded: KnownByShard = new Map()
-  #counted: { readonly counts: ShardCounts, readonly atMs: number } | undefined
 
   constructor (
     context: CacheReplicaContext,
@@ -89,6 +98,7 @@ export class CacheReplica {
       store: {
         commit: batch => {
           this.splits.save()
+          this.writers.save()
           return store.commit(batch)
         }
       },
@@ -144,7 +154,11 @@ export class CacheReplica {
           this.replicator.regions?.offers.changed(shard)
           this.onChange?.(shard)
         }
-        const listener = { ...given, onChange }
+        const onDelta = (shard: number, delta: Uint8Array): void => {
+          this.writers.addOwn(this.replicator.shards.incarnationOf(shard), self.id)
+          given.onDelta(shard, delta)
+        }
+        const listener = { ...given, onChange, onDelta }
         const { cold } = store
         if (cold === undefined || budget === undefined) return new ShardSet(ofShards, listener)
         const idleMs = timing.shardIdleMs
@@ -159,6 +173,17 @@ export class CacheReplica {
         return shards
       }
     })
+    const { replicator } = this
+    this.#indexes = indexes
+    this.#counts = new RecordCounts(ports.clock, limits)
+    this.#traffic = new Traffic(
+      ports.clock,
+      () => ({ writes: replicator.writes.taken, reads: replicator.keysRead })
+    )
+    this.heat = new ShardHeat(replicator, context)
+    this.writers = new WriterNames(kept(WRITERS), ports.clock, limits)
+    this.writers.addProcess(incarnation, self.id)
+    context.membership.onBeat(peer => this.writers.addProcess(peer.incarnation, peer.id))
   }
 
   /**
@@ -245,12 +270,11 @@ export class CacheReplica {
     return this.#persister.unstoredBytes
   }
 
-  *#counts (maxAgeMs: number): Steps<ShardCounts> {
-    const atMs = this.#clock.monotonicMs()
-    if (this.#counted === undefined || maxAgeMs === 0 || atMs - this.#counted.atMs > maxAgeMs) {
-      this.#counted = { counts: yield* this.replicator.shards.counts(this.#limits), atMs }
-    }
-    return this.#counted.counts
+  /** For heartbeats. */
+  get stats (): CacheStats {
+    const { writesPerSecond, readsPerSecond } = this.#traffic.rates(HEARTBEAT_WINDOW_MS)
+    return [writesPerSecond, readsPerSecond, this.splits.progress.parentsLeft, this.isStoreFailing,
+      this.#cold?.isPressed === true]
   }
 
   /** Whether the last commit has failed. It is tried again. */
@@ -263,14 +287,16 @@ export class CacheReplica {
     const { shards, held, inbox, outbox } = this.replicator
     const { revision: _, ...shape } = this.replicator.shape
     const { maxStatusItems } = this.#limits
-    const counts = yield* this.#counts(maxCountAgeMs)
+    const { totals, byGroup } = yield* this.#counts.get(this.replicator, maxCountAgeMs)
     const unreadable = yield* shards.unreadable(this.#limits)
     const consumerGroups = [...shards.cursors.consumerGroups()]
     const { readiness: { lack }, lostGroups, roster } = this.replicator
     const away = new Set(held.all.flatMap(group => roster.missing(group)).map(({ node }) => node))
     return {
       ...shape,
-      ...counts,
+      ...totals,
+      ...this.#traffic.rates(STATUS_WINDOW_MS),
+      ...Object.keys(this.#indexes ?? {}).length > 0 && { indexes: this.#indexes },
       ...lack === undefined ? {} : { waitsFor: lack },
       ...held.damage !== undefined && { damage: held.damage },
       ...away.size === 0 ? {} : { away: [...away].slice(0, maxStatusItems) },
@@ -288,6 +314,7 @@ export class CacheReplica {
         group,
         phase: held.phase(group) ?? 'syncing',
         owners: [...held.owners(group)],
+        ...byGroup.has(group) && { records: byGroup.get(group) },
         sequence: outbox.sequence(group),
         root: shards.root(group) // who asks whether replicas agree means buffered writes too
       })),
@@ -303,6 +330,7 @@ export class CacheReplica {
   /** Publishes the last deltas and hints, and takes nothing more. */
   stop (): void {
     this.splits.close()
+    this.heat.close()
     everyStep([() => this.replicator.close(), () => this.#hints.close(), () => this.#cold?.close()])
   }
 

@@ -26,6 +26,8 @@ export const CHANGES: { readonly [op in ReadRequest['op']]: boolean } = {
   scan: false,
   find: false,
   held: false,
+  heat: false,
+  writers: false,
   forget: true,
   place: true,
   outlook: false,

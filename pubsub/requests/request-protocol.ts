@@ -10,6 +10,7 @@ import type { Limits } from '../../engine/limits.js'
 import type { Where } from '../../engine/query/query.js'
 import { intervals } from '../../engine/timing.js'
 import { Assignment, SeatedMember, beatWithin, termsWithin } from '../groups/member-protocol.js'
+import { HeatReply } from './heat-protocol.js'
 import { NodePlace, NodeStatus } from './status-protocol.js'
 import { ChangeTraces } from './change-traces.js'
 
@@ -191,6 +192,10 @@ export function requestWithin (limits: Limits) {
     }),
     /** The placement groups that the node is a replica of (answer/held-shards.ts). */
     v.object({ op: v.literal('held'), cache, shape }),
+    /** The load of each shard. The node counts it for a while after each such request. */
+    v.object({ op: v.literal('heat'), cache, shape }),
+    /** The names of the nodes that wrote under these incarnation ids. */
+    v.object({ op: v.literal('writers'), cache, ids: few(v.count) }),
     /** A store will not come back, by its id or the name of its node: nothing waits for it. */
     v.object({ op: v.literal('forget'), cache, store: v.string() }),
     v.object({ op: v.literal('place'), change: v.unknown() }), // node/life/placing.ts checks it
@@ -317,8 +322,14 @@ export const ReadReplies = {
     looked: v.count
   }),
   held: v.array(group),
-  /** The stores that the node had waited for: their ids, and the names of their nodes. */
-  forget: v.array(v.object({ id: v.string(), node: v.string() })),
+  heat: HeatReply,
+  /** One for each id; null if the node does not know it. */
+  writers: v.array(v.nullable(v.string())),
+  /**
+   * The stores that the node had waited for: their ids, and the names of their nodes. `cache` is
+   * given for one of another cache, which no node runs any more.
+   */
+  forget: v.array(v.object({ id: v.string(), node: v.string(), cache: v.optional(v.string()) })),
   place: NodePlace,
   outlook: v.object({
     /** The splits and merges that the node has made. */

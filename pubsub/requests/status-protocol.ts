@@ -130,8 +130,13 @@ const CacheStatus = v.object({
   liveEntries: v.count,
   /** Superseded entries still in memory, over the shards held here. */
   deadEntries: v.count,
+  /** The indexed fields. Absent for none. */
+  indexes: v.optional(v.record(v.string(), v.picklist(['equality', 'range']))),
   /** Absent where the store lets no shard be cold, as that of a node without `dataDir`. */
   residency: v.optional(ResidencyStatus),
+  /** Over the last 5 s: writes that this node took, and keys that were read from it. */
+  writesPerSecond: v.number(),
+  readsPerSecond: v.number(),
   /** Batches heard of and not merged yet. */
   lag: v.count,
   /** Bytes that were fetched from peers since the node started: to join, and to repair. */
@@ -162,6 +167,8 @@ const CacheStatus = v.object({
       group: v.count,
       phase: v.string(),
       owners: v.array(v.string()),
+      /** Absent if the group was not in sync here when the records were counted. */
+      records: v.optional(v.count),
       sequence: v.count,
       root: v.string()
     })
@@ -231,6 +238,22 @@ export function groupsThatDiffer (statuses: readonly CacheStatus[]): number[] {
 
 const PaceStatus = v.object({ heartbeatMs: v.number(), failureTimeoutMs: v.number() })
 
+/** A node that was in view, and has left it. */
+const DepartedNode = v.object({
+  node: v.string(),
+  incarnation: v.count,
+  /**
+   * `stopped`: it said goodbye. `down`: it fell silent. `unknown`: the node that reports this is
+   * cut off itself, or was until a moment ago.
+   */
+  state: v.picklist(['stopped', 'down', 'unknown']),
+  agoMs: v.count,
+  /** False if it kept its data in memory. */
+  hasDisk: v.boolean(),
+  caches: v.record(v.string(), v.object({ shards: v.count, groups: v.count, replicas: v.count }))
+})
+export type DepartedNode = v.InferOutput<typeof DepartedNode>
+
 export const NodeStatus = v.object({
   node: v.string(),
   incarnation: v.count,
@@ -243,6 +266,11 @@ export const NodeStatus = v.object({
   shelved: v.optional(v.array(v.string())),
   /** The members this node sees, itself included. */
   members: v.array(v.string()),
+  /**
+   * Nodes that have left within the last hour, or that a cache still lacks, unless they were
+   * forgotten. Absent for none.
+   */
+  departed: v.optional(v.array(DepartedNode)),
   /**
    * The pace by which the node judges others now, the slowest in view, and the one it is configured
    * with; they differ while nodes do.

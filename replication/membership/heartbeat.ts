@@ -18,6 +18,21 @@ const HeldTuple = v.tuple([v.number(), v.number(), v.string(), v.string(), v.pic
 const ShownTime = v.pipe(v.number(), v.minValue(0), v.maxValue(8.64e15))
 const ClockTime = v.fallback(v.optional(ShownTime), undefined)
 
+const Rate = v.pipe(v.number(), v.minValue(0), v.maxValue(Number.MAX_SAFE_INTEGER))
+
+/**
+ * For dashboards only, which keep the history and the events of the cluster without asking for
+ * them. The meanings are those of the status of a cache.
+ */
+export type CacheStats = [
+  writesPerSecond: number,
+  readsPerSecond: number,
+  parentsLeft: number,
+  isStoreFailing: boolean,
+  isMemoryPressed: boolean
+]
+const CacheStats = v.tuple([Rate, Rate, v.count, v.boolean(), v.boolean()])
+
 /** The schema of a heartbeat under these bounds. */
 export function heartbeatSchema (limits: Limits) {
   const CacheState = v.object({
@@ -32,6 +47,7 @@ export function heartbeatSchema (limits: Limits) {
     mayMerge: v.optional(v.boolean()),
     /** Its last commit has failed, or hangs. Told of a shared cache only (regions/election.ts). */
     isStoreFailing: v.optional(v.boolean()),
+    stats: v.fallback(v.optional(CacheStats), undefined),
     /** Where the node keeps the cache, and when it opened that. */
     store: v.object({ id: v.string(), durable: v.boolean(), openedMs: ClockTime }),
     /** Whether the store has everything that this heartbeat reports. */

@@ -197,6 +197,12 @@ export class Membership implements View {
     return this.#hearing.deafMs + this.#wire.unread.unreadMs
   }
 
+  /** Whether this node has no connection, or has not even heard its own heartbeats for long. */
+  get isCutOff (): boolean {
+    return !this.#context.messenger.transport.connected ||
+      (this.#beats.beating && this.#hearing.isDeaf)
+  }
+
   /** Whether a node is there of which a whole heartbeat has yet to come. */
   get hasUnread (): boolean {
     return this.#wire.unread.isAny

@@ -64,6 +64,8 @@ const SMALL_ROW_BYTES = 4096
 export class LocalWrites {
   /** How many writes were taken since the node started. */
   taken = 0
+  /** Is called in the middle of each write, so it may only count. */
+  onTaken: ((shard: number, key: string) => void) | undefined
   readonly #context: CacheContext
   readonly #parts: LocalWritesParts
   readonly #deadlines: Deadlines
@@ -109,6 +111,7 @@ export class LocalWrites {
       if (write.traceparent === undefined) shards.write(shard, write, needsPeers)
       else this.#writeTraced(shard, write, write.traceparent, needsPeers)
       this.taken++
+      this.onTaken?.(shard, write.key)
       onOwnTaken?.(write)
       if (waits) return this.stored(shard, concern, timeoutMs)
       if (concern === 'durable') return this.#storedHereTogether(shard, timeoutMs)

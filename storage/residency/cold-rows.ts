@@ -22,6 +22,8 @@ const RESTING_BYTES = 160
 export class ColdRows {
   /** Over all rows. `inexact` counts those whose counts are upper bounds. */
   readonly sum = { records: 0, liveEntries: 0, inexact: 0, bytes: 0 }
+  /** `sum.records`, by placement group. */
+  readonly recordsByGroup = new Map<number, number>()
   readonly #limits: Limits
   readonly #texts = new Map<number, string>()
   readonly #floors = new Map<number, FloorMarks>()
@@ -29,7 +31,7 @@ export class ColdRows {
   readonly #expiries = new Map<number, number>()
   #last: { readonly shard: number, readonly row: ColdRow } | undefined
 
-  constructor (limits: Limits) {
+  constructor (limits: Limits, private readonly groupOf: (shard: number) => number) {
     this.#limits = limits
   }
 
@@ -101,6 +103,8 @@ export class ColdRows {
   #count (shard: number, sign: 1 | -1): void {
     const [{ sum }, floor] = [this, this.#floors.get(shard)]
     const { records, liveEntries, isExact } = this.get(shard).facts
+    const group = this.groupOf(shard)
+    this.recordsByGroup.set(group, (this.recordsByGroup.get(group) ?? 0) + sign * records)
     sum.records += sign * records
     sum.liveEntries += sign * liveEntries
     if (!isExact) sum.inexact += sign

@@ -62,7 +62,7 @@ export abstract class ShardTable extends ShardAccess {
   constructor (incarnation: number, limits: Limits, readonly topology: Topology) {
     super()
     this.lineage = new ShardLineage(topology, limits, shard => this.#own(shard) ?? ABSENT)
-    this.rows = new ColdRows(limits)
+    this.rows = new ColdRows(limits, shard => topology.groupOf(shard))
     this.#incarnation = incarnation
   }
 
@@ -323,16 +323,24 @@ export abstract class ShardTable extends ShardAccess {
     return found
   }
 
-  /** Over all shards, resident and cold, each as it is in its turn. O(records in memory). */
-  *counts ({ maxItemsPerStep }: Limits): Steps<ShardCounts> {
+  /**
+   * Over all shards, resident and cold, each as it is in its turn. O(records in memory).
+   * @param onRecords is given the records in parts, each with its placement group
+   */
+  *counts (
+    { maxItemsPerStep }: Limits,
+    onRecords?: (group: number, records: number) => void
+  ): Steps<ShardCounts> {
+    for (const [group, records] of this.rows.recordsByGroup) onRecords?.(group, records)
     const sum = {
       records: this.rows.sum.records,
       liveEntries: this.rows.sum.liveEntries,
       deadEntries: 0
     }
     let looked = 0
-    for (const residency of Array.from(this.#present.values())) {
+    for (const [shard, residency] of Array.from(this.#present)) {
       const { records, liveEntries, deadEntries } = yield* countsOf(residency)
+      onRecords?.(this.topology.groupOf(shard), records)
       sum.records += records
       sum.liveEntries += liveEntries
       sum.deadEntries += deadEntries

@@ -291,7 +291,7 @@ export class ColdShards {
       hydrating: this.hydrations.size,
       bytes: this.account.bytes + this.#otherBytes(),
       budgetBytes: budget.bytes,
-      isPressed: this.spills.pressure !== undefined || this.spills.isStuck,
+      isPressed: this.isPressed,
       isWarmingUp: this.#saved.isRestoring,
       areCountsExact: rows.areExact(clock.now()),
       hits: this.#hits,
@@ -301,6 +301,11 @@ export class ColdShards {
       spilled: { ...this.#moves['shard-spilled'] },
       hydrated: { ...this.#moves['shard-hydrated'] }
     }
+  }
+
+  /** As ResidencyStatus.isPressed. */
+  get isPressed (): boolean {
+    return this.spills.pressure !== undefined || this.spills.isStuck
   }
 
   close (): void {

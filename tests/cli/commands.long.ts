@@ -284,16 +284,19 @@ test.serial('status tells of every node, for people and for programs', async t =
       lag: 0,
       unstoredBytes: 0
     })
-    t.deepEqual(caches.offers.held.map(held => Object.keys(held).sort()), [['group', 'owners',
-      'phase', 'root', 'sequence'], ['group', 'owners', 'phase', 'root', 'sequence']])
+    t.deepEqual(
+      caches.offers.held.map(held => Object.keys(held).sort()),
+      [0, 1].map(() => ['group', 'owners', 'phase', 'records', 'root', 'sequence'])
+    )
   }
 
   const text = await output(t, ['status', ...where.cache])
   const [cluster, blank, cache] = text.split('\n')
   t.regex(cluster ?? '', /^cluster \S+: n1, n2$/)
   t.is(blank, '')
-  t.is(cache, 'cache offers: 4 shards in 2 groups, 2 replicas; replicas are identical')
-  t.regex(text, /\nn1 +2 +3 +2 +0 +0 +\d+ +0\nn2 +2 +3 +2 +0 +0 +\d+ +0\n/)
+  t.is(cache, 'cache offers: 4 shards in 2 placement groups, 2 replicas; replicas are identical')
+  t.regex(text, /\ntotal: 3 records, /)
+  t.regex(text, /(?:\nn[12] +2 +3 +[\d.]+ +[\d.]+ +2 +0 +0 +\d+ +0){2}\n/)
   t.notRegex(text, /consumer/)
   await output(t, ['consume', '--commit', '--group', 'repricer', '--until-idle', '200',
     ...where.cache])

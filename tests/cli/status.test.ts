@@ -1,8 +1,10 @@
 /** The status of a cluster as text, where something is wrong that no command could bring about. */
 import test from 'ava'
-import { describeStatus, statusProblems } from '../../cli/commands/status.js'
+import { askStatus, describeStatus, statusProblems } from '../../cli/commands/status.js'
+import type { MillpondClient } from '../../node/client.js'
 import type { CacheStatus, NodeStatus } from '../../pubsub/requests/status-protocol.js'
 import { ColdCluster } from '../storage/spilling/cold-cluster.js'
+import { CACHE as PRICES, startCluster } from '../support/cluster.js'
 import { DEFAULT_TIMING, NO_MAINTENANCE } from '../support/statuses.js'
 
 const CACHE: CacheStatus = {
@@ -69,8 +71,8 @@ test('a node that goes by slower ones shows both timings (SPEC R13)', t => {
   const slow = { heartbeatMs: 4000, failureTimeoutMs: 24_000 }
   t.true(
     text({}, { timing: { ...slow, configured } }).split('\n').includes(
-      'n1 goes by slower nodes: heartbeat 4000 ms, failure timeout 24000 ms; its own timing is ' +
-        '500 ms, 3000 ms'
+      'n1 uses the timing of slower nodes: heartbeat 4000 ms, failure timeout 24000 ms; its own ' +
+        'timing is 500 ms, 3000 ms'
     )
   )
   t.notRegex(text({}), /slower nodes/)
@@ -107,4 +109,49 @@ test('a store that fails is a problem of the status until it works again (SPEC I
   t.regex(problems().join(), /^a cannot write its store of /)
   cluster.isFull = false
   await cluster.time.until(() => problems().length === 0, 'the recovery')
+})
+
+const ask = (client: MillpondClient) =>
+  askStatus(client, { cluster: 'test', client: { cluster: 'test' } }, false)
+
+test('totals count each record, write and read once, at fewer replicas than nodes', async t => {
+  const cluster = await startCluster(t, ['a', 'b', 'c'])
+  const client = await cluster.connect('client')
+  const [cache, { time }] = [client.cache(PRICES), cluster]
+  for (let step = 0; step < 70; step++) {
+    const keys = Array.from({ length: 5 }, (_, i) => `k${step * 5 + i}`)
+    void cache.putMany(keys.map(key => [key, { step }]))
+    void cluster.cache('a').getMany(keys.slice(0, 2))
+    void cache.get('k0')
+    await time.advance(100)
+  }
+  const status = await time.wait(ask(client))
+  const { records, writesPerSecond = 0, readsPerSecond = 0 } = status.totals?.[PRICES] ?? {}
+  t.is(records, 350)
+  t.is(status.nodes.reduce((sum, it) => sum + Number(it.caches[PRICES]?.records), 0), 700)
+  t.true(Math.abs(writesPerSecond - 50) < 4, `${writesPerSecond} writes/s`)
+  t.true(Math.abs(readsPerSecond - 30) < 3, `${readsPerSecond} reads/s`)
+  t.regex(describeStatus(status), /\ntotal: 350 records, [\d.]+ writes\/s, [\d.]+ reads\/s, /)
+})
+
+test('a dead node stays listed, and a cache without nodes is a problem (SPEC I4)', async t => {
+  const cluster = await startCluster(t, ['a', 'b', 'c'])
+  await cluster.startNode('d', { caches: { lone: { shards: 2, replicas: 1 } } })
+  const [client, { time }] = [await cluster.connect('client'), cluster]
+  cluster.kill('c')
+  await time.advance(65_000)
+  const replaced = await time.wait(ask(client))
+  t.regex(describeStatus(replaced), /\nc is down: it fell silent 6\d s ago\n/)
+  t.deepEqual(statusProblems(replaced), [])
+  await cluster.close('d')
+  await time.advance(1000)
+  t.deepEqual(statusProblems(await time.wait(ask(client))), ['cache lone is unreachable: start d'])
+  t.like(await time.wait(client.forget('d')), [{ cache: 'lone', node: 'd' }, undefined])
+  t.like(await time.wait(ask(client)), { departed: [{ node: 'c' }, undefined] })
+})
+
+test('a drain and a split show what is left', t => {
+  t.regex(text({}, { isDrained: true }), /\nn1 is draining: 1 placement groups left\n/)
+  t.regex(text({ held: [] }, { isDrained: true }), /\nn1 is drained/)
+  t.regex(text({ history: 's', parentsLeft: 3 }), /\nn1 is splitting: it has 3 shards left\n/)
 })

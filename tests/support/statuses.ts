@@ -1,7 +1,12 @@
-/** Parts of the status of a node that has not repaired or scrubbed anything. */
+/** Parts of the status of a node that is idle, and has not repaired or scrubbed anything. */
 import type { CacheStatus, NodeStatus } from '../../pubsub/requests/status-protocol.js'
 
-export const NO_MAINTENANCE: Pick<CacheStatus, 'repair' | 'scrub'> = {
+export const NO_MAINTENANCE: Pick<
+  CacheStatus,
+  'repair' | 'scrub' | 'writesPerSecond' | 'readsPerSecond'
+> = {
+  writesPerSecond: 0,
+  readsPerSecond: 0,
   repair: { rounds: 0, bytes: {}, boundBytes: 0, waitingGroups: 0, repairedShards: {}, recent: [] },
   scrub: {
     periodMs: 0,

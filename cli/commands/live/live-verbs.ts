@@ -17,7 +17,7 @@ export function withLiveVerbs (program: Command, end: (status: number) => void):
       )
   verb(
     'status',
-    'print nodes, placement, lag, records and sequences; exit status 1 when a node or a store fails'
+    'print the totals, nodes and placement of each cache; exit status 1 if a node or store fails'
   )
     .addOption(
       new Option('--watch [ms]', 'again and again, with this pause, until q or Ctrl-C')

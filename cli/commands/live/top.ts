@@ -4,6 +4,7 @@
  */
 import { withClient } from '../../cluster.js'
 import { EXIT } from '../../failure.js'
+import { describeTotals } from '../../status/status-cache.js'
 import { describeLags } from '../../status/status-consumers.js'
 import { describeTopRows, topRowsOf, type TimedNodes } from '../../status/top-rows.js'
 import { showLive } from '../../terminal/live.js'
@@ -20,13 +21,17 @@ export async function runTop (flags: TopFlags): Promise<number> {
       // The nodes are asked first: a silent one, or the lag, makes the end of a look late.
       const atMs = performance.now()
       const status = await askStatus(client, flags, true)
-      const { cluster, nodes, consumerGroups } = status
+      const { cluster, nodes, totals = {}, consumerGroups } = status
       const [rows, problems] = [topRowsOf({ nodes, atMs }, before), statusProblems(status)]
       before = { nodes, atMs }
       const heads = [`cluster ${cluster}: ${nodes.length} of its nodes answer`, ...problems]
+      const sums = Object.entries(totals).map(([cache, of]) =>
+        `cache ${cache}: ${describeTotals(of)}`
+      )
       return {
-        facts: { cluster, rows, problems, ...consumerGroups && { consumerGroups } },
-        text: [`${heads.join('\n')}\n`, describeTopRows(rows), describeLags(consumerGroups ?? {})]
+        facts: { cluster, totals, rows, problems, ...consumerGroups && { consumerGroups } },
+        text: [`${heads.join('\n')}\n${sums.join('')}`, describeTopRows(rows),
+          describeLags(consumerGroups ?? {})]
           .filter(part => part !== '').join('\n')
       }
     }, { ...flags, everyMs: flags.every }))

@@ -28,12 +28,18 @@ export function getRecords (
   for (const shard of new Set(shards)) assertHomeReadable(replicator, shard)
   if (shards.some(shard => replicator.shards.mustWait(shard))) {
     return coldRows(replicator, asked, shards, limits).then(rows =>
-      asManyRows({ ...asked, keys: keys.slice(0, rows.length) }, limits, i => rows[i] as Row)
+      asManyRows(
+        replicator,
+        { ...asked, keys: keys.slice(0, rows.length) },
+        limits,
+        i => rows[i] as Row
+      )
     )
   }
   // A lookup waits for memory. In a short loop the processor waits for several at once.
   const heads = keys.map((key, i) => replicator.shards.headOf(shards[i] as number, key))
   return asManyRows(
+    replicator,
     asked,
     limits,
     i => replicator.shards.rowAt(shards[i] as number, heads[i], asked.part)
@@ -81,6 +87,7 @@ async function coldRows (
 }
 
 function asManyRows (
+  replicator: Replicator,
   asked: Asked<'get'>,
   limits: Limits,
   rowAt: (place: number) => Row
@@ -93,6 +100,7 @@ function asManyRows (
     if (rows.length > 0 && room < 0) break
     rows.push(row)
   }
+  replicator.keysRead += rows.length
   return encodeRows(rows)
 }
 

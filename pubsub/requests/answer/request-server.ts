@@ -33,6 +33,10 @@ export interface RequestServerOptions extends PageContext {
   /** Of a cache that `replicatorOf` knows. */
   readonly splitsOf: (cache: string) => Splits
   readonly setReplicas: (cache: string, replicas: number) => void
+  readonly heatOf: (cache: string) => Promise<ReadReply<'heat'>>
+  readonly writerOf: (cache: string, id: number) => string | undefined
+  /** Stops listing a node that has left. @returns its stores of caches that no node runs */
+  readonly forgetNode: (named: string) => ReadReply<'forget'>
 }
 
 type CacheRequest = Exclude<ReadRequest, { op: 'status' | 'place' }>
@@ -140,8 +144,13 @@ export class RequestServer {
         return this.#page(replicator, request, queryPage)
       case 'held':
         return replicaGroups(replicator)
+      case 'heat':
+        return this.#options.heatOf(request.cache)
+      case 'writers':
+        return request.ids.map(id => this.#options.writerOf(request.cache, id) ?? null)
       case 'forget':
-        return replicator.giveUpStore(request.store)
+        return [...replicator.giveUpStore(request.store),
+          ...this.#options.forgetNode(request.store)]
       case 'outlook':
         return this.#options.splitsOf(request.cache).outlook(request.shards)
       case 'split':

@@ -101,6 +101,7 @@ function missing (
     const group = topology.groupOf(shard)
     const place = placeToRead(readers, local, key, group)
     if (place === HERE && local?.shards.mustWait(shard) !== true) {
+      if (local !== undefined) local.keysRead++
       found.push(local?.shards.record(shard, key))
       continue
     }

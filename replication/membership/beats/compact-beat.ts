@@ -43,7 +43,8 @@ export const CACHE_FIELDS = {
   revision: 8,
   history: 9,
   mayMerge: 10,
-  isStoreFailing: 11
+  isStoreFailing: 11,
+  stats: 12
 } as const satisfies Record<Exclude<keyof CacheState, 'held'>, number>
 
 /** By name. The values of one that was decoded are not checked yet. */

@@ -48,6 +48,9 @@ async function open (
       replicatorOf: () => replica.replicator,
       place: () => ({ weight: 1, isDrained: false }),
       setReplicas: () => {},
+      heatOf: () => Promise.reject(new Error('nobody asks')),
+      writerOf: () => undefined,
+      forgetNode: () => [],
       splitsOf: () => {
         throw new Error('nobody asks')
       },
@@ -325,6 +328,9 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
     replicatorOf: () => replicator,
     place: () => ({ weight: 1, isDrained: false }),
     setReplicas: () => {},
+    heatOf: () => Promise.reject(new Error('nobody asks')),
+    writerOf: () => undefined,
+    forgetNode: () => [],
     splitsOf: () => {
       throw new Error('nobody asks')
     },
@@ -386,6 +392,9 @@ test('a reply ends after the shard that cost enough, and the query goes on from 
     replicatorOf: () => a.replicator,
     place: () => ({ weight: 1, isDrained: false }),
     setReplicas: () => {},
+    heatOf: () => Promise.reject(new Error('nobody asks')),
+    writerOf: () => undefined,
+    forgetNode: () => [],
     splitsOf: () => {
       throw new Error('nobody asks')
     },

@@ -1,0 +1,159 @@
+/** The part of `millpond status` about one cache: its totals, then each of its nodes. */
+import { totalsOf, type CacheTotals } from '../../pubsub/admin/cluster-totals.js'
+import { groupsThatDiffer, type CacheStatus } from '../../pubsub/requests/status-protocol.js'
+import type { Whereabouts } from '../../replication/places/nearness.js'
+import { table } from '../table.js'
+import { describeConsumerGroups } from './status-consumers.js'
+import { describeRegions } from './status-regions.js'
+import { describeRepairs } from './status-repairs.js'
+import { describeResidency } from './status-residency.js'
+import { describeSpread } from './status-spread.js'
+
+interface Replica extends Whereabouts {
+  readonly node: string
+  readonly members: readonly string[]
+  readonly status: CacheStatus
+}
+
+export function describeCache (cache: string, nodes: readonly Replica[]): string {
+  const first = nodes[0]?.status
+  const rows = nodes.map(({ node, members, status }) => [
+    node,
+    String(members.length),
+    `${status.residency?.areCountsExact === false ? 'at most ' : ''}${status.records}`,
+    String(status.writesPerSecond),
+    String(status.readsPerSecond),
+    String(status.held.length),
+    String(status.held.filter(({ phase }) => phase !== 'ready').length),
+    String(status.lag),
+    String(status.held.reduce((sum, { sequence }) => sum + sequence, 0)),
+    String(status.unstoredBytes)
+  ])
+  const placements = new Map<string, number>()
+  for (const owners of ownersOf(nodes).values()) {
+    placements.set(owners, (placements.get(owners) ?? 0) + 1)
+  }
+  return [
+    `cache ${cache}: ${first?.shards} shards in ${first?.groups} placement groups, ` +
+    `${first?.replicas} replicas; ${differing(nodes)}\n`,
+    ...warnings(nodes),
+    `total: ${describeTotals(totalsOf(nodes.map(({ status }) => status)))}`,
+    describeSpread(nodes),
+    table(
+      ['node', 'sees', 'records', 'writes/s', 'reads/s', 'groups', 'not ready', 'lag', 'published',
+        'unstored bytes'],
+      rows
+    ),
+    '\n',
+    table(
+      ['owners', 'groups'],
+      [...placements].sort(([a], [b]) => a < b ? -1 : 1).map((
+        [owners, groups]
+      ) => [owners, String(groups)])
+    ),
+    describeResidency(nodes),
+    describeRepairs(nodes),
+    describeRegions(nodes),
+    ...nodes.flatMap(({ node, status }) => doubts(node, status)),
+    ...nodes.flatMap(({ node, status }) => resharding(node, status)),
+    ...nodes.flatMap(({ node, status }) => fetches(node, status)),
+    ...nodes.flatMap(({ node, status }) => unreadable(node, status)),
+    describeConsumerGroups(nodes)
+  ].join('')
+}
+
+export function describeTotals (totals: CacheTotals): string {
+  const { records, isUpperBound, uncountedGroups, writesPerSecond, readsPerSecond } = totals
+  const missing = uncountedGroups === 0
+    ? ''
+    : ` (without ${uncountedGroups} placement groups that no in-sync replica has counted)`
+  return `${isUpperBound ? 'at most ' : ''}${records} records${missing}, ` +
+    `${writesPerSecond} writes/s, ${readsPerSecond} reads/s, ` +
+    `replication lag ${totals.replicationLag} batches\n`
+}
+
+/** The shards that a node has yet to split or merge. */
+function resharding (node: string, status: CacheStatus): string[] {
+  const { history = '', parentsLeft = 0, parentsKeptFor } = status
+  if (parentsLeft === 0) return []
+  const doing = history.endsWith('m') ? 'merging' : 'splitting'
+  const stuck = parentsKeptFor === undefined ? '' : `, and is stuck: ${parentsKeptFor}`
+  return [`${node} is ${doing}: it has ${parentsLeft} shards left${stuck}\n`]
+}
+
+/** Replicas may be identical and ready, and still be too few or lack records. */
+function warnings (nodes: readonly Replica[]): string[] {
+  const { length } = nodes
+  const lost = new Set(nodes.flatMap(({ status }) => status.lostGroups)).size
+  return [
+    ...length < (nodes[0]?.status.replicas ?? 0)
+      ? [`fewer nodes than replicas run it: ${length}\n`]
+      : [],
+    ...lost > 0 ? [`data may be lost: ${lost} groups went on without a store that held them\n`] : []
+  ]
+}
+
+/** The stores that a node waits for or went on without, and the doubts of its scrub. */
+function doubts (node: string, { waitsFor, lostGroups, scrub }: CacheStatus): string[] {
+  return [
+    ...waitsFor === undefined ? [] : [`${node} is not ready: ${waitsFor}\n`],
+    ...scrub.differingShards === 0
+      ? []
+      : [`the scrub of ${node} has found replicas that differ in shards ` +
+        `${scrub.differing.join(', ')}\n`],
+    ...scrub.uncomparedShards === 0
+      ? []
+      : [`the scrub of ${node} could not compare ${scrub.uncomparedShards} shards with all their ` +
+        'replicas, and tries again\n'],
+    ...lostGroups.length === 0
+      ? []
+      : [`${node} went on without stores that had held placement groups ${lostGroups.join(', ')}\n`]
+  ]
+}
+
+/** How far the fetches of a node are that is not ready, and the large shards of any node. */
+function fetches (node: string, status: CacheStatus): string[] {
+  const { waitsFor, fetchedBytes, shardsToFetch, transfers } = status
+  const lines = transfers.map(({ shard, node: from, bytes, percent }) =>
+    `${node} has ${bytes} bytes of shard ${shard} from ${from}, about ${percent} % of its entries\n`
+  )
+  return waitsFor === undefined || shardsToFetch === 0
+    ? lines
+    : [`${node} has fetched ${fetchedBytes} bytes, and asks for ${shardsToFetch} shards\n`,
+      ...lines]
+}
+
+/** A line for each shard that waits for an upgrade of its node. */
+function unreadable (
+  node: string,
+  { unreadable: shards, unlistedUnreadable }: CacheStatus
+): string[] {
+  const lines = shards.map(({ shard, key, field, code }) =>
+    `${node} has to be upgraded for shard ${shard}: a newer release wrote ${
+      field === undefined ? '' : `field ${JSON.stringify(field)} of kind ${code} in `
+    }record ${JSON.stringify(key)}\n`
+  )
+  if (unlistedUnreadable > 0) {
+    lines.push(`${node} has to be upgraded for ${unlistedUnreadable} more shards\n`)
+  }
+  return lines.length === 0 ? [] : ['\n', ...lines]
+}
+
+/** Per group the owners, as its replicas see them. */
+function ownersOf (nodes: readonly Replica[]): Map<number, string> {
+  return new Map(
+    nodes.flatMap(({ status }) =>
+      status.held.map(({ group, owners }): [number, string] => [group, owners.join(', ')])
+    )
+  )
+}
+
+function differing (nodes: readonly Replica[]): string {
+  const { length } = groupsThatDiffer(nodes.map(({ status }) => status))
+  const waiting = nodes.filter(({ status }) => status.waitsFor !== undefined).length
+  if (length > 0) return `replicas differ in ${length} groups`
+  // Replicas that all lack the same are identical, too.
+  return waiting > 0
+    ? `${waiting} of ${nodes.length} nodes are not ready`
+    : 'replicas are identical'
+}

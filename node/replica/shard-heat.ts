@@ -1,0 +1,128 @@
+/**
+ * Counts the writes that this node takes, by shard and by key, for the heat map (SPEC W6). Each
+ * write is taken by one node, so the rates of all nodes add up to those of the cluster.
+ *
+ * Counting begins with the first request, and ends when none has come for a while. Until then a
+ * write pays one check. Counts decay, so a rate is the mean of the last few seconds. A sample is
+ * made in steps, is shared by all who ask, and loads no cold shard.
+ */
+import { ByteWriter } from '../../engine/bytes/byte-writer.js'
+import type { Limits } from '../../engine/limits.js'
+import type { Ports, Timer } from '../../engine/ports.js'
+import { eachInSteps, inTurns, type Steps } from '../../engine/steps.js'
+import { intervals } from '../../engine/timing.js'
+import { RATE_UNITS, SHARD_STATE, SHARD_STATE_RANGE,
+  type HeatReply } from '../../pubsub/requests/heat-protocol.js'
+import type { Replicator } from '../../replication/replicator.js'
+import type { ShardSet } from '../../storage/shard-set.js'
+import { HotKeys } from './hot-keys.js'
+import { roundRate } from './traffic.js'
+
+/** After this time a write weighs 1/e as much. */
+const DECAY_MS = 4000
+
+interface Counters {
+  /** The splits and merges by which the shards are numbered. */
+  readonly history: string
+  /** By the place of the shard in the cache. */
+  readonly writes: Float32Array
+  readonly keys: HotKeys
+  /** The time that the counts cover. It decays with them. */
+  spanMs: number
+  sampledMs: number
+}
+
+export class ShardHeat {
+  #counters: Counters | undefined
+  #sample: { readonly reply: Promise<HeatReply>, freshUntilMs: number } | undefined
+  #idle: Timer | undefined
+
+  constructor (
+    private readonly replicator: Replicator,
+    private readonly context: { readonly ports: Ports, readonly limits: Limits }
+  ) {}
+
+  sample (): Promise<HeatReply> {
+    const { clock, timers } = this.context.ports
+    if (this.#counters?.history !== this.replicator.topology.history) this.close()
+    this.#idle?.cancel()
+    this.#idle = timers.after(intervals.heatIdleMs, () => this.close())
+    const nowMs = clock.monotonicMs()
+    if (this.#sample !== undefined && nowMs < this.#sample.freshUntilMs) return this.#sample.reply
+    const steps = this.#read(this.#counters ??= this.#start(nowMs), nowMs)
+    const reply = (inTurns(steps, this.context) as Promise<HeatReply>)
+      .finally(() => sample.freshUntilMs = nowMs + intervals.dashboardTickMs)
+    const sample = this.#sample = { reply, freshUntilMs: Infinity }
+    return reply
+  }
+
+  /** Stops counting, and frees the counters. */
+  close (): void {
+    this.#idle?.cancel()
+    this.replicator.writes.onTaken =
+      this.#counters =
+      this.#sample =
+      this.#idle =
+        undefined
+  }
+
+  #start (nowMs: number): Counters {
+    const { topology, shape } = this.replicator
+    const [writes, first] = [new Float32Array(shape.shards), topology.shardAt(0)]
+    const keys = new HotKeys(this.context.limits.maxHotKeyCounters)
+    this.replicator.writes.onTaken = (shard, key) => {
+      // During a split, a parent takes the writes of its children.
+      const place = (shard < first ? topology.shardOf(key) : shard) - first
+      if (place < writes.length) writes[place] = (writes[place] as number) + 1
+      keys.add(key)
+    }
+    return { history: topology.history, writes, keys, spanMs: 0, sampledMs: nowMs }
+  }
+
+  *#read (counters: Counters, nowMs: number): Steps<HeatReply> {
+    const { replicator: { shards, held, topology }, context: { limits } } = this
+    const elapsedMs = nowMs - counters.sampledMs
+    const spanMs = counters.spanMs + elapsedMs
+    const perSecond = spanMs === 0 ? 0 : 1000 / spanMs
+    const writes = counters.writes.slice()
+    const keys = counters.keys.top(limits.maxHotKeys)
+      .map(([key, count]): [string, number] => [key, roundRate(count * perSecond)])
+    decay(counters, Math.exp(-elapsedMs / DECAY_MS), spanMs, nowMs)
+
+    const [first, groups] = [topology.shardAt(0), [] as HeatReply['groups']]
+    for (const group of held.all) {
+      const writer = ByteWriter.begin()
+      yield* eachInSteps(topology.shardsOf(group), limits, shard => {
+        writer.count(recordsAndState(shards, shard))
+        writer.count(Math.round((writes[shard - first] ?? 0) * perSecond * RATE_UNITS))
+      })
+      groups.push([group, writer.end()])
+      yield
+    }
+    return { hasRates: spanMs > 0, groups, keys: keys.filter(([, rate]) => rate > 0) }
+  }
+}
+
+function decay (counters: Counters, factor: number, spanMs: number, nowMs: number): void {
+  const { writes } = counters
+  for (let at = 0; at < writes.length; at++) writes[at] = (writes[at] as number) * factor
+  counters.keys.decay(factor)
+  counters.spanMs = spanMs * factor
+  counters.sampledMs = nowMs
+}
+
+/** In memory, a deleted record counts until its tombstone is purged: to skip it takes a scan. */
+function recordsAndState (shards: ShardSet, shard: number): number {
+  if (shards.isSpilled(shard)) {
+    return shards.rows.get(shard).facts.records * SHARD_STATE_RANGE + SHARD_STATE.cold
+  }
+  const found = shards.at(shard)
+  switch (found.state) {
+    case 'resident':
+      return found.shard.index.size * SHARD_STATE_RANGE + SHARD_STATE.resident
+    case 'cold':
+      return found.facts.counts.records * SHARD_STATE_RANGE + SHARD_STATE.cold
+    case 'absent':
+      return SHARD_STATE.empty
+  }
+}

@@ -1,0 +1,57 @@
+/** What a node keeps for dashboards: the heat of shards and keys, writer names, departed nodes. */
+import test from 'ava'
+import { intervals } from '../../../engine/timing.js'
+import type { CacheReplica } from '../../../node/replica/cache-replica.js'
+import { HotKeys } from '../../../node/replica/hot-keys.js'
+import { CACHE, startCluster, type Cluster } from '../../support/cluster.js'
+
+const replicaOf = (cluster: Cluster, node: string) =>
+  cluster.insides.get(node)?.replicas.get(CACHE) as CacheReplica
+
+test('a hot key is found among many more keys than there are counters (SPEC W6)', t => {
+  const keys = new HotKeys(100)
+  for (let i = 0; i < 100_000; i++) keys.add(i % 20 === 0 ? 'hot' : `k${i}`)
+  const [[key, count] = ['', 0], ...others] = keys.top(Infinity)
+  t.is(key, 'hot')
+  t.true(count <= 5000 && count >= 5000 - 100_000 / 100, `${count}`)
+  t.true(others.length < 100)
+})
+
+test('writes are counted by key only while heat is asked for (SPEC W6)', async t => {
+  const cluster = await startCluster(t, ['a'], { replicas: 1 })
+  const [{ heat, replicator: { writes } }, { time }] = [replicaOf(cluster, 'a'), cluster]
+  t.is(writes.onTaken, undefined)
+  t.false((await time.wait(heat.sample())).hasRates)
+  for (let n = 0; n < 20; n++) {
+    void cluster.cache('a').put('hot', { n })
+    await time.advance(100)
+  }
+  const sample = heat.sample()
+  t.is(heat.sample(), sample)
+  t.like(await time.wait(sample), { hasRates: true, keys: [['hot', 10], undefined] })
+  await time.advance(intervals.heatIdleMs + 1)
+  t.is(writes.onTaken, undefined)
+})
+
+test('the name of a writer outlasts a kill of all nodes (SPEC W9)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'])
+  const { incarnation } = cluster.node('b').status()
+  await cluster.time.wait(cluster.cache('b').put('k', { n: 1 }, { ack: 'all' }))
+  for (const node of ['a', 'b']) cluster.kill(node)
+  await cluster.start('a', 'b')
+  for (const node of ['a', 'b']) t.is(replicaOf(cluster, node).writers.nameOf(incarnation), 'b')
+})
+
+test('a cut-off node calls no peer down, and a replaced one ages out (SPEC W7)', async t => {
+  const cluster = await startCluster(t, ['a', 'b', 'c'], { timing: { heartbeatMs: 20_000 } })
+  const states = (node: string) =>
+    cluster.node(node).status().departed?.map(it => `${it.node} ${it.state}`).sort()
+  cluster.network.disconnect('a')
+  await cluster.time.advance(200_000)
+  t.deepEqual([states('a'), states('b')], [['b unknown', 'c unknown'], ['a down']])
+  await cluster.time.advance(intervals.departedNodeMs)
+  t.deepEqual([states('a'), states('b')], [['b unknown', 'c unknown'], undefined])
+  cluster.network.reconnect('a')
+  await cluster.time.advance(30_000)
+  t.is(states('a'), undefined)
+})
