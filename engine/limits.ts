@@ -227,12 +227,12 @@ const usual = Object.freeze({
    */
   maxKeysAhead: 65_536,
   /**
-   * An event dated by the writer's clock is raised by at most this, above the write before it. It
-   * covers synchronized clocks. More would reorder events that are clearly apart.
+   * An event dated by the writer's clock is raised above the write before it. The last write of at
+   * least so many keys is remembered for that. Few, so they die young.
    */
-  maxEventRaiseMs: 100,
-  /** The last write of at least so many keys is remembered for that. Few, so they die young. */
   minRecentWrites: 512,
+  /** The same while the writer's clock is behind the versions of its writes: at most about 10 MB. */
+  maxRecentWrites: 32_768,
   /** Keys whose raises are remembered, and raises of each: at most about 5 MB. */
   maxRaisedKeys: 4096,
   maxRaisesPerKey: 16,

@@ -3,13 +3,13 @@
  * (SPEC T6).
  *
  * A Date has whole milliseconds, and a write without event time has a version in microseconds. That
- * version may also come from the nodes' time, if the local clock is a little slow. Either way the
- * write seems newer than an event that the program dated after it. Such an event is therefore
- * raised just above the write. The raise is remembered, so that later events of the key keep their
- * order with the raised one.
+ * version may also come from the nodes' time, if the local clock is slow, or follow an entry that
+ * is dated ahead. Either way the write seems newer than an event that the program dated after it.
+ * Such an event is therefore raised just above the write. The raise is remembered, so that later
+ * events of the key keep their order with the raised one.
  *
- *   invariants   only events of a key that this process wrote without event time are raised, and
- *                by little more than limits.maxEventRaiseMs
+ *   invariants   an event is raised only if, by the local clock, it happened between a write
+ *                without event time of this process to its key and now
  *                while a raise is remembered, a later event time never gets a lower version
  */
 import { VERSION_UNITS_PER_MS, type HybridClock } from '../../engine/base/hlc.js'
@@ -26,7 +26,6 @@ interface RecentWrite {
 export class RecentWrites {
   readonly #clock: HybridClock
   readonly #limits: Limits
-  readonly #maxRaise: number
   /** The last write of each key, in two generations, so that forgetting needs no walk. */
   #young = new Map<string, RecentWrite>()
   #old = new Map<string, RecentWrite>()
@@ -38,16 +37,13 @@ export class RecentWrites {
   constructor (clock: HybridClock, limits: Limits) {
     this.#clock = clock
     this.#limits = limits
-    this.#maxRaise = limits.maxEventRaiseMs * VERSION_UNITS_PER_MS
   }
 
   /** @param version that was just given to a write without event time */
   note (key: string, version: number): void {
     const wall = this.#clock.lastWall
-    if (version - wall > this.#maxRaise) return
-    // The second case is a clock that was set back: it would not pass the old writes for long.
-    const isOldPassed = wall > this.#oldUntil || this.#oldUntil - wall > this.#maxRaise
-    if (isOldPassed && this.#young.size >= this.#limits.minRecentWrites) {
+    const { minRecentWrites, maxRecentWrites } = this.#limits
+    if (this.#young.size >= (wall > this.#oldUntil ? minRecentWrites : maxRecentWrites)) {
       this.#old = this.#young
       this.#young = new Map()
       this.#oldUntil = version

@@ -111,6 +111,34 @@ test('events that follow a write keep their order, also on a slow clock (SPEC T6
   t.is(await after('late', at + 1), 'newer')
 })
 
+for (const behindMs of [500, 30_000, 300_000]) {
+  test(`an event of now wins over the write before it, ${behindMs} ms behind (SPEC T6)`, async t => {
+    const { cluster, time } = await open(t)
+    time.setWrong('slow', -behindMs)
+    const cache = await cluster.client('slow')
+    await time.advance(3000)
+    const keys = Array.from({ length: 1500 }, (_, i) => `k${i}`)
+    await time.wait(Promise.all(keys.map(async key => {
+      await cache.put(key, { n: 'a' })
+      await cache.put(key, { n: 'b' }, { at: Math.floor(time.wallMs('slow')) })
+    })))
+    t.deepEqual(await time.wait(cache.getMany(keys)), keys.map(() => ({ n: 'b' })))
+  })
+}
+
+test('an event of now wins over an own write above a fast clock (SPEC T6)', async t => {
+  const { cluster, time, caches } = await open(t)
+  time.setWrong('fast', 5000)
+  const fast = await cluster.client('fast')
+  for (const [i, cache] of caches.entries()) {
+    const key = `k${i}`
+    await time.wait(fast.put(key, { n: 'fast' }))
+    await time.wait(cache.put(key, { n: 'a' }))
+    await time.wait(cache.put(key, { n: 'b' }, { at: Math.floor(time.wallMs()) }))
+    t.deepEqual(await time.wait(cache.get(key)), { n: 'b' })
+  }
+})
+
 test('an event time in seconds is refused by every write (SPEC T7)', async t => {
   const { time, caches: [cache] } = await open(t)
   const seconds = time.wallMs() / 1000
