@@ -231,7 +231,7 @@ const usual = Object.freeze({
    * least so many keys is remembered for that. Few, so they die young.
    */
   minRecentWrites: 512,
-  /** The same while the writer's clock is behind the versions of its writes: at most about 10 MB. */
+  /** The same while the writer's clock is behind the versions of its writes: a few MB. */
   maxRecentWrites: 32_768,
   /** Keys whose raises are remembered, and raises of each: at most about 5 MB. */
   maxRaisedKeys: 4096,

@@ -10,7 +10,7 @@ import { withIds, type BlockLists } from './blocks/block-lists.js'
 import { writeBlocks } from './blocks/block-table.js'
 import { wholePlaces, type CommitRow } from './commits/commit-row.js'
 import type { LiveDeltas } from './commits/live-deltas.js'
-import type { SqliteFile } from './sqlite-file.js'
+import type { SqliteFile, Transaction } from './sqlite-file.js'
 import { cursorChecksum, placeChecksum, snapshotChecksum } from './stored-blobs.js'
 
 export interface FileContents extends Pick<SqliteFile, 'db' | 'sql'> {
@@ -22,14 +22,19 @@ export interface FileContents extends Pick<SqliteFile, 'db' | 'sql'> {
 /** Stands in the checksum of a row without a snapshot. */
 export const NO_SNAPSHOT = new Uint8Array()
 
-export function writeBatch (contents: FileContents, batch: StoreBatch): void {
+/** @param atomically runs the transaction that has the batch */
+export function writeBatch (
+  contents: FileContents,
+  batch: StoreBatch,
+  atomically: Transaction = contents.sql.atomically
+): void {
   try {
     // Not all that is dead goes at once: SQLite reads every page of a row to delete it.
-    write(contents, batch, bytesInBatch(batch) + contents.limits.maxCommitBytes)
+    write(contents, batch, bytesInBatch(batch) + contents.limits.maxCommitBytes, atomically)
   } catch (error) {
     if (errorCodeOf(error) !== 'SQLITE_FULL') throw error
     makeRoom(contents)
-    write(contents, batch, Infinity)
+    write(contents, batch, Infinity, atomically)
   }
 }
 
@@ -44,7 +49,12 @@ function makeRoom (contents: FileContents): void {
 }
 
 /** @param freeBytes as in writeBlocks, and as many of dead commits */
-function write (contents: FileContents, batch: StoreBatch, freeBytes: number): void {
+function write (
+  contents: FileContents,
+  batch: StoreBatch,
+  freeBytes: number,
+  atomically: Transaction
+): void {
   const { sql, live, lists } = contents
   const dead = live.dead(freeBytes)
   const replaced = new Set(batch.snapshots.map(({ shard }) => shard))
@@ -54,7 +64,7 @@ function write (contents: FileContents, batch: StoreBatch, freeBytes: number): v
   const row = deltas.length === 0 ? undefined : live.next(deltas, batch.drops)
   const plan = lists.plan(batch)
   const folded = new Map<number, number>()
-  const noteBlocks = sql.atomically(() => {
+  const noteBlocks = atomically(() => {
     // First: a store that is full has room only for as much as goes.
     for (const id of dead) sql.dropCommit.run(id)
     for (const { shard } of batch.snapshots) sql.dropSnapshot.run(shard)

@@ -1,5 +1,5 @@
 /** Opens the file of a SQLite store with the driver there is, and prepares its statements. */
-import { existsSync, lstatSync, statSync, truncateSync } from 'node:fs'
+import { existsSync, lstatSync, rmSync, statSync, truncateSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { isBytes } from '../../engine/checks/plain.js'
 import { StoreError } from '../../engine/errors.js'
@@ -48,6 +48,8 @@ export function openSqliteFile (options: SqliteStoreOptions, isCutShort = false)
       )
     }
     assertNoOtherWriter(path)
+    // The count of an earlier store would make a new one look as if it had lost commits.
+    if (!existsSync(path)) rmSync(`${path}-count`, { force: true })
     const wasEmptied = isEmptied(path)
     padIfEmptied(path)
     db = connectWith(privateFile(path), { isUnsafe: isCutShort })
@@ -241,10 +243,12 @@ export interface QuarantineRow
   readonly id: number
 }
 
+export type Transaction = <T>(work: () => T) => T
+
 /** The statements of sqlite-statements.ts, with the types of their parameters and rows. */
 export interface Statements {
   /** One transaction. The driver would make four functions for each. */
-  readonly atomically: <T>(work: () => T) => T
+  readonly atomically: Transaction
   readonly getMeta: SqlStatement<[string], { value: string, checksum: number }>
   readonly allMeta: SqlStatement<[], { name: string, value: string, checksum: number }>
   readonly setMeta: SqlStatement<[string, string, number]>

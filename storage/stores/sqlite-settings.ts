@@ -1,18 +1,23 @@
 /** The settings that a SQLite store keeps beside the data. */
 import { StoreError } from '../../engine/errors.js'
 import { ROSTER } from '../store.js'
-import type { SqliteFile } from './sqlite-file.js'
+import type { SqliteFile, Transaction } from './sqlite-file.js'
 import { START_OVER } from './sqlite-errors.js'
 import { settingChecksum } from './stored-blobs.js'
 
 export class SqliteSettings {
   readonly #file: SqliteFile
   readonly #isSynced: boolean
+  readonly #atomically: Transaction
   /** All were found intact. */
   #areIntact = false
 
-  /** @param isSynced whether each commit of the file gets an fsync */
-  constructor (file: SqliteFile, isSynced: boolean) {
+  /**
+   * @param isSynced whether each commit of the file gets an fsync
+   * @param atomically runs the transaction that has a setting
+   */
+  constructor (file: SqliteFile, isSynced: boolean, atomically: Transaction) {
+    this.#atomically = atomically
     this.#file = file
     this.#isSynced = isSynced
   }
@@ -67,7 +72,7 @@ export class SqliteSettings {
     // to wait for: the roster is as good as the fsync. So each gets one, whatever the durability.
     if (!this.#isSynced) db.pragma('synchronous = FULL')
     try {
-      sql.setMeta.run(name, value, settingChecksum(name, value))
+      this.#atomically(() => sql.setMeta.run(name, value, settingChecksum(name, value)))
     } finally {
       if (!this.#isSynced) db.pragma('synchronous = NORMAL')
     }

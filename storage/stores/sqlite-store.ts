@@ -4,6 +4,7 @@
  *   commit   one transaction in the write-ahead log. 'async' survives a killed process and, after a
  *            power failure, may have lost the last commits, never one from the middle. 'sync' also
  *            survives the power failure and pays one fsync per commit.
+ *            Commits that the log has lost are damage (commit-count.ts).
  *   shards   reading/read-shards.ts, which also sets damage aside. Before that, a file with a
  *            malformed page is made anew (reading/rebuild.ts).
  *   locking  exclusive from open to close; the operating system releases it when the process dies.
@@ -21,12 +22,14 @@ import { SameFile } from './same-file.js'
 import { SqliteSettings } from './sqlite-settings.js'
 import { checkSqliteOptions, inLaterTurn, type SqliteStoreOptions } from './sqlite-options.js'
 import { readBlockRow } from './blocks/block-table.js'
-import { readQuarantine } from './reading/quarantine.js'
+import { COMMIT_COUNT, countingCommits, missingCommits } from './commit-count.js'
+import { markDamaged, readQuarantine } from './reading/quarantine.js'
 import { openSoundFile, isCheckedAtOpen, isCorruption, isSound,
   rebuilt } from './reading/rebuild.js'
 import { readContents, readShards } from './reading/read-shards.js'
 import { copyRests, writeBatch, type FileContents } from './sqlite-contents.js'
-import type { QuarantinePage, Store, StoreBatch, StoredShard } from '../store.js'
+import { ANY_SHARD, type QuarantinePage, type Store, type StoreBatch,
+  type StoredShard } from '../store.js'
 import { SqliteColdReads } from './cold/sqlite-cold-reads.js'
 import { migrate } from './reading/migrations.js'
 
@@ -38,6 +41,7 @@ export function openSqliteStore (options: SqliteStoreOptions): Store {
   checkSqliteOptions(options)
   const file = openSoundFile(options)
   try {
+    markMissingCommits(file)
     return new SqliteStore(file, options)
   } catch (error) {
     file.db.close()
@@ -45,12 +49,24 @@ export function openSqliteStore (options: SqliteStoreOptions): Store {
   }
 }
 
+/** The mark is counted as well, so the same loss is found only once. */
+function markMissingCommits ({ path, sql }: SqliteFile): void {
+  try {
+    if (missingCommits(path, sql.getMeta.get(COMMIT_COUNT)) === 0) return
+    countingCommits(path, sql)(() => markDamaged(sql, ANY_SHARD))
+  } catch (cause) {
+    throw openingError('check the store', path, cause)
+  }
+}
+
 /** An open file, and the parts that belong to it. A rebuild makes all of them anew. */
 function partsOf (file: SqliteFile, { durability, limits }: SqliteStoreOptions) {
-  const { db, path } = file
+  const { db, sql, path } = file
+  const atomically = durability === 'sync' ? countingCommits(path, sql) : sql.atomically
   return {
     file,
-    settings: new SqliteSettings(file, durability === 'sync'),
+    atomically,
+    settings: new SqliteSettings(file, durability === 'sync', atomically),
     // After a damaged log the file may have more pages than count, and a checkpoint cuts these off.
     files: [new SameFile(path, () => bytesOfPages(db)),
       new SameFile(`${path}-wal`, () => limits.maxIdleWalBytes)] as const
@@ -150,7 +166,12 @@ class SqliteStore implements Store {
   // that an error rejects.
   async commit (batch: StoreBatch): Promise<void> {
     this.cold.search(false)
-    this.#change(() => this.cold.keepingStrays(batch, () => writeBatch(this.#contents, batch)))
+    this.#change(() =>
+      this.cold.keepingStrays(
+        batch,
+        () => writeBatch(this.#contents, batch, this.#parts.atomically)
+      )
+    )
     this.#walPages += pagesOf(batch)
     const wasteful = this.#contents.live.wasteful(this.#limits)
     if (wasteful.length > 0) await this.#upkeep(() => copyRests(this.#contents, wasteful))

@@ -4,8 +4,11 @@ import { bytesInBatch, type StoreBatch } from '../store.js'
 /** The unit of limits.maxWalPages, also where the pages of the file are smaller. */
 const PAGE_BYTES = 4096
 
-/** At most about: each snapshot and cursor lies on a page of its own, large ones on several. */
+/**
+ * At most about: the deltas, the count of commits, and each snapshot and cursor lie on a page of
+ * their own, large ones on several.
+ */
 export function pagesOf (batch: StoreBatch): number {
   const { snapshots, cursors } = batch
-  return 1 + snapshots.length + cursors.length + Math.ceil(bytesInBatch(batch) / PAGE_BYTES)
+  return 2 + snapshots.length + cursors.length + Math.ceil(bytesInBatch(batch) / PAGE_BYTES)
 }

@@ -11,7 +11,7 @@ import { makeFolder } from './folders.js'
 
 export const STORE_FOLDER_MODE = 0o700
 export const STORE_FILE_MODE = 0o600
-const ENDINGS = /^(?:-anew)?(?:-wal|-wal\.spare|-shm|-roster|-damaged-\d+)?$/
+const ENDINGS = /^(?:-anew)?(?:-wal|-wal\.spare|-shm|-roster|-count|-damaged-\d+)?$/
 
 /** With the missing ones above it. A directory that exists keeps its mode: it may be shared. */
 export function makePrivateFolder (path: string): void {

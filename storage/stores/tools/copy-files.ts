@@ -53,6 +53,7 @@ export function copyStoreFiles (
       if (errorCodeOf(error) !== 'ENOENT') throw error
     }
   }
+  copyBeside('-count', Infinity) // first: the copy must have each commit that it counts
   const trail = existsSync(`${from}-wal`) ? new PageTrail(from) : undefined
   try {
     let began = momentOf(from)

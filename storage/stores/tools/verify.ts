@@ -8,6 +8,7 @@ import { existsSync, readFileSync, statSync } from 'node:fs'
 import { messageOf } from '../../../engine/base/thrown.js'
 import { describe, isBytes } from '../../../engine/checks/plain.js'
 import type { Limits } from '../../../engine/limits.js'
+import { COMMIT_COUNT, missingCommits, type SettingRow } from '../commit-count.js'
 import { deltaAt, wholePlaces } from '../commits/commit-row.js'
 import { REBUILT } from '../reading/rebuild.js'
 import { spareRosterIn } from '../spare-roster.js'
@@ -33,6 +34,7 @@ const CHECKS = {
   pages: checkPages,
   tables: checkTables,
   settings: checkSettings,
+  log: checkLog,
   snapshots: checkSnapshots,
   tails: checkTails,
   cursors: checkCursors
@@ -110,6 +112,15 @@ function* checkSettings (file: ToolFile): Iterable<string> {
   }
   const spare = `${file.path}-roster`
   if (existsSync(spare) && spareRosterIn(readFileSync(spare)) === '') yield 'the roster is lost'
+}
+
+function* checkLog ({ db, path }: ToolFile): Iterable<string> {
+  const setting = db.prepare<[string], SettingRow>(
+    'SELECT value, checksum FROM meta WHERE name = ?'
+  )
+  const missing = missingCommits(path, setting.get(COMMIT_COUNT))
+  if (missing === 0) return
+  yield `${missing === 1 ? '1 commit is' : `${missing} commits are`} missing at the end`
 }
 
 function* checkSnapshots (file: ToolFile, begin?: BeginStep): Iterable<string> {

@@ -112,7 +112,7 @@ test('events that follow a write keep their order, also on a slow clock (SPEC T6
 })
 
 for (const behindMs of [500, 30_000, 300_000]) {
-  test(`an event of now wins over the write before it, ${behindMs} ms behind (SPEC T6)`, async t => {
+  test(`an event of now wins over the last write, ${behindMs} ms behind (SPEC T6)`, async t => {
     const { cluster, time } = await open(t)
     time.setWrong('slow', -behindMs)
     const cache = await cluster.client('slow')

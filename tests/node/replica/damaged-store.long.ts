@@ -1,6 +1,7 @@
 /** Damage that no replica can repair gives errors and fails health until an operator accepts it. */
-import { statSync, truncateSync } from 'node:fs'
-import { join } from 'node:path'
+import { cpSync, readFileSync, renameSync, rmSync, statSync, truncateSync,
+  writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { statusProblems } from '../../../cli/commands/status.js'
 import { digest64 } from '../../../engine/base/hash.js'
@@ -12,12 +13,15 @@ import { createNetwork } from '../../../node/network.js'
 import { health } from '../../../node/observe/health.js'
 import { openNode } from '../../../node/open-node.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
+import { verifyStore } from '../../../storage/stores/tools/verify.js'
 import { readAll } from '../../../testing/store-batches.js'
 import { waitFor } from '../../../testing/wait-for.js'
 import { openBare } from '../../storage/stores/drivers/bare-file.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 
 const KEYS = Array.from({ length: 2000 }, (_, i) => `k${i}`)
+const LAST_KEYS = Array.from({ length: 10 }, (_, i) => `last${i}`)
+const TREE = { recursive: true }
 const READY = { timeoutMs: 30_000 }
 const GROUPS = 4
 
@@ -53,12 +57,25 @@ function clusterOf (t: ExecutionContext, replicas: number, isCold = false) {
     await nodes[0]?.cache('c').putMany(records, { ack: names.length })
     await Promise.all(nodes.map(node => node.close()))
   }
+  /** Leaves the files as a kill would, with the last puts only in the log. */
+  async function fillAndKill (...names: string[]): Promise<void> {
+    await fill(...names)
+    const nodes = await start(...names)
+    await Promise.all(nodes.map(node => node.whenReady(READY)))
+    for (const key of LAST_KEYS) await nodes[0]?.cache('c').put(key, { n: 1 }, { ack: 'all' })
+    for (const name of names) cpSync(join(folder, name), join(folder, `${name}.killed`), TREE)
+    await Promise.all(nodes.map(node => node.close()))
+    for (const name of names) {
+      rmSync(join(folder, name), TREE)
+      renameSync(join(folder, `${name}.killed`), join(folder, name))
+    }
+  }
   async function forget (store: string): Promise<number> {
     const client = await connect({ cluster: 'c' }, { network })
     return (await client.forget(store).finally(() => client.close())).length
   }
   const pathOf = (name: string): string => join(folder, name, 'c.sqlite')
-  return { events, open, start, fill, forget, pathOf }
+  return { events, open, start, fill, fillAndKill, forget, pathOf }
 }
 
 async function countOf (node: MillpondNode, timeoutMs = 10_000): Promise<number> {
@@ -109,6 +126,76 @@ for (const [name, damage] of Object.entries(DAMAGES)) {
     t.is(await countOf(third), left)
   })
 }
+
+function flip (path: string, at: (size: number) => number): void {
+  const bytes = readFileSync(path)
+  bytes.writeUInt8(bytes.readUInt8(at(bytes.length)) ^ 1, at(bytes.length))
+  writeFileSync(path, bytes)
+}
+
+const LOG_DAMAGES: Record<string, (log: string) => void> = {
+  'was removed': log => rmSync(log),
+  'was cut to half': log => truncateSync(log, Math.floor(statSync(log).size / 2)),
+  'has a damaged header': log => flip(log, () => 17),
+  'is damaged in the middle': log => flip(log, size => Math.floor(size / 2)),
+  'is damaged in its last commit': log => flip(log, size => size - 1)
+}
+
+for (const [name, damage] of Object.entries(LOG_DAMAGES)) {
+  test(`a store whose log ${name} is not served until the loss is accepted`, async t => {
+    const { open, fillAndKill, forget, pathOf } = clusterOf(t, 1)
+    await fillAndKill('a')
+    t.is(verifyStore(pathOf('a'), limits).damaged, 0)
+    damage(`${pathOf('a')}-wal`)
+    t.regex(verifyStore(pathOf('a'), limits).findings.join(), /log: \d+ commits? .*missing/)
+    const first = await open('a')
+    await assertRefuses(t, first)
+    await first.close()
+    const second = await open('a')
+    await assertRefuses(t, second)
+    await forget('a')
+    await second.whenReady(READY)
+    await second.close()
+    const third = await open('a')
+    await third.whenReady(READY)
+    t.true(await countOf(third) >= KEYS.length)
+  })
+}
+
+test('a killed store with a whole log is served', async t => {
+  const { events, open, fillAndKill } = clusterOf(t, 1)
+  await fillAndKill('a')
+  t.is(await countOf(await open('a')), KEYS.length + LAST_KEYS.length)
+  t.false(events.some(({ type }) => type === 'store-damaged'))
+})
+
+test('a replica repairs a store whose log was removed', async t => {
+  const { events, start, fillAndKill, pathOf } = clusterOf(t, 2)
+  await fillAndKill('a', 'b')
+  rmSync(`${pathOf('a')}-wal`)
+  for (const node of await start('a', 'b')) {
+    await node.whenReady(READY)
+    t.is(await countOf(node), KEYS.length + LAST_KEYS.length)
+  }
+  t.is(events.filter(({ type }) => type === 'store-damaged').length, 1)
+})
+
+test('a store that had everything in its removed log does not pass for a new one', async t => {
+  const { open, pathOf } = clusterOf(t, 1)
+  const node = await open('a')
+  await node.cache('c').put('k', { n: 1 })
+  cpSync(dirname(pathOf('a')), dirname(pathOf('b')), TREE)
+  await node.close()
+  rmSync(`${pathOf('b')}-wal`)
+  await assertRefuses(t, await open('b'))
+})
+
+test('a node begins anew once its database is removed, whatever lies beside it', async t => {
+  const { open, fill, pathOf } = clusterOf(t, 1)
+  await fill('a')
+  rmSync(pathOf('a'))
+  t.is(await countOf(await open('a')), 0)
+})
 
 test('damage is remembered if the process ends right after setting it aside', async t => {
   const { open, fill, pathOf } = clusterOf(t, 1)

@@ -41,7 +41,8 @@ test.serial('a kill at any statement of the migration loses nothing (SPEC S23)',
     t.deepEqual(await cluster.records(cache), RECORDS, image)
     t.deepEqual(await cluster.consume(cache, { group: 'billing' }), { changes: UNREAD, resets: [] })
     await cluster.close('a')
-    t.deepEqual(readdirSync(image).sort(), ['offers.sqlite', 'offers.sqlite-roster'])
+    t.deepEqual(readdirSync(image).sort(), ['offers.sqlite', 'offers.sqlite-count',
+      'offers.sqlite-roster'])
   }
 })
 

@@ -48,7 +48,7 @@ test('a migration replaces a leftover copy, and leaves none', async t => {
   const cluster = new ReleasedCluster(t)
   t.deepEqual(await cluster.records(await cluster.open(dataDir)), RECORDS)
   await cluster.close('a')
-  t.deepEqual(readdirSync(dataDir).sort(), [FILE, `${FILE}-roster`])
+  t.deepEqual(readdirSync(dataDir).sort(), [FILE, `${FILE}-count`, `${FILE}-roster`])
 })
 
 for (
