@@ -276,12 +276,16 @@ export class WriteConcernError extends MillpondError {
     readonly wanted: string,
     readonly reached: number,
     readonly needed: number,
-    readonly timeoutMs: number
+    readonly timeoutMs: number,
+    /** Why no copy counts, if the node that took the write is not in sync. */
+    readonly reason?: string
   ) {
     super(
       'WRITE_CONCERN',
       `write concern ${wanted} not reached within ${timeoutMs} ms: ${reached} of ${needed} ` +
-        'confirmed; the write stands and will replicate',
+        `confirmed; the write stands and will replicate${
+          reason === undefined ? '' : `. ${reason}`
+        }`,
       { changed: 'yes', retryable: true }
     )
   }

@@ -111,9 +111,9 @@ export const TimingConfig = v.strictObject({
   memoryLostAfterMs: v.optional(interval(0, 366 * DAY_MS), 60_000),
   /**
    * How long a store on disk may be away before the placement groups that are served without it
-   * stop counting it as a replica, 0 to 366 days. Until then they wait for it after a restart of
-   * their other replicas, because it may be cut off and still take writes. This gives no data up: a
-   * group that no replica serves waits for the store until it returns or `forget` is called.
+   * stop counting it as a replica, 0 to 366 days. Until then the status names its node as away, and
+   * a salvage waits for it. This gives no data up: a group that no in-sync replica serves waits for
+   * the store until it returns or `forget` is called.
    * 5 minutes to a day are sensible. Default 10 minutes.
    */
   diskLostAfterMs: v.optional(interval(0, 366 * DAY_MS), 600_000),

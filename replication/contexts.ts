@@ -74,6 +74,8 @@ export interface View {
   readonly viewVersion: number
   /** For how long in all this node could hear nobody, or not read a node that it heard. */
   readonly deafMs: number
+  /** When the last heartbeat arrived, this node's own included (goneByMs). */
+  readonly heardMs: number
   /** Something that this node holds changed: tell the others soon. */
   selfChanged(): void
   /** The others have to know it before whatever is sent next. */

@@ -18,6 +18,7 @@ import type { ReplicatorParts } from './replicator-parts.js'
 import type { Persister } from '../storage/write-behind/persister.js'
 import { cacheStateOf } from './cache-state.js'
 import type { CacheContext } from './contexts.js'
+import { AckGate } from './deltas/ack-gate.js'
 import { Acks } from './deltas/acks.js'
 import { StoredConfirmations } from './deltas/stored-confirmations.js'
 import { Confirmations } from './deltas/confirmations.js'
@@ -126,7 +127,8 @@ export class Replicator {
     const outbox = this.outbox = new Outbox(context, peers)
     const inSync = new InSyncPeers(context, peers, outbox)
     const remembered = (): Promise<void> | undefined => watch.remembered.waiting
-    const acks = this.#acks = new Acks(context, { peers: inSync, persister, remembered })
+    const gate = new AckGate(context, () => this.held)
+    const acks = this.#acks = new Acks(context, { peers: inSync, gate, persister, remembered })
     const confirmations = this.#confirmations = new Confirmations(context, acks)
     const stored = new StoredConfirmations(context, persister, confirmations)
     const traces = this.traces = new RecordTraces(context.limits)
@@ -199,6 +201,9 @@ export class Replicator {
       held,
       peers,
       client,
+      inSync,
+      persister,
+      onLook: () => acks.review(),
       keepsFetched: () => readiness.keepsFetched,
       saveRoster
     })
@@ -220,7 +225,7 @@ export class Replicator {
       watch,
       flush
     })
-    const local = { shards, held, outbox, acks, inSync, flushes, persister, traces }
+    const local = { shards, held, outbox, acks, gate, inSync, flushes, persister, traces }
     this.writes = new LocalWrites(context, { ...local, remembered: watch.remembered })
     this.#drain = new Drain(context, {
       held,

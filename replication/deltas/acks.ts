@@ -15,6 +15,7 @@ import { BusyError, StoreError, WriteConcernError } from '../../engine/errors.js
 import { intervals } from '../../engine/timing.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
+import type { AckGate } from './ack-gate.js'
 import type { InSyncPeers } from './in-sync-peers.js'
 import type { WantedAck } from './outbox.js'
 import { isSameConcern, needsDisk, replicasNeeded, textOf,
@@ -55,6 +56,7 @@ type Context = Pick<CacheContext, 'ports' | 'limits' | 'shape' | 'membership'>
 
 export interface AcksParts {
   readonly peers: InSyncPeers
+  readonly gate: Pick<AckGate, 'isOpen' | 'reason'>
   readonly persister: Pick<Persister, 'synced' | 'failure'>
   /** Resolves once the other nodes will miss this node's store; undefined if they will. */
   readonly remembered: () => Promise<void> | undefined
@@ -215,7 +217,7 @@ export class Acks {
     }
   }
 
-  /** Call it when a peer may have left the in-sync set. */
+  /** Call it when a peer may have left the in-sync set, or the gate may have opened. */
   review (): void {
     for (const wait of this.#all()) this.#check(wait)
   }
@@ -261,14 +263,15 @@ export class Acks {
     if (wait.sequence === undefined || this.#awaitedPeers(wait).length > 0) return
     const isInSync = concern === 'in-sync'
     if (isInSync && own === 'pending' && !this.#isStoreBehind) return
-    if (copiesOf(wait) >= needed) return this.#end(wait)
+    if (copiesOf(wait) >= needed) return this.#parts.gate.isOpen ? this.#end(wait) : undefined
     if (typeof own === 'string') return
     if (isInSync || this.#parts.peers.receivers(group) < needed) this.#end(wait, own)
   }
 
   #giveUp (wait: Wait): void {
     const { concern, needed, own, timeoutMs } = wait
-    const reached = copiesOf(wait)
+    const { gate } = this.#parts
+    const reached = gate.isOpen ? copiesOf(wait) : 0
     const missing = this.#awaitedPeers(wait).length +
       Number(concern === 'in-sync' && own === 'pending')
     this.#end(
@@ -277,7 +280,8 @@ export class Acks {
         textOf(concern),
         reached,
         Math.max(needed, reached + missing),
-        timeoutMs
+        timeoutMs,
+        gate.isOpen ? undefined : gate.reason(wait.group)
       )
     )
   }

@@ -29,6 +29,8 @@ interface Lag {
 type Context = Pick<CacheContext, 'ports' | 'membership'>
 
 export class InSyncPeers {
+  /** Rises each time that a peer drops out for being late, or is back. */
+  changes = 0
   readonly #context: Context
   readonly #peers: Pick<CachePeers, 'groupAt' | 'cacheOf'>
   readonly #outbox: Pick<Outbox, 'sequence'>
@@ -58,8 +60,13 @@ export class InSyncPeers {
     const phase = this.#peers.groupAt(member, group)?.phase
     // A node of weight 0 is closing, and stops confirming before it says goodbye.
     if (member.weight === 0 || !(isProven(phase) || phase === 'stale')) return false
-    const lag = this.#lags.get(member.id)
-    return lag === undefined || !(lag.isSilent || lag.groups.has(group))
+    return !this.isLagging(member.id, group)
+  }
+
+  /** Whether writes are done without a peer, because it did not confirm in time. */
+  isLagging (node: string, group: number): boolean {
+    const lag = this.#lags.get(node)
+    return lag !== undefined && (lag.isSilent || lag.groups.has(group))
   }
 
   /** How many peers receive the batches of a group, in sync or not. */
@@ -80,6 +87,7 @@ export class InSyncPeers {
     const quietSinceMs = (publishedMs + this.#context.ports.clock.monotonicMs()) / 2
     lag.isSilent ||= (this.#confirmedMs.get(node) ?? -Infinity) < quietSinceMs
     lag.groups.set(group, this.#targetNow(group))
+    this.changes++
   }
 
   /** The store of a peer has the batches of a group up to `sequence`. */
@@ -96,6 +104,7 @@ export class InSyncPeers {
     if (sequence < now.sequence && !isRecent) return void lag.groups.set(group, now)
     lag.groups.delete(group)
     lag.isSilent = false
+    this.changes++
     if (lag.groups.size === 0) this.#lags.delete(node)
   }
 

@@ -26,7 +26,7 @@ export interface GroupListener {
 
 type GroupRoster = Pick<
   Roster,
-  'missing' | 'damagedAt' | 'isNew' | 'isShelved' | 'outlived' | 'migrated'
+  'awaited' | 'damagedAt' | 'isNew' | 'isShelved' | 'outlived' | 'migrated'
 >
 
 export class HeldGroups {
@@ -65,7 +65,7 @@ export class HeldGroups {
       isOwner: group => this.#isOwner(group),
       // A group that the scrub keeps back has to be proven again: else it is never compared.
       isWithItsOwners: group => this.isWithItsOwners(group) && !keepsBack(group),
-      missing: group => roster.missing(group).map(({ id }) => id)
+      missing: group => roster.awaited(group).map(({ id }) => id)
     })
   }
 
@@ -87,6 +87,13 @@ export class HeldGroups {
 
   in (phase: Phase): number[] {
     return this.all.filter(group => this.phase(group) === phase)
+  }
+
+  /** Whether any group is proven, or was until this node met another side of a partition. */
+  get isServing (): boolean {
+    return this.#held.values().some(state =>
+      state.phase === 'stale' ? state.outage === undefined : isProven(state.phase)
+    )
   }
 
   /** Whether the group began empty in this life, and was neither fetched whole nor proven since. */
@@ -249,7 +256,7 @@ export class HeldGroups {
   /** Why a group that is held here is not proven, in words. */
   lack (group: number): string {
     const state = this.#held.get(group)
-    const missing = this.#roster.missing(group)
+    const missing = this.#roster.awaited(group)
     return lackOf(this.#context, group, {
       apart: state?.phase === 'stale' ? [...state.apart.keys()] : [],
       away: missing.filter(store => !this.#roster.isShelved(store)),
@@ -305,7 +312,7 @@ export class HeldGroups {
    */
   needsRestarts (group: number): boolean {
     if (!this.allHeard(group) || this.#peers.provenAt(group).length > 0) return false
-    const missing = this.#roster.missing(group)
+    const missing = this.#roster.awaited(group)
     if (missing.length > 0) return missing.every(store => this.#roster.isShelved(store))
     const expected = this.#expected(group)
     return expected > 0 && expected <= this.#peers.without().size
@@ -313,7 +320,7 @@ export class HeldGroups {
 
   /** Whether a group needs stores, nodes or an operator before what is there can prove it. */
   waits (group: number): boolean {
-    return this.#roster.missing(group).length > 0 || this.#expected(group) > 0 ||
+    return this.#roster.awaited(group).length > 0 || this.#expected(group) > 0 ||
       this.#roster.damagedAt(group).length > 0
   }
 
@@ -340,7 +347,7 @@ export class HeldGroups {
 
   /** Says once that a new cache needs more nodes: without a word, a single node seems to hang. */
   #reportWait (groups: readonly number[]): void {
-    const group = groups.find(it => this.#expected(it) > 0 && this.#roster.missing(it).length === 0)
+    const group = groups.find(it => this.#expected(it) > 0 && this.#roster.awaited(it).length === 0)
     if (group === undefined) return
     this.#hasReportedWait = true
     const { cache, onEvent } = this.#context

@@ -81,6 +81,10 @@ export class Hearing {
     return this.#deafMs + (this.isDeaf ? goneByMs(this.#options.ports.clock) - this.#arrivedMs : 0)
   }
 
+  get arrivedMs (): number {
+    return this.#arrivedMs
+  }
+
   /** Whether no heartbeat has come for longer than the failure timeout. */
   get isDeaf (): boolean {
     const { ports: { clock }, pace } = this.#options

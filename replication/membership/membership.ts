@@ -203,6 +203,11 @@ export class Membership implements View {
       (this.#beats.beating && this.#hearing.isDeaf)
   }
 
+  /** As View.heardMs. */
+  get heardMs (): number {
+    return this.#hearing.arrivedMs
+  }
+
   /** Whether a node is there of which a whole heartbeat has yet to come. */
   get hasUnread (): boolean {
     return this.#wire.unread.isAny

@@ -6,6 +6,7 @@ import { goneByMs, type Timer } from '../../engine/ports.js'
 import { intervals, rosterSaveMs, storeRetryMs } from '../../engine/timing.js'
 import { emptyRoot } from '../../storage/group-digests.js'
 import type { CacheContext } from '../contexts.js'
+import type { InSyncPeers } from '../deltas/in-sync-peers.js'
 import type { HeldGroup, Member } from '../membership/heartbeat.js'
 import type { PeerClient } from '../peers/peer-client.js'
 import { Remembered } from '../peers/remembered.js'
@@ -14,16 +15,18 @@ import type { HeldGroups } from '../groups/held-groups.js'
 import type { Subscription } from '../transport/transport.js'
 import { isProven, type Phase } from '../membership/phase-names.js'
 import type { NodeStore } from '../roster/node-stores.js'
-import type { RosterHas, RosterNode } from '../roster/roster-node.js'
+import type { RosterHas, RosterNode, RosterSync } from '../roster/roster-node.js'
 import type { Roster } from '../roster/roster.js'
+import { DroppingOut, type DroppingOutParts } from './dropping-out.js'
 
-export interface RosterWatchParts {
+export interface RosterWatchParts extends DroppingOutParts {
   readonly roster: Roster
   readonly held: HeldGroups
   readonly peers: CachePeers
   readonly client: PeerClient
-  /** Whether the store of this node has what it has fetched. */
-  readonly keepsFetched: () => boolean
+  readonly inSync: Pick<InSyncPeers, 'isLagging' | 'changes'>
+  /** Is called after each look at a view that has changed. */
+  readonly onLook: () => void
   /** @throws StoreError */
   readonly saveRoster: (text: string) => void
 }
@@ -53,6 +56,8 @@ export class RosterWatch {
   readonly lostGroups = new Set<number>()
   readonly remembered: Remembered
   readonly #connection: Subscription
+  readonly #droppingOut: DroppingOut
+  /** The changes of the view and of the in-sync peers, at the last look. */
   #viewVersion = -1
   /** Before that, this node does not hold yet what it has. */
   #started = false
@@ -82,6 +87,7 @@ export class RosterWatch {
     this.#context = context
     this.#parts = parts
     this.remembered = new Remembered(context, parts.peers, parts.client)
+    this.#droppingOut = new DroppingOut(context, parts, () => this.#saveSoon())
     this.#connection = context.messenger.transport.onConnection(() => this.#age())
   }
 
@@ -127,10 +133,10 @@ export class RosterWatch {
 
   /** Call it whenever the view may have changed. */
   look (): void {
-    const { membership } = this.#context
+    const version = this.#context.membership.viewVersion + this.#parts.inSync.changes
     const keepsFetched = this.#parts.keepsFetched()
-    if (membership.viewVersion === this.#viewVersion && keepsFetched === this.#keptFetched) return
-    this.#viewVersion = membership.viewVersion
+    if (version === this.#viewVersion && keepsFetched === this.#keptFetched) return
+    this.#viewVersion = version
     this.#keptFetched = keepsFetched
     this.#look(false)
   }
@@ -138,12 +144,13 @@ export class RosterWatch {
   /** @param isLast nothing that the peers take or become from now on is heard here */
   #look (isLast: boolean): void {
     const { shape, store, self } = this.#context
-    const { roster, peers, held } = this.#parts
+    const { roster, peers, held, inSync, onLook } = this.#parts
     const own: RosterNode = {
       store: { id: store.id, durable: store.durable, node: self.id },
       life: self.incarnation,
       told: { openedMs: store.openedMs, count: 0 },
-      groups: this.#ownGroups()
+      groups: this.#ownGroups(),
+      sync: syncOf(held.all.map(group => [group, held.phase(group)]), () => 'in-sync')
     }
     this.#emptyAt.clear()
     this.#doubted.clear()
@@ -158,18 +165,26 @@ export class RosterWatch {
       const groups = new Map(theirs.map(([group, { phase }]) => [group, hasIn(phase, covers)]))
       if (!isLast) { for (const group of empty) groups.set(group, 'empty') }
       const serves = theirs.some(([, { phase }]) => isProven(phase))
+      const isConfirmed = cache.keepsFetched && peer.isDeaf !== true
+      const sync = syncOf(
+        theirs.map(([group, { phase }]) => [group, phase]),
+        group =>
+          inSync.isLagging(peer.id, group) ? 'behind' : isConfirmed ? 'in-sync' : 'unconfirmed'
+      )
       return {
         store: { id: cache.store.id, durable: cache.store.durable, node: peer.id },
         told: toldBy(peer, cache),
         life: peer.incarnation,
         groups,
-        serves
+        serves,
+        sync
       }
     })
     if (roster.look([own, ...nodes], shape.replicas)) this.#saveSoon()
     const isWhole = held.all.length > 0 && held.all.every(group => isProven(held.phase(group)))
     if (isWhole && roster.forgetNear()) this.#saveSoon()
     this.#age()
+    onLook()
   }
 
   /**
@@ -214,6 +229,7 @@ export class RosterWatch {
   /** A store that is away is lost at some time, also where nothing else happens. */
   #age (): void {
     this.#aging?.cancel()
+    this.#droppingOut.look()
     const { roster, held } = this.#parts
     // Without a connection nobody can be heard, and their silence says nothing.
     if (!this.#context.messenger.transport.connected) return
@@ -338,10 +354,24 @@ export class RosterWatch {
   close (): void {
     this.#closed = true
     this.remembered.close()
+    this.#droppingOut.close()
     this.#connection.close()
     this.#timer?.cancel()
     this.#aging?.cancel()
   }
+}
+
+/** A stale group lacks what the other side took. */
+function syncOf (
+  phases: ReadonlyArray<readonly [group: number, phase: Phase | undefined]>,
+  ofProven: (group: number) => RosterSync
+): Map<number, RosterSync> {
+  const sync = new Map<number, RosterSync>()
+  for (const [group, phase] of phases) {
+    if (phase === 'stale') sync.set(group, 'behind')
+    else if (isProven(phase)) sync.set(group, ofProven(group))
+  }
+  return sync
 }
 
 function toldBy ({ count }: Member, { store }: CacheOfMember): RosterNode['told'] {

@@ -31,7 +31,8 @@ export class Remembered {
 
   /**
    * Asks the nodes in view. One that joins later has heard of this one before it takes part; one
-   * that joins at the same moment is not asked (docs/reliability.md).
+   * that joins at the same moment is not asked. It has heard this one long before either of them
+   * serves anything, and so acknowledges a write (ack-gate.ts).
    */
   ask (): void {
     if (!this.#context.store.durable) return // it ends with this process

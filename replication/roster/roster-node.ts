@@ -9,6 +9,12 @@ import type { NodeStore } from './node-stores.js'
  */
 export type RosterHas = 'ready' | 'had-all' | 'partial' | 'empty'
 
+/**
+ * How a node stands in a placement group that it serves, or served until it was cut off. It is
+ * `unconfirmed` while its store lacks what it has fetched, or it does not hear this node.
+ */
+export type RosterSync = 'in-sync' | 'unconfirmed' | 'behind'
+
 /** A node in view, as the roster sees it. */
 export interface RosterNode {
   readonly store: NodeStore
@@ -19,6 +25,8 @@ export interface RosterNode {
   readonly groups: ReadonlyMap<number, RosterHas>
   /** Whether it says that it is ready for any group, whatever `groups` makes of that. */
   readonly serves?: boolean
+  /** Without the groups that it has yet to fetch. Default: none. */
+  readonly sync?: ReadonlyMap<number, RosterSync>
 }
 
 /** The part of a group that a store is remembered to have, by what its node says. */

@@ -2,6 +2,7 @@
 import * as v from '../../engine/checks/schema.js'
 import type { DamagedGroups } from './damage.js'
 import { UNNAMED_STORES, unknownStore, type Having, type KnownStore } from './known-store.js'
+import type { SavedOutOfSync } from './out-of-sync.js'
 
 /** Placement groups by what the store has of them. */
 const Groups = v.object({
@@ -9,6 +10,8 @@ const Groups = v.object({
   part: v.array(v.count),
   unsure: v.array(v.count)
 })
+
+const GroupsOfStores = v.optional(v.array(v.tuple([v.string(), v.array(v.count)])), [])
 
 const Saved = v.object({
   stores: v.array(v.object({
@@ -29,7 +32,10 @@ const Saved = v.object({
   })),
   migrated: v.optional(v.array(v.count), []),
   /** Of the store of the node that wrote the text. */
-  damaged: v.optional(v.array(v.tuple([v.count, v.array(v.string())])), [])
+  damaged: v.optional(v.array(v.tuple([v.count, v.array(v.string())])), []),
+  /** As that node has seen them (out-of-sync.ts). */
+  behind: GroupsOfStores,
+  dropped: GroupsOfStores
 })
 
 /** A store as the text has it. */
@@ -40,11 +46,14 @@ export interface SavedStore extends KnownStore {
 export function rosterText (
   stores: readonly SavedStore[],
   migrated: number[] = [],
-  damaged: DamagedGroups = []
+  damaged: DamagedGroups = [],
+  { behind, dropped }: SavedOutOfSync = { behind: [], dropped: [] }
 ): string {
   return JSON.stringify({
     ...migrated.length > 0 && { migrated },
     ...damaged.length > 0 && { damaged },
+    ...behind.length > 0 && { behind },
+    ...dropped.length > 0 && { dropped },
     stores: stores.map(({ told, groups, ...store }) => {
       const those = (which: Having): number[] =>
         [...groups].filter(([, having]) => having === which).map(([group]) => group)
@@ -72,12 +81,13 @@ export function unknownRoster (groups: Iterable<number>, nowMs: number): string 
 }
 
 /**
- * The stores in a text, the groups that they have from schema 1, and the damage of its writer.
+ * The stores in a text, the groups that they have from schema 1, and what its writer says of
+ * its own damage and of stores that are out of sync.
  * @throws SyntaxError where it cannot be read: nobody would wait for a store that is left out
  */
 export function rosterFrom (
   text: string
-): { stores: SavedStore[], migrated: number[], damaged: DamagedGroups } {
+): { stores: SavedStore[], migrated: number[], damaged: DamagedGroups } & SavedOutOfSync {
   const parsed = v.safeParse(Saved, JSON.parse(text))
   if (!parsed.success) throw new SyntaxError('the roster is not shaped as it should be')
   const stores = parsed.output.stores.map(({ told: [openedMs, count], groups, ...store }) => ({
@@ -89,5 +99,5 @@ export function rosterFrom (
       )
     )
   }))
-  return { stores, migrated: parsed.output.migrated, damaged: parsed.output.damaged }
+  return { ...parsed.output, stores }
 }

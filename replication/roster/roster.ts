@@ -13,6 +13,9 @@
  *            the store has been away for long, and the group is served here without it
  *            the store was declared lost, or an operator says that it will not come back
  *
+ * A store that this node has dropped from a group stays on the roster, but the group does not wait
+ * for it here: this node went on without it, and is the replica that is in sync (out-of-sync.ts).
+ *
  * A store that was in view when this node ended may have outlived it, and may have taken any group
  * over since. So each group waits for those as well, until a holder is proven.
  *
@@ -37,6 +40,7 @@ import { Damage } from './damage.js'
 import { byGroup, haveSame, heardAfter, joined, lastLives, lastWordOn, most, order, sureOf, UNNAMED,
   unknownStore, groupsByStore, type BeatId, type Having, type KnownStore } from './known-store.js'
 import type { NodeStore } from './node-stores.js'
+import { OutOfSync, type SavedOutOfSync } from './out-of-sync.js'
 import { HAVING, type NodesWithout, type RosterNode } from './roster-node.js'
 import { rosterFrom, rosterText, type SavedStore } from './roster-text.js'
 
@@ -59,6 +63,7 @@ export class Roster {
   readonly #stores = new Map<string, KnownStore>()
   readonly #absences: Absences
   readonly #damage = new Damage()
+  readonly #outOfSync = new OutOfSync()
   /** Stores that were in view when the last life of this node ended, and have not come yet. */
   readonly #near = new Set<string>()
   /** The stores that the last life of this node went on without: they may lack what it took. */
@@ -126,6 +131,9 @@ export class Roster {
     }
     this.#noteGone()
     this.#forgetRepaired(nodes)
+    const others = this.#stores.values().filter(({ id }) => id !== this.#options.self.id)
+      .map(({ id, groups }) => [id, groups.keys()] as const)
+    if (this.#outOfSync.look(nodes, others)) this.#changed = true
     return this.#changed
   }
 
@@ -142,7 +150,7 @@ export class Roster {
   damaged (group: number): void {
     const { self } = this.#options
     const inSync = this.#of(group).filter(({ id, groups }) =>
-      id !== self.id && groups.get(group) === 'all' && !this.awayAtLastEnd.has(id) &&
+      id !== self.id && groups.get(group) === 'all' && !this.#outOfSync.behind.has(id, group) &&
       (this.#inView.has(id) || this.#near.has(id))
     )
     this.#damage.found(self.node, group, inSync.map(({ id }) => id))
@@ -190,7 +198,9 @@ export class Roster {
     const away = this.#away()
     const goes = away.find(({ id, groups }) => groups.size === 0 && !this.#near.has(id)) ??
       away.find(({ isLost }) => isLost) ?? away[0]
-    if (goes !== undefined) this.#stores.delete(goes.id)
+    if (goes === undefined) return
+    this.#stores.delete(goes.id)
+    this.#outOfSync.forget(goes.id)
   }
 
   #away (): KnownStore[] {
@@ -283,11 +293,33 @@ export class Roster {
     this.#put({ ...store, groups: new Map([...store.groups].filter(([, as]) => as !== 'unsure')) })
   }
 
-  /** The stores that are waited for in a group: they may come back. */
+  /** The stores that may have something of a group, are away, and may come back. */
   missing (group: number): NodeStore[] {
     const near = [...this.#near].flatMap(id => this.#stores.get(id) ?? [])
     const stores = new Set([...this.#of(group), ...near])
     return [...stores].filter(({ id, isLost }) => !isLost && !this.#inView.has(id))
+  }
+
+  /** Those of the missing stores without which a group cannot be put together here. */
+  awaited (group: number): NodeStore[] {
+    return this.missing(group).filter(({ id }) =>
+      this.#near.has(id) || !this.#outOfSync.dropped.has(id, group)
+    )
+  }
+
+  /** The ids of the stores that are away, and still count in a group that this node serves. */
+  droppable (isServed: (group: number) => boolean): string[] {
+    return this.#away().filter(store =>
+      !store.isLost && !this.isShelved(store) &&
+      store.groups.keys().some(of => isServed(of) && !this.#outOfSync.dropped.has(store.id, of))
+    ).map(({ id }) => id)
+  }
+
+  /** This node goes on without a store, until that is heard again by this node or another one. */
+  drop (id: string, isServed: (group: number) => boolean): void {
+    for (const group of this.#stores.get(id)?.groups.keys() ?? []) {
+      if (isServed(group)) this.#outOfSync.dropped.set(id, group, true)
+    }
   }
 
   /** The stores that are away and may come back, also those that have handed everything over. */
@@ -310,9 +342,12 @@ export class Roster {
     ]
   }
 
-  /** The process lives that have nothing more to give: their store is lost, or is there. */
+  /** The process lives that have nothing more to give: their store is lost, dropped or there. */
   endedLives (): number[] {
-    return [...this.#stores.values()].filter(({ id, isLost }) => isLost || this.#inView.has(id))
+    const isDropped = (id: string): boolean =>
+      this.#outOfSync.dropped.hasAny(id) && !this.#near.has(id)
+    return [...this.#stores.values()]
+      .filter(({ id, isLost }) => isLost || this.#inView.has(id) || isDropped(id))
       .flatMap(({ lives }) => lives)
   }
 
@@ -365,7 +400,8 @@ export class Roster {
       ...store,
       isNear: this.#inView.has(store.id) || this.#near.has(store.id)
     }))
-    return rosterText(stores, [...this.migrated], this.#damage.of(this.#options.self.node))
+    const damaged = this.#damage.of(this.#options.self.node)
+    return rosterText(stores, [...this.migrated], damaged, this.#outOfSync.saved)
   }
 
   /** Takes in the text of an earlier life of this node. @throws SyntaxError where it is damaged */
@@ -373,13 +409,20 @@ export class Roster {
     if (text === undefined) return
     // Those in memory are taken in as well: heartbeats will show whether their processes live.
     const { id: own, node } = this.#options.self
-    for (const { isNear, ...store } of this.#read(text, node)) {
+    const { stores, ...outOfSync } = this.#read(text, node)
+    this.#outOfSync.load(outOfSync)
+    for (const { isNear, ...store } of stores) {
       if (store.id === own) {
         this.#join({ ...store, node, isMoved: store.isMoved || store.node !== node })
         continue
       }
-      if (!isNear) this.awayAtLastEnd.add(store.id)
+      if (!isNear) {
+        this.awayAtLastEnd.add(store.id)
+        for (const of of store.groups.keys()) this.#outOfSync.behind.set(store.id, of, true)
+      }
       if (isNear && !this.#inView.has(store.id)) this.#near.add(store.id)
+      // Its node was heard in this life already.
+      if (this.#stores.has(store.id)) this.#outOfSync.dropped.forget(store.id)
       // One that had nothing yet may have taken writes once nobody heard it here.
       this.#join(isNear ? { ...store, groups: sureOf(store.groups) } : store)
     }
@@ -393,7 +436,7 @@ export class Roster {
    */
   learn (text: string, writer: string): boolean {
     this.#changed = false
-    for (const { isNear, ...store } of this.#read(text, writer)) {
+    for (const { isNear, ...store } of this.#read(text, writer).stores) {
       const known = this.#stores.get(store.id)
       if (this.#inView.has(store.id)) {
         // It is there, whatever loss of it that node remembers.
@@ -407,6 +450,8 @@ export class Roster {
       }
       const isLater = known === undefined || order(store, known) > 0
       if (isNear && isLater) this.#near.add(store.id)
+      // It was back, and may have taken writes, while this node did not hear it.
+      if (isLater && this.#outOfSync.dropped.forget(store.id)) this.#changed = true
       // That node heard it as long as this one, and then saw it go.
       if (!isNear && known !== undefined && order(store, known) >= 0) this.#near.delete(store.id)
       this.#join(store)
@@ -415,12 +460,12 @@ export class Roster {
     return this.#changed
   }
 
-  /** Takes in the migrated groups of a text, and the damage of its writer. @returns its stores */
-  #read (text: string, writer: string): SavedStore[] {
-    const { stores, migrated, damaged } = rosterFrom(text)
+  /** Takes in the migrated groups of a text, and the damage of its writer. @returns the rest */
+  #read (text: string, writer: string): { stores: SavedStore[] } & SavedOutOfSync {
+    const { migrated, damaged, ...rest } = rosterFrom(text)
     this.#damage.reported(writer, damaged)
     for (const group of migrated) this.migrated.add(group)
-    return stores
+    return rest
   }
 
   #join (store: KnownStore): void {

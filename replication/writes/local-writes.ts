@@ -16,6 +16,7 @@ import { isClearing, type Write } from '../../engine/write/write.js'
 import type { ShardSet } from '../../storage/shard-set.js'
 import type { Persister } from '../../storage/write-behind/persister.js'
 import type { CacheContext } from '../contexts.js'
+import type { AckGate } from '../deltas/ack-gate.js'
 import type { Acks } from '../deltas/acks.js'
 import type { FlushSchedule } from '../deltas/flush-schedule.js'
 import type { Outbox } from '../deltas/outbox.js'
@@ -34,6 +35,7 @@ export interface LocalWritesParts {
   readonly held: HeldGroups
   readonly outbox: Outbox
   readonly acks: Acks
+  readonly gate: Pick<AckGate, 'isOpen'>
   readonly inSync: Pick<InSyncPeers, 'of'>
   readonly flushes: FlushSchedule
   readonly persister: Pick<Persister, 'synced' | 'backlogged' | 'failure' | 'hasUnstored'>
@@ -101,12 +103,13 @@ export class LocalWrites {
     timeoutMs: number,
     onOwnTaken?: (write: Write) => void
   ): Promise<void> {
-    const { shards, acks, persister } = this.#parts
+    const { shards, acks, gate, persister } = this.#parts
     try {
       this.#assertTaken(shard, write)
       this.assertReachable(concern)
       const needsPeers = this.#needsPeers(shard, concern)
-      const waits = needsPeers || (involvesPeers(concern) && this.#context.store.durable)
+      const waits = needsPeers || (involvesPeers(concern) && this.#context.store.durable) ||
+        (concern === 'durable' && !gate.isOpen)
       if (waits) acks.assertRoom()
       if (write.traceparent === undefined) shards.write(shard, write, needsPeers)
       else this.#writeTraced(shard, write, write.traceparent, needsPeers)

@@ -206,7 +206,13 @@ export class OutgoingWrite {
     const { code, message, changed, retryable, concern } = outcome
     const error = concern === undefined
       ? new RemoteError(code, message, outcome)
-      : new WriteConcernError(concern.wanted, concern.reached, concern.needed, this.timeoutMs)
+      : new WriteConcernError(
+        concern.wanted,
+        concern.reached,
+        concern.needed,
+        this.timeoutMs,
+        concern.reason
+      )
     const isStoreAtFault = code === 'STORE' || (code === 'TIMEOUT' && this.concern === 'durable') ||
       (code === 'WRITE_CONCERN' && this.concern === 'in-sync' &&
         this.deadlineMs - nowMs > intervals.storeSlowMs)

@@ -22,7 +22,14 @@ const WriteOutcome = v.object({
   /** With `above`, for a delete or replacement: as stampsAbove (engine/write/standing.ts). */
   stamps: v.optional(v.array(v.count)),
   /** How far the write concern was reached, when the write failed for that. */
-  concern: v.optional(v.object({ wanted: v.string(), reached: v.count, needed: v.count }))
+  concern: v.optional(
+    v.object({
+      wanted: v.string(),
+      reached: v.count,
+      needed: v.count,
+      reason: v.optional(v.string())
+    })
+  )
 })
 
 export const WriteBatch = v.object({

@@ -203,8 +203,8 @@ function overtaken (key: string, above: number, lead: number): WriteOutcome {
 
 function outcomeOf (error: unknown): WriteOutcome {
   if (error instanceof WriteConcernError) {
-    const { wanted, reached, needed } = error
-    return { ...refusalOf(error), concern: { wanted, reached, needed } }
+    const { wanted, reached, needed, reason } = error
+    return { ...refusalOf(error), concern: { wanted, reached, needed, ...reason && { reason } } }
   }
   if (error instanceof MillpondError) return refusalOf(error)
   if (error instanceof TypeError) {

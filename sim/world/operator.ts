@@ -15,7 +15,7 @@ export function giveUpDestroyed (nodes: readonly NodeMachine[]): void {
         it.inside?.replicas.get(cache)?.replicator.describe().store.id
       )
       const named = held.all.filter(group => held.waitsEverywhere(group)).flatMap(group => [
-        ...roster.missing(group).filter(({ id, durable }) => durable && !existing.includes(id))
+        ...roster.awaited(group).filter(({ id, durable }) => durable && !existing.includes(id))
           .map(({ id }) => id),
         ...roster.damagedAt(group)
       ])

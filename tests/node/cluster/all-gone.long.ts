@@ -77,7 +77,7 @@ test('a node in memory that is back is a loss at once (SPEC R22)', async t => {
   t.true(cluster.eventsOf('data-lost').length > 0)
 })
 
-test('a node that outlived another waits for it: it may have gone on (SPEC R22)', async t => {
+test('a side of a partition goes on after a restart, and the sides merge (SPEC R22)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
   await fill(cluster, 'a')
   cluster.network.partition('a', 'b')
@@ -85,12 +85,10 @@ test('a node that outlived another waits for it: it may have gone on (SPEC R22)'
   await cluster.time.wait(cluster.cache('a').put('here', { n: 1 }))
   await cluster.time.wait(cluster.cache('b').put('there', { n: 1 }))
   await cluster.time.advance(1000)
-  for (const name of ['a', 'b']) {
-    cluster.kill(name)
-    await cluster.startNode(name)
-    await cluster.time.advance(10_000)
-    t.deepEqual(phases(cluster, name), ['syncing'], name)
-  }
+  cluster.kill('a')
+  await cluster.startNode('a')
+  await cluster.time.advance(10_000)
+  t.is((await cluster.scan(cluster.cache('a'))).size, RECORDS + 1)
   cluster.network.heal()
   await cluster.untilSettled()
   t.is((await cluster.scan(cluster.cache('a'))).size, RECORDS + 2)
@@ -195,11 +193,12 @@ test('a holder that took writes before it was ready is waited for (SPEC R22)', a
   await time.advance(5000)
   t.deepEqual([...phases(cluster, 'a'), ...phases(cluster, 'c')], ['syncing', 'syncing'])
   const put = async (key: string): Promise<unknown> =>
-    await time.wait(cluster.cache('c').put(key, { n: 2 }, { ack: 'durable' }))
+    await time.wait(cluster.cache('c').put(key, { n: 2 }, { ack: 'buffered' }))
   await Promise.all(keys.map(put))
   await time.advance(5000)
   cluster.network.partition('a', 'c')
   await Promise.all(keys.map(key => put(`new ${key}`)))
+  await time.advance(100) // until they are stored
   cluster.kill('c')
   cluster.network.heal()
   await cluster.startNode('b')

@@ -61,7 +61,7 @@ test('a cache that was removed and is put back has all its data (SPEC R22, R24)'
     )
     t.is(cluster.node(name).waitsFor, undefined, 'the next one may be restarted')
   }
-  await time.wait(far.put('new', { n: 1 }, { ack: 'durable' }))
+  await t.throwsAsync(time.wait(far.put('new', { n: 1 })), { code: 'WRITE_CONCERN' })
   await restart(cluster, 'c', WITH)
   for (const name of NAMES) t.deepEqual(await reads(cluster, cluster.cache(name)), ALL)
   t.deepEqual(await time.wait(far.getMany(['k0', 'k19', 'new', 'gone'])), [
@@ -95,8 +95,12 @@ test('a cache that is added begins with expectNodes nodes, one by one (SPEC R22,
   for (const [i, name] of NAMES.entries()) {
     await restart(cluster, name, WITH)
     const cache = cluster.cache(name)
-    await time.wait(cache.put(KEYS[i] as string, { i }, { ack: 'durable' }))
-    if (i === 2) break
+    const put = time.wait(cache.put(KEYS[i] as string, { i }))
+    if (i === 2) {
+      await put
+      break
+    }
+    await t.throwsAsync(put, { code: 'WRITE_CONCERN' })
     t.is((await reads(cluster, cache)).missing, 0)
     t.regex(
       cluster.node(name).status().caches[CACHE]?.waitsFor ?? '',

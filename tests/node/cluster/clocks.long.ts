@@ -249,7 +249,7 @@ test('a put may lose to a clock that was ahead until a holder is proven (SPEC T2
   await cluster.start('a', 'b')
   await cluster.untilSettled()
   const put = (node: string, key: string): Promise<void> =>
-    cluster.time.wait(cluster.cache(node).put(key, { by: node }, { ack: 'durable' }))
+    cluster.time.wait(cluster.cache(node).put(key, { by: node }, { ack: 'buffered' }))
   await cluster.close('b')
   await cluster.close('a')
   cluster.time.setWrong('a', 50_000)

@@ -331,7 +331,8 @@ test('a node that dies after the first writes of a cluster is waited for (SPEC R
   const ear = cluster.transports.get('a') as Transport
   await time.wait(new Promise(resolve => ear.subscribe('mp.test.hb.d', resolve)))
   const atD = cluster.cache('d')
-  await time.wait(Promise.all(KEYS.map(key => atD.put(key, { n: 1 }, { ack: 'durable' }))))
+  await time.wait(Promise.all(KEYS.map(key => atD.put(key, { n: 1 }, { ack: 'buffered' }))))
+  await time.advance(100) // until they are stored
   cluster.kill('d')
   await time.until(() => heardBy(cluster, 'a') === 0, 'a to miss d')
   await cluster.start('b', 'c')

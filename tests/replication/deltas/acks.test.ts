@@ -12,12 +12,20 @@ const ALL = () => true
 function open () {
   const time = new VirtualTime(1)
   const peers = { confirmed () {}, forgetPeer () {}, hasDisk: (node: string) => node !== 'memory' }
-  const acks = new Acks({
-    ports: time.ports('node'),
-    limits,
-    shape: { shards: 4, groups: 2, replicas: 3 },
-    membership: { pace: { failureTimeoutMs: 3000 } }
-  } as never, { peers, persister: { synced: async () => {} }, remembered () {} } as never)
+  const acks = new Acks(
+    {
+      ports: time.ports('node'),
+      limits,
+      shape: { shards: 4, groups: 2, replicas: 3 },
+      membership: { pace: { failureTimeoutMs: 3000 } }
+    } as never,
+    {
+      peers,
+      gate: { isOpen: true },
+      persister: { synced: async () => {} },
+      remembered () {}
+    } as never
+  )
   /** As a flush does. */
   const publish = (sequence: number, isLogged = ALL): void => {
     for (const { group } of [...acks.wanted(isLogged)]) acks.published(group, sequence)

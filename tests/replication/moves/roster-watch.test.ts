@@ -36,6 +36,8 @@ test('a store that was given its first entries while it fetched is waited for (S
   } as unknown as CacheContext, {
     roster,
     keepsFetched: () => true,
+    inSync: { changes: 0 },
+    onLook: () => {},
     held: { all: [], phase: () => undefined },
     peers: {
       all: () => members,
