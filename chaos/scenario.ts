@@ -54,7 +54,7 @@ export interface Scenario extends ClusterOptions {
   readonly name: string
   /** The promise that it puts to the test, as a sentence. */
   readonly shows: string
-  /** Default: that of a write. */
+  /** Of the few writers, if the scenario is about one write concern. A crew uses the default. */
   readonly ack?: WriteConcern
   /**
    * Processes that write thousands of records a second, beside the few writers whose every answer
@@ -63,8 +63,6 @@ export interface Scenario extends ClusterOptions {
   readonly crew?: number
   /** Writes per second of their firehoses together, at most. Default 1000. */
   readonly ratePerSecond?: number
-  /** The write concerns of the crew, each for a second in turn. Default: `ack`. */
-  readonly concerns?: readonly WriteConcern[]
   /**
    * Processes that share one consumer group beside a crew, in place of the paced groups and the
    * other caches. The crew may then be killed, and has no firehoses. Default: none.
@@ -149,8 +147,7 @@ export async function judge (
   keepIn?: string
 ): Promise<Verdict> {
   const { signal } = scope
-  const { name, shows, ack = DEFAULT_CONCERN, refusesNothing = false, concerns = [ack], run } =
-    scenario
+  const { name, shows, ack = DEFAULT_CONCERN, refusesNothing = false, run } = scenario
   const { crew: writers = 0, members: sharers = 0 } = scenario
   const isPaced = writers > 0 && sharers === 0
   const chance = new SimRandom(seed)
@@ -205,7 +202,6 @@ export async function judge (
       members: writers,
       mayBeKilled: sharers > 0,
       ...cluster.crewOrders(),
-      concerns,
       seed,
       beganMs: Date.now() - truth.nowMs,
       chapterMs: CHAPTER_MS,
@@ -262,7 +258,7 @@ export async function judge (
     writtenMs = truth.nowMs
     await judged('the crew', crew.end())
     problems.push(...await judged('the load', load.verdict()) ?? [])
-    crewVerdicts = await judged('the crew', crew.verdict(cluster.losses)) ?? []
+    crewVerdicts = await judged('the crew', crew.verdict()) ?? []
     problems.push(...problemsOf('at the end', crewVerdicts.flatMap(verdict => verdict.problems)))
     problems.push(...await judged('the consumer groups', groups.verdict(cluster.cache)) ?? [])
     problems.push(...await judged('the members', members.verdict(crew)) ?? [])

@@ -8,7 +8,9 @@
  *
  *   guaranteed   acknowledged, and fewer machines that may have held the write lost their data
  *                than there were replicas of it. A node in memory that handed everything over and
- *                closed took no write with it; yet where others lose theirs, it is a replica less
+ *                closed took no write with it; yet where others lose theirs, it is a replica less.
+ *                A write with the default concern is also guaranteed if no destroyed disk had the
+ *                only stored copy of an entry of its record
  *   possible     submitted, unless its writer was told that nothing changed
  *
  * A record is right when each of its fields shows a possible write that is not older than any
@@ -51,6 +53,8 @@ export interface Loss {
   readonly destroyed: boolean
   /** Whether other machines had taken over everything before it was gone. */
   readonly isHandedOver?: boolean
+  /** The records of which it had the only stored copy. Undefined where that is not known. */
+  readonly soleKeys?: ReadonlySet<string> | undefined
 }
 
 export class Model {
@@ -140,7 +144,13 @@ export class Model {
       if (destroyed || !isDurable) fewer.add(machine)
       if ((destroyed || !isDurable) && isHandedOver !== true) lost.add(machine)
     }
-    return lost.size === 0 || fewer.size < op.needed
+    if (lost.size === 0 || fewer.size < op.needed) return true
+    // A disk may have got the write long after it was acknowledged, so `fromMs` does not count.
+    return op.concern === 'in-sync' &&
+      this.losses.every(({ place, atMs, destroyed, isHandedOver, soleKeys }) =>
+        place !== op.place || atMs < op.submittedMs || atMs > untilMs || !destroyed ||
+        isHandedOver === true || soleKeys?.has(op.key) === false
+      )
   }
 
   /**

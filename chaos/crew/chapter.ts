@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Limits } from '../../engine/limits.js'
 import type { Cache } from '../../node/cache/cache.js'
-import type { WriteConcern } from '../../replication/deltas/write-concern.js'
+import { DEFAULT_CONCERN } from '../../replication/deltas/write-concern.js'
 import { Model } from '../../sim/model.js'
 import type { SimRandom } from '../../sim/random.js'
 import { START_MS } from '../../sim/world/process.js'
@@ -20,7 +20,6 @@ export interface ChapterOptions {
   /** The cache as each connection of the process has it. */
   readonly caches: readonly Cache[]
   /** Asked for in turn, for a second each. */
-  readonly concerns: readonly WriteConcern[]
   readonly replicas: number
   /** Is awaited after each pause of a loop. */
   readonly mayGoOn: () => Promise<void>
@@ -53,7 +52,7 @@ const LOOPS: ReadonlyArray<
   ['reads', 1, 450, 0]
 ]
 const CACHE = 'c'
-export const WRITE_TIMEOUT_MS = 8000
+const WRITE_TIMEOUT_MS = 8000
 /** An increment with an id makes four calls at most, one after the other. */
 export const ENDED_MS = 5 * WRITE_TIMEOUT_MS
 const LOOK_MS = 100
@@ -100,7 +99,7 @@ export class Chapter implements Workplace {
   readonly #loops: Array<Promise<void>>
 
   constructor (options: ChapterOptions) {
-    const { name, random, limits, concerns, replicas, onDone, onFailed, mayGoOn } = options
+    const { name, random, limits, replicas, onDone, onFailed, mayGoOn } = options
     const writeDown = (): void => options.writeDown?.(this.model)
     const caches = options.writeDown === undefined
       ? options.caches
@@ -131,10 +130,7 @@ export class Chapter implements Workplace {
             cache: CACHE,
             replicas,
             timeoutMs: WRITE_TIMEOUT_MS,
-            // Writes of one concern share a message, as those of a program do.
-            get concerns () {
-              return [concerns[Math.floor(Date.now() / 1000) % concerns.length] as WriteConcern]
-            }
+            concerns: [DEFAULT_CONCERN]
           }
         )
         const plan: WritesPlan = { kind, host: name, id, cache: CACHE, pauseMs, keys }

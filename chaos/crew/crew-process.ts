@@ -9,13 +9,11 @@ import type { Fields } from '../../engine/base/values.js'
 import { limits } from '../../engine/limits.js'
 import type { Cache } from '../../node/cache/cache.js'
 import { connect } from '../../node/client.js'
-import type { WriteConcern } from '../../replication/deltas/write-concern.js'
 import { SimRandom } from '../../sim/random.js'
 import { FailedCalls, type FailuresOfCode } from '../failed-calls.js'
-import type { NodeLoss } from '../machines/losses.js'
 import { peakMebibytes } from '../machines/usage.js'
 import { judgeBursts, type BurstsVerdict } from './bursts.js'
-import { byRunClock, Chapter, chapterOf, ENDED_MS, modelMs, placeOf } from './chapter.js'
+import { byRunClock, Chapter, chapterOf, ENDED_MS, placeOf } from './chapter.js'
 import { BLOCKS, Firehose, keysOfBlock } from './firehose.js'
 import { History } from './history.js'
 import { endWithSuite } from '../end-with-suite.js'
@@ -27,7 +25,6 @@ export interface CrewOrders {
   readonly access: NatsAccess
   readonly cluster: string
   readonly cache: string
-  readonly concerns: readonly WriteConcern[]
   readonly replicas: number
   readonly seed: number
   /** When the run began, by the wall clock. */
@@ -148,22 +145,21 @@ class CrewMember {
     clearInterval(tally)
     this.#tell()
     process.send?.('ended')
-    const [losses] = await once(process, 'message') as [NodeLoss[]] // the cluster has settled
-    const verdict = await this.#verdict(caches, firehose, losses)
+    await once(process, 'message') // the cluster has settled
+    const verdict = await this.#verdict(caches, firehose)
     // A verdict with many mistakes does not fit into the pipe, and an exit would cut it off.
     await new Promise(resolve => process.send?.(verdict, resolve))
     await Promise.all(clients.map(client => client.close()))
   }
 
   #begin (caches: readonly Cache[]): Chapter {
-    const { name, concerns, replicas, seed, mayBeKilled } = this.#orders
+    const { name, replicas, seed, mayBeKilled } = this.#orders
     const number = this.#chapters++
     this.#chapter = new Chapter({
       name: `${name}-${number}`,
       random: new SimRandom(seed).fork(`${name} ${number}`),
       limits,
       caches,
-      concerns,
       replicas,
       ...this.#ears,
       writeDown: mayBeKilled ? this.#history.follow() : undefined
@@ -197,28 +193,15 @@ class CrewMember {
     process.send?.(tally)
   }
 
-  async #verdict (
-    caches: readonly Cache[],
-    firehose: Firehose,
-    told: readonly NodeLoss[]
-  ): Promise<CrewVerdict> {
-    const { name, replicas } = this.#orders
+  async #verdict (caches: readonly Cache[], firehose: Firehose): Promise<CrewVerdict> {
+    const { name } = this.#orders
     const cache = caches[0] as Cache
-    const losses = told.map(({ fromMs, atMs, ...loss }) => ({
-      ...loss,
-      fromMs: modelMs(fromMs),
-      atMs: modelMs(atMs)
-    }))
-    const ofChapters = await this.#judgeChapters(cache, losses)
+    const ofChapters = await this.#judgeChapters(cache)
     const blocks: Array<Array<Fields | undefined>> = []
     while (blocks.length < BLOCKS) {
       blocks.push(await cache.getMany(keysOfBlock(name, blocks.length)))
     }
-    const { problems, ...figures } = await judgeBursts(name, this.#history.readBursts(), {
-      blocks,
-      losses,
-      replicas
-    })
+    const { problems, ...figures } = await judgeBursts(name, this.#history.readBursts(), blocks)
     const refused = await firehose.writeOnceMore()
     return {
       problems: [ofChapters, problems, refused].flatMap(some => some.slice(0, MOST_PROBLEMS))
@@ -231,7 +214,7 @@ class CrewMember {
     }
   }
 
-  async #judgeChapters (cache: Cache, losses: readonly NodeLoss[]): Promise<string[]> {
+  async #judgeChapters (cache: Cache): Promise<string[]> {
     const problems: string[] = []
     const records = new Map<string, Map<string, Fields>>()
     for await (const { key, fields } of cache.scan()) {
@@ -246,7 +229,14 @@ class CrewMember {
       const place = placeOf(chapter)
       const model = await this.#history.read(number)
       this.#calls += model.ops.length + model.fields.ops.length
-      model.losses = losses.map(loss => ({ ...loss, place }))
+      // No acknowledged write is excused. One that missed its write concern may go with any kill.
+      model.losses = [{
+        place,
+        machine: 'any',
+        fromMs: -Infinity,
+        atMs: Infinity,
+        destroyed: false
+      }]
       const found = records.get(chapter) ?? new Map<string, Fields>()
       for (const key of new Set([...model.keys(place), ...found.keys()])) {
         const problem = model.judge(place, key, found.get(key), true)

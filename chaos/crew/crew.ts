@@ -7,7 +7,6 @@
 import { join } from 'node:path'
 import { messageOf } from '../../engine/base/thrown.js'
 import type { Model } from '../../sim/model.js'
-import type { NodeLoss } from '../machines/losses.js'
 import { fileOf } from '../machines/millpond.js'
 import { SuiteProcess } from '../machines/suite-process.js'
 import type { Scope } from '../scope.js'
@@ -92,7 +91,7 @@ export class Crew {
     }
   }
 
-  #tell (what: string | readonly NodeLoss[]): void {
+  #tell (what: string): void {
     for (const member of this.#members) member.tell(what)
   }
 
@@ -105,10 +104,9 @@ export class Crew {
 
   /**
    * Call it once the cluster has settled.
-   * @param losses what nodes may have lost meanwhile
    * @returns the verdict of each member; that of one that is gone says so
    */
-  async verdict (losses: readonly NodeLoss[]): Promise<CrewVerdict[]> {
+  async verdict (): Promise<CrewVerdict[]> {
     const verdicts = this.#members.map(async (member): Promise<CrewVerdict> => {
       try {
         return await member.next(said =>
@@ -118,7 +116,6 @@ export class Crew {
         const problems = [`nobody judged what it wrote: ${messageOf(error)}`]
         return {
           problems,
-          allowedLosses: {},
           calls: 0,
           readBack: 0,
           missed: 0,
@@ -127,7 +124,7 @@ export class Crew {
         }
       }
     })
-    this.#tell(losses)
+    this.#tell('judge')
     return await Promise.all(verdicts)
   }
 }

@@ -9,16 +9,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Fields } from '../../engine/base/values.js'
 import { MillpondError } from '../../engine/errors.js'
 import type { Cache } from '../../node/cache/cache.js'
-import { textOf, type WriteConcern } from '../../replication/deltas/write-concern.js'
 import { keyOf, roundOf, type Answer, type Burst } from './bursts.js'
-import { nowModelMs, WRITE_TIMEOUT_MS } from './chapter.js'
+import { nowModelMs } from './chapter.js'
 
 export interface FirehoseOptions {
   /** The keys of its records begin with it. */
   readonly name: string
   readonly caches: ReadonlyArray<Pick<Cache, 'put' | 'getMany'>>
-  /** Asked for in turn, for a burst each. */
-  readonly concerns: readonly WriteConcern[]
   /** Writes per second, at most. */
   readonly ratePerSecond: number
   /** Is awaited before each burst. */
@@ -78,7 +75,7 @@ export class Firehose {
   }
 
   async #burst (block: number, round: number): Promise<void> {
-    const { name, caches, concerns, onWrong, onBurst } = this.#options
+    const { name, caches, onWrong, onBurst } = this.#options
     const connection = round % caches.length
     this.#triesSinceMs[connection] ??= nowModelMs()
     const cache = caches[connection] as FirehoseOptions['caches'][number]
@@ -88,9 +85,6 @@ export class Firehose {
       void this.#failed(`a read of ${name}`, error)
     )
     if (records === undefined) return
-    // Each block meets every concern, however many there are.
-    const concern = concerns[(round + Math.floor(round / BLOCKS)) % concerns.length] as WriteConcern
-    const options = { ack: concern, timeoutMs: WRITE_TIMEOUT_MS }
     const acked = this.#acked[block] as Int32Array
     const read = this.#read[block] as Int32Array
     const shown: Record<number, number> = {}
@@ -110,9 +104,9 @@ export class Firehose {
       read[record] = due
       this.calls++
       try {
-        await cache.put(key, { round, record }, options)
+        await cache.put(key, { round, record })
       } catch (error) {
-        return this.#failed(`${key} put ${round} (ack ${textOf(concern)})`, error)
+        return this.#failed(`${key} put ${round}`, error)
       }
       acked[record] = round
       this.#triesSinceMs[connection] = undefined
@@ -123,7 +117,7 @@ export class Firehose {
     if (answers.includes('unchanged')) {
       this.#refused.set(round, Uint8Array.from(answers, answer => Number(answer === 'unchanged')))
     }
-    await onBurst({ block, round, concern, readMs, submittedMs, answers, shown })
+    await onBurst({ block, round, readMs, submittedMs, answers, shown })
   }
 
   /**
@@ -137,7 +131,7 @@ export class Firehose {
     for (const [connection, cache] of caches.entries()) {
       try {
         await Promise.all(
-          keys.map(key => cache.put(key, { connection }, { timeoutMs: WRITE_TIMEOUT_MS }))
+          keys.map(key => cache.put(key, { connection }))
         )
       } catch (error) {
         refusals.push(`connection ${connection} of ${name} cannot write: ${String(error)}`)

@@ -21,6 +21,7 @@ export const diskFaults: readonly Fault[] = [
   {
     name: 'disk-lost',
     shows: 'a node without its disk fetches everything from the others',
+    destroysDisk: true,
     run: async arena => {
       const name = anyNode(arena)
       await arena.cluster.kill(name)
@@ -81,6 +82,7 @@ export const diskFaults: readonly Fault[] = [
   {
     name: 'disk-put-back',
     shows: 'a node that gets an older copy of its disk catches up with the others',
+    destroysDisk: true,
     run: async arena => {
       const { cluster, sleep } = arena
       const name = anyNode(arena)
@@ -99,6 +101,7 @@ export const diskFaults: readonly Fault[] = [
   {
     name: 'files-removed',
     shows: 'a node whose files are removed under it says so, and nothing is lost',
+    destroysDisk: true,
     run: async arena => {
       const { cluster, sleep, chance } = arena
       const names = [...cluster.nodes.keys()].sort()
@@ -116,12 +119,12 @@ export const diskFaults: readonly Fault[] = [
   {
     name: 'file-damaged',
     shows: 'damage on a disk is found, set aside or refused, and never handed out',
+    destroysDisk: true,
     run: async arena => {
       const { cluster, chance } = arena
       const name = anyNode(arena)
       await cluster.kill(name)
       await flipInStore(fileOf(cluster, name), chance.fraction())
-      cluster.loses(name, true)
       try {
         await cluster.startNode(name)
       } catch (error) {
@@ -149,7 +152,6 @@ const fileOf = (cluster: Cluster, name: string): string =>
 
 /** The database, and what SQLite keeps beside it: neither is of use without the other. */
 async function removeFiles (cluster: Cluster, name: string): Promise<void> {
-  cluster.loses(name, true)
   const path = fileOf(cluster, name)
   for (const file of [path, `${path}-wal`, `${path}-shm`]) await rm(file, { force: true })
 }

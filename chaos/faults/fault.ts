@@ -16,6 +16,11 @@ export interface Fault {
    * that has no end, for all nodes wait for the old store (SPEC R19). Default: false.
    */
   readonly needsWholeCluster?: boolean
+  /**
+   * Whether a disk loses data. After an earlier fault that disk may be the only one with a write,
+   * so the replicas catch up first. No loss has to be excused then. Default: false.
+   */
+  readonly destroysDisk?: boolean
   /** Where it is the only fault, nodes then run under libfaketime. Default: false. */
   readonly setsClocks?: boolean
   /** @returns false where this machine or this cluster cannot do it, or it had no effect */

@@ -15,7 +15,6 @@ import { removeInTheEnd, type Scope } from '../scope.js'
 import { connectClient, type ClientOptions } from './clients.js'
 import { Disks } from './disks.js'
 import { Link } from '../network/link.js'
-import { lossOf, type NodeLoss } from './losses.js'
 import { answerOf, startMillpond, startNode, stopped, type Ended,
   type MillpondProcess } from './millpond.js'
 import { CHAOS, FAR_REGION } from '../network/logins.js'
@@ -41,7 +40,6 @@ export class Cluster {
   readonly nats: NatsCluster
   readonly options: ClusterOptions
   readonly folder: string
-  readonly losses: NodeLoss[] = []
   /** Nodes that ended although nobody had ended them, and handlers of clients that threw. */
   readonly crashes: string[] = []
   /** The cluster by the words of its nodes. */
@@ -225,7 +223,6 @@ export class Cluster {
   }
 
   #crashed (name: string, how: string): void {
-    this.loses(name, false)
     this.crashes.push(`${name} ${how}`)
   }
 
@@ -256,12 +253,6 @@ export class Cluster {
   async kill (name: string): Promise<void> {
     this.onFault(`kill ${name}`)
     await this.leaveOut(name).end('SIGKILL')
-    this.loses(name, false)
-  }
-
-  /** A node has lost what it had in memory, or on its disk as well. */
-  loses (machine: string, destroyed: boolean): void {
-    this.losses.push(lossOf(machine, destroyed))
   }
 
   /** Ends a node as its operator would. One that does not end well, or in time, has crashed. */
@@ -276,7 +267,6 @@ export class Cluster {
   /** Removes the data of a node, which must not run. */
   async wipe (name: string): Promise<void> {
     this.onFault(`wipe ${name}`)
-    this.loses(name, true)
     this.#wiped.add(name)
     const folder = this.dataOf(name)
     // The folder itself stays: it may be a disk of its own.

@@ -35,8 +35,6 @@ export interface Summary extends Omit<Verdict, 'samples'> {
   readonly p99QuietMs: number
   /** The highest of the samples. */
   readonly peakLoadPerProcessor: number
-  /** Acknowledged writes of firehoses that are gone, and whose level allowed that; by level. */
-  readonly allowedLosses: Readonly<Record<string, number>>
 }
 
 type Samples = Verdict['samples']
@@ -84,7 +82,6 @@ export function summaryOf ({ samples, ...verdict }: Verdict): Summary {
         failed: added(ofKind.map(({ failed }) => failed))
       }
     }),
-    allowedLosses: added(verdict.crew.map(({ allowedLosses }) => allowedLosses)),
     failedBetween: failedIn(samples.filter(isOutside(lived))),
     peakLoadPerProcessor: samples.reduce((most, it) => Math.max(most, it.loadPerProcessor ?? 0), 0),
     quietMs: msOf(quiet),

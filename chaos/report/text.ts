@@ -55,11 +55,6 @@ export function reportText (summary: Summary): string {
       `  a writing process: ${ofOne} calls, ${readBack} read back, ` +
       `${missed} reads that missed a write, ${peakMebibytes} MiB at most`
     ),
-    ...crew.length === 0 ? [] : [
-      `  writes of the firehoses that were lost as their level allows: ${
-        counted(summary.allowedLosses)
-      }`
-    ],
     ...summary.groups.map(({ group, shown, resets }) =>
       `  consumer group ${group}: ${shown} changes under faults, ${resets} shards began anew`
     ),

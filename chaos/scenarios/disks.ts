@@ -10,7 +10,6 @@ export const disks: readonly Scenario[] = [{
   nodes: NAMES,
   smallDisks: ['a'],
   replicas: 2,
-  ack: 'durable',
   run: async arena => {
     const { cluster, truth, sleep, until } = arena
     for (const round of ['first', 'second']) {

@@ -25,7 +25,6 @@ const CAUGHT_UP_MS = 90_000
 const MOST_LOOKS = 5
 /** The load passes over the records of a crew. */
 const KEY = `${CREW}-regions`
-const DURABLY = { ack: 'durable' } as const
 
 async function startFarRegion ({ cluster, scope }: Arena) {
   const { server, link } = await startLeafNode(scope, cluster.nats.leafPort)
@@ -62,13 +61,13 @@ class BothWriters {
     for (let n = 0; !this.isOver; this.rounds = ++n) {
       const [here, there] = n % 2 === 0 ? this.caches : this.caches.toReversed() as [Cache, Cache]
       for (const cache of n % 3 === 0 ? [here, there] : [here]) {
-        await this.#surely(() => cache.increment(KEY, 'sum', 1, { ...DURABLY, id: `${n}` }))
+        await this.#surely(() => cache.increment(KEY, 'sum', 1, { id: `${n}` }))
       }
-      await this.#surely(() => here.addToSet(KEY, 'rounds', n, DURABLY))
-      await this.#surely(() => here.put(`${KEY}-${n}`, { n }, DURABLY))
+      await this.#surely(() => here.addToSet(KEY, 'rounds', n))
+      await this.#surely(() => here.put(`${KEY}-${n}`, { n }))
       if (n % 4 > 1) {
         const key = `${KEY}-${n - 1}`
-        await this.#surely(() => here.delete(key, DURABLY))
+        await this.#surely(() => here.delete(key))
         this.deleted.push(key)
       }
       await this.arena.sleep(40)
@@ -155,7 +154,6 @@ export const regions: readonly Scenario[] = [{
   ...SHAPE,
   hasFarRegion: true,
   isSecure: true,
-  ack: 'durable',
   run: async arena => {
     const { cluster, sleep, chance } = arena
     const far = await startFarRegion(arena)

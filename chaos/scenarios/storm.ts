@@ -42,8 +42,7 @@ const clusterOf = (nodes: number, replicas = Math.min(3, nodes)) => ({
   servers: 3,
   smallDisks: ['node-1'],
   cabled: 'node-2',
-  clients: [{ name: 'client' }, { name: 'remote', isLinked: true }],
-  concerns: ['in-sync', 'buffered', 'in-sync', 'majority'] as const
+  clients: [{ name: 'client' }, { name: 'remote', isLinked: true }]
 })
 
 const setUp = ({ nodes, replicas, ratePerSecond, ...settings }: ChaosSettings) => ({
@@ -196,10 +195,13 @@ async function same ({ cluster, truth, restFor, expect }: Arena): Promise<void> 
 /** A fault that breaks off is a mistake, and the next ones find the cluster as it should be. */
 async function begin (
   arena: Arena,
-  { name, run, needsWholeCluster = false }: Fault
+  { name, run, needsWholeCluster = false, destroysDisk = false }: Fault
 ): Promise<void> {
   const { truth, cluster, tell, expect } = arena
-  if (needsWholeCluster && truth.spans.length > 0) await whole(arena, 0)
+  if ((needsWholeCluster || destroysDisk) && truth.spans.length > 0) {
+    await whole(arena, 0)
+    if (destroysDisk) await same(arena)
+  }
   truth.begins(name)
   tell(name)
   const [startsBefore, stepsBefore] = [cluster.starts.done.length, truth.faults.length]

@@ -9,7 +9,8 @@ import { digest64 } from '../../engine/base/hash.js'
 import { NO_FLOOR, encodeFloor, marksOf } from '../../engine/garbage/floor.js'
 import { BURIAL_FORM } from '../../engine/log/premise.js'
 import type { FoldedShard } from '../../engine/blocks/fold.js'
-import type { SimDisk } from '../world/disk.js'
+import type { Limits } from '../../engine/limits.js'
+import type { SimDisk, WrittenShard } from '../world/disk.js'
 import { SpillingShardSet } from '../../storage/spilling-shard-set.js'
 import { decodeBlock } from '../../engine/blocks/block.js'
 import { decodeSnapshot, isKeyPage } from '../../engine/blocks/snapshot.js'
@@ -58,29 +59,43 @@ function fromDisk (shards: SpillingShardSet, { shard, floor, stateVector }: Cold
   if (last?.floorDigest === floorDigest && sameVector(last.found.stateVector, stateVector)) {
     return last.found
   }
-  const found = new Shard({
+  const unstored = persister.isReplacing(shard) ? folded?.get(shard) : undefined
+  const blobs = unstored === undefined ? disk.written(shard) : { ...unstored, shard, deltas: [] }
+  const deltas = [...blobs.deltas, ...persister.unstoredDeltas(shard)]
+  const found = shardOfBlobs({ ...blobs, deltas }, limits, () => clock.now()).shard
+  made?.set(shard, { found, floorDigest })
+  return found
+}
+
+/** @returns the shard, and whether each blob could be merged */
+export function shardOfBlobs (
+  { shard: number, snapshot, blocks, deltas }: WrittenShard,
+  limits: Limits,
+  now = (): number => 0
+): { shard: Shard, isWhole: boolean } {
+  const shard = new Shard({
     limits,
-    shard,
+    shard: number,
     incarnation: 1,
-    now: () => clock.now(),
+    now,
     onDelta: () => {},
     onEvent: () => {}
   })
-  const unstored = persister.isReplacing(shard) ? folded?.get(shard) : undefined
-  const { snapshot, blocks, deltas } = unstored === undefined
-    ? disk.written(shard)
-    : { ...unstored, deltas: [] }
+  let isWhole = true
+  const merge = (update: Uint8Array): void => {
+    const { outcome } = shard.merge(update, true)
+    isWhole &&= outcome !== 'gap' && outcome !== 'refused'
+  }
   const head = snapshot && decodeSnapshot(snapshot, limits)
   blocks.forEach((block, index) => {
-    if (head !== null && !isKeyPage(head, index)) found.merge(decodeBlock(block).update, true)
+    if (head !== null && !isKeyPage(head, index)) merge(decodeBlock(block).update)
   })
-  found.restoreFloor(head?.floor ?? NO_FLOOR)
-  for (const delta of [...deltas, ...persister.unstoredDeltas(shard)]) {
-    if (delta[0] === BURIAL_FORM) found.restoreFloor(found.repeatBurial(delta))
-    else found.merge(delta, true)
+  shard.restoreFloor(head?.floor ?? NO_FLOOR)
+  for (const delta of deltas) {
+    if (delta[0] === BURIAL_FORM) shard.restoreFloor(shard.repeatBurial(delta))
+    else merge(delta)
   }
-  made?.set(shard, { found, floorDigest })
-  return found
+  return { shard, isWhole }
 }
 
 /** Every shard that something was written to. */

@@ -27,7 +27,7 @@ const JUDGES: { readonly [K in FieldKey]: Judge<K> } = {
  * losses do not count.
  */
 export type Certain = (
-  op: Pick<FieldOp, 'place' | 'concern' | 'needed' | 'submittedMs' | 'ackedMs' | 'outcome'>,
+  op: Pick<FieldOp, 'place' | 'key' | 'concern' | 'needed' | 'submittedMs' | 'ackedMs' | 'outcome'>,
   untilMs?: number
 ) => boolean
 

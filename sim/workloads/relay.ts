@@ -54,7 +54,7 @@ export async function relay (writer: Writer, { pauseMs, keys }: RelayPlan): Prom
     })
     const holders = op === undefined ? [] : world.replicasOf(host.cluster, cache, op.key)
     const isSettled = op?.outcome === 'acked' && isEverywhere(holders, holder => shows(holder, op))
-    // It may lose to that of another process while the placement group moves (docs/reliability.md).
+    // It may lose to that of another process while the placement group moves (docs/guarantees.md).
     if (
       op?.outcome === 'acked' && !isSettled && holders.length > replicas && baton.by !== host.name
     ) op.outcome = 'unknown'

@@ -25,6 +25,8 @@ interface PendingCommit {
   settle: (error?: StoreError) => void
 }
 
+export type WrittenShard = Pick<StoredShard, 'shard' | 'snapshot' | 'blocks' | 'deltas'>
+
 export class SimDisk {
   /** How long a commit takes. */
   latencyMs: readonly [min: number, max: number] = [0.2, 2]
@@ -36,6 +38,7 @@ export class SimDisk {
   suspected: number | undefined
   /** Each blob with a flipped bit, and its bytes from before. */
   readonly #rotten = new Map<Uint8Array, Uint8Array>()
+  readonly #beforeRot: WrittenShard[] = []
   readonly #notes: WholeShards['notes'] = {}
   readonly #random: SimRandom
   readonly #meta = new Map<string, string>()
@@ -134,14 +137,20 @@ export class SimDisk {
   }
 
   /** The blobs of a shard as they were written, whatever has rotted since. */
-  written (shard: number): Pick<StoredShard, 'snapshot' | 'blocks' | 'deltas'> {
+  written (shard: number): WrittenShard {
     const { snapshot, blocks = [], deltas = [] } = this.#image.get(shard) ?? {}
     const bytesOf = ({ data }: BlobRow): Uint8Array => this.#rotten.get(data) ?? data
     return {
+      shard,
       snapshot: snapshot === undefined ? null : bytesOf(snapshot),
       blocks: blocks.map(bytesOf),
       deltas: deltas.map(bytesOf)
     }
+  }
+
+  /** As `written` for each shard, and for each as it was before rot in it was set aside. */
+  everWritten (): WrittenShard[] {
+    return [...this.#beforeRot, ...this.#image.keys().map(shard => this.written(shard))]
   }
 
   /** For a world that has healed: the last checks would find damage that no read has met. */
@@ -215,15 +224,20 @@ export class SimDisk {
     this.#copy = { image: copyImage(this.#image, this.#rotten), atMs: nowMs }
   }
 
-  /** Puts back the rows that takeCopy remembered, or none. @returns the time of the copy */
-  restoreCopy (): number {
+  /** Puts back the rows that takeCopy remembered, or none. */
+  restoreCopy (): void {
     this.#image = this.#copy === undefined ? new Map() : copyImage(this.#copy.image)
+  }
+
+  /** When takeCopy was called; 0 if never. */
+  get copiedMs (): number {
     return this.#copy?.atMs ?? 0
   }
 
   wipe (): void {
     this.#image = new Map()
     this.#meta.clear()
+    this.#beforeRot.length = 0
     this.#copy = undefined
   }
 
@@ -262,6 +276,7 @@ export class SimDisk {
   #setAside (shard: number): StoredShard | undefined {
     const [rows, found] = [this.#image.get(shard), this.#inspect(shard, true)]
     if (rows === undefined || found === undefined) return undefined
+    if (this.hasRotted && found.stored.damaged > 0) this.#beforeRot.push(this.written(shard))
     if (found.snapshotLost) {
       rows.snapshot = undefined
       rows.blocks = []

@@ -48,8 +48,8 @@ export function applyFault (
         const unlucky = fault.wiped === undefined ? undefined : machineOf(stage, fault.wiped)
         if (unlucky instanceof NodeMachine) {
           stage.coverage.hit('crash-at-ack wiped')
-          for (const disk of unlucky.disks.values()) disk.wipe()
           unlucky.lose(0, true)
+          for (const disk of unlucky.disks.values()) disk.wipe()
         }
       })
       return () => {
@@ -263,16 +263,16 @@ function crash (
   const machine = machineOf(stage, name)
   machine.crash()
   if (machine instanceof NodeMachine && !machine.isInMemory && disk !== 'kept') {
-    let fromMs = 0
+    const [first] = machine.disks.values()
+    machine.lose(disk === 'old-copy' ? first?.copiedMs ?? 0 : 0, true)
     for (const ofCache of machine.disks.values()) {
       if (disk === 'bit-flip' && ofCache.flipBit()) stage.coverage.hit('bit-flip')
       if (disk === 'old-copy') {
-        fromMs = ofCache.restoreCopy()
+        ofCache.restoreCopy()
         stage.coverage.hit('old-copy')
       }
       if (disk === 'wiped') ofCache.wipe()
     }
-    machine.lose(fromMs, true)
   }
   return () => machine.start()
 }

@@ -15,6 +15,7 @@ import { Machine } from './machine.js'
 import type { SimProcess } from './process.js'
 import type { Host, Surroundings } from './surroundings.js'
 import { noteDisk } from '../checkers/shard-contents.js'
+import { soleKeys } from '../checkers/sole-copies.js'
 
 /** Less than the time that a record of a run has, if that does not end within the run. */
 const FAR_AHEAD_MS = 600_000
@@ -252,7 +253,7 @@ export class NodeMachine extends Machine {
     return [...this.inside?.membership.members.values() ?? []].some(({ weight }) => weight > 0)
   }
 
-  /** Notes that writes which this machine took since then may be lost. */
+  /** Notes that writes which this machine took since then may be lost. Call it before they are. */
   lose (fromMs: number, destroyed: boolean, isHandedOver = false): Loss[] {
     const losses = [...this.disks.keys()].map(cache => ({
       place: `${this.cluster}/${cache}`,
@@ -260,10 +261,25 @@ export class NodeMachine extends Machine {
       fromMs,
       atMs: this.world.scheduler.nowMs,
       destroyed,
-      isHandedOver
+      isHandedOver,
+      soleKeys: destroyed && !isHandedOver ? this.#soleKeys(cache) : undefined
     }))
     this.world.model.losses.push(...losses)
     return losses
+  }
+
+  #soleKeys (cache: string): Set<string> | undefined {
+    if (this.isInMemory) return undefined
+    const others = this.world.hostsOf(this.cluster).flatMap(host =>
+      host instanceof NodeMachine && host !== this && !host.retired &&
+        (host.wanted || host.process?.alive === true)
+        ? host.disks.get(cache) ?? []
+        : []
+    )
+    const sound = others.filter(({ hasRotted }) => !hasRotted)
+    const keys = soleKeys(this.disk(cache), sound, this.world.limits)
+    this.world.coverage.hit(keys === undefined ? 'lost disk unread' : 'lost disk compared')
+    return keys
   }
 
   /**

@@ -1,18 +1,15 @@
 /** A firehose overwrites its records again and again, and still finds each write that was lost. */
 import test from 'ava'
-import { judgeBursts, type Burst, type FinalRecords } from '../../../chaos/crew/bursts.js'
+import { judgeBursts, type Burst } from '../../../chaos/crew/bursts.js'
 import { BLOCKS, Firehose, keysOfBlock } from '../../../chaos/crew/firehose.js'
 import type { Fields } from '../../../engine/base/values.js'
 import { UnavailableError } from '../../../engine/errors.js'
-import type { WriteConcern } from '../../../replication/deltas/write-concern.js'
 
 const KEY = 'f.s.1.7'
 const LOST_ROUND = BLOCKS + 1
-const KILLED = { machine: 'a', fromMs: -Infinity, atMs: Infinity, destroyed: false }
 
 /** Writes each record so many times. @param loses whether an acknowledged put is without effect */
 async function pour (
-  concern: WriteConcern,
   loses: (key: string, fields: Fields, records: Map<string, Fields>) => boolean,
   times = 3,
   mostRefusedMs = Infinity
@@ -30,7 +27,6 @@ async function pour (
         return Promise.resolve()
       }
     }],
-    concerns: [concern],
     mostRefusedMs,
     ratePerSecond: Infinity,
     mayGoOn: () => Promise.resolve(),
@@ -47,62 +43,53 @@ async function pour (
     { length: BLOCKS },
     (_, block) => keysOfBlock('f', block).map(key => records.get(key))
   )
-  const judge = (losses: FinalRecords['losses'] = []) =>
-    judgeBursts('f', bursts, { blocks, losses, replicas: 3 })
+  const judge = () => judgeBursts('f', bursts, blocks)
   return { firehose, wrong, judge }
 }
 
 const losesOne = (key: string, { round }: Fields): boolean => key === KEY && round === LOST_ROUND
 
 test('where nothing is lost, each write but the last of a record is read back', async t => {
-  const { firehose, judge } = await pour('majority', () => false)
-  t.deepEqual(await judge(), { problems: [], allowedLosses: {}, missed: 0 })
+  const { firehose, judge } = await pour(() => false)
+  t.deepEqual(await judge(), { problems: [], missed: 0 })
   t.is(firehose.readBack, firehose.calls - BLOCKS * keysOfBlock('f', 0).length)
 })
 
 test('one write that was lost long before the end is found', async t => {
-  const { judge } = await pour('majority', losesOne)
-  const { problems } = await judge([KILLED])
+  const { judge } = await pour(losesOne)
+  const { problems } = await judge()
   t.is(problems.length, 1)
-  t.regex(problems[0] ?? '', /f\.s\.1\.7 is stale: it shows round 1; round 17 \(concern majority/)
-})
-
-test('a buffered write may go with a node that is killed, and is counted then', async t => {
-  const { judge } = await pour('buffered', losesOne)
-  const { missed, ...verdict } = await judge([KILLED])
-  t.deepEqual(verdict, { problems: [], allowedLosses: { buffered: 1 } })
-  t.true(missed > 0)
-  t.is((await judge()).problems.length, 1)
+  t.regex(problems[0] ?? '', /f\.s\.1\.7 is stale: it shows round 1; round 17 was submitted/)
 })
 
 test('a record shows no write that was refused, and none of another record', async t => {
-  const burst = { block: 0, round: 1, concern: 'buffered', submittedMs: 0 } as const
+  const burst = { block: 0, round: 1, submittedMs: 0 } as const
   const { problems } = await judgeBursts(
     'f',
     [{ ...burst, answers: ['unchanged', 5, 'unknown'] }],
-    {
-      blocks: [[{ round: 1, record: 0 }, { round: 1, record: 0 }, { round: 1, record: 2 }]],
-      losses: [],
-      replicas: 3
-    }
+    [[{ round: 1, record: 0 }, { round: 1, record: 0 }, { round: 1, record: 2 }]]
   )
   t.deepEqual(problems.map(problem => problem.split(' ')[0]), ['f.s.0.0', 'f.s.0.1'])
 })
 
-test('a write of two holders that reads miss for minutes is a mistake', async t => {
-  const judge = (concern: WriteConcern, readMs: number) =>
-    judgeBursts('f', [
-      { block: 0, round: 1, concern, submittedMs: 0, answers: [5] },
-      { block: 0, round: 2, concern, submittedMs: readMs, answers: ['left out'] }
-    ], { blocks: [[{ round: 1, record: 0 }]], losses: [], replicas: 3 })
-  t.regex((await judge('majority', 120_005)).problems.join(), /without round 1 .* 120000 ms after/)
-  const counted = { problems: [], allowedLosses: {}, missed: 1 }
-  t.deepEqual(await judge('majority', 9000), counted)
-  t.deepEqual(await judge('durable', 120_000), counted, 'its one holder may be away')
+test('a write that reads miss for minutes is a mistake', async t => {
+  const judge = (readMs: number) =>
+    judgeBursts(
+      'f',
+      [{ block: 0, round: 1, submittedMs: 0, answers: [5] }, {
+        block: 0,
+        round: 2,
+        submittedMs: readMs,
+        answers: ['left out']
+      }],
+      [[{ round: 1, record: 0 }]]
+    )
+  t.regex((await judge(120_005)).problems.join(), /without round 1, 120000 ms after/)
+  t.deepEqual(await judge(9000), { problems: [], missed: 1 })
 })
 
 test('a write that is lost after it was read back is found, where the next put failed', async t => {
-  const { judge } = await pour({ durable: 2 }, (key, fields, records) => {
+  const { judge } = await pour((key, fields, records) => {
     if (!losesOne(key, fields)) return false
     records.delete(key)
     throw new UnavailableError('away')
@@ -112,7 +99,7 @@ test('a write that is lost after it was read back is found, where the next put f
 
 test('a value that nobody wrote does not pass for a write that was read back', async t => {
   for (const forged of [{ round: 9985 }, { round: LOST_ROUND + 1 }, { record: 8 }]) {
-    const { wrong } = await pour('majority', (key, fields, records) => {
+    const { wrong } = await pour((key, fields, records) => {
       records.set(key, losesOne(key, fields) ? { ...fields, ...forged } : fields)
       return true
     })
@@ -121,7 +108,7 @@ test('a value that nobody wrote does not pass for a write that was read back', a
 })
 
 test('a put that was refused and took effect is found (SPEC K3)', async t => {
-  const { wrong } = await pour('majority', (key, fields, records) => {
+  const { wrong } = await pour((key, fields, records) => {
     if (!losesOne(key, fields)) return false
     records.set(key, fields)
     throw new UnavailableError('away')
@@ -129,20 +116,8 @@ test('a put that was refused and took effect is found (SPEC K3)', async t => {
   t.regex(wrong.join(), /^f\.s\.1\.7 was read as {"round":17,/)
 })
 
-test('a buffered write does not excuse reads that miss the write before it', async t => {
-  const weak = { block: 0, concern: 'buffered', submittedMs: 0, answers: [5] } as const
-  const judge = (round: number) =>
-    judgeBursts('f', [
-      { ...weak, round: 1, concern: 'majority' },
-      { ...weak, round: 2 },
-      { ...weak, round: 3, submittedMs: 120_000, answers: ['left out'], shown: { 0: round } }
-    ], { blocks: [[{ round: 2, record: 0 }]], losses: [], replicas: 3 })
-  t.regex((await judge(0)).problems.join(), /without round 1 /)
-  t.deepEqual((await judge(1)).problems, [])
-})
-
 test('a refused put that shows after a second refusal is found (SPEC K3)', async t => {
-  const { wrong } = await pour('majority', (key, fields, records) => {
+  const { wrong } = await pour((key, fields, records) => {
     if (key !== KEY || fields['round'] === 1) return false
     if (fields['round'] === LOST_ROUND + BLOCKS) records.set(key, { ...fields, round: LOST_ROUND })
     throw new UnavailableError('away')
@@ -150,23 +125,39 @@ test('a refused put that shows after a second refusal is found (SPEC K3)', async
   t.regex(wrong.join(), /"round":17,.* the put of round 17 was refused/)
 })
 
-test('a younger write of two holders does not excuse reads that miss an old one', async t => {
-  const { problems } = await judgeBursts('f', [
-    { block: 0, round: 1, concern: { durable: 2 }, submittedMs: 0, answers: [5] },
-    { block: 0, round: 2, concern: 'majority', submittedMs: 100_000, answers: [5] },
-    { block: 0, round: 3, concern: 'majority', submittedMs: 105_000, answers: ['left out'] },
-    { block: 0, round: 4, concern: 'majority', submittedMs: 110_000, answers: ['left out'] }
-  ], { blocks: [[{ round: 2, record: 0 }]], losses: [], replicas: 3 })
+test('a younger write does not excuse reads that miss an old one', async t => {
+  const { problems } = await judgeBursts(
+    'f',
+    [{ block: 0, round: 1, submittedMs: 0, answers: [5] }, {
+      block: 0,
+      round: 2,
+      submittedMs: 100_000,
+      answers: [5]
+    }, { block: 0, round: 3, submittedMs: 105_000, answers: ['left out'] }, {
+      block: 0,
+      round: 4,
+      submittedMs: 110_000,
+      answers: ['left out']
+    }],
+    [[{ round: 2, record: 0 }]]
+  )
   t.is(problems.length, 1)
-  t.regex(problems.join(), /without round 1 /)
+  t.regex(problems.join(), /without round 1,/)
 })
 
 test('the age of a missed write counts until the read began', async t => {
-  const burst = { block: 0, concern: 'majority' } as const
-  const { problems } = await judgeBursts('f', [
-    { ...burst, round: 1, submittedMs: 0, answers: [5] },
-    { ...burst, round: 2, readMs: 1000, submittedMs: 90_000, answers: ['left out'] }
-  ], { blocks: [[{ round: 1, record: 0 }]], losses: [], replicas: 3 })
+  const burst = { block: 0 } as const
+  const { problems } = await judgeBursts(
+    'f',
+    [{ ...burst, round: 1, submittedMs: 0, answers: [5] }, {
+      ...burst,
+      round: 2,
+      readMs: 1000,
+      submittedMs: 90_000,
+      answers: ['left out']
+    }],
+    [[{ round: 1, record: 0 }]]
+  )
   t.deepEqual(problems, [])
 })
 
@@ -174,15 +165,15 @@ test('a connection that is refused for good is a mistake, although it loses noth
   const refuses = (): never => {
     throw new UnavailableError('no holder')
   }
-  t.regex((await pour('majority', refuses, 1, 0)).wrong.join(), /0 of f had no put acknowledged/)
-  t.deepEqual((await pour('majority', () => false, 1, 0)).wrong, [])
+  t.regex((await pour(refuses, 1, 0)).wrong.join(), /0 of f had no put acknowledged/)
+  t.deepEqual((await pour(() => false, 1, 0)).wrong, [])
 })
 
 test('a cluster that has settled may not refuse one record of a thousand', async t => {
-  const { firehose } = await pour('majority', key => {
+  const { firehose } = await pour(key => {
     if (key.endsWith('.7')) throw new UnavailableError('no holder')
     return false
   }, 1)
   t.regex((await firehose.writeOnceMore()).join(), /^connection 0 of f cannot write: .*no holder/)
-  t.deepEqual(await (await pour('majority', () => false, 1)).firehose.writeOnceMore(), [])
+  t.deepEqual(await (await pour(() => false, 1)).firehose.writeOnceMore(), [])
 })
