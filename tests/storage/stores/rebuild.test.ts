@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { StoreError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
-import type { StoredShard } from '../../../storage/store.js'
+import { DAMAGED, type StoredShard } from '../../../storage/store.js'
 import { openSqliteStore } from '../../../storage/stores/sqlite-store.js'
 import { batch, readAll } from '../../../testing/store-batches.js'
 import { temporaryFolder } from './temporary-folder.js'
@@ -97,6 +97,25 @@ test('no turned bit in the head of a row refuses the file (SPEC S12)', async t =
       await store.close()
     }
   }
+})
+
+test('a page that counts too few rows hides no record without a word (SPEC S12)', async t => {
+  const { path, whole, bytes } = await filled(t)
+  const TABLE_LEAF = 13
+  let found = 0
+  for (let page = PAGE_BYTES; page < bytes.length; page += PAGE_BYTES) {
+    const rows = bytes.readUInt16BE(page + 3)
+    if (bytes[page] !== TABLE_LEAF || rows < 2) continue
+    const damaged = Buffer.from(bytes)
+    damaged.writeUInt16BE(rows - 1, page + 3)
+    writeFileSync(path, damaged)
+    const store = openSqliteStore({ path, limits })
+    const read = readAll(store)
+    if (store.getMeta(DAMAGED) === undefined) t.deepEqual(read.map(dataOf), whole.map(dataOf))
+    else found++
+    await store.close()
+  }
+  t.true(found > 0)
 })
 
 test('the first reading tells of a rebuild, also after a failed start (SPEC S12)', async t => {
