@@ -35,7 +35,7 @@ test('a node starts from a backup that was made under load (SPEC S1, S21, S22)',
   await node.close()
 
   const modes = ['..', '.', ...readdirSync(to)].map(name => statSync(join(to, name)).mode & 0o777)
-  t.deepEqual(modes, [0o700, 0o700, 0o600, 0o600, 0o600, 0o600])
+  t.deepEqual(modes, [0o700, 0o700, 0o600, 0o600, 0o600, 0o600, 0o600, 0o600])
   const restored = await openNode({ ...config, dataDir: to })
   t.teardown(() => restored.close())
   await restored.whenReady()
