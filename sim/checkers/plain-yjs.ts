@@ -30,7 +30,9 @@ export function checkYjs (machines: readonly NodeMachine[], cache: string): void
   }
 }
 
-export function differenceToYjs (shard: Shard, limits: Limits): string | null {
+export function differenceToYjs (shard: Shard, ofWorld: Limits): string | null {
+  // A shard may be larger than one update of a world with small limits.
+  const limits = { ...ofWorld, maxUpdateBytes: Infinity }
   const update = shard.encode()
   const inYjs = toYjsUpdate(update, limits)
   if (Buffer.compare(fromYjsUpdate(inYjs, limits), update) !== 0) return 'the way back differs'
