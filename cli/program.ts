@@ -86,7 +86,7 @@ export function createProgram (end: (status: number) => void): Command {
     )
     .option(
       '--member [name]',
-      'share the shards with the other members, perhaps by a static name',
+      'a static name in the group: its shards wait for it while it restarts',
       memberName
     )
     .option('--prefix <text>', 'only keys that begin so')

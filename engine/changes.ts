@@ -38,6 +38,12 @@ export interface Change extends Omit<ChangedRecord, 'row'> {
   /** The whole record as it is now; empty when deleted. */
   readonly fields: Fields
   /**
+   * Orders the deliveries of this key to its consumer group: a later delivery has a greater token,
+   * compared as text. A target that stores it with the row, and ignores smaller ones, ends with the
+   * final state even if two members overlap (docs/consumers.md). A watch counts only its own.
+   */
+  readonly token: string
+  /**
    * The traced writes that this change stands for, as W3C `traceparent` texts, the last one at the
    * end. Absent where there are none, or tracing is off here (docs/tracing.md).
    */

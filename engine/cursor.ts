@@ -18,6 +18,10 @@
  * other reader field y, and neither was shown both (docs/adr/0005). A reader starts over, in a new
  * generation, only when everything it had seen is lost for good. Of two cursors of different
  * generations the later one stands alone.
+ *
+ * Within a generation, the cursor of the member with the later term stands, even if the other one
+ * is further on. They differ only after a partition. A target that compares tokens has then ignored
+ * the other member, so what only that one delivered has to come again (SPEC C38).
  */
 import { messageOf } from './base/thrown.js'
 import type { Limits } from './limits.js'
@@ -79,6 +83,8 @@ export interface Cursor {
   readonly origin?: Origin
   /** Its consumer group was forgotten, and nothing was committed under that name since. */
   readonly isForgotten?: true
+  /** The group was forgotten because it had expired, not because an operator asked for it. */
+  readonly isExpired?: true
   /**
    * A start that an operator asked for. Any other start after the first generation means that the
    * group may have missed deletes.
@@ -94,6 +100,13 @@ export interface Cursor {
    * put it on one cursor of each placement group, and tell it to no consumer (ADR 63).
    */
   readonly switchedAt?: number
+  /** The term of the member that committed this position. Only replicas see it. */
+  readonly term?: number
+  /**
+   * The latest term under which a member has used the shard's slice. Replicas put it on the cursor
+   * of the slice's first shard, and only they see it (pubsub/requests/answer/fencing.ts).
+   */
+  readonly latestTerm?: number
 }
 
 type Position = Pick<Cursor, 'seen' | 'retired'>
@@ -108,6 +121,10 @@ const FORMATS: readonly number[] = [WITHOUT_ROUND, WITH_ROUND, FORGOTTEN, WITH_O
 const DATED = 8
 const SWITCHED = 16
 const REPLAY = 32
+const WITH_TERM = 64
+/** Is added to any format. */
+const WITH_LATEST_TERM = 128
+const EXPIRED = FORGOTTEN + REPLAY
 const NOTHING = new Uint8Array(0)
 export const ROTATION_PAGES = 1
 
@@ -160,7 +177,9 @@ export function joinCursors (a: Cursor, b: Cursor): Cursor {
   if (a.shard !== b.shard) {
     throw new CursorError(`cursors of shards ${a.shard} and ${b.shard} cannot be joined`)
   }
-  const [joined, switchedAt] = [joinPositions(a, b), Math.max(a.switchedAt ?? 0, b.switchedAt ?? 0)]
+  const latestTerm = Math.max(a.latestTerm ?? 0, b.latestTerm ?? 0)
+  const joined = latestTerm === 0 ? joinPositions(a, b) : { ...joinPositions(a, b), latestTerm }
+  const switchedAt = Math.max(a.switchedAt ?? 0, b.switchedAt ?? 0)
   // A switch outlasts new starts. Only to forget the group ends it: that is a later generation.
   const isSwitched = switchedAt > joined.generation && joined.isForgotten !== true
   return isSwitched ? { ...joined, switchedAt } : joined
@@ -169,17 +188,19 @@ export function joinCursors (a: Cursor, b: Cursor): Cursor {
 function joinPositions (a: Cursor, b: Cursor): Cursor {
   if (a.generation !== b.generation) return a.generation > b.generation ? a : b
   if (a.isForgotten !== b.isForgotten) return a.isForgotten === true ? b : a
+  if (a.isForgotten === true) return a.isExpired === true ? a : b
   const usedAt = Math.max(a.usedAt ?? 0, b.usedAt ?? 0)
   return usedAt === 0 ? joinReaders(a, b) : { ...joinReaders(a, b), usedAt }
 }
 
-export function undated (cursor: Cursor): Cursor {
-  const { usedAt, switchedAt, ...rest } = cursor
-  return usedAt === undefined && switchedAt === undefined ? cursor : rest
+/** The cursor as consumers see it: without what replicas keep on it for themselves. */
+export function withoutReplicaState (cursor: Cursor): Cursor {
+  const { usedAt, switchedAt, term, latestTerm, ...rest } = cursor
+  return (usedAt ?? switchedAt ?? term ?? latestTerm) === undefined ? cursor : rest
 }
 
 function joinReaders (a: Cursor, b: Cursor): Cursor {
-  const order = comparePositions(a, b)
+  const order = (a.term ?? 0) - (b.term ?? 0) || comparePositions(a, b)
   const witness = join(a.witness, b.witness)
   if (isStart(a) && isStart(b)) return a.isReplay === true ? a : b
   if (isStart(a) || isStart(b)) return isStart(a) ? b : a
@@ -239,15 +260,17 @@ export function entriesBelow (sv: StateVector): number {
 
 /**
  * [format, shard, generation, seen, witness or empty when equal to seen, floor or empty, retired or
- * empty, the round, the origin, the dates, checksum of the parts before]. A round is [since, until
- * or empty when equal to the witness, rotation], an origin [began, skipped]. The format says which
- * are there. A forgotten group has only its generation. One cursor has one encoding.
+ * empty, the round, the origin, the dates, the terms, checksum of the parts before]. A round is
+ * [since, until or empty when equal to the witness, rotation], an origin [began, skipped]. The
+ * format says which are there. A forgotten group has only its generation and latest term. One
+ * cursor has one encoding.
  */
 export function encodeCursor (cursor: Cursor): Uint8Array {
-  const { origin, isForgotten, usedAt, switchedAt } = cursor
+  const { origin, isForgotten, usedAt, switchedAt, term, latestTerm } = cursor
   const body = ByteWriter.begin()
   const flags = (usedAt === undefined ? 0 : DATED) + (switchedAt === undefined ? 0 : SWITCHED) +
-    (cursor.isReplay === true && isStart(cursor) ? REPLAY : 0)
+    (cursor.isReplay === true && isStart(cursor) ? REPLAY : 0) +
+    (term === undefined ? 0 : WITH_TERM) + (latestTerm === undefined ? 0 : WITH_LATEST_TERM)
   body.byte(formatOf(cursor) + flags)
   body.count(cursor.shard)
   body.count(cursor.generation)
@@ -256,8 +279,9 @@ export function encodeCursor (cursor: Cursor): Uint8Array {
     body.bytes(encodeStateVector(origin.began))
     body.bytes(encodeStateVector(origin.skipped))
   }
-  if (usedAt !== undefined) body.count(usedAt)
-  if (switchedAt !== undefined) body.count(switchedAt)
+  for (const count of [usedAt, switchedAt, term, latestTerm]) {
+    if (count !== undefined) body.count(count)
+  }
   const parts = body.end()
   const writer = ByteWriter.begin()
   writer.bare(parts)
@@ -265,8 +289,8 @@ export function encodeCursor (cursor: Cursor): Uint8Array {
   return writer.end()
 }
 
-function formatOf ({ round, origin, isForgotten }: Cursor): number {
-  if (isForgotten === true) return FORGOTTEN
+function formatOf ({ round, origin, isForgotten, isExpired }: Cursor): number {
+  if (isForgotten === true) return isExpired === true ? EXPIRED : FORGOTTEN
   if (origin === undefined) return round === undefined ? WITHOUT_ROUND : WITH_ROUND
   return round === undefined ? WITH_ORIGIN : WITH_BOTH
 }
@@ -290,11 +314,11 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
   let cursor: Cursor
   try {
     const first = reader.byte()
-    const plain = first & ~(DATED | SWITCHED | REPLAY)
-    const format = plain !== FORGOTTEN && FORMATS.includes(plain) ? plain : first
-    if (!FORMATS.includes(format)) {
+    const format = first & ~(DATED | SWITCHED | REPLAY | WITH_TERM | WITH_LATEST_TERM)
+    const hasOtherFlags = format === FORGOTTEN && (first & (DATED | SWITCHED | WITH_TERM)) !== 0
+    if (!FORMATS.includes(format) || hasOtherFlags) {
       throw new CursorError(
-        `cursor format ${format} is not known here (${FORMATS.join()} are); was it written by a ` +
+        `cursor format ${first} is not known here (${FORMATS.join()} are); was it written by a ` +
           'newer release?'
       )
     }
@@ -309,9 +333,12 @@ export function decodeCursor (bytes: Uint8Array, shard: number, limits: Limits):
     if (format === WITH_ORIGIN || format === WITH_BOTH) {
       cursor = { ...cursor, origin: readOrigin(reader, limits) }
     }
-    if ((first & REPLAY) !== 0) cursor = { ...cursor, isReplay: true }
+    if ((first & ~WITH_LATEST_TERM) === EXPIRED) cursor = { ...cursor, isExpired: true }
+    else if ((first & REPLAY) !== 0) cursor = { ...cursor, isReplay: true }
     if ((first & DATED) !== 0) cursor = { ...cursor, usedAt: reader.count() }
     if ((first & SWITCHED) !== 0) cursor = { ...cursor, switchedAt: reader.count() }
+    if ((first & WITH_TERM) !== 0) cursor = { ...cursor, term: reader.count() }
+    if ((first & WITH_LATEST_TERM) !== 0) cursor = { ...cursor, latestTerm: reader.count() }
     const body = bytes.subarray(0, bytes.length - reader.left)
     if (reader.count() !== checksum32(body) || reader.left > 0) {
       throw new CursorError('cursor is damaged: its checksum does not match')

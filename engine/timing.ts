@@ -881,11 +881,6 @@ export const intervals = Object.freeze({
   minOrderWaitMs: 100,
   /** A page fetched ahead is not used after so long: a slow program gets current ones. */
   prefetchedMs: 50,
-  /**
-   * How long a consumer leaves a shard to another one of its group that reads it anew and commits
-   * nothing of it. The program of that one may be deleting millions of rows; or it has ended.
-   */
-  forgettingPatienceMs: 300_000,
   /** A consumer says so often at least that it runs (groupAliveMs). */
   maxAliveMs: HOUR_MS / 2,
   /** How often it looks whether that is due: nodes may want it sooner, or may not have answered. */

@@ -18,7 +18,7 @@ export interface ShardList {
 
 export type ConsumerEvent =
   /**
-   * A consumer knows where to begin in every shard: in `committedShards` of the cache's `shards` at
+   * A consumer knows where to begin in its first `shards`: in `committedShards` of them at
    * the cursors its group has committed, in the others at their start. It may have read some
    * placement groups already, while others had no proven holder.
    */

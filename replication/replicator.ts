@@ -58,11 +58,13 @@ import { PeerServer } from './peers/peer-server.js'
 import { RepairTurns } from './peers/repair-turns.js'
 import { Regions } from './regions/regions.js'
 import { Repairs } from './repair/repairs.js'
+import { RankHistory } from './membership/rank-history.js'
 import { RepairRest } from './repair/repair-rest.js'
 import { Salvage } from './repair/salvage.js'
 import { SketchTrips } from './rounds/sketch-trips.js'
 import { RepairTally, type RepairFigures } from './rounds/repair-tally.js'
 import { RecordTraces } from './tracing/record-traces.js'
+import { consumerGroupNames, ForcedResets } from './upkeep/forced-resets.js'
 import { Upkeep } from './upkeep/upkeep.js'
 import { LocalWrites } from './writes/local-writes.js'
 
@@ -72,6 +74,7 @@ export class Replicator {
   readonly topology: Topology
   readonly shards: ShardSet
   readonly roster: Roster
+  readonly ranks: RankHistory
   readonly held: HeldGroups
   readonly readiness: CacheReadiness
   readonly writes: LocalWrites
@@ -100,6 +103,8 @@ export class Replicator {
   readonly #members: MemberWatch
   readonly #moves: GroupMoves
   readonly #drain: Drain
+  readonly #resets: ForcedResets
+  readonly #backupMark: ReplicatorParts['backupMark']
   /** Everything else that stops with the replicator. */
   readonly #closing: ReadonlyArray<{ close(): void }>
   /** Calls of acceptingDamage that are under way. */
@@ -114,6 +119,7 @@ export class Replicator {
     this.#time = context.membership.time
     this.#store = context.store
     this.#persister = persister
+    this.ranks = new RankHistory(context)
     const peers = new CachePeers(context)
     const roster = this.roster = new Roster({
       migrated: context.migrated?.groups,
@@ -205,6 +211,7 @@ export class Replicator {
       persister,
       onLook: () => acks.review(),
       keepsFetched: () => readiness.keepsFetched,
+      onLoss: groups => this.#resets.afterLoss(groups),
       saveRoster
     })
     const rollCall = new RollCall(context, { held, peers, roster, strangers, watch })
@@ -245,6 +252,7 @@ export class Replicator {
       roster,
       persister,
       named,
+      consumerGroups: () => consumerGroupNames({ shards, held }),
       salvages: shard => this.salvage.salvages(shard),
       scrub: question => this.upkeep.scrub.answer(question),
       written: () => watch.written(),
@@ -254,9 +262,12 @@ export class Replicator {
     const keeping = { shards, held, peers, roster, coverage, persister, writes: this.writes }
     const regions = this.regions = context.regions && new Regions(context, context.regions, keeping)
     this.upkeep = new Upkeep(context, { ...stores, ...keeping, client, regions })
+    this.#resets = new ForcedResets(context, { ...keeping, client })
+    this.#backupMark = parts.backupMark
     this.salvage = new Salvage(context, { ...stores, client, held, peers, roster, exchange })
     this.#closing = [this.writes, flushes, this.upkeep, this.#members, repairs, exchange, moves,
-      acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage, trips]
+      acks, feed, stored, confirmations, strangers, watch, this.#drain, this.salvage, trips,
+      this.#resets]
   }
 
   /** Whether the time is that of several nodes, and not of this one's own clock. */
@@ -283,6 +294,8 @@ export class Replicator {
 
   /** Takes its place in the cluster: call it when the shards are loaded and members were heard. */
   start (): void {
+    this.ranks.start()
+    this.#resets.afterRestore(this.#backupMark)
     this.readiness.loaded()
     this.#members.start()
   }

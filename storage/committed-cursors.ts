@@ -62,7 +62,7 @@ export class CommittedCursors {
     return !this.unread.has(group)
   }
 
-  /** Grows whenever a cursor comes to a later generation, or is switched, in whichever way. */
+  /** Grows whenever a cursor gets a later generation, switch or latest term, in whichever way. */
   get starts (): number {
     return this.#starts
   }
@@ -158,10 +158,10 @@ export class CommittedCursors {
     const bytes = encodeCursor(joined)
     if (before !== undefined && Buffer.compare(before.bytes, bytes) === 0) return null
     ofShard.set(consumerGroup, { cursor: joined, bytes })
-    const { generation = 0, switchedAt } = before?.cursor ?? {}
+    const { generation = 0, switchedAt, latestTerm } = before?.cursor ?? {}
     if (joined.generation > generation || joined.switchedAt !== switchedAt) {
       this.#lastStarts.set(this.#startSlotOf(consumerGroup), ++this.#starts)
-    }
+    } else if (joined.latestTerm !== latestTerm) this.#starts++
     const { usedAt = 0 } = before?.cursor ?? {}
     if (usedAt > (joined.usedAt ?? 0)) {
       this.#uses.undate(this.#groupOf(joined), consumerGroup, usedAt)

@@ -6,6 +6,7 @@
  */
 import { hash64 } from '../engine/base/hash.js'
 import { encodeCursor, forgottenAt, type Cursor } from '../engine/cursor.js'
+import { LazyMap, LazySet } from '../engine/lazy-collections.js'
 
 export interface Committed {
   readonly cursor: Cursor
@@ -19,6 +20,9 @@ export class ShardCursors {
   readonly #cursors = new Map<string, Committed>()
   /** The generations of the marks. */
   readonly #forgotten = new Map<string, number>()
+  /** The rest of the marks. A whole cursor for each would take many times the memory. */
+  readonly #expired = new LazySet<string>()
+  readonly #latestTerms = new LazyMap<string, number>()
   /** Marks that all others are later than, the first one last. Some may be gone. */
   #oldest: GroupMark[] = []
   #digest = 0n
@@ -44,25 +48,33 @@ export class ShardCursors {
 
   get (consumerGroup: string): Committed | undefined {
     const generation = this.#forgotten.get(consumerGroup)
-    return generation === undefined ? this.#cursors.get(consumerGroup) : this.#markOf(generation)
+    if (generation === undefined) return this.#cursors.get(consumerGroup)
+    return this.#markOf(consumerGroup, generation)
   }
 
-  #markOf (generation: number): Committed {
-    const cursor = forgottenAt(this.#shard, generation)
+  #markOf (consumerGroup: string, generation: number): Committed {
+    const latestTerm = this.#latestTerms.get(consumerGroup)
+    const cursor: Cursor = {
+      ...forgottenAt(this.#shard, generation),
+      ...this.#expired.has(consumerGroup) && { isExpired: true },
+      ...latestTerm !== undefined && { latestTerm }
+    }
     return { cursor, bytes: encodeCursor(cursor) }
   }
 
   *entries (): Generator<[consumerGroup: string, committed: Committed], void, undefined> {
     yield* this.#cursors
-    for (const [name, generation] of this.#forgotten) yield [name, this.#markOf(generation)]
+    for (const [name, generation] of this.#forgotten) yield [name, this.#markOf(name, generation)]
   }
 
   set (consumerGroup: string, committed: Committed): void {
-    const { cursor: { isForgotten, generation } } = committed
-    this.#digest ^= this.#hashOf(consumerGroup)
+    const { cursor: { isForgotten, isExpired, generation, latestTerm } } = committed
+    this.#retract(consumerGroup)
     if (isForgotten === true) {
       this.#cursors.delete(consumerGroup)
       this.#forgotten.set(consumerGroup, generation)
+      if (isExpired === true) this.#expired.add(consumerGroup)
+      if (latestTerm !== undefined) this.#latestTerms.set(consumerGroup, latestTerm)
       if (generation <= (this.#oldest[0]?.[1] ?? -1)) this.#oldest = []
     } else {
       this.#forgotten.delete(consumerGroup)
@@ -91,8 +103,15 @@ export class ShardCursors {
 
   /** Drops the mark of a group. */
   dropMark (consumerGroup: string): void {
-    this.#digest ^= this.#hashOf(consumerGroup)
+    this.#retract(consumerGroup)
     this.#forgotten.delete(consumerGroup)
+  }
+
+  /** Takes a group out of the digest. Its entry stays, and so keeps its place for paging. */
+  #retract (consumerGroup: string): void {
+    this.#digest ^= this.#hashOf(consumerGroup)
+    this.#expired.delete(consumerGroup)
+    this.#latestTerms.delete(consumerGroup)
   }
 }
 

@@ -37,6 +37,12 @@ export interface KeptText {
   readonly write: (text: string) => void
 }
 
+/**
+ * The name of the setting that marks a store as a backup. The node that starts with it resets the
+ * consumer groups, and then empties the setting.
+ */
+export const BACKUP = 'backup'
+
 /** The name of the setting that has the history of splits and merges. Absent for none. */
 export const SPLITS = 'splits'
 

@@ -42,7 +42,7 @@ const tasks = {
   /** @param workMs that the program waits for each batch */
   join (group: string, members: number, workMs: number): void {
     const read = async (): Promise<void> => {
-      for await (const batch of client.cache(CACHE).consume({ group, member: true })) {
+      for await (const batch of client.cache(CACHE).consume({ group })) {
         if (workMs > 0) await sleep(workMs)
         await batch.commit()
         records += batch.changes.length

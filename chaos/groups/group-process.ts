@@ -35,6 +35,8 @@ export interface MemberOrders extends Omit<GroupOrders, 'ratePerSecond'> {
 }
 
 export interface MemberBatch {
+  /** By the wall clock of this machine. */
+  readonly writtenMs: number
   readonly resets: readonly number[]
   readonly changes: readonly Change[]
 }
@@ -96,12 +98,12 @@ async function share (orders: MemberOrders): Promise<void> {
     }
   )
   const out = await open(file, 'a')
-  for await (const batch of client.cache(cache).consume({ group, member: true })) {
+  for await (const batch of client.cache(cache).consume({ group })) {
     const changes = batch.changes.filter(({ key }) => isOfCrew(key))
     const problems = look(changes, batch.resets)
     if (problems.length > 0) tell({ problems })
     await sleep(workMs)
-    const done: MemberBatch = { resets: batch.resets, changes }
+    const done: MemberBatch = { writtenMs: Date.now(), resets: batch.resets, changes }
     await out.appendFile(`${JSON.stringify(done)}\n`)
     await batch.commit().catch((error: unknown) => {
       if (!(error instanceof MillpondError)) throw error // the next commit covers it

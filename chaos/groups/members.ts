@@ -130,7 +130,7 @@ export class SharedGroup {
 /**
  * @param batches of all members, in any order
  * @param chapters the calls of the crew
- * @returns in words, states that nobody wrote; and of each chapter a final one that never came
+ * @returns in words, states that nobody wrote; and of each chapter a row that is wrong in a copy
  */
 export function judgeBatches (
   batches: readonly MemberBatch[],
@@ -141,9 +141,11 @@ export function judgeBatches (
     .filter(({ key }) => !chapters.has(chapterOf(key)))
     .map(({ key }) => `group ${GROUP} was shown ${key}, which nobody wrote`)
   const missed: Array<string | null> = []
+  // Tokens order the changes by themselves. A reset has to come before the later changes.
+  const inOrder = batches.toSorted((a, b) => a.writtenMs - b.writtenMs)
   for (const [chapter, model] of chapters) {
     const deliveries = new Deliveries(placeOf(chapter), GROUP)
-    for (const { changes, resets } of batches) {
+    for (const { changes, resets } of inOrder) {
       wrong.push(
         deliveries.begin(model)(changes.filter(({ key }) => chapterOf(key) === chapter), resets)
       )
@@ -152,7 +154,10 @@ export function judgeBatches (
     // A write that was not acknowledged may be shown, and go with its holder: no delete follows.
     const unsure = [...model.ops, ...model.fields.ops].filter(op => !model.isGuaranteed(op))
       .map(({ key }): [string, Fields] => [key, {}])
-    missed.push(deliveries.missing(final), deliveries.untold(new Map([...unsure, ...final])))
+    missed.push(
+      deliveries.missing(final) ?? deliveries.stale(final),
+      deliveries.undeleted(new Map([...unsure, ...final]))
+    )
   }
   return { wrong: wrong.filter(it => it !== null), missed: missed.filter(it => it !== null) }
 }

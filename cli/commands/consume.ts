@@ -77,7 +77,7 @@ async function deliverAll (
   const batches = client.cache(cache).consume({
     group,
     from,
-    member: typeof member === 'string' ? { name: member } : member === true,
+    ...typeof member === 'string' && { member: { name: member } },
     ...prefix === undefined ? {} : { filter: { prefix } },
     signal: outage === undefined ? signal : AbortSignal.any([signal, outage.signal]),
     ...atRate(rate),

@@ -36,7 +36,7 @@ const TEMPORARY_CODES: readonly RegExp[] = [
 export function isTemporary (thrown: unknown): boolean {
   for (const error of causesOf(thrown)) {
     const code = errorCodeOf(error)
-    // These two are retryable by a new pipeline only.
+    // Repeating the same work does not help with these two.
     if (code === 'ABORTED' || code === 'TAKEN_OVER') return false
     const retryable = retryableOf(error)
     if (retryable !== undefined) return retryable

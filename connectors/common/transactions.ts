@@ -17,11 +17,28 @@ export class Transactions {
   /** Those of the Source's cache, once there is a Source. */
   ports: Pick<Ports, 'clock' | 'timers'> = systemPorts
   closing: AbortSignal | undefined
+  /** Tells the Source that its open marks will not be committed. */
+  onFailed: (() => void) | undefined
   /** How many records the Source gave before each mark. Steps may change the number of items. */
-  readonly recordsOf = new WeakMap<Mark, number>()
+  recordsOf = new WeakMap<Mark, number>()
+  /** Has the Source begin again at the stored cursors. False if the Source is at its end. */
+  onRestart: (() => boolean) | undefined
+  #hasRestarted = false
   #shortestMs = Infinity
 
   constructor (private readonly targetMs: number) {}
+
+  /** @returns whether the Source begins again. Then all marks so far are void. */
+  restart (): boolean {
+    if (this.onRestart?.() !== true) return false
+    this.recordsOf = new WeakMap()
+    return this.#hasRestarted = true
+  }
+
+  /** Whether the items before this mark must not be stored: they come again. */
+  isVoid (mark: Mark): boolean {
+    return this.#hasRestarted && !this.recordsOf.has(mark)
+  }
 
   /** The transaction of this mark has taken so long. */
   measured (mark: Mark, tookMs: number): void {

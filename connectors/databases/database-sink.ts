@@ -68,6 +68,8 @@ export class DatabaseSink<T, Tx> extends Writable {
   readonly #calls = new Semaphore(1)
   #items: T[] = []
   #hasClaimed = false
+  /** Transactions in a row that found a shard claimed by another process. */
+  #takeovers = 0
 
   /** @throws TypeError, ConfigError */
   constructor (database: CursorDatabase<Tx>, options: DatabaseSinkOptions<T, Tx>) {
@@ -115,7 +117,10 @@ export class DatabaseSink<T, Tx> extends Writable {
   /** The program may close its connection once the stream has ended. */
   override _destroy (error: Error | null, destroyed: StreamCallback): void {
     this.#retries.stop()
-    callBackAfter(this.#calls.run(async () => {}), () => destroyed(error))
+    callBackAfter(this.#calls.run(async () => {}), () => {
+      if (error !== null) this.#transactions.onFailed?.()
+      destroyed(error)
+    })
   }
 
   #withoutMark (): Error {
@@ -128,13 +133,32 @@ export class DatabaseSink<T, Tx> extends Writable {
   async #store (mark: Mark): Promise<void> {
     const items = this.#items
     this.#items = []
-    if (items.length + resetsOf(mark).length + mark.shardCursors.size > 0) {
-      await this.#calls.run(() => this.#transact(items, mark))
-      this.counts.transactions++
-    }
-    this.counts.written += this.counts.waiting
+    const isStored = !this.#transactions.isVoid(mark) && await this.#storeOrRestart(items, mark)
+    if (isStored) this.counts.written += this.counts.waiting
     this.counts.waiting = 0
-    await mark.commit()
+    if (isStored) await mark.commit()
+  }
+
+  /**
+   * After a pause, another member may have claimed some of the shards. Steps of the pipeline hide
+   * which items are of these, so all are dropped, and the Source restarts at the stored cursors.
+   * @returns whether the items are stored
+   */
+  async #storeOrRestart (items: readonly T[], mark: Mark): Promise<boolean> {
+    if (items.length + resetsOf(mark).length + mark.shardCursors.size === 0) return true
+    try {
+      await this.#calls.run(() => this.#transact(items, mark))
+    } catch (error) {
+      const { ports: { timers }, closing } = this.#transactions
+      const attempt = ++this.#takeovers
+      if (!(error instanceof TakenOverError) || !this.#retries.allowsMoreThan(attempt)) throw error
+      await this.#retries.backOff(error, attempt, { timers, closing })
+      if (!this.#transactions.restart()) throw error
+      return false
+    }
+    this.#takeovers = 0
+    this.counts.transactions++
+    return true
   }
 
   async #transact (items: readonly T[], mark: Mark): Promise<void> {

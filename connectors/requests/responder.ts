@@ -68,7 +68,7 @@ export class Responder {
     this.#writing = { ttlMs: rememberMs, ack }
     void responses.putMany([], this.#writing) // throws what each put would
     // It keeps no copy of the requests, so a reset leaves it nothing to remove.
-    const usual = { group: 'responders', member: true, concurrency: 64, onReset: () => {} }
+    const usual = { group: 'responders', concurrency: 64, onReset: () => {} }
     this.#handling = requests.handle(
       { ...usual, ...handling, attempts: limits.maxHandlerCalls },
       (change, { signal }) => this.#answer(change, signal)

@@ -112,6 +112,13 @@ export class Marks {
     this.#doneUpTo(this.made)
   }
 
+  /** The consumer begins again. Nothing of its batches so far is marked or committed any more. */
+  restart (): void {
+    this.#batch = undefined
+    this.#openNotices.clear()
+    this.giveUp()
+  }
+
   async #commit (batch: ConsumedBatch, number: number): Promise<boolean> {
     try {
       for (const [of, notice] of this.#openNotices) {

@@ -7,6 +7,7 @@
  *                a member gives a shard up behind the commit of a mark that follows its records
  *                for a DatabaseSink, no key is given twice between two marks
  */
+import { errorMonitor } from 'node:events'
 import { Readable } from 'node:stream'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { settledWithin } from '../../engine/base/settled-within.js'
@@ -21,6 +22,7 @@ import type { ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
 import type { CheckedOptions, ConsumedBatch } from '../../pubsub/consumer/options.js'
 import type { From } from '../../pubsub/cursors/from.js'
 import { joinChanges } from '../../pubsub/handling/keyed-work.js'
+import type { GroupMember } from '../../pubsub/member/group-member.js'
 import type { Mark } from '../common/mark.js'
 import { partsOfCache } from '../common/options.js'
 import { Retries } from '../common/retries.js'
@@ -53,6 +55,7 @@ export class Source<S extends Schema = Schema> extends Readable {
   readonly #held = new Map<string, Change>()
   #consuming: CheckedOptions
   #batches: AsyncGenerator<ConsumedBatch, void, undefined> | undefined
+  #member: GroupMember | undefined
   #tick: Timer | undefined
   #stopListening: (() => void) | undefined
   /** The last one. They end in their order. */
@@ -96,6 +99,8 @@ export class Source<S extends Schema = Schema> extends Readable {
     if (this.#transactions !== undefined) {
       this.#transactions.ports = this.#parts.ports
       this.#transactions.closing = this.#parts.closing
+      this.#transactions.onRestart = () => this.#restart()
+      this.#transactions.onFailed = () => this.#giveUp()
     }
     return this
   }
@@ -124,6 +129,14 @@ export class Source<S extends Schema = Schema> extends Readable {
     this.#resume?.()
   }
 
+  /** A pipeline that fails does not destroy a Source that has ended, so this listens for it. */
+  override pipe<T extends NodeJS.WritableStream> (destination: T, options?: { end?: boolean }): T {
+    destination.once(errorMonitor, () => {
+      if (this.readableEnded) this.#giveUp()
+    })
+    return super.pipe(destination, options)
+  }
+
   override _read (): void {
     if (this.#batches === undefined) this.#run().catch((error: unknown) => this.#fail(error))
     this.#resume?.()
@@ -133,10 +146,27 @@ export class Source<S extends Schema = Schema> extends Readable {
     this.#tick?.cancel()
     this.#stopListening?.()
     this.stop()
-    if (!this.readableEnded) this.#marks.giveUp()
+    if (!this.readableEnded) this.#giveUp()
     // A pipeline takes the close of a stream that has pushed its end for no failure, and waits.
     const isCutShort = this.#hasEnded && !this.readableEnded && this.listenerCount('error') > 0
     destroyed(error ?? (isCutShort ? new ClosedError('the source') : null))
+  }
+
+  /** For a DatabaseSink that has lost shards. @returns whether it does */
+  #restart (): boolean {
+    if (this.#isStopped || this.#hasEnded || this.destroyed) return false
+    this.#mark() // the sink drops all that is before it
+    this.#marks.restart()
+    const earlier = this.#batches
+    this.#batches = this.#parts.consume(this.#hooked(this.#consuming))
+    earlier?.return().catch((error: unknown) => this.#fail(error))
+    return true
+  }
+
+  /** The pipeline has failed, or was aborted. A write of its end may still be under way. */
+  #giveUp (): void {
+    this.#member?.quit()
+    this.#marks.giveUp()
   }
 
   #fail (error: unknown): void {
@@ -144,16 +174,20 @@ export class Source<S extends Schema = Schema> extends Readable {
   }
 
   async #run (): Promise<void> {
-    const batches = this.#batches = this.#parts.consume(this.#hooked(this.#consuming))
+    let batches = this.#batches = this.#parts.consume(this.#hooked(this.#consuming))
     // An end without an error would tell a job that it has read all.
     const closed = (): void => this.#fail(new ClosedError('the node or client of the source'))
     if (this.#parts.closing.aborted) return closed()
     this.#stopListening = onAbort(this.#parts.closing, closed)
     if (this.#isStopped) await batches.return()
     if (!this.destroyed) this.#tickLater()
-    for await (const batch of batches) {
-      if (this.destroyed) return
-      if (!this.#give(batch) && !this.#isStopped) await this.#pushedBack()
+    for (;; batches = this.#batches) {
+      for await (const batch of batches) {
+        if (this.destroyed) return
+        if (batches !== this.#batches) break
+        if (!this.#give(batch) && !this.#isStopped) await this.#pushedBack()
+      }
+      if (batches === this.#batches) break
     }
     this.#tick?.cancel()
     this.#markNews()
@@ -179,7 +213,10 @@ export class Source<S extends Schema = Schema> extends Readable {
       ...knownKeys && { knownKeys: behindAll(knownKeys) },
       maxRecords: () => this.#maxRecords,
       onStalled: () => this.#fail(new UnavailableError(STALLED)),
-      onMember: member => member.finishing = () => this.#drained()
+      onMember: member => {
+        this.#member = member
+        member.finishing = () => this.#drained()
+      }
     }
   }
 

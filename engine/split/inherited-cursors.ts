@@ -67,10 +67,19 @@ function mergedCursor (shard: number, sides: readonly Side[]): Cursor {
   const [later = 0, earlier = 0] = cursors.map(it => it.generation).sort((a, b) => b - a)
   // A new start of either side has to give a later one. Of a date only the starts since then count.
   const generation = later + earlier % VERSION_UNITS_PER_MS
-  if (cursors.every(it => it.isForgotten === true)) return forgottenAt(shard, generation)
-  const [usedAt = 0, switchedAt = 0] = (['usedAt', 'switchedAt'] as const)
-    .map(name => Math.max(...cursors.map(it => it[name] ?? 0)))
-  const dates = { ...usedAt > 0 && { usedAt }, ...switchedAt > generation && { switchedAt } }
+  const [usedAt = 0, switchedAt = 0, term = 0, latestTerm = 0] =
+    (['usedAt', 'switchedAt', 'term', 'latestTerm'] as const)
+      .map(name => Math.max(...cursors.map(it => it[name] ?? 0)))
+  const fence = latestTerm > 0 && { latestTerm }
+  if (cursors.every(it => it.isForgotten === true)) {
+    const isExpired = cursors.some(it => it.isExpired === true)
+    return { ...forgottenAt(shard, generation), ...fence, ...isExpired && { isExpired } }
+  }
+  const dates = {
+    ...usedAt > 0 && { usedAt },
+    ...switchedAt > generation && { switchedAt },
+    ...fence
+  }
   // Its program has yet to be told of a reset, and only a start tells that.
   const starts = cursors.filter(it => it.generation > 0 && isStart(it))
   if (starts.length > 0) {
@@ -96,6 +105,7 @@ function mergedCursor (shard: number, sides: readonly Side[]): Cursor {
     retired: both(it => it.retired),
     ...round && { round },
     ...skipped.size > 0 && { origin: { began: both(it => it.origin?.began ?? it.floor), skipped } },
+    ...term > 0 && { term },
     ...dates
   }, generation)
 }

@@ -16,7 +16,7 @@ import { Generations, doublingsOf, type Route } from './generations.js'
 import { groupOf, pathOf, shardOf, shardsOfGroup } from './routing.js'
 
 /** A cache has so many slices at least, or one for each first shard: members that can have work. */
-const LEAST_SLICES = 256
+export const LEAST_SLICES = 256
 
 /** The settings that decide where keys live. Nodes differ in `history` only, and not for long. */
 export interface TopologyShape {

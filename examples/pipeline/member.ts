@@ -21,7 +21,7 @@ const client = await connect({ cluster: 'shop', nats: { servers }, connectTimeou
 // These feeds delete nothing. With deletes, look at `deleted` (../cdc-out.ts).
 const source = new Source(client.cache('articles'), {
   group: 'pipeline',
-  member: true,
+
   ratePerSecond: 1500, // what the database is to take
   markEveryMs: 200
 })

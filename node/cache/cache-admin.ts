@@ -55,8 +55,8 @@ export class CacheAdmin<S extends Schema = Schema> extends CacheWrites<S> {
 
   /**
    * Forgets a consumer group that is not needed any more: its committed cursors hold back no
-   * dropping of tombstones from then on, and its name is free. End its consumers first: one that
-   * goes on brings the group back when it commits. Who consumes under the name later begins anew,
+   * dropping of tombstones from then on, and its name is free. End its consumers first: while one
+   * runs, the call rejects with GroupInUseError. Who consumes under the name later begins anew,
    * with all shards that have something in `resets`. A paused group needs the role `admin`.
    * @returns whether there was such a group; false needs a proven holder of each placement group
    * @throws TypeError, ConfigError, LimitError, ValueError at once, and FutureVersionError where

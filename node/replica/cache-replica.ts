@@ -24,7 +24,8 @@ import { unknownRoster } from '../../replication/roster/roster-text.js'
 import { Persister } from '../../storage/write-behind/persister.js'
 import type { KnownByShard } from '../../storage/residency/residency.js'
 import { ShardSet } from '../../storage/shard-set.js'
-import { COPIED, type KeptText, REPLICAS, ROSTER, SPLITS, type Store } from '../../storage/store.js'
+import { BACKUP, COPIED, type KeptText, REPLICAS, ROSTER, SPLITS,
+  type Store } from '../../storage/store.js'
 import type { OnMillpondEvent } from '../events.js'
 import { drawIncarnation } from '../incarnation.js'
 import type { ColdShards } from '../../storage/spilling/cold-shards.js'
@@ -132,6 +133,7 @@ export class CacheReplica {
     this.replicator = new Replicator(withinBudget(context, budget), {
       persister,
       sources,
+      backupMark: kept(BACKUP),
       saveRoster: text => damage.savingRoster(() => store.setMeta(ROSTER, text)),
       createShards: given => {
         const ofShards: ShardSetContext = {

@@ -1,6 +1,7 @@
 /** A consumer group as an operator wants to see it: its members, and its lag (SPEC C27). */
 import type { CallOptions } from '../../engine/calls/call.js'
 import { decodeCursor } from '../../engine/cursor.js'
+import { GroupInUseError } from '../../engine/errors.js'
 import { eachInSteps, inTurns } from '../../engine/steps.js'
 import type { ConsumerContext } from '../context.js'
 import type { SeatedMember } from '../groups/member-protocol.js'
@@ -17,10 +18,7 @@ export interface DescribedGroup {
   readonly committedShards: number
   /** All while it is paused, and some where a pause or a resume has failed half way. */
   readonly pausedShards: number
-  /**
-   * By name. Consumers without the option `member` are known to no node. Null where the coordinator
-   * does not answer.
-   */
+  /** By name. Null if the coordinator does not answer. */
   readonly members: readonly SeatedMember[] | null
   /** Above its committed cursors. */
   readonly lag: GroupLag
@@ -80,8 +78,26 @@ async function describe (
   return { name, committedShards, pausedShards, members, lag }
 }
 
-/** @returns null where the coordinator does not answer */
-export async function seatedMembersOf (
+/**
+ * A coordinator that does not answer counts as having no members: they go on after the change as
+ * a new consumer would.
+ * @throws GroupInUseError
+ */
+export async function assertUnused (
+  context: ConsumerContext,
+  name: string,
+  options: CallOptions
+): Promise<void> {
+  const running = (await seatedMembersOf(context, name, options))?.find(({ isAway }) => !isAway)
+  if (running === undefined) return
+  throw new GroupInUseError(
+    `consumer group ${JSON.stringify(name)} has running members, such as ` +
+      `${JSON.stringify(running.name)}: end them first. A killed one counts for a few seconds`
+  )
+}
+
+/** @returns null if the coordinator does not answer */
+async function seatedMembersOf (
   { router, requests }: ConsumerContext,
   consumerGroup: string,
   options: CallOptions

@@ -13,13 +13,14 @@ import type { ConsumerContext } from '../context.js'
 import type { ShardCursor } from '../cursors/cursor-text.js'
 import { sharedBeginning } from '../member/shared-beginning.js'
 import type { ReadReply } from '../requests/request-protocol.js'
+import { assertUnused } from './describe-group.js'
 
 const MAY_BE_MARKED = 'the group may be forgotten in some shards'
 
 /**
  * @param version the date of the call: cursors that are committed after it stay
  * @returns whether there was such a group; where there was none, nothing is changed
- * @throws as Commits.write and Commits.readProven: the call may be repeated
+ * @throws GroupInUseError, and as Commits.write and Commits.readProven: the call may be repeated
  */
 export async function forgetGroup (
   context: ConsumerContext,
@@ -27,7 +28,7 @@ export async function forgetGroup (
   version: number,
   options: CallOptions
 ): Promise<boolean> {
-  const { router, requests, limits } = context
+  const { router, requests, limits, ports } = context
   const shards = router.isUnheard ? 0 : router.shape.shards
   const call = requests.begin(options, shards / limits.maxCursorsInFlight)
   if (router.isUnheard) await requests.heard(router, call)
@@ -48,6 +49,9 @@ export async function forgetGroup (
   // In turn: a thousand that wait at once would use up the requests of this process.
   for (const group of left) isThere ||= (await commits.readProven(group, call)).some(isLive)
   if (!isThere) return false
+  // Half of the time that is left: a silent coordinator must not use up the call.
+  const timeoutMs = Math.floor(Math.max(0, call.deadlineMs - ports.clock.monotonicMs()) / 2)
+  await assertUnused(context, consumerGroup, { ...options, timeoutMs })
   // It is on its way before the marks. To wait for a silent node would take the time of the call.
   void sharedBeginning(context, consumerGroup, null, options)
   // By placement group: where a holder does not answer, each is tried again by itself.

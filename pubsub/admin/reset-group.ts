@@ -1,7 +1,6 @@
 /** Moves a consumer group to other cursors, or says what would wait there (SPEC C28). */
 import type { CallOptions } from '../../engine/calls/call.js'
 import { decodeCursor, encodeCursor, inGeneration, isStart, startOf } from '../../engine/cursor.js'
-import { GroupInUseError } from '../../engine/errors.js'
 import { eachInSteps, inTurns } from '../../engine/steps.js'
 import { commitsOf } from '../consumer/commits.js'
 import type { ConsumerContext } from '../context.js'
@@ -9,7 +8,7 @@ import { joinTexts, type ShardCursor } from '../cursors/cursor-text.js'
 import type { CheckedFrom } from '../cursors/from.js'
 import { inPlaceOf } from '../cursors/in-place.js'
 import { cursorsSince } from '../cursors/time-search.js'
-import { seatedMembersOf } from './describe-group.js'
+import { assertUnused } from './describe-group.js'
 import { cursorsOfGroup } from './group-cursors.js'
 import { lagAt, type GroupLag } from './group-lag.js'
 import { withSameShards } from '../requests/across-splits.js'
@@ -45,17 +44,7 @@ async function reset (
   const targets = await cursorsOf(context, to, options)
   const lag = await lagAt(context, targets, options)
   if (preview) return lag
-  const [first] = (await seatedMembersOf(context, name, options) ?? []).filter(({ isAway }) =>
-    !isAway
-  )
-  if (first !== undefined) {
-    throw new GroupInUseError(
-      `consumer group ${JSON.stringify(name)} has members, such as ${
-        JSON.stringify(first.name)
-      }: ` +
-        'end them before the reset'
-    )
-  }
+  await assertUnused(context, name, options)
   const committed = await cursorsOfGroup(context, name, options)
   const cursors: ShardCursor[] = []
   await inTurns(
@@ -65,7 +54,10 @@ async function reset (
       // A generation of another group may be a date, and would end a pause (engine/cursor.ts).
       const next = (standing?.generation ?? Infinity) + 1
       const own = target.generation > next ? inGeneration(target, next) : target
-      const placed = inPlaceOf(own, standing)
+      const moved = inPlaceOf(own, standing)
+      // A member that the coordinator did not know of follows only a new generation.
+      const isUnnoticed = moved.generation === standing?.generation && !isStart(moved)
+      const placed = isUnnoticed ? inGeneration(moved, next) : moved
       const isReplay = placed.generation > 0 && isStart(placed)
       cursors.push([shard, encodeCursor({ ...placed, ...isReplay && { isReplay } })])
     }),

@@ -56,7 +56,9 @@ export class ConsumerReport {
     this.#begunMs = ports.clock.monotonicMs()
   }
 
+  /** Only the first call counts: a member searches for cursors whenever it gains shards. */
   started (shards: number, committedShards: number): void {
+    if (this.#phase === 'reading') return
     this.#phase = 'reading'
     this.#report({ type: 'consumer-started', shards, committedShards })
   }
@@ -80,7 +82,6 @@ export class ConsumerReport {
     lost: readonly number[],
     shards: number
   ): void {
-    this.#phase = 'reading'
     const moved = { gained: this.#list(gained), lost: this.#list(lost) }
     this.#report({ type: 'consumer-assigned', member, ...moved, shards })
   }

@@ -22,7 +22,9 @@ export class ConsumerScope {
   readonly ending: AbortSignal
   /** Whether its program keeps its cursors. Those of the group only follow them (SPEC C22). */
   hasOwnCursors = false
-  /** Undefined where it is no member, and reads all shards. */
+  /** Whether these were given once, for all shards. Its positions then outlast its assignments. */
+  hasFixedCursors = false
+  /** Undefined until a member has joined, and for a watch of all keys. */
   share: MemberShare | undefined
   #positions: Positions | undefined
 

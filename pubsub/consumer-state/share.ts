@@ -100,6 +100,10 @@ export class MemberShare {
     ).signal
   }
 
+  abortWork (): void {
+    for (const work of this.#aborts.values()) work.abort()
+  }
+
   /** @param later the term of the member that has the slice now. Default: any later one */
   lose (slice: number, later = (this.held.get(slice) ?? 0) + 1): void {
     const term = this.held.get(slice)

@@ -14,11 +14,8 @@ import type { ShardCursor } from '../cursors/cursor-text.js'
 
 const OTHERS = 'cursors of other shards may have been committed'
 
-/**
- * A shard whose cursor did not count, the generation of the one that stands, whether anything was
- * committed since the start of that generation, and whether the group may lack deletes.
- */
-export type Standing = readonly [shard: number, generation: number, ...facts: boolean[]]
+/** A shard whose cursor did not count, as the reply to a commit names it. */
+export type Standing = Readonly<ReadReply<'commit'>[number]>
 
 export class Commits {
   readonly #scope: ConsumerScope
@@ -127,10 +124,10 @@ export class Commits {
 
   #withoutFenced (others: Standing[]): Standing[] {
     const { share, report } = this.#scope
-    const fenced = others.filter(([, , , , isFenced]) => isFenced === true)
+    const fenced = others.filter(([, , why]) => why === 'fenced')
     for (const [shard, term] of fenced) share?.refused(shard, term)
     report.commitFenced(fenced.map(([shard]) => shard))
-    return others.filter(([, , , , isFenced]) => isFenced !== true)
+    return others.filter(([, , why]) => why !== 'fenced')
   }
 
   async #writeAtOnce (cursors: readonly ShardCursor[], call: Call): Promise<Standing[]> {

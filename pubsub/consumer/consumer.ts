@@ -1,5 +1,5 @@
 /**
- * A consumer: reads every shard of a cache at its own pace and remembers how far it came (D7).
+ * A consumer: reads its shards of a cache at its own pace and remembers how far it came (D7).
  *
  *   hints, lost hints --> dirty shards --(rate limit)--> poll a holder --> batch --> the program
  *                                                                            --> commit
@@ -11,6 +11,7 @@
  * shard-reader.ts.
  */
 import { everyStep } from '../../engine/base/every-step.js'
+import type { Change } from '../../engine/changes.js'
 import { hintCheckIntervalMs, intervals, stalledPatienceMs } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import { begunAnew } from '../../replication/membership/router.js'
@@ -36,6 +37,7 @@ import { ConsumerScope } from '../consumer-state/scope.js'
 import { ShardReader, type Reading } from './shard-reader.js'
 import { ResetNotice, resetNoticeOf } from './reset-notice.js'
 import { ToldResets, type Starts } from './told-resets.js'
+import { deliveryToken, tokensOfBatch, type TokenOf } from '../cursors/tokens.js'
 import { Wake } from './wake.js'
 import { checkCallOptions, type CallOptions } from '../../engine/calls/call.js'
 import { onAbort } from '../../engine/calls/on-abort.js'
@@ -44,6 +46,8 @@ import { followSplit } from './follow-split.js'
 
 /** An abort without a reason makes one, with a stack: thousands of consumers may end at once. */
 const ENDED = 'the consumer has ended'
+
+type Mutable<T> = { -readonly [Name in keyof T]: T[Name] }
 
 export class Consumer implements LiveConsumer {
   readonly #scope: ConsumerScope
@@ -70,6 +74,7 @@ export class Consumer implements LiveConsumer {
   /** When the last batch was given out, and whether a filter has left out changes since. */
   #batchMs = -Infinity
   #hasPassed = false
+  #batches = 0
   /** Since when all polls came to nothing because no replica could answer. */
   #stalledSinceMs: number | undefined
   readonly #ending = new AbortController()
@@ -78,6 +83,7 @@ export class Consumer implements LiveConsumer {
     const { clock, timers } = context.ports
     this.#scope = new ConsumerScope(context, options.group, this.#ending.signal)
     this.#scope.hasOwnCursors = options.from.kind === 'own'
+    this.#scope.hasFixedCursors = options.hasFixedCursors
     this.#options = options
     this.#closing = closing
     this.#caughtUp = new CaughtUp(this.#scope)
@@ -86,7 +92,8 @@ export class Consumer implements LiveConsumer {
     this.#rate = new RateLimit(clock, Math.min(options.ratePerSecond, options.groupRatePerSecond))
     this.#wake = new Wake(timers)
     this.#resets = new ToldResets(this.#scope, this.#commits, starts => {
-      this.#reader.committed([], [...starts]) // as if another consumer had begun them
+      // As if another member had begun them.
+      this.#reader.committed([], [...starts].map(([shard, at]) => [shard, at, 'superseded']))
       this.#wake.now()
     })
     this.#beginning = new StartCursors(this.#scope, this.#commits, options.from)
@@ -120,7 +127,7 @@ export class Consumer implements LiveConsumer {
     if (returned.aborted || shared.some(({ aborted }) => aborted)) end()
     await this.#heard()
     const { member, onlyKey } = this.#options
-    if (!this.#closed) await this.#beginning.prepare(member !== undefined)
+    if (!this.#closed && member !== undefined) await this.#beginning.prepare()
     if (this.#closed) return
     const { context: { keepAlive, watch }, consumerGroup } = this.#scope
     if (!this.#scope.isWatch) this.#endKeepAlive = keepAlive.begin(consumerGroup)
@@ -149,6 +156,8 @@ export class Consumer implements LiveConsumer {
       unfencedCommits: () => commitsOf(this.#scope.context, this.#scope.consumerGroup, {}),
       onGained: shards => this.#search.begin(shards),
       onLost: shards => {
+        // Its program has nothing but this consumer's positions to go on from.
+        if (this.#scope.hasFixedCursors) return
         for (const shard of shards) {
           for (const part of [this.#reader, this.#search, this.#caughtUp]) part.forget(shard)
           this.#untold.delete(shard)
@@ -195,6 +204,8 @@ export class Consumer implements LiveConsumer {
         this.#rate.changeTo(Math.min(ratePerSecond, groupRatePerSecond * part))
         continue
       }
+      const isSpare = this.#member?.share.isStable === true && this.#scope.shardCount === 0
+      if (isSpare) this.#scope.report.started(0, 0)
       if (positions.isClean) {
         if (this.#untold.size > 0 || this.#owesMark) return this.#batchOf([])
         const leftMs = this.#watch.isHeldUp ? slots.retryMs : this.#idleLeftMs
@@ -288,15 +299,20 @@ export class Consumer implements LiveConsumer {
     const resets = [...this.#untold]
     this.#untold.clear()
     const notice = this.#notice = this.#noticeOf(resets)
+    const tokenOf = this.#tokens()
+    for (const change of changes as readonly Mutable<Change>[]) change.token = tokenOf(change.shard)
     const cursors = this.#reader.uncommittedNow()
     const told = this.#resets.tell(resets)
     const delivered = report.handOut(changes.length)
     context.meters?.delivered(this.#scope.consumerGroup, changes)
     const [member, ofMember] = [this.#member, this.#member?.batch(before)]
+    // A repeated commit sends nothing: its shards may have been handed over in good order since.
+    let isCommitted = false
     const commit = (options?: CallOptions): Promise<void> => {
-      const reached = ofMember?.stillHeld(cursors()) ?? cursors()
+      const reached = isCommitted ? [] : ofMember?.stillHeld(cursors()) ?? cursors()
       const written = this.#commit(reached, told, notice, delivered, options)
       const committing = ofMember ? written.then(() => ofMember.committed(reached)) : written
+      committing.then(() => isCommitted = true, () => {})
       member?.committing(committing)
       return turnsOf(context.ports).atEnd(committing)
     }
@@ -319,8 +335,21 @@ export class Consumer implements LiveConsumer {
       numbering: { least: topology.shardAt(0), shardOf: key => topology.shardOf(key) },
       commit
     }
-    if (notice !== undefined) resetNoticeOf.set(batch, notice)
+    if (notice !== undefined) {
+      resetNoticeOf.set(batch, notice)
+      tokensOfBatch.set(batch, tokenOf)
+    }
     return batch
+  }
+
+  /** For the next batch. */
+  #tokens (): TokenOf {
+    const { positions: { topology }, share } = this.#scope
+    const [terms, member, number] = [share?.held, this.#member?.beats.id ?? 0, ++this.#batches]
+    const byShard = new Map<number, string>()
+    const make = (shard: number): string =>
+      deliveryToken(terms?.get(topology.sliceOf(shard)) ?? 0, member, number)
+    return shard => byShard.getOrInsertComputed(shard, make)
   }
 
   #noticeOf (resets: readonly number[]): ResetNotice | undefined {
@@ -364,10 +393,10 @@ export class Consumer implements LiveConsumer {
    * committed cursor, as in late-starts.ts. Following that generation would read all of the shard.
    * @returns whether it does
    */
-  #takesAnew ([shard, generation, isBegun = true, mayLack = false]: Standing): boolean {
+  #takesAnew ([shard, generation, why]: Standing): boolean {
     const { positions, hasOwnCursors } = this.#scope
     const share = this.#member?.share
-    if (share === undefined || hasOwnCursors || !isBegun || mayLack) return false
+    if (share === undefined || hasOwnCursors || why === 'lacks-deletes') return false
     if (!share.keeps(shard) || generation <= positions.generation(shard)) return false
     share.abandon(shard)
     return true

@@ -78,8 +78,7 @@ export class CursorSearch {
       await slots.run(ending, () => this.#askOnce())
       if (positions.unknownGroups.size === 0) {
         this.#isSearching = false
-        const isMember = this.#scope.share !== undefined && !this.#scope.isWatch
-        if (!isMember) report.started(this.#scope.shardCount, this.#committedShards)
+        report.started(this.#scope.shardCount, this.#committedShards)
         return
       }
       await pauses.sleep(slots.retryMs)

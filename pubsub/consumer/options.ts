@@ -16,8 +16,8 @@ import { checkFilter, type Filter } from '../requests/filter.js'
 export interface ConsumeOptions {
   /**
    * The consumer group whose cursors are read and committed: a text that is not empty, of at most
-   * limits.maxConsumerGroupBytes (256). Consumers of one group continue from each other's commits.
-   * Each is given every change, unless they are `member`s.
+   * limits.maxConsumerGroupBytes (256). The consumers of one group are its members: they share its
+   * shards, and continue from each other's commits. For every change twice, use two groups.
    * A group of which no consumer has run for 30 days expires
    * (timing.consumerGroupIdleMs), and `forgetGroup` ends one sooner. After 3 days deletes stop
    * waiting for it (timing.consumerGroupAbandonedMs), and it may have to read shards again. Beyond
@@ -35,14 +35,15 @@ export interface ConsumeOptions {
    *   come too. It is the time of the write that counts, not its `at`.
    * - A `cursor` of a batch, or a list of cursors and `shardCursors` in any order: exactly there,
    *   wherever the group is. In each shard the cursor that is furthest on counts, and a shard
-   *   without one is read from its start: give `[]` before the first cursor is stored.
-   * - A function that gives such cursors for some shards. A `member` calls it whenever it gains
-   *   shards, and takes its own cursors in no other way.
+   *   without one is read from its start: give `[]` before the first cursor is stored. Such a
+   *   consumer takes all shards of its group, and earlier ones wait until it has ended.
+   * - A function that gives such cursors for some shards. It is called whenever the consumer gains
+   *   shards, so several consumers can share the work.
    */
   readonly from?: From
   /**
-   * Makes it one of the members that share the shards of the group, each of which is read by one
-   * of them (docs/consumers.md). Members join and leave at any time. Default false: it reads all.
+   * A static name, a place, and how long it may keep a shard that moves (docs/consumers.md). `true`
+   * means the defaults. `false` is refused: every consumer is a member.
    */
   readonly member?: boolean | MemberOptions
   /**
@@ -138,16 +139,15 @@ export interface ConsumedBatch<C = Change> {
   readonly numbering: Numbering
   /**
    * Is aborted if a member loses a shard of these changes before it is done with the batch: after
-   * `member.handOverMs`, or after a pause or a partition. Stop writing then, and still commit.
+   * `member.handOverMs`, after a pause or a partition, or by a close. Stop writing then, and still
+   * commit.
    */
   readonly signal: AbortSignal
   /**
    * Commits everything up to this batch for the group; resolves when a holder of each shard has it.
-   * Committing twice does no harm. Where another consumer of the group has started a shard over,
-   * the commit does not count there. Once that one has committed something of the shard, this
-   * consumer reads it again as well (event `consumer-reset` with why `group`), and its next commits
-   * count. A member commits nothing of shards that it has lost meanwhile (event `commit-fenced`).
-   * If it lost one during this batch, the changes are delivered again, and the commit rejects.
+   * Committing twice does no harm. A member commits nothing of shards that it has lost meanwhile
+   * (event `commit-fenced`). If it lost one during this batch, the changes are delivered again, and
+   * the commit rejects.
    * @throws TypeError; UnavailableError, TimeoutError when a shard has no holder that answers;
    *   AbortedError; DeletesMissedError (see `resets`); ShardLostError; LimitError (or
    *   a RemoteError of its code) when a shard remembers too many consumer groups
@@ -170,7 +170,10 @@ export type CheckedOptions =
   & Pick<ConsumeOptions, 'signal' | 'knownKeys'>
   & {
     readonly from: CheckedFrom,
+    /** A watch has none. */
     readonly member: CheckedMember | undefined,
+    /** Whether `from` has the cursors themselves, and not a function that gives them. */
+    readonly hasFixedCursors: boolean,
     readonly filter: Filter | undefined,
     /** For the watch of a key: no other placement group is read. */
     readonly onlyKey?: string,
@@ -242,17 +245,12 @@ export function checkOptions (
   if (signal !== undefined) assertSignal(signal)
   const member = checkMember(options.member, limits)
   const from = checkFrom(options.from === undefined ? 'earliest' : options.from, versionAt)
-  if (member !== undefined && from.kind === 'own' && typeof options.from !== 'function') {
-    throw new ConfigError(
-      'from of a member must be a function of the shards that it gains: cursors of its start are ' +
-        'old once another member has read there'
-    )
-  }
   const filter = options.filter === undefined ? undefined : checkFilter(options.filter, limits)
   return {
     ...options,
     from,
     member,
+    hasFixedCursors: from.kind === 'own' && typeof options.from !== 'function',
     filter,
     groupRatePerSecond,
     batchBytes,

@@ -13,11 +13,6 @@
  * The program is told that a shard starts over, and forgets what it has of it. So the start is
  * committed first: a consumer that follows this one would go on from the cursor before it, and the
  * program would not be given again what it forgot.
- *
- * Another consumer of the group that goes on then commits cursors that no longer count. It is told
- * so, and reads the shard from that start too, as soon as something was committed of the start. Its
- * program forgets nothing. Both programs may keep one copy: by then the first one has forgotten
- * what it had, and takes away nothing that the second one writes.
  */
 import type { Change } from '../../engine/changes.js'
 import { decodeCursor, encodeCursor, followStart, isStart } from '../../engine/cursor.js'
@@ -393,9 +388,9 @@ export class ShardReader {
     const ofHeirs = others.flatMap(([shard, ...facts]) =>
       positions.topology.heirsOf(shard).map((heir): Standing => [heir, ...facts])
     )
-    const waiting = this.#others.note(cursors.map(([shard]) => shard), ofHeirs)
+    this.#others.note(ofHeirs)
     for (const [shard, cursor] of cursors) {
-      if (positions.text(shard) === cursor && !waiting.has(shard)) this.#uncommitted.delete(shard)
+      if (positions.text(shard) === cursor) this.#uncommitted.delete(shard)
     }
   }
 }

@@ -42,13 +42,13 @@ export class StartCursors {
   }
 
   /**
-   * Call it once, before a member joins.
+   * Call it once, before the member joins.
    * @throws CursorError, and what the program's function throws; nothing was committed then
    */
-  async prepare (isMember: boolean): Promise<void> {
+  async prepare (): Promise<void> {
     try {
-      if (isMember && this.#from.kind === 'time') await this.#beginAll(this.#from.since())
-      if (!isMember && this.#from.kind === 'own') await this.#takeOwn()
+      if (this.#from.kind === 'time') await this.#beginAll(this.#from.since())
+      if (this.#scope.hasFixedCursors) await this.#takeOwn()
     } catch (error) {
       if (!this.#scope.ending.aborted) throw error
     }
@@ -108,7 +108,7 @@ export class StartCursors {
     const cursors = new Map(committed)
     const shardsOf = (some: readonly number[]): number[] =>
       some.flatMap(group => topology.shardsOf(group)).filter(isAwaited)
-    const loaded = this.#scope.share && await this.#load(shardsOf(groups))
+    const loaded = this.#scope.hasFixedCursors ? undefined : await this.#load(shardsOf(groups))
     const left = groups.filter(group => holders.of(group) === undefined)
     for (const [holder, some] of holders.byHolder(groups, group => group)) {
       const shards = shardsOf(some)
@@ -139,7 +139,10 @@ export class StartCursors {
     const generations = new Map<number, number>()
     await this.#each(shards, shard => {
       const standing = this.#decoded(shard, committed.get(shard))
-      if (standing === undefined || standing.isForgotten === true) {
+      // An expired group has missed changes, and its program is told so by a reset.
+      if (
+        standing === undefined || (standing.isForgotten === true && standing.isExpired !== true)
+      ) {
         generations.set(shard, standing?.generation ?? 0)
       }
     })

@@ -7,6 +7,7 @@ import type { Change } from '../../engine/changes.js'
 import { describe } from '../../engine/checks/plain.js'
 import { pauseUnlessAborted } from '../../engine/calls/on-abort.js'
 import { turnsOf } from '../../engine/turns.js'
+import { tokensOfBatch, type TokenOf } from './tokens.js'
 import type { ConsumerContext } from '../context.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import { getAfter } from './read-after.js'
@@ -35,13 +36,15 @@ export async function withGoneKeys (
   const { router: { topology }, limits, ports } = context
   const [shards, turns] = [new Set(batch.resets), turnsOf(ports)]
   const met = new Set(batch.changes.map(({ key }) => key))
+  const tokenOf = tokensOfBatch.get(batch) as TokenOf
   const gone: Change[] = []
   const unsure = new Set<string>()
   const lookUp = async (): Promise<void> => {
     for (const key of await absentOf(context, batch.cursor, [...unsure], signal)) {
       met.add(key)
       const shard = topology.shardOf(key)
-      gone.push({ key, shard, deleted: true, fields: {}, changed: [], version: 0 })
+      const token = tokenOf(shard)
+      gone.push({ key, shard, deleted: true, fields: {}, changed: [], version: 0, token })
     }
     unsure.clear()
   }

@@ -9,6 +9,10 @@
  *   invariants   a slice is granted to one life at a time, each time under a greater term
  *                nothing is granted or revoked while gathering
  *                a member that beats keeps a revoked slice for its `handOverMs`
+ *
+ * Terms jump to the wall clock when a node takes the task over, and count up by one from there. So
+ * in a partition all terms of the side with the new coordinator lie above all terms of the other
+ * side, however often members come and go on each.
  */
 import { LimitError } from '../../engine/errors.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
@@ -24,6 +28,8 @@ interface Seat {
   beat: MemberBeat
   /** When that beat was sent. */
   heardMs: number
+  /** When this life got its seat. */
+  readonly seatedMs: number
   /** At the last balance. */
   wasAway?: boolean
 }
@@ -36,22 +42,35 @@ interface Grant {
   fencedMs?: number
 }
 
+interface Gathering {
+  readonly sinceMs: number
+  /** By then a member that this node does not know of has found it. */
+  readonly quietMs: number
+  /** The most members that any of them has counted, and the names of those that have counted. */
+  expected: number
+  readonly heard: Set<string>
+}
+
 export class Coordinator {
   readonly #seats = new Map<string, Seat>()
   /** Lives that have left or were replaced, the latest last. Their beats may still come. */
   readonly #ended = new Set<string>()
+  /** Those of them that were replaced and may still be at work on a slice. */
+  readonly #replaced = new Map<string, Seat>()
   /** By slice: the name of the member that is to have it, and the life that has it. */
   #targets = new Map<number, string>()
   readonly #grants = new Map<number, Grant>()
   #isBalanced = false
   #term = 0
   #heardMs = -Infinity
-  #gathering: { readonly sinceMs: number, expected: number, heard: Set<string> } | undefined
+  #gathering: Gathering | undefined
 
+  /** @param firstSinceMs since when members would choose this node, as RankHistory tells it */
   constructor (
     private readonly topology: Topology,
     private readonly clock: Clock,
-    private readonly limits: Limits
+    private readonly limits: Limits,
+    private readonly firstSinceMs: () => number
   ) {}
 
   /** Whether it waits for no member any more. */
@@ -80,11 +99,8 @@ export class Coordinator {
   answer (beat: MemberBeat, sentMs: number): Omit<Assignment, 'now'> {
     const nowMs = this.clock.monotonicMs()
     if (isReplaced(beat, this.#seats.get(beat.name), sentMs)) this.#end(beat.life)
-    if (this.#ended.has(beat.life)) return { slices: [], members: 0, state: 'replaced' }
-    if (nowMs - this.#heardMs > coordinatorPatienceMs(beat)) {
-      // Another node may have had the task.
-      this.#gathering = { sinceMs: nowMs, expected: 0, heard: new Set() }
-    }
+    if (this.#ended.has(beat.life)) return this.#answerReplaced(beat, sentMs)
+    if (nowMs - this.#heardMs > coordinatorPatienceMs(beat)) this.#gather(beat, nowMs)
     this.#heardMs = nowMs
     const { name, life, sequence } = beat
     const known = this.#seats.get(name)?.beat
@@ -100,13 +116,41 @@ export class Coordinator {
       return { slices: kept, members: beat.members, state: 'moving' }
     }
     const share = [...this.#targets.values()].filter(target => target === name).length
-    const members = [...this.#seats.values()].filter(seat => isThere(seat, nowMs)).length
-    const taken = beat.holds.flatMap(([slice, term]): SliceTerm[] => {
+    const present = [...this.#seats.values()].filter(seat => isThere(seat, nowMs))
+    // A job that ends when it is idle must first know that the others are alive.
+    const { seatedMs = -Infinity } = this.#seats.get(name) ?? {}
+    const isUnsure = share === 0 && present.some(seat => seat.heardMs < seatedMs)
+    const state = slices.length < share || isUnsure ? 'moving' : 'stable'
+    return { slices, members: present.length, state, ...this.#takenFrom(beat) }
+  }
+
+  #takenFrom ({ holds }: MemberBeat): Pick<Assignment, 'taken'> {
+    const taken = holds.flatMap(([slice, term]): SliceTerm[] => {
       const later = this.#grants.get(slice)?.term ?? 0
       return later > term ? [[slice, later]] : []
     })
-    const state = slices.length < share ? 'moving' : 'stable'
-    return { slices, members, state, ...taken.length > 0 && { taken } }
+    return taken.length > 0 ? { taken } : {}
+  }
+
+  /** A life whose name a later one has taken keeps its slices until its work has ended. */
+  #answerReplaced (beat: MemberBeat, sentMs: number): Omit<Assignment, 'now'> {
+    const seat = this.#replaced.get(beat.life)
+    if (seat !== undefined) seat.heardMs = Math.max(seat.heardMs, sentMs)
+    if (beat.isLast) this.#free(beat.life)
+    return { slices: [], members: 0, state: 'replaced', ...this.#takenFrom(beat) }
+  }
+
+  /** No beat has come for a while, so another node may have had the task. */
+  #gather (beat: MemberBeat, nowMs: number): void {
+    const firstSinceMs = this.firstSinceMs()
+    const hasLostMembers = [...this.#seats.values()].some(seat => !seat.beat.isLast)
+    // Members leave a silent coordinator after their patience, and an absent one at once.
+    const arriveMs = Math.min(firstSinceMs, nowMs + coordinatorPatienceMs(beat))
+    const quietMs = Math.max(arriveMs, hasLostMembers ? nowMs : -Infinity) + beat.heartbeatMs
+    this.#gathering = { sinceMs: nowMs, quietMs, expected: 0, heard: new Set() }
+    if (firstSinceMs >= this.#heardMs) {
+      this.#term = Math.max(this.#term, Math.floor(this.clock.wallMs()) * VERSION_UNITS_PER_MS)
+    }
   }
 
   #hear (beat: MemberBeat, sentMs: number): void {
@@ -118,10 +162,17 @@ export class Coordinator {
       )
     }
     if (before === undefined) this.#isBalanced = false
-    else if (before.beat.life !== life) this.#end(before.beat.life)
-    this.#seats.set(name, { ...before, name, beat, heardMs: sentMs })
-    if (isLast) this.#end(life)
-    else this.#noteClaims(beat, sentMs)
+    else if (before.beat.life !== life) {
+      this.#end(before.beat.life)
+      this.#replaced.set(before.beat.life, before)
+      this.#isBalanced &&= before.beat.isExclusive === beat.isExclusive
+    }
+    const seatedMs = before?.beat.life === life ? before.seatedMs : sentMs
+    this.#seats.set(name, { ...before, name, beat, heardMs: sentMs, seatedMs })
+    if (isLast) {
+      this.#end(life)
+      this.#free(life)
+    } else this.#noteClaims(beat, sentMs)
     if (isLast && awayMs === 0) this.#unseat(name)
   }
 
@@ -155,28 +206,31 @@ export class Coordinator {
     const expected = gathering.expected = Math.max(gathering.expected, beat.members)
     if (beat.members > 0) gathering.heard.add(beat.name)
     const heard = [...gathering.heard].filter(name => this.#seats.has(name)).length
-    const mostMs = expected === 0 ? beat.heartbeatMs : coordinatorPatienceMs(beat)
-    if (nowMs - gathering.sinceMs < mostMs && (expected === 0 || heard < expected)) return true
+    const patientMs = expected === 0 ? -Infinity : gathering.sinceMs + coordinatorPatienceMs(beat)
+    const isComplete = expected > 0 && heard >= expected
+    if (!isComplete && nowMs < Math.max(gathering.quietMs, patientMs)) return true
     this.#gathering = undefined
     return false
   }
 
   #assign (nowMs: number): void {
     for (const seat of this.#seats.values()) if (isGone(seat, nowMs)) this.#unseat(seat.name)
+    for (const [life, seat] of this.#replaced) if (!isThere(seat, nowMs)) this.#free(life)
     const seats = [...this.#seats.values()]
     // The last balance may have passed over a member that is back now.
     if (!this.#isBalanced || seats.some(seat => seat.wasAway === true && isThere(seat, nowMs))) {
       for (const seat of seats) seat.wasAway = !isThere(seat, nowMs)
-      const takers = seats.map(({ name, beat, wasAway = false }) => (
+      const takers = takersAmong(seats).map(({ name, beat, wasAway = false }) => (
         { name, near: new Set(beat.near), isAway: wasAway }
       ))
       this.#targets = balance(this.topology, takers, this.#targets)
       this.#isBalanced = true
     }
-    // A later coordinator begins above this one's terms, as far as the clocks agree.
-    const term = Math.max(this.#term + 1, Math.floor(this.clock.wallMs()) * VERSION_UNITS_PER_MS)
+    const term = this.#term + 1
     const handOverMs = new Map(
-      seats.filter(seat => isThere(seat, nowMs)).map(({ beat }) => [beat.life, beat.handOverMs])
+      [...seats, ...this.#replaced.values()].filter(seat => isThere(seat, nowMs)).map((
+        { beat }
+      ) => [beat.life, beat.handOverMs])
     )
     const isOverdue = (grant: Grant): boolean =>
       nowMs - (grant.revokedMs ??= nowMs) >= (handOverMs.get(grant.life) ?? 0)
@@ -197,14 +251,29 @@ export class Coordinator {
   }
 
   #end (life: string): void {
-    this.#free(life)
     const [oldest = ''] = this.#ended.add(life)
     if (this.#ended.size > this.limits.maxGroupMembers) this.#ended.delete(oldest)
   }
 
   #free (life: string): void {
+    this.#replaced.delete(life)
     for (const [slice, grant] of this.#grants) if (grant.life === life) this.#grants.delete(slice)
   }
+}
+
+/**
+ * An exclusive member takes all slices. Of several the latest does: it has read its cursors last,
+ * and may have fenced the others in its database.
+ */
+function takersAmong (seats: readonly Seat[]): readonly Seat[] {
+  const exclusive = seats.filter(({ beat }) => beat.isExclusive)
+  return exclusive.length === 0
+    ? seats
+    : exclusive.sort((a, b) => startedMsOf(b) - startedMsOf(a)).slice(0, 1)
+}
+
+function startedMsOf ({ beat, heardMs }: Seat): number {
+  return heardMs - beat.ageMs
 }
 
 function isThere ({ beat, heardMs }: Seat, nowMs: number): boolean {
@@ -214,7 +283,7 @@ function isThere ({ beat, heardMs }: Seat, nowMs: number): boolean {
 /** Whether a later life has the name of this beat. */
 function isReplaced ({ life, ageMs }: MemberBeat, seat: Seat | undefined, sentMs: number): boolean {
   if (seat === undefined || seat.beat.life === life || !isThere(seat, sentMs)) return false
-  return seat.heardMs - seat.beat.ageMs > sentMs - ageMs
+  return startedMsOf(seat) > sentMs - ageMs
 }
 
 function isGone (seat: Seat, nowMs: number): boolean {

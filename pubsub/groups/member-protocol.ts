@@ -6,6 +6,7 @@ import * as v from '../../engine/checks/schema.js'
 import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import { intervals } from '../../engine/timing.js'
+import { LEAST_SLICES } from '../../engine/topology/topology.js'
 
 /** A slice of shards (Topology.sliceOf), and the term under which a member was given it. */
 export type SliceTerm = [slice: number, term: number]
@@ -25,8 +26,8 @@ export function greatestTerm (clock: Clock): number {
   return FAR_TERM + Math.floor(clock.wallMs())
 }
 
-export function termsWithin ({ maxItemsPerRequest }: Limits) {
-  return v.pipe(v.array(v.tuple([v.count, v.count])), v.maxLength(maxItemsPerRequest))
+export function termsWithin ({ maxGroups }: Limits) {
+  return v.pipe(v.array(v.tuple([v.count, v.count])), v.maxLength(maxGroups + LEAST_SLICES))
 }
 
 export function beatWithin (limits: Limits) {
@@ -48,8 +49,10 @@ export function beatWithin (limits: Limits) {
     awayMs: ms,
     /** How long it may keep a slice that was revoked. */
     handOverMs: ms,
+    /** It was given cursors for all shards when it started, so it reads all of them or none. */
+    isExclusive: v.boolean(),
     /** The placement groups that have a replica in its process, host or zone. */
-    near: v.pipe(v.array(v.count), v.maxLength(limits.maxItemsPerRequest)),
+    near: v.pipe(v.array(v.count), v.maxLength(limits.maxGroups)),
     /** Its program may still be at work on these. */
     holds: termsWithin(limits),
     /** Later terms, for which holders have refused it. */
@@ -68,7 +71,7 @@ export const Assignment = v.object({
   taken: v.optional(v.array(v.tuple([v.count, v.count]))),
   members: v.count,
   /**
-   * `moving`: it is to get more soon. `replaced`: a later process has its name. `undated`: the beat
+   * `moving`: it may get more soon. `replaced`: a later process has its name. `undated`: the beat
    * was too old, or did not tell its time, and nothing else of this answer counts but `now`.
    */
   state: v.picklist(['stable', 'moving', 'replaced', 'undated']),

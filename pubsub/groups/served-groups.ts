@@ -1,7 +1,6 @@
 /**
- * All that a node keeps in memory of the consumer groups of one cache that have members: the
- * coordinators of some, and the latest terms that it has seen (SPEC C25). Neither is stored.
- * Members tell both again.
+ * All that a node keeps in memory of the consumer groups of one cache that it coordinates
+ * (SPEC C24). None of it is stored: the heartbeats of the members tell it again.
  */
 import { checkText } from '../../engine/base/values.js'
 import { LimitError } from '../../engine/errors.js'
@@ -9,31 +8,23 @@ import type { Limits } from '../../engine/limits.js'
 import type { Clock } from '../../engine/ports.js'
 import { boundedPace, intervals } from '../../engine/timing.js'
 import type { Topology } from '../../engine/topology/topology.js'
+import type { RankHistory } from '../../replication/membership/rank-history.js'
 import { Coordinator } from './coordinator.js'
 import { greatestTerm, type Assignment, type MemberBeat, type NodeTime, type SeatedMember,
   type SliceTerm } from './member-protocol.js'
-
-export interface Fence {
-  readonly consumerGroup: string
-  readonly terms: readonly SliceTerm[]
-}
-
-/** By shard, the later term for which it is refused; undefined where it is not. */
-export type FencedBy = (shard: number) => number | undefined
 
 export class ServedGroups {
   /** By the wall clock. It tells the lives of a node apart. */
   readonly beganMs: number
   readonly #coordinators = new Map<string, Coordinator>()
-  /** By consumer group and slice. The group that was heard of last is the last. */
-  readonly #terms = new Map<string, Map<number, number>>()
   /** By consumer group: the earliest time from which a member has lately asked to begin. */
   readonly #beginnings = new Map<string, { readonly since: number, readonly toldMs: number }>()
 
   constructor (
     private readonly topology: Topology,
     private readonly clock: Clock,
-    private readonly limits: Limits
+    private readonly limits: Limits,
+    private readonly ranks: Pick<RankHistory, 'firstSinceMs'>
   ) {
     this.beganMs = clock.wallMs()
   }
@@ -86,30 +77,18 @@ export class ServedGroups {
   }
 
   #begin (consumerGroup: string): Coordinator {
-    const [coordinators, { topology, clock, limits }] = [this.#coordinators, this]
-    for (const [name, { isDeserted }] of coordinators) if (isDeserted) coordinators.delete(name)
+    const [coordinators, { clock, limits }] = [this.#coordinators, this]
+    // A deserted one stays while there is room, so that its next member goes on from its terms.
+    for (const [name, coordinator] of coordinators) {
+      if (coordinators.size < limits.maxConsumerGroups) break
+      if (coordinator.isDeserted) coordinators.delete(name)
+    }
     if (coordinators.size >= limits.maxConsumerGroups) {
       throw new LimitError(`${coordinators.size} consumer groups have members, as many as may`)
     }
-    const coordinator = new Coordinator(topology, clock, limits)
+    const firstSinceMs = (): number => this.ranks.firstSinceMs(consumerGroup)
+    const coordinator = new Coordinator(this.topology, clock, limits, firstSinceMs)
     coordinators.set(consumerGroup, coordinator)
     return coordinator
-  }
-
-  /** Notes the terms of a request, and tells which of its shards have a later one. */
-  admit ({ consumerGroup, terms }: Fence): FencedBy {
-    this.#checkName(consumerGroup)
-    const { topology, limits } = this
-    const latest = this.#terms.get(consumerGroup) ?? new Map<number, number>()
-    this.#terms.delete(consumerGroup)
-    const [oldest = ''] = this.#terms.set(consumerGroup, latest).keys()
-    if (this.#terms.size > limits.maxConsumerGroups) this.#terms.delete(oldest)
-    const later = new Map<number, number>()
-    for (const [slice, term] of this.#believed(terms)) {
-      const standing = latest.get(slice) ?? 0
-      if (standing > term) later.set(slice, standing)
-      else if (topology.includesSlice(slice)) latest.set(slice, term)
-    }
-    return shard => later.get(topology.sliceOf(shard))
   }
 }

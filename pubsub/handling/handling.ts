@@ -109,6 +109,7 @@ export class HandlerLoop implements Handling {
     const onMember = (member: GroupMember): void => {
       this.#member = member
       member.beats.onFailure = error => this.#stop({ error })
+      member.isAtWork = () => this.#work.running > 0
       member.finishing = () => this.#finished(this.#batchCount)
     }
     // A member leaves only behind its last commit, so the consumer gets no signal.

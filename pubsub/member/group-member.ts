@@ -48,6 +48,8 @@ export class GroupMember {
   readonly beats: MemberBeats
   /** Resolves once the work on the batches so far has ended. It never rejects. */
   finishing: (() => Promise<void>) | undefined
+  /** Whether the program may be writing to its target right now. */
+  isAtWork = (): boolean => this.#lateWork.hasOpenWork
   /** As many as the program has begun. */
   readonly #commits = new Set<Promise<unknown>>()
   readonly #lateWork: LateWork
@@ -170,16 +172,27 @@ export class GroupMember {
 
   /** Its consumer has ended. It keeps its shards while the program finishes, up to the deadline. */
   end (closing: AbortSignal): void {
-    if (closing.aborted) return this.#leaveNow()
+    if (closing.aborted) return this.quit()
     const deadline = this.scope.context.ports.timers.after(this.options.handOverMs, () => {
       for (const slice of this.share.held.keys()) this.share.lose(slice)
       this.#leaveNow()
     })
-    const stopListening = onAbort(closing, () => this.#leaveNow())
+    const stopListening = onAbort(closing, () => this.quit())
     this.#stopWaiting = () => {
       deadline.cancel()
       stopListening()
     }
+  }
+
+  /**
+   * Ends the membership without waiting for the program, as at a close. If the program may still be
+   * writing, the member goes silent as a killed one does: that work has a failure timeout to end.
+   */
+  quit (): void {
+    if (!this.isAtWork()) return this.#leaveNow()
+    this.#stopWaiting?.()
+    this.beats.stop()
+    this.share.abortWork()
   }
 
   /**
@@ -198,7 +211,7 @@ export class GroupMember {
     this.beats.leave()
   }
 
-  /** A holder that misses it refuses the last member only once this one has asked there. */
+  /** A holder that misses it learns the term with the first poll, or from its peers. */
   #announce (shards: readonly number[]): void {
     const { context: { router, requests }, consumerGroup, ending } = this.scope
     const groups = new Set(shards.map(shard => router.topology.groupOf(shard)))

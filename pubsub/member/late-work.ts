@@ -20,6 +20,7 @@ import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { MemberShare, Terms } from '../consumer-state/share.js'
 import type { ShardCursor } from '../cursors/cursor-text.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
+import type { ReadReply } from '../requests/request-protocol.js'
 
 /** Commits that carry no term: a holder would refuse that of this member. */
 export interface UnfencedCommits {
@@ -28,7 +29,7 @@ export interface UnfencedCommits {
   write(
     cursors: readonly ShardCursor[],
     call: Call
-  ): Promise<ReadonlyArray<readonly [shard: number, generation: number, ...facts: boolean[]]>>
+  ): Promise<ReadonlyArray<Readonly<ReadReply<'commit'>[number]>>>
 }
 
 /** The changes of one shard that the program was given, and has not committed. */
@@ -48,6 +49,11 @@ export class LateWork {
     private readonly share: MemberShare,
     private readonly commits: () => UnfencedCommits
   ) {}
+
+  /** Whether the program was given changes that it has not committed. */
+  get hasOpenWork (): boolean {
+    return this.#open.size > 0
+  }
 
   /** @param before the positions before the batch, of the shards that have changes in it */
   begun (batch: number, before: readonly ShardPosition[]): void {
@@ -140,7 +146,7 @@ export class LateWork {
         const others = await commits.write(earlier, call)
         // One that may lack deletes counts: its next reader starts the shard over.
         left = left.filter(([shard]) =>
-          others.some(([it, , , mayLack]) => it === shard && mayLack !== true)
+          others.some(([it, , why]) => it === shard && why !== 'lacks-deletes')
         )
       }
     }

@@ -8,7 +8,7 @@
 import { NameTakenError, UnavailableError } from '../../engine/errors.js'
 import type { Timer } from '../../engine/ports.js'
 import { coordinatorPatienceMs, memberBeatMs } from '../../engine/timing.js'
-import { rank } from '../../replication/membership/placement.js'
+import { rankFor } from '../../replication/membership/rank-history.js'
 import type { Router } from '../../replication/membership/router.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
 import type { MemberShare } from '../consumer-state/share.js'
@@ -18,12 +18,14 @@ import type { CheckedMember } from './member-options.js'
 
 /** The nodes in view, in the order in which they coordinate a group. */
 export function coordinatorsOf ({ cache, nodes }: Router, consumerGroup: string): string[] {
-  return rank(`${cache}/${consumerGroup}`, 0, nodes.map(id => ({ id })))
+  return rankFor(cache, consumerGroup, nodes)
 }
 
 export class MemberBeats {
-  /** Hears of the error that ends the beats, also while the program asks for no batch. */
+  /** Hears of an error that ends the consumer, also while the program asks for no batch. */
   onFailure: ((error: unknown) => void) | undefined
+  /** Drawn for this member, as the first half of `life` is. */
+  readonly id: number
   readonly #life: string
   readonly #beganMs: number
   #sequence = 0
@@ -36,7 +38,7 @@ export class MemberBeats {
   readonly #avoided = new Map<string, number>()
   /** By node: when it began, and by how much its monotonic clock is ahead, at least. */
   readonly #clocks = new Map<string, NodeTime>()
-  #hasLeft = false
+  #isStopped = false
   #failure: { readonly error: unknown } | undefined
 
   /** @param onNews is called when the share has become stable, and when the member has failed */
@@ -48,14 +50,15 @@ export class MemberBeats {
   ) {
     const { random, clock } = scope.context.ports
     this.#beganMs = clock.monotonicMs()
-    this.#life = [random.uint32(), random.uint32()].map(word => word.toString(36)).join('-')
+    this.id = random.uint32()
+    this.#life = [this.id, random.uint32()].map(word => word.toString(36)).join('-')
   }
 
   get name (): string {
     return this.options.name ?? this.#life
   }
 
-  /** @throws the error that ended the beats: trying again does not mend it */
+  /** @throws the error of a beat that a retry would not fix */
   assertGoing (): void {
     if (this.#failure !== undefined) throw this.#failure.error
   }
@@ -68,21 +71,23 @@ export class MemberBeats {
 
   #beatAfter (waitMs: number): void {
     const { timers } = this.scope.context.ports
-    this.#stop()
-    if (this.#hasLeft || this.#failure !== undefined) return
+    this.#timer?.cancel()
+    if (this.#isStopped) return
     this.#timer = timers.after(waitMs, () => this.beat())
   }
 
-  #stop (): void {
+  /** Sends no more beats, not even that of `leave`. */
+  stop (): void {
+    this.#isStopped = true
     this.#timer?.cancel()
     this.#timer = undefined
   }
 
   /** Nothing waits for the answer: where the beat is lost, the member is missed a little later. */
   leave (): void {
-    this.#stop()
-    if (!this.#hasLeft && this.#sequence > 0) void this.#send(true)
-    this.#hasLeft = true
+    if (this.#isStopped) return
+    this.stop()
+    if (this.#sequence > 0) void this.#send(true)
   }
 
   async #send (isLast: boolean): Promise<void> {
@@ -103,6 +108,7 @@ export class MemberBeats {
         failureTimeoutMs,
         awayMs: this.options.awayMs,
         handOverMs: this.options.handOverMs,
+        isExclusive: this.scope.hasFixedCursors,
         near: router.groupsNear(this.options),
         holds: [...this.share.held],
         fenced: this.share.fenced,
@@ -114,7 +120,7 @@ export class MemberBeats {
       const answer = await requests.ask(node, 'beat', request, call)
       this.#avoided.delete(node)
       const isNewClock = this.#noteClock(node, answer.now, sentMs)
-      if (sequence < this.#answered || node !== this.#coordinator?.node || this.#hasLeft) return
+      if (sequence < this.#answered || node !== this.#coordinator?.node || this.#isStopped) return
       this.#answered = sequence
       this.#coordinator.silentSinceMs = undefined
       if (answer.state !== 'undated') this.#take(answer)
@@ -143,6 +149,7 @@ export class MemberBeats {
 
   #take ({ slices, taken = [], members, state }: Assignment): void {
     const { share, scope: { consumerGroup, context } } = this
+    for (const [slice, later] of taken) share.lose(slice, later)
     if (state === 'replaced') {
       throw new NameTakenError(
         `another member of consumer group ${JSON.stringify(consumerGroup)} has begun under the ` +
@@ -150,7 +157,6 @@ export class MemberBeats {
       )
     }
     this.#members = members
-    for (const [slice, later] of taken) share.lose(slice, later)
     const isTaken = share.assigned(slices)
     const wasStable = share.isStable
     share.isStable = state === 'stable' && isTaken

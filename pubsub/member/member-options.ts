@@ -1,4 +1,4 @@
-/** The option `member` of a consumer: it shares the work of its group (SPEC C24). */
+/** The option `member` of a consumer: how it shares the work of its group (SPEC C24). */
 import { checkText } from '../../engine/base/values.js'
 import { assertKnown } from '../../engine/checks/known.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
@@ -42,11 +42,16 @@ const KNOWN: ReadonlySet<string> = new Set<keyof MemberOptions>(['name', 'awayMs
   'host', 'zone'])
 
 /** @throws TypeError, ConfigError, LimitError, ValueError */
-export function checkMember (member: unknown, limits: Limits): CheckedMember | undefined {
-  if (member === undefined || member === false) return undefined
-  if (member === true) return checkMember({}, limits)
+export function checkMember (member: unknown, limits: Limits): CheckedMember {
+  if (member === undefined || member === true) return checkMember({}, limits)
+  if (member === false) {
+    throw new ConfigError(
+      'member cannot be false: the consumers of a group share its shards. To give each of them ' +
+        'every change, use a group name for each, or watch'
+    )
+  }
   if (!isPlainObject(member)) {
-    throw new TypeError(`member must be true, false or { name }, got ${describe(member)}`)
+    throw new TypeError(`member must be an object such as { name }, got ${describe(member)}`)
   }
   assertKnown(member, KNOWN, 'member')
   const {

@@ -84,14 +84,15 @@ function read (
   return (marks & IS_PARTIAL) === 0 ? change : { ...change, isPartial: true }
 }
 
-/** The change as a program gets it. */
+/** The change as a program gets it. Its batch fills the token in. */
 export function decodedChange (
   { key, row, changed, version, isPartial }: Omit<ChangedRecord, 'deleted'>,
   shard: number
 ): Change {
   const fields = fieldsIn(row) as Fields
   // The names may be those of a shape: sorted, they would swap the values of all its records.
-  const change = { key, shard, deleted: row === NO_ROW, fields, changed: changed.slice(), version }
+  const deleted = row === NO_ROW
+  const change = { key, shard, deleted, fields, changed: changed.slice(), version, token: '' }
   return isPartial ? { ...change, isPartial } : change
 }
 

@@ -250,14 +250,13 @@ export const ReadReplies = {
   digests: v.array(v.tuple([group, v.array(v.string())])),
   cursors: v.array(v.tuple([shard, v.bytes])),
   /**
-   * Shards where the commit did not count, each with the generation of the cursor that stands:
-   * another consumer of the group had started over. Then whether anything was committed since that
-   * start: until then, the program of that consumer may still be forgetting what it had. A start
-   * counts only where it takes the place of the group's cursor. Then whether the group may
-   * lack deletes: this consumer has to start over then (SPEC C15). Last, whether the member that
-   * commits is refused: the number is the later term then (SPEC C25).
+   * Shards where the commit did not count, each with a number and the reason:
+   * - `superseded`: the group has gone back or started over, in the generation of that number. A
+   *   start counts only if it takes the place of the group's cursor.
+   * - `lacks-deletes`: the consumer has to start over (SPEC C15). The number is the generation.
+   * - `fenced`: another member has the shard, under the term of that number (SPEC C25).
    */
-  commit: v.array(v.tupleWithRest([shard, v.count], v.boolean())),
+  commit: v.array(v.tuple([shard, v.count, v.picklist(['superseded', 'lacks-deletes', 'fenced'])])),
   alive: v.null(),
   beat: Assignment,
   members: v.array(SeatedMember),

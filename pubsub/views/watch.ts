@@ -47,7 +47,8 @@ export function checkWatch (options: WatchOptions, limits: Limits, at: VersionAt
   const start = key === undefined ? prefix : checkKey(key, limits)
   const filter = start === undefined ? {} : { filter: { prefix: start } }
   const checked = checkOptions({ ...rest, ...filter, from, group: 'any' }, limits, at)
-  return { ...checked, group: WATCHING, ...key !== undefined && { onlyKey: key } }
+  const narrowed = key !== undefined && { onlyKey: key }
+  return { ...checked, group: WATCHING, member: undefined, ...narrowed }
 }
 
 /**

@@ -27,6 +27,8 @@ export interface RosterWatchParts extends DroppingOutParts {
   readonly inSync: Pick<InSyncPeers, 'isLagging' | 'changes'>
   /** Is called after each look at a view that has changed. */
   readonly onLook: () => void
+  /** Hears of placement groups that have begun without a store that had them. */
+  readonly onLoss: (groups: readonly number[]) => void
   /** @throws StoreError */
   readonly saveRoster: (text: string) => void
 }
@@ -288,6 +290,7 @@ export class RosterWatch {
     this.#parts.roster.beganWithout(lost)
     this.#saveSoon()
     onEvent({ type: 'data-lost', cache, groups, nodes: [...nodes] })
+    this.#parts.onLoss(groups)
   }
 
   /** Until the roster of the last life was read, its text must stay. */

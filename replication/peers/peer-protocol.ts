@@ -90,6 +90,7 @@ export function peerQuestionWithin (limits: Limits) {
       from: v.count
     }),
     v.object({ op: v.literal('roster'), cache, to }),
+    v.object({ op: v.literal('consumerGroups'), cache, to }),
     v.object({
       op: v.literal('knows'),
       cache,
@@ -171,6 +172,7 @@ export const PeerAnswers = {
   /** `isFetching`: as FetchProgress.isAtWorkWith the asker. */
   takes: v.object({ lacking: v.array(shard), isFetching: v.boolean() }),
   cursors: v.array(v.tuple([shard, v.string(), v.bytes])),
+  consumerGroups: v.array(v.string()),
   /** As roster-text.ts writes it. */
   roster: v.string(),
   /** False where the node that asks was not heard yet. */

@@ -31,6 +31,7 @@ import { assertHistory, isAboutShards } from './same-shards.js'
 export interface PeerServerParts {
   readonly shards: ShardSet
   readonly outbox: Outbox
+  readonly consumerGroups: () => string[] | Promise<string[]>
   readonly held: HeldGroups
   readonly roster: Roster
   readonly persister: Pick<Persister, 'synced'>
@@ -103,6 +104,8 @@ export class PeerServer {
         return this.#parts.scrub(question)
       case 'salvages':
         return this.#parts.salvages(question.shard)
+      case 'consumerGroups':
+        return this.#parts.consumerGroups()
       case 'roster':
         return this.#parts.roster.text()
       case 'knows': {

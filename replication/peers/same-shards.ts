@@ -5,8 +5,8 @@
 import { UnavailableError } from '../../engine/errors.js'
 import type { Topology } from '../../engine/topology/topology.js'
 
-/** Batches name their history themselves, and the roster has no shards. */
-const WITHOUT_SHARDS: ReadonlySet<string> = new Set(['resend', 'roster', 'knows'])
+/** Batches name their history themselves, and the others name no shards. */
+const WITHOUT_SHARDS: ReadonlySet<string> = new Set(['resend', 'roster', 'knows', 'consumerGroups'])
 
 export function isAboutShards (op: string): boolean {
   return !WITHOUT_SHARDS.has(op)

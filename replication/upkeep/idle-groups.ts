@@ -130,7 +130,8 @@ export class IdleGroups {
       await turnsOf(ports).run(() => {
         for (const shard of this.#decides(group) ? some : []) {
           const standing = cursors.standing(shard, consumerGroup)?.generation ?? 0
-          writes.commitCursor(shard, consumerGroup, forgottenAt(shard, Math.max(now, standing + 1)))
+          const mark = forgottenAt(shard, Math.max(now, standing + 1))
+          writes.commitCursor(shard, consumerGroup, { ...mark, isExpired: true })
         }
       })
     }

@@ -2,6 +2,7 @@
 import type { Limits } from '../../engine/limits.js'
 import type { Inside } from '../../node/inside.js'
 import { Violation } from '../violation.js'
+import { memberHeartbeatsOf } from './member-heartbeats.js'
 
 /** Called after every step of a process, so the check has to be cheap. */
 export function checkBounds (
@@ -55,7 +56,7 @@ export function notAtRest (machine: string, inside: Inside | undefined): string 
   const note = (what: string, count: number): void => {
     if (count > 0) left.push(`${count} ${what}`)
   }
-  note('requests without an answer', messenger.requestsWaiting)
+  note('requests without an answer', messenger.requestsWaiting - memberHeartbeatsOf(messenger))
   note('writes on their way', caches.writesOnTheirWay)
   for (const [cache, replica] of replicas) {
     const { replicator } = replica

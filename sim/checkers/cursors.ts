@@ -99,5 +99,7 @@ function isMergedInto (now: Cursor, before: Cursor, { eras }: FloorMarks): boole
 
 function isNoEarlier (now: Cursor, before: Cursor, { eras }: FloorMarks): boolean {
   if (now.generation !== before.generation) return now.generation > before.generation
-  return comparePositions(now, before) >= 0 && covers(spelledOut(eras, now.witness), before.witness)
+  // The position of a later member stands, even if an earlier one had come further (SPEC C38).
+  const order = (now.term ?? 0) - (before.term ?? 0) || comparePositions(now, before)
+  return order >= 0 && covers(spelledOut(eras, now.witness), before.witness)
 }

@@ -1,6 +1,7 @@
 /**
  * The records handed to one consumer group (SPEC C1, C2): every final value at least once, and
- * within the life of one consumer no key ever in an older version than before.
+ * within the life of one consumer no key ever in an older version than before. The group keeps one
+ * copy, as a target that compares tokens does, and that has to end equal to the cache (SPEC C38).
  */
 import type { Change } from '../../engine/changes.js'
 import type { Fields } from '../../engine/base/values.js'
@@ -11,9 +12,8 @@ import type { Generations } from '../../engine/topology/generations.js'
 export class Deliveries {
   /** Per key, every state of its record that was handed out. */
   readonly #states = new Map<string, Set<string>>()
-  /** Keys that were handed out alive, by shard. */
-  readonly #alive = new Map<string, number>()
-  readonly #resetShards = new Set<number>()
+  /** Per key, the delivery with the greatest token since the last reset of its shard. */
+  readonly #copy = new Map<string, { shard: number, token: string, state: string }>()
   count = 0
   resets = 0
 
@@ -30,15 +30,19 @@ export class Deliveries {
       shard === this.generations?.shardAfter(this.generations.ageOf(shard), key)
   }
 
+  /** A watch begins with an empty copy, and with tokens of its own. */
+  dropCopy (): void {
+    this.#copy.clear()
+  }
+
   /** A consumer of the group begins, which knows nothing of the records shown to others. */
   begin (model: Model): (changes: readonly Change[], resets: readonly number[]) => string | null {
     const versions = new Map<string, Shown & { readonly shard: number }>()
     return (changes, resets) => {
       for (const shard of resets) {
         this.resets++
-        this.#resetShards.add(shard)
-        for (const [key, known] of versions) {
-          if (this.#isIn(shard, key, known.shard)) versions.delete(key)
+        for (const rows of [versions, this.#copy]) {
+          for (const [key, known] of rows) if (this.#isIn(shard, key, known.shard)) rows.delete(key)
         }
       }
       for (const change of changes) {
@@ -62,10 +66,10 @@ export class Deliveries {
     }
   }
 
-  #record ({ key, shard, deleted, fields }: Change): void {
+  #record ({ key, shard, deleted, fields, token }: Change): void {
     this.count++
-    if (!deleted) this.#alive.set(key, shard)
     const state = stateOf(deleted ? undefined : fields)
+    if (token > (this.#copy.get(key)?.token ?? '')) this.#copy.set(key, { shard, token, state })
     const states = this.#states.get(key)
     if (states === undefined) this.#states.set(key, new Set([state]))
     else states.add(state)
@@ -83,16 +87,22 @@ export class Deliveries {
     return null
   }
 
-  /**
-   * A record that is gone, which the group was shown and of whose end the group was never told; or
-   * null. To be asked only where no machine lost anything.
-   */
-  untold (records: ReadonlyMap<string, Fields>): string | null {
-    for (const [key, shard] of this.#alive) {
-      if (
-        !records.has(key) && this.#states.get(key)?.has(DELETED) !== true &&
-        ![...this.#resetShards].some(reset => this.#isIn(reset, key, shard))
-      ) return `group ${this.group} was shown ${key} and never told that it was deleted`
+  /** A final record that the copy lacks or has in another state, or null. */
+  stale (records: ReadonlyMap<string, Fields>): string | null {
+    for (const [key, fields] of records) {
+      const [final, { state = 'nothing' } = {}] = [stateOf(fields), this.#copy.get(key)]
+      if (state === final) continue
+      const states = `${state.slice(0, 200)} in place of ${final.slice(0, 200)}`
+      return `the copy of group ${this.group} has ${key} as ${states}`
+    }
+    return null
+  }
+
+  /** A record that is gone and that the copy still has, or null. */
+  undeleted (records: ReadonlyMap<string, Fields>): string | null {
+    for (const [key, { state }] of this.#copy) {
+      if (state === DELETED || records.has(key)) continue
+      return `group ${this.group} was shown ${key} and never told that it was deleted`
     }
     return null
   }

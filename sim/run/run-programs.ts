@@ -4,6 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Fields } from '../../engine/base/values.js'
+import { watchMemberHeartbeats } from '../checkers/member-heartbeats.js'
 import { notConverged } from '../checkers/convergence.js'
 import { heldShards } from '../checkers/shard-contents.js'
 import { finalRecords } from '../checkers/truth.js'
@@ -11,6 +12,7 @@ import type { Guests, GuestWatch } from '../guests.js'
 import type { Plan } from '../plan/plan.js'
 import { CACHE, CLUSTER } from '../plan/programs.js'
 import { stackOf, Violation } from '../violation.js'
+import { giveUpDestroyed, OPERATOR_MS } from '../world/operator.js'
 import { World } from '../world/world.js'
 import { Trace } from './trace.js'
 
@@ -44,6 +46,7 @@ export async function runPrograms (
   const rejected = (reason: unknown): void =>
     world.fail('no promise is left to fail', stackOf(reason))
   process.on('unhandledRejection', rejected)
+  const stopCounting = watchMemberHeartbeats()
   try {
     await scheduler.run(() => scheduler.nowMs >= plan.safetyMs)
     world.heal()
@@ -52,6 +55,7 @@ export async function runPrograms (
     let doings = watch.take()
     while (scheduler.nowMs < deadlineMs) {
       const before = end
+      if (scheduler.nowMs >= plan.safetyMs + OPERATOR_MS) giveUpDestroyed(world.nodesOf(CLUSTER))
       end = await endAfter(QUIET_MS)
       doings = watch.take()
       const isIdle = (doings.unrest ?? doings.work) === undefined
@@ -66,6 +70,7 @@ export async function runPrograms (
   } catch (error) {
     return { problem: error instanceof Violation ? error.message : stackOf(error) }
   } finally {
+    stopCounting()
     process.off('unhandledRejection', rejected)
   }
 }

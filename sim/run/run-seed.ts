@@ -5,6 +5,7 @@
  */
 import { intervals } from '../../engine/timing.js'
 import { watchAsking } from '../checkers/asking.js'
+import { watchMemberHeartbeats } from '../checkers/member-heartbeats.js'
 import { keptBy, type Kept } from '../checkers/bounds.js'
 import { notConverged } from '../checkers/convergence.js'
 import { notYetUnset } from '../checkers/expiry.js'
@@ -15,15 +16,12 @@ import { checkStores, hasOpenJournal, isStoring } from '../checkers/stores.js'
 import { finalRecords, watchLogging } from '../checkers/truth.js'
 import type { Coverage } from './coverage.js'
 import { slowestPace, type Plan } from '../plan/plan.js'
-import { giveUpDestroyed } from '../world/operator.js'
+import { giveUpDestroyed, OPERATOR_MS } from '../world/operator.js'
 import { RegionRun } from '../regions/region-run.js'
 import { Trace } from './trace.js'
 import { damageSilently, pauseScrubs } from '../scrub/silent-damage.js'
 import { stackOf, Violation } from '../violation.js'
 import { World } from '../world/world.js'
-
-/** The operator looks so long after the world was healed. */
-const OPERATOR_MS = 8000
 
 export interface RunResult {
   readonly plan: Plan
@@ -68,6 +66,7 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
     () => world.scheduler.nowMs,
     detail => world.fail('a consumer that is given nothing new pauses before it asks again', detail)
   )
+  const stopCounting = watchMemberHeartbeats()
   const stopNoting = watchLogging(world.model)
   try {
     await runUntil(world, plan.safetyMs)
@@ -80,6 +79,7 @@ export async function runPlan (plan: Plan, print?: (line: string) => void): Prom
       : new Violation('nothing throws', stackOf(error))
   } finally {
     stopWatching()
+    stopCounting()
     stopNoting()
     process.off('unhandledRejection', rejected)
   }
@@ -174,8 +174,11 @@ function unsettled (world: World, plan: Plan): Violation | null {
     const [cluster = '', cache = ''] = deliveries.place.split('/')
     const { model } = world
     const records = finalRecords(model, deliveries.place, world.nodesOf(cluster), cache)
-    const missing = deliveries.missing(model.fields.lasting(deliveries.place, records)) ??
-      (model.losses.length > 0 ? null : deliveries.untold(records))
+    // Nothing can notice that a store was replaced by an older copy of itself (SPEC A2).
+    const isRolledBack = world.coverage.counts.has('old-copy')
+    const lasting = model.fields.lasting(deliveries.place, records)
+    const missing = deliveries.missing(lasting) ??
+      (isRolledBack ? null : deliveries.stale(lasting) ?? deliveries.undeleted(records))
     if (missing !== null) {
       return new Violation('consumers see every final value, and never go back', missing)
     }

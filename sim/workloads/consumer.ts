@@ -113,6 +113,7 @@ export class ConsumerGroup {
     const { cache, group, batchSize, ratePerSecond, commitChance, keepsCommits = false } =
       this.#plan
     this.#commits.begin()
+    if (this.#plan.isWatch === true) this.deliveries.dropCopy()
     const take = this.deliveries.begin(this.#world.model)
     const ratePerSecondNow = this.#world.winding ? 5000 : ratePerSecond
     const [source, options] = [host.cacheOf?.(cache), { ratePerSecond: ratePerSecondNow, signal }]

@@ -1,6 +1,9 @@
 /** No node gives up a store on disk by itself, so a healed world needs an operator who does. */
 import type { NodeMachine } from './node-machine.js'
 
+/** The operator looks so long after the world was healed. */
+export const OPERATOR_MS = 8000
+
 /**
  * Runs `forget` for each store that a node waits for and no machine has any more, and accepts the
  * damage that no replica can repair.

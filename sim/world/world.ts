@@ -16,6 +16,7 @@ import { SimNetwork, type SentMessage } from '../network/network.js'
 import { NodeMachine } from './node-machine.js'
 import { CALM, describeFault, slowestPace, type Plan } from '../plan/plan.js'
 import { SimRandom } from '../random.js'
+import { isMemberHeartbeat } from '../checkers/member-heartbeats.js'
 import { Resends } from '../run/resends.js'
 import { Scheduler } from './scheduler.js'
 import { limitsOf } from './small-limits.js'
@@ -237,7 +238,7 @@ export class World implements Stage, Watched {
   }
 
   #sent (message: SentMessage): void {
-    this.#subjects.add(message.subject)
+    if (!isMemberHeartbeat(message)) this.#subjects.add(message.subject)
     this.hostile.record(message)
     this.#resends.look(message)
   }

@@ -1,6 +1,6 @@
 import { limits } from '../../engine/limits.js'
 import test, { type ExecutionContext } from 'ava'
-import { changesSince, type Change, type ChangePage } from '../../engine/changes.js'
+import { changesSince, type Change as Delivered, type ChangePage } from '../../engine/changes.js'
 import { decodeCursor, encodeCursor, joinCursors, followStart, startOf,
   type Cursor } from '../../engine/cursor.js'
 import type { Shard } from '../../engine/shard.js'
@@ -11,6 +11,7 @@ import { fieldsIn } from '../../engine/row/row.js'
 import { del, dump, openShard, put, replace } from './shards.js'
 
 type Feed = ReturnType<typeof openShard>
+type Change = Omit<Delivered, 'token'>
 type Changes = Omit<ChangePage & { outcome: 'changes' }, 'changes'> & {
   readonly changes: readonly Change[]
 }

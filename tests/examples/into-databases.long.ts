@@ -99,16 +99,18 @@ for (const [name, open] of Object.entries(TARGETS)) {
     const first = start()
     await assertRounds(1)
 
-    // Two at once: the earlier one is fenced.
+    // Two at once: the later one takes over, and the earlier one stays fenced.
     await until(async () => (await numbers('SELECT n FROM turn'))[0] === KILLS + 1)
     const second = start()
     await until(async () => (await numbers('SELECT n FROM turn'))[0] === KILLS + 2)
     await price(RECORDS)
+    await assertRounds(2)
+    await second.kill()
     t.regex(await first.ended, /another process has taken over/)
     await assertRounds(2)
 
     // Deletes that nobody tells it.
-    await second.kill()
+    await until(async () => (await offers.describeGroup(`into-${name}`))?.members?.length === 0)
     await offers.forgetGroup(`into-${name}`)
     await Promise.all(Array.from({ length: RECORDS - 1 }, (_, i) => offers.delete(`k${i + 1}`)))
     await until(async () => node.status().caches['offers']?.liveEntries === 1)

@@ -1,5 +1,6 @@
 /** Members whose handlers fail now and then, under simulated faults and with planted bugs. */
 import test from 'ava'
+import type { Change } from '../../engine/changes.js'
 import { Coordinator } from '../../pubsub/groups/coordinator.js'
 import { ServedGroups } from '../../pubsub/groups/served-groups.js'
 import { KeyedWork } from '../../pubsub/handling/keyed-work.js'
@@ -8,6 +9,7 @@ import { RequestServer } from '../../pubsub/requests/answer/request-server.js'
 import type { Asked } from '../../pubsub/requests/request-protocol.js'
 import { simulate, SimulationError, type SimulatedProcess } from '../../sim/index.js'
 import { patch, type Undo } from '../../sim/patch.js'
+import { CommittedCursors } from '../../storage/committed-cursors.js'
 
 const SEEDS = Number(process.env['MILLPOND_SEEDS'] ?? 4)
 const FROM = Number(process.env['MILLPOND_FIRST_SEED'] ?? 1)
@@ -19,13 +21,15 @@ function underFaults (): Promise<void> {
   const fresh = () => ({
     /** By key, all numbers that a handler has taken. */
     handled: new Map<string, number[]>(),
+    /** By key, what a target has that compares tokens. */
+    rows: new Map<string, Change>(),
     disorder: undefined as string | undefined
   })
   let world = fresh()
   const undo = watchTerms(problem => world.disorder ??= problem)
   const member = async ({ cache, random, sleep }: SimulatedProcess): Promise<void> => {
     const running = new Set<string>()
-    const options = { group: 'g', member: true, concurrency: 4, batchSize: 20, backoffMs: 50 }
+    const options = { group: 'g', concurrency: 4, batchSize: 20, backoffMs: 50 }
     // It keeps no copy, and a crash of all nodes may lose a write that it was shown.
     await cache.handle(
       { ...options, attempts: 1000, onReset: () => {} },
@@ -37,6 +41,7 @@ function underFaults (): Promise<void> {
         running.delete(key)
         // A longer run of failures would outlast the wait for rest.
         if (random.chance(0.3) && attempt < 5) throw new Error('not now')
+        if (change.token > (world.rows.get(key)?.token ?? '')) world.rows.set(key, change)
         world.handled.set(key, [...world.handled.get(key) ?? [], Number(change.fields['n'])])
       }
     ).ended
@@ -50,8 +55,10 @@ function underFaults (): Promise<void> {
       const last = [...records.keys()].filter(key => key.startsWith('last'))
       const lost = [...records].find(([key, { n }]) => !world.handled.get(key)?.includes(Number(n)))
       const twice = last.find(key => world.handled.get(key)?.length !== 1)
+      const stale = [...records].find(([key, { n }]) => world.rows.get(key)?.fields['n'] !== n)
       if (last.length < LAST_KEYS) return 'the writer did not come to its end'
-      return world.disorder ?? (lost && `${lost[0]} is lost`) ?? (twice && `${twice} came twice`)
+      return world.disorder ?? (lost && `${lost[0]} is lost`) ?? (twice && `${twice} came twice`) ??
+        (stale && `${stale[0]} is stale`)
     }
   }).finally(undo)
 }
@@ -80,7 +87,8 @@ function watchTerms (tell: (problem: string) => void): Undo {
 
 async function writer ({ cache, random, sleep, isOver }: SimulatedProcess): Promise<void> {
   while (!isOver()) {
-    const key = random.chance(0.5) ? `hot${random.int(1, 3)}` : `once${random.uint32()}`
+    const again = random.chance(0.5) ? `hot${random.int(1, 3)}` : `warm${random.int(1, 100)}`
+    const key = random.chance(0.7) ? again : `once${random.uint32()}`
     await cache.put(key, { n: random.uint32() })
     await sleep(15)
   }
@@ -123,8 +131,15 @@ const BUGS: Record<string, readonly [found: RegExp, plant: () => Undo]> = {
             jobs.map(job => ({ ...job, change: { ...job.change, key: apart(job.change.key) } }))
           )
         })],
-  'a holder that takes any term': [/stale term/,
-    () => patch(ServedGroups.prototype, 'admit', () => () => () => undefined)],
+  'a holder that takes any term': [/stale term/, () =>
+    patch(
+      CommittedCursors.prototype,
+      'commit',
+      original =>
+        function (this: CommittedCursors, group, { latestTerm: _, ...cursor }) {
+          return original.call(this, group, cursor)
+        }
+    )],
   'a coordinator for each member': [/came twice/, () =>
     patch(
       ServedGroups.prototype,

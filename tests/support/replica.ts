@@ -112,6 +112,7 @@ export function openReplica (
     membership
   }, {
     persister,
+    backupMark: { read: () => undefined, write () {} },
     saveRoster: () => {},
     sources: new CopySources(undefined, limits),
     createShards: listener =>

@@ -16,10 +16,9 @@ export async function printChanges (batch: WatchedBatch, lines: LineWriter): Pro
   for (const shard of batch.resets) {
     if (!await lines.write({ reset: true, shard })) return false
   }
-  for (const { key, deleted, fields, changed, version, shard } of batch.changes) {
-    if (!await lines.write({ key, deleted, fields: jsonFields(fields), changed, version, shard })) {
-      return false
-    }
+  for (const { key, deleted, fields, changed, version, shard, token } of batch.changes) {
+    const line = { key, deleted, fields: jsonFields(fields), changed, version, shard, token }
+    if (!await lines.write(line)) return false
   }
   return await lines.flush()
 }

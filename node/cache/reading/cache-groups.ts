@@ -115,8 +115,7 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
   }
 
   /**
-   * Moves a consumer group, or makes one there. End its consumers first. One that is no `member`
-   * is not noticed: it goes on where it is, and its commits do not count for a while.
+   * Moves a consumer group, or makes one there. End its consumers first.
    * @param to as `from` of a consumer
    * @returns what waits for the group there
    * @throws as `forgetGroup`, CursorError, and GroupInUseError while members run. After an error

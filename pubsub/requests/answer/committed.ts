@@ -1,11 +1,11 @@
 /** Answers consumers with what their group has committed, and takes what it commits. */
-import { decodeCursor, encodeCursor, isStart, mayLackDeletes, undated,
+import { decodeCursor, encodeCursor, isStart, mayLackDeletes, withoutReplicaState,
   type Cursor } from '../../../engine/cursor.js'
 import type { Limits } from '../../../engine/limits.js'
 import { finish } from '../../../engine/steps.js'
 import type { Replicator } from '../../../replication/replicator.js'
 import { asManyAsFit } from '../../../replication/messages/shard-lists.js'
-import type { FencedBy } from '../../groups/served-groups.js'
+import type { Fence } from './fencing.js'
 import { assertHeld, assertReadable } from './held-shards.js'
 import { assertKeepsPause } from './pauses.js'
 import type { Asked, ReadReply } from '../request-protocol.js'
@@ -37,7 +37,8 @@ export function committedCursors (
   })
   function* told (): Generator<[number, Uint8Array], void> {
     for (const shard of found.slice(from)) {
-      yield [shard, encodeCursor(undated(shards.cursors.standing(shard, consumerGroup) as Cursor))]
+      const standing = shards.cursors.standing(shard, consumerGroup) as Cursor
+      yield [shard, encodeCursor(withoutReplicaState(standing))]
     }
   }
   const page = asManyAsFit(told(), limits)
@@ -64,13 +65,13 @@ export function commitOfAny (
   replicator: Replicator,
   request: Asked<'commit'>,
   limits: Limits,
-  laterTerm?: FencedBy
+  fence?: Fence
 ): ReadReply<'commit'> | Promise<ReadReply<'commit'>> {
   const { topology } = replicator
   const parents = new Set(
     request.cursors.map(([shard]) => shard).filter(it => topology.isParent(it))
   )
-  if (parents.size === 0) return commitCursors(replicator, request, limits, laterTerm)
+  if (parents.size === 0) return commitCursors(replicator, request, limits, fence)
   const cursors = inheritedCursors(request.cursors, topology, limits)
   const asAsked = (others: ReadReply<'commit'>): ReadReply<'commit'> => [
     ...new Map(
@@ -81,7 +82,7 @@ export function commitOfAny (
       })
     ).values()
   ]
-  const others = commitCursors(replicator, { ...request, cursors }, limits, laterTerm)
+  const others = commitCursors(replicator, { ...request, cursors }, limits, fence)
   return isPromised(others) ? others.then(asAsked) : asAsked(others)
 }
 
@@ -94,27 +95,30 @@ export function commitCursors (
   replicator: Replicator,
   request: Asked<'commit'>,
   limits: Limits,
-  laterTerm?: FencedBy
+  fence?: Fence
 ): ReadReply<'commit'> | Promise<ReadReply<'commit'>> {
   assertKeepsPause(replicator, request, limits)
   const [{ consumerGroup, cursors }, { cursors: committed }] = [request, replicator.shards]
   const others: ReadReply<'commit'> = []
   for (const [shard, bytes] of cursors) {
     assertHeld(replicator, shard)
-    const cursor = undated(decodeCursor(bytes, shard, limits))
-    const fencedBy = isStart(cursor) ? undefined : laterTerm?.(shard)
+    const cursor = withoutReplicaState(decodeCursor(bytes, shard, limits))
+    const fencedBy = isStart(cursor) ? undefined : fence?.laterTerm(shard)
     if (fencedBy !== undefined) {
-      others.push([shard, fencedBy, false, false, true])
+      others.push([shard, fencedBy, 'fenced'])
       continue
     }
-    const isSpent = cursor.generation > 0 && laterTerm?.(shard) !== undefined &&
-      committed.standing(shard, consumerGroup)?.generation === cursor.generation
-    replicator.writes.commitCursor(shard, consumerGroup, cursor)
+    const before = committed.standing(shard, consumerGroup)
+    const isSpent = cursor.generation > 0 && fence?.laterTerm(shard) !== undefined &&
+      before?.generation === cursor.generation
+    // A commit that is not from a member, such as a reset, competes by its position alone.
+    const term = isStart(cursor) ? 0 : Math.max(fence?.termOf(shard) ?? 0, before?.term ?? 0)
+    replicator.writes.commitCursor(shard, consumerGroup, term === 0 ? cursor : { ...cursor, term })
     const standing = committed.standing(shard, consumerGroup)
     if (standing === undefined) continue
-    if (mayLackDeletes(standing)) others.push([shard, standing.generation, true, true])
+    if (mayLackDeletes(standing)) others.push([shard, standing.generation, 'lacks-deletes'])
     else if (isSpent || !counts(cursor, standing)) {
-      others.push([shard, standing.generation, !isStart(standing) || standing.isForgotten === true])
+      others.push([shard, standing.generation, 'superseded'])
     }
   }
   return afterStarts(replicator, consumerGroup, cursors, others)

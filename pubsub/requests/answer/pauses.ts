@@ -77,7 +77,7 @@ export async function switchGroup (
   const shard = shardOfSwitch(replicator, group)
   assertReadable(replicator, shard)
   const standing = replicator.shards.cursors.standing(shard, consumerGroup) ?? startOf(shard)
-  const { isForgotten: _, ...cursor } = standing
+  const { isForgotten: _, isExpired: _expired, ...cursor } = standing
   const believed = Math.min(version, greatestTerm(clock))
   const least = Math.max(believed, (cursor.switchedAt ?? 0) + 1, cursor.generation + 1)
   const switchedAt = least + Number(least % 2 !== Number(isPaused))

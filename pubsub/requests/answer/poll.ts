@@ -10,7 +10,7 @@ import type { Limits } from '../../../engine/limits.js'
 import type { ShardSet } from '../../../storage/shard-set.js'
 import { isSetIn } from '../../../engine/record/reading.js'
 import type { Replicator } from '../../../replication/replicator.js'
-import type { FencedBy } from '../../groups/served-groups.js'
+import type { Fence } from './fencing.js'
 import { assertHeld, assertReadable, isProvenHere, isTimelyHere } from './held-shards.js'
 import { decodedChange, encodeChanges } from '../change-bytes.js'
 import { addTraces } from '../change-traces.js'
@@ -131,9 +131,8 @@ function filterOf (filter: unknown, limits: Limits): Filtering {
 /** The reply to a member that has lost some of the shards; undefined where it has them all. */
 export function fencedPages (
   { shards }: Asked<'poll'>,
-  laterTerm?: FencedBy
+  { laterTerm }: Fence
 ): PollPage[] | undefined {
-  if (laterTerm === undefined) return undefined
   const pages = shards.flatMap(([shard]) => {
     const fencedBy = laterTerm(shard)
     return fencedBy === undefined ? [] : [{ ...behindPage(shard, true), fencedBy }]

@@ -1,7 +1,6 @@
 /**
  * Answers readers on one node: checks a request (see request-protocol.ts) and hands it to the
- * replica it is for. A node keeps nothing for a reader that is no member of a group, so ten
- * thousand idle consumers cost nothing here.
+ * replica it is for. A node keeps nothing for a watch, so ten thousand idle ones cost nothing here.
  */
 import { EnvelopeError } from '../../../engine/errors.js'
 import type { Limits } from '../../../engine/limits.js'
@@ -13,7 +12,8 @@ import { commitOfAny, committedCursors, consumerGroupsIn } from './committed.js'
 import { exportPage, importUpdates, standingRecords } from './export-and-import.js'
 import { digests } from './digests.js'
 import { assertShape, replicaGroups, assertReadable } from './held-shards.js'
-import { ServedGroups, type Fence, type FencedBy } from '../../groups/served-groups.js'
+import { ServedGroups } from '../../groups/served-groups.js'
+import { admit, admitAnnounced } from './fencing.js'
 import { fencedPages, poll } from './poll.js'
 import { assertUnpaused, switchGroup, tellPause } from './pauses.js'
 import { assertSeen, endsOfShards } from './seen.js'
@@ -86,7 +86,7 @@ export class RequestServer {
     request: CacheRequest,
     isLocal: boolean
   ): AnyReply | Promise<AnyReply> {
-    const { limits } = this.#options
+    const { limits, ports: { clock } } = this.#options
     switch (request.op) {
       case 'get':
         return getRecords(replicator, request, limits)
@@ -96,13 +96,11 @@ export class RequestServer {
       case 'ends':
         return endsOfShards(replicator, request)
       case 'pause':
-        return switchGroup(replicator, request, this.#options.ports.clock)
+        return switchGroup(replicator, request, clock)
       case 'paused':
         return tellPause(replicator, request)
       case 'poll':
-        assertUnpaused(replicator, request)
-        return fencedPages(request, this.#admit(replicator, request)) ??
-          poll(replicator, request, limits, isLocal)
+        return this.#poll(replicator, request, isLocal)
       case 'seek':
         return seekShards(replicator, request, limits)
       case 'lag':
@@ -123,10 +121,15 @@ export class RequestServer {
         return committedCursors(replicator, request, limits)
       case 'commit':
         replicator.upkeep.idleGroups.heard(request.consumerGroup)
-        return commitOfAny(replicator, request, limits, this.#admit(replicator, request))
+        return commitOfAny(
+          replicator,
+          request,
+          limits,
+          admit(replicator, request, request.cursors, clock)
+        )
       case 'alive':
         replicator.upkeep.idleGroups.heard(request.consumerGroup)
-        this.#admit(replicator, request)
+        admitAnnounced(replicator, request, clock)
         return null
       case 'beat':
         return this.#groupsOf(replicator).answer(request.consumerGroup, request.beat)
@@ -169,18 +172,24 @@ export class RequestServer {
   #groupsOf (replicator: Replicator): ServedGroups {
     const { ports: { clock }, limits } = this.#options
     const groups = this.#groups.get(replicator) ??
-      new ServedGroups(replicator.topology, clock, limits)
+      new ServedGroups(replicator.topology, clock, limits, replicator.ranks)
     this.#groups.set(replicator, groups)
     return groups
   }
 
-  /** @returns undefined for a consumer that is no member */
-  #admit (
+  #poll (
     replicator: Replicator,
-    { consumerGroup, terms }: { readonly [Part in keyof Fence]?: Fence[Part] | undefined }
-  ): FencedBy | undefined {
-    if (consumerGroup === undefined || terms === undefined) return undefined
-    return this.#groupsOf(replicator).admit({ consumerGroup, terms })
+    request: Asked<'poll'>,
+    isLocal: boolean
+  ): ReadReply<'poll'> | Promise<ReadReply<'poll'>> {
+    const { limits, ports: { clock } } = this.#options
+    assertUnpaused(replicator, request)
+    const fence = admit(replicator, request, request.shards, clock)
+    // A restart must not forget a term that tokens already carry.
+    const stored = fence && replicator.writes.startsStored()
+    const pages = (fence && fencedPages(request, fence)) ??
+      poll(replicator, request, limits, isLocal)
+    return stored === undefined ? pages : Promise.all([pages, stored]).then(([all]) => all)
   }
 
   #page<Request extends Asked<'scan'> | Asked<'export'> | Asked<'find'>, Reply> (

@@ -1,15 +1,17 @@
 /**
  * Copies stores into a new data directory, whether their node runs or not (SPEC S22).
  *
- *   copy into `.partial-*` --> verify the copy --> move its log into it --> fsync --> rename
+ *   copy into `.partial-*` --> verify and mark the copy --> checkpoint it --> fsync --> rename
  *
  *   invariants   the target is whole, or it is not there
  */
 import { existsSync, readdirSync, renameSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import type { Limits } from '../../../engine/limits.js'
+import { BACKUP } from '../../store.js'
 import { makePrivateFolder } from '../files/modes.js'
 import { syncFile, syncFolder } from '../files/sync.js'
+import { settingChecksum } from '../stored-blobs.js'
 import { copyStoreFiles, type BeginStep } from './copy-files.js'
 import { advising, assertStoreIsThere, withLockedStore, withScratchFolder } from './tool-file.js'
 import { findDamage, orUnreadable, type StoreDamage } from './verify.js'
@@ -54,7 +56,10 @@ function backUp (path: string, folder: string, limits: Limits, begin?: BeginStep
     const damage = orUnreadable(() =>
       withLockedStore(copy, file => {
         const found = findDamage(file, limits, begin)
-        if (found.damaged === 0) file.db.pragma('wal_checkpoint(TRUNCATE)') // a close hides errors
+        if (found.damaged > 0) return found
+        file.db.prepare('REPLACE INTO meta (name, value, checksum) VALUES (?, ?, ?)')
+          .run(BACKUP, 'true', settingChecksum(BACKUP, 'true'))
+        file.db.pragma('wal_checkpoint(TRUNCATE)') // a close hides errors
         return found
       })
     )

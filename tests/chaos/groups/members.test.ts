@@ -13,9 +13,10 @@ for (const order of [0, 1]) {
 
 /** @param shown the values of a batch each; undefined for a delete */
 function judge (shown: ReadonlyArray<string | undefined>, final: string | undefined, key = KEY) {
-  const batches = shown.map(a => {
+  const batches = shown.map((a, writtenMs) => {
     const change = { key, shard: 0, version: Number(a ?? 9), deleted: a === undefined }
-    return { resets: [], changes: [{ ...change, fields: a === undefined ? {} : { a } } as Change] }
+    const more = { fields: a === undefined ? {} : { a }, token: String(writtenMs) }
+    return { writtenMs, resets: [], changes: [{ ...change, ...more } as Change] }
   })
   const records = new Map(final === undefined ? [] : [[KEY, { a: final }]])
   const { wrong, missed } = judgeBatches(batches, new Map([['crew0-0', model]]), records)
@@ -23,7 +24,8 @@ function judge (shown: ReadonlyArray<string | undefined>, final: string | undefi
 }
 
 test('some member has to be shown each final value, and each delete (SPEC C1)', t => {
-  t.is(judge(['1', '0'], '1'), '', 'another member may be shown an older state')
+  t.is(judge(['1', '0', '1'], '1'), '', 'another member may be shown an older state')
+  t.regex(judge(['1', '0'], '1'), /the copy of group .* in place of/)
   t.regex(judge(['0'], '1'), /never handed the final/)
   t.is(judge(['1', undefined], undefined), '')
   t.regex(judge(['1'], undefined), /never told that it was deleted/)

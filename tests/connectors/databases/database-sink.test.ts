@@ -1,8 +1,9 @@
 /** A DatabaseSink behind a Source: the size of its transactions, and its retries. Virtual time. */
+import { Transform } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import test, { type ExecutionContext } from 'ava'
 import Database from 'better-sqlite3'
-import { DatabaseSink, MapItems, Source, sqliteDatabase, type CursorDatabase,
+import { DatabaseSink, MapItems, Mark, Source, sqliteDatabase, type CursorDatabase,
   type SourceRecord } from '../../../connectors/index.js'
 import { pause } from '../../../engine/base/pause.js'
 import { fill } from '../../pubsub/cursors/reading.js'
@@ -133,6 +134,7 @@ test('attempts, a signal and a close each end the retries of a sink (SPEC P11)',
   await time.advance(10_000)
   await cluster.close('own')
   await t.throwsAsync(time.wait(closed.ended))
+  await time.advance(0) // the end of the loop gives way to other work
   t.is(time.pending('own'), 0)
 })
 
@@ -142,4 +144,45 @@ test('a stop ends a Source that waits for its database (SPEC P11)', async t => {
   await time.advance(10_000)
   source.stop()
   await t.notThrowsAsync(time.wait(ended))
+})
+
+test('a sink that lost its shards in a pause goes on, with each effect once (SPEC P7)', async t => {
+  const { cluster, cache, time, keys, sleep, insert, effects, sqlite } = await open(t, 300)
+  const run = (at: typeof cache, delayMs: number) => {
+    const sink = new DatabaseSink(sqlite, { name: 'p', write: insert })
+    const codes: unknown[] = []
+    sink.on('retry', ({ error }: { error: { code: unknown } }) => codes.push(error.code))
+    const source = new Source(at, { group: 'g', batchSize: 20 })
+    const slow = new Transform({
+      objectMode: true,
+      transform (item, _, done) {
+        void sleep(item instanceof Mark ? delayMs : 0).then(() => done(null, item))
+      }
+    })
+    return { source, codes, ended: pipeline(source.restore(sink.claim), slow, sink) }
+  }
+  const first = run(cache, 6000)
+  await time.advance(1000)
+  cluster.network.disconnect('own')
+  const second = run(await cluster.client('other'), 0)
+  await time.advance(10_000)
+  cluster.network.reconnect('own')
+  await time.until(() => first.codes.length > 0, 'the late transaction')
+  second.source.stop()
+  await time.wait(second.ended)
+  keys.push(...await fill(cluster, cache, 'later', 3))
+  await time.until(() => effects().length >= keys.length, 'all effects')
+  first.source.stop()
+  await time.wait(first.ended)
+  t.deepEqual([effects(), first.codes], [keys.sort(), ['TAKEN_OVER']])
+})
+
+test('a pipeline that fails after its Source has ended frees its shards (SPEC C24)', async t => {
+  const { time, keys, sleep, effects, start, sqlite } = await open(t, 5)
+  const failing = start(sqlite, () => sleep(2000).then(() => Promise.reject(new Error('no'))))
+  await t.throwsAsync(time.wait(failing.ended), { message: 'no' })
+  const failedMs = time.nowMs
+  await time.wait(start(sqlite).ended)
+  t.deepEqual(effects(), keys)
+  t.true(time.nowMs - failedMs < 10_000)
 })

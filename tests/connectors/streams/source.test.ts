@@ -25,7 +25,10 @@ test('a Source that is restored gives exactly what was behind the mark (SPEC P2)
   const places = [...items.keys()].filter(place => items[place] instanceof Mark)
   t.true(places.length >= 9)
   for (const place of places) {
-    const source = new Source(cache, options).restore((items[place] as Mark).cursor)
+    // A Source keeps its shards while its marks are open, so each has a group of its own.
+    const source = new Source(cache, { ...options, group: `g${place}` }).restore(
+      (items[place] as Mark).cursor
+    )
     const rest = await time.wait(through(source))
     t.deepEqual(keysIn([...items.slice(0, place), ...rest]).sort(), keys)
   }
@@ -37,7 +40,7 @@ test('the checkpoints of two members restore into three, while shards move (SPEC
   const run = async (name: string) => {
     const source = new Source(await cluster.client(name), {
       group: 'g',
-      member: true,
+
       batchSize: 5,
       ratePerSecond: 20
     })
@@ -180,6 +183,7 @@ test('a close fails a Source, also one that is pushed back, and leaves no timer'
   await time.advance(2000)
   await cluster.close('own')
   await time.wait(failed)
+  await time.advance(0) // the end of the loop gives way to other work
   t.is(time.pending('own'), 0)
 })
 

@@ -62,6 +62,7 @@ test('an unanswered increment is reported as uncertain, and not sent again (SPEC
   const cluster = await startCluster(t, ['a', 'b'])
   const client = await cluster.client('far')
   let [certain, unknown] = [0, 0]
+  await cluster.time.wait(client.put('first', { n: 1 })) // the nodes acknowledge from here on
   cluster.network.setFaults({ loss: 0.2 })
   for (let i = 0; i < 30; i++) {
     const error = await cluster.time.wait(

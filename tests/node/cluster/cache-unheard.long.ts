@@ -66,7 +66,7 @@ test('calls and consumers wait for a cache that is being added (SPEC K7)', async
   await time.wait(calls)
   t.deepEqual(await time.wait(cache.getMany(['k', 'count'])), [{ n: 2 }, { n: 5 }])
   await time.until(() => consumer.seen.size === 2, 'the consumer')
-  t.deepEqual(consumer.seen, new Map([['k', 2], ['count', 5]]))
+  t.deepEqual(Object.fromEntries(consumer.seen), { k: 2, count: 5 })
   ending.abort()
   await time.wait(consumer.ended)
 })

@@ -82,31 +82,19 @@ test('a group is forgotten again, whichever clock had dated the first time (SPEC
   }
 })
 
-test('a consumer that goes on is told, and its next commits count (SPEC C11, C14)', async t => {
+test('a group is neither forgotten nor reset while a consumer runs (SPEC C14, C28)', async t => {
   const cluster = await startCluster(t, ['a', 'b'], { replicas: 2 })
   const client = await cluster.client('client')
   await fill(cluster, client)
   const abort = new AbortController()
   let records = 0
-  const resets: number[] = []
-  const running = (async () => {
-    for await (const batch of client.consume({ group: 'test', signal: abort.signal })) {
-      records += batch.changes.length
-      resets.push(...batch.resets)
-      await batch.commit()
-    }
-  })()
+  const running = client.handle({ group: 'test', signal: abort.signal }, () => records++).ended
   await cluster.time.until(() => records === RECORDS, 'all records')
-  await cluster.time.advance(100)
-  await cluster.time.wait(client.forgetGroup('test'))
-  await fill(cluster, client, 1)
-  await cluster.time.until(() => records === 3 * RECORDS, 'the changes, and all of it again')
-  await cluster.time.advance(2000)
-  t.is(records, 3 * RECORDS)
-  t.deepEqual(resets, [], 'it has nothing to forget')
-  t.true(
-    cluster.events.some(({ event }) => event.type === 'consumer-reset' && event.why === 'group')
-  )
+  const inUse = { code: 'GROUP_IN_USE' }
+  await t.throwsAsync(cluster.time.wait(client.forgetGroup('test')), inUse)
+  await t.throwsAsync(cluster.time.wait(client.resetGroup('test', 'earliest')), inUse)
+  await cluster.time.advance(5000)
+  t.is(records, RECORDS)
   abort.abort()
   await cluster.time.wait(running)
   t.deepEqual(await consume(cluster, cluster.cache('a')), [0, 0])

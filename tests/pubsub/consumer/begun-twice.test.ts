@@ -1,5 +1,6 @@
 /** A consumer group that begins on both sides of a cut. In seed 371 it never heard of a delete. */
 import test, { type ExecutionContext } from 'ava'
+import { commitKept } from '../../../pubsub/consumer/commit-kept.js'
 import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
 import { startCluster, type Cluster } from '../../support/cluster.js'
 import { acceptResets } from '../cursors/reading.js'
@@ -13,29 +14,42 @@ class Copy {
 
   constructor (readonly cluster: Cluster) {}
 
-  open (node: string, stopWhenIdleMs = 500) {
-    return this.cluster.cache(node).consume({ group: 'copy', stopWhenIdleMs, batchSize: 1 })
+  /** A slow consumer loses its shard as soon as it is told to stop. */
+  open (node: string, stopWhenIdleMs = 500, signal = new AbortController().signal) {
+    const options = { stopWhenIdleMs, signal, batchSize: 1, member: { handOverMs: 1 } }
+    return this.cluster.cache(node).consume({ group: 'copy', ...options })
   }
 
   async apply (batch: ConsumedBatch): Promise<void> {
     this.resets += batch.resets.length
     if (batch.resets.length > 0) this.keys.clear()
     for (const { key, deleted } of batch.changes) this.keys[deleted ? 'delete' : 'add'](key)
-    await batch.commit()
+    await commitKept(batch)
   }
 
   async keep (node: string, stopWhenIdleMs?: number): Promise<void> {
     for await (const batch of this.open(node, stopWhenIdleMs)) await this.apply(batch)
   }
 
-  /** A consumer is given one batch, applies it only after `meanwhile`, and ends. */
+  /** The first such batch of a consumer, which then loses its shard. */
+  async late (isWanted = (_: ConsumedBatch) => true): Promise<ConsumedBatch> {
+    const [{ time }, stop] = [this.cluster, new AbortController()]
+    const batches = this.open('b', 500, stop.signal)
+    for (;;) {
+      const batch = (await time.wait(batches.next())).value as ConsumedBatch
+      acceptResets(batch)
+      if (!isWanted(batch)) continue
+      stop.abort()
+      await time.advance(10)
+      return batch
+    }
+  }
+
+  /** A consumer is given one batch, and applies it only after `meanwhile`. */
   async slowly (meanwhile: () => Promise<void>): Promise<void> {
-    const { time } = this.cluster
-    const batches = this.open('b')
-    const { value } = await time.wait(batches.next())
+    const batch = await this.late()
     await meanwhile()
-    await time.wait(this.apply(value as ConsumedBatch))
-    await time.wait(batches.return(undefined))
+    await this.cluster.time.wait(this.apply(batch))
   }
 }
 
@@ -138,13 +152,9 @@ test('a late commit covers nothing that another program has forgotten (SPEC C16)
   const copy = new Copy(cluster)
   await time.wait(copy.keep('b'))
   await deleteAndDrop(cluster)
-  const early = copy.open('b')
-  let last: ConsumedBatch
-  do acceptResets(last = (await time.wait(early.next())).value as ConsumedBatch)
-  while (!last.changes.some(({ key }) => key === 'too'))
+  const last = await copy.late(({ changes }) => changes.some(({ key }) => key === 'too'))
   await copy.slowly(async () => {})
-  await time.wait(last.commit())
-  await time.wait(early.return(undefined))
+  await time.wait(commitKept(last))
   await time.wait(copy.keep('b'))
   t.deepEqual([...copy.keys].sort(), ['stays', 'too'])
 })
@@ -155,16 +165,14 @@ test('a late commit that a slow store has made time out can be repeated (SPEC C1
   const copy = new Copy(cluster)
   await time.wait(copy.keep('b'))
   await deleteAndDrop(cluster)
-  const batches = copy.open('b')
-  const batch = (await time.wait(batches.next())).value as ConsumedBatch
+  const batch = await copy.late()
   await time.wait(copy.keep('b'))
   t.deepEqual(batch.resets, [0])
   copy.keys.clear()
   cluster.commitMs = 300
   await t.throwsAsync(time.wait(batch.commit({ timeoutMs: 200 })), { code: 'TIMEOUT' })
   await time.advance(1000)
-  await time.wait(batch.commit({ timeoutMs: 200 }))
-  await time.wait(batches.return(undefined))
+  await time.wait(commitKept(batch))
   await time.wait(copy.keep('b'))
   t.deepEqual([...copy.keys].sort(), ['stays', 'too'])
 })

@@ -27,11 +27,11 @@ async function idleConsumers (t: ExecutionContext, delayMs = 1) {
     seen.subscriptions++
     return subscribe(pattern, message => seen.losesHints ? undefined : take(message))
   }
-  const all = Array.from({ length: MANY }, () => cache.consume({ group: 'g' }))
+  const all = Array.from({ length: MANY }, (_, n) => cache.consume({ group: `g${n}` }))
   const next = all.map(async batches => (await batches.next()).value?.changes[0]?.key)
   await cluster.time.advance(10_000)
   transport.publish = (...message) => {
-    seen.sentMs.push(cluster.time.nowMs)
+    if (Buffer.from(message[1]).includes('poll')) seen.sentMs.push(cluster.time.nowMs)
     return publish(...message)
   }
   const put = () => cluster.time.wait(cluster.cache('a').put('k', { n: 1 }))
@@ -88,10 +88,10 @@ test('a consumer that waits to compare its digests is not idle (SPEC C20)', asyn
   transport.subscribe = () => ({ close () {} }) // all hints are lost
   const all = Array.from(
     { length: MANY },
-    () => cache.consume({ group: 'g', stopWhenIdleMs: 4000 })
+    (_, n) => cache.consume({ group: `g${n}`, stopWhenIdleMs: 4000 })
   )
   const ended = Promise.all(all.map(async batches => (await batches.next()).done))
-  await time.advance(100)
+  await time.advance(1000)
   network.setFaults({ delayMs: [40, 40] })
   await time.wait(cluster.cache('a').put('k', { n: 1 }))
   t.deepEqual(await time.wait(ended), Array(MANY).fill(false))

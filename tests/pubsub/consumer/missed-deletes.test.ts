@@ -71,6 +71,13 @@ for (const name of ['consume', 'handle', 'Source', 'DatabaseSink'] as const) {
   })
 }
 
+test('a group that began at `latest` fails too after it has expired (SPEC C36)', async t => {
+  const { time, programs, deleteHalf } = await open(t, EXPIRED)
+  await time.wait(programs.consume())
+  await deleteHalf()
+  await t.throwsAsync(time.wait(programs.consume({ from: 'latest' })), MISSED)
+})
+
 test('a group is given deletes although it has never committed (SPEC C36)', async t => {
   const { time, programs, loop, deleteHalf, rows } = await open(t, SHORT_LIVED)
   await time.wait(loop(false))
@@ -150,4 +157,23 @@ test('a kill takes back no change that a group was given (SPEC C36)', async t =>
     await time.wait(Promise.resolve(batch?.commit()))
   }
   await time.wait(batches.return(undefined))
+})
+
+test('a group fails after all stores of a placement group were given up (SPEC C39)', async t => {
+  const cluster = await startCluster(t, ['a', 'b'], { replicas: 1 })
+  const [cache, { time }, copy] = [await cluster.client('own'), cluster, new Set<string>()]
+  const apply = ({ key, deleted }: Change): unknown => deleted ? copy.delete(key) : copy.add(key)
+  const run = (more = {}) => time.wait(cache.handle({ ...OPTIONS, ...more }, apply).ended)
+  await cluster.untilSettled()
+  await fill(cluster, cache, 'k', 100)
+  await run()
+  cluster.kill('b')
+  await time.advance(5000)
+  await cluster.forget('b')
+  await cluster.untilSettled()
+  await t.throwsAsync(run(), MISSED)
+  await run({ knownKeys: () => copy })
+  const left = [...(await cluster.scan(cache)).keys()]
+  t.true(left.length > 0 && left.length < 100)
+  t.deepEqual([...copy].sort(), left.sort())
 })

@@ -43,7 +43,9 @@ test('a program that sorts the names of a change swaps no values', async t => {
   const record = { stock: 6, price: 2.5 }
   for (const cache of [cluster.cache('a'), await cluster.client('r')]) {
     await time.wait(cache.put('k', record))
-    const batch = (await time.wait(cache.consume({ group: 'g' }).next())).value as ConsumedBatch
+    const batches = cache.consume({ group: 'g' })
+    const batch = (await time.wait(batches.next())).value as ConsumedBatch
+    await time.wait(batches.return())
     for (const { changed } of batch.changes) (changed as string[]).sort()
     t.deepEqual(await time.wait(cache.get('k')), record)
   }
@@ -60,9 +62,11 @@ test('a late commit covers its batch and those before, and no later one (SPEC C3
     }
     return all
   }
-  const first = await time.wait(readAll())
+  let batches = await time.wait(readAll())
   for (const count of [3, 20]) {
-    await time.wait((first[count - 1] as ConsumedBatch).commit())
-    t.is((await time.wait(readAll())).length, 30 - count)
+    const left = batches.length - count
+    await time.wait((batches[count - 1] as ConsumedBatch).commit())
+    batches = await time.wait(readAll())
+    t.is(batches.length, left)
   }
 })

@@ -307,7 +307,7 @@ test('a reset is told again by the next consumer of the group (SPEC C11)', async
 test('a start counts before it is told, whoever else started over (SPEC C11)', async t => {
   const { reader, positions, saved, standing } = reading([[page(0), page(1, { reset: true }),
     page(2), page(3)], [page(1)]])
-  standing.push([1, 4, false])
+  standing.push([1, 4, 'superseded'])
   t.deepEqual((await reader.read(10)).resets, [])
   t.is(decodeCursor(positions.cursor(1) as Uint8Array, 1, limits).generation, 5)
   t.deepEqual((await reader.read(10)).resets, [1])
@@ -322,19 +322,8 @@ test('a commit that does not count is told, and the next one does (SPEC C3, C11)
   ]])
   await reader.read(10)
   // Another consumer of the group has started shard 1 over, and has read a part of it since.
-  reader.committed(reader.uncommitted(), [[1, 3, false]])
-  t.deepEqual(
-    [events, [...positions.dirty()]],
-    [[], []],
-    'the other program may still be forgetting'
-  )
-  t.deepEqual(
-    reader.uncommitted().map(([shard]) => shard),
-    [1],
-    'it asks again with the next commit'
-  )
   for (let i = 0; i < 2; i++) {
-    reader.committed(reader.uncommitted(), [[1, 3, true], [2, 0, true]])
+    reader.committed(reader.uncommitted(), [[1, 3, 'superseded'], [2, 0, 'superseded']])
   }
   t.deepEqual(events, [{
     type: 'consumer-reset',

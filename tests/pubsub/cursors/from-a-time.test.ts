@@ -33,7 +33,7 @@ test('a second start with `latest` misses nothing, also without a commit (SPEC C
   t.deepEqual(await read(cluster, cache, { from: 'latest' }), [])
   const keys = await fill(cluster, cache, 'new', 100)
   t.deepEqual(keysOf(await read(cluster, cache, { from: 'latest' })), keys)
-  t.like(cluster.eventsOf('consumer-started'), [{ committedShards: 0 }, { committedShards: 16 }])
+  t.like(cluster.eventsOf('consumer-started').at(-1), { committedShards: 16 })
   await cluster.time.wait(cache.forgetGroup('g'))
   t.deepEqual(keysOf(await read(cluster, cache, { from: 'latest' })), [])
 })

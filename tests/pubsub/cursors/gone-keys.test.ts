@@ -53,7 +53,7 @@ for (const [cutMs, outcome] of [[4000, 8], [60_000, 'failed'], [4000, 'aborted']
 
 test('a handler is called with them (SPEC C35)', async t => {
   const { cluster, cache, copy, keys } = await afterReset(t)
-  const options = { group: 'g', member: true, knownKeys: () => copy, stopWhenIdleMs: 1000 }
+  const options = { group: 'g', knownKeys: () => copy, stopWhenIdleMs: 1000 }
   const handling = cache.handle(options, ({ key, deleted }) => deleted && copy.delete(key))
   await cluster.time.wait(handling.ended)
   t.deepEqual([...copy], keys)

@@ -1,9 +1,11 @@
 /** Programs that keep their cursors themselves. */
 import test, { type ExecutionContext } from 'ava'
 import { pause } from '../../../engine/base/pause.js'
+import { forgottenAt } from '../../../engine/cursor.js'
+import type { CacheReplica } from '../../../node/replica/cache-replica.js'
 import type { ConsumedBatch } from '../../../pubsub/consumer/options.js'
 import { textOfCursors } from '../../../pubsub/cursors/cursor-text.js'
-import { CACHE, startCluster, type ClusterOptions } from '../../support/cluster.js'
+import { CACHE, startCluster, type Cluster, type ClusterOptions } from '../../support/cluster.js'
 import { fill, keysOf, lastCursor, read } from './reading.js'
 import { Topology } from '../../../engine/topology/topology.js'
 
@@ -56,13 +58,23 @@ test('the group goes back with its program, and holds its deletes (SPEC C22)', a
   t.deepEqual([keysOf(rest).length, rest.flatMap(({ resets }) => resets)], [91, []])
 })
 
+/** As the nodes do with a group whose consumers they have not heard for long. */
+function expire ({ insides, time }: Cluster): void {
+  for (const { replicas } of insides.values()) {
+    const { held, topology, writes } = (replicas.get(CACHE) as CacheReplica).replicator
+    for (const shard of held.all.flatMap(group => topology.shardsOf(group))) {
+      writes.commitCursor(shard, 'g', forgottenAt(shard, time.wallMs() * 1000))
+    }
+  }
+}
+
 test('nothing comes twice where the group is forgotten meanwhile (SPEC C22)', async t => {
   const { cluster, cache, time, keys } = await filled(t)
   const given: ConsumedBatch[] = []
   await time.wait((async () => {
     const options = { group: 'g', from: [], batchSize: 10, stopWhenIdleMs: 1000 }
     for await (const batch of cache.consume(options)) {
-      if (given.push(batch) === 4) await cache.forgetGroup('g')
+      if (given.push(batch) === 4) expire(cluster)
       await batch.commit()
     }
   })())
@@ -126,9 +138,7 @@ test('a cursor that cannot be is refused by name, and nothing is committed', asy
 
 test('a signal ends a consumer whose function gives no cursors', async t => {
   const cluster = await startCluster(t, ['a'])
-  for (const member of [false, true]) {
-    const stop = new AbortController()
-    const from = (): Promise<never> => new Promise(() => stop.abort())
-    t.deepEqual(await read(cluster, cluster.cache('a'), { from, member, signal: stop.signal }), [])
-  }
+  const stop = new AbortController()
+  const from = (): Promise<never> => new Promise(() => stop.abort())
+  t.deepEqual(await read(cluster, cluster.cache('a'), { from, signal: stop.signal }), [])
 })

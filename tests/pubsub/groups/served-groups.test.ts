@@ -5,10 +5,12 @@ import { Topology } from '../../../engine/topology/topology.js'
 import type { MemberBeat } from '../../../pubsub/groups/member-protocol.js'
 import { ServedGroups } from '../../../pubsub/groups/served-groups.js'
 
-function served () {
+function served (firstSinceMs = 0) {
   const time = { nowMs: 0, sequence: 0 }
   const clock = { wallMs: () => time.nowMs, monotonicMs: () => time.nowMs }
-  const groups = new ServedGroups(new Topology({ shards: 2, groups: 2 }), clock, limits)
+  const groups = new ServedGroups(new Topology({ shards: 2, groups: 2 }), clock, limits, {
+    firstSinceMs: () => firstSinceMs
+  })
   const beat = (life: string, more: Partial<MemberBeat> = {}, sentMs = time.nowMs) =>
     groups.answer('g', {
       name: life,
@@ -20,6 +22,7 @@ function served () {
       failureTimeoutMs: 3000,
       awayMs: 0,
       handOverMs: 3000,
+      isExclusive: false,
       near: [],
       holds: [],
       fenced: [],
@@ -70,18 +73,31 @@ test('nothing is kept under a name that no group can have', t => {
   const { groups } = served()
   const consumerGroup = 'x'.repeat(limits.maxConsumerGroupBytes + 1)
   t.throws(() => groups.beginning(consumerGroup, 1), { code: 'LIMIT_EXCEEDED' })
-  t.throws(() => groups.admit({ consumerGroup, terms: [[0, 1]] }), { code: 'LIMIT_EXCEEDED' })
 })
 
 test('a term that leaves no number for the next one stops no group', t => {
-  const { time, groups, beat } = served()
+  const { time, beat } = served()
   const terms: MemberBeat['holds'] = [[0, Number.MAX_SAFE_INTEGER]]
-  groups.admit({ consumerGroup: 'g', terms })
   beat('m', { holds: terms, fenced: terms })
   time.nowMs = 600
   const { slices } = beat('m')
-  t.deepEqual(slices, [[0, 600_000], [1, 600_000]])
-  t.is(groups.admit({ consumerGroup: 'g', terms: slices })(0), undefined)
+  t.deepEqual(slices, [[0, 1], [1, 1]])
+})
+
+test('a node that has long ranked first gives the first member its shards at once', t => {
+  const { time, beat } = served()
+  time.nowMs = 10_000
+  t.like(beat('m'), { state: 'stable', slices: { length: 2 } })
+})
+
+test('a node that stands in for a silent one waits for the members of that one (SPEC C24)', t => {
+  const { time, beat } = served(Infinity)
+  for (time.nowMs = 10_000; time.nowMs < 11_700; time.nowMs += 100) {
+    t.deepEqual(beat('new').slices, [])
+  }
+  const holds: MemberBeat['holds'] = [[0, 7], [1, 7]]
+  beat('old', { holds, members: 1 })
+  t.deepEqual(beat('new').slices, [], 'the old member has yet to give one up')
 })
 
 test('a beginning is kept for 30 s after it was last told, or until forgotten (SPEC C23)', t => {

@@ -149,7 +149,7 @@ test('a signal ends it without a pause being waited for, and so does a close', a
   }
   const options = { group: 'g', backoffMs: 30_000 }
   const stopped = cache.handle({ ...options, signal: stop.signal }, fail)
-  const closed = cache.handle(options, fail)
+  const closed = cache.handle({ ...options, group: 'other' }, fail)
   await time.wait(sleep(1000))
   stop.abort()
   await time.wait(stopped.ended)

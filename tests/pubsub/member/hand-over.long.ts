@@ -13,14 +13,14 @@ type Begin = (group: Members, cache: Cache, take: (change: Change) => void) => (
 
 const MEMBERS: Record<string, Begin> = {
   'running calls': (group, cache, take) => {
-    const handling = cache.handle({ group: 'g', member: true, concurrency: 100 }, change => {
+    const handling = cache.handle({ group: 'g', concurrency: 100 }, change => {
       take(change)
       return change.key.startsWith('slow') ? group.sleep(SLOW_MS) : undefined
     })
     return () => handling.drain()
   },
   'the commit of a mark': (group, cache, take) => {
-    const source = new Source(cache, { group: 'g', member: true, markEveryMs: 60_000 })
+    const source = new Source(cache, { group: 'g', markEveryMs: 60_000 })
     source.on('error', () => {}) // a test that fails closes its client first
     source.on('data', (item: Change | Mark) => {
       if (item instanceof Mark) void group.sleep(SLOW_MS).then(() => item.commit())
@@ -72,7 +72,7 @@ for (const [work, begin] of Object.entries(MEMBERS)) {
 test('a shard leaves once its work has ended, in the middle of later work (SPEC C24)', async t => {
   const group = await Members.start(t)
   await group.write('k', 400)
-  const options = { group: 'g', member: true, batchSize: 20 }
+  const options = { group: 'g', batchSize: 20 }
   const first = (await group.client('m1')).handle(options, () => group.sleep(100))
   await group.rest(1500)
   const other = await group.join('m2')
@@ -86,7 +86,7 @@ test('a Source that loses shards while it loads says that it is caught up (SPEC 
   for (const joinMs of [900, 1200, 1500, 1800, 2100]) {
     const group = await Members.start(t)
     await group.write('k')
-    const source = new Source(await group.client('m1'), { group: 'g', member: true, batchSize: 10 })
+    const source = new Source(await group.client('m1'), { group: 'g', batchSize: 10 })
     let isCaughtUp = false
     const reading = (async () => {
       for await (const item of source) {
@@ -119,7 +119,7 @@ test('the resets of empty shards are told where all others leave (SPEC C11)', as
       for (const [key, shard] of copy) if (shards.includes(shard)) copy.delete(key)
     }
     const handle = (at: Cache, more = {}) =>
-      at.handle({ group: 'g', member: true, onReset, ...more }, it => copy.set(it.key, it.shard))
+      at.handle({ group: 'g', onReset, ...more }, it => copy.set(it.key, it.shard))
     await group.time.wait(handle(first, { stopWhenIdleMs: 500 }).ended)
     t.is(copy.size, keys.length)
     await group.time.wait(Promise.all(keys.map(key => writer.delete(key))))

@@ -8,7 +8,7 @@ test('a key that is tried again when its shard moves is not lost (SPEC C25, C29)
   const group = await Members.start(t)
   const keys = await group.write('k')
   const done = new Set<string>()
-  const options = { group: 'g', member: true, attempts: 100, concurrency: 8 }
+  const options = { group: 'g', attempts: 100, concurrency: 8 }
   const first = (await group.client('m1')).handle(options, () => Promise.reject(new Error('no')))
   await group.rest()
   const second = (await group.client('m2')).handle(options, ({ key }) => done.add(key))
@@ -23,7 +23,7 @@ test('a key that rests while its shard is lost and gained is handled (SPEC C29)'
   const group = await Members.start(t)
   const keys = await group.write('k', 20)
   const done: string[] = []
-  const options = { group: 'g', member: true, backoffMs: 15_000 }
+  const options = { group: 'g', backoffMs: 15_000 }
   const handling = (await group.client('m1')).handle(options, ({ key }, { attempt }) => {
     if (attempt === 1) throw new Error('not now')
     done.push(key)
@@ -50,7 +50,7 @@ for (const [name, options] of Object.entries(ENDS)) {
     const begun: string[] = []
     const handle = async (member: string, more = {}) =>
       (await group.client(member)).handle(
-        { group: 'g', member: true, concurrency: 100, ...more },
+        { group: 'g', concurrency: 100, ...more },
         async ({ key }) => {
           begun.push(key)
           await group.sleep(2800)
@@ -108,9 +108,10 @@ test('a member that is replaced begins no more calls, and ends (SPEC C24, C29)',
   const outcome = ended.catch((error: unknown) => error)
   await group.client('x2')
   await group.time.until(() => calls > 0, 'the first call')
+  const before = calls
   await group.join('x2', { member })
   t.like(await group.time.wait(outcome), { code: 'NAME_TAKEN' })
-  t.true(calls <= 5, `${calls} calls`)
+  t.true(calls - before <= 4, `${calls - before} calls`)
 })
 
 test('a shard that comes back is read anew, not from old batches (SPEC C29)', async t => {
@@ -118,7 +119,7 @@ test('a shard that comes back is read anew, not from old batches (SPEC C29)', as
   const [keys, cache] = [await group.write('k', 40), await group.client('m1')]
   const copy = new Map<string, unknown>()
   const handle = (at: typeof cache, more: Partial<HandleOptions>, then = (): void => {}) =>
-    at.handle({ group: 'g', member: true, ...more }, ({ key, fields }) => {
+    at.handle({ group: 'g', ...more }, ({ key, fields }) => {
       copy.set(key, fields['n'])
       then()
     })
@@ -175,7 +176,7 @@ for (const when of ['before the next member commits', 'while it is cut off']) {
     const forget = (shards: readonly number[]): void => {
       for (const [key, shard] of copy) if (shards.includes(shard)) copy.delete(key)
     }
-    const late = cache.consume({ group: 'g', member: true })
+    const late = cache.consume({ group: 'g' })
     const batch = (await group.time.wait(late.next())).value as ConsumedBatch
     group.network.disconnect('m1')
     const next = await group.join('m2')
@@ -206,7 +207,7 @@ test('a record that a late delete of a gone key has hit is read again (SPEC C35)
   const gone = Array.from({ length: 100 }, (_, i) => `gone${i}`)
   const copy = new Set(gone)
   const handle = (at: typeof cache, lateMs: number) =>
-    at.handle({ group: 'g', member: true, concurrency: 100, knownKeys: () => gone }, async it => {
+    at.handle({ group: 'g', concurrency: 100, knownKeys: () => gone }, async it => {
       if (it.version === 0) await group.sleep(lateMs)
       copy[it.deleted ? 'delete' : 'add'](it.key)
     })

@@ -133,9 +133,12 @@ test('a member that holders refuse gets a later term, and goes on (SPEC C25)', a
   await group.untilShares(['m1'], [16])
   // As from a coordinator on the other side of a cut, whose clock is far ahead.
   const terms = Array.from({ length: 16 }, (_, slice): [number, number] => [slice, 8e15])
-  for (const [node, { caches }] of group.insides) {
-    const told = caches.requests.ask(node, 'alive', { cache: CACHE, consumerGroup: 'g', terms })
-    await group.time.wait(told)
+  for (const { replicas } of group.insides.values()) {
+    const replicator = replicas.get(CACHE)?.replicator
+    for (const [shard, latestTerm] of terms) {
+      if (replicator?.held.has(replicator.topology.groupOf(shard)) !== true) continue
+      replicator.writes.commitCursor(shard, 'g', { ...startOf(shard), latestTerm })
+    }
   }
   const { length } = group.events
   const keys = await group.write('k')
@@ -165,12 +168,11 @@ test('options of a member that cannot work are refused at once', async t => {
   const cache = (await Members.start(t)).cache('a')
   for (
     const [options, message] of [
-      [{ member: 'x' }, /member must be true, false or/],
+      [{ member: 'x' }, /member must be an object/],
       [{ member: { name: '' } }, /member.name must be a text/],
       [{ member: { awayMs: 5 } }, /give it a name/],
       [{ member: { name: 'x', awayMs: -1 } }, /from 0 to 3600000/],
-      [{ member: { id: 'x' } }, /id/],
-      [{ member: true, from: [] }, /must be a function/]
+      [{ member: { id: 'x' } }, /id/]
     ] as const
   ) t.throws(() => cache.consume({ group: 'g', ...options as object }), { message })
 })

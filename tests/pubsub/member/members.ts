@@ -36,7 +36,7 @@ export class Members extends Cluster {
     const cache = this.nodes.get(name)?.cache(CACHE) ?? this.clients.get(name)?.cache(CACHE) ??
       await this.client(name)
     const stopping = new AbortController()
-    const batches = cache.consume({ group: 'g', member: true, signal: stopping.signal, ...options })
+    const batches = cache.consume({ group: 'g', signal: stopping.signal, ...options })
     const read = async (): Promise<void> => {
       for await (const batch of batches) {
         await running.work(batch)

@@ -40,7 +40,7 @@ async function open (t: ExecutionContext) {
   const overtake = async (): Promise<void> => {
     await put(2)
     await group.rest()
-    void second.handle({ group: 'g', member: true }, store).ended
+    void second.handle({ group: 'g' }, store).ended
     await put(3)
   }
   const finish = async (): Promise<void> => {
@@ -56,7 +56,7 @@ async function open (t: ExecutionContext) {
 for (const name of ['handle', 'consume'] as const) {
   test(`a live member keeps its shards through slow work of ${name} (SPEC C24)`, async t => {
     const { group, seen, slow, overtake, finish, aborted } = await open(t)
-    void slow[name]({ member: true })
+    void slow[name]({})
     await overtake()
     await group.rest(20_000)
     await finish()
@@ -77,7 +77,7 @@ for (const name of ['handle', 'consume'] as const) {
 
   test(`work of ${name} that ends after a partition is delivered again (SPEC C37)`, async t => {
     const { group, target, slow, overtake, finish, aborted } = await open(t)
-    void slow[name]({ member: true })
+    void slow[name]({})
     await overtake()
     for (const node of group.nodes.keys()) group.network.partition('m1', node)
     await group.rest(6000)
@@ -92,7 +92,7 @@ for (const name of ['handle', 'consume'] as const) {
 test('a member that is told to stop keeps its shards until its batch ends (SPEC C24)', async t => {
   const { group, target, seen, slow, overtake, finish } = await open(t)
   const stopping = new AbortController()
-  void slow.consume({ member: true, signal: stopping.signal })
+  void slow.consume({ signal: stopping.signal })
   await overtake()
   stopping.abort()
   await group.rest(10_000)

@@ -19,7 +19,8 @@ test('changes arrive as they were sent: whole records, parts of them, and delete
     { ...whole('c', 0, {}), changed: ['n'] },
     whole('d', 1001, {})
   ]
-  t.deepEqual(decodeChanges(encodeChanges(changes), 3, limits), [
+  const decoded = decodeChanges(encodeChanges(changes), 3, limits)
+  t.deepEqual(decoded.map(({ token: _, ...change }) => change), [
     {
       key: 'a',
       shard: 3,

@@ -45,14 +45,14 @@ test('a commit behind the start of another is told that it does not count', asyn
   t.deepEqual(await commit(at(0, 5)), [])
   t.deepEqual(await commit(at(0, 3)), [], 'another one of the group was further on')
   t.deepEqual(await commit(at(1, 0)), [], 'a start takes its place')
-  t.deepEqual(await commit(at(0, 9)), [[1, 1, false]], 'and has nothing yet')
+  t.deepEqual(await commit(at(0, 9)), [[1, 1, 'superseded']])
   t.deepEqual(await commit(at(1, 2)), [])
 })
 
 test('a start that does not take the place of the cursor there is told so', async t => {
   const commit = committing()
   await commit(at(1, 2))
-  t.deepEqual(await commit(at(1, 0)), [[1, 1, true]])
+  t.deepEqual(await commit(at(1, 0)), [[1, 1, 'superseded']])
   t.deepEqual(await commit(at(2, 0)), [])
   t.deepEqual(await commit(at(2, 0)), [], 'two that start over at once')
 })

@@ -1,0 +1,78 @@
+/**
+ * Refuses polls and commits of a member that has lost a slice (SPEC C25).
+ *
+ * The latest term of a slice is kept on the group's cursor in the slice's first shard. So it is
+ * stored, replicated, moved and split with the cursors, and terms never fall, whatever the clock of
+ * a later coordinator says. Delivery tokens rely on that (SPEC C38).
+ */
+import { startOf } from '../../../engine/cursor.js'
+import type { Clock } from '../../../engine/ports.js'
+import type { Replicator } from '../../../replication/replicator.js'
+import { greatestTerm, type SliceTerm } from '../../groups/member-protocol.js'
+import { assertHeld } from './held-shards.js'
+
+export interface MemberRequest {
+  readonly consumerGroup?: string | undefined
+  readonly terms?: readonly SliceTerm[] | undefined
+}
+
+export interface Fence {
+  /** The term under which the member holds the shard. */
+  readonly termOf: (shard: number) => number
+  /** The later term for which the shard is refused, if there is one. */
+  readonly laterTerm: (shard: number) => number | undefined
+}
+
+/**
+ * Records the terms of a request.
+ * @param shards those that the request is about
+ * @returns undefined if the request is not from a member
+ * @throws UnavailableError, LimitError, ValueError
+ */
+export function admit (
+  replicator: Replicator,
+  { consumerGroup, terms }: MemberRequest,
+  shards: ReadonlyArray<readonly [shard: number, ...unknown[]]>,
+  clock: Clock
+): Fence | undefined {
+  if (consumerGroup === undefined || terms === undefined) return undefined
+  const { topology, shards: { cursors }, writes } = replicator
+  const greatest = greatestTerm(clock)
+  const claimed = new Map(terms.filter(([, term]) => term <= greatest))
+  const later = new Map<number, number>()
+  for (const slice of new Set(shards.map(([shard]) => topology.sliceOf(shard)))) {
+    const [term, [shard = -1]] = [claimed.get(slice) ?? 0, topology.shardsOfSlice(slice)]
+    assertHeld(replicator, shard)
+    const standing = cursors.standing(shard, consumerGroup) ?? startOf(shard)
+    const { latestTerm = 0 } = standing
+    if (term < latestTerm) later.set(slice, latestTerm)
+    else if (term > latestTerm) {
+      writes.commitCursor(shard, consumerGroup, { ...standing, latestTerm: term })
+    }
+  }
+  return {
+    termOf: shard => claimed.get(topology.sliceOf(shard)) ?? 0,
+    laterTerm: shard => later.get(topology.sliceOf(shard))
+  }
+}
+
+/**
+ * Records the terms that a member announces to all replicas before it reads. A slice without a
+ * cursor has had no earlier member, and must stay without one until `from` has been applied.
+ */
+export function admitAnnounced (
+  replicator: Replicator,
+  request: MemberRequest,
+  clock: Clock
+): void {
+  const { topology, held, shards: { cursors } } = replicator
+  const { consumerGroup = '', terms = [] } = request
+  const known = terms.flatMap(([slice]): Array<[number]> => {
+    const [shard] = topology.includesSlice(slice) ? topology.shardsOfSlice(slice) : []
+    if (shard === undefined) return []
+    const group = topology.groupOf(shard)
+    const isHere = held.has(group) && !held.isParting(group) && cursors.isRead(group)
+    return isHere && cursors.standing(shard, consumerGroup) !== undefined ? [[shard]] : []
+  })
+  admit(replicator, request, known, clock)
+}

@@ -1,0 +1,105 @@
+/** A target that compares tokens ends with each key's final state. Virtual time. */
+import test, { type ExecutionContext } from 'ava'
+import type { Change } from '../../../engine/changes.js'
+import type { Cache } from '../../../node/cache/cache.js'
+import { CACHE, startCluster, type ClusterOptions } from '../../support/cluster.js'
+
+const KEYS = Array.from({ length: 20 }, (_, i) => `k${i}`)
+const DAY_MS = 86_400_000
+
+async function open (t: ExecutionContext, nodes: string[], options: ClusterOptions = {}) {
+  const cluster = await startCluster(t, nodes, { shards: 2, groups: 1, ...options })
+  const rows = new Map<string, Change>()
+  const ignored: string[] = []
+  const store = (change: Change): void => {
+    if (change.token > (rows.get(change.key)?.token ?? '')) rows.set(change.key, change)
+    else ignored.push(change.key)
+  }
+  const { time } = cluster
+  return {
+    cluster,
+    time,
+    ignored,
+    store,
+    values: () => KEYS.map(key => rows.get(key)?.fields['n']),
+    put: (cache: Cache, n: number, keys = KEYS) =>
+      time.wait(cache.putMany(keys.map(key => [key, { n }]))),
+    copy: (cache: Cache) =>
+      time.wait(cache.handle({ group: 'g', stopWhenIdleMs: 200, onReset () {} }, store).ended)
+  }
+}
+
+test('tokens grow across consumers, resets, a split and a forgotten group (SPEC C38)', async t => {
+  const { cluster, time, put, copy, values, ignored } = await open(t, ['a', 'b'])
+  const client = await cluster.connect('own')
+  const cache = client.cache(CACHE)
+  const steps = [
+    async () => {},
+    () => cache.resetGroup('g', 'earliest'),
+    () => client.split(CACHE, 4),
+    () => cache.forgetGroup('g')
+  ]
+  await put(cache, 0)
+  await copy(cache)
+  for (const [n, step] of steps.entries()) {
+    await time.wait<unknown>(step())
+    await put(cache, n + 1)
+    await copy(cache)
+    t.deepEqual([values(), ignored], [KEYS.map(() => n + 1), []])
+  }
+})
+
+for (const between of ['nothing', 'forgetGroup'] as const) {
+  test(`tokens grow after ${between} and a restart with the clock a day back`, async t => {
+    const { cluster, time, put, copy, values, ignored } = await open(t, ['a'], { replicas: 1 })
+    await put(cluster.cache('a'), 1)
+    time.setWrong('a', DAY_MS)
+    await copy(cluster.cache('a'))
+    if (between === 'forgetGroup') await time.wait(cluster.cache('a').forgetGroup('g'))
+    await time.advance(1000)
+    cluster.kill('a')
+    time.setWrong('a', 0)
+    await cluster.start('a')
+    await put(cluster.cache('a'), 2)
+    await copy(cluster.cache('a'))
+    t.deepEqual([values(), ignored], [KEYS.map(() => 2), []])
+  })
+}
+
+for (const [busy, quiet] of [['a', 'b'], ['b', 'a']] as const) {
+  test(`after a partition the highest token has what ${busy} alone took (SPEC C38)`, async t => {
+    const { cluster, time, put, copy, values } = await open(t, ['a', 'b'])
+    await put(cluster.cache('a'), 1)
+    await copy(cluster.cache('a'))
+    cluster.network.partition('a', 'b')
+    await time.advance(5000)
+    // Consumers come and go on both sides, so their terms would interleave if they were times.
+    for (const n of [2, 3]) {
+      await put(cluster.cache(quiet), n)
+      await time.advance(10)
+      for (let i = 0; i < 3; i++) await put(cluster.cache(busy), n * 10)
+      for (const side of [busy, quiet, busy]) {
+        await copy(cluster.cache(side))
+        await time.advance(2000)
+      }
+    }
+    cluster.network.heal()
+    await cluster.untilSettled()
+    await copy(cluster.cache('a'))
+    t.deepEqual(values(), KEYS.map(() => 30))
+  })
+}
+
+test('the deletes of knownKeys have tokens too (SPEC C35, C38)', async t => {
+  const { cluster, time, put, copy, store, values } = await open(t, ['a'], { replicas: 1 })
+  const cache = cluster.cache('a')
+  await put(cache, 1, KEYS.slice(1))
+  await copy(cache)
+  const [row] = await time.wait(Array.fromAsync(cache.consume({ group: 'h', stopWhenIdleMs: 0 })))
+  store({ ...row?.changes[0] as Change, key: 'k0', token: '0' })
+  await time.wait(cache.resetGroup('g', 'earliest'))
+  await time.wait(
+    cache.handle({ group: 'g', stopWhenIdleMs: 0, knownKeys: () => KEYS }, store).ended
+  )
+  t.deepEqual(values(), KEYS.map(key => key === 'k0' ? undefined : 1))
+})
