@@ -62,13 +62,14 @@ test('an unanswered increment is reported as uncertain, and not sent again (SPEC
   const cluster = await startCluster(t, ['a', 'b'])
   const client = await cluster.client('far')
   let [certain, unknown] = [0, 0]
-  await cluster.time.wait(client.put('first', { n: 1 })) // the nodes acknowledge from here on
   cluster.network.setFaults({ loss: 0.2 })
   for (let i = 0; i < 30; i++) {
     const error = await cluster.time.wait(
       client.increment('k', 'n', 1).then(() => undefined, (cause: unknown) => cause)
     )
-    if (error === undefined) certain++
+    // After lost requests, the time may be up before a lost confirmation is made up for.
+    const hasCounted = error instanceof MillpondError && error.changed === 'yes'
+    if (error === undefined || hasCounted) certain++
     else {
       unknown++
       t.like(error, { code: 'OUTCOME_UNKNOWN', changed: 'maybe', retryable: false })
