@@ -1,5 +1,5 @@
 /**
- * `consume --member` and `groups monitor` as users run them, while nodes and members are killed.
+ * `consume` and `groups monitor` as users run them, while nodes and members are killed.
  * The story `everything-killed` (chaos/scenarios/members.ts) kills writers and servers as well.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -36,9 +36,9 @@ test('members read all, while nodes and members are killed (SPEC C24, C27)', asy
   const copy = new ConsumerCopy({ withDeliveries: (_, words) => words })
   const deliveries = new Map<string, number>()
   const member = () => {
-    const started = startMillpond(t, ['consume', '--commit', ...where, '--group', 'g', '--member'])
+    const started = startMillpond(t, ['consume', '--commit', ...where, '--group', 'g'])
     createInterface(started.child.stdout).on('line', line => {
-      if (!/"shard":\d+}$/.test(line)) return // a kill has cut it
+      if (!/"token":"[\d-]+"}$/.test(line)) return // a kill has cut it
       const change = JSON.parse(line) as Change
       copy.take({ resets: [], changes: [change] })
       deliveries.set(change.key, (deliveries.get(change.key) ?? 0) + 1)

@@ -1,16 +1,19 @@
 /** The project that `millpond init` writes, run as its user would. */
-import { execFile } from 'node:child_process'
-import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync,
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, mkdirSync, openSync, readdirSync, readFileSync, symlinkSync,
   writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { isDeepStrictEqual, promisify } from 'node:util'
 import test, { type ExecutionContext } from 'ava'
 import { fileOf } from '../../../chaos/machines/millpond.js'
+import { connect } from '../../../node/client.js'
 import type { NodeConfig } from '../../../node/config.js'
 import { openNode } from '../../../node/open-node.js'
 import { waitFor } from '../../../testing/wait-for.js'
 import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
-import { output } from '../../support/millpond-process.js'
+import { output, startNode } from '../../support/millpond-process.js'
 import { startNatsServer } from '../../support/nats-server.js'
 import { scriptOf } from '../../support/script.js'
 
@@ -72,6 +75,71 @@ test.serial('its producer and consumer run beside a node of its settings (SPEC I
   await waitFor(() => recordsIn(printed).join() === LAST.join(), 'the last prices', 60_000)
   consumer.child.kill('SIGINT')
   t.is((await consumer).stderr, '')
+})
+
+test.serial('its consumer ends right under kills and a rolling deploy (SPEC C24, K13)', async t => {
+  const [folder, nats] = await Promise.all([project(t), startNatsServer()])
+  t.teardown(() => nats.stop())
+  const [config, target] = [join(folder, 'millpond.config.json'), join(folder, 'target')]
+  writeFileSync(config, readFileSync(config, 'utf8').replace('nats://127.0.0.1:4222', nats.url))
+  const node = (name: string) =>
+    startNode(t, ['--config', config, '--name', name, '--data', join(folder, name),
+      '--expect-nodes', '2'])
+  const nodes = await Promise.all(['a', 'b', 'c'].map(node))
+  // All processes append to one file, which stands for their database.
+  const consumer = () => {
+    const args = [...scriptOf('index.js').slice(0, -1), join(folder, 'consume.mjs')]
+    const child = spawn(process.execPath, args, {
+      stdio: ['ignore', openSync(target, 'a'), 'inherit']
+    })
+    t.teardown(() => void child.kill('SIGKILL'))
+    const ended = once(child, 'close')
+    return (signal: NodeJS.Signals) => (child.kill(signal), ended)
+  }
+  const copy = () => {
+    const rows = new Map(
+      readFileSync(target, 'utf8').split('\n').map(line => line.split(' ') as [string, string])
+    )
+    return Object.fromEntries([...rows].filter(([key, row]) => key !== '' && row !== 'deleted'))
+  }
+  const client = await connect({ cluster: 'demo', nats: { servers: nats.url } })
+  t.teardown(() => client.close())
+  const [offers, written, writing] = [client.cache('offers'), new Map<string, string>(), {
+    price: 0
+  }]
+  const write = async (): Promise<void> => {
+    const price = ++writing.price
+    const key = `sku-${price % 199}`
+    if (price % 7 === 0) await offers.delete(key).then(() => written.delete(key))
+    else await offers.put(key, { price }).then(() => written.set(key, JSON.stringify({ price })))
+  }
+  const underWrites = async (step: () => Promise<unknown>): Promise<void> => {
+    const done = { isDone: false }
+    const ended = step().then(() => sleep(1000)).finally(() => done.isDone = true)
+    while (!done.isDone) await write()
+    await ended
+  }
+  const members = async () => (await offers.describeGroup('printer'))?.members?.length ?? 0
+  const untilMembers = (count: number) =>
+    waitFor(async () => await members().catch(() => 0) === count, `${count} members`, 60_000)
+
+  let end = consumer()
+  await underWrites(() => untilMembers(1))
+  for (const [at, signal] of (['SIGTERM', 'SIGKILL'] as const).entries()) {
+    await underWrites(async () => {
+      const next = consumer()
+      await untilMembers(2)
+      t.deepEqual(await end(signal), signal === 'SIGTERM' ? [0, null] : [null, signal])
+      end = next
+      await nodes[at]?.end('SIGKILL')
+      await node(at === 0 ? 'a' : 'b')
+      await untilMembers(1)
+    })
+  }
+  const final = Object.fromEntries(written)
+  await waitFor(() => isDeepStrictEqual(copy(), final), 'the copy', 60_000).catch(() => {})
+  t.deepEqual(copy(), final)
+  t.deepEqual(await end('SIGTERM'), [0, null])
 })
 
 test.serial('no file is overwritten, and no link is followed (SPEC I14)', async t => {
