@@ -23,6 +23,8 @@ import type { Topology } from '../../engine/topology/topology.js'
 import { balance } from './balance.js'
 import type { Assignment, MemberBeat, SeatedMember, SliceTerm } from './member-protocol.js'
 
+type Answer = Omit<Assignment, 'now' | 'slices'> & { readonly slices: SliceTerm[] }
+
 interface Seat {
   readonly name: string
   beat: MemberBeat
@@ -95,8 +97,12 @@ export class Coordinator {
       .sort((a, b) => a.name < b.name ? -1 : 1)
   }
 
+  lastBeatOf (name: string): MemberBeat | undefined {
+    return this.#seats.get(name)?.beat
+  }
+
   /** @throws LimitError where the group has as many members as it may */
-  answer (beat: MemberBeat, sentMs: number): Omit<Assignment, 'now'> {
+  answer (beat: MemberBeat, sentMs: number): Answer {
     const nowMs = this.clock.monotonicMs()
     if (isReplaced(beat, this.#seats.get(beat.name), sentMs)) this.#end(beat.life)
     if (this.#ended.has(beat.life)) return this.#answerReplaced(beat, sentMs)
@@ -133,7 +139,7 @@ export class Coordinator {
   }
 
   /** A life whose name a later one has taken keeps its slices until its work has ended. */
-  #answerReplaced (beat: MemberBeat, sentMs: number): Omit<Assignment, 'now'> {
+  #answerReplaced (beat: MemberBeat, sentMs: number): Answer {
     const seat = this.#replaced.get(beat.life)
     if (seat !== undefined) seat.heardMs = Math.max(seat.heardMs, sentMs)
     if (beat.isLast) this.#free(beat.life)

@@ -33,6 +33,14 @@ export function termsWithin ({ maxGroups }: Limits) {
 export function beatWithin (limits: Limits) {
   const ms = v.pipe(v.count, v.maxValue(intervals.maxMemberAwayMs))
   const name = v.pipe(v.string(), v.maxLength(limits.maxConsumerGroupBytes))
+  const claims = v.object({
+    /** The placement groups that have a replica in its process, host or zone. */
+    near: v.pipe(v.array(v.count), v.maxLength(limits.maxGroups)),
+    /** Its program may still be at work on these. */
+    holds: termsWithin(limits),
+    /** Later terms, for which holders have refused it. */
+    fenced: termsWithin(limits)
+  })
   return v.object({
     name,
     /** Tells two processes of one name apart. */
@@ -51,28 +59,28 @@ export function beatWithin (limits: Limits) {
     handOverMs: ms,
     /** It was given cursors for all shards when it started, so it reads all of them or none. */
     isExclusive: v.boolean(),
-    /** The placement groups that have a replica in its process, host or zone. */
-    near: v.pipe(v.array(v.count), v.maxLength(limits.maxGroups)),
-    /** Its program may still be at work on these. */
-    holds: termsWithin(limits),
-    /** Later terms, for which holders have refused it. */
-    fenced: termsWithin(limits),
+    /** Or the `sequence` of an answered beat with the same: they are long, and seldom change. */
+    claims: v.union([claims, v.count]),
     /** Members that were there by the last answer; 0 before the first. */
     members: v.count,
     isLast: v.boolean()
   })
 }
-export type MemberBeat = v.InferOutput<ReturnType<typeof beatWithin>>
+export type SentBeat = v.InferOutput<ReturnType<typeof beatWithin>>
+export type Claims = Exclude<SentBeat['claims'], number>
+/** A beat with its claims, and the `sequence` of the beat that brought them. */
+export type MemberBeat = Omit<SentBeat, 'claims'> & Claims & { readonly claimedIn: number }
 
 export const Assignment = v.object({
-  /** It has to give up all others. */
-  slices: v.array(v.tuple([v.count, v.count])),
+  /** It has to give up all others. Absent if they are exactly those that it holds. */
+  slices: v.optional(v.array(v.tuple([v.count, v.count]))),
   /** Slices that it says it holds, with the later term under which they were granted since. */
   taken: v.optional(v.array(v.tuple([v.count, v.count]))),
   members: v.count,
   /**
    * `moving`: it may get more soon. `replaced`: a later process has its name. `undated`: the beat
-   * was too old, or did not tell its time, and nothing else of this answer counts but `now`.
+   * was too old, did not tell its time, or referred to claims that the node does not have. Nothing
+   * of that answer counts but `now`.
    */
   state: v.picklist(['stable', 'moving', 'replaced', 'undated']),
   now: NodeTime

@@ -11,7 +11,7 @@ import type { Topology } from '../../engine/topology/topology.js'
 import type { RankHistory } from '../../replication/membership/rank-history.js'
 import { Coordinator } from './coordinator.js'
 import { greatestTerm, type Assignment, type MemberBeat, type NodeTime, type SeatedMember,
-  type SliceTerm } from './member-protocol.js'
+  type SentBeat, type SliceTerm } from './member-protocol.js'
 
 export class ServedGroups {
   /** By the wall clock. It tells the lives of a node apart. */
@@ -30,18 +30,32 @@ export class ServedGroups {
   }
 
   /** @throws LimitError */
-  answer (consumerGroup: string, said: MemberBeat): Assignment {
+  answer (consumerGroup: string, said: SentBeat): Assignment {
     this.#checkName(consumerGroup)
-    const [holds, fenced] = [this.#believed(said.holds), this.#believed(said.fenced)]
-    const beat = { ...said, ...boundedPace(said), holds, fenced }
+    const beat = this.#withClaims(consumerGroup, said)
     const nowMs = this.clock.monotonicMs()
     const now: NodeTime = [this.beganMs, nowMs]
-    const sentMs = beat.sentAt?.[0] === this.beganMs ? Math.min(beat.sentAt[1], nowMs) : -Infinity
-    if (nowMs - sentMs >= beat.failureTimeoutMs) {
-      return { slices: [], members: 0, state: 'undated', now }
+    const sentMs = beat?.sentAt?.[0] === this.beganMs ? Math.min(beat.sentAt[1], nowMs) : -Infinity
+    if (beat === undefined || nowMs - sentMs >= beat.failureTimeoutMs) {
+      return { members: 0, state: 'undated', now }
     }
     const coordinator = this.#coordinators.get(consumerGroup) ?? this.#begin(consumerGroup)
-    return { ...coordinator.answer(beat, sentMs), now }
+    const { slices, ...answer } = coordinator.answer(beat, sentMs)
+    const held = new Map(beat.holds)
+    const isAsHeld = slices.length === held.size &&
+      slices.every(([slice, term]) => held.get(slice) === term)
+    return { ...answer, ...!isAsHeld && { slices }, now }
+  }
+
+  /** @returns undefined if the beat refers to claims that are not here */
+  #withClaims (consumerGroup: string, { claims, ...said }: SentBeat): MemberBeat | undefined {
+    const beat = { ...said, ...boundedPace(said) }
+    if (typeof claims !== 'number') {
+      const [holds, fenced] = [this.#believed(claims.holds), this.#believed(claims.fenced)]
+      return { ...beat, near: claims.near, holds, fenced, claimedIn: said.sequence }
+    }
+    const last = this.#coordinators.get(consumerGroup)?.lastBeatOf(said.name)
+    return last?.life === said.life && last.claimedIn === claims ? { ...last, ...beat } : undefined
   }
 
   /**

@@ -11,8 +11,8 @@ import { coordinatorPatienceMs, memberBeatMs } from '../../engine/timing.js'
 import { rankFor } from '../../replication/membership/rank-history.js'
 import type { Router } from '../../replication/membership/router.js'
 import type { ConsumerScope } from '../consumer-state/scope.js'
-import type { MemberShare } from '../consumer-state/share.js'
-import type { Assignment, NodeTime } from '../groups/member-protocol.js'
+import type { MemberShare, Terms } from '../consumer-state/share.js'
+import type { Assignment, Claims, NodeTime, SliceTerm } from '../groups/member-protocol.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
 import type { CheckedMember } from './member-options.js'
 
@@ -38,6 +38,10 @@ export class MemberBeats {
   readonly #avoided = new Map<string, number>()
   /** By node: when it began, and by how much its monotonic clock is ahead, at least. */
   readonly #clocks = new Map<string, NodeTime>()
+  /** The beat whose claims the coordinator has, and what they were. */
+  #knownClaims:
+    | { readonly sequence: number, readonly held: Terms, readonly rest: string }
+    | undefined
   #isStopped = false
   #failure: { readonly error: unknown } | undefined
 
@@ -98,6 +102,16 @@ export class MemberBeats {
       const node = this.#choose()
       const [sentMs, clock] = [ports.clock.monotonicMs(), this.#clocks.get(node)]
       const sentAt: NodeTime | null = clock === undefined ? null : [clock[0], clock[1] + sentMs]
+      const claims: Claims = {
+        near: router.groupsNear(this.options),
+        holds: [...this.share.held],
+        fenced: this.share.fenced
+      }
+      const [known, { held }] = [this.#knownClaims, this.share]
+      const rest = `${node} ${claims.near.join()} ${claims.fenced.join()}`
+      // The last beat gets no answer, so it must not depend on what the node has.
+      const isAsBefore = !isLast && known?.held === held && known.rest === rest
+      if (!isAsBefore) this.#knownClaims = undefined
       const beat = {
         name: this.name,
         life: this.#life,
@@ -109,9 +123,7 @@ export class MemberBeats {
         awayMs: this.options.awayMs,
         handOverMs: this.options.handOverMs,
         isExclusive: this.scope.hasFixedCursors,
-        near: router.groupsNear(this.options),
-        holds: [...this.share.held],
-        fenced: this.share.fenced,
+        claims: isAsBefore ? known.sequence : claims,
         members: this.#members,
         isLast
       }
@@ -123,8 +135,13 @@ export class MemberBeats {
       if (sequence < this.#answered || node !== this.#coordinator?.node || this.#isStopped) return
       this.#answered = sequence
       this.#coordinator.silentSinceMs = undefined
-      if (answer.state !== 'undated') this.#take(answer)
-      else if (isNewClock) this.beat()
+      if (answer.state === 'undated') {
+        this.#knownClaims = undefined
+        if (isNewClock || isAsBefore) this.beat()
+        return
+      }
+      if (!isAsBefore) this.#knownClaims = { sequence, held, rest }
+      this.#take(answer, claims.holds)
     } catch (error) {
       if (ending.aborted) return
       if (mayBeAnswered(error)) return report.goesOnAfter(error, [])
@@ -147,7 +164,7 @@ export class MemberBeats {
     return isNew
   }
 
-  #take ({ slices, taken = [], members, state }: Assignment): void {
+  #take ({ slices, taken = [], members, state }: Assignment, claimed: SliceTerm[]): void {
     const { share, scope: { consumerGroup, context } } = this
     for (const [slice, later] of taken) share.lose(slice, later)
     if (state === 'replaced') {
@@ -157,7 +174,7 @@ export class MemberBeats {
       )
     }
     this.#members = members
-    const isTaken = share.assigned(slices)
+    const isTaken = share.assigned(slices ?? claimed)
     const wasStable = share.isStable
     share.isStable = state === 'stable' && isTaken
     if (!share.isStable) this.#beatAfter(memberBeatMs(context.pace(), false))

@@ -11,8 +11,9 @@ function served (firstSinceMs = 0) {
   const groups = new ServedGroups(new Topology({ shards: 2, groups: 2 }), clock, limits, {
     firstSinceMs: () => firstSinceMs
   })
-  const beat = (life: string, more: Partial<MemberBeat> = {}, sentMs = time.nowMs) =>
-    groups.answer('g', {
+  const beat = (life: string, given: Partial<MemberBeat> = {}, sentMs = time.nowMs) => {
+    const { holds = [], fenced = [], claimedIn, ...more } = given
+    const answer = groups.answer('g', {
       name: life,
       life,
       ageMs: sentMs,
@@ -23,13 +24,13 @@ function served (firstSinceMs = 0) {
       awayMs: 0,
       handOverMs: 3000,
       isExclusive: false,
-      near: [],
-      holds: [],
-      fenced: [],
+      claims: claimedIn ?? { near: [], holds, fenced },
       members: 0,
       isLast: false,
       ...more
     })
+    return { ...answer, slices: answer.slices ?? holds, isShort: answer.slices === undefined }
+  }
   return { time, groups, beat }
 }
 
@@ -106,4 +107,13 @@ test('a beginning is kept for 30 s after it was last told, or until forgotten (S
   t.deepEqual([1, 29_900, 30_100, 60_200].map(tell), [1, 1, 1, 60_200])
   groups.beginning('g', null)
   t.is(tell(60_300), 60_300)
+})
+
+test('a beat may refer to the claims of an earlier one, if the node has these', t => {
+  const { time, beat } = served(-Infinity)
+  const { slices: holds } = beat('m')
+  beat('m', { holds })
+  t.like(beat('m', { claimedIn: time.sequence }), { state: 'stable', isShort: true })
+  t.is(beat('m', { claimedIn: 1 }).state, 'undated')
+  t.is(beat('other', { claimedIn: 2 }).state, 'undated')
 })
