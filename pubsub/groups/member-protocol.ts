@@ -59,17 +59,18 @@ export function beatWithin (limits: Limits) {
     handOverMs: ms,
     /** It was given cursors for all shards when it started, so it reads all of them or none. */
     isExclusive: v.boolean(),
-    /** Or the `sequence` of an answered beat with the same: they are long, and seldom change. */
-    claims: v.union([claims, v.count]),
+    /** Grows whenever the claims change. */
+    claimsVersion: v.count,
+    /** Absent once the node has answered a beat with this version: they are long. */
+    claims: v.optional(claims),
     /** Members that were there by the last answer; 0 before the first. */
     members: v.count,
     isLast: v.boolean()
   })
 }
 export type SentBeat = v.InferOutput<ReturnType<typeof beatWithin>>
-export type Claims = Exclude<SentBeat['claims'], number>
-/** A beat with its claims, and the `sequence` of the beat that brought them. */
-export type MemberBeat = Omit<SentBeat, 'claims'> & Claims & { readonly claimedIn: number }
+export type Claims = NonNullable<SentBeat['claims']>
+export type MemberBeat = Omit<SentBeat, 'claims'> & Claims
 
 export const Assignment = v.object({
   /** It has to give up all others. Absent if they are exactly those that it holds. */

@@ -50,12 +50,14 @@ export class ServedGroups {
   /** @returns undefined if the beat refers to claims that are not here */
   #withClaims (consumerGroup: string, { claims, ...said }: SentBeat): MemberBeat | undefined {
     const beat = { ...said, ...boundedPace(said) }
-    if (typeof claims !== 'number') {
+    if (claims !== undefined) {
       const [holds, fenced] = [this.#believed(claims.holds), this.#believed(claims.fenced)]
-      return { ...beat, near: claims.near, holds, fenced, claimedIn: said.sequence }
+      return { ...beat, near: claims.near, holds, fenced }
     }
     const last = this.#coordinators.get(consumerGroup)?.lastBeatOf(said.name)
-    return last?.life === said.life && last.claimedIn === claims ? { ...last, ...beat } : undefined
+    return last?.life === said.life && last.claimsVersion === said.claimsVersion
+      ? { ...last, ...beat }
+      : undefined
   }
 
   /**

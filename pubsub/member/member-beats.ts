@@ -21,6 +21,16 @@ export function coordinatorsOf ({ cache, nodes }: Router, consumerGroup: string)
   return rankFor(cache, consumerGroup, nodes)
 }
 
+/** One version of a member's claims. */
+interface SentClaims {
+  readonly version: number
+  readonly held: Terms
+  /** The coordinator and the other claims, as a text to compare. */
+  readonly rest: string
+  /** Whether the coordinator has them. */
+  isKnown: boolean
+}
+
 export class MemberBeats {
   /** Hears of an error that ends the consumer, also while the program asks for no batch. */
   onFailure: ((error: unknown) => void) | undefined
@@ -38,10 +48,7 @@ export class MemberBeats {
   readonly #avoided = new Map<string, number>()
   /** By node: when it began, and by how much its monotonic clock is ahead, at least. */
   readonly #clocks = new Map<string, NodeTime>()
-  /** The beat whose claims the coordinator has, and what they were. */
-  #knownClaims:
-    | { readonly sequence: number, readonly held: Terms, readonly rest: string }
-    | undefined
+  #claims: SentClaims | undefined
   #isStopped = false
   #failure: { readonly error: unknown } | undefined
 
@@ -107,11 +114,9 @@ export class MemberBeats {
         holds: [...this.share.held],
         fenced: this.share.fenced
       }
-      const [known, { held }] = [this.#knownClaims, this.share]
-      const rest = `${node} ${claims.near.join()} ${claims.fenced.join()}`
+      const sent = this.#sentAs(`${node} ${claims.near.join()} ${claims.fenced.join()}`)
       // The last beat gets no answer, so it must not depend on what the node has.
-      const isAsBefore = !isLast && known?.held === held && known.rest === rest
-      if (!isAsBefore) this.#knownClaims = undefined
+      const isAsBefore = sent.isKnown && !isLast
       const beat = {
         name: this.name,
         life: this.#life,
@@ -123,7 +128,8 @@ export class MemberBeats {
         awayMs: this.options.awayMs,
         handOverMs: this.options.handOverMs,
         isExclusive: this.scope.hasFixedCursors,
-        claims: isAsBefore ? known.sequence : claims,
+        claimsVersion: sent.version,
+        ...!isAsBefore && { claims },
         members: this.#members,
         isLast
       }
@@ -135,13 +141,10 @@ export class MemberBeats {
       if (sequence < this.#answered || node !== this.#coordinator?.node || this.#isStopped) return
       this.#answered = sequence
       this.#coordinator.silentSinceMs = undefined
-      if (answer.state === 'undated') {
-        this.#knownClaims = undefined
-        if (isNewClock || isAsBefore) this.beat()
-        return
-      }
-      if (!isAsBefore) this.#knownClaims = { sequence, held, rest }
-      this.#take(answer, claims.holds)
+      const wasKnown = sent.isKnown
+      sent.isKnown = answer.state !== 'undated'
+      if (sent.isKnown) this.#take(answer, claims.holds)
+      else if (isNewClock || wasKnown) this.beat()
     } catch (error) {
       if (ending.aborted) return
       if (mayBeAnswered(error)) return report.goesOnAfter(error, [])
@@ -149,6 +152,12 @@ export class MemberBeats {
       this.onFailure?.(error)
       this.onNews()
     }
+  }
+
+  #sentAs (rest: string): SentClaims {
+    const [last, { held }] = [this.#claims, this.share]
+    if (last?.held === held && last.rest === rest) return last
+    return this.#claims = { version: this.#sequence, held, rest, isKnown: false }
   }
 
   /** An answer that was slow tells too little, so it only moves a known clock on. */

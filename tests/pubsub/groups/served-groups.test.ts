@@ -11,8 +11,12 @@ function served (firstSinceMs = 0) {
   const groups = new ServedGroups(new Topology({ shards: 2, groups: 2 }), clock, limits, {
     firstSinceMs: () => firstSinceMs
   })
-  const beat = (life: string, given: Partial<MemberBeat> = {}, sentMs = time.nowMs) => {
-    const { holds = [], fenced = [], claimedIn, ...more } = given
+  const beat = (
+    life: string,
+    given: Partial<MemberBeat> & { isShort?: true } = {},
+    sentMs = time.nowMs
+  ) => {
+    const { holds = [], fenced = [], isShort, ...more } = given
     const answer = groups.answer('g', {
       name: life,
       life,
@@ -24,7 +28,8 @@ function served (firstSinceMs = 0) {
       awayMs: 0,
       handOverMs: 3000,
       isExclusive: false,
-      claims: claimedIn ?? { near: [], holds, fenced },
+      claimsVersion: 0,
+      ...!isShort && { claims: { near: [], holds, fenced } },
       members: 0,
       isLast: false,
       ...more
@@ -110,10 +115,10 @@ test('a beginning is kept for 30 s after it was last told, or until forgotten (S
 })
 
 test('a beat may refer to the claims of an earlier one, if the node has these', t => {
-  const { time, beat } = served(-Infinity)
+  const { beat } = served(-Infinity)
   const { slices: holds } = beat('m')
   beat('m', { holds })
-  t.like(beat('m', { claimedIn: time.sequence }), { state: 'stable', isShort: true })
-  t.is(beat('m', { claimedIn: 1 }).state, 'undated')
-  t.is(beat('other', { claimedIn: 2 }).state, 'undated')
+  t.like(beat('m', { isShort: true }), { state: 'stable', isShort: true })
+  t.is(beat('m', { isShort: true, claimsVersion: 1 }).state, 'undated')
+  t.is(beat('other', { isShort: true }).state, 'undated')
 })
