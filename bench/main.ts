@@ -1,8 +1,8 @@
 /**
- * `npm run bench -- <suite> [--json] [--quick]`: measures, prints, and ends with status 1 when a
+ * `npm run bench -- [suite] [--json] [--quick]`: measures, prints, and ends with status 1 when a
  * target is missed.
  */
-import { Argument, Command } from 'commander'
+import { Argument, Command, Option } from 'commander'
 import { dashboardTable, runDashboard } from './dashboard/dashboard-cost.js'
 import { runEngine } from './engine/engine.js'
 import { engineTable } from './engine/engine-table.js'
@@ -19,6 +19,8 @@ import { runSizing, sizingTable } from './sizing/sizing.js'
 import { runStorage, storageTable } from './storage/storage.js'
 import { runTurns, turnsTable } from './turns/turns.js'
 import { runVersions, versionsTable } from './versions/versions.js'
+import { runVersus, versusTable } from './versus/versus.js'
+import { WORKLOADS } from './versus/workloads.js'
 import { runSplitBench, splitTable } from './split/split.js'
 
 interface Options {
@@ -29,6 +31,9 @@ interface Options {
   readonly plain: boolean
   readonly records?: string
   readonly rate?: string
+  readonly shards: string
+  readonly runs: string
+  readonly workload: keyof typeof WORKLOADS
 }
 interface Measured {
   readonly report: { readonly pass: boolean }
@@ -99,12 +104,23 @@ const SUITES: { readonly [name: string]: (options: Options) => Promise<Measured>
   versions: async ({ quick, base, only }) => {
     const report = await runVersions(quick, base, only)
     return { report, text: versionsTable(report) }
+  },
+  versus: async ({ records, shards, runs, ...options }) => {
+    const report = await runVersus({
+      ...options,
+      records: records === undefined ? undefined : Number(records),
+      shards: Number(shards),
+      runs: Number(runs)
+    })
+    return { report, text: versusTable(report) }
   }
 }
 
 await new Command('bench')
   .description('Measures Millpond beside what a user would pick instead, in one run.')
-  .addArgument(new Argument('<suite>', 'what to measure').choices(Object.keys(SUITES)))
+  .addArgument(
+    new Argument('[suite]', 'what to measure').choices(Object.keys(SUITES)).default('versus')
+  )
   .option('--json', 'print one JSON object instead of tables', false)
   .option(
     '--quick',
@@ -115,11 +131,20 @@ await new Command('bench')
   .option(
     '--only <text>',
     'measure only what has this text in its name (`versions`, `storage`, `pipeline`, `growth`, ' +
-      '`repair`, `regions`, `sizing`)',
+      '`repair`, `regions`, `sizing`, `versus`)',
     ''
   )
   .option('--plain', 'leave 2 feeds and 50 shapes out (`pipeline`)', false)
-  .option('--records <number>', 'the records of `turns` (default: 200000) and `split` (1000000)')
+  .option(
+    '--records <number>',
+    'the records of `turns` (default: 200000), `split` and `versus` (1000000)'
+  )
+  .option('--shards <number>', 'the shards of `versus`', '64')
+  .option('--runs <number>', 'how often `versus` measures each system', '3')
+  .addOption(
+    new Option('--workload <name>', 'the records of `versus`').choices(Object.keys(WORKLOADS))
+      .default('orders')
+  )
   .option('--rate <number>', 'the writes per second of `split` (default: 20000)')
   .action(async (suite: string, options: Options) => {
     const { report, text } = await (SUITES[suite] as (options: Options) => Promise<Measured>)(

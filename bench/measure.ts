@@ -36,6 +36,11 @@ export function pause (work: () => void): number {
   return Math.min(spent.cpuSeconds, spent.wallSeconds) * 1000
 }
 
+/** A clock that all processes of this machine share. */
+export function machineMs (): number {
+  return Number(process.hrtime.bigint()) / 1e6
+}
+
 /** The heap and the buffers that are in use. The process needs `--expose-gc`. */
 export function heapBytes (): number {
   globalThis.gc?.()

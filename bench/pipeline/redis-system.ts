@@ -6,10 +6,14 @@ import { piecesOf } from '../../engine/base/pieces.js'
 import type { Fields } from '../../index.js'
 import { BATCH, BATCHES_IN_FLIGHT, inFlight, type Place, type System } from './system.js'
 
-export async function startRedis (path: string): Promise<{ port: number, stop: () => void }> {
+/** @param more arguments of the server */
+export async function startRedis (
+  path: string,
+  more: readonly string[] = []
+): Promise<{ port: number, pid: number, stop: () => void }> {
   const port = await freePort()
-  const server = spawn(path, ['--bind', '127.0.0.1', '--port', String(port), '--save', ''])
-  const stop = (): void => void server.kill()
+  const server = spawn(path, ['--bind', '127.0.0.1', '--port', String(port), '--save', '', ...more])
+  const stop = (): void => void server.kill('SIGKILL')
   process.once('exit', stop)
   let log = ''
   await new Promise<void>((resolve, reject) => {
@@ -18,7 +22,7 @@ export async function startRedis (path: string): Promise<{ port: number, stop: (
       if ((log += String(data)).includes('Ready to accept')) resolve()
     })
   })
-  return { port, stop }
+  return { port, pid: server.pid as number, stop }
 }
 
 /** @param isServer whether it empties the database at the end */

@@ -9,8 +9,9 @@ import { ensureInstalled, root } from '../install.mjs'
 
 const args = process.argv.slice(2)
 ensureInstalled()
-const COMPILED = ['pipeline', 'growth', 'storage', 'repair', 'heartbeats', 'sizing', 'split']
-const program = COMPILED.some(suite => args.includes(suite))
-  ? [join(compileTree('bench'), 'bench', 'main.js')]
-  : ['--import', import.meta.resolve('tsx'), join(root, 'bench', 'main.ts')]
+const FROM_SOURCE = ['dashboard', 'engine', 'form', 'metrics', 'placement', 'regions', 'turns',
+  'versions']
+const program = FROM_SOURCE.includes(args[0])
+  ? ['--import', import.meta.resolve('tsx'), join(root, 'bench', 'main.ts')]
+  : [join(compileTree('bench'), 'bench', 'main.js')]
 runNode([...program, ...args])
