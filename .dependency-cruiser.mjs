@@ -17,7 +17,7 @@ const ROOMS = {
     'handling', 'views', 'admin', 'portable'],
   node: ['observe', 'guards', 'cache', 'tracing', 'replica', 'life'],
   connectors: ['common', 'files', 'streams', 'mapping', 'databases', 'requests'],
-  dashboard: ['page', 'figures', 'records', 'http'],
+  dashboard: ['page', 'stats', 'records', 'http'],
   chaos: ['network', 'machines', 'crew', 'work', 'groups', 'faults', 'report', 'scenarios'],
   cli: ['terminal', 'settings', 'status', 'sizing', 'demo', 'commands']
 }

@@ -1,28 +1,29 @@
 /**
- * The page of one node, and all that it asks for (SPEC W1 to W8, ADR 73).
+ * The dashboard of a cluster, served by one of its nodes (SPEC W1 to W9).
  *
- *   metrics --events--> Journal          request --> access --> a file of the page
- *      |  --each second--> histories                    |-----> figures, shared by all viewers
- *      +--the node, once it has opened--> Observed      +-----> records and actions, few at a time
+ *   events, heartbeats --each second--> event log, histories
+ *   request --> access --> a file of the page
+ *                  |-----> stats, shared by all viewers (Monitor)
+ *                  +-----> records and actions, a few at a time
  *
- *   invariants   without a viewer it sends no message and looks at no shard
- *                no answer without leave to read records has a key or a value in it
- *                only a POST with the admin token changes anything
+ * Without a viewer it sends no message and reads no shard. A reply has keys or values only if the
+ * viewer may read records. Only a POST with the admin token changes anything.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { assertKnown } from '../engine/checks/known.js'
 import { describe } from '../engine/checks/plain.js'
 import { limits } from '../engine/limits.js'
 import { intervals } from '../engine/timing.js'
+import type { MillpondEvent } from '../node/events.js'
 import { LocalNode } from '../node/life/local-node.js'
 import { checkMetrics, type Metrics } from '../node/observe/process-metrics.js'
 import { systemPorts } from '../node/system-ports.js'
-import { Journal } from './figures/journal.js'
-import { Observed } from './figures/observed.js'
-import { RateHistory, totalsOf } from './figures/rate-history.js'
 import { checkAccess, type AccessOptions } from './http/access.js'
 import type { DashboardAction } from './http/actions.js'
 import { Routes } from './http/routes.js'
+import { EventLog } from './stats/event-log.js'
+import { bucketCountsOf, History } from './stats/history.js'
+import { Monitor, throughputOf } from './stats/monitor.js'
 
 export interface DashboardOptions extends AccessOptions {
   /** Hears of each action before it begins, for a log. One that throws refuses the action. */
@@ -57,36 +58,42 @@ export function createDashboard (given: Metrics, options: DashboardOptions = {})
   }
   const access = checkAccess(options)
   const { clock } = systemPorts
-  const journal = new Journal(clock, limits)
-  const recent = new RateHistory(intervals.dashboardTickMs, limits.maxRecentPoints)
-  const day = new RateHistory(intervals.dashboardMinuteMs, limits.maxDayPoints)
-  let last: Observed | undefined
-  const observed = (): Observed | undefined => {
+  const log = new EventLog(clock, limits)
+  const recent = new History(intervals.dashboardTickMs, limits.maxRecentPoints)
+  const day = new History(intervals.dashboardMinuteMs, limits.maxDayPoints)
+  const readsLag = metrics.lagEveryMs !== 0
+  let last: Monitor | undefined
+  const monitor = (): Monitor | undefined => {
     const { opened } = metrics
     if (last?.node === opened) return last
-    last?.close()
     return last = opened instanceof LocalNode
-      ? new Observed(opened, { clock, limits, metrics, journal, recent })
+      ? new Monitor(opened, { clock, limits, readsLag, log, recent })
       : undefined
   }
   const tick = (): void => {
-    const totals = totalsOf(metrics.histograms, observed()?.writes ?? 0)
-    for (const history of [recent, day]) history.note(totals, clock)
-    last?.rest()
+    const [buckets, live] = [bucketCountsOf(metrics.histograms), monitor()?.update()]
+    const throughput = live && throughputOf(live)
+    for (const history of [recent, day]) history.add(buckets, throughput, clock)
+  }
+  const onEvent = (event: MillpondEvent): void => {
+    log.addNodeEvent(event)
+    // An outage may be over before the next tick.
+    if (event.type === 'connection') monitor()?.update()
   }
   const absence = (): string =>
-    metrics.opened === undefined ? 'the node starts' : 'these metrics are of a client, not a node'
-  const routes = new Routes({ access, observed, absence, histories: { recent, day }, onAction })
+    metrics.opened === undefined
+      ? 'the node is starting'
+      : 'these metrics are of a client, not a node'
+  const routes = new Routes({ access, monitor, absence, log, histories: { recent, day }, onAction })
   const timer = setInterval(tick, intervals.dashboardTickMs).unref()
   tick()
-  metrics.listeners.add(journal.note)
+  metrics.listeners.add(onEvent)
   return {
     handle: (request, response) => routes.handle(request, response),
     close () {
       clearInterval(timer)
-      metrics.listeners.delete(journal.note)
+      metrics.listeners.delete(onEvent)
       routes.close()
-      last?.close()
     }
   }
 }

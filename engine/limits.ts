@@ -825,7 +825,7 @@ const usual = Object.freeze({
    * As lagRestFactor, for the looks of a dashboard. A person waits for these, and they end when
    * that person leaves.
    */
-  dashboardRestFactor: 4,
+  dashboardRestFactor: 9,
   /** Records that a dashboard follows at a time. Each is a watch, and keeps a connection. */
   maxDashboardStreams: 16,
   /** The body of an action: a few names, and a key. */
@@ -834,6 +834,8 @@ const usual = Object.freeze({
   maxDashboardNodes: 32,
   /** Keys that a node counts for a heat map. It finds each key with over 1/1024 of its writes. */
   maxHotKeyCounters: 1024,
+  /** Writes per second that a node counts by key. Of more, it takes a random sample. */
+  maxHotKeySamplesPerSecond: 2000,
   /** The hottest keys that a node reports, and that a dashboard shows. */
   maxHotKeys: 10,
   /** Incarnations whose node names a store keeps, about 20 bytes each. */

@@ -851,12 +851,14 @@ export const intervals = Object.freeze({
   dashboardTickMs: 1000,
   /** Between two points of its coarse history. */
   dashboardMinuteMs: 60_000,
-  /** Between two questions of a dashboard for the status of a node, or for the lag, at least. */
-  dashboardLookMs: 2000,
-  /** A dashboard takes numbers of records that are so old: a count walks through all of them. */
-  dashboardCountAgeMs: 10_000,
-  /** A dashboard counts changes by shard for so long after the last look at its heat map. */
+  /** The least pause between two requests of a dashboard for a status, the heat or the lag. */
+  dashboardPollMs: 2000,
+  /** The oldest count of records that a dashboard accepts, from a node with millions of them. */
+  dashboardMaxCountAgeMs: 120_000,
+  /** A dashboard drops a result that no viewer has asked for in this time. */
   dashboardIdleMs: 10_000,
+  /** A dashboard takes failures in this time after an incident for its effects. */
+  dashboardSettleMs: 10_000,
   /** A read of records by a dashboard ends after this time. */
   dashboardCallMs: 10_000,
   /** A dashboard follows a record for so long, and the page asks again: a viewer may be gone. */

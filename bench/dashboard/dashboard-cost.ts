@@ -1,28 +1,29 @@
 /**
- * The cost of the dashboard to a node of 30,000 shards (ADR 73): once with all of them in memory,
- * and once with most of them cold. Each round has 1,000 puts, a second of rest, and then one piece
- * of work after the other. The figures are processor time of all threads, so that other programs on
- * the machine matter less. A wait within a piece counts too: the look for long turns keeps the
- * event loop busy. HTTP is left out.
+ * The cost of the dashboard to a node of 30,000 shards and a million records: once with all shards
+ * in memory, and once with most of them cold. Each round has 1,000 puts, a pause, and then one
+ * piece of work after the other. The results are processor time of all threads, so that other
+ * programs on the machine matter less. A wait within a piece counts too, because the check for long
+ * turns keeps the event loop busy. HTTP is left out.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Journal } from '../../dashboard/figures/journal.js'
-import { Observed } from '../../dashboard/figures/observed.js'
-import { RateHistory, totalsOf } from '../../dashboard/figures/rate-history.js'
-import type { ShardHeat } from '../../dashboard/figures/shard-heat.js'
+import type { LiveCache } from '../../dashboard/stats/live-nodes.js'
+import { EventLog } from '../../dashboard/stats/event-log.js'
+import { bucketCountsOf, History } from '../../dashboard/stats/history.js'
+import { Monitor, throughputOf } from '../../dashboard/stats/monitor.js'
 import { intervals } from '../../engine/timing.js'
 import { limits, openNode, type NodeConfig } from '../../index.js'
 import type { LocalNode } from '../../node/life/local-node.js'
 import { ProcessMetrics } from '../../node/observe/process-metrics.js'
+import type { CacheReplica } from '../../node/replica/cache-replica.js'
 import { systemPorts } from '../../node/system-ports.js'
 import { atMost, median, short, table, targetsTable, type Target } from '../measure.js'
 
-const RECORDS_PER_SHARD = 4
 const PUTS = 1000
-const MOST_SAMPLE_MS = 20
+/** A hundredth of a processor for each half of the work: the node's sample, and the merge. */
+const MOST_SAMPLE_MS = intervals.dashboardPollMs / 50
 const SAMPLE = 'a sample of the heat map'
 
 /** In all, and of the longest turn of the event loop. */
@@ -31,7 +32,17 @@ interface Cost {
   readonly turnMs: number
 }
 
+interface Size {
+  readonly shards: number
+  readonly records: number
+  readonly rounds: number
+}
+
+/** Microseconds of processor time for a put, without and with the counting of shards and keys. */
+type PutCosts = readonly [plain: number, counted: number]
+
 export interface DashboardReport {
+  readonly putMicros: PutCosts
   readonly rows: ReadonlyArray<{ name: string, resident: Cost, cold: Cost }>
   readonly shards: number
   readonly coldShards: number
@@ -65,7 +76,26 @@ const medianOf = (all: readonly Cost[] = []): Cost => ({
   turnMs: median(all.map(it => it.turnMs))
 })
 
-async function costsOf (shards: number, rounds: number, more: Partial<NodeConfig>) {
+/** Each key of a round is another one, which is the worst case for the search for hot keys. */
+async function putCostsOf (node: LocalNode, records: number, rounds: number): Promise<PutCosts> {
+  const [{ heat }, cache] = [node.inside.replicas.get('c') as CacheReplica, node.cache('c')]
+  const count = Math.min(records, 100_000)
+  const micros: [number[], number[]] = [[], []]
+  for (let round = 0; round < 4 * rounds; round++) {
+    const isCounted = round % 4 === 1 || round % 4 === 2
+    if (!isCounted) heat.close()
+    const begunMs = cpuMs()
+    for (let at = 0; at < count; at += PUTS) {
+      const batch = Array.from({ length: PUTS }, (_, i) => [`key-${at + i}`, { n: round }] as const)
+      if (isCounted) void heat.sample() // as a viewer does; it is made anew once a second
+      await cache.putMany(batch, { ack: 'buffered', timeoutMs: 120_000 })
+    }
+    micros[isCounted ? 1 : 0].push((cpuMs() - begunMs) * 1000 / count)
+  }
+  return [median(micros[0]), median(micros[1])]
+}
+
+async function costsOf ({ shards, records, rounds }: Size, more: Partial<NodeConfig>) {
   const { clock } = systemPorts
   const metrics = new ProcessMetrics({})
   const config = { cluster: 'bench', caches: { c: { shards, replicas: 1 } }, ...more }
@@ -77,35 +107,42 @@ async function costsOf (shards: number, rounds: number, more: Partial<NodeConfig
       ack: 'buffered',
       timeoutMs: 120_000
     })
-  for (let at = 0; at < shards * RECORDS_PER_SHARD; at += PUTS) await put(at, PUTS, 0)
+  for (let at = 0; at < records; at += PUTS) await put(at, PUTS, 0)
   await cache.resetGroup('g', 'latest', { timeoutMs: 120_000 })
-  const recent = new RateHistory(intervals.dashboardTickMs, limits.maxRecentPoints)
-  const journal = new Journal(clock, limits)
-  const observed = new Observed(node as LocalNode, { clock, limits, metrics, journal, recent })
+  const recent = new History(intervals.dashboardTickMs, limits.maxRecentPoints)
+  const log = new EventLog(clock, limits)
+  const monitor = new Monitor(node as LocalNode, { clock, limits, readsLag: true, log, recent })
   const work: Record<string, () => unknown> = {
-    'a point of the history': () => recent.note(totalsOf(metrics.histograms, 0), clock),
-    [SAMPLE]: () => (observed.heat.get('c') as ShardHeat).sample(),
-    'a status': () => node.statusOf(node.name, { maxCountAgeMs: intervals.dashboardCountAgeMs }),
+    'a point of the history, and the events': () =>
+      recent.add(bucketCountsOf(metrics.histograms), throughputOf(monitor.update()), clock),
+    [SAMPLE]: () => monitor.heatOf('c', monitor.caches.get('c') as LiveCache),
+    'a status': () => node.statusOf(node.name, { maxCountAgeMs: intervals.dashboardMaxCountAgeMs }),
     'a status that counts records': () => node.statusOf(node.name),
     'the lag of one group': () => cache.describeGroup('g', { timeoutMs: 120_000 })
   }
   const costs = new Map(Object.keys(work).map(name => [name, [] as Cost[]]))
   for (let round = 0; round < rounds; round++) {
     await put(0, PUTS, round)
-    await sleep(intervals.dashboardTickMs)
+    await sleep(intervals.dashboardPollMs)
     for (const [name, piece] of Object.entries(work)) costs.get(name)?.push(await costOf(piece))
   }
+  const putMicros = more.dataDir === undefined
+    ? await putCostsOf(node as LocalNode, records, rounds)
+    : undefined
   const cold = node.status().caches['c']?.residency?.cold ?? 0
   await node.close()
-  return { costs, cold }
+  return { costs, cold, putMicros }
 }
 
 export async function runDashboard (quick: boolean): Promise<DashboardReport> {
-  const [shards, rounds] = quick ? [1000, 2] : [30_000, 11]
+  const size = quick
+    ? { shards: 1000, records: 4000, rounds: 2 }
+    : { shards: 30_000, records: 1_000_000, rounds: 11 }
+  const { shards, records } = size
   const dataDir = mkdtempSync(join(tmpdir(), 'millpond-bench-'))
   try {
-    const resident = await costsOf(shards, rounds, {})
-    const spilled = await costsOf(shards, rounds, { dataDir, memoryBudgetBytes: shards * 1500 })
+    const resident = await costsOf(size, {})
+    const spilled = await costsOf(size, { dataDir, memoryBudgetBytes: records * 150 })
     const rows = [...resident.costs].map(([name, costs]) => ({
       name,
       resident: medianOf(costs),
@@ -115,17 +152,26 @@ export async function runDashboard (quick: boolean): Promise<DashboardReport> {
       atMost(`ms of ${row.name}`, Math.max(row.resident.ms, row.cold.ms), MOST_SAMPLE_MS)
     )
     const pass = quick || targets.every(it => it.pass)
-    return { rows, shards, coldShards: spilled.cold, targets, pass }
+    return {
+      rows,
+      putMicros: resident.putMicros as PutCosts,
+      shards,
+      coldShards: spilled.cold,
+      targets,
+      pass
+    }
   } finally {
     rmSync(dataDir, { recursive: true, force: true })
   }
 }
 
-export function dashboardTable ({ rows, shards, coldShards, targets }: DashboardReport): string {
+export function dashboardTable (report: DashboardReport): string {
+  const { rows, putMicros: [plain, counted], shards, coldShards, targets } = report
   const lines = rows.map((
     { name, resident, cold }
   ) => [name, ...[resident.ms, resident.turnMs, cold.ms, cold.turnMs].map(short)])
   const head = [`${shards} shards`, 'ms, all resident', 'longest turn', `ms, ${coldShards} cold`,
     'longest turn']
-  return [table([head, ...lines]), targetsTable(targets)].join('\n\n')
+  const puts = `a put takes ${short(plain)} µs, and ${short(counted)} µs while a heat map is open`
+  return [table([head, ...lines]), puts, targetsTable(targets)].join('\n\n')
 }

@@ -2,7 +2,7 @@
 import type { IncomingMessage } from 'node:http'
 import * as v from '../../engine/checks/schema.js'
 import { limits } from '../../engine/limits.js'
-import type { Observed } from '../figures/observed.js'
+import { readersOf, type Monitor } from '../stats/monitor.js'
 import { settleLetter } from '../records/letters.js'
 import { RefusedRequest } from '../refusal.js'
 import { cacheNamed, parsedJson } from './reads.js'
@@ -53,27 +53,28 @@ export async function readAction (request: IncomingMessage): Promise<PostedActio
 }
 
 /** A viewer that goes away ends no action: half a reset is worse than a whole one. */
-export async function act (observed: Observed, posted: PostedAction): Promise<object> {
+export async function act (monitor: Monitor, posted: PostedAction): Promise<object> {
   const { group } = posted
-  const cache = cacheNamed(observed, posted.cache)
+  const cache = cacheNamed(monitor, posted.cache)
   if ('key' in posted) {
-    const letters = cacheNamed(observed, posted.letters)
+    const letters = cacheNamed(monitor, posted.letters)
     await settleLetter(letters, posted, posted.action === 'replay' ? cache : undefined)
     return {}
   }
   if ('to' in posted && posted.action === 'preview') {
     return { lag: await cache.resetGroup(group, posted.to, { preview: true }) }
   }
-  try {
-    if ('to' in posted) {
-      // A reset would make the group, which holds back deletes for days.
-      const isThere = (await cache.consumerGroups()).some(({ name }) => name === group)
-      if (isThere) return { lag: await cache.resetGroup(group, posted.to) }
-    } else if (await cache[posted.action === 'pause' ? 'pauseGroup' : 'resumeGroup'](group)) {
-      return {}
-    }
-    throw new RefusedRequest(404, `${group} has no committed cursors in ${cache.name}`)
-  } finally {
-    observed.groups.get(cache.name)?.look.outdate()
+  const unknown = new RefusedRequest(404, `${group} has no committed cursors in ${cache.name}`)
+  if ('to' in posted) {
+    // A reset would create the group, which holds back deletes for days.
+    if (!(await cache.consumerGroups()).some(({ name }) => name === group)) throw unknown
+    const lag = await cache.resetGroup(group, posted.to)
+    monitor.groupChanged(cache.name, group, { lag })
+    return { lag }
   }
+  const isPause = posted.action === 'pause'
+  if (!await cache[isPause ? 'pauseGroup' : 'resumeGroup'](group)) throw unknown
+  const pausedShards = isPause ? readersOf(cache).router.shape.shards : 0
+  monitor.groupChanged(cache.name, group, { pausedShards })
+  return { pausedShards }
 }

@@ -4,26 +4,35 @@ import type { ServerResponse } from 'node:http'
 import { checkKey } from '../../engine/base/values.js'
 import { describe } from '../../engine/checks/plain.js'
 import { limits } from '../../engine/limits.js'
-import type { Where } from '../../engine/query/query.js'
 import type { Cache } from '../../node/cache/cache.js'
-import { readersOf, type Observed } from '../figures/observed.js'
-import { browse, listedRecord, type BrowsePosition, type ListedRecord } from '../records/browse.js'
+import { readQueryPage, type QueryPosition } from '../../pubsub/requests/ask/query-records.js'
+import type { LiveCache } from '../stats/live-nodes.js'
+import { readersOf, type Monitor } from '../stats/monitor.js'
+import { browse, listedRecord, type BrowsePosition } from '../records/browse.js'
 import { isLetterOf, listedLetter } from '../records/letters.js'
-import { changesOfKey, detailsOf } from '../records/one-record.js'
+import { detailsOf, statesOf } from '../records/one-record.js'
+import { parseQuery } from '../records/query-text.js'
 import { RefusedRequest } from '../refusal.js'
 import { beginReply } from './replies.js'
 
 export interface AskedRead {
-  readonly observed: Observed
+  readonly monitor: Monitor
   readonly cache: Cache
   readonly query: URLSearchParams
   readonly signal: AbortSignal
 }
 
-/** Each name that is asked for stays in the node, so none may be made up. @throws RefusedRequest */
-export function cacheNamed ({ node, cacheNames }: Observed, name: string | null): Cache {
-  if (name !== null && cacheNames.includes(name)) return node.inside.caches.get(name)
-  throw new RefusedRequest(404, `cache ${describe(name)} is none of ${cacheNames.join(', ')}`)
+/** @throws RefusedRequest if no node that is up runs the cache */
+export function liveCacheNamed ({ caches }: Monitor, name: string): LiveCache {
+  const cache = caches.get(name)
+  if (cache !== undefined) return cache
+  throw new RefusedRequest(404, `no reachable node runs the cache ${describe(name)}`)
+}
+
+/** The node keeps each cache that it is asked for, so no name may be made up. @throws as above */
+export function cacheNamed (monitor: Monitor, name: string | null): Cache {
+  liveCacheNamed(monitor, name ?? '')
+  return monitor.node.inside.caches.get(name ?? '')
 }
 
 /** @throws RefusedRequest */
@@ -50,14 +59,13 @@ export const READS = new Map<string, (asked: AskedRead) => Promise<object>>([
     return { records: records.map(listedRecord), next }
   }],
   ['query', async ({ cache, query, signal }) => {
-    const where = parsedJson(query.get('where') ?? '', 'where') as Where
-    const [records, most]: [ListedRecord[], number] = [[], limits.maxDashboardRecords]
-    for await (const record of cache.query(where, { limit: most + 1, signal })) {
-      records.push(listedRecord(record))
-    }
-    return { records: records.slice(0, most), next: null, hasMore: records.length > most }
+    const where = parseQuery(query.get('where') ?? '')
+    const after = parsedJson(query.get('after') ?? 'null', 'after') as QueryPosition | null
+    const page = { limit: limits.maxDashboardRecords, after, signal }
+    const { records, next } = await readQueryPage(readersOf(cache), where, page)
+    return { records: records.map(listedRecord), next: next && { after: JSON.stringify(next) } }
   }],
-  ['record', asked => detailsOf(asked.observed.node, asked.cache, keyIn(asked), asked.signal)],
+  ['record', asked => detailsOf(asked.monitor.node, asked.cache, keyIn(asked), asked.signal)],
   ['letters', async ({ cache, query, signal }) => {
     const owner = { cache: query.get('of') ?? '', group: query.get('group') ?? '' }
     const { records, next } = await browse(readersOf(cache), {
@@ -69,13 +77,15 @@ export const READS = new Map<string, (asked: AskedRead) => Promise<object>>([
   }]
 ])
 
-/** A line of JSON for each change. A viewer that does not read is sent nothing more. */
+/** A line of JSON for each state of a record. A viewer that does not read is sent nothing more. */
 export async function streamChanges (asked: AskedRead, response: ServerResponse): Promise<void> {
-  const { cache, signal } = asked
-  const changes = changesOfKey(cache, keyIn(asked), signal)
-  beginReply(response, 'application/x-ndjson', { 'x-accel-buffering': 'no' }).flushHeaders()
-  for await (const change of changes) {
-    if (!response.write(`${JSON.stringify(change)}\n`)) await once(response, 'drain', { signal })
+  const { monitor, cache, signal } = asked
+  let last = ''
+  for await (const state of statesOf(monitor.node, cache, keyIn(asked), signal)) {
+    if (last === '') beginReply(response, 'application/x-ndjson', { 'x-accel-buffering': 'no' })
+    const line = `${JSON.stringify(state)}\n`
+    if (line !== last && !response.write(line)) await once(response, 'drain', { signal })
+    last = line
   }
   response.end()
 }

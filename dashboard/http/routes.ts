@@ -1,32 +1,35 @@
 /**
- * From a request to its answer. Figures are shared or cheap, and a connection carries one request,
+ * From a request to its answer. Stats are shared or cheap, and a connection carries one request,
  * so any viewer may ask for them. All else is work of which only so much is under way (SPEC W4).
  *
- *   /, /page/…                                    the files of the page
- *   /api/access                                   the rights of this viewer
- *   /api/overview, history, lag, placement, heat  figures
- *   /api/records, query, record, letters, changes with leave to read records
- *   /api/act                                      POST, with the admin token
+ *   /, /page/…                                            the files of the page
+ *   /api/access                                           the rights of this viewer
+ *   /api/overview, events, history, lag, placement, heat  stats
+ *   /api/hot-keys                                         stats, if the viewer may read records
+ *   /api/records, query, record, letters, changes         if the viewer may read records
+ *   /api/act                                              POST, with the admin token
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { errorCodeOf } from '../../engine/base/thrown.js'
 import { limits } from '../../engine/limits.js'
 import { intervals } from '../../engine/timing.js'
-import type { Observed } from '../figures/observed.js'
-import type { RateHistory } from '../figures/rate-history.js'
+import type { Monitor } from '../stats/monitor.js'
+import type { EventLog } from '../stats/event-log.js'
+import type { History } from '../stats/history.js'
 import { RefusedRequest } from '../refusal.js'
 import { assertOwnSite, assertRight, type AccessCheck, type Rights } from './access.js'
 import { act, readAction, type DashboardAction } from './actions.js'
 import { readPageFiles } from './page-files.js'
-import { cacheNamed, READS, streamChanges } from './reads.js'
+import { cacheNamed, liveCacheNamed, READS, streamChanges } from './reads.js'
 import { beginReply, replyFailure, replyJson } from './replies.js'
 
 export interface RouteParts {
   readonly access: AccessCheck
-  readonly observed: () => Observed | undefined
+  readonly monitor: () => Monitor | undefined
   /** Why there is no node to show. */
   readonly absence: () => string
-  readonly histories: { readonly recent: RateHistory, readonly day: RateHistory }
+  readonly log: EventLog
+  readonly histories: { readonly recent: History, readonly day: History }
   readonly onAction: (action: DashboardAction) => void
 }
 
@@ -78,15 +81,16 @@ export class Routes {
     const name = path.slice('/api/'.length)
     if (name === 'access') return replyJson(response, rights)
     if (this.#isClosed) throw new RefusedRequest(503, 'the dashboard is closed')
-    const observed = this.parts.observed()
-    if (observed === undefined) throw new RefusedRequest(503, this.parts.absence())
-    if (name === 'act') return await this.#act(observed, rights, request, response)
+    const monitor = this.parts.monitor()
+    if (monitor === undefined) throw new RefusedRequest(503, this.parts.absence())
+    if (name === 'act') return await this.#act(monitor, rights, request, response)
     const read = READS.get(name)
     if (read === undefined && name !== 'changes') {
-      return await this.#figures(observed, name, query, response)
+      if (name === 'hot-keys') assertRight(rights, 'mayRead')
+      return await this.#stats(monitor, name, query, response)
     }
     assertRight(rights, 'mayRead')
-    const asked = { observed, query, cache: cacheNamed(observed, query.get('cache')) }
+    const asked = { monitor, query, cache: cacheNamed(monitor, query.get('cache')) }
     await this.#bounded(read === undefined ? 'stream' : 'call', response, async signal => {
       if (read === undefined) await streamChanges({ ...asked, signal }, response)
       else replyJson(response, await read({ ...asked, signal }))
@@ -105,34 +109,49 @@ export class Routes {
       .end(isGzip ? file.gzipped : file.plain)
   }
 
-  async #figures (
-    observed: Observed,
+  async #stats (
+    monitor: Monitor,
     name: string,
     query: URLSearchParams,
     response: ServerResponse
   ): Promise<void> {
-    const { recent, day } = this.parts.histories
-    if (name === 'overview') return replyJson(response, observed.overviewText)
-    if (name === 'history') {
-      return replyJson(response, (query.get('span') === 'day' ? day : recent).text)
-    }
-    if (!['lag', 'placement', 'heat'].includes(name)) {
-      throw new RefusedRequest(404, 'the dashboard has no such path')
-    }
+    const { log, histories: { recent, day } } = this.parts
     const cache = query.get('cache') ?? ''
-    const [heat, groups] = [observed.heat.get(cache), observed.groups.get(cache)]
-    if (heat === undefined || groups === undefined) {
-      throw new RefusedRequest(404, 'this node does not run the cache: open one that does')
+    switch (name) {
+      case 'overview':
+        return replyJson(response, monitor.overviewJson)
+      case 'events':
+        return replyJson(response, log.all)
+      case 'history':
+        return replyJson(response, (query.get('span') === 'day' ? day : recent).json)
+      case 'lag':
+        return replyJson(response, monitor.lagHistoryOf(cache, query.get('group') ?? ''))
+      case 'placement':
+        return replyJson(response, liveCacheNamed(monitor, cache).placement)
+      case 'hot-keys':
+        return replyJson(
+          response,
+          (await monitor.heatOf(cache, liveCacheNamed(monitor, cache))).keys
+        )
+      case 'heat': {
+        const { bytes, firstShard, hasRates, unanswered } = await monitor.heatOf(
+          cache,
+          liveCacheNamed(monitor, cache)
+        )
+        const headers = {
+          'x-first-shard': firstShard,
+          'x-has-rates': String(hasRates),
+          'x-unanswered-nodes': unanswered.length
+        }
+        return void beginReply(response, 'application/octet-stream', headers).end(bytes)
+      }
+      default:
+        throw new RefusedRequest(404, 'the dashboard has no such path')
     }
-    if (name === 'lag') return replyJson(response, groups.courseOf(query.get('group') ?? ''))
-    if (name === 'placement') return replyJson(response, observed.cluster.holders(cache))
-    const { bytes, spanMs, least } = await heat.sample()
-    const headers = { 'x-span-ms': spanMs, 'x-least-shard': least }
-    beginReply(response, 'application/octet-stream', headers).end(bytes)
   }
 
   async #act (
-    observed: Observed,
+    monitor: Monitor,
     rights: Rights,
     request: IncomingMessage,
     response: ServerResponse
@@ -142,7 +161,7 @@ export class Routes {
     await this.#bounded('call', response, async () => {
       const { action, cache, group } = posted
       this.parts.onAction({ action, cache, group, from: request.socket.remoteAddress })
-      replyJson(response, await act(observed, posted))
+      replyJson(response, await act(monitor, posted))
     })
   }
 

@@ -1,139 +1,60 @@
-/** Repairs, moves, hydrations and damage: those under way in the cluster, and events of here. */
-import { state, update } from './data.mjs'
-import { ago, Badge, Bar, bytes, Card, Choice, count, duration, html, Note,
+/** Operations under way, the event list, and the background work of each node. */
+import { use } from './data.mjs'
+import { Badge, Bar, bytes, Card, clock, count, counted, duration, Failure, html, Note, sum,
   Table } from './parts.mjs'
 
-const TONES = { error: 'critical', warn: 'warning' }
-const KINDS = {
-  all: /./,
-  repairs: /repair|shard-reset/,
-  moves: /^member|group-phase|drain/,
-  memory: /spilled|hydrated|cold/,
-  damage: /damaged|data-lost|scrub-|store-|refused|newer-release/
+const CAUSES = {
+  'lost-batches': 'batches were lost, and the peer no longer had them',
+  'no-gap': 'the peer had writes of another node, or from before a restart',
+  offered: 'the peer offered them, or is handing them over',
+  'cut-off': 'the node had been cut off',
+  syncing: 'the node joined, restarted, took over, or found damage'
 }
-const MOVES = {
-  syncing: 'fetches, or waits for',
-  stale: 'compares after a cut',
-  leaving: 'hands over',
-  stray: 'passes on what it has of'
+const TONES = { stuck: 'warning', done: 'good' }
+
+export const Operations = ({ overview: { operations }, children }) =>
+  html`<${Card} title="Under way">${
+    operations.map((
+      { title, state, progress, share, endedMs }
+    ) => html`<div class="operation ${TONES[state]}"><b>${title}</b>
+      <${Bar} share=${share} label="${Math.round(share * 100)}% done" />
+      <span><${Badge} tone=${TONES[state]}>${state}<//> ${progress}${
+        endedMs && html` <small>since ${clock(endedMs)} UTC</small>`
+      }</span></div>`
+    )
+  }${children}<//>`
+
+export function Events ({ title, limit, aside }) {
+  const { value = [], error } = use('events')
+  return html`<${Card} title=${title} aside=${aside}><${Failure} of=${error} /><ol class="events">${
+    value.slice(0, limit).map(({ atMs, tone, text, count: times, lastMs }) =>
+      html`<li><time>${clock(atMs)} UTC</time><i class="dot ${tone}" /><span>${text}.${
+        times > 1 && html` <small>${count(times)} times, until ${clock(lastMs)}</small>`
+      }</span></li>`
+    )
+  }</ol><//>`
 }
 
-/** Each as `[kind, text]`. */
-function* workOf (phases, figures) {
-  for (const [phase, does] of Object.entries(MOVES)) {
-    if (phases[phase] > 0) yield ['move', `${does} ${count(phases[phase])} placement groups`]
-  }
-  if (figures === undefined) return
-  const { shardsToFetch, transfers, lag, residency, unreadableShards, lostGroups } = figures
+/** Sentences about the work of one replica. */
+function* workOf ({ shardsToFetch, fetchedBytes, transfers, residency }) {
   if (shardsToFetch > 0) {
-    yield ['fetch',
-      `${count(shardsToFetch)} shards are asked for; ${bytes(figures.fetchedBytes)} fetched so far`]
+    yield `is fetching ${counted(shardsToFetch, 'shard')}, and has fetched ${bytes(fetchedBytes)}`
   }
-  for (const { shard, node, percent, bytes: come } of transfers) {
-    yield ['fetch',
-      html`<${Bar} share=${percent / 100} label="${percent}%" /> shard ${shard} from ${node}, ${
-        bytes(come)
-      }`]
+  for (const { shard, node, percent, bytes: size } of transfers) {
+    yield `has ${percent}% (${bytes(size)}) of shard ${shard} from node ${node}`
   }
-  if (lag > 0) yield ['repair', `${count(lag)} batches of peers are not merged yet`]
   if (residency?.hydrating > 0) {
-    yield ['hydration', `${count(residency.hydrating)} shards come back into memory`]
+    yield `is loading ${counted(residency.hydrating, 'shard')} from disk`
   }
-  if (residency?.isWarmingUp) yield ['hydration', 'the hot set of its last life comes back']
-  if (figures.isStoreFailing) {
-    yield ['damage', `the store fails; ${bytes(figures.unstoredBytes)} wait for it`]
-  }
-  if (unreadableShards > 0) {
-    yield ['damage', `${count(unreadableShards)} shards need a newer release`]
-  }
-  if (lostGroups > 0) {
-    yield ['damage', `${count(lostGroups)} placement groups began without a store that had them`]
-  }
+  if (residency?.isWarmingUp) yield 'is loading the shards that were hot before its restart'
 }
 
 const moved = ({ shards, tookMs }) =>
   shards === 0 ? '0' : html`${count(shards)} <small>${duration(tookMs / shards)} each</small>`
 
-const CAUSES = {
-  'lost-batches': 'batches were lost, and the peer kept them no longer',
-  'no-gap': 'the peer had writes of another node, or of an earlier life',
-  offered: 'the peer offered them, or hands them over',
-  'cut-off': 'the node had been cut off',
-  syncing: 'the node joined, restarted, took over, or found damage'
-}
-
-/** Rounds of anti-entropy since the start of each node, and what they repaired last. */
-function Repairs ({ all }) {
-  const known = all.filter(it => it.figures)
-  const rounds = known.map(({ name, cache, figures: { repair: of, shardsToFetch } }) => [
-    name,
-    cache,
-    count(of.rounds),
-    bytes(Object.values(of.bytes).reduce((a, b) => a + b, 0)),
-    bytes(of.boundBytes),
-    count(of.waitingGroups),
-    count(shardsToFetch)
-  ])
-  const last = known
-    .flatMap(({ name, cache, figures }) =>
-      figures.repair.recent.map(it => ({ name, cache, ...it }))
-    )
-    .sort((a, b) => b.atMs - a.atMs).slice(0, 20).map(it => [
-      it.name,
-      it.cache,
-      new Date(it.atMs).toLocaleString(),
-      html`${count(it.shards)} <small>(no. ${it.examples.join(', ')}${
-        it.shards > it.examples.length ? ', …' : ''
-      })</small>`,
-      it.peer,
-      CAUSES[it.cause] ?? it.cause
-    ])
-  return html`<${Card} title="Anti-entropy">
-    <${Table} label="Table of rounds" rows=${rounds} empty="No node tells of its rounds."
-      heads=${['Node', 'Cache', 'Rounds#', 'Bytes#', 'Bound#', 'Groups waiting#',
-        'Shards asked for#']} />
-    <h3>Last repairs</h3>
-    <${Table} label="Table of repairs" rows=${last} empty="No shard has lacked anything."
-      heads=${['Node', 'Cache', 'When', 'Shards', 'From', 'Why they differed']} /><//>`
-}
-
-/** The comparison of contents, since the start of each node. */
-function Scrub ({ all }) {
-  const rows = all.filter(it => it.figures).map(({ name, cache, figures: { scrub } }) => [
-    name,
-    cache,
-    scrub.periodMs === 0 ? 'off' : duration(scrub.periodMs),
-    ...[scrub.rounds, scrub.compared, scrub.uncomparedShards, scrub.differingShards].map(it =>
-      count(it)
-    )
-  ])
-  return html`<${Card} title="Scrub">
-    <${Table} label="Table of the scrub" rows=${rows} empty="No node tells of its scrub."
-      heads=${['Node', 'Cache', 'Period', 'Rounds#', 'Comparisons#', 'Shards not compared#',
-        'Shards that differ#']} /><//>`
-}
-
-export function Activity ({ overview: { nodes, events, node: self } }) {
-  const { kind = 'all' } = state.form
-  const all = nodes.flatMap(({ name, phases, status }) =>
-    Object.keys(phases).map(cache => ({
-      name,
-      cache,
-      phases: phases[cache],
-      figures: status?.value?.[cache]
-    }))
-  )
-  const work = all.flatMap(({ name, cache, phases, figures }) =>
-    [...workOf(phases, figures)].map((
-      [what, text]
-    ) => [name, cache, html`<${Badge} tone=${what === 'damage' ? 'critical' : ''}>${what}<//>`,
-      text]
-    )
-  )
-  const memory = all.filter(it => it.figures?.residency).map((
-    { name, cache, figures: { residency: of } }
-  ) => [
-    name,
+function Memory ({ replicas }) {
+  const rows = replicas.filter(it => it.residency).map(({ node, cache, residency: of }) => [
+    node,
     cache,
     count(of.resident),
     count(of.cold),
@@ -141,30 +62,69 @@ export function Activity ({ overview: { nodes, events, node: self } }) {
     moved(of.spilled),
     of.hits + of.misses === 0 ? '–' : `${(of.hits / (of.hits + of.misses) * 100).toFixed(1)}%`
   ])
-  const unknown = nodes.filter(it => !it.status?.value).map(it => it.name)
-  const rows = events.filter(it => KINDS[kind].test(it.type)).map(it => [
-    html`<${Badge} tone=${TONES[it.level]}>${it.type}<//>`,
-    ago(it.ageMs),
-    count(it.count),
-    html`<span class="fields">${
-      Object.entries(it.facts).map(([name, value]) =>
-        html`<span><small>${name}</small> ${String(value)}</span>`
-      )
-    }</span>`
+  return rows.length > 0 && html`<${Card} title="Shards in memory and on disk">
+    <${Table} label="Table of memory" rows=${rows}
+      heads=${['Node', 'Cache', 'In memory#', 'On disk only#', 'Loaded#', 'Evicted#',
+        'Hit rate#']} /><//>`
+}
+
+function Repairs ({ replicas }) {
+  const rounds = replicas.map(({ node, cache, repair }) => [
+    node,
+    cache,
+    count(repair.rounds),
+    bytes(sum(Object.values(repair.bytes), it => it)),
+    bytes(repair.boundBytes),
+    count(repair.waitingGroups)
   ])
-  return html`<${Card} title="Under way">
-      <${Table} label="Table of work" rows=${work} heads=${['Node', 'Cache', 'Kind', 'Progress']}
-        empty="No node tells of a move, a repair, a hydration or damage." />
-      ${unknown.length > 0 && html`<${Note}>There is no status of ${unknown.join(', ')}.<//>`}<//>
-    ${
-      memory.length > 0 && html`<${Card} title="Shards in memory and on disk">
-      <${Table} label="Table of residency" rows=${memory}
-        heads=${['Node', 'Cache', 'Resident#', 'Cold#', 'Hydrated#', 'Spilled#', 'Hits#']} /><//>`
-    }
-    <${Repairs} all=${all} />
-    <${Scrub} all=${all} />
-    <${Card} title="Events of node ${self}" aside=${html`<${Choice} label="Kind of events"
-      options=${Object.keys(KINDS)} value=${kind} onPick=${picked => update({ kind: picked })} />`}>
-      <${Table} label="Table of events" rows=${rows} empty="None."
-        heads=${['Event', 'Last', 'Times in a row#', 'Facts of the last']} /><//>`
+  const last = replicas.flatMap(({ node, cache, repair }) =>
+    repair.recent.map(it => ({ node, cache, ...it }))
+  )
+    .sort((a, b) => b.atMs - a.atMs).slice(0, 10)
+    .map(
+      it => [it.node, it.cache, clock(it.atMs), count(it.shards), it.peer,
+        CAUSES[it.cause] ?? it.cause]
+    )
+  return html`<${Card} title="Anti-entropy">
+    <${Table} label="Table of rounds" rows=${rounds} empty="No node has answered."
+      heads=${['Node', 'Cache', 'Rounds#', 'Bytes exchanged#', 'Least possible#',
+        'Groups waiting#']} />
+    <h3>Last repairs</h3>
+    <${Table} label="Table of repairs" rows=${last} empty="No shard has needed a repair."
+      heads=${['Node', 'Cache', 'Time (UTC)', 'Shards#', 'From', 'Cause']} /><//>`
+}
+
+function Scrub ({ replicas }) {
+  const rows = replicas.map(({ node, cache, scrub }) => [
+    node,
+    cache,
+    scrub.periodMs === 0 ? 'off' : duration(scrub.periodMs),
+    ...[scrub.rounds, scrub.compared, scrub.uncomparedShards, scrub.differingShards].map(it =>
+      count(it)
+    )
+  ])
+  return html`<${Card} title="Scrub">
+    <${Table} label="Table of the scrub" rows=${rows} empty="No node has answered."
+      heads=${['Node', 'Cache', 'Period', 'Rounds#', 'Comparisons#', 'Shards not compared#',
+        'Shards that differ#']} /><//>`
+}
+
+export function Activity ({ overview }) {
+  const replicas = overview.nodes.flatMap(({ name: node, status }) =>
+    Object.entries(status.value ?? {}).map(([cache, stats]) => ({ node, cache, ...stats }))
+  )
+  const work = replicas.flatMap(it =>
+    Array.from(workOf(it), text => html`<p>Node ${it.node} ${text} (cache ${it.cache}).</p>`)
+  )
+  const isIdle = work.length + overview.operations.length === 0
+  return html`<${Operations} overview=${overview}>${work}${
+    isIdle && html`<${Note}>${
+      overview.isCutOff
+        ? 'Unknown while this node has no NATS.'
+        : 'No drain, split or copy is under way.'
+    }<//>`
+  }<//>
+    <${Events} title="Events" aside=${html`<small>as node ${overview.node} saw them</small>`} />
+    <${Memory} replicas=${replicas} /><${Repairs} replicas=${replicas} />
+    <${Scrub} replicas=${replicas} />`
 }

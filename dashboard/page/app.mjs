@@ -1,11 +1,11 @@
-/** The frame of the page: its views, whether its figures are of now, and the admin token. */
+/** The frame of the page: its views, whether its data is current, and the admin token. */
 import { Activity } from './activity.mjs'
 import { drawWith, request, route, state, tick, TICK_MS, update, use } from './data.mjs'
 import { Groups } from './groups.mjs'
 import { History } from './history.mjs'
 import { Nodes } from './nodes.mjs'
 import { Overview } from './overview.mjs'
-import { Badge, clock, Failure, html, submitted } from './parts.mjs'
+import { Badge, clock, counted, Failure, html, submitted } from './parts.mjs'
 import { render } from './preact.mjs'
 import { Records } from './records.mjs'
 
@@ -17,8 +17,8 @@ const VIEWS = [
   { id: 'records', title: 'Records', View: Records },
   { id: 'activity', title: 'Activity', View: Activity }
 ]
-/** Figures that are older are shown as stale, also while no request has failed yet. */
-const STALE_MS = 4000
+const CURRENT_MS = 4000
+const TONES = { stale: 'critical', live: 'good' }
 
 const element = selector => document.querySelector(selector)
 
@@ -50,37 +50,42 @@ function Access ({ rights }) {
   return html`<button onClick=${() => element('dialog').showModal()}>Unlock</button>`
 }
 
+/** Only a request that fails makes the page stale. After a pause, old data is merely updating. */
+function freshnessOf (error, atMs) {
+  if (state.isPaused) return 'paused'
+  if (error !== undefined) return 'stale'
+  return Date.now() - atMs < CURRENT_MS ? 'live' : 'updating'
+}
+
+function togglePause () {
+  state.isPaused = !state.isPaused
+  tick()
+}
+
 let last = {}
 
 function App () {
   const { view, key: name, ...parameters } = route()
   const { id, title, View } = VIEWS.find(it => it.id === view) ?? VIEWS[0]
   const [asked, { value: rights }] = [use('overview'), use('access', {}, 5 * TICK_MS)]
-  if (asked.value) last = asked // a new token asks anew, and the page keeps its figures meanwhile
+  if (asked.value) last = asked // a new token asks anew, and the page keeps its data meanwhile
   const { value: overview, atMs } = last
-  const isLost = asked.error !== undefined || Date.now() - atMs > STALE_MS
-  const isStale = isLost && !state.isPaused
-  const troubles = overview?.troubles ?? []
-  document.title = [isStale && 'stale', title, overview?.node, 'Millpond'].filter(Boolean).join(
+  const freshness = freshnessOf(asked.error, atMs)
+  const isStale = freshness === 'stale'
+  const alerts = overview?.alerts ?? []
+  document.title = [isStale && 'stale', title, overview?.cluster, 'Millpond'].filter(Boolean).join(
     ' · '
   )
-  const [tone, word] = state.isPaused
-    ? ['', 'paused']
-    : isStale
-    ? ['critical', 'stale']
-    : overview
-    ? ['good', 'live']
-    : ['', 'connecting']
-  const since = overview ? `These figures are of ${clock(atMs)}` : 'There are no figures yet'
+  const since = overview ? `This is the state at ${clock(atMs)} UTC` : 'There is no data yet'
   return html`<header class="top">
       <div class="brand"><img src="page/icon.svg" alt="" width="26" height="26" /><h1>Millpond</h1>
         ${
           overview &&
-          html`<span>${overview.cluster} / <b>${overview.node}</b>
-          ${' '}<small>${overview.version}</small></span>`
+          html`<span><b>${overview.cluster}</b>
+          ${' '}<small>seen from node ${overview.node}, version ${overview.version}</small></span>`
         }</div>
-      <div class="tools"><${Badge} tone=${tone}>${word}<//>
-        <button onClick=${setState({ isPaused: !state.isPaused })}>${
+      <div class="tools"><${Badge} tone=${TONES[freshness]}>${freshness}<//>
+        <button onClick=${togglePause}>${
           state.isPaused ? 'Resume updates' : 'Pause updates'
         }</button>
         <${Access} rights=${rights} /></div>
@@ -89,35 +94,34 @@ function App () {
           { id: to, title: label }
         ) => html`<a href="#${to}" aria-current=${to === id ? 'page' : undefined}>${label}
         ${
-          to === 'overview' && troubles.length > 0 &&
-          html` <${Badge} tone=${troubles[0].severity}>${troubles.length} wrong<//>`
+          to === 'overview' && alerts.length > 0 &&
+          html` <${Badge} tone=${alerts[0].severity}>${counted(alerts.length, 'alert')}<//>`
         }</a>`)
       }</nav>
     </header>
     ${
       isStale &&
-      html`<p class="banner" role="alert">${since}: ${
-        asked.error ?? 'the node does not answer'
-      }.</p>`
+      html`<p class="banner" role="alert">${since}: ${asked.error}.</p>`
     }
     ${
       state.isPaused && html`<p class="banner calm" role="status">${since}: updates are paused.</p>`
     }
     <main tabindex="-1" class=${isStale ? 'old' : undefined} aria-label=${title}>${
       overview && html`<${View} ...${pick(parameters)} name=${name} overview=${overview}
-      rights=${rights ?? {}} isStale=${isStale} />`
+      rights=${rights ?? {}} freshness=${freshness} />`
     }</main><${TokenDialog} />`
 }
 
 /** An address may come from anybody, and `ref` or `children` in it are no parameters of a view. */
-const pick = ({ cache, group, span, shard, after, only, where }) => ({
+const pick = ({ cache, group, span, shard, after, only, where, page }) => ({
   cache,
   group,
   span,
   shard,
   after,
   only,
-  where
+  where,
+  page
 })
 
 let frame

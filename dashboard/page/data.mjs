@@ -1,12 +1,12 @@
 /**
- * The state of the page, and its requests. A view names what it needs while it is drawn, and only
- * that is asked for. A hidden or paused page asks only for a view that is new.
+ * The state of the page, and its requests. A view names the data that it needs while it is drawn,
+ * and only that is requested. A hidden or paused page requests data only for a new view.
  */
 export const TICK_MS = 1000
-/** A node that stands still refuses nothing. */
+/** A frozen node refuses nothing, so a repeated request needs a timeout. */
 const LIVE_TIMEOUT_MS = 4000
 
-/** The token stays in memory: a reload forgets it. `form` is emptied with each new address. */
+/** The token stays in memory, so a reload forgets it. `form` is emptied with each new address. */
 export const state = { token: '', isPaused: false, form: {}, draw () {} }
 
 export function update (changes) {
@@ -35,11 +35,16 @@ export async function request (name, parameters = {}, options = {}, token = stat
   throw new Error(code === undefined ? error : `${error} (${code})`)
 }
 
+const resources = new Map()
+
+/** Resolves when the overview shows the effect of the action. */
 export async function act (action) {
-  return await (await request('act', {}, { method: 'POST', body: JSON.stringify(action) })).json()
+  const response = await request('act', {}, { method: 'POST', body: JSON.stringify(action) })
+  await resources.get(idOf('overview', {}))?.load()
+  return await response.json()
 }
 
-const resources = new Map()
+const idOf = (name, parameters) => `${name}?${textOf(parameters)} ${state.token}`
 
 function need (id, begin) {
   if (!resources.has(id)) {
@@ -51,51 +56,52 @@ function need (id, begin) {
 
 /**
  * @returns `{ value, error, atMs, load }`. After an error, `value` is the last good one
- * @param everyMs 0 asks once
+ * @param everyMs 0 requests it once
  */
 export function use (name, parameters = {}, everyMs = TICK_MS, read = response => response.json()) {
-  return need(`${name}?${textOf(parameters)} ${state.token}`, it => {
+  return need(idOf(name, parameters), it => {
+    let latest
     it.everyMs = everyMs
     it.load = async () => {
-      // The answer on its way may be from before the change for which it is asked again.
-      it.isDue = it.isLoading && everyMs === 0
-      if (it.isLoading) return
+      const own = latest = {}
       Object.assign(it, { isLoading: true, askedMs: Date.now() })
       const signal = everyMs === 0 ? it.ending.signal : AbortSignal.timeout(LIVE_TIMEOUT_MS)
+      let result
       try {
-        it.value = await read(await request(name, parameters, { signal }))
-        Object.assign(it, { error: undefined, atMs: Date.now() })
+        const value = await read(await request(name, parameters, { signal }))
+        result = { value, error: undefined, atMs: Date.now() }
       } catch (error) {
-        it.error = error.message
+        result = { error: error.message }
       }
-      it.isLoading = false
-      if (it.isDue) void it.load()
+      // An earlier reply may be from before the change for which this one was requested.
+      if (own === latest) Object.assign(it, result, { isLoading: false })
       state.draw()
     }
     void it.load()
   })
 }
 
-/** @returns `{ lines, error, isOpen }`, the latest of `most` lines first */
-export function follow (name, parameters, most, onNews) {
-  return need(`${name}?${textOf(parameters)} ${state.token}`, it => {
-    Object.assign(it, { lines: [], everyMs: TICK_MS })
+/**
+ * Reads a stream of JSON lines, and opens it again when it has ended.
+ * @param reduce gives the next `value` from the last one and a line
+ * @returns `{ value, error, isOpen }`
+ */
+export function follow (name, parameters, reduce) {
+  return need(idOf(name, parameters), it => {
+    it.everyMs = TICK_MS
     it.load = async () => {
-      if (it.isLoading) return
       Object.assign(it, { isLoading: true, askedMs: Date.now(), ending: new AbortController() })
       try {
         const { body } = await request(name, parameters, { signal: it.ending.signal })
         const reader = body.pipeThrough(new TextDecoderStream()).getReader()
-        Object.assign(it, { error: undefined, isOpen: true })
-        onNews() // the record may have changed while no stream was open
         for (let part, rest = ''; !(part = await reader.read()).done;) {
           const lines = (rest + part.value).split('\n')
           rest = lines.pop()
           for (const line of lines.map(text => JSON.parse(text))) {
             if (line.error !== undefined) throw new Error(line.error)
-            it.lines = [line, ...it.lines].slice(0, most)
+            Object.assign(it, { value: reduce(it.value, line), error: undefined, isOpen: true })
           }
-          onNews()
+          state.draw()
         }
       } catch (error) {
         if (!it.ending.signal.aborted) it.error = error.message
@@ -107,7 +113,7 @@ export function follow (name, parameters, most, onNews) {
   })
 }
 
-/** Draws, and lets go of all that the drawing did not name. */
+/** Draws, and drops all data that the drawing did not name. */
 export function drawWith (draw) {
   for (const it of resources.values()) it.isNeeded = false
   draw()
@@ -118,11 +124,13 @@ export function drawWith (draw) {
   }
 }
 
+/** A hidden tab keeps its stream until the node ends it, so that it misses no change. */
 export function tick () {
   for (const it of resources.values()) {
-    if (state.isPaused || document.hidden) {
+    const isDue = it.everyMs > 0 && Date.now() - it.askedMs > it.everyMs - TICK_MS / 2
+    if (state.isPaused) {
       if (it.isOpen) it.ending.abort()
-    } else if (it.everyMs > 0 && Date.now() - it.askedMs > it.everyMs - TICK_MS / 2) void it.load()
+    } else if (isDue && !it.isLoading && !document.hidden) void it.load()
   }
   state.draw()
 }

@@ -117,7 +117,7 @@ function LetterTable ({ rights, cache, group, letters }) {
 
 export function Letters (given) {
   const { overview, rights, cache } = given
-  const others = overview.cacheNames.filter(name => name !== cache)
+  const others = overview.caches.map(it => it.name).filter(name => name !== cache)
   // Only the program of a consumer knows where its letters go.
   const { letters = others.find(name => /dead|letter/i.test(name)) ?? '' } = state.form
   const choice = rights.mayRead && others.length > 0 && html`<label>Kept in <select value=${letters}

@@ -1,42 +1,54 @@
-/** A cell for each shard. The bytes of a sample are described in figures/shard-heat.ts. */
+/** A cell for each shard of a cache, and the hottest shards and keys (stats/cluster-heat.ts). */
 import { address, go, state, TICK_MS, update, use } from './data.mjs'
-import { Card, Choice, count, Failure, html, Note } from './parts.mjs'
+import { Bar, Card, Choice, count, counted, Failure, html, NoRecords, Note, sum,
+  Table } from './parts.mjs'
 
-/** In the order of SHARD_STATES there. */
-const STATES = ['elsewhere', 'empty', 'resident', 'cold']
-const BAD_FIRST = ['stale', 'syncing', 'stray', 'leaving', 'ready']
+export const PHASE_NAMES = {
+  ready: 'in sync',
+  syncing: 'fetching',
+  stale: 'resyncing',
+  leaving: 'handing over',
+  stray: 'giving up a partial copy'
+}
+/** By SHARD_STATE. */
+const STATES = ['unknown', 'empty', 'resident', 'cold']
+const NAMES = { ...PHASE_NAMES, resident: 'in memory', cold: 'on disk only' }
+const WORST_FIRST = ['stale', 'syncing', 'stray', 'leaving', 'ready']
 const LEVELS = ['h1', 'h2', 'h3', 'h4', 'h5', 'h6']
-const KEYS = 'Arrow keys choose one, Enter opens its records.'
-/** The scale of heat ends here at least, so that a quiet cache does not look hot. */
-const LEAST_TOP_HEAT = 20
-const UNITS = { heat: 'changes/s', records: 'records' }
+/** The scale of writes goes at least so far, so that no quiet or even load looks hot. */
+const [MIN_TOP_RATE, MIN_TOP_MEANS] = [20, 10]
+const UNITS = { writes: 'writes/s', records: 'records' }
+const EVERY_MS = 2 * TICK_MS
 
 async function readSample (response) {
   const bytes = await response.arrayBuffer()
-  const length = bytes.byteLength / 8
+  const length = bytes.byteLength / 10
   return {
     records: new Uint32Array(bytes, 0, length),
-    heat: new Uint16Array(bytes, length * 4, length),
-    places: new Uint16Array(bytes, length * 6, length),
-    least: Number(response.headers.get('x-least-shard')),
-    hasHeat: response.headers.get('x-span-ms') !== '0'
+    writes: Float64Array.from(new Uint32Array(bytes, length * 4, length), tenths => tenths / 10),
+    places: new Uint16Array(bytes, length * 8, length),
+    first: Number(response.headers.get('x-first-shard')),
+    hasRates: response.headers.get('x-has-rates') === 'true',
+    unanswered: Number(response.headers.get('x-unanswered-nodes'))
   }
 }
 
-function phaseOf (holders = []) {
-  const phases = holders.map(([, phase]) => phase)
-  const isHeld = phases.includes('ready') || phases.includes('leaving')
-  return isHeld ? BAD_FIRST.find(phase => phases.includes(phase)) : 'unheld'
+const recordsOf = (cache, shard) => ({ cache, shard, only: 1 })
+
+function phaseOf (replicas) {
+  const phases = replicas.map(([, phase]) => phase)
+  const isServed = phases.includes('ready') || phases.includes('leaving')
+  return isServed ? WORST_FIRST.find(phase => phases.includes(phase)) : 'unavailable'
 }
 
 /** @returns the colour of each shard, as the name of a variable of the style sheet */
-function coloursOf (sample, mode, holders, most) {
-  const phases = holders.map(phaseOf)
-  // Heat spans powers of ten, so its scale is logarithmic. Records are spread evenly.
-  const shareOf = value =>
-    mode === 'heat' ? Math.log1p(value) / Math.log1p(Math.max(most, LEAST_TOP_HEAT)) : value / most
+function coloursOf (sample, mode, placement, top) {
+  const phases = placement.map(phaseOf)
+  // Writes span powers of ten, so their scale is compressed. Records are spread evenly.
+  const shareOf = value => mode === 'writes' ? Math.sqrt(value / top) : value / top
   return Array.from(sample.places, (place, shard) => {
-    if (mode === 'phase') return phases[place >> 2] ?? 'elsewhere'
+    const phase = phases[place >> 2] ?? 'unknown'
+    if (mode === 'replicas' || phase === 'unavailable') return phase
     if (mode === 'memory' || place % 4 === 0) return STATES[place % 4]
     const value = sample[mode][shard]
     return value === 0 ? 'empty' : LEVELS[Math.ceil(shareOf(value) * LEVELS.length) - 1]
@@ -46,18 +58,14 @@ function coloursOf (sample, mode, holders, most) {
 /** Cells are whole pixels. Their `size` and `columns` stay on the canvas, for pointer and keys. */
 function paint (canvas, colours, picked) {
   const width = Math.floor(canvas.clientWidth * devicePixelRatio)
-  const area = width * Math.max(width / 3.2, 300 * devicePixelRatio)
+  const area = width * Math.max(width / 4, 280 * devicePixelRatio)
   const size = Math.max(
     1,
     Math.min(40 * devicePixelRatio, Math.floor(Math.sqrt(area / colours.length)))
   )
   const columns = Math.max(1, Math.floor(width / size))
-  Object.assign(canvas, {
-    width,
-    height: Math.ceil(colours.length / columns) * size,
-    columns,
-    size
-  })
+  const height = Math.ceil(colours.length / columns) * size
+  Object.assign(canvas, { width, height, columns, size })
   const [pen, style, known] = [canvas.getContext('2d'), getComputedStyle(canvas), {}]
   const side = size - (size > 15 ? 2 : size > 3 ? 1 : 0)
   const placeOf = shard => [shard % columns * size, Math.floor(shard / columns) * size]
@@ -71,17 +79,34 @@ function paint (canvas, colours, picked) {
   pen.strokeRect(x - 1, y - 1, side + 2, side + 2)
 }
 
-function Cells ({ cache, sample, mode, holders }) {
-  const { shard } = state.form
-  const values = sample[mode] ?? sample.heat
-  const most = values.reduce((a, b) => Math.max(a, b))
-  const colours = coloursOf(sample, mode, holders, most)
-  const pick = at => at >= 0 && at < colours.length && at !== shard && update({ shard: at })
+function Picked ({ cache, sample, placement, at }) {
+  const [shard, group, kind] = [sample.first + at, sample.places[at] >> 2, sample.places[at] % 4]
+  const values = kind === 0
+    ? 'no in-sync replica has answered'
+    : `${counted(sample.records[at], 'record')}, ${
+      count(sample.hasRates ? sample.writes[at] : null)
+    } writes/s, ${NAMES[STATES[kind]] ?? 'empty'}`
+  const nodes = (placement[group] ?? []).map(([node, phase]) => `${node} (${NAMES[phase]})`)
+  return html`<b>Shard ${shard}</b>: ${values}. Placement group ${group}, on ${
+    nodes.join(', ') || 'no node'
+  }. <a href=${address('records', recordsOf(cache, shard))}>Open its records</a>`
+}
+
+function Cells ({ cache, sample, mode, placement }) {
+  const picked = state.form.shard < sample.places.length ? state.form.shard : undefined
+  const most = (sample[mode] ?? []).reduce((a, b) => Math.max(a, b), 0)
+  const mean = sum(sample.writes, it => it) / sample.writes.length
+  const top = mode === 'writes'
+    ? Math.ceil(Math.max(most, MIN_TOP_RATE, MIN_TOP_MEANS * mean))
+    : most
+  const colours = coloursOf(sample, mode, placement, top)
+  const pick = at => at >= 0 && at < colours.length && at !== picked && update({ shard: at })
   const open = () =>
     state.form.shard !== undefined &&
-    go('records', { cache, shard: sample.least + state.form.shard, only: 1 })
-  const onPoint = ({ target: { columns, size }, offsetX, offsetY }) => {
+    go('records', recordsOf(cache, sample.first + state.form.shard))
+  const onPoint = ({ target: { columns, size }, offsetX, offsetY, pointerType }) => {
     const [x, y] = [offsetX, offsetY].map(at => Math.floor(at * devicePixelRatio / size))
+    state.form.isMouse = pointerType === 'mouse'
     if (x < columns) pick(y * columns + x)
   }
   const onKey = event => {
@@ -94,63 +119,78 @@ function Cells ({ cache, sample, mode, holders }) {
   }
   const tally = new Map()
   for (const name of colours) tally.set(name, (tally.get(name) ?? 0) + 1)
-  const named = [...tally].filter(([name]) => UNITS[mode] === undefined || name === 'elsewhere')
-  const top = values.indexOf(most)
-  const told = at => {
-    const [group, kind] = [sample.places[at] >> 2, sample.places[at] % 4]
-    const own = kind === 0
-      ? 'not held here'
-      : `${STATES[kind]}, ${count(sample.records[at])} records, ${
-        count(sample.hasHeat ? sample.heat[at] : null)
-      } changes/s`
-    const where = (holders[group] ?? []).map(it => it.join(' ')).join(', ')
-    return `Shard ${sample.least + at}: ${own}. Placement group ${group}: ${where || 'no holder'}.`
-  }
+  const named = [...tally].filter(([name]) => !UNITS[mode] || name.startsWith('un'))
+  // A finger cannot hover, so a tap only shows the values.
   return html`<canvas tabindex="0" role="application" ref=${canvas => {
-    if (canvas) paint(canvas, colours, shard)
-  }}
-      aria-label="Map of ${colours.length} shards by ${mode}. ${KEYS}"
-      onPointerMove=${onPoint} onPointerDown=${onPoint} onClick=${open} onKeyDown=${onKey} />
+    if (canvas) paint(canvas, colours, picked)
+  }} aria-label="Map of ${colours.length} shards by ${mode}. Arrow keys choose one, Enter opens it."
+      onPointerMove=${onPoint} onPointerDown=${onPoint} onKeyDown=${onKey}
+      onClick=${() => state.form.isMouse && open()} />
     <ul class="legend">
       ${
         UNITS[mode] &&
         html`<li>0 <span class="ramp">${
           ['empty', ...LEVELS].map(name => html`<i class=${name} />`)
-        }</span>
-        ${count(mode === 'heat' ? Math.max(most, LEAST_TOP_HEAT) : most)} ${UNITS[mode]}${
-          mode === 'heat' && ', logarithmic'
-        }</li>`
+        }</span> ${count(top)} ${UNITS[mode]}${mode === 'writes' && ', square-root scale'}</li>`
       }
       ${
         named.map(([name, shards]) =>
-          html`<li><i class=${name} />${name} <b>${count(shards)}</b></li>`
+          html`<li><i class=${name} />${NAMES[name] ?? name} <b>${count(shards)}</b></li>`
         )
-      }
-      ${
-        UNITS[mode] && most > 0 &&
-        html`<li><a href=${address('records', { cache, shard: sample.least + top, only: 1 })}>
-        Most: shard ${sample.least + top}, ${count(most)} ${UNITS[mode]}</a></li>`
       }
     </ul>
     <p class="note" role="status">${
-      shard === undefined
-        ? 'Point at a shard for its figures, and click for its records.'
-        : told(shard)
+      picked === undefined
+        ? 'Point at a shard, or tap it, to see its values.'
+        : html`<${Picked} cache=${cache} sample=${sample} placement=${placement} at=${picked} />`
     }</p>`
 }
 
-export function HeatMap ({ cache, node, holders }) {
-  const { value, error } = use('heat', { cache }, TICK_MS, readSample)
-  const { mode = 'heat' } = state.form
-  const choice = html`<${Choice} label="Colour by" options=${['heat', 'records', 'memory', 'phase']}
-    value=${mode} onPick=${picked => update({ mode: picked })} />`
-  return html`<${Card} title=${
-    mode === 'phase' ? 'Shards in the cluster' : `Shards at node ${node}`
-  } aside=${choice}>
-    <${Failure} of=${error} />
+const rateCell = (rate, all) =>
+  html`<${Bar} share=${rate / all} label="of all writes" /> <span class="rate">${
+    count(rate)
+  }</span>`
+
+function HotKeys ({ cache, total }) {
+  const { value = [], error } = use('hot-keys', { cache }, EVERY_MS)
+  const rows = value.map(({ key, shard, writesPerSecond }) => [
+    html`<a class="value" href=${address('records', { cache, key })}>${key}</a>`,
+    shard,
+    rateCell(writesPerSecond, total)
+  ])
+  return html`<${Failure} of=${error} /><${Table} label="Table of hot keys" rows=${rows}
+    heads=${['Key', 'Shard#', 'Writes/s#']} empty="No key is being written often." />`
+}
+
+function Hottest ({ cache, rights, sample: { writes, records, first } }) {
+  const total = sum(writes, it => it)
+  const rows = [...writes.keys()].filter(at => writes[at] > 0)
+    .sort((a, b) => writes[b] - writes[a]).slice(0, 10).map(at => [
+      html`<a href=${address('records', recordsOf(cache, first + at))}>Shard ${first + at}</a>`,
+      count(records[at]),
+      rateCell(writes[at], total)
+    ])
+  return html`<div class="columns"><${Card} title="Hottest keys">${
+    rights.mayRead
+      ? html`<${HotKeys} cache=${cache} total=${total} />`
+      : html`<${NoRecords} rights=${rights} />`
+  }<//><${Card} title="Hottest shards"><${Table} label="Table of hot shards" rows=${rows}
+    heads=${['Shard', 'Records#', 'Writes/s#']} empty="No shard is being written." /><//></div>`
+}
+
+export function HeatMap ({ cache, rights, placement }) {
+  const { value, error } = use('heat', { cache }, EVERY_MS, readSample)
+  const { mode = 'writes' } = state.form
+  const choice = html`<${Choice} label="Colour by" value=${mode}
+    options=${['writes', 'records', 'memory', 'replicas']} onPick=${it => update({ mode: it })} />`
+  return html`<${Card} title="Shards of ${cache}" aside=${choice}>
+    <${Failure} of=${
+      error ?? (value?.unanswered > 0 &&
+        `The writes of ${counted(value.unanswered, 'node')} are missing: there was no answer.`)
+    } />
     ${
-      value && (value.hasHeat || mode !== 'heat')
-        ? html`<${Cells} cache=${cache} sample=${value} mode=${mode} holders=${holders} />`
-        : html`<${Note}>Counting…<//>`
-    }<//>`
+      value && (value.hasRates || mode !== 'writes')
+        ? html`<${Cells} cache=${cache} sample=${value} mode=${mode} placement=${placement} />`
+        : html`<${Note}>Counting writes…<//>`
+    }<//>${value?.hasRates && html`<${Hottest} cache=${cache} rights=${rights} sample=${value} />`}`
 }

@@ -1,44 +1,57 @@
-/** Throughput, latencies and the delay of replication at this node, over five minutes or a day. */
+/** The throughput of the cluster, and the latencies of this node, over five minutes or a day. */
 import { Chart } from './chart.mjs'
 import { go, TICK_MS, use } from './data.mjs'
-import { Card, Choice, duration, Failure, html, Note, short } from './parts.mjs'
+import { Card, Choice, duration, Failure, html, Note, short, sum } from './parts.mjs'
 
-export const readsOf = it => it.get[0] + it.getAnswer[0]
-const quantiles = name => [['median', it => it[name][1]], ['p99', it => it[name][2]]]
-
-const CHARTS = {
-  'Throughput per second': [short, [['writes taken', it => it.writes], ['deltas of peers',
-    it => it.replication[0]], ['gets', readsOf], ['polls', it => it.pollAnswer[0]]]],
-  'Replication delay': [duration, quantiles('replication')],
-  'Answers to writes': [duration, quantiles('writeAnswer')],
-  'Answers to gets': [duration, quantiles('getAnswer')],
-  'Answers to polls': [duration, quantiles('pollAnswer')],
-  'Commits to the store': [duration, quantiles('store')],
-  'Writes of its own program': [duration, quantiles('put')],
-  'Gets of its own program': [duration, quantiles('get')]
+const LATENCIES = {
+  'Replication delay': 'replication',
+  'Write requests': 'writeAnswer',
+  'Get requests': 'getAnswer',
+  'Polls of consumers': 'pollAnswer',
+  'Commits to disk': 'store',
+  'Writes of its own program': 'put',
+  'Gets of its own program': 'get'
 }
 
-export function Charts ({ history: { points, stepMs }, titles = Object.keys(CHARTS) }) {
-  return html`<div class="columns">${
-    titles.map(
-      title => html`<${Card} title=${title}><${Chart} label=${title} points=${points} gapMs=${
-        stepMs * 5
-      }
-        format=${CHARTS[title][0]} lines=${CHARTS[title][1]} /><//>`
-    )
-  }</div>`
+const ChartCard = (
+  { title, history: { points, stepMs }, format, lines }
+) => html`<${Card} title=${title}><${Chart} label=${title} points=${points} gapMs=${stepMs * 5}
+    format=${format} lines=${lines} /><//>`
+
+/** Of one cache, or of all. */
+export function Throughput ({ history, cache }) {
+  const rate = at => ({ caches }) => {
+    const rates = Object.entries(caches ?? {}).filter(([name]) => name === (cache ?? name))
+    return rates.length === 0 ? null : sum(rates, ([, it]) => it[at])
+  }
+  return html`<${ChartCard} title="Throughput of ${cache ?? 'the cluster'}" history=${history}
+    format=${short} lines=${[['writes/s', rate(0)], ['reads/s', rate(1)]]} />`
 }
 
-export function History ({ overview, span }) {
+export function Latency ({ history, of, title = of }) {
+  const lines = ['median', 'p99'].map((label, at) => [label, point => point[LATENCIES[of]][at]])
+  return html`<${ChartCard} title=${title} history=${history} format=${duration} lines=${lines} />`
+}
+
+export function History ({ overview: { node, caches }, span }) {
   const isDay = span === 'day'
   const { value, error } = isDay ? use('history', { span }, 20 * TICK_MS) : use('history')
+  const measured = Object.keys(LATENCIES)
+    .filter(of => value?.points.some(point => point[LATENCIES[of]][0] !== null))
   return html`<div class="tools">
       <${Choice} label="Time" options=${['5 minutes', '24 hours']}
         value=${isDay ? '24 hours' : '5 minutes'}
         onPick=${picked => go('history', picked === '24 hours' ? { span: 'day' } : {})} />
-      <${Note}>Of node ${overview.node} since its start, a point each ${
-        isDay ? 'minute' : 'second'
-      }.
-        ${' '}Latencies are estimated from the buckets of its histograms.<//>
-    </div><${Failure} of=${error} />${value && html`<${Charts} history=${value} />`}`
+      <${Note}>One point each ${isDay ? 'minute' : 'second'}, since node ${node} started.
+        ${' '}Dotted lines are events: point at one, or tap it.<//>
+    </div><${Failure} of=${error} />${
+      value && html`
+    <div class="columns">${
+      caches.map(({ name }) => html`<${Throughput} history=${value} cache=${name} />`)
+    }</div>
+    ${measured.length > 0 && html`<h2>Latencies at node ${node}</h2>`}
+    <div class="columns">${
+      measured.map(of => html`<${Latency} history=${value} of=${of} />`)
+    }</div>`
+    }`
 }

@@ -1,41 +1,36 @@
-/** The nodes by zone, the placement groups that each holds, and the heat map of a cache. */
+/** One cache: its heat map, the share of each node, and the placement of its groups by zone. */
 import { go, use } from './data.mjs'
-import { HeatMap } from './heat.mjs'
-import { ago, Badge, Bar, bytes, Card, Choice, count, Failure, html, Note, sum,
+import { HeatMap, PHASE_NAMES } from './heat.mjs'
+import { Badge, Bar, bytes, Card, Choice, clock, count, counted, Failure, html, Note, sum,
   Table } from './parts.mjs'
 
-const PHASES = ['ready', 'syncing', 'stale', 'leaving', 'stray']
-/** An answer that is older belongs to a node that is slow to give the next one. */
-const OLD_MS = 5000
-/** As in replication/membership/placement.ts. */
-const DRAINED_WEIGHT = 2 ** -100
+const PHASES = Object.keys(PHASE_NAMES)
+const ABSENT_TONES = { down: 'critical', stopped: '', unknown: '' }
 
-function stateOf ({ status, weight }) {
-  if (status === undefined) return ['', 'heard, not asked']
-  if (status.failure !== undefined) return ['warning', `no status: ${status.failure}`]
-  if (status.value === undefined) return ['', 'asking…']
-  const all = Object.values(status.value)
-  if (all.some(it => it.isStoreFailing)) return ['critical', 'store fails']
-  if (weight === 0) return ['warning', 'leaving']
-  if (weight === DRAINED_WEIGHT) return ['warning', 'drained']
-  if (all.some(it => it.waitsFor !== undefined)) return ['warning', 'not ready']
-  return status.ageMs > OLD_MS ? ['', `ready ${ago(status.ageMs)}`] : ['good', 'ready']
+function stateOf ({ state, groups, status, failingStores, isMemoryPressed }, isCutOff) {
+  if (isCutOff) return ['critical', 'no NATS']
+  if (failingStores.length > 0) return ['critical', 'disk fails']
+  if (state === 'draining') return ['warning', `draining, ${count(groups)} left`]
+  if (state === 'stopping' || state === 'drained') return ['', state]
+  if (status.failure !== undefined) return ['warning', 'no answer']
+  if (isMemoryPressed) return ['warning', 'short of memory']
+  return state === 'ready' ? ['good', state] : ['warning', 'not ready']
 }
 
-function rowOf (node, self) {
-  const [tone, text] = stateOf(node)
-  const all = node.status?.value && Object.values(node.status.value)
+function rowOf (node, { node: self, isCutOff }, cache) {
+  const [tone, text] = stateOf(node, isCutOff)
+  const { value } = node.status
+  const all = value && Object.values(value)
+  const shown = value && (cache === undefined ? all : [value[cache] ?? []].flat())
   const memory = all?.flatMap(it => it.residency ?? []) ?? []
   const [used, budget] = [sum(memory, it => it.bytes), memory[0]?.budgetBytes]
-  const phases = PHASES.map(phase => [sum(Object.values(node.phases), it => it[phase] ?? 0), phase])
   return [
     html`${node.name} ${node.name === self && html`<small>this node</small>`}`,
     html`<${Badge} tone=${tone}>${text}<//>`,
     [node.zone, node.host].filter(Boolean).join(' / ') || '–',
-    phases.filter(([groups]) => groups > 0).map(it => it.join(' ')).join(', ') || 'none',
-    count(all && sum(all, it => it.records)),
-    count(all && sum(all, it => it.lag)),
-    bytes(all && sum(all, it => it.unstoredBytes)),
+    ...['records', 'writesPerSecond', 'readsPerSecond', 'lag']
+      .map(name => count(shown && sum(shown, it => it[name]))),
+    bytes(shown && sum(shown, it => it.unstoredBytes)),
     budget === undefined
       ? all ? 'no budget' : '–'
       : html`<${Bar} share=${used / budget} label="of its budget" /> ${bytes(used)} of ${
@@ -44,55 +39,75 @@ function rowOf (node, self) {
   ]
 }
 
-export function NodeTable ({ overview: { nodes, gone, node } }) {
-  const lost = gone.map(
-    name => [name, html`<${Badge} tone="critical">gone<//>`, ...Array(6).fill('–')]
-  )
-  return html`<${Table} label="Table of nodes" rows=${[...nodes.map(it => rowOf(it, node)),
-    ...lost]}
-    heads=${['Node', 'State', 'Zone', 'Placement groups', 'Records#', 'Batches behind#',
-      'Unstored#', 'Memory#']} />`
+/** @param cache only the nodes of this cache, with their share of it */
+export function NodeTable ({ overview, cache }) {
+  const present = overview.nodes.filter(({ name }) => cache?.nodes.includes(name) ?? true)
+    .map(node => rowOf(node, overview, cache?.name))
+  const absent = overview.absent.filter(it => !cache || it.caches.includes(cache.name)).map((
+    { name, state, sinceMs }
+  ) => [
+    name,
+    html`<${Badge} tone=${ABSENT_TONES[state]}>${state}<//>${
+      sinceMs && state !== 'unknown' && html` <small>since ${clock(sinceMs)} UTC</small>`
+    }`,
+    ...Array(7).fill('–')
+  ])
+  return html`<${Table} label="Table of nodes" rows=${[...present, ...absent]}
+    heads=${['Node', 'State', 'Zone', 'Records held#', 'Writes/s#', 'Reads/s#', 'Replication lag#',
+      'Not on disk yet#', 'Memory#']} />`
 }
 
-function Placement ({ nodes, holders }) {
+function Placement ({ nodes, placement }) {
   const zones = [...new Set(nodes.map(({ zone }) => zone))]
     .sort((a = '', b = '') => a.localeCompare(b))
   const strip = name => {
-    const held = holders.flatMap((all, group) =>
+    const held = placement.flatMap((all, group) =>
       all.filter(([node]) => node === name).map(([, phase]) => ({ group, phase }))
     )
     const pathOf = phase =>
       held.filter(it => it.phase === phase).map(it => `M${it.group} 0h.85v1h-.85z`).join('')
     return html`<div class="strip"><span>${name}</span>
-      <svg viewBox="0 0 ${holders.length} 1" preserveAspectRatio="none" role="img"
-        aria-label="${name} holds ${held.length} of ${holders.length} placement groups">
+      <svg viewBox="0 0 ${placement.length} 1" preserveAspectRatio="none" role="img"
+        aria-label="${name} holds ${held.length} of ${placement.length} placement groups">
         ${PHASES.map(phase => html`<path class=${phase} d=${pathOf(phase)} />`)}</svg>
       <small>${held.length}</small></div>`
   }
   return html`${
     zones.map(zone => html`<div class="zone"><h3>${zone ?? 'no zone'}</h3>
         <div>${nodes.filter(it => it.zone === zone).map(it => strip(it.name))}</div></div>`)
-  }<ul class="legend">${PHASES.map(phase => html`<li><i class=${phase} />${phase}</li>`)}</ul>`
+  }<ul class="legend">${
+    PHASES.map(phase => html`<li><i class=${phase} />${PHASE_NAMES[phase]}</li>`)
+  }</ul>`
 }
 
-export function Nodes ({ overview, cache: named }) {
-  const { caches, nodes } = overview
-  const cache = caches.find(({ name }) => name === named) ?? caches[0]
-  const { value: holders, error } = use('placement', { cache: cache.name })
-  return html`<div class="tools">
-      <${Choice} label="Cache" options=${caches.map(({ name }) => name)} value=${cache.name}
-        onPick=${name => go('nodes', { cache: name })} />
-      <${Note}>${count(cache.shards)} shards in ${count(cache.groups)} placement groups,
-        ${' '}each on ${cache.replicas} node${cache.replicas > 1 && 's'}<//>
-    </div>
-    <${HeatMap} cache=${cache.name} node=${overview.node} holders=${holders ?? []} />
-    <${Card} title="Placement by zone"><${Failure} of=${error} />
-      ${cache.spread && html`<${Note}>${cache.spread.summary}<//>`}
+function Shards ({ overview, rights, cache: { name, nodes, spread }, children }) {
+  const { value: placement, error } = use('placement', { cache: name })
+  return html`<${HeatMap} cache=${name} rights=${rights} placement=${placement ?? []} />${children}
+    <${Card} title="Placement groups by node"><${Failure} of=${error} />
+      ${spread && html`<${Note}>The nodes are in ${spread.summary}.<//>`}
+      ${spread?.warnings.map(text => html`<p><${Badge} tone="warning">warning<//> ${text}</p>`)}
       ${
-        cache.spread?.warnings.map(text =>
-          html`<p><${Badge} tone="warning">warning<//> ${text}</p>`
-        )
-      }
-      ${holders && html`<${Placement} nodes=${nodes} holders=${holders} />`}<//>
-    <${Card} title="Nodes"><${NodeTable} overview=${overview} /><//>`
+        placement && html`<${Placement} placement=${placement}
+        nodes=${overview.nodes.filter(it => nodes.includes(it.name))} />`
+      }<//>`
+}
+
+/** The cache that an address names, or else the one with most shards. */
+export const chosenCache = ({ caches }, named) =>
+  caches.find(({ name }) => name === named) ?? caches.toSorted((a, b) => b.shards - a.shards)[0]
+
+export function Nodes ({ overview, rights, cache: named }) {
+  const cache = chosenCache(overview, named)
+  const nodes = html`<${Card} title="Nodes of ${cache.name}">
+    <${NodeTable} overview=${overview} cache=${cache} /><//>`
+  return html`<div class="tools">
+      <${Choice} label="Cache" options=${overview.caches.map(it => it.name)} value=${cache.name}
+        onPick=${name => go('nodes', { cache: name })} />
+      <${Note}>${counted(cache.shards, 'shard')} in ${counted(cache.groups, 'placement group')},
+        ${' '}with ${counted(cache.replicas, 'replica')} each<//>
+    </div>${
+      overview.isCutOff || cache.nodes.length === 0
+        ? html`<${Failure} of="The shards are unknown: their nodes cannot be reached." />${nodes}`
+        : html`<${Shards} overview=${overview} rights=${rights} cache=${cache}>${nodes}<//>`
+    }`
 }

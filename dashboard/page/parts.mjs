@@ -4,25 +4,34 @@ import { h } from './preact.mjs'
 
 export const html = htm.bind(h)
 
-const WHOLE = new Intl.NumberFormat('en')
+const WHOLE = new Intl.NumberFormat('en', { maximumFractionDigits: 1 })
 const SHORT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 })
 
-/** A figure that is not known is a dash, and never 0. */
+/** A value that is not known is a dash, and never 0. */
 const orDash = format => value => (value ?? null) === null ? '–' : format(value)
-const inUnits = units =>
+const inUnits = (units, digits = 3) =>
   orDash(value => {
     const [size, name] = units.findLast(([least]) => value >= least) ?? units[0]
-    return value === 0 ? '0' : `${Number((value / size).toPrecision(3))} ${name}`
+    return value === 0 ? '0' : `${Number((value / size).toPrecision(digits))} ${name}`
   })
 
-export const count = orDash(value => WHOLE.format(value))
+export const count = orDash(value => WHOLE.format(value < 10 ? value : Math.round(value)))
+export const counted = (value, noun) => `${count(value)} ${noun}${value === 1 ? '' : 's'}`
 export const short = orDash(value => SHORT.format(value))
-export const duration = inUnits([[0.001, 'µs'], [1, 'ms'], [1000, 's'], [60_000, 'min'], [3_600_000,
-  'h'], [86_400_000, 'd']])
+const TIME_UNITS = [[0.001, 'µs'], [1, 'ms'], [1000, 's'], [60_000, 'min'], [3_600_000, 'h'], [
+  86_400_000,
+  'd'
+]]
+export const duration = inUnits(TIME_UNITS)
+export const roughly = inUnits(TIME_UNITS, 2)
 export const bytes = inUnits([[1, 'B'], [2 ** 10, 'KiB'], [2 ** 20, 'MiB'], [2 ** 30, 'GiB']])
 export const ago = ageMs =>
   ageMs < 1000 ? 'now' : `${duration(Math.round(ageMs / 1000) * 1000)} ago`
-export const clock = atMs => new Date(atMs).toLocaleTimeString('en-GB')
+/** All times are in UTC, as in the logs. The date is left out if it is today. */
+export function clock (atMs) {
+  const [day, time] = new Date(atMs).toISOString().split(/[T.]/)
+  return new Date().toISOString().startsWith(day) ? time : `${day} ${time}`
+}
 /** Of microseconds since 1970. */
 export const instant = orDash(version =>
   new Date(version / 1000).toISOString().replace('T', ' ')
@@ -39,8 +48,9 @@ export const Card = ({ title, aside, children }) => html`<section class="card" a
     <header><h2>${title}</h2>${aside}</header>${children}
   </section>`
 
-export const Tile = ({ label, value, note }) =>
-  html`<div class="tile"><dt>${label}</dt><dd><b>${value}</b><small>${note}</small></dd></div>`
+export const Tile = ({ label, value, note }) => html`<div class="tile"><dt>${label}</dt><dd>
+    <b class=${/^[a-z]/.test(value) ? 'words' : undefined}>${value}</b>
+    <small>${note}</small></dd></div>`
 
 export const Bar = ({ share, label }) => html`<span class="bar" role="img" aria-label=${label}>
     <i style=${{ width: `${Math.min(100, share * 100)}%` }} /></span>`
@@ -58,7 +68,9 @@ export function Table ({ label, heads, rows, empty }) {
       rows.map(([name, ...cells]) =>
         html`<tr><th scope="row">${name}</th>${
           cells.map((cell, at) =>
-            html`<td class=${kind(at + 1)} data-head=${nameOf(at + 1)}>${cell}</td>`
+            html`<td class=${kind(at + 1)} data-none=${cell === '–' || undefined} data-head=${
+              nameOf(at + 1)
+            }>${cell}</td>`
           )
         }</tr>`
       )

@@ -1,22 +1,25 @@
 /**
- * One record: each field with its kind, its times and its writers, and its changes as they come.
+ * One record: each field with its kind, its times and its writers. The writer of a field is the
+ * node that took the write. An entry does not say which program called.
  *
- * A writer is the life of the node that took the write, which is all that an entry says: the
- * program that called is not kept. A life that has ended has its number, and no name.
+ * A record is followed as a stream of its states, and the page shows the differences. So it also
+ * finds what has changed while it had no stream.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { FieldKind } from '../../engine/fields/kinds.js'
 import { limits } from '../../engine/limits.js'
 import type { Entry } from '../../engine/record/entry.js'
 import { entriesOf, fieldsClaimed } from '../../engine/record/record.js'
+import { intervals } from '../../engine/timing.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { LocalNode } from '../../node/life/local-node.js'
-import { readEntries, versionsIn } from '../../pubsub/views/field-versions.js'
-import { readersOf } from '../figures/observed.js'
-import { briefFields, textOfValue, type ShownFields } from './shown-fields.js'
+import { readEntries, versionsIn, type FieldVersions } from '../../pubsub/views/field-versions.js'
+import { readersOf } from '../stats/monitor.js'
+import { textOfValue } from './shown-fields.js'
+import { writerNamesOf } from './writers.js'
 
-/** A person reads no more, and a record that changes faster comes with its latest state. */
-const CHANGES_PER_SECOND = 4
+/** A person reads no more. A record that changes faster comes with its latest state. */
+const STATES_PER_SECOND = 4
 
 /** Times are microseconds since 1970. */
 export interface DetailedField {
@@ -24,27 +27,33 @@ export interface DetailedField {
   readonly text: string
   readonly kind: FieldKind
   readonly version: number
-  /** When its last write entered. */
-  readonly stamp: number
+  /** The time of its last write. */
+  readonly writtenAt: number
   readonly expires: number | undefined
-  readonly writers: readonly string[]
+  /** Null for one whose name no node knows. */
+  readonly writers: ReadonlyArray<string | null>
+}
+
+/** A field that the record no longer has, for as long as its tombstone is kept. */
+export interface EndedField {
+  readonly name: string
+  readonly endedAt: number
+  readonly hasExpired: boolean
 }
 
 export interface DetailedRecord {
   readonly key: string
   readonly shard: number
   readonly group: number
-  /** None where there is no such record. */
+  /** Empty if there is no such record. */
   readonly fields: readonly DetailedField[]
   readonly unlisted: number
-  /** Of the tombstone of a deleted record, while that is kept. */
-  readonly deletedVersion: number | undefined
+  readonly ended: readonly EndedField[]
+  /** The time of its last delete or replacement, for as long as that is kept. */
+  readonly clearedAt: number | undefined
+  /** The time of its last write, also to a field that is not listed. */
+  readonly writtenAt: number
 }
-
-export type FollowedChange = ShownFields & { readonly version: number, readonly deleted: boolean }
-
-const deletedVersionOf = (head: Entry | undefined): number | undefined =>
-  entriesOf(head).find(({ clears }) => clears)?.version
 
 /** @throws as versionsOf of a cache */
 export async function detailsOf (
@@ -55,48 +64,82 @@ export async function detailsOf (
 ): Promise<DetailedRecord> {
   const readers = readersOf(cache)
   const head = await readEntries(readers, key, { signal })
-  const versions = head && versionsIn(head, readers.ports.clock.wallMs() * 1000)
+  const [entries, now] = [entriesOf(head), readers.ports.clock.wallMs() * 1000]
+  const versions = (head && versionsIn(head, now)) ?? {}
+  const all = Object.entries(versions).sort(([a], [b]) => a < b ? -1 : 1)
+  const shown = all.slice(0, limits.maxDashboardFields)
+  const origins = originsOf(entries, shown.map(([name]) => name))
+  const ids = new Set(origins.values().flatMap(({ writers }) => writers))
+  const names = await writerNamesOf(node, cache, [...ids])
+  const fields = shown.map(([name, { value, kind, version, expires }]): DetailedField => {
+    const { writtenAt = 0, writers: its = [] } = origins.get(name) ?? {}
+    const text = textOfValue(value, limits.maxDashboardValueChars)
+    const writers = [...new Set([...its].map(id => names.get(id) ?? null))]
+      .sort((a, b) => String(a).localeCompare(String(b)))
+    return { name, text, kind, version, writtenAt, expires, writers }
+  })
   const { topology } = readers.router
   const shard = topology.shardOf(key)
-  const { membership, replicas } = node.inside
-  const lives = new Map([...membership.members.values()].map(it => [it.incarnation, it.id]))
-  const own = replicas.get(cache.name)?.replicator.shards.incarnationOf(shard)
-  if (own !== undefined) lives.set(own, node.name)
-  const all = Object.entries(versions ?? {}).sort(([a], [b]) => a < b ? -1 : 1)
-  const shown = all.slice(0, limits.maxDashboardFields)
-  const origins = new Map(shown.map(([name]) => [name, { stamp: 0, writers: new Set<number>() }]))
-  for (const entry of entriesOf(head)) {
+  return {
+    key,
+    shard,
+    group: topology.groupOf(shard),
+    fields,
+    unlisted: all.length - shown.length,
+    ended: endedFieldsOf(entries, versions, now).slice(0, limits.maxDashboardFields),
+    clearedAt: entries.find(({ clears }) => clears)?.stamp,
+    writtenAt: entries.reduce((latest, { stamp }) => Math.max(latest, stamp), 0)
+  }
+}
+
+/** By field, the time of its last write, and the incarnations that wrote it. */
+function originsOf (entries: readonly Entry[], names: readonly string[]) {
+  const origins = new Map(names.map(name => [name, { writtenAt: 0, writers: new Set<number>() }]))
+  for (const entry of entries) {
     for (const name of [...entry.shape.names.slice(0, entry.shape.set), ...fieldsClaimed(entry)]) {
       const origin = origins.get(name)
       if (origin === undefined) continue
-      origin.stamp = Math.max(origin.stamp, entry.stamp)
+      origin.writtenAt = Math.max(origin.writtenAt, entry.stamp)
       if (origin.writers.size < limits.maxNodesNamed) origin.writers.add(entry.lineage.of)
     }
   }
-  const fields = shown.map(([name, { value, kind, version, expires }]): DetailedField => {
-    const { stamp = 0, writers = [] } = origins.get(name) ?? {}
-    const text = textOfValue(value, limits.maxDashboardValueChars)
-    const names = [...writers].map(life => lives.get(life) ?? `life ${life.toString(36)}`)
-    return { name, text, kind, version, stamp, expires, writers: names.sort() }
-  })
-  const deletedVersion = versions === undefined ? deletedVersionOf(head) : undefined
-  const unlisted = all.length - shown.length
-  return { key, shard, group: topology.groupOf(shard), fields, unlisted, deletedVersion }
+  return origins
 }
 
-/** The watch begins with this call. Each change has the fields that changed. @throws as watch */
-export function changesOfKey (
+/** The tombstone of an expired field has the time of its write, so `expires` dates it instead. */
+function endedFieldsOf (entries: readonly Entry[], live: FieldVersions, now: number): EndedField[] {
+  return entries.flatMap(({ shape, stamp, extra }) => {
+    const expires = extra?.expires ?? 0
+    return shape.names.flatMap((name, at) => {
+      if (Object.hasOwn(live, name)) return []
+      const hasExpired = expires > 0 && (shape.set === 0 || (at < shape.set && expires <= now))
+      return { name, endedAt: hasExpired ? expires : stamp, hasExpired }
+    })
+  }).sort((a, b) => b.endedAt - a.endedAt)
+}
+
+/**
+ * The record as it is, and then again whenever it may have changed, until the signal ends it. It is
+ * also read every few seconds: the watch starts later than the first read, and could miss a change.
+ * @throws as watch and detailsOf
+ */
+export async function* statesOf (
+  node: LocalNode,
   cache: Cache,
   key: string,
   signal: AbortSignal
-): AsyncIterable<FollowedChange> {
+): AsyncGenerator<DetailedRecord, void, undefined> {
   const batches = cache.watch({ key, signal })
-  return (async function* () {
-    for await (const { changes } of batches) {
-      for (const { version, deleted, fields, changed } of changes) {
-        yield { version, deleted, ...briefFields(fields, deleted ? [] : [...changed].sort()) }
-      }
-      await sleep(1000 / CHANGES_PER_SECOND, undefined, { ref: false })
-    }
-  })()
+  const nextBatch = () => {
+    const next = batches.next()
+    next.catch(() => {}) // the race below throws it
+    return next
+  }
+  for (let next = nextBatch(); !signal.aborted;) {
+    yield await detailsOf(node, cache, key, signal)
+    await sleep(1000 / STATES_PER_SECOND, undefined, { ref: false })
+    const woke = await Promise.race([next, sleep(intervals.dashboardPollMs, null, { ref: false })])
+    if (woke?.done === true) return
+    if (woke !== null) next = nextBatch()
+  }
 }

@@ -40,13 +40,12 @@ export function textOfValue (value: Value, mostChars: number): string {
 }
 
 /** For a line in a list: a tenth of the fields and characters that one record may show. */
-export function briefFields (fields: Fields, names = Object.keys(fields).sort()): ShownFields {
+export function briefFields (fields: Fields): ShownFields {
+  const names = Object.keys(fields).sort()
   const shown = names.slice(0, limits.maxDashboardFields / 10)
+  const maxChars = limits.maxDashboardValueChars / 10
   return {
-    fields: shown.map(name => [name, Object.hasOwn(fields, name)
-      ? textOfValue(fields[name] as Value, limits.maxDashboardValueChars / 10)
-      : 'unset']
-    ),
+    fields: shown.map(name => [name, textOfValue(fields[name] as Value, maxChars)]),
     unlisted: names.length - shown.length
   }
 }

@@ -60,8 +60,6 @@ export class CacheReplica {
   readonly replicator: Replicator
   readonly replicaChanges: ReplicaChanges
   readonly splits: Splits
-  /** Hears of each write and each merged delta, in the middle of them: it may only count. */
-  onChange: ((shard: number) => void) | undefined
   readonly heat: ShardHeat
   readonly writers: WriterNames
   readonly #traffic: Traffic
@@ -154,7 +152,6 @@ export class CacheReplica {
           if (topology.isParent(shard)) return topology.heirsOf(shard).forEach(onChange)
           this.#hints.changed(shard)
           this.replicator.regions?.offers.changed(shard)
-          this.onChange?.(shard)
         }
         const onDelta = (shard: number, delta: Uint8Array): void => {
           this.writers.addOwn(this.replicator.shards.incarnationOf(shard), self.id)

@@ -3,8 +3,9 @@
  * write is taken by one node, so the rates of all nodes add up to those of the cluster.
  *
  * Counting begins with the first request, and ends when none has come for a while. Until then a
- * write pays one check. Counts decay, so a rate is the mean of the last few seconds. A sample is
- * made in steps, is shared by all who ask, and loads no cold shard.
+ * write pays one check. Meanwhile it pays an increment, and only a bounded number of writes per
+ * second are counted by key. Counts decay, so a rate is the mean of the last few seconds. A sample
+ * is made in steps, is shared by all who ask, and loads no cold shard.
  */
 import { ByteWriter } from '../../engine/bytes/byte-writer.js'
 import type { Limits } from '../../engine/limits.js'
@@ -27,6 +28,8 @@ interface Counters {
   /** By the place of the shard in the cache. */
   readonly writes: Float32Array
   readonly keys: HotKeys
+  /** One write in so many, on average, is counted by key. */
+  stride: number
   /** The time that the counts cover. It decays with them. */
   spanMs: number
   sampledMs: number
@@ -70,13 +73,21 @@ export class ShardHeat {
     const { topology, shape } = this.replicator
     const [writes, first] = [new Float32Array(shape.shards), topology.shardAt(0)]
     const keys = new HotKeys(this.context.limits.maxHotKeyCounters)
+    const { history } = topology
+    const counters = { history, writes, keys, stride: 1, spanMs: 0, sampledMs: nowMs }
+    // The Random port is too slow for each write, so it only seeds a linear congruential generator.
+    let [skip, random] = [0, this.context.ports.random.uint32()]
     this.replicator.writes.onTaken = (shard, key) => {
       // During a split, a parent takes the writes of its children.
       const place = (shard < first ? topology.shardOf(key) : shard) - first
       if (place < writes.length) writes[place] = (writes[place] as number) + 1
+      if (skip-- > 0) return
       keys.add(key)
+      // A fixed gap would miss a key that a writer's loop always has at another place.
+      random = (Math.imul(random, 1_664_525) + 1_013_904_223) | 0
+      skip = (random >>> 16) % (2 * counters.stride - 1)
     }
-    return { history: topology.history, writes, keys, spanMs: 0, sampledMs: nowMs }
+    return counters
   }
 
   *#read (counters: Counters, nowMs: number): Steps<HeatReply> {
@@ -85,9 +96,16 @@ export class ShardHeat {
     const spanMs = counters.spanMs + elapsedMs
     const perSecond = spanMs === 0 ? 0 : 1000 / spanMs
     const writes = counters.writes.slice()
-    const keys = counters.keys.top(limits.maxHotKeys)
-      .map(([key, count]): [string, number] => [key, roundRate(count * perSecond)])
-    decay(counters, Math.exp(-elapsedMs / DECAY_MS), spanMs, nowMs)
+    const keys = counters.keys.top(limits.maxHotKeys).filter(([, count]) => count > 1)
+      .map((
+        [key, count]
+      ): [string, number] => [key, roundRate(count * counters.stride * perSecond)])
+    const total = writes.reduce((sum, count) => sum + count) * perSecond
+    const stride = Math.max(1, Math.ceil(total / limits.maxHotKeySamplesPerSecond))
+    const factor = Math.exp(-elapsedMs / DECAY_MS)
+    counters.writes.set(writes.map(count => count * factor))
+    counters.keys.decay(factor * counters.stride / stride)
+    Object.assign(counters, { stride, spanMs: spanMs * factor, sampledMs: nowMs })
 
     const [first, groups] = [topology.shardAt(0), [] as HeatReply['groups']]
     for (const group of held.all) {
@@ -99,16 +117,8 @@ export class ShardHeat {
       groups.push([group, writer.end()])
       yield
     }
-    return { hasRates: spanMs > 0, groups, keys: keys.filter(([, rate]) => rate > 0) }
+    return { hasRates: spanMs > 0, groups, keys }
   }
-}
-
-function decay (counters: Counters, factor: number, spanMs: number, nowMs: number): void {
-  const { writes } = counters
-  for (let at = 0; at < writes.length; at++) writes[at] = (writes[at] as number) * factor
-  counters.keys.decay(factor)
-  counters.spanMs = spanMs * factor
-  counters.sampledMs = nowMs
 }
 
 /** In memory, a deleted record counts until its tombstone is purged: to skip it takes a scan. */

@@ -4,6 +4,7 @@ import { onAbort } from '../../engine/calls/on-abort.js'
 import { Wake } from '../consumer/wake.js'
 import type { ConsumerContext } from '../context.js'
 import { describeGroup, type DescribedGroup } from './describe-group.js'
+import { LagTrend } from './lag-trend.js'
 import { listGroups } from './list-groups.js'
 
 export interface MonitorOptions extends CallOptions {
@@ -14,8 +15,13 @@ export interface MonitorOptions extends CallOptions {
 }
 
 export interface MonitoredGroup extends DescribedGroup {
-  /** The growth of the lag since the look before; null at the first. */
+  /**
+   * The growth of the lag over the last minute, or since the look before if that is longer ago.
+   * Null at the first look, and at the first after a pause, a resume or a change of members.
+   */
   readonly keysPerSecond: number | null
+  /** The time that the trend covers. One of a few seconds may show no more than a single commit. */
+  readonly trendMs: number
   /** By that trend. Null where there is none, and where the lag does not shrink. */
   readonly catchUpMs: number | null
 }
@@ -41,14 +47,13 @@ export async function* monitorGroups (
   const isOver = (): boolean => ends.some(({ aborted }) => aborted)
   const known = standstillsOf.get(context) ?? new Map<string, Standstills>()
   standstillsOf.set(context, known)
-  let last = new Map<string, { keys: number, atMs: number }>()
+  let last = new Map<string, LagTrend>()
   try {
     while (!isOver()) {
       const [before, all] = [last, [] as MonitoredGroup[]]
       last = new Map()
       for (const name of groups ?? (await listGroups(context, options)).map(it => it.name)) {
-        const [then, begunMs, stills] = [before.get(name), clock.monotonicMs(),
-          new Map() as Standstills]
+        const [begunMs, stills] = [clock.monotonicMs(), new Map() as Standstills]
         let stoodMs = 0
         const found = await describeGroup(context, name, options, (group, position) => {
           const still = known.get(name)?.get(group)
@@ -62,11 +67,12 @@ export async function* monitorGroups (
         const [{ keys, ageMs }, atMs] = [found.lag, clock.monotonicMs()]
         // Each overwrite makes a key young again, also for a group that reads nothing.
         const lag = { ...found.lag, ageMs: Math.max(ageMs, stoodMs) }
-        last.set(name, { keys, atMs })
-        const growth = then && (keys - then.keys) / (atMs - then.atMs) * 1000
-        const shrinks = growth !== undefined && growth < 0
-        const catchUpMs = keys === 0 ? 0 : shrinks ? Math.ceil(keys / -growth * 1000) : null
-        all.push({ ...found, lag, keysPerSecond: growth ?? null, catchUpMs })
+        const samples = before.get(name) ?? new LagTrend()
+        last.set(name, samples)
+        const trend = samples.add(keys, atMs, `${found.pausedShards} ${found.members?.length}`)
+        const growth = trend.keysPerSecond ?? 0
+        const catchUpMs = keys === 0 ? 0 : growth < 0 ? Math.ceil(keys / -growth * 1000) : null
+        all.push({ ...found, lag, ...trend, catchUpMs })
       }
       for (const name of groups === undefined ? known.keys() : []) {
         if (!last.has(name)) known.delete(name)

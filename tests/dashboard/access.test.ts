@@ -8,7 +8,7 @@ import { ConfigError, createMetrics, limits, serveMetrics } from '../../index.js
 import { checkMetrics } from '../../node/observe/process-metrics.js'
 import { served, TOKEN, viewerOf } from './served.js'
 
-const READS = ['records', 'query', 'record', 'letters', 'changes']
+const READS = ['records', 'query', 'record', 'letters', 'changes', 'hot-keys']
 const PAUSE = { action: 'pause', cache: 'c', group: 'g' }
 
 /** fetch would set `host` itself, and tidy the path. */
@@ -43,7 +43,9 @@ test('the page is there before its node, under a policy without inline code (SPE
   const policy = page.headers.get('content-security-policy') ?? ''
   t.regex(policy, /^default-src 'none'; script-src 'self';.*frame-ancestors 'none'/)
   t.notRegex(policy, /unsafe/)
-  await t.throwsAsync(viewerOf(server.url).get('overview'), { message: /503 .*the node starts/ })
+  await t.throwsAsync(viewerOf(server.url).get('overview'), {
+    message: /503 .*the node is starting/
+  })
   for (const path of ['/page/../index.js', '/page/%2e%2e/index.ts', '/page/', '/other']) {
     t.is(await statusOf(server.url, path), 404, path)
   }
@@ -58,8 +60,10 @@ test('without a token nothing is changed, and no key or value is shown (SPEC W2,
   onEvent({ type: 'write-failed', cache: 'c', key: 'secret', error: new Error('secret') })
   onEvent({ type: 'field-kind-conflict', cache: 'c', shard: 1, key: 'secret', field: 'secret' })
   const overview = await viewer.overviewWhen('all looks', it => !it.isPartial)
-  t.like(overview.events.slice(0, 2), [{ type: 'field-kind-conflict' }, { type: 'write-failed' }])
-  t.notRegex(JSON.stringify(overview), /secret/)
+  const events = await viewer.get<Array<{ type?: string }>>('events')
+  t.like(events.filter(it => it.type), [{ type: 'field-kind-conflict' }, { type: 'write-failed' }])
+  const heat = await viewer.raw('heat', { cache: 'c' })
+  t.notRegex(JSON.stringify([overview, events, [...heat.headers], await heat.text()]), /secret/)
   for (const each of [viewer, admin]) {
     for (const name of READS) {
       const message = /403 .*--dashboard records/

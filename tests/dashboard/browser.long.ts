@@ -1,59 +1,66 @@
 /**
- * The page in headless Chromium. Elements are found by their roles and names, as a screen reader
- * finds them. Each test fails on an error of the page, a breach of policy, or a foreign request.
+ * The page in Chromium, against nodes of this process: actions, records, phones and proxies.
+ * incidents.long.ts has real processes under faults.
  */
-import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { createServer } from 'node:http'
+import { createServer, request as forward } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
-import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core'
-import type { Overview } from '../../dashboard/figures/overview.js'
+import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
+import type { DashboardOptions } from '../../dashboard/index.js'
+import type { Overview } from '../../dashboard/stats/overview.js'
 import { Topology } from '../../engine/topology/topology.js'
+import { limitsWith, type NodeConfig } from '../../index.js'
+import type { LocalNode } from '../../node/life/local-node.js'
 import { checkMetrics } from '../../node/observe/process-metrics.js'
+import { MemoryDisk } from '../../storage/stores/memory-store.js'
 import { waitFor } from '../../testing/wait-for.js'
-import { checkout } from '../support/checkout.js'
+import { temporaryFolder } from '../storage/stores/temporary-folder.js'
+import { button, launch, link, openPage, sees, seesRow } from './chromium.js'
 import { failAll, served, TOKEN } from './served.js'
 
 const EVIL = '<img src=x onerror=alert(1)></script>"\'`${x}?#&=javascript:'
 const VIEWS = ['Overview', 'Nodes and shards', 'History', 'Consumer groups', 'Records', 'Activity']
+const CACHES = {
+  c: { shards: 8, groups: 8, replicas: 2, indexes: { n: 'range', country: 'equality' } },
+  letters: { shards: 1, replicas: 2 }
+} as const
 
 let browser: Browser
 
 test.before(async t => {
-  t.timeout(280_000) // it may have to be installed
-  const script = [join(checkout, 'scripts/ensure-server.mjs'), 'chromium']
-  const found = execFileSync(process.execPath, script, { encoding: 'utf8' })
-  browser = await chromium.launch({
-    executablePath: found.trim().split('\n').at(-1) ?? '',
-    args: ['--disable-gpu', '--disable-quic', '--disable-background-networking']
-  })
+  t.timeout(280_000)
+  browser = await launch()
 })
 
 test.after.always(() => browser?.close())
 
-async function opened (t: ExecutionContext, url: string, options: BrowserContextOptions = {}) {
-  const context = await browser.newContext(options)
-  const page = await context.newPage()
-  const faults: string[] = []
-  page.setDefaultTimeout(60_000)
-  page.on('pageerror', error => faults.push(String(error)))
-  page.on('dialog', dialog => faults.push(`a script has run: ${dialog.message()}`))
-  // Refusals are told on the page, and the tests look for them there.
-  page.on('console', it => it.text().startsWith('Failed to load') || faults.push(it.text()))
-  page.on('request', it => it.url().startsWith(new URL(url).origin) || faults.push(it.url()))
-  t.teardown(() => context.close())
-  await page.goto(url)
-  return { page, faults }
+const opened = (t: ExecutionContext, url: string, options?: BrowserContextOptions) =>
+  openPage(t, browser, url, options)
+
+/** Three nodes with two replicas. */
+async function cluster (
+  t: ExecutionContext,
+  options: DashboardOptions,
+  config: Partial<NodeConfig> = {},
+  wiring: Parameters<typeof served>[3] = {}
+) {
+  const first = await served(t, options, { caches: CACHES, ...config }, wiring)
+  const [b, c] = [await first.open('b'), await first.open('c')]
+  await first.viewer.overviewWhen('all to be well', it => !it.isPartial && it.alerts.length === 0)
+  return { ...first, b, c }
 }
 
-const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true })
-const link = (page: Page, name: string) => page.getByRole('link', { name, exact: true })
-const sees = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor()
+async function unlock (page: Page): Promise<void> {
+  await button(page, 'Unlock').click()
+  await page.getByLabel('Admin token').fill(TOKEN)
+  await page.keyboard.press('Enter')
+  await button(page, 'Lock').waitFor()
+}
 
 test.serial('an operator unlocks, pauses, resets and replays by clicks (SPEC W3, W8)', async t => {
-  const { url, node, cache } = await served(t, { adminToken: TOKEN })
+  const { url, node, cache } = await cluster(t, { adminToken: TOKEN })
   await cache.putMany([['k1', { n: 1 }], ['k2', { n: 2 }]])
   await failAll(cache, node.cache('letters'), 'the target is down')
   const { page, faults } = await opened(t, url)
@@ -68,10 +75,12 @@ test.serial('an operator unlocks, pauses, resets and replays by clicks (SPEC W3,
   await page.getByLabel('Admin token').fill(TOKEN)
   await page.keyboard.press('Enter')
   await button(page, 'Pause group').click()
-  await button(page, 'Resume group').waitFor()
+  await sees(page, 'The group is paused')
+  t.is(await button(page, 'Resume group').count(), 1, 'the new state comes with the message')
   t.like(await cache.describeGroup('g'), { pausedShards: 8 })
   await button(page, 'Resume group').click()
   await sees(page, 'The group is resumed')
+  t.is(await button(page, 'Pause group').count(), 1)
   await button(page, 'Replay k1').click()
   await page.getByRole('row', { name: /^k1 .* Replayed$/ }).waitFor()
   t.is(await page.locator('main:focus').count(), 1)
@@ -131,8 +140,8 @@ test.serial('keys, values and names are shown as text, and changes come (SPEC W1
 
 test.serial('the keyboard leads through a map of 30,000 shards to a record (SPEC W6)', async t => {
   const shape = { shards: 30_000, groups: 8 }
-  const caches = { c: { ...shape, replicas: 1 } }
-  const { url, cache } = await served(t, { show: 'records' }, { caches })
+  const caches = { c: { ...shape, replicas: 2 } }
+  const { url, cache } = await cluster(t, { show: 'records' }, { caches })
   const topology = new Topology(shape)
   const key =
     Array.from({ length: 300_000 }, (_, i) => `k${i}`).find(it => topology.shardOf(it) === 1) ?? ''
@@ -146,24 +155,21 @@ test.serial('the keyboard leads through a map of 30,000 shards to a record (SPEC
   }
   await tabTo('nav a[href="#nodes"]')
   await page.keyboard.press('Enter')
-  await page.getByRole('application', { name: /^Map of 30000 shards by heat/ }).waitFor()
-  t.regex(await page.locator('canvas + .legend').innerText(), /changes\/s, logarithmic/)
-  await button(page, 'records').press('Space')
-  await sees(page, /Most: shard 1, 1 records/)
-  t.notRegex(await page.locator('canvas + .legend').innerText(), /logarithmic/)
+  await page.getByRole('application', { name: /^Map of 30000 shards by writes/ }).waitFor()
+  t.regex(await page.locator('canvas + .legend').innerText(), /writes\/s/)
   await button(page, 'memory').press('Space')
   await sees(page, 'empty 29,999')
   await tabTo('canvas')
   await page.keyboard.press('ArrowRight')
   await page.keyboard.press('ArrowRight')
-  await sees(page, 'Shard 1: resident, 1 records')
+  await sees(page, 'Shard 1: 1 record, 0 writes/s, in memory')
   await page.keyboard.press('Enter')
   await link(page, key).waitFor()
   t.deepEqual(faults, [])
 })
 
 test.serial('each view fits a narrow dark screen, and names its controls (SPEC W1)', async t => {
-  const { url, cache } = await served(t, { show: 'records' })
+  const { url, cache } = await cluster(t, { show: 'records' })
   await cache.put('k'.repeat(300), { n: 'v'.repeat(300) })
   await cache.resetGroup('g', 'earliest')
   const viewport = { width: 360, height: 700 }
@@ -186,16 +192,175 @@ test.serial('each view fits a narrow dark screen, and names its controls (SPEC W
   t.deepEqual(faults, [])
 })
 
-test.serial('fetches, hydrations and damage are shown while they last (SPEC W7)', async t => {
+test.serial('on a phone, a tap on a shard or a chart shows its values (SPEC W1)', async t => {
+  const { url, cache, c } = await cluster(t, { show: 'records' })
+  await cache.putMany(Array.from({ length: 80 }, (_, n) => [`k${n}`, { n }]))
+  const phone = { viewport: { width: 360, height: 700 }, hasTouch: true, isMobile: true }
+  const { page, faults } = await opened(t, `${url}#nodes`, phone)
+  await page.locator('canvas').tap({ position: { x: 50, y: 10 } })
+  await sees(
+    page,
+    /^Shard 1: \d+ records?, 0 writes\/s, in memory. Placement group 1, on \w .*, \w /
+  )
+  t.regex(page.url(), /#nodes$/)
+  await link(page, 'Open its records').tap()
+  await sees(page, 'Records of shard 1')
+  await c.close()
+  await link(page, 'Overview').tap()
+  const chart = page.getByRole('region', { name: 'Throughput of the cluster' })
+  const mark = chart.locator('.mark', { hasText: 'Node c was stopped' })
+  await mark.waitFor({ state: 'attached' })
+  await button(page, 'Pause updates').tap() // the mark moves with each new point
+  await chart.scrollIntoViewIfNeeded()
+  const { x = 0, y = 0, width = 0 } = await mark.boundingBox() ?? {}
+  await page.touchscreen.tap(x + width / 2 - 1, y + 50)
+  await sleep(300)
+  t.regex(await chart.innerText(), /writes\/s [\d.]+\s+reads\/s [\d.]+\s+at \d\d:\d\d:\d\d UTC/)
+  t.regex(await chart.locator('.near').innerText(), /\d\d:\d\d:\d\d Node c was stopped/)
+  t.deepEqual(faults, [])
+})
+
+test.serial('a query is run or refused, and has all its pages (SPEC W2)', async t => {
+  const { url, cache } = await cluster(t, { show: 'records' })
+  await cache.putMany(
+    Array.from({ length: 240 }, (_, n) => [`k${n}`, { n, country: n % 2 === 0 ? 'FR' : 'DE' }])
+  )
+  const { page, faults } = await opened(t, `${url}#records`)
+  const keys = () => page.getByRole('rowheader').allInnerTexts()
+  const query = async (text: string): Promise<void> => {
+    await page.getByLabel('Where').fill(text)
+    await button(page, 'Query').click()
+  }
+  await query('n<20 and country=FR')
+  await sees(page, 'Page 1, the last')
+  t.is((await keys()).length, 10)
+  await query('country=FR or country=DE')
+  await sees(page, 'Syntax error: "or" is not supported')
+  await query("country='FR'")
+  const found: string[] = []
+  for (const label of ['Page 1', 'Page 2', 'Page 3, the last']) {
+    await page.getByText(label, { exact: true }).waitFor()
+    found.push(...await keys())
+    if (!label.endsWith('last')) await link(page, 'Next page').click()
+  }
+  t.deepEqual([found.length, new Set(found).size], [120, 120])
+  t.deepEqual(faults, [])
+})
+
+test.serial('a hidden or paused tab misses no change, and dates an expiry (SPEC W9)', async t => {
+  const { url, cache } = await cluster(t, { show: 'records' })
+  await cache.put('k', { n: 0 })
+  const { page, faults } = await opened(t, `${url}#records?cache=c&key=k`)
+  const hide = (isHidden: boolean) =>
+    page.evaluate(
+      `Object.defineProperty(document, 'hidden', { value: ${isHidden}, configurable: true })
+      document.dispatchEvent(new Event('visibilitychange'))`
+    )
+  await page.getByText('following', { exact: true }).waitFor()
+  await hide(true)
+  for (const n of [1, 2]) {
+    await cache.put('k', { n })
+    await seesRow(page, 'changes', new RegExp(`written n ${n}$`))
+  }
+  await hide(false)
+  await button(page, 'Pause updates').click()
+  await sees(page, 'not following')
+  const at = Date.now()
+  await cache.put('k', { n: 3 })
+  await cache.put('k', { brief: 1 }, { at, ttlMs: 5000 })
+  // Older data used to count as a node that does not answer.
+  await sleep(4200)
+  await page.evaluate(
+    `new MutationObserver(() => globalThis.wasStale ||= document.title.includes('stale'))
+    .observe(document, { subtree: true, childList: true, characterData: true })`
+  )
+  await button(page, 'Resume updates').click()
+  await seesRow(page, 'changes', /written n 3$/)
+  const expiry = new Date(at + 5000).toISOString().replace('T', ' ').replace('Z', '')
+  await seesRow(page, 'changes', new RegExp(`^${expiry} expired brief$`))
+  await page.getByText('live', { exact: true }).waitFor()
+  t.is(await page.evaluate('globalThis.wasStale'), false)
+  t.deepEqual(faults, [])
+})
+
+test.serial('the writer of a field has its name after a restart (SPEC W9)', async t => {
+  const { url, open } = await cluster(t, { show: 'records' })
+  const config = { dataDir: temporaryFolder(t), caches: { d: { shards: 1, replicas: 1 } } }
+  const before = await open('d', config)
+  await before.cache('d').put('k', { price: 1 })
+  await before.close()
+  await open('d', config)
+  const { page, faults } = await opened(t, `${url}#records?cache=d&key=k`)
+  await seesRow(page, 'fields', /^price 1 register .* d$/)
+  t.deepEqual(faults, [])
+})
+
+test.serial('a steady consumer has a steady and true time to catch up (SPEC C27)', async t => {
+  const { url, cache } = await cluster(t, {})
+  await cache.putMany(Array.from({ length: 4000 }, (_, n) => [`k${n}`, { n }]))
+  const ending = new AbortController()
+  const consumed = (async () => {
+    const options = { group: 'g', ratePerSecond: 50, batchSize: 150, signal: ending.signal }
+    for await (const batch of cache.consume(options)) await batch.commit()
+  })()
+  const { page, faults } = await opened(t, `${url}#groups`)
+  await sees(page, 'measuring…')
+  await seesRow(page, 'consumer groups', /about /)
+  for (let step = 0; step < 5; step++, await sleep(2000)) {
+    const [, , , keys = '', , , estimate = ''] = await page.locator('tbody tr > *').allInnerTexts()
+    const [, value, unit] = /^about ([\d.]+) (s|min)$/.exec(estimate) ?? []
+    const ratio = Number(value) * (unit === 's' ? 1 : 60) / (Number(keys.replace(',', '')) / 50)
+    t.true(ratio > 0.6 && ratio < 1.6, `${estimate} for ${keys} keys`)
+  }
+  ending.abort()
+  await consumed
+  t.deepEqual(faults, [])
+})
+
+test.serial('a lack of memory, for writes or for a split, is an alert (SPEC W7)', async t => {
+  let commitMs = 0
+  const openStore = () => {
+    const store = new MemoryDisk().open()
+    const commit = store.commit.bind(store)
+    return Object.assign(
+      store,
+      { commit: batch => sleep(commitMs).then(() => commit(batch)) } satisfies Partial<typeof store>
+    )
+  }
+  const caches = { c: { shards: 8, groups: 8, replicas: 2 } }
+  const limits = limitsWith({ minPressureBytes: 2000, minSplitRoomBytes: 1 })
+  const { url, open, node } = await served(t, {}, { caches }, { openStore, limits })
+  const [b] = [await open('b', { memoryBudgetBytes: 20_000 }), await open('c')]
+  const { page, faults } = await opened(t, url)
+  await sees(page, 'All is well')
+  commitMs = 1500
+  const text = 'x'.repeat(1000)
+  await b.cache('c').putMany(Array.from({ length: 400 }, (_, n) => [`k${n}`, { text }]), {
+    ack: 'buffered',
+    timeoutMs: 60_000
+  })
+  await page.getByRole('heading', { name: 'Node b is short of memory' }).waitFor()
+  await seesRow(page, 'nodes', /^b short of memory /)
+  commitMs = 0
+  await sees(page, 'All is well')
+  // A client would be refused. This is how a split comes to a node that was away meanwhile.
+  ;(node as LocalNode).inside.replicas.get('c')?.splits.split(16)
+  await sees(page, 'The split or merge of c is stuck on node b')
+  await sees(page, 'Restart node b with a higher --memory-mib')
+  await page.locator('.operation', { hasText: /stuck \d+ shard replicas? left on node b$/ })
+    .waitFor()
+  t.deepEqual(faults, [])
+})
+
+test.serial('fetches and loads are shown while they last, and damage after (SPEC W7)', async t => {
   const { url, metrics } = await served(t)
   const { page, faults } = await opened(t, `${url}#activity`)
-  await sees(page, 'No node tells of a move')
+  await sees(page, 'No drain, split or copy is under way')
   checkMetrics(metrics).onEvent({ type: 'shard-damaged', cache: 'c', shard: 3, blobs: 1 })
-  // A real fetch is over before a look comes.
+  // A real transfer is over before a status is asked for.
   await page.route('**/api/overview?', async route => {
     const overview = await (await route.fetch()).json() as Overview
-    Object.assign(overview.nodes[0]?.phases['c'] ?? {}, { syncing: 2 })
-    Object.assign(overview.nodes[0]?.status?.value?.['c'] ?? {}, {
+    Object.assign(overview.nodes[0]?.status.value?.['c'] ?? {}, {
       transfers: [{ shard: 5, node: 'b', bytes: 2048, percent: 40 }],
       residency: {
         hydrating: 7,
@@ -207,52 +372,58 @@ test.serial('fetches, hydrations and damage are shown while they last (SPEC W7)'
     })
     await route.fulfill({ json: overview })
   })
-  for (
-    const text of ['waits for 2 placement groups', 'shard 5 from b, 2 KiB', '7 shards come',
-      '75.0%']
-  ) {
+  for (const text of ['40% (2 KiB) of shard 5 from node b', 'is loading 7 shards', '75.0%']) {
     await sees(page, text)
   }
   await page.unrouteAll({ behavior: 'wait' })
-  await button(page, 'damage').click()
-  await page.getByText('group-phase').first().waitFor({ state: 'detached' })
-  await sees(page, 'shard-damaged')
-  await link(page, 'Overview 1 wrong').click()
-  await sees(page, 'node a found damage in its store (cache c, shard 3)')
+  await link(page, 'Overview 1 alert').click()
+  await page.getByRole('heading', { name: 'This node found damage in its store of c' }).waitFor()
   t.deepEqual(faults, [])
 })
 
-test.serial('the page works below a prefix of another server (SPEC W1)', async t => {
-  const { dashboard } = await served(t)
-  const server = createServer((request, response) => {
-    request.url = /^\/a(\/.*)$/.exec(request.url ?? '')?.[1] ?? '/other'
-    if (!dashboard.handle(request, response)) response.writeHead(404).end()
+test.serial('all works behind a proxy with a prefix, until the node ends (SPEC W1)', async t => {
+  const { url, cache, server } = await cluster(t, { adminToken: TOKEN })
+  await cache.put('k', { n: 1 })
+  await cache.resetGroup('g', 'earliest')
+  const outside: string[] = []
+  const proxy = createServer((request, response) => {
+    const [, path] = /^\/ops\/millpond(\/.*)$/.exec(request.url ?? '') ?? []
+    if (path === undefined) {
+      return void (outside.push(String(request.url)), response.writeHead(404).end())
+    }
+    const { method, headers } = request
+    const upstream = forward(url, { method, path, headers }, answer => {
+      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers))
+    })
+    upstream.on(
+      'error',
+      () => response.headersSent ? response.end() : response.writeHead(502).end('Bad gateway')
+    )
+    response.once('close', () => upstream.destroy())
+    request.pipe(upstream)
   })
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  t.teardown(() => void server.close())
-  const { port } = server.address() as AddressInfo
-  const { page, faults } = await opened(t, `http://127.0.0.1:${port}/a/`)
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  t.teardown(() => void proxy.close())
+  const { port } = proxy.address() as AddressInfo
+  const { page, faults } = await opened(t, `http://127.0.0.1:${port}/ops/millpond/`)
   await sees(page, 'All is well')
-  t.deepEqual(faults, [])
-})
-
-test.serial('a lost peer and a lost node are never shown as well (SPEC W7)', async t => {
-  const caches = { c: { shards: 4, replicas: 2 } }
-  const { url, open, network, server } = await served(t, {}, { caches })
-  await open('b')
-  const { page, faults } = await opened(t, url)
-  await sees(page, 'All is well')
-  network.disconnect('b')
-  await sees(page, 'node b is not heard any more')
-  await sees(page, 'millpond forget <node>')
-  await page.getByRole('row', { name: 'b gone – – – – – –' }).waitFor()
-  network.reconnect('b')
-  await sees(page, 'All is well')
+  await unlock(page)
+  await link(page, 'g').click()
+  await button(page, 'Pause group').click()
+  await button(page, 'Resume group').waitFor()
+  await link(page, 'Nodes and shards').click()
+  await page.locator('canvas').waitFor()
+  await link(page, 'Records').click()
+  await link(page, 'k').click()
+  await page.getByText('following', { exact: true }).waitFor()
+  await cache.put('k', { n: 2 })
+  await seesRow(page, 'changes', /written n 2$/)
+  await link(page, 'Overview').click()
   await server.close()
-  await page.getByRole('alert').getByText(/figures are of .*: the node does not answer/).waitFor()
+  await page.getByRole('alert').getByText(/This is the state at .* UTC: HTTP 502/).waitFor()
   await sees(page, 'State unknown')
   t.is(await page.getByText('All is well').count(), 0)
-  t.deepEqual(faults, [])
+  t.deepEqual([faults, outside], [[], []])
 })
 
 test.serial('a repair is on the page and in the metrics, with its cause (SPEC R34)', async t => {

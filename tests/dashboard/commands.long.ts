@@ -34,7 +34,7 @@ test.serial('all works under the role of a node, and no token is printed (SPEC W
   }
   const { nodes, caches } = await admin.overviewWhen(
     'all to be well',
-    it => !it.isPartial && it.troubles.length === 0 && it.nodes[1]?.status?.value !== undefined
+    it => !it.isPartial && it.alerts.length === 0 && it.nodes[1]?.status?.value !== undefined
   )
   t.deepEqual(nodes.map(it => it.name), ['a', 'b'])
   t.like(caches[0]?.consumers?.value?.groups, [{ lag: { keys: 40 } }])
@@ -42,12 +42,12 @@ test.serial('all works under the role of a node, and no token is printed (SPEC W
     (await admin.get<{ records: unknown[] }>('records', { cache: 'default' })).records.length,
     40
   )
-  const changes = await admin.raw('changes', { cache: 'default', key: 'k1' })
+  const changes = admin.states('default', 'k1')
+  await changes.next()
   await client.cache('default').put('k1', { n: 'new' })
-  t.regex(
-    Buffer.from((await changes.body?.getReader().read())?.value as Uint8Array).toString(),
-    /new/
-  )
+  t.like((await changes.next()).value, { fields: [{ text: '"new"' }] })
+  const heat = await admin.raw('heat', { cache: 'default' })
+  t.is(heat.headers.get('x-unanswered-nodes'), '0')
   const { status, stdout, stderr } = await a.end()
   t.is(status, 0)
   t.regex(stderr, /"action":"pause".*"action of the dashboard"/)
@@ -72,7 +72,7 @@ test.serial('demo --watch prints its address, and runs until it is ended (SPEC W
     /http:\S+/.exec(demo.stdout)?.[0] ?? '',
     /token: (\w+)/.exec(demo.stdout)?.[1]
   )
-  await viewer.overviewWhen('its groups', it => it.caches[0]?.consumers?.value?.groups.length === 4)
+  await viewer.overviewWhen('its groups', it => it.caches[1]?.consumers?.value?.groups.length === 4)
   t.like(await viewer.get('access'), { isAdmin: true })
   t.like(await demo.end('SIGINT'), { status: 0, stderr: '' })
 })

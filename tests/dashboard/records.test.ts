@@ -10,6 +10,7 @@ import { limits, limitsWith, type Cache, type Fields } from '../../index.js'
 import { consumerPartsOf, type ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
 import { readEntries } from '../../pubsub/views/field-versions.js'
 import { waitFor } from '../../testing/wait-for.js'
+import { temporaryFolder } from '../storage/stores/temporary-folder.js'
 import { failAll, served, TOKEN, type viewerOf } from './served.js'
 
 type Page = BrowsedPage<ListedRecord>
@@ -44,11 +45,14 @@ test('pages give each record once, also of shards on other nodes (SPEC W2)', asy
   t.is(inShards, 130)
   t.is((await viewer.raw('records', { cache: 'c', shard: 'x' })).status, 404)
   const query = (where: string) => viewer.get<Page>('query', { cache: 'c', where })
-  t.like(await query('{"n":7}'), {
-    records: [{ key: 'k&7', fields: [['n', '7']] }],
-    hasMore: false
-  })
-  t.like(await query('{"n":{"gte":0}}'), { hasMore: true })
+  t.like(await query('{"n":7}'), { records: [{ key: 'k&7', fields: [['n', '7']] }], next: null })
+  const found = [await query('n >= 0 and n < 120')]
+  for (let next; (next = found.at(-1)?.next) && found.length < 10;) {
+    const position = { after: String(next.after) }
+    found.push(await viewer.get('query', { cache: 'c', where: 'n >= 0 and n < 120', ...position }))
+  }
+  t.deepEqual(found.map(it => it.records.length), [50, 50, 20])
+  t.is(new Set(found.flatMap(it => it.records.map(({ key }) => key))).size, 120)
   await t.throwsAsync(query('{"other":1}'), { message: /NOT_INDEXED/ })
   await t.throwsAsync(query('{'), { message: /400 .*JSON/ })
 })
@@ -62,13 +66,13 @@ test('a record has the kinds, times and writers of its fields, cut short (SPEC W
   const read = () => viewer.get<DetailedRecord>('record', { cache: 'c', key: 'k' })
   const { fields: [brief, bytes, count, long] } = await read()
   t.like(bytes, { text: '[<2 bytes: 01ff>]', kind: 'register', version: at * 1000, writers: ['a'] })
-  t.true(Number(bytes?.stamp) > at * 1000)
+  t.true(Number(bytes?.writtenAt) > at * 1000)
   t.like(brief, { text: '{"a": null}', expires: (at + 3_600_000) * 1000 })
   t.like(count, { text: '1', kind: 'counter', writers: ['a'] })
   t.is(long?.text, `"${'x'.repeat(limits.maxDashboardValueChars - 1)}…`)
   await cache.delete('k')
   const deleted = await read()
-  t.deepEqual([deleted.fields, typeof deleted.deletedVersion], [[], 'number'])
+  t.deepEqual([deleted.fields, typeof deleted.clearedAt], [[], 'number'])
 })
 
 test('changes come as they happen, to a bounded number of viewers (SPEC W4)', async t => {
@@ -79,10 +83,55 @@ test('changes come as they happen, to a bounded number of viewers (SPEC W4)', as
   t.is((await follow()).status, 429)
   t.is((await viewer.raw('records', { cache: 'c' })).status, 200)
   await cache.putMany([['k2', { n: 1 }], ['k', { n: 2 }]])
-  const line = await streams[0]?.body?.getReader().read()
-  t.like(JSON.parse(Buffer.from(line?.value as Uint8Array).toString()), { fields: [['n', '2']] })
+  let text = ''
+  for await (const part of streams[0]?.body ?? []) {
+    if ((text += Buffer.from(part).toString()).includes('"text":"2"')) break
+  }
+  t.regex(text, /^\{"key":"k",.*"fields":\[\],.*\n\{"key":"k",.*"text":"2".*\n$/)
   leaving.abort()
   await waitFor(() => node.status().consumers.length === 0, 'the watches to end')
+})
+
+test('a writer keeps its name after a restart, on the page of any node (SPEC W9)', async t => {
+  const { viewer, open } = await served(t, { show: 'records' })
+  const config = { dataDir: temporaryFolder(t), caches: { d: { shards: 1, replicas: 1 } } }
+  const before = await open('b', config)
+  await before.cache('d').put('k', { old: 1 })
+  await before.close()
+  await (await open('b', config)).cache('d').put('k', { young: 1 })
+  await viewer.overviewWhen('b', it => it.caches.some(of => of.name === 'd' && of.state === 'ok'))
+  t.like(await viewer.get('record', { cache: 'd', key: 'k' }), {
+    fields: [{ name: 'old', writers: ['b'] }, { name: 'young', writers: ['b'] }]
+  })
+})
+
+test('each change is dated when it happened, also an expiry (SPEC W9)', async t => {
+  const { cache, viewer } = await served(t, { show: 'records' })
+  const read = () => viewer.get<DetailedRecord>('record', { cache: 'c', key: 'k' })
+  const { changesBetween } = await import(
+    new URL('../../dashboard/page/record-changes.mjs', import.meta.url).href
+  ) as { changesBetween: (...states: DetailedRecord[]) => Array<{ at: number }> }
+  const changesBy = async (change: () => Promise<unknown>) => {
+    const before = await read()
+    await change()
+    return changesBetween(before, await read())
+  }
+  const at = Date.now() - 3_600_000
+  const [written] = await changesBy(() => cache.put('k', { kept: 1, other: 1 }, { at }))
+  t.like(written, { what: 'written', fields: [['kept', '1'], ['other', '1']] })
+  t.true(Number(written?.at) > (at + 3_000_000) * 1000, 'by its write, not by its event time')
+  const eventMs = Date.now()
+  const expiry = await changesBy(async () => {
+    await cache.put('k', { brief: 1 }, { at: eventMs, ttlMs: 300 })
+    await sleep(350)
+  })
+  t.deepEqual(expiry, [{ at: (eventMs + 300) * 1000, what: 'expired', fields: [['brief', '']] }])
+  t.deepEqual(await changesBy(() => sleep(1200)), [], 'the tombstone of the expiry is no news')
+  t.like(await changesBy(() => cache.replace('k', { kept: 2 })), [
+    { what: 'written', fields: [['kept', '2']] },
+    { what: 'removed', fields: [['other', '']] }
+  ])
+  t.like(await changesBy(() => cache.delete('k')), [{ what: 'deleted' }, undefined])
 })
 
 async function nextFor (cache: Cache): Promise<unknown[]> {

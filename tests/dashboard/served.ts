@@ -1,7 +1,10 @@
 /** Nodes of one process, the first of them behind its dashboard, and requests to that. */
+import { createInterface } from 'node:readline'
+import { Readable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ExecutionContext } from 'ava'
-import type { Overview } from '../../dashboard/figures/overview.js'
+import type { Scope } from '../../chaos/scope.js'
+import type { DetailedRecord } from '../../dashboard/records/one-record.js'
+import type { Overview } from '../../dashboard/stats/overview.js'
 import { createDashboard, type DashboardOptions } from '../../dashboard/index.js'
 import { createMetrics, createNetwork, openNode, serveMetrics, type Cache,
   type NodeConfig } from '../../index.js'
@@ -29,6 +32,14 @@ export function viewerOf (url: string, token?: string) {
   return {
     raw,
     get,
+    /** The states of a record, as the node streams them. */
+    async *states (cache: string, key: string): AsyncGenerator<DetailedRecord, void> {
+      const { body } = await raw('changes', { cache, key })
+      for await (const line of createInterface(Readable.from(body as AsyncIterable<Uint8Array>))) {
+        const state = JSON.parse(line) as DetailedRecord
+        yield state
+      }
+    },
     async act (body: object): Promise<{ status: number, body: Record<string, unknown> }> {
       const answer = await raw('act', {}, { method: 'POST', body: JSON.stringify(body) })
       return { status: answer.status, body: await answer.json() as Record<string, unknown> }
@@ -44,7 +55,7 @@ export function viewerOf (url: string, token?: string) {
 }
 
 export async function served (
-  t: ExecutionContext,
+  t: Pick<Scope, 'teardown'>,
   options: DashboardOptions = {},
   more: Partial<NodeConfig> = {},
   wiring: Parameters<typeof openNode>[1] = {}
@@ -79,7 +90,9 @@ export async function served (
     metrics,
     network,
     node,
-    cache: node.cache('c'),
+    get cache () {
+      return node.cache('c')
+    },
     open,
     viewer,
     admin

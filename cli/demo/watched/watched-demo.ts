@@ -22,10 +22,10 @@ const CACHES = {
   market: {
     shards: 1024,
     groups: 16,
-    replicas: 3,
+    replicas: 2,
     indexes: { price: 'range', warehouse: 'equality' }
   },
-  'dead-letters': { shards: 4, replicas: 3 }
+  'dead-letters': { shards: 4, replicas: 2 }
 } as const
 
 export interface WatchedFlags extends Omit<ShopOptions, 'signal'> {

@@ -1,5 +1,6 @@
 /** What a node keeps for dashboards: the heat of shards and keys, writer names, departed nodes. */
 import test from 'ava'
+import { limitsWith } from '../../../engine/limits.js'
 import { intervals } from '../../../engine/timing.js'
 import type { CacheReplica } from '../../../node/replica/cache-replica.js'
 import { HotKeys } from '../../../node/replica/hot-keys.js'
@@ -31,6 +32,20 @@ test('writes are counted by key only while heat is asked for (SPEC W6)', async t
   t.like(await time.wait(sample), { hasRates: true, keys: [['hot', 10], undefined] })
   await time.advance(intervals.heatIdleMs + 1)
   t.is(writes.onTaken, undefined)
+})
+
+test('a sample of many writes finds a key that comes in a fixed rhythm (SPEC W6)', async t => {
+  const limits = limitsWith({ maxHotKeySamplesPerSecond: 200 })
+  const cluster = await startCluster(t, ['a'], { replicas: 1, limits })
+  const [{ heat }, { time }] = [replicaOf(cluster, 'a'), cluster]
+  for (let n = 0; n < 8000; n++) {
+    if (n % 2000 === 0) void heat.sample()
+    void cluster.cache('a').put(n % 5 === 1 ? 'hot' : `k${n}`, { n }, { ack: 'buffered' })
+    if (n % 50 === 49) await time.advance(50)
+  }
+  const [[key, rate] = ['', 0]] = (await time.wait(heat.sample())).keys
+  t.is(key, 'hot')
+  t.true(rate > 140 && rate < 260, `${rate} of 200 writes/s`)
 })
 
 test('the name of a writer outlasts a kill of all nodes (SPEC W9)', async t => {

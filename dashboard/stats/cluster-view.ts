@@ -1,0 +1,196 @@
+/**
+ * The whole cluster as one node sees it. Heartbeats say which nodes are up and what they hold, and
+ * statuses add the numbers. What is not known is left out, and is never given as zero.
+ */
+import { mergeDepartures, totalsOf } from '../../pubsub/admin/cluster-totals.js'
+import type { CacheStatus, DepartedNode,
+  NodeStatus } from '../../pubsub/requests/status-protocol.js'
+import type { CacheShape } from '../../replication/membership/cache-shape.js'
+import { isProven, type Phase } from '../../replication/membership/phase-names.js'
+import { DRAINED_WEIGHT } from '../../replication/membership/placement.js'
+import { spreadOf } from '../../replication/places/spread.js'
+import { UNNAMED_STORES } from '../../replication/roster/known-store.js'
+import type { LiveCache, LiveNode } from './live-nodes.js'
+import type { AbsentNode, CacheView, ClusterView, PresentNode, ReplicaStats } from './overview.js'
+import type { Polled } from './shared-poll.js'
+
+/** All that a node knows without asking. */
+export interface LiveCluster {
+  /** By the wall clock. */
+  readonly atMs: number
+  readonly isCutOff: boolean
+  readonly nodes: readonly LiveNode[]
+  readonly caches: ReadonlyMap<string, LiveCache>
+  /** As this node reports them. */
+  readonly departed: DepartedNode[]
+}
+
+type Statuses = ReadonlyMap<string, Polled<NodeStatus>>
+
+/** @param statuses by node. Without them the view has states, and no numbers */
+export function viewOf (live: LiveCluster, statuses: Statuses = new Map()): ClusterView {
+  const { isCutOff, nodes, caches } = live
+  const peers = nodes.slice(1).flatMap(({ name }) => statuses.get(name)?.value ?? [])
+  // The doubt of a peer says nothing about a node that this one does not miss.
+  const reports = peers.map(({ departed = [] }) => ({
+    departed: departed.filter(({ state }) => state !== 'unknown')
+  }))
+  const departed = mergeDepartures([live, ...reports], new Set(nodes.map(({ name }) => name)))
+  const absent = absentNodesOf(live, departed, statuses)
+  const isInDoubt = (cache: string): boolean =>
+    isCutOff || absent.some(it => it.state === 'unknown' && it.caches.includes(cache))
+  const all = new Map<string, CacheView>()
+  for (const [name, shape] of departed.flatMap(it => Object.entries(it.caches))) {
+    all.set(name, unreachableCache(name, shape, isInDoubt(name)))
+  }
+  for (const [name, cache] of caches) {
+    all.set(name, {
+      ...cacheOf(name, cache, isInDoubt(name), nodes),
+      ...!isCutOff && numbersOf(name, cache, statuses)
+    })
+  }
+  return {
+    isCutOff,
+    nodes: nodes.map(node => presentNodeOf(node, statuses.get(node.name) ?? {})),
+    absent,
+    caches: [...all.values()].sort((a, b) => a.name < b.name ? -1 : 1)
+  }
+}
+
+function absentNodesOf (
+  { atMs, isCutOff, nodes }: LiveCluster,
+  departed: readonly DepartedNode[],
+  statuses: Statuses
+): AbsentNode[] {
+  const neededFor = new Map<string, Set<string>>()
+  for (const { value } of statuses.values()) {
+    for (const [cache, { away = [] }] of Object.entries(value?.caches ?? {})) {
+      for (const name of away) neededFor.set(name, (neededFor.get(name) ?? new Set()).add(cache))
+    }
+  }
+  const absent = departed.map(({ node, state, agoMs, hasDisk, caches }): AbsentNode => ({
+    name: node,
+    state: isCutOff && state === 'down' ? 'unknown' : state,
+    sinceMs: atMs - agoMs,
+    hasDisk,
+    caches: Object.keys(caches),
+    isNeeded: neededFor.has(node)
+  }))
+  // After a restart of all nodes, only the rosters on their disks know of one that is missing.
+  const known = new Set([...nodes, ...absent].map(({ name }) => name)).add(UNNAMED_STORES.node)
+  for (const [name, caches] of neededFor) {
+    if (known.has(name)) continue
+    const state = isCutOff ? 'unknown' : 'down'
+    absent.push({
+      name,
+      state,
+      sinceMs: undefined,
+      hasDisk: true,
+      caches: [...caches],
+      isNeeded: true
+    })
+  }
+  return absent
+}
+
+function presentNodeOf (node: LiveNode, { value, ...poll }: Polled<NodeStatus>): PresentNode {
+  const { name, incarnation, zone, host, weight, caches } = node
+  const all = [...caches.values()].flatMap(it => [...it.phases.values()])
+  const phases: Partial<Record<Phase, number>> = {}
+  for (const phase of all) phases[phase] = (phases[phase] ?? 0) + 1
+  const stats = Object.entries(value?.caches ?? {})
+    .map(([cache, status]) => [cache, statsOf(value as NodeStatus, status)] as const)
+  return {
+    name,
+    state: stateOf(weight, all),
+    incarnation,
+    zone,
+    host,
+    phases,
+    groups: all.length,
+    failingStores: [...caches].filter(([, it]) => it.isStoreFailing).map(([cache]) => cache),
+    isMemoryPressed: caches.values().some(it => it.isMemoryPressed),
+    status: { ...poll, ...value && { value: Object.fromEntries(stats) } }
+  }
+}
+
+function stateOf (weight: number, phases: readonly Phase[]): PresentNode['state'] {
+  if (weight === 0) return 'stopping'
+  if (weight === DRAINED_WEIGHT) return phases.length > 0 ? 'draining' : 'drained'
+  return phases.some(phase => phase === 'syncing' || phase === 'stale') ? 'syncing' : 'ready'
+}
+
+function statsOf ({ node, isDrained }: NodeStatus, status: CacheStatus): ReplicaStats {
+  const { records, writesPerSecond, readsPerSecond, lag, unstoredBytes, parentsKeptFor } = status
+  const { shardsToFetch, fetchedBytes, transfers, repair, scrub, residency } = status
+  return {
+    records,
+    writesPerSecond,
+    readsPerSecond,
+    lag,
+    unstoredBytes,
+    shardsToFetch,
+    fetchedBytes,
+    transfers,
+    repair,
+    scrub,
+    residency,
+    waitsFor: status.waitsFor,
+    damage: status.damage,
+    lostGroups: status.lostGroups.length,
+    unreadableShards: status.unreadable.length + status.unlistedUnreadable,
+    isDrainBlocked: isDrained === true && status.held.some(({ owners }) => owners.includes(node)),
+    stuckOn: parentsKeptFor === undefined
+      ? undefined
+      : parentsKeptFor.includes('bytes of memory')
+      ? 'memory'
+      : 'error'
+  }
+}
+
+function unreachableCache (name: string, shape: CacheShape, isInDoubt: boolean): CacheView {
+  const state = isInDoubt ? 'unknown' : 'unreachable'
+  return { name, state, ...shape, nodes: [], unavailable: shape.groups, underReplicated: 0 }
+}
+
+function cacheOf (
+  name: string,
+  { shape: { shards, groups, replicas }, nodes, placement }: LiveCache,
+  isInDoubt: boolean,
+  live: readonly LiveNode[]
+): CacheView {
+  const inSync = placement.map(all => all.filter(([, phase]) => isProven(phase)).map(([it]) => it))
+  const unavailable = inSync.filter(({ length }) => length === 0).length
+  const underReplicated = inSync.filter(({ length }) => length > 0 && length < replicas).length
+  const places = live.filter(it => nodes.has(it.name))
+    .map(({ name: id, zone, host }) => ({ id, zone, host }))
+  const spread = isInDoubt ? undefined : spreadOf(places, inSync, replicas)
+  const known = unavailable > 0
+    ? 'partly-unavailable'
+    : underReplicated > 0
+    ? 'under-replicated'
+    : 'ok'
+  return {
+    name,
+    state: isInDoubt ? 'unknown' : known,
+    shards,
+    groups,
+    replicas,
+    nodes: [...nodes.keys()],
+    unavailable,
+    underReplicated,
+    ...spread && { spread }
+  }
+}
+
+function numbersOf (
+  name: string,
+  { nodes }: LiveCache,
+  statuses: Statuses
+): Pick<CacheView, 'totals' | 'indexes'> {
+  const answers = [...nodes.keys()].flatMap(node => statuses.get(node)?.value?.caches[name] ?? [])
+  if (answers[0] === undefined) return {}
+  const totals = totalsOf(answers)
+  const isPartial = answers.length < nodes.size || totals.uncountedGroups > 0
+  return { totals: { ...totals, isPartial }, indexes: answers[0].indexes ?? {} }
+}

@@ -1,0 +1,209 @@
+/**
+ * Watches the cluster from one open node, and keeps the results that all viewers share (SPEC W4).
+ * `update` reads only heartbeats. Requests to other nodes are made for viewers alone.
+ */
+import type { Limits } from '../../engine/limits.js'
+import type { Clock } from '../../engine/ports.js'
+import { intervals } from '../../engine/timing.js'
+import type { Cache } from '../../node/cache/cache.js'
+import { consumerPartsOf, type ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
+import type { LocalNode } from '../../node/life/local-node.js'
+import { health } from '../../node/observe/health.js'
+import { readVersion } from '../../node/observe/version.js'
+import type { MonitoredGroup } from '../../pubsub/admin/monitor-groups.js'
+import type { ReadContext } from '../../pubsub/context.js'
+import type { DepartedNode } from '../../pubsub/requests/status-protocol.js'
+import { alertsOf } from './alerts.js'
+import { ClusterEvents } from './cluster-events.js'
+import { ClusterHeat, type HeatMap } from './cluster-heat.js'
+import { viewOf, type LiveCluster } from './cluster-view.js'
+import type { EventLog } from './event-log.js'
+import { GroupLags, type LagPoint } from './group-lags.js'
+import type { History, Throughput } from './history.js'
+import { liveCachesOf, liveNodesOf, type LiveCache } from './live-nodes.js'
+import { NodeStatuses } from './node-statuses.js'
+import { Operations } from './operations.js'
+import type { CacheView, ClusterView, Overview } from './overview.js'
+
+export interface MonitorParts {
+  readonly clock: Clock
+  readonly limits: Limits
+  /** False if the node is told not to read the lag of consumer groups. */
+  readonly readsLag: boolean
+  readonly log: EventLog
+  readonly recent: History
+}
+
+export const readersOf = (cache: Cache): ReadContext =>
+  (consumerPartsOf.get(cache) as ConsumerParts).readers
+
+export class Monitor {
+  readonly #version = readVersion()
+  readonly #statuses: NodeStatuses
+  readonly #events: ClusterEvents
+  readonly #operations: Operations
+  /** Both by cache, for those that viewers have asked for. */
+  readonly #heat = new Map<string, ClusterHeat>()
+  readonly #lags = new Map<string, GroupLags>()
+  /** By node and cache, since when it has reported so many lost placement groups. */
+  #losses = new Map<string, number>()
+  #overview: { readonly json: string, readonly atMs: number } | undefined
+
+  constructor (readonly node: LocalNode, private readonly parts: MonitorParts) {
+    this.#statuses = new NodeStatuses(node, parts.clock, parts.limits)
+    this.#events = new ClusterEvents(parts.log)
+    this.#operations = new Operations(parts.log)
+  }
+
+  /** Logs what has changed in the cluster. Call it each second. */
+  update (): LiveCluster {
+    const live = this.#live()
+    const view = viewOf(live)
+    this.#events.update(view, live.atMs)
+    this.#operations.update(live, view)
+    for (const byCache of [this.#heat, this.#lags]) {
+      for (const name of byCache.keys()) if (!live.caches.has(name)) byCache.delete(name)
+    }
+    return live
+  }
+
+  #live (): LiveCluster {
+    const { membership: { isCutOff, members }, departures } = this.node.inside
+    const nodes = liveNodesOf(this.node)
+    // Membership keeps its peers for the failure timeout after the connection is lost.
+    const unheard = [...isCutOff ? members.values() : []].map((
+      { id, incarnation, caches }
+    ): DepartedNode => ({
+      node: id,
+      incarnation,
+      state: 'unknown',
+      agoMs: 0,
+      hasDisk: true,
+      caches: Object.fromEntries(
+        Object.entries(caches)
+          .map(([cache, { shards, groups, replicas }]) => [cache, { shards, groups, replicas }])
+      )
+    }))
+    return {
+      atMs: Math.round(this.parts.clock.wallMs()),
+      isCutOff,
+      nodes,
+      caches: liveCachesOf(nodes),
+      departed: [...departures?.list() ?? [], ...unheard]
+    }
+  }
+
+  /** The caches that a node which is up runs. */
+  get caches (): ReadonlyMap<string, LiveCache> {
+    return liveCachesOf(liveNodesOf(this.node))
+  }
+
+  /** An Overview as JSON. Viewers share it for a quarter of a second. */
+  get overviewJson (): string {
+    const atMs = this.parts.clock.monotonicMs()
+    if (atMs - (this.#overview?.atMs ?? -Infinity) > intervals.dashboardTickMs / 4) {
+      this.#overview = undefined
+    }
+    return (this.#overview ??= { json: JSON.stringify(this.overview()), atMs }).json
+  }
+
+  /** Starts the polls that are due, and waits for none. */
+  overview (): Overview {
+    const { node, parts: { log, recent, limits, readsLag } } = this
+    const live = this.update()
+    const plain = viewOf(live, this.#statuses.read(live.nodes))
+    const view: ClusterView = {
+      ...plain,
+      nodes: plain.nodes.map(it => ({
+        ...it,
+        isMemoryPressed: this.#events.isMemoryPressed(it.name)
+      })),
+      caches: plain.caches.map(cache => this.#withConsumers(cache, live))
+    }
+    const alerts = alertsOf({
+      ...view,
+      atMs: live.atMs,
+      health: health(node),
+      events: log.nodeEvents,
+      history: recent.points,
+      lossy: this.#lossyCaches(view, live.atMs),
+      disruptedMs: this.#events.disruptedMs
+    })
+    const polls = [...view.nodes.map(it => it.status), ...view.caches.map(it => it.consumers)]
+    return {
+      cluster: node.config.cluster,
+      node: node.name,
+      version: this.#version,
+      atMs: live.atMs,
+      readsLag,
+      ...view,
+      alerts: alerts.slice(0, limits.maxStatusItems),
+      operations: this.#operations.list(view),
+      isPartial: view.absent.some(({ state }) => state === 'unknown') ||
+        polls.some(poll => poll !== undefined && poll.value === undefined)
+    }
+  }
+
+  #withConsumers (cache: CacheView, { isCutOff }: LiveCluster): CacheView {
+    const { clock, limits, readsLag } = this.parts
+    const isOutOfReach = isCutOff || cache.unavailable > 0
+    if (isOutOfReach) this.#lags.get(cache.name)?.interrupted()
+    if (isOutOfReach || !readsLag) return cache
+    const lags = this.#lags.get(cache.name) ??
+      new GroupLags(this.node.inside.caches.get(cache.name), clock, limits)
+    this.#lags.set(cache.name, lags)
+    return { ...cache, consumers: lags.read() }
+  }
+
+  /** A status reports a loss for as long as its node runs, and does not date it. */
+  #lossyCaches ({ nodes }: ClusterView, nowMs: number): Set<string> {
+    const [before, lossy] = [this.#losses, new Set<string>()]
+    const keyOf = (node: string, incarnation: number): string => `${node} ${incarnation} `
+    this.#losses = new Map(
+      [...before].filter(([key]) =>
+        nodes.some(it => key.startsWith(keyOf(it.name, it.incarnation)))
+      )
+    )
+    for (const { name, incarnation, status } of nodes) {
+      for (const [cache, { lostGroups }] of Object.entries(status.value ?? {})) {
+        if (lostGroups === 0) continue
+        const key = `${keyOf(name, incarnation)}${cache} ${lostGroups}`
+        const sinceMs = this.#losses.get(key) ?? nowMs
+        this.#losses.set(key, sinceMs)
+        if (nowMs - sinceMs < intervals.dashboardLastingMs) lossy.add(cache)
+      }
+    }
+    return lossy
+  }
+
+  heatOf (name: string, cache: LiveCache): Promise<HeatMap> {
+    const heat = this.#heat.get(name) ??
+      new ClusterHeat(readersOf(this.node.inside.caches.get(name)))
+    this.#heat.set(name, heat)
+    return heat.read(cache)
+  }
+
+  lagHistoryOf (cache: string, group: string): readonly LagPoint[] {
+    return this.#lags.get(cache)?.historyOf(group) ?? []
+  }
+
+  /** An action has changed a consumer group. The next overview shows it. */
+  groupChanged (cache: string, group: string, change: Partial<MonitoredGroup>): void {
+    this.#lags.get(cache)?.changed(group, change)
+    this.#overview = undefined
+  }
+}
+
+/** By cache, over all nodes. Undefined while this node is cut off. */
+export function throughputOf (
+  { isCutOff, caches }: LiveCluster
+): Map<string, Throughput> | undefined {
+  if (isCutOff) return undefined
+  return new Map(Array.from(caches, ([name, { nodes }]) => [
+    name,
+    nodes.values().reduce<Throughput>(
+      ([writes, reads], it) => [writes + it.writesPerSecond, reads + it.readsPerSecond],
+      [0, 0]
+    )
+  ]))
+}
