@@ -836,6 +836,8 @@ const usual = Object.freeze({
   maxHotKeyCounters: 1024,
   /** Writes per second that a node counts by key. Of more, it takes a random sample. */
   maxHotKeySamplesPerSecond: 2000,
+  /** Replays of dead letters that wait at a coordinator, or a member. A person asks for each. */
+  maxWaitingReplays: 64,
   /** The hottest keys that a node reports, and that a dashboard shows. */
   maxHotKeys: 10,
   /** Incarnations whose node names a store keeps, about 20 bytes each. */

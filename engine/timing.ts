@@ -843,6 +843,12 @@ export const intervals = Object.freeze({
   answerMemoryMs: 600_000,
   /** Between two looks at the lag of groups. Each walks through all that waits. */
   monitorMs: 10_000,
+  /** A replay of a dead letter waits so long for its member, and then as long for its record. */
+  replayMs: 30_000,
+  /** Between two attempts of a member to read the record of a replay. */
+  replayRetryMs: 250,
+  /** A dashboard waits so long for the outcome of a replay. The usual retries take 1.5 s. */
+  dashboardReplayWaitMs: 5000,
   /** A status lists a node that has left for so long, and longer while a cache lacks nodes. */
   departedNodeMs: 3_600_000,
   /** A node counts writes by shard and key for so long after the last request for its heat. */

@@ -3,7 +3,7 @@ import type { IncomingMessage } from 'node:http'
 import * as v from '../../engine/checks/schema.js'
 import { limits } from '../../engine/limits.js'
 import { readersOf, type Monitor } from '../stats/monitor.js'
-import { settleLetter } from '../records/letters.js'
+import { discardLetter, replayLetter } from '../records/letters.js'
 import { RefusedRequest } from '../refusal.js'
 import { cacheNamed, parsedJson } from './reads.js'
 
@@ -58,8 +58,9 @@ export async function act (monitor: Monitor, posted: PostedAction): Promise<obje
   const cache = cacheNamed(monitor, posted.cache)
   if ('key' in posted) {
     const letters = cacheNamed(monitor, posted.letters)
-    await settleLetter(letters, posted, posted.action === 'replay' ? cache : undefined)
-    return {}
+    if (posted.action === 'replay') return await replayLetter(cache, letters, posted)
+    await discardLetter(letters, posted)
+    return { outcome: 'discarded' }
   }
   if ('to' in posted && posted.action === 'preview') {
     return { lag: await cache.resetGroup(group, posted.to, { preview: true }) }

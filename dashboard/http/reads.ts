@@ -9,7 +9,7 @@ import { readQueryPage, type QueryPosition } from '../../pubsub/requests/ask/que
 import type { LiveCache } from '../stats/live-nodes.js'
 import { readersOf, type Monitor } from '../stats/monitor.js'
 import { browse, listedRecord, type BrowsePosition } from '../records/browse.js'
-import { isLetterOf, listedLetter } from '../records/letters.js'
+import { isLetterOf, letterCachesOf, listedLetter } from '../records/letters.js'
 import { detailsOf, statesOf } from '../records/one-record.js'
 import { parseQuery } from '../records/query-text.js'
 import { RefusedRequest } from '../refusal.js'
@@ -66,6 +66,8 @@ export const READS = new Map<string, (asked: AskedRead) => Promise<object>>([
     return { records: records.map(listedRecord), next: next && { after: JSON.stringify(next) } }
   }],
   ['record', asked => detailsOf(asked.monitor.node, asked.cache, keyIn(asked), asked.signal)],
+  ['letter-caches',
+    ({ cache, query, signal }) => letterCachesOf(cache, query.get('group') ?? '', signal)],
   ['letters', async ({ cache, query, signal }) => {
     const owner = { cache: query.get('of') ?? '', group: query.get('group') ?? '' }
     const { records, next } = await browse(readersOf(cache), {

@@ -6,7 +6,7 @@
  *   /api/access                                           the rights of this viewer
  *   /api/overview, events, history, lag, placement, heat  stats
  *   /api/hot-keys                                         stats, if the viewer may read records
- *   /api/records, query, record, letters, changes         if the viewer may read records
+ *   /api/records, query, record, changes, letter…         if the viewer may read records
  *   /api/act                                              POST, with the admin token
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'

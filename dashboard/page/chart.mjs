@@ -26,7 +26,7 @@ export function Chart ({ label, points, lines, format, timeOf = it => it.atMs, g
   const times = points.map(timeOf)
   const [fromMs, toMs] = [times[0], times.at(-1)]
   const spanMs = toMs - fromMs || 1
-  const most = roundedUp(Math.max(...shown.flatMap(({ values }) => values)) || 1, format)
+  const most = roundedUp(Math.max(...shown.flatMap(({ values }) => values)) || 2, format)
   const xOf = atMs => ((atMs - fromMs) / spanMs * WIDTH).toFixed(1)
   const pathOf = values =>
     values.map((value, at) => {

@@ -1,7 +1,8 @@
 /** Consumer groups: how far each is behind, and one of them with its members and its history. */
 import { Chart } from './chart.mjs'
 import { address, use } from './data.mjs'
-import { Letters, Steering } from './group-actions.mjs'
+import { Steering } from './group-actions.mjs'
+import { Letters } from './letters.mjs'
 import { ago, Badge, Bar, Card, count, counted, duration, Failure, html, Note, roughly, Table,
   Tile } from './parts.mjs'
 
@@ -75,7 +76,7 @@ export function GroupTable ({ overview, overview: { caches } }) {
     }`
 }
 
-function Group ({ overview, rights, cache, group }) {
+function Group ({ rights, cache, group }) {
   const { name, lag, members } = group
   const { value: points = [] } = use('lag', { cache: cache.name, group: name })
   const chart = (
@@ -107,11 +108,11 @@ function Group ({ overview, rights, cache, group }) {
         empty=${
           members === null
             ? 'The coordinator does not answer.'
-            : 'None. Consumers without the option member are known to no node.'
+            : 'No consumer is running.'
         } /><//>
       <${Steering} rights=${rights} cache=${cache.name} group=${group} />
     </div>
-    <${Letters} overview=${overview} rights=${rights} cache=${cache.name} group=${name} />`
+    <${Letters} rights=${rights} cache=${cache.name} group=${name} />`
 }
 
 export function Groups ({ overview, rights, cache: cacheName, group: name }) {
@@ -122,7 +123,7 @@ export function Groups ({ overview, rights, cache: cacheName, group: name }) {
   const cache = overview.caches.find(it => it.name === cacheName)
   const group = cache?.consumers?.value?.groups.find(it => it.name === name)
   if (group) {
-    return html`<${Group} overview=${overview} rights=${rights} cache=${cache} group=${group} />`
+    return html`<${Group} rights=${rights} cache=${cache} group=${group} />`
   }
   return html`<${Card} title=${name}>${
     cache && !cache.consumers?.value

@@ -1,29 +1,26 @@
 /**
- * The dead letters of a consumer group, and their replay (SPEC W8, ADR 74).
+ * The dead letters of a consumer group: where they are, their replay, and their removal (SPEC W8).
  *
- * A replay writes the registers of the record again, each with the value and the version that it
- * has now, and with the next stamp. So every consumer group is given the record once more, and any
- * write that wins over the record wins over the replay. The record in the letter is never written:
- * it may be old.
- *
- *   invariants   a letter goes only after the replay is durable
- *                only the letter that the viewer has seen goes
- *                no stamp of a replacement reaches that of a later event of equal time
+ * A replay writes nothing to the cache: a write would reach every group, and change the writer of
+ * the record. The coordinator of the group passes the key to the member that has its shard. That
+ * member gives the present record to its handler, and deletes the letter if the handler succeeds.
+ * So the letter tells the outcome.
  */
-import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
-import { limits } from '../../engine/limits.js'
-import type { Entry } from '../../engine/record/entry.js'
-import { entriesOf } from '../../engine/record/record.js'
-import { NO_ROW, type Row } from '../../engine/row/row.js'
-import { checkBody, type Write } from '../../engine/write/write.js'
-import type { Cache } from '../../node/cache/cache.js'
-import { consumerPartsOf, type ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Fields } from '../../engine/base/values.js'
+import { UnavailableError } from '../../engine/errors.js'
+import { limits } from '../../engine/limits.js'
+import { intervals } from '../../engine/timing.js'
+import type { Cache } from '../../node/cache/cache.js'
+import { seatedMembersOf } from '../../pubsub/admin/describe-group.js'
+import { pausedShardsOf } from '../../pubsub/admin/pause-group.js'
+import { deleteDeadLetter } from '../../pubsub/handling/dead-letters.js'
+import { coordinatorsOf } from '../../pubsub/member/member-beats.js'
 import type { FoundRecord } from '../../pubsub/requests/record-bytes.js'
-import { readEntries, versionsIn } from '../../pubsub/views/field-versions.js'
 import { RefusedRequest } from '../refusal.js'
+import { readersOf } from '../stats/monitor.js'
 
-const FROM_SOURCE = 'write the record again from its source, and discard the letter'
+const CHECK_MS = 100
 
 export interface ListedLetter {
   readonly key: string
@@ -36,6 +33,14 @@ export interface LetterOwner {
   readonly cache: string
   readonly group: string
 }
+
+/** The letter that a viewer has seen. */
+export type SeenLetter = LetterOwner & Pick<ListedLetter, 'key' | 'version'>
+
+export type ReplayOutcome =
+  /** `pending`: the consumer has not finished yet, and may still do so. */
+  | { readonly outcome: 'handled' | 'pending' }
+  | { readonly outcome: 'failed', readonly letter: ListedLetter }
 
 /** Stored dead letters may lack the field `cache`. */
 export function isLetterOf ({ cache, group }: LetterOwner, fields: Fields): boolean {
@@ -50,77 +55,80 @@ export function listedLetter ({ key, version, fields }: FoundRecord): ListedLett
   return { key, version, reason, attempts: fields['attempts'] as number }
 }
 
+/** The caches that members of a group have named for their letters, to any node that answers. */
+export async function letterCachesOf (
+  cache: Cache,
+  consumerGroup: string,
+  signal: AbortSignal
+): Promise<string[]> {
+  const { router, requests } = readersOf(cache)
+  const call = requests.begin({ timeoutMs: intervals.dashboardPollMs, signal })
+  const replies = await Promise.all(
+    router.nodes.map(node =>
+      requests.ask(node, 'deadLetters', { cache: cache.name, consumerGroup }, call).catch(() => [])
+    )
+  )
+  return [...new Set(replies.flat())].sort()
+}
+
+async function readLetter (letters: Cache, seen: SeenLetter): Promise<ListedLetter | undefined> {
+  const found = Object.entries(await letters.versionsOf(seen.key) ?? {})
+  const fields = Object.fromEntries(found.map(([name, { value }]) => [name, value]))
+  if (!isLetterOf(seen, fields)) return undefined
+  const version = Math.max(...found.map(([, field]) => field.version))
+  return listedLetter({ key: seen.key, version, fields })
+}
+
+/** @throws RefusedRequest unless the letter is still the one that the viewer has seen */
+async function assertUnchanged (letters: Cache, seen: SeenLetter): Promise<void> {
+  const letter = await readLetter(letters, seen)
+  if (letter === undefined) throw new RefusedRequest(404, 'This dead letter is gone.')
+  if (letter.version !== seen.version) {
+    throw new RefusedRequest(409, 'This key has failed again. Refresh, and read the new letter.')
+  }
+}
+
+/** @throws RefusedRequest; as a write */
+export async function discardLetter (letters: Cache, seen: SeenLetter): Promise<void> {
+  await assertUnchanged(letters, seen)
+  await deleteDeadLetter(letters, seen.key, seen.version)
+}
+
 /**
- * Takes a letter away, after the replay of its key where `source` is given.
- * @throws RefusedRequest where there is no such letter, or nothing to write again; as a write
+ * Has the group handle the key again, and waits a few seconds for the outcome.
+ * @throws RefusedRequest if no consumer can take it; as a read
  */
-export async function settleLetter (
+export async function replayLetter (
+  cache: Cache,
   letters: Cache,
-  seen: LetterOwner & { readonly key: string, readonly version: number },
-  source: Cache | undefined
-): Promise<void> {
-  const { group, key, version } = seen
-  const found = Object.entries(await letters.versionsOf(key) ?? {})
-  const letter = Object.fromEntries(found.map(([name, { value }]) => [name, value]))
-  if (!isLetterOf(seen, letter)) {
-    throw new RefusedRequest(404, `${letters.name} has no dead letter of ${group} with this key`)
+  seen: SeenLetter
+): Promise<ReplayOutcome> {
+  await assertUnchanged(letters, seen)
+  await requestReplay(cache, letters.name, seen)
+  for (let waitedMs = 0; waitedMs < intervals.dashboardReplayWaitMs; waitedMs += CHECK_MS) {
+    await sleep(CHECK_MS, undefined, { ref: false })
+    const letter = await readLetter(letters, seen)
+    if (letter === undefined) return { outcome: 'handled' }
+    if (letter.version !== seen.version) return { outcome: 'failed', letter }
   }
-  if (Math.max(...found.map(([, field]) => field.version)) !== version) {
-    throw new RefusedRequest(409, 'this key has failed again since: refresh, and read that letter')
-  }
-  if (source !== undefined && letter['changedOnly'] === true) {
-    throw new RefusedRequest(409, `its consumer would be given only some fields: ${FROM_SOURCE}`)
-  }
-  if (source !== undefined) await writeAgain(source, key)
-  await letters.delete(key, { at: (version + 1) / VERSION_UNITS_PER_MS })
+  return { outcome: 'pending' }
 }
 
-async function writeAgain (cache: Cache, key: string): Promise<void> {
-  const { readers, writes } = consumerPartsOf.get(cache) as ConsumerParts
-  const head = await readEntries(readers, key, {})
-  const versions = head && versionsIn(head, readers.ports.clock.wallMs() * 1000)
-  // The version of a raised entry is not its event time (engine/write/late-writes.ts).
-  const entries = entriesOf(head).filter(({ extra }) => (extra?.late ?? 0) === 0)
-  if (versions === undefined) {
-    if (head?.clears !== true || head.next !== null || entries.length === 0) {
-      throw new RefusedRequest(
-        409,
-        'the record is gone, and has no plain delete to write again: delete it again, and ' +
-          'discard the letter'
-      )
-    }
-    return await writes.sendAll([rightAfter(head, NO_ROW)], {})
+async function requestReplay (cache: Cache, deadLetters: string, seen: SeenLetter): Promise<void> {
+  const { group: consumerGroup, key, version } = seen
+  const readers = readersOf(cache)
+  if (await pausedShardsOf(readers, consumerGroup, {}) > 0) {
+    throw new RefusedRequest(409, 'The group is paused. Resume it first.')
   }
-  const again = entries.flatMap(entry => {
-    const fields = entry.shape.names.slice(0, entry.shape.set).flatMap(name => {
-      const { kind, expires, value } = versions[name] ?? {}
-      return kind === 'register' && expires === undefined ? [[name, value] as const] : []
-    })
-    if (fields.length === 0) return []
-    return [rightAfter(entry, checkBody({ fields: Object.fromEntries(fields) }, limits).row)]
-  })
-  if (again.length === 0) {
-    throw new RefusedRequest(
-      409,
-      `only plain registers without an expiry can be written again unchanged: ${FROM_SOURCE}`
-    )
+  const [coordinator] = coordinatorsOf(readers.router, consumerGroup)
+  const members = await seatedMembersOf(readers, consumerGroup, {})
+  if (coordinator === undefined || members === null) {
+    throw new UnavailableError('the coordinator of the group does not answer')
   }
-  if (again.some(write => wouldEndLater(write, head))) {
-    throw new RefusedRequest(409, `a replay would remove fields of a later event: ${FROM_SOURCE}`)
+  const request = { cache: cache.name, consumerGroup, deadLetters, key, version }
+  const isTaken = members.some(({ isAway }) => !isAway) &&
+    await readers.requests.ask(coordinator, 'replay', request)
+  if (!isTaken) {
+    throw new RefusedRequest(409, 'No consumer that handles these letters is running. Start one.')
   }
-  await writes.sendAll(again, {})
-}
-
-/** Each replay moves a replacement one stamp on, and a field that expires stays where it is. */
-function wouldEndLater ({ version, stamp, clears }: Write, head: Entry | undefined): boolean {
-  return clears === true &&
-    entriesOf(head).some(other =>
-      !other.clears && other.shape.set > 0 && other.version === version && other.stamp <= stamp
-    )
-}
-
-/** A stamp that equals the version would let the write be dated anew. */
-function rightAfter ({ key, version, stamp, clears }: Entry, row: Row): Write {
-  const write = { key, row, version, stamp: stamp + (stamp + 1 === version ? 2 : 1) }
-  return clears && row !== NO_ROW ? { ...write, clears } : write
 }

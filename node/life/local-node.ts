@@ -177,6 +177,7 @@ export class LocalNode implements MillpondNode {
       place: change => placing.change(change),
       splitsOf: cache => (replicas.get(cache) as CacheReplica).splits,
       setReplicas: (cache, count) => replicas.get(cache)?.replicaChanges.change(count),
+      deadLettersOf: cache => (replicas.get(cache) as CacheReplica).deadLetters,
       heatOf: cache => (replicas.get(cache) as CacheReplica).heat.sample(),
       writerOf: (cache, id) => replicas.get(cache)?.writers.nameOf(id),
       forgetNode: named => this.#departures.forget(named),

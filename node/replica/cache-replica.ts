@@ -12,6 +12,7 @@ import type { Limits } from '../../engine/limits.js'
 import type { Ports, Timers } from '../../engine/ports.js'
 import type { IndexDeclaration } from '../../engine/query/query.js'
 import { turnsOf, type Turns } from '../../engine/turns.js'
+import { DEAD_LETTER_CACHES, DeadLetterDesk } from '../../pubsub/groups/dead-letter-desk.js'
 import { HintPublisher } from '../../pubsub/hints/hints.js'
 import type { CacheStatus } from '../../pubsub/requests/status-protocol.js'
 import type { CacheContext } from '../../replication/contexts.js'
@@ -60,6 +61,7 @@ export class CacheReplica {
   readonly replicator: Replicator
   readonly replicaChanges: ReplicaChanges
   readonly splits: Splits
+  readonly deadLetters: DeadLetterDesk
   readonly heat: ShardHeat
   readonly writers: WriterNames
   readonly #traffic: Traffic
@@ -179,6 +181,7 @@ export class CacheReplica {
       ports.clock,
       () => ({ writes: replicator.writes.taken, reads: replicator.keysRead })
     )
+    this.deadLetters = new DeadLetterDesk(kept(DEAD_LETTER_CACHES), topology, ports.clock, limits)
     this.heat = new ShardHeat(replicator, context)
     this.writers = new WriterNames(kept(WRITERS), ports.clock, limits)
     this.writers.addProcess(incarnation, self.id)

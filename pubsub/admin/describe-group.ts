@@ -3,7 +3,7 @@ import type { CallOptions } from '../../engine/calls/call.js'
 import { decodeCursor } from '../../engine/cursor.js'
 import { GroupInUseError } from '../../engine/errors.js'
 import { eachInSteps, inTurns } from '../../engine/steps.js'
-import type { ConsumerContext } from '../context.js'
+import type { ConsumerContext, ReadContext } from '../context.js'
 import type { SeatedMember } from '../groups/member-protocol.js'
 import { coordinatorsOf } from '../member/member-beats.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
@@ -97,8 +97,8 @@ export async function assertUnused (
 }
 
 /** @returns null if the coordinator does not answer */
-async function seatedMembersOf (
-  { router, requests }: ConsumerContext,
+export async function seatedMembersOf (
+  { router, requests }: ReadContext,
   consumerGroup: string,
   options: CallOptions
 ): Promise<SeatedMember[] | null> {

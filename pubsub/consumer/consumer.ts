@@ -35,6 +35,7 @@ import { CaughtUp } from '../consumer-state/caught-up.js'
 import { cursorsAt, type ShardPosition } from '../consumer-state/positions.js'
 import { ConsumerScope } from '../consumer-state/scope.js'
 import { ShardReader, type Reading } from './shard-reader.js'
+import { Replays, replaysOfBatch } from './replays.js'
 import { ResetNotice, resetNoticeOf } from './reset-notice.js'
 import { ToldResets, type Starts } from './told-resets.js'
 import { deliveryToken, tokensOfBatch, type TokenOf } from '../cursors/tokens.js'
@@ -69,6 +70,8 @@ export class Consumer implements LiveConsumer {
   /** A push would make room for 17. */
   #closers: ReadonlyArray<() => void> = []
   #member: GroupMember | undefined
+  /** Made with the first one: most consumers never get any. */
+  #replays: Replays | undefined
   #endKeepAlive: (() => void) | undefined
   #idleSinceMs: number
   /** When the last batch was given out, and whether a filter has left out changes since. */
@@ -137,6 +140,11 @@ export class Consumer implements LiveConsumer {
     if (this.#member === undefined) {
       return this.#search.begin(onlyKey === undefined ? undefined : this.#narrowTo(onlyKey))
     }
+    this.#member.beats.onReplay = (key, version) => {
+      this.#replays ??= new Replays(this.#scope, this.#options.filter)
+      this.#replays.add(key, version)
+      this.#wake.now()
+    }
     this.#member.beats.beat()
     if (!this.#scope.hasOwnCursors) void watchStarts(this.#scope, this.#member.share, this.#commits)
   }
@@ -204,6 +212,11 @@ export class Consumer implements LiveConsumer {
         this.#rate.changeTo(Math.min(ratePerSecond, groupRatePerSecond * part))
         continue
       }
+      if (this.#replays?.waitMs === 0) {
+        const changes = await this.#replays.read()
+        if (changes.length === 0) continue
+        return this.#batchOf(changes, positions.at(changes.map(({ shard }) => shard)))
+      }
       const isSpare = this.#member?.share.isStable === true && this.#scope.shardCount === 0
       if (isSpare) this.#scope.report.started(0, 0)
       if (positions.isClean) {
@@ -213,7 +226,9 @@ export class Consumer implements LiveConsumer {
         if (leftMs <= 0) return 'idle'
         const isTimed = this.#caughtUp.isUnsure || this.#options.stopWhenIdleMs < Infinity
         const lookMs = isTimed ? Math.min(leftMs, hintCheckIntervalMs(pace())) : Infinity
-        await this.#wake.wait(Math.min(lookMs, this.#passedLeftMs))
+        await this.#wake.wait(
+          Math.min(lookMs, this.#passedLeftMs, this.#replays?.waitMs ?? Infinity)
+        )
         for (const shard of this.#caughtUp.takeUnsure(this.#scope.context)) {
           positions.markDirty(shard)
         }
@@ -339,6 +354,8 @@ export class Consumer implements LiveConsumer {
       resetNoticeOf.set(batch, notice)
       tokensOfBatch.set(batch, tokenOf)
     }
+    const replays = this.#replays?.takeFulfilled(changes)
+    if (replays !== undefined) replaysOfBatch.set(batch, replays)
     return batch
   }
 

@@ -65,6 +65,8 @@ export function beatWithin (limits: Limits) {
     claims: v.optional(claims),
     /** Members that were there by the last answer; 0 before the first. */
     members: v.count,
+    /** The cache for its dead letters. It takes replays of these. */
+    deadLetters: v.optional(name),
     isLast: v.boolean()
   })
 }
@@ -77,6 +79,8 @@ export const Assignment = v.object({
   slices: v.optional(v.array(v.tuple([v.count, v.count]))),
   /** Slices that it says it holds, with the later term under which they were granted since. */
   taken: v.optional(v.array(v.tuple([v.count, v.count]))),
+  /** Dead letters that it is to replay: each key, and the version of its letter. */
+  replays: v.optional(v.array(v.tuple([v.string(), v.count]))),
   members: v.count,
   /**
    * `moving`: it may get more soon. `replaced`: a later process has its name. `undated`: the beat

@@ -1,6 +1,8 @@
 /** Stores a key whose attempts are used up, so that a commit may pass it (SPEC C29). */
+import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
 import { messageWithCauses } from '../../engine/base/thrown.js'
 import type { Change } from '../../engine/changes.js'
+import { isToken } from '../../engine/checks/names.js'
 import { MillpondError } from '../../engine/errors.js'
 import type { Limits } from '../../engine/limits.js'
 import type { DeadLetters } from './handle-options.js'
@@ -30,4 +32,19 @@ export async function storeDeadLetter (
     // A record may be larger or deeper than one field. It would stop its group for good.
     await letters.replace(key, letter)
   }
+}
+
+/** The name under which members announce their letters; undefined unless these are in a cache. */
+export function cacheNameOf (letters: DeadLetters | undefined): string | undefined {
+  const isCache = typeof letters?.name === 'string' && typeof letters.delete === 'function'
+  return isCache && isToken(letters.name) ? letters.name : undefined
+}
+
+/** Deletes one version of a letter. That of a later failure stays. @throws as a delete */
+export async function deleteDeadLetter (
+  letters: DeadLetters,
+  key: string,
+  version: number
+): Promise<void> {
+  await letters.delete?.(key, { at: (version + 1) / VERSION_UNITS_PER_MS })
 }

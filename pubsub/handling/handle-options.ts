@@ -17,9 +17,12 @@ export type Handler<C = Change> = (
   call: { readonly attempt: number, readonly signal: AbortSignal }
 ) => unknown
 
-/** Any cache is one. */
+/** Any cache is one. The dashboard lists and replays letters if this has all three. */
 export interface DeadLetters {
   replace(key: string, fields: Fields): Promise<unknown>
+  /** Of a cache in the same cluster. */
+  readonly name?: string
+  delete?(key: string, options: { readonly at: number }): Promise<unknown>
 }
 
 export interface HandleOptions extends Omit<ConsumeOptions, 'tellsCaughtUp' | 'from'> {

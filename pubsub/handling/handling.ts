@@ -13,13 +13,14 @@ import { handlerBackoffMs } from '../../engine/timing.js'
 import { turnsOf } from '../../engine/turns.js'
 import { consumeChecked } from '../consumer/consume.js'
 import type { CheckedOptions, ConsumedBatch } from '../consumer/options.js'
+import { replaysOfBatch } from '../consumer/replays.js'
 import { resetNoticeOf, type ResetNotice } from '../consumer/reset-notice.js'
 import type { ConsumerContext } from '../context.js'
 import type { Terms } from '../consumer-state/share.js'
 import { withGoneKeys } from '../cursors/gone-keys.js'
 import type { GroupMember } from '../member/group-member.js'
 import { mayBeAnswered } from '../requests/ask/request-client.js'
-import { storeDeadLetter } from './dead-letters.js'
+import { cacheNameOf, deleteDeadLetter, storeDeadLetter } from './dead-letters.js'
 import type { CheckedHandling, Handler, Handling } from './handle-options.js'
 import { KeyedWork, type JobOutcome, type KeyedJob } from './keyed-work.js'
 import { OpenBatches, type OpenBatch } from './open-batches.js'
@@ -112,8 +113,13 @@ export class HandlerLoop implements Handling {
       member.isAtWork = () => this.#work.running > 0
       member.finishing = () => this.#finished(this.#batchCount)
     }
+    const deadLetters = cacheNameOf(this.#parts.deadLetters)
+    const options = {
+      ...consuming,
+      member: consuming.member && { ...consuming.member, deadLetters }
+    }
     // A member leaves only behind its last commit, so the consumer gets no signal.
-    const batches = consumeChecked(context, { ...consuming, onMember, isBusy }, closing)
+    const batches = consumeChecked(context, { ...options, onMember, isBusy }, closing)
     await this.#read(batches).catch((error: unknown) => this.#stop({ error }))
     await this.#until(() => this.#isStopped ? this.#work.running === 0 : this.#work.size === 0)
     await this.#batches.finish().catch((error: unknown) => {
@@ -179,7 +185,10 @@ export class HandlerLoop implements Handling {
     const ticket = { commit, number: ++this.#batchCount, left: changes.length + 1 }
     const terms = this.#member?.share.held
     this.#batches.add(ticket)
-    this.#work.add(changes.map(change => ({ change, terms, ticket })))
+    const replays = replaysOfBatch.get(batch)
+    this.#work.add(
+      changes.map(change => ({ change, terms, ticket, letter: replays?.get(change.key) }))
+    )
     this.#batches.done(ticket)
   }
 
@@ -198,7 +207,8 @@ export class HandlerLoop implements Handling {
     return this.#signals.getOrInsertComputed(ofShard, () => AbortSignal.any([signal, ofShard]))
   }
 
-  async #attempt ({ change, terms }: KeyedJob<OpenBatch>, attempt: number): Promise<JobOutcome> {
+  async #attempt (job: KeyedJob<OpenBatch>, attempt: number): Promise<JobOutcome> {
+    const { change, terms, letter } = job
     const { context: { ports, onEvent, router }, consuming: { group }, ...parts } = this.#parts
     const turns = turnsOf(ports)
     if (turns.isOver()) await turns.next()
@@ -211,6 +221,10 @@ export class HandlerLoop implements Handling {
     try {
       await parts.handler(change, { attempt, signal: this.#signalFor(change.shard) })
       this.#outages.succeeded(change.key, call)
+      if (letter !== undefined && parts.deadLetters !== undefined) {
+        // If this fails, the letter stays and can be discarded. The cache reports the failed write.
+        await deleteDeadLetter(parts.deadLetters, change.key, letter).catch(() => {})
+      }
       return 'done'
     } catch (error) {
       if (this.#isStopped) return 'put-off'

@@ -17,6 +17,8 @@ export interface KeyedJob<Ticket> {
   readonly terms: Terms | undefined
   /** That of the earliest change that it stands for. */
   readonly ticket: Ticket
+  /** For a replay: the version of the dead letter that goes if the job succeeds. */
+  readonly letter?: number | undefined
 }
 
 interface KeyState<Ticket> {
@@ -95,7 +97,7 @@ export class KeyedWork<Ticket> {
   #joined (earlier: KeyedJob<Ticket>, later: KeyedJob<Ticket>): KeyedJob<Ticket> {
     this.#options.onDone(later.ticket) // no commit passes the earlier one
     const change = joinChanges(earlier.change, later.change, this.#options.maxTraces)
-    return { ...later, change, ticket: earlier.ticket }
+    return { ...later, change, ticket: earlier.ticket, letter: later.letter ?? earlier.letter }
   }
 
   /** A stop is for good. */

@@ -34,6 +34,8 @@ interface SentClaims {
 export class MemberBeats {
   /** Hears of an error that ends the consumer, also while the program asks for no batch. */
   onFailure: ((error: unknown) => void) | undefined
+  /** Is given each dead letter that the member is to replay. */
+  onReplay: ((key: string, version: number) => void) | undefined
   /** Drawn for this member, as the first half of `life` is. */
   readonly id: number
   readonly #life: string
@@ -131,12 +133,14 @@ export class MemberBeats {
         claimsVersion: sent.version,
         ...!isAsBefore && { claims },
         members: this.#members,
+        ...this.options.deadLetters !== undefined && { deadLetters: this.options.deadLetters },
         isLast
       }
       const request = { cache: router.cache, shape: router.topology.shape, consumerGroup, beat }
       const call = requests.begin({ timeoutMs: Math.ceil(failureTimeoutMs) })
       const answer = await requests.ask(node, 'beat', request, call)
       this.#avoided.delete(node)
+      for (const replay of answer.replays ?? []) this.onReplay?.(...replay)
       const isNewClock = this.#noteClock(node, answer.now, sentMs)
       if (sequence < this.#answered || node !== this.#coordinator?.node || this.#isStopped) return
       this.#answered = sequence

@@ -36,6 +36,8 @@ export interface CheckedMember {
   readonly handOverMs: number
   readonly host: string | undefined
   readonly zone: string | undefined
+  /** Of a handling: the name of its cache for dead letters. */
+  readonly deadLetters?: string | undefined
 }
 
 const KNOWN: ReadonlySet<string> = new Set<keyof MemberOptions>(['name', 'awayMs', 'handOverMs',

@@ -49,6 +49,7 @@ export function requestWithin (limits: Limits) {
     Array.isArray(all) && all.length <= limits.maxItemsPerRequest &&
     all.every(key => typeof key === 'string')
   )
+  const key = v.pipe(v.string(), v.maxLength(limits.maxKeyBytes))
   const upTo = (most: number) => v.pipe(v.count, v.minValue(1), v.maxValue(most))
   /** Of a member of a consumer group, for the slices that the request is about. */
   const terms = v.optional(termsWithin(limits))
@@ -107,6 +108,25 @@ export function requestWithin (limits: Limits) {
     /** A text that changes whenever a committed cursor here comes to a later generation. */
     v.object({ op: v.literal('starts'), cache, consumerGroup: v.string() }),
     v.object({ op: v.literal('members'), cache, consumerGroup: v.string() }),
+    /** The caches that members of the group have named to this node for their dead letters. */
+    v.object({ op: v.literal('deadLetters'), cache, consumerGroup: v.string() }),
+    /** To the coordinator: the member that has the key is to handle it again. */
+    v.object({
+      op: v.literal('replay'),
+      cache,
+      consumerGroup: v.string(),
+      deadLetters: v.string(),
+      key,
+      version: v.count
+    }),
+    /** The record of a replay, for a member that stands at this cursor in its shard. */
+    v.object({
+      op: v.literal('redeliver'),
+      ...ofConsumers,
+      key,
+      cursor: v.bytes,
+      filter: v.unknown()
+    }),
     /** The digests of the shards of placement groups, for a consumer that missed hints. */
     v.object({ op: v.literal('digests'), cache, groups: few(group) }),
     /** The committed cursors of a consumer group, as many as one answer has. */
@@ -260,6 +280,11 @@ export const ReadReplies = {
   alive: v.null(),
   beat: Assignment,
   members: v.array(SeatedMember),
+  deadLetters: v.array(v.string()),
+  /** False if no member runs that uses this cache for its dead letters. */
+  replay: v.boolean(),
+  /** As `changes` of a poll. Null if the record cannot be given yet. */
+  redeliver: v.nullable(v.bytes),
   beginning: v.count,
   starts: v.string(),
   pause: v.null(),

@@ -60,10 +60,10 @@ export function permissionsOf (
 }
 
 const OF_ADMINS: readonly unknown[] = ['import', 'forget', 'pause', 'place', 'replicas', 'split',
-  'merge']
+  'merge', 'replay']
 
 /** They name a consumer group and change nothing of it. */
-const OF_OBSERVERS: readonly unknown[] = ['members', 'paused', 'starts', 'cursors']
+const OF_OBSERVERS: readonly unknown[] = ['members', 'paused', 'starts', 'cursors', 'deadLetters']
 
 /**
  * The subject that shows a NATS server which permission a request needs. A node refuses the request

@@ -8,7 +8,7 @@ import { ConfigError, createMetrics, limits, serveMetrics } from '../../index.js
 import { checkMetrics } from '../../node/observe/process-metrics.js'
 import { served, TOKEN, viewerOf } from './served.js'
 
-const READS = ['records', 'query', 'record', 'letters', 'changes', 'hot-keys']
+const READS = ['records', 'query', 'record', 'letters', 'changes', 'hot-keys', 'letter-caches']
 const PAUSE = { action: 'pause', cache: 'c', group: 'g' }
 
 /** fetch would set `host` itself, and tidy the path. */

@@ -257,6 +257,23 @@ test('cold shards count in the totals and the map, and stay cold (SPEC W6)', asy
   t.false(cluster.reads.includes('block'))
 })
 
+test('a group that has never committed is listed, also on an empty cache (SPEC W6)', async t => {
+  const { cluster, client, after } = await threeNodes(t)
+  await cluster.startNode('d', { caches: { empty: { shards: 2, replicas: 1 } } })
+  await after(3000)
+  const ending = new AbortController()
+  const reads = [CACHE, 'empty'].map(name =>
+    client.cache(name).consume({ group: 'new', signal: ending.signal }).next()
+  )
+  const { caches } = await after(6000)
+  t.like(caches.map(it => it.consumers?.value?.groups), [
+    [{ name: 'new', lag: { keys: 0 }, members: [{ isAway: false }] }],
+    [{ name: 'new', lag: { keys: 200 }, members: [{ isAway: false }] }]
+  ])
+  ending.abort()
+  await cluster.time.wait(Promise.all(reads))
+})
+
 test('the time to catch up is steady and true for a steady consumer (SPEC C27)', async t => {
   const { cluster, client, after } = await threeNodes(t)
   const cache = client.cache(CACHE)

@@ -59,7 +59,7 @@ async function unlock (page: Page): Promise<void> {
   await button(page, 'Lock').waitFor()
 }
 
-test.serial('an operator unlocks, pauses, resets and replays by clicks (SPEC W3, W8)', async t => {
+test.serial('an operator unlocks, pauses and resets by clicks (SPEC W3)', async t => {
   const { url, node, cache } = await cluster(t, { adminToken: TOKEN })
   await cache.putMany([['k1', { n: 1 }], ['k2', { n: 2 }]])
   await failAll(cache, node.cache('letters'), 'the target is down')
@@ -81,9 +81,6 @@ test.serial('an operator unlocks, pauses, resets and replays by clicks (SPEC W3,
   await button(page, 'Resume group').click()
   await sees(page, 'The group is resumed')
   t.is(await button(page, 'Pause group').count(), 1)
-  await button(page, 'Replay k1').click()
-  await page.getByRole('row', { name: /^k1 .* Replayed$/ }).waitFor()
-  t.is(await page.locator('main:focus').count(), 1)
   await page.route('**/api/act?', async route => {
     await page.getByLabel('Reset to').selectOption('earliest')
     await route.continue()
@@ -97,11 +94,56 @@ test.serial('an operator unlocks, pauses, resets and replays by clicks (SPEC W3,
   )
   t.is(await button(page, 'Reset g').count(), 0)
   await button(page, 'Preview').click()
-  await sees(page, 'there would wait 2 keys')
-  t.like(await cache.describeGroup('g'), { lag: { keys: 1 } })
+  await sees(page, 'the lag would be 2 keys')
+  t.like(await cache.describeGroup('g'), { lag: { keys: 0 } })
   await button(page, 'Reset g').click()
-  await sees(page, 'Reset to the beginning. There wait 2 keys')
+  await sees(page, 'Reset to the beginning. The lag is 2 keys')
   t.like(await cache.describeGroup('g'), { lag: { keys: 2 } })
+  t.deepEqual(faults, [])
+})
+
+test.serial('letters are found, replayed to their group, and discarded (SPEC W8)', async t => {
+  const caches = { ...CACHES, failed: { shards: 1, replicas: 2 } }
+  const { url, node, cache } = await cluster(t, { adminToken: TOKEN }, { caches })
+  const failed = node.cache('failed')
+  await cache.putMany([['k1', { n: 1 }], ['k2', { n: 2 }]])
+  await failAll(cache, failed, 'the target is down')
+  const ending = new AbortController()
+  const idle = node.cache('letters').consume({ group: 'new', signal: ending.signal }).next()
+  const { page, faults } = await opened(t, url)
+  await seesRow(page, 'consumer groups', /^new letters 1 member /)
+  ending.abort()
+  await idle
+  await cache.resetGroup('other', 'latest')
+  await unlock(page)
+  await link(page, 'g').click()
+  await sees(page, 'Dead letters, in cache failed')
+  await button(page, 'Replay k1').click()
+  const refusal = page.getByRole('row', { name: /^k1 / }).getByRole('alert')
+  t.regex(await refusal.innerText(), /^No consumer that handles these letters is running/)
+  const given: string[] = []
+  const handling = cache.handle({ group: 'g', attempts: 1, deadLetters: failed }, ({ key }) => {
+    if (given.push(key) === 1) throw new Error('still down')
+  })
+  await seesRow(page, 'members', /active/)
+  await button(page, 'Replay k1').click()
+  await seesRow(page, 'dead letters', /^k1 still down /)
+  t.is(await refusal.innerText(), 'The replay failed.')
+  await button(page, 'Replay k1').click()
+  await seesRow(page, 'dead letters', /^k1 .* replayed$/)
+  t.is(await page.locator('main:focus').count(), 1)
+  t.deepEqual(given, ['k1', 'k1'])
+  t.like(await cache.describeGroup('other'), { lag: { keys: 0 } })
+  await button(page, 'Discard k2').click()
+  await button(page, 'Keep').click()
+  await button(page, 'Discard k2').click()
+  await seesRow(page, 'dead letters', /^k2 .* Discard it for good\?/)
+  t.true(await failed.has('k2'))
+  await button(page, 'Yes, discard').click()
+  await seesRow(page, 'dead letters', /^k2 .* discarded$/)
+  await button(page, 'Refresh').click()
+  await sees(page, 'There are none of g')
+  await handling.drain()
   t.deepEqual(faults, [])
 })
 

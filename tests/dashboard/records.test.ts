@@ -2,13 +2,10 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
-import test from 'ava'
+import test, { type ExecutionContext } from 'ava'
 import type { BrowsedPage, ListedRecord } from '../../dashboard/records/browse.js'
 import type { DetailedRecord } from '../../dashboard/records/one-record.js'
-import { checkBody } from '../../engine/write/write.js'
-import { limits, limitsWith, type Cache, type Fields } from '../../index.js'
-import { consumerPartsOf, type ConsumerParts } from '../../node/cache/reading/consumer-parts.js'
-import { readEntries } from '../../pubsub/views/field-versions.js'
+import { limits, type Cache } from '../../index.js'
 import { waitFor } from '../../testing/wait-for.js'
 import { temporaryFolder } from '../storage/stores/temporary-folder.js'
 import { failAll, served, TOKEN, type viewerOf } from './served.js'
@@ -134,142 +131,91 @@ test('each change is dated when it happened, also an expiry (SPEC W9)', async t 
   t.like(await changesBy(() => cache.delete('k')), [{ what: 'deleted' }, undefined])
 })
 
-async function nextFor (cache: Cache): Promise<unknown[]> {
-  const all = []
-  for await (const batch of cache.consume({ group: 'g', tellsCaughtUp: true })) {
-    all.push(...batch.changes.map(({ key, fields, deleted }) => ({ key, fields, deleted })))
-    await batch.commit()
-    if (batch.isCaughtUp) break
-  }
-  return all
+/** A handling of the group `g` that fails while `isFailing`, and notes all that it is given. */
+function handleAll (t: ExecutionContext, cache: Cache, deadLetters: Cache) {
+  const state = { isFailing: true, given: [] as string[] }
+  const handling = cache.handle({ group: 'g', attempts: 1, deadLetters }, ({ key }) => {
+    state.given.push(key)
+    if (state.isFailing) throw new Error(`failure ${state.given.length}`)
+  })
+  t.teardown(() => handling.drain())
+  return state
 }
 
-test('a replay gives the present record again, and changes nothing in it (SPEC W8)', async t => {
-  const { node, cache, admin } = await served(t, { adminToken: TOKEN })
+test('a group knows the cache of its letters, also after a restart (SPEC W8)', async t => {
+  const caches = { c: { replicas: 1 }, 'dead-letters': { replicas: 1 }, failed: { replicas: 1 } }
+  const { viewer, open } = await served(
+    t,
+    { show: 'records' },
+    { caches: { other: { replicas: 1 } } }
+  )
+  const config = { caches, dataDir: temporaryFolder(t) }
+  const b = await open('b', config)
+  await b.cache('c').put('k', { n: 1 })
+  await failAll(b.cache('c'), b.cache('failed'), 'refused')
+  await b.close()
+  await open('b', config)
+  await viewer.overviewWhen('b', it => it.nodes.length === 2 && it.nodes[1]?.state === 'ready')
+  t.deepEqual(await viewer.get('letter-caches', { cache: 'c', group: 'g' }), ['failed'])
+  t.deepEqual(await viewer.get('letter-caches', { cache: 'c', group: 'other' }), [])
+})
+
+test('a replay goes to one group, and changes nothing in the record (SPEC W8)', async t => {
+  const { node, cache, admin, open } = await served(t, { adminToken: TOKEN })
   const letters = node.cache('letters')
-  await cache.put('k', { n: 1 }, { at: Date.now() - 1000.001 })
-  await cache.put('k', { brief: 1 }, { ttlMs: 3_600_000 })
-  await cache.increment('k', 'count')
-  await failAll(cache, letters, 'refused')
+  await (await open('b')).cache('c').put('k', { n: 1 })
+  // `latest` is a time, and includes the writes of its own millisecond.
+  await waitFor(async () => {
+    await cache.resetGroup('other', 'latest')
+    return (await cache.describeGroup('other'))?.lag.keys === 0
+  }, 'the other group to be at the end')
+  const handler = handleAll(t, cache, letters)
+  await waitFor(() => letters.has('k'), 'the letter')
   await letters.put('no letter', { group: 'g' })
   t.like(await admin.get('letters', OF_G), {
-    records: [{ key: 'k', reason: 'refused', attempts: 1 }, undefined]
+    records: [{ key: 'k', reason: 'failure 1', attempts: 1 }, undefined]
   })
-  await cache.put('k', { m: 2 })
-  await nextFor(cache)
-  const before = await cache.versionsOf('k')
-  for (
-    const wrong of [{ key: 'no letter' }, { key: 'k', group: 'h' }, { key: 'k', cache: 'letters' }]
-  ) {
-    t.like(await admin.act({ ...LETTER, action: 'discard', version: 1, ...wrong }), { status: 404 })
-  }
-  t.like(await settle(admin, 'replay', 'k'), { status: 200 })
-  const fields = { n: 1, m: 2, brief: 1, count: 1 }
-  t.deepEqual(await nextFor(cache), [{ key: 'k', fields, deleted: false }])
-  t.deepEqual(await cache.versionsOf('k'), before)
+  const record = () => admin.get('record', { cache: 'c', key: 'k' })
+  const before = await record()
+  t.like(await settle(admin, 'replay', 'k'), {
+    body: { outcome: 'failed', letter: { reason: 'failure 2' } }
+  })
+  handler.isFailing = false
+  t.like(await settle(admin, 'replay', 'k'), { body: { outcome: 'handled' } })
+  t.deepEqual(handler.given, ['k', 'k', 'k'])
+  t.deepEqual(await record(), before)
+  t.like(await cache.describeGroup('other'), { lag: { keys: 0 } })
   t.deepEqual([await letters.has('k'), await letters.has('no letter')], [false, true])
 })
 
-test('a delete is replayed; a letter stays where nothing can be written (SPEC W8)', async t => {
+test('a replay is refused while the group is paused or has no consumer (SPEC W8)', async t => {
   const { node, cache, admin } = await served(t, { adminToken: TOKEN })
   const letters = node.cache('letters')
-  await cache.resetGroup('g', 'earliest')
-  await cache.put('gone', { n: 1 })
-  await nextFor(cache)
-  await cache.delete('gone')
-  await cache.increment('counted', 'count')
+  await cache.put('k', { n: 1 })
   await failAll(cache, letters, 'refused')
-  t.like(await settle(admin, 'replay', 'gone'), { status: 200 })
-  t.like(await settle(admin, 'replay', 'counted'), { status: 409 })
-  t.true(await letters.has('counted'))
-  t.like(await settle(admin, 'discard', 'counted'), { status: 200 })
-  t.false(await letters.has('counted'))
-  t.deepEqual(await nextFor(cache), [{ key: 'gone', fields: {}, deleted: true }])
+  const refusal = async () => String((await settle(admin, 'replay', 'k')).body['error'])
+  t.regex(await refusal(), /^No consumer that handles these letters is running/)
+  await cache.pauseGroup('g')
+  t.regex(await refusal(), /^The group is paused/)
+  t.like(await settle(admin, 'discard', 'k'), { body: { outcome: 'discarded' } })
+  t.false(await letters.has('k'))
 })
 
-/** Does the work between the read of a replay and its write. */
-function duringReplay (cache: Cache, work: () => Promise<unknown>): void {
-  const { writes } = consumerPartsOf.get(cache) as ConsumerParts
-  const sendAll = writes.sendAll.bind(writes)
-  writes.sendAll = async (...given) => {
-    writes.sendAll = sendAll
-    await work()
-    await sendAll(...given)
-  }
-}
-
-test('a write and a new letter that come during a replay both stay (SPEC W8)', async t => {
-  const { node, cache, admin } = await served(t, { adminToken: TOKEN })
-  const [letters, at] = [node.cache('letters'), Date.now() - 1000]
-  await cache.put('k', { n: 1 })
-  await cache.put('k', { ofEqualTime: 1 }, { at })
-  await failAll(cache, letters, 'first')
-  duringReplay(cache, async () => {
-    await cache.put('k', { n: 2 })
-    await cache.put('k', { ofEqualTime: 2 }, { at })
-    await failAll(cache, letters, 'second')
-  })
-  t.like(await settle(admin, 'replay', 'k'), { status: 200 })
-  t.deepEqual(await cache.get('k'), { n: 2, ofEqualTime: 2 })
-  t.like(await letters.get('k'), { reason: 'second' })
-})
-
-test('the replay of a delete ends no add and no increment of the meantime (SPEC W8)', async t => {
-  const { node, cache, admin } = await served(t, { adminToken: TOKEN })
-  await cache.resetGroup('g', 'earliest')
-  await cache.put('k', { n: 1 })
-  await nextFor(cache)
-  await cache.delete('k')
-  await failAll(cache, node.cache('letters'), 'refused')
-  duringReplay(cache, async () => {
-    await cache.addToSet('k', 'tags', 'new')
-    await cache.increment('k', 'count')
-  })
-  t.like(await settle(admin, 'replay', 'k'), { status: 200 })
-  t.deepEqual(await cache.get('k'), { tags: ['new'], count: 1 })
-})
-
-test('a letter stays that is of another cache, or newer than the one seen (SPEC W8)', async t => {
+test('a letter stays that is of another group, or newer than the one seen (SPEC W8)', async t => {
   const { node, cache, admin } = await served(t, { adminToken: TOKEN })
   const letters = node.cache('letters')
   await cache.put('k', { n: 1 })
   await failAll(cache, letters, 'first')
   t.like(await admin.get('letters', { ...OF_G, of: 'other' }), { records: [undefined] })
   const { version } = (await admin.get<Page>('letters', OF_G)).records[0] ?? {}
+  const discard = { ...LETTER, action: 'discard', key: 'k', version }
+  for (const wrong of [{ key: 'other' }, { group: 'h' }, { cache: 'letters' }]) {
+    t.like(await admin.act({ ...discard, ...wrong }), { status: 404 })
+  }
   await cache.put('k', { n: 2 })
   await failAll(cache, letters, 'second')
-  t.like(await admin.act({ ...LETTER, action: 'discard', key: 'k', version }), { status: 409 })
+  t.like(await admin.act(discard), { status: 409 })
   t.like(await letters.get('k'), { reason: 'second' })
-})
-
-test('a replay is refused that would leave out the change that has failed (SPEC W8)', async t => {
-  const { node, cache, admin } = await served(t, { adminToken: TOKEN })
-  await cache.put('k', { a: 1, b: 2 })
-  await nextFor(cache)
-  await cache.replace('k', { a: 3 })
-  await failAll(cache, node.cache('letters'), 'refused', { filter: { changedOnly: true } })
-  t.like(await settle(admin, 'replay', 'k'), { status: 409 })
-  t.like(await settle(admin, 'discard', 'k'), { status: 200 })
-})
-
-test('a replay does not date a late event by the version it was raised to (SPEC W8)', async t => {
-  const timing = { joinWaitMs: 0, settleMs: 10, collectIntervalMs: 50, tombstoneMinAgeMs: 0 }
-  const few = { limits: limitsWith({ maxGravesPerShard: 8 }) }
-  const caches = { c: { shards: 1, replicas: 1 }, letters: { shards: 1, replicas: 1 } }
-  const { node, cache, admin } = await served(t, { adminToken: TOKEN }, { timing, caches }, few)
-  const at = Date.now() - 3_600_000
-  const isRaised = async (): Promise<boolean> => {
-    await Promise.all(Array.from({ length: 40 }, (_, i) => cache.delete(`${Date.now()} ${i}`)))
-    await cache.put(key = `k${Date.now()}`, { n: 1 }, { at, ifForgotten: 'take' })
-    return Number((await cache.versionsOf(key))?.['n']?.version) > (at + 1) * 1000 ||
-      sleep(50, false)
-  }
-  let key = ''
-  await waitFor(isRaised, 'an event that is raised', 60_000)
-  await node.cache('letters').put(key, { group: 'g', reason: '', attempts: 1, deleted: false })
-  t.like(await settle(admin, 'replay', key), { status: 409 })
-  await cache.put(key, { n: 2 }, { at: at + 10_000, ifForgotten: 'take' })
-  t.deepEqual(await cache.get(key), { n: 2 })
 })
 
 test('a second request ends a connection, and the stream on it (SPEC W4)', async t => {
@@ -282,37 +228,4 @@ test('a second request ends a connection, and the stream on it (SPEC W4)', async
   get('/metrics')
   await waitFor(() => socket.closed && node.status().consumers.length === 0, 'their ends')
   t.pass()
-})
-
-test('a replacement is still one after its replay (SPEC W8)', async t => {
-  const { node, cache, admin } = await served(t, { adminToken: TOKEN })
-  await cache.replace('k', { n: 1 }, { at: Date.now() - 5000 })
-  await failAll(cache, node.cache('letters'), 'refused')
-  t.like(await settle(admin, 'replay', 'k'), { status: 200 })
-  // A bare tombstone beside the fields would be dropped one day, and hide no old event any more.
-  const { readers } = consumerPartsOf.get(cache) as ConsumerParts
-  t.like(await readEntries(readers, 'k', {}), { clears: true, next: null })
-})
-
-test('no replay of a replacement passes a later event of equal time (SPEC W8)', async t => {
-  const { node, cache, admin } = await served(t, { adminToken: TOKEN })
-  const { writes } = consumerPartsOf.get(cache) as ConsumerParts
-  const [letters, stamp] = [node.cache('letters'), Date.now() * 1000]
-  const event = (fields: Fields) => ({
-    key: 'k',
-    row: checkBody({ fields }, limits).row,
-    version: stamp - 5e6
-  })
-  // So close are the stamps of a writer whose clock is a little ahead.
-  await writes.sendAll([
-    { ...event({ n: 1 }), stamp, clears: true },
-    { ...event({ brief: 1 }), stamp: stamp + 2, expires: stamp + 3600e6 }
-  ], {})
-  for (const status of [200, 409]) {
-    await failAll(cache, letters, 'refused')
-    const answer = await settle(admin, 'replay', 'k')
-    t.deepEqual(await cache.get('k'), { n: 1, brief: 1 })
-    t.like(answer, { status })
-  }
-  t.true(await letters.has('k'))
 })

@@ -103,11 +103,10 @@ export async function served (
 export async function failAll (
   cache: Cache,
   deadLetters: Cache,
-  reason: string,
-  more = {}
+  reason: string
 ): Promise<void> {
   let hasFailed = false
-  const handling = cache.handle({ group: 'g', attempts: 1, deadLetters, ...more }, () => {
+  const handling = cache.handle({ group: 'g', attempts: 1, deadLetters }, () => {
     hasFailed = true
     throw new Error(reason)
   })

@@ -43,7 +43,6 @@ export class CacheGroups<S extends Schema = Schema> extends CacheAdmin<S> {
     consumerPartsOf.set(this, {
       ports: this.#readers.ports,
       readers: this.#readers,
-      writes: this.dispatcher,
       closing: this.closing.signal,
       check: given => this.#checked(given),
       consume: checked => consumeChecked(this.#readers, checked, this.closing.signal)

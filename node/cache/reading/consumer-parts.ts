@@ -3,13 +3,10 @@ import type { Ports } from '../../../engine/ports.js'
 import type { CheckedOptions, ConsumedBatch,
   ConsumeOptions } from '../../../pubsub/consumer/options.js'
 import type { ReadContext } from '../../../pubsub/context.js'
-import type { WriteDispatcher } from '../write-dispatcher.js'
 
 export interface ConsumerParts {
   readonly ports: Ports
   readonly readers: ReadContext
-  /** Sends writes that have their dates. */
-  readonly writes: Pick<WriteDispatcher, 'sendAll'>
   /** Is aborted when the node or client closes. */
   readonly closing: AbortSignal
   /** @throws as `consume` at once */

@@ -51,7 +51,7 @@ export function assertKeepsPause (
 /** @throws GroupPausedError */
 export function assertUnpaused (
   replicator: Replicator,
-  { consumerGroup, shards }: Asked<'poll'>
+  { consumerGroup, shards }: Pick<Asked<'poll'>, 'consumerGroup' | 'shards'>
 ): void {
   if (consumerGroup === undefined) return
   for (const group of new Set(shards.map(([shard]) => replicator.topology.groupOf(shard)))) {

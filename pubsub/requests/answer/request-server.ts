@@ -17,6 +17,8 @@ import { admit, admitAnnounced } from './fencing.js'
 import { fencedPages, poll } from './poll.js'
 import { assertUnpaused, switchGroup, tellPause } from './pauses.js'
 import { assertSeen, endsOfShards } from './seen.js'
+import { redeliver } from './redeliver.js'
+import type { DeadLetterDesk } from '../../groups/dead-letter-desk.js'
 import { lagOfShards } from './lag.js'
 import { seekShards } from './seek.js'
 import { requestWithin, type ReadReply, type ReadRequest, type Asked } from '../request-protocol.js'
@@ -33,6 +35,7 @@ export interface RequestServerOptions extends PageContext {
   /** Of a cache that `replicatorOf` knows. */
   readonly splitsOf: (cache: string) => Splits
   readonly setReplicas: (cache: string, replicas: number) => void
+  readonly deadLettersOf: (cache: string) => DeadLetterDesk
   readonly heatOf: (cache: string) => Promise<ReadReply<'heat'>>
   readonly writerOf: (cache: string, id: number) => string | undefined
   /** Stops listing a node that has left. @returns its stores of caches that no node runs */
@@ -131,8 +134,16 @@ export class RequestServer {
         replicator.upkeep.idleGroups.heard(request.consumerGroup)
         admitAnnounced(replicator, request, clock)
         return null
-      case 'beat':
-        return this.#groupsOf(replicator).answer(request.consumerGroup, request.beat)
+      case 'beat': {
+        const desk = this.#options.deadLettersOf(request.cache)
+        return this.#groupsOf(replicator).answer(request.consumerGroup, request.beat, desk)
+      }
+      case 'deadLetters':
+        return this.#options.deadLettersOf(request.cache).cachesOf(request.consumerGroup)
+      case 'replay':
+        return this.#options.deadLettersOf(request.cache).replay(request)
+      case 'redeliver':
+        return redeliver(replicator, request, limits)
       case 'groups':
         return consumerGroupsIn(replicator, request)
       case 'export':
@@ -231,6 +242,7 @@ function cursorGroupsOf (request: CacheRequest, topology: Topology): readonly nu
     return request.shards.map(([shard]) => topology.groupOf(shard))
   }
   if (request.op === 'getAfter') return []
+  if (request.op === 'redeliver') return [topology.groupOfKey(request.key)]
   if (request.op === 'export') return [topology.groupOf(request.shard)]
   return 'cursors' in request ? request.cursors.map(([shard]) => topology.groupOf(shard)) : []
 }

@@ -27,7 +27,7 @@ export function endsOfShards (replicator: Replicator, asked: Asked<'ends'>): Rea
 /** @throws UnavailableError where this node has seen less than a cursor; CursorError */
 export function assertSeen (
   replicator: Replicator,
-  { cursors }: Asked<'getAfter'>,
+  { cursors }: Pick<Asked<'getAfter'>, 'cursors'>,
   limits: Limits
 ): void {
   const { topology } = replicator

@@ -87,7 +87,8 @@ test('a monitor tells the trend of each lag, and a return ends its pause (SPEC C
   t.deepEqual([Math.round(grown?.keysPerSecond ?? 0), grown?.catchUpMs], [10, null])
   await read(cluster, cache, { batchSize: 40, mostBatches: 1 })
   const [shrunk] = await look() ?? []
-  t.deepEqual([shrunk?.lag.keys, Math.round((shrunk?.catchUpMs ?? 0) / 1000)], [80, 4])
+  // The slope through 100, 120 and 80 keys, which are 2 s apart, is -5 keys a second.
+  t.deepEqual([shrunk?.lag.keys, Math.round((shrunk?.catchUpMs ?? 0) / 1000)], [80, 16])
   const [waiting, { nowMs }] = [looks.next(), time]
   await time.wait(looks.return())
   t.deepEqual([(await waiting).done, time.nowMs], [true, nowMs])

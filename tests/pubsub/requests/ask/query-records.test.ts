@@ -50,6 +50,9 @@ async function open (
       setReplicas: () => {},
       heatOf: () => Promise.reject(new Error('nobody asks')),
       writerOf: () => undefined,
+      deadLettersOf: () => {
+        throw new Error('nobody asks')
+      },
       forgetNode: () => [],
       splitsOf: () => {
         throw new Error('nobody asks')
@@ -330,6 +333,9 @@ test('a broken query is refused as a message, not as a mistake of the node', asy
     setReplicas: () => {},
     heatOf: () => Promise.reject(new Error('nobody asks')),
     writerOf: () => undefined,
+    deadLettersOf: () => {
+      throw new Error('nobody asks')
+    },
     forgetNode: () => [],
     splitsOf: () => {
       throw new Error('nobody asks')
@@ -394,6 +400,9 @@ test('a reply ends after the shard that cost enough, and the query goes on from 
     setReplicas: () => {},
     heatOf: () => Promise.reject(new Error('nobody asks')),
     writerOf: () => undefined,
+    deadLettersOf: () => {
+      throw new Error('nobody asks')
+    },
     forgetNode: () => [],
     splitsOf: () => {
       throw new Error('nobody asks')

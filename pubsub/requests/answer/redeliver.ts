@@ -1,0 +1,48 @@
+/**
+ * Gives a consumer one record again, for the replay of a dead letter (SPEC W8).
+ *
+ * A consumer is never given an older state of a key after a newer one. So the replica must have
+ * seen all that the consumer has, and the record is given only if the consumer's cursor covers all
+ * of it. A record with a later write comes with an ordinary poll instead.
+ */
+import { EMPTY_VECTOR } from '../../../engine/base/state-vector.js'
+import { changeOf, type ChangedRecord } from '../../../engine/changes.js'
+import { decodeCursor } from '../../../engine/cursor.js'
+import type { Limits } from '../../../engine/limits.js'
+import { isSetIn } from '../../../engine/record/reading.js'
+import { entriesOf } from '../../../engine/record/record.js'
+import { NO_ROW } from '../../../engine/row/row.js'
+import type { Replicator } from '../../../replication/replicator.js'
+import { encodeChanges } from '../change-bytes.js'
+import { checkFilter, filtering } from '../filter.js'
+import type { Asked, ReadReply } from '../request-protocol.js'
+import { assertUnpaused } from './pauses.js'
+import { assertSeen } from './seen.js'
+
+type Reply = ReadReply<'redeliver'>
+
+/** @throws UnavailableError, GroupPausedError, CursorError */
+export function redeliver (
+  replicator: Replicator,
+  { consumerGroup, key, cursor, filter }: Asked<'redeliver'>,
+  limits: Limits
+): Reply | Promise<Reply> {
+  const { shards, topology } = replicator
+  const shard = topology.shardOf(key)
+  const { seen } = decodeCursor(cursor, shard, limits)
+  const wanted = filtering(checkFilter(filter, limits), limits)
+  assertUnpaused(replicator, { consumerGroup, shards: [[shard, cursor]] })
+  if (shards.isInSplit(shard)) return null
+  return shards.visit(shard, { kind: 'keys', keys: [key] }, (): Reply => {
+    assertSeen(replicator, { cursors: [[shard, cursor]] }, limits)
+    const found = shards.withRecords(shard)
+    found?.flush()
+    const head = found?.index.get(key)
+    if (entriesOf(head).some(it => it.clock >= (seen.get(it.incarnation) ?? 0))) return null
+    const change: ChangedRecord = found === undefined || head === undefined
+      ? { key, deleted: true, row: NO_ROW, changed: [], version: 0 }
+      : changeOf(found, head, EMPTY_VECTOR)
+    // Under `changedOnly` too it comes whole, as after a replacement.
+    return encodeChanges(wanted([change], () => true, (_, field) => isSetIn(head, field)))
+  })
+}
