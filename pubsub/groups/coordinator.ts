@@ -10,9 +10,9 @@
  *                nothing is granted or revoked while gathering
  *                a member that beats keeps a revoked slice for its `handOverMs`
  *
- * Terms jump to the wall clock when a node takes the task over, and count up by one from there. So
- * in a partition all terms of the side with the new coordinator lie above all terms of the other
- * side, however often members come and go on each.
+ * Terms jump to the wall clock when a node takes the task over, and go up in small steps from
+ * there. So in a partition all terms of the side with the new coordinator lie above all terms of
+ * the other side, however often members come and go on each.
  */
 import { LimitError } from '../../engine/errors.js'
 import { VERSION_UNITS_PER_MS } from '../../engine/base/hlc.js'
@@ -24,6 +24,16 @@ import { balance } from './balance.js'
 import type { Assignment, MemberBeat, SeatedMember, SliceTerm } from './member-protocol.js'
 
 type Answer = Omit<Assignment, 'now' | 'slices'> & { readonly slices: SliceTerm[] }
+
+/** The last digits of a term are those of its node, so two coordinators give different ones. */
+export const TERM_STEP = 1000
+
+export interface CoordinatingNode {
+  /** Drawn for its process. */
+  readonly id: number
+  /** Since when members would choose this node, as RankHistory tells it. */
+  readonly firstSinceMs: () => number
+}
 
 interface Seat {
   readonly name: string
@@ -67,12 +77,11 @@ export class Coordinator {
   #heardMs = -Infinity
   #gathering: Gathering | undefined
 
-  /** @param firstSinceMs since when members would choose this node, as RankHistory tells it */
   constructor (
     private readonly topology: Topology,
     private readonly clock: Clock,
     private readonly limits: Limits,
-    private readonly firstSinceMs: () => number
+    private readonly node: CoordinatingNode
   ) {}
 
   /** Whether it waits for no member any more. */
@@ -148,7 +157,7 @@ export class Coordinator {
 
   /** No beat has come for a while, so another node may have had the task. */
   #gather (beat: MemberBeat, nowMs: number): void {
-    const firstSinceMs = this.firstSinceMs()
+    const firstSinceMs = this.node.firstSinceMs()
     const hasLostMembers = [...this.#seats.values()].some(seat => !seat.beat.isLast)
     // Members leave a silent coordinator after their patience, and an absent one at once.
     const arriveMs = Math.min(firstSinceMs, nowMs + coordinatorPatienceMs(beat))
@@ -232,7 +241,7 @@ export class Coordinator {
       this.#targets = balance(this.topology, takers, this.#targets)
       this.#isBalanced = true
     }
-    const term = this.#term + 1
+    const term = (Math.floor(this.#term / TERM_STEP) + 1) * TERM_STEP + this.node.id % TERM_STEP
     const handOverMs = new Map(
       [...seats, ...this.#replaced.values()].filter(seat => isThere(seat, nowMs)).map((
         { beat }

@@ -25,7 +25,7 @@ export class ServedGroups {
     private readonly topology: Topology,
     private readonly clock: Clock,
     private readonly limits: Limits,
-    private readonly ranks: Pick<RankHistory, 'firstSinceMs'>
+    private readonly ranks: Pick<RankHistory, 'incarnation' | 'firstSinceMs'>
   ) {
     this.beganMs = clock.wallMs()
   }
@@ -105,7 +105,10 @@ export class ServedGroups {
       throw new LimitError(`${coordinators.size} consumer groups have members, as many as may`)
     }
     const firstSinceMs = (): number => this.ranks.firstSinceMs(consumerGroup)
-    const coordinator = new Coordinator(this.topology, clock, limits, firstSinceMs)
+    const coordinator = new Coordinator(this.topology, clock, limits, {
+      id: this.ranks.incarnation,
+      firstSinceMs
+    })
     coordinators.set(consumerGroup, coordinator)
     return coordinator
   }

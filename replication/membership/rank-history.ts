@@ -23,6 +23,10 @@ export class RankHistory {
     })
   }
 
+  get incarnation (): number {
+    return this.#context.self.incarnation
+  }
+
   /** Call it when the node announces itself. */
   start (): void {
     const { timing, ports: { clock } } = this.#context

@@ -5,15 +5,29 @@
  */
 import type { Change } from '../../engine/changes.js'
 import type { Fields } from '../../engine/base/values.js'
+import { TERM_STEP } from '../../pubsub/groups/coordinator.js'
 import { goneBack, type Shown } from '../judges/going-back.js'
 import type { Model } from '../model.js'
 import type { Generations } from '../../engine/topology/generations.js'
+
+interface Row {
+  readonly shard: number
+  readonly token: string
+  readonly state: string
+  /**
+   * It was delivered in a partition, and a third coordinator gave greater terms before that ended.
+   * That takes a second fault, and the row may stay (docs/reliability.md).
+   */
+  isOutranked?: true
+}
 
 export class Deliveries {
   /** Per key, every state of its record that was handed out. */
   readonly #states = new Map<string, Set<string>>()
   /** Per key, the delivery with the greatest token since the last reset of its shard. */
-  readonly #copy = new Map<string, { shard: number, token: string, state: string }>()
+  readonly #copy = new Map<string, Row>()
+  /** Those of them that were delivered since the nodes last all saw each other. */
+  #inPartition: Row[] = []
   count = 0
   resets = 0
 
@@ -28,6 +42,22 @@ export class Deliveries {
   #isIn (shard: number, key: string, shownIn: number): boolean {
     return shard === shownIn ||
       shard === this.generations?.shardAfter(this.generations.ageOf(shard), key)
+  }
+
+  /** Call it behind each batch. @param isPartitioned whether some node misses one that runs */
+  noteView (changes: readonly Change[], isPartitioned: boolean): void {
+    const [first] = changes
+    if (!isPartitioned) this.#inPartition = []
+    if (!isPartitioned || first === undefined) return
+    const coordinatorOf = (token: string): number => parseInt(token) % TERM_STEP
+    this.#inPartition = this.#inPartition.filter(row => {
+      if (row.token > first.token || coordinatorOf(row.token) === coordinatorOf(first.token)) {
+        return true
+      }
+      row.isOutranked = true
+      return false
+    })
+    this.#inPartition.push(...changes.flatMap(({ key }) => this.#copy.get(key) ?? []))
   }
 
   /** A watch begins with an empty copy, and with tokens of its own. */
@@ -88,10 +118,11 @@ export class Deliveries {
   }
 
   /** A final record that the copy lacks or has in another state, or null. */
-  stale (records: ReadonlyMap<string, Fields>): string | null {
+  stale (records: ReadonlyMap<string, Fields>, isExcused = (_key: string) => false): string | null {
     for (const [key, fields] of records) {
-      const [final, { state = 'nothing' } = {}] = [stateOf(fields), this.#copy.get(key)]
-      if (state === final) continue
+      const [final, { state = 'nothing', isOutranked = false } = {}] = [stateOf(fields),
+        this.#copy.get(key)]
+      if (state === final || isOutranked || isExcused(key)) continue
       const states = `${state.slice(0, 200)} in place of ${final.slice(0, 200)}`
       return `the copy of group ${this.group} has ${key} as ${states}`
     }
@@ -99,9 +130,12 @@ export class Deliveries {
   }
 
   /** A record that is gone and that the copy still has, or null. */
-  undeleted (records: ReadonlyMap<string, Fields>): string | null {
-    for (const [key, { state }] of this.#copy) {
-      if (state === DELETED || records.has(key)) continue
+  undeleted (
+    records: ReadonlyMap<string, Fields>,
+    isExcused = (_key: string) => false
+  ): string | null {
+    for (const [key, { state, isOutranked = false }] of this.#copy) {
+      if (state === DELETED || records.has(key) || isOutranked || isExcused(key)) continue
       return `group ${this.group} was shown ${key} and never told that it was deleted`
     }
     return null

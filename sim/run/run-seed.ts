@@ -174,11 +174,10 @@ function unsettled (world: World, plan: Plan): Violation | null {
     const [cluster = '', cache = ''] = deliveries.place.split('/')
     const { model } = world
     const records = finalRecords(model, deliveries.place, world.nodesOf(cluster), cache)
-    // Nothing can notice that a store was replaced by an older copy of itself (SPEC A2).
-    const isRolledBack = world.coverage.counts.has('old-copy')
     const lasting = model.fields.lasting(deliveries.place, records)
-    const missing = deliveries.missing(lasting) ??
-      (isRolledBack ? null : deliveries.stale(lasting) ?? deliveries.undeleted(records))
+    const mayKeepLost = (key: string): boolean => mayHaveShownLost(world, deliveries.place, key)
+    const missing = deliveries.missing(lasting) ?? deliveries.stale(lasting, mayKeepLost) ??
+      deliveries.undeleted(records, mayKeepLost)
     if (missing !== null) {
       return new Violation('consumers see every final value, and never go back', missing)
     }
@@ -192,6 +191,16 @@ function unsettled (world: World, plan: Plan): Violation | null {
     )
   }
   return null
+}
+
+/**
+ * A group is given only stored writes. So it can have been shown one that is lost only if a store
+ * was destroyed or replaced, or could not keep up, and the write was not certain to survive that.
+ */
+function mayHaveShownLost ({ model, hasSoundDisks }: World, place: string, key: string): boolean {
+  if (hasSoundDisks && !model.losses.some(({ destroyed }) => destroyed)) return false
+  return model.losses.length > 0 &&
+    [...model.of(place, key), ...model.fields.of(place, key)].some(op => !model.isGuaranteed(op))
 }
 
 /** Tries scans and queries on every machine, where the plan has reads or indexes. */

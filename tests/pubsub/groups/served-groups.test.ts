@@ -9,6 +9,7 @@ function served (firstSinceMs = 0) {
   const time = { nowMs: 0, sequence: 0 }
   const clock = { wallMs: () => time.nowMs, monotonicMs: () => time.nowMs }
   const groups = new ServedGroups(new Topology({ shards: 2, groups: 2 }), clock, limits, {
+    incarnation: 7,
     firstSinceMs: () => firstSinceMs
   })
   const beat = (
@@ -87,7 +88,7 @@ test('a term that leaves no number for the next one stops no group', t => {
   beat('m', { holds: terms, fenced: terms })
   time.nowMs = 600
   const { slices } = beat('m')
-  t.deepEqual(slices, [[0, 1], [1, 1]])
+  t.deepEqual(slices, [[0, 1007], [1, 1007]])
 })
 
 test('a node that has long ranked first gives the first member its shards at once', t => {
