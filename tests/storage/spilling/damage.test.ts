@@ -51,7 +51,8 @@ async function stoppedPair (t: ExecutionContext) {
     () => nodes.every(node => node.status().caches['c']?.residency?.cold === 4),
     'spills'
   )
-  await Promise.all(nodes.map(node => node.close()))
+  // If `a` outlived `b`, it might have writes that `b` lacks, and `b` could not repair it.
+  for (const node of nodes) await node.close()
   return { path: join(folder, 'a', 'c.sqlite'), start, events }
 }
 
