@@ -14,7 +14,6 @@ import { checkGroup } from '../pubsub/consumer/options.js'
 import type { WriteConcern } from '../replication/deltas/write-concern.js'
 import { checkToken } from '../replication/messages/subjects.js'
 import { parseEventTime } from '../connectors/files/event-time.js'
-import type { RowFormat } from '../connectors/files/rows.js'
 
 type Parse<T> = (text: string) => T
 type Durability = NonNullable<NodeConfig['durability']>
@@ -131,21 +130,20 @@ export function oneOf<T extends string> (flag: string, choices: readonly T[]): P
   return Object.assign(parse, { choices })
 }
 
-export const format: Parse<RowFormat> = oneOf('--format', ['csv', 'ndjson'])
 export const durability: Parse<Durability> = oneOf('--durability', ['async', 'sync'])
 export const logLevel: Parse<LogLevel> = oneOf('--log-level', LOG_LEVELS)
 
-export const names: Parse<string[]> = text => {
-  const list = text.split(',').map(name => name.trim())
-  if (list.includes('')) {
+export function list (flag: string, example: string): Parse<string[]> {
+  return text => {
+    const items = text.split(',').map(item => item.trim())
+    if (!items.includes('')) return items
     throw new ConfigError(
-      `--fields ${
-        describe(text)
-      }: give names with commas between them, such as --fields price,stock`
+      `${flag} ${describe(text)}: give names with commas between them, such as ${flag} ${example}`
     )
   }
-  return list
 }
+
+export const names = list('--fields', 'price,stock')
 
 export const indexes: Parse<IndexDeclaration> = text => {
   const entries = text.split(',').map((index): [string, 'equality' | 'range'] => {

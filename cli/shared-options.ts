@@ -2,8 +2,7 @@
 import { Option, type Command } from 'commander'
 import { IF_FORGOTTEN } from '../node/cache/dating.js'
 import type { LogLevel } from '../node/observe/logger.js'
-import { format, logLevel, milliseconds, names, wholeNumber, positiveNumber,
-  zoneName } from './flags.js'
+import { logLevel, milliseconds, wholeNumber, positiveNumber, zoneName } from './flags.js'
 import { limits } from '../engine/limits.js'
 import { intervals } from '../engine/timing.js'
 import { clusterFlagsOf, observationOf, ofClient } from './settings/command-settings.js'
@@ -94,23 +93,9 @@ export const logLevelOption = (usual: LogLevel): Option =>
     '--log-level <level>',
     'silent, error, warn, info, debug or trace; the log goes to standard error'
   ).argParser(logLevel).default(usual)
-export const formatOption = (): Option =>
-  new Option('--format <format>', 'csv or ndjson (default: from the name of the file)').argParser(
-    format
-  )
-export const keyOption = (): Option => new Option('--key <field>', 'the column that holds the key')
-export const atOption = (): Option =>
-  new Option(
-    '--at <field>',
-    'the column that holds the event time (ISO 8601, or since 1970 in s, ms, µs or ns, by its ' +
-      'size); of two writes the later event wins'
-  )
 export const ifForgottenOption = (): Option =>
   new Option('--if-forgotten <what>', 'for rows that may be older than a forgotten delete')
     .choices(IF_FORGOTTEN).default('refuse')
-export const fieldsOption = (): Option =>
-  new Option('--fields <a,b,c>', 'the columns to take as fields (default: all but the key)')
-    .argParser(names)
 
 export function memoryOption (): Option {
   return new Option(

@@ -6,7 +6,8 @@ export type { RetryEvent } from './common/retries.js'
 // Into a cache, and out of it.
 export { Sink, type SinkCounts } from './streams/sink.js'
 export type { SinkColumns } from './streams/sink-choices.js'
-export type { OtherEvent, PutEvent, SequencedEvent, SinkEvent } from './streams/sink-events.js'
+export type { CopiedEvent, OtherEvent, PutEvent, SequencedEvent,
+  SinkEvent } from './streams/sink-events.js'
 export type { Overload, SinkOptions } from './streams/sink-options.js'
 export { Source, type SourceCounts } from './streams/source.js'
 export type { SourceOptions, SourceRecord } from './streams/source-options.js'
@@ -20,8 +21,8 @@ export type { Loader } from './mapping/loads.js'
 export { MicroBatches, type MicroBatchOptions } from './mapping/micro-batches.js'
 
 // Databases.
-export { ChangeCapture, type ChangeCaptureOptions,
-  type ChangeEvent } from './databases/change-capture.js'
+export { ChangeCapture, type ChangeCaptureOptions } from './databases/change-capture.js'
+export type { ChangeEvent } from './databases/debezium-messages.js'
 export type { CursorDatabase, CursorOwner, StoredCursors } from './databases/database.js'
 export { DatabaseSink, TakenOverError,
   type DatabaseSinkOptions } from './databases/database-sink.js'
@@ -39,3 +40,4 @@ export { Responder, type Respond, type ResponderOptions } from './requests/respo
 // Files.
 export { FileSink, type FileSinkOptions } from './files/file-sink.js'
 export { FileSource, type FileSourceOptions } from './files/file-source.js'
+export type { BadRow, ColumnType } from './files/row-types.js'

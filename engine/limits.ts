@@ -867,6 +867,10 @@ const usual = Object.freeze({
    * quote left open costs no more.
    */
   maxRowBytes: MIB,
+  /** Columns of a CSV: as many as a spreadsheet has. */
+  maxCsvColumns: 16_384,
+  /** Characters at the start of a CSV that decide the types of its columns. They are held. */
+  maxCsvSampleCharacters: MIB,
   /** Bytes of a line of an export: the largest entry, where JSON takes 16 bytes for each of it. */
   maxExportLineBytes: 4 * MIB,
   /**
@@ -885,6 +889,10 @@ const usual = Object.freeze({
   maxWaitingEventBytes: 64 * MIB,
   /** Of a sink, by default. They pass a link of 1 MB/s within the time of one attempt. */
   maxEventBytesInFlight: 2 * MIB,
+  /** Different warnings of one ChangeCapture. Each is remembered, so that it comes once. */
+  maxCaptureWarnings: 10_000,
+  /** Keys whose last time a sink remembers while it copies a cache. It may keep twice as many. */
+  maxCopyTimes: 65_536,
   /** A Source sends a mark behind so many, by default. A database sink holds them all at once. */
   maxRecordsPerMark: 10_000,
   /** A database sink begins with transactions of so many records, and shrinks none below that. */

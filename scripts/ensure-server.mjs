@@ -12,7 +12,12 @@ import { root } from './install.mjs'
 const EXTRA_DIRECTORIES = ['/usr/sbin', '/usr/local/sbin', '/usr/local/bin', '/opt/homebrew/bin']
 const EXTENSION = process.platform === 'win32' ? '.exe' : ''
 /** Debian's package of a program, where it has another name. */
-const PACKAGES = { postgres: 'postgresql', promtool: 'prometheus' }
+const PACKAGES = {
+  postgres: 'postgresql',
+  promtool: 'prometheus',
+  javac: 'openjdk-25-jdk-headless',
+  mvn: 'maven'
+}
 /** Debian has a folder there for each version, and puts none of them on the PATH. */
 const POSTGRES = '/usr/lib/postgresql'
 /** By the name of the program. */
@@ -23,6 +28,8 @@ const ELSEWHERE = {
   postgres: 'macOS: brew install postgresql',
   promtool: 'macOS: brew install prometheus',
   chromium: 'macOS: brew install chromium',
+  javac: 'macOS: brew install openjdk@25',
+  mvn: 'macOS: brew install maven',
   tmux: 'macOS: brew install tmux',
   zsh: 'macOS has it',
   fish: 'macOS: brew install fish'

@@ -12,12 +12,13 @@
  * Ends with status 1 when the replicas differ, or when they are not what the events say.
  */
 import type { RowEvent } from '../../connectors/files/row-events.js'
+import type { ReadOptions } from '../../connectors/files/row-types.js'
 import { systemPorts } from '../../node/system-ports.js'
 import { DemoRun } from '../demo/demo-run.js'
 import { eventGapMs, marketplaceEvents } from '../demo/marketplace.js'
 import { openCluster } from '../demo/nodes.js'
 import { describeReport, type DemoReport } from '../demo/report.js'
-import { readEvents, type EventFlags, type LineEvent } from '../event-source.js'
+import { readEvents, type LineEvent } from '../event-source.js'
 import { EXIT, starting, CommandError } from '../failure.js'
 import { writeNdjson, writeText } from '../output.js'
 import { onInterrupt } from '../signals.js'
@@ -25,7 +26,7 @@ import { shareOfFile } from '../terminal/shares.js'
 import { coldDemo, describeColdReport } from '../demo/cold/cold-demo.js'
 import { messageOf } from '../../engine/base/thrown.js'
 
-export interface DemoFlags extends EventFlags {
+export interface DemoFlags extends ReadOptions {
   readonly events: number
   readonly items: number
   readonly seed: number
@@ -47,7 +48,7 @@ export async function runDemo (flags: DemoFlags): Promise<number> {
   const file = flags.input === undefined ? undefined : shareOfFile(flags.input)
   const events = flags.input === undefined
     ? generated(flags)
-    : rowsOf(readEvents(flags.input, flags, file?.onBytes))
+    : rowsOf(readEvents({ ...flags, file: flags.input, onBytes: file?.onBytes, onWarning }))
   const interrupt = onInterrupt()
   const cluster = await starting(openCluster())
   const consuming = new AbortController()
@@ -85,6 +86,10 @@ async function runCold (shards: number, isJson: boolean): Promise<number> {
   } finally {
     interrupt.end()
   }
+}
+
+function onWarning (message: string): void {
+  process.stderr.write(`millpond: ${message}\n`)
 }
 
 /** Never resolves: a consumer that ends well is no result. */

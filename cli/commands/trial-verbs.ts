@@ -6,13 +6,13 @@ import { MOST_MINUTES, USUAL_RATE } from '../../chaos/scenarios/storm-size.js'
 import { limits } from '../../engine/limits.js'
 import { leastRatePerSecond } from '../../engine/timing.js'
 import { durability, positiveNumber, wholeNumber } from '../flags.js'
-import { atOption, coldOption, fieldsOption, formatOption, keyOption, memoryOption, Option,
-  type Command } from '../shared-options.js'
+import { coldOption, memoryOption, Option, type Command } from '../shared-options.js'
 import type { ChaosFlags } from './chaos.js'
 import type { DemoFlags } from './demo.js'
+import { withReadFlags } from './files/read-flags.js'
 
 export function withTrialVerbs (program: Command, end: (status: number) => void): void {
-  program.command('demo').description(
+  const demo = program.command('demo').description(
     'three nodes in this process, a stream of events, a fast and a slow consumer, and a report'
   )
     .addOption(coldOption())
@@ -44,9 +44,7 @@ export function withTrialVerbs (program: Command, end: (status: number) => void)
       '--input <file>',
       'take the rows of this file as the events instead; - is standard input'
     )
-    .addOption(formatOption()).addOption(keyOption()).addOption(atOption()).addOption(
-      fieldsOption()
-    )
+  withReadFlags(demo, false)
     .option('--json', 'print the report as one JSON object')
     .action(async (flags: DemoFlags) => {
       const { runDemo } = await import('./demo.js')

@@ -1,7 +1,11 @@
-/** `millpond.config.json`, `.js`, `.mjs` or `.ts`. jiti is imported here and nowhere else. */
+/**
+ * `millpond.config.json`, `.js`, `.mjs` or `.ts`. jiti and jsonc-parser are imported here
+ * and nowhere else.
+ */
 import { existsSync, readFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { parse, printParseErrorCode, type ParseError } from 'jsonc-parser'
 import { messageOf } from '../../engine/base/thrown.js'
 import { knownNames } from '../../engine/checks/known.js'
 import { isPlainObject } from '../../engine/checks/plain.js'
@@ -25,9 +29,7 @@ export async function readConfigFile (file: string, source = file): Promise<Give
   try {
     given = await load(resolve(file))
   } catch (error) {
-    // JSON.parse quotes the text around a mistake, which may be a password.
-    const reason = messageOf(error).replace(/, (?:\.\.\.)?".*"(?:\.\.\.)? is not valid JSON/s, '')
-    throw new ConfigError(`${file} cannot be read: ${reason}`, error)
+    throw new ConfigError(`${file} cannot be read: ${messageOf(error)}`, error)
   }
   if (!isPlainObject(given)) {
     throw new ConfigError(`${file} must have an object of settings; a module exports it as default`)
@@ -52,13 +54,28 @@ export function withAbsolutePaths (
 
 async function load (file: string): Promise<unknown> {
   if (!/\.[cm]?[jt]s$/.test(file)) {
-    return JSON.parse(readFileSync(file, 'utf8').replace(/^\uFEFF/, ''))
+    return parseJson(new TextDecoder('utf-8', { fatal: true }).decode(readFileSync(file)))
   }
   const loaded: unknown = file.endsWith('js')
     ? await import(pathToFileURL(file).href)
     : await (await import('jiti')).createJiti(file, { fsCache: false, interopDefault: false })
       .import(file)
   return await (loaded as { readonly default?: unknown }).default
+}
+
+/** Comments and trailing commas are read. An error quotes no text, which may be a password. */
+function parseJson (text: string): unknown {
+  const errors: ParseError[] = []
+  const value: unknown = parse(text, errors, { allowTrailingComma: true })
+  const [first] = errors
+  if (first === undefined) return value
+  const lines = text.slice(0, first.offset).split(/\r\n?|\n/)
+  const fault = printParseErrorCode(first.error).replace(/\B[A-Z]/g, ' $&').toLowerCase()
+  throw new SyntaxError(
+    `it is not valid JSON in line ${lines.length}, column ${
+      (lines.at(-1)?.length ?? 0) + 1
+    }: ${fault}`
+  )
 }
 
 /** A command takes only some settings, and would pass over the others' misspellings. */

@@ -1,36 +1,35 @@
 /**
  * A Transform of Debezium's change events into the events of a Sink (SPEC P8, ADR 66). Each table
  * owns its fields, and each field is sequenced by the position in the database's log. So events may
- * come in any order and any number of times.
- *
- *   sequence   0 for a row of a snapshot; 2p + 1 for a removal at the position p, 2p + 2 for a row
- *
- * A transaction that commits behind a snapshot may have changes before the snapshot's position. So
- * any streamed event wins over it. A changed primary key is a delete and a row at one position.
+ * be repeated and reordered, with the exceptions in log-positions.ts.
  */
-import type { Fields } from '../../engine/base/values.js'
 import { asError } from '../../engine/base/thrown.js'
-import { isCount } from '../../engine/checks/decoded-values.js'
-import { describe, isPlainObject } from '../../engine/checks/plain.js'
+import type { Fields } from '../../engine/base/values.js'
+import { describe } from '../../engine/checks/plain.js'
 import { ValueError } from '../../engine/errors.js'
+import { limits } from '../../engine/limits.js'
 import { givenAtOnce } from '../../node/guards/checks.js'
 import { assertFunctions, knownOptions } from '../common/options.js'
 import { callBackAfter, Stage } from '../common/stage.js'
+import { warn } from '../common/warnings.js'
 import type { SinkEvent } from '../streams/sink-events.js'
-import { RowChanges, type RowChange } from './row-changes.js'
-import { checkTables, type TableMapping } from './table-mappings.js'
-
-/** The value of a message of Debezium, with or without `{ schema, payload }` around it. */
-export interface ChangeEvent extends RowChange {
-  readonly source: Fields
-}
+import { messageOfItem, type ChangeEvent } from './debezium-messages.js'
+import { LogPositions } from './log-positions.js'
+import { RowChanges } from './row-changes.js'
+import { checkNames, checkTables, isAmong, type TableMapping,
+  type TableNames } from './table-mappings.js'
 
 export interface ChangeCaptureOptions {
-  /** By `source.table`, or by `schema.table` or `db.table`. Events of others are ignored. */
-  readonly tables: Readonly<Record<string, TableMapping>>
   /**
-   * Where the log stood: an integer below 2^52, or null for before everything. Default: null for a
-   * snapshot, else `source.lsn` (PostgreSQL), or `file`, `pos` and `row` of it (MySQL).
+   * By `table`, `schema.table`, `db.table` or `db.schema.table`. Other tables are ignored,
+   * with one warning for each table.
+   */
+  readonly tables: Readonly<Record<string, TableMapping>>
+  /** Tables that are ignored without a warning, even if they are named like partitions. */
+  readonly ignore?: TableNames
+  /**
+   * Where the log stood: an integer below 2^52, or null for before everything. Default: `lsn` of
+   * the source (PostgreSQL), or its `file`, `pos` and `row` (MySQL, MariaDB).
    */
   readonly position?: (event: ChangeEvent) => number | null
   /**
@@ -40,22 +39,44 @@ export interface ChangeCaptureOptions {
   readonly onFailed?: (error: Error, event: unknown) => unknown
 }
 
+interface Table {
+  readonly partitions: TableNames
+  readonly rows: RowChanges
+  readonly positions: LogPositions
+}
+
+/** How the names of partitions usually go on behind that of their table. */
+const PARTITION_SUFFIX = /^_(?:(?:p|y|part)?_?\d\w*|default)$/
+
+/**
+ * Takes the values of Debezium's messages: as JSON in a text or in bytes, parsed, or decoded from
+ * Avro. It emits 'warning' with a message, once for each.
+ */
 export class ChangeCapture extends Stage<unknown, SinkEvent> {
   readonly counts = { captured: 0, ignored: 0, failed: 0 }
   /** The event that `onFailed` has. */
   protected open = 0
-  readonly #tables: ReadonlyMap<string, RowChanges>
+  readonly #tables: ReadonlyMap<string, Table>
+  readonly #ignore: TableNames
+  readonly #warned = new Set<string>()
   readonly #options: ChangeCaptureOptions
 
   /** @throws TypeError, ConfigError */
   constructor (options: ChangeCaptureOptions) {
     super()
-    this.#options = knownOptions(options, ['tables', 'position', 'onFailed'], 'ChangeCapture')
-    const { tables, ...functions } = this.#options
-    assertFunctions(functions)
-    this.#tables = new Map(
-      [...checkTables(tables)].map(([name, it]) => [name, new RowChanges(name, it)])
+    this.#options = knownOptions(
+      options,
+      ['tables', 'ignore', 'position', 'onFailed'],
+      'ChangeCapture'
     )
+    const { tables, ignore, ...functions } = this.#options
+    assertFunctions(functions)
+    this.#ignore = checkNames('ignore', ignore)
+    this.#tables = new Map([...checkTables(tables)].map(([name, table]) => [name, {
+      partitions: table.partitions,
+      rows: new RowChanges(name, table, this.#warnOnce),
+      positions: new LogPositions(name, this.#warnOnce)
+    }]))
   }
 
   protected get hasRoom (): boolean {
@@ -81,32 +102,44 @@ export class ChangeCapture extends Stage<unknown, SinkEvent> {
     for (const event of events ?? []) this.give(event)
   }
 
-  /** @returns undefined for other tables, heartbeats, and `{ payload: null }` */
+  /** @returns undefined for other tables, and for messages without a row */
   #eventsOf (item: unknown): SinkEvent[] | undefined {
-    const given = isPlainObject(item) && 'payload' in item ? item['payload'] : item
-    if (given === null) return undefined
-    if (!isPlainObject(given)) throw new ValueError(`${describe(given)} is no change event`)
-    if (given['op'] === undefined && ('ts_ms' in given || 'source' in given)) return undefined
-    if (!isPlainObject(given['source'])) {
-      throw new ValueError(`${describe(given)} is no change event: it needs op and source`)
+    const message = messageOfItem(item)
+    const table = message && this.#tableOf(message.event.source)
+    if (message === undefined || table === undefined) return undefined
+    const { position } = this.#options
+    const given = position && givenAtOnce('position', position(message.event))
+    if (position !== undefined && given === undefined) {
+      throw new ValueError(`position must give a number or null, got ${describe(given)}`)
     }
-    const event = given as unknown as ChangeEvent
-    const { table: name, schema, db } = event.source as Readonly<Record<string, string>>
-    const table = this.#tables.get(`${schema ?? db}.${name}`) ?? this.#tables.get(`${name}`)
-    if (table === undefined) return undefined
-    const position = givenAtOnce('position', (this.#options.position ?? positionOf)(event))
-    if (position !== null && !(isCount(position) && isCount(position * 2 + 2))) {
+    return table.rows.eventsOf(message, table.positions.sequencesOf(message.event, given))
+  }
+
+  /** @throws ValueError for what seems to be a partition of a table that is mapped */
+  #tableOf ({ db, schema, table }: Fields): Table | undefined {
+    const names = [[db, schema, table], [schema, table], [db, table], [table]]
+      .filter(parts => parts.every(part => typeof part === 'string')).map(parts => parts.join('.'))
+    const found = names.map(name => this.#tables.get(name)).find(Boolean) ??
+      this.#tables.values().find(({ partitions }) => isAmong(names, partitions))
+    if (found !== undefined || isAmong(names, this.#ignore)) return found
+    const parent = this.#tables.keys().find(mapped =>
+      names.some(it => it.startsWith(mapped) && PARTITION_SUFFIX.test(it.slice(mapped.length)))
+    )
+    if (parent !== undefined) {
       throw new ValueError(
-        `an event of ${name} has the position ${describe(position)}: give position`
+        `${
+          names[0]
+        } seems to be a partition of ${parent}: name it in partitions of that mapping, ` +
+          'or set publish.via.partition.root=true in Debezium. If it is none, name it in ignore'
       )
     }
-    return table.eventsOf(event, position === null ? 0 : position * 2 + 2)
+    this.#warnOnce(`the table ${names[0]} is ignored: name it in tables, partitions or ignore`)
+    return undefined
   }
-}
 
-function positionOf ({ op, source: { lsn, file, pos, row } }: ChangeEvent): number | null {
-  if (op === 'r') return null
-  if (typeof file !== 'string' || typeof pos !== 'number') return (lsn ?? NaN) as number
-  // Each row has a byte at least, so this stays below the next position.
-  return Number(/\d+$/.exec(file)?.[0]) * 2 ** 32 + pos + Number(row ?? 0)
+  readonly #warnOnce = (message: string): void => {
+    if (this.#warned.has(message) || this.#warned.size >= limits.maxCaptureWarnings) return
+    this.#warned.add(message)
+    warn(this, `ChangeCapture: ${message}`)
+  }
 }

@@ -5,7 +5,10 @@ import { ConfigError } from '../../engine/errors.js'
 import { limits } from '../../engine/limits.js'
 import { knownOptions } from '../common/options.js'
 
-/** A column, or a function of the row. */
+/** Each is `table`, `schema.table`, `db.table` or `db.schema.table`, or a pattern for these. */
+export type TableNames = ReadonlyArray<string | RegExp>
+
+/** A column, or a function of the row with its decoded values. */
 export type OfRow<T> = string | ((row: Fields) => T)
 
 export interface TableMapping {
@@ -16,6 +19,8 @@ export interface TableMapping {
    * of. Default false: that is taken for a `before` with gaps.
    */
   readonly nullableKey?: boolean
+  /** The tables under whose names Debezium sends the rows of this one, such as `[/^orders_\d/]`. */
+  readonly partitions?: TableNames
   /** For a table with one row for each record: its columns, or by field the column. */
   readonly fields?: readonly string[] | Readonly<Record<string, OfRow<Value>>>
   /** For a table with many rows for each record: its primary key. The next three need it. */
@@ -35,7 +40,7 @@ type NamedColumns = ReadonlyArray<readonly [name: string, of: OfRow<Value> | 1]>
 
 export type CheckedTable =
   & Pick<TableMapping, 'key' | 'id'>
-  & { readonly nullableKey: boolean }
+  & { readonly nullableKey: boolean, readonly partitions: TableNames }
   & Readonly<Record<'fields' | 'children' | 'counters' | 'sets', NamedColumns>>
 
 export function nameOfChild (name: string, id = ''): string {
@@ -49,7 +54,21 @@ export function childrenOf (fields: Fields | null | undefined, name: string): Ma
   return new Map(own.map(([field, value]) => [field.slice(prefix.length), value]))
 }
 
-/** @throws TypeError; ConfigError where two tables would write one field */
+export function isAmong (names: readonly string[], among: TableNames): boolean {
+  return among.some(it =>
+    names.some(name => typeof it === 'string' ? name === it : name.search(it) >= 0)
+  )
+}
+
+/** @throws TypeError */
+export function checkNames (option: string, names: unknown = []): TableNames {
+  if (Array.isArray(names) && names.every(it => typeof it === 'string' || it instanceof RegExp)) {
+    return [...names]
+  }
+  throw new TypeError(`${option} must be a list of names or patterns, got ${describe(names)}`)
+}
+
+/** @throws TypeError; ConfigError if two mappings would write one field */
 export function checkTables (tables: unknown): Map<string, CheckedTable> {
   if (!isPlainObject(tables)) {
     throw new TypeError(`tables must be mappings by their names, got ${describe(tables)}`)
@@ -59,9 +78,16 @@ export function checkTables (tables: unknown): Map<string, CheckedTable> {
   for (const [table, { fields, children, counters, sets }] of all) {
     for (const [name] of [...fields, ...children, ...counters, ...sets]) {
       const other = owners.get(checkName(name, limits))
-      if (other !== undefined || name.includes(nameOfChild(''))) {
-        const why = other === undefined ? 'has a colon' : `is a field of ${other} too`
-        throw new ConfigError(`${name} of ${table} ${why}: rename it, as in { field: 'column' }`)
+      const rename = "rename it, as in { field: 'column' }"
+      if (name.includes(nameOfChild(''))) {
+        throw new ConfigError(`${name} of ${table} has a colon: ${rename}`)
+      }
+      // Tables that are given the very same mapping are partitions of one.
+      if (other !== undefined && (other === table || tables[other] !== tables[table])) {
+        throw new ConfigError(
+          `${name} of ${table} is a field of ${other} too: ${rename}, or list the partitions of ` +
+            'a table in partitions of one mapping'
+        )
       }
       owners.set(name, table)
     }
@@ -70,9 +96,9 @@ export function checkTables (tables: unknown): Map<string, CheckedTable> {
 }
 
 function checkTable (table: string, given: unknown): CheckedTable {
-  const { key, id, nullableKey = false, ...parts } = knownOptions(
+  const { key, id, nullableKey = false, partitions, ...parts } = knownOptions(
     given as TableMapping,
-    ['key', 'nullableKey', 'fields', 'id', 'children', 'counters', 'sets'],
+    ['key', 'nullableKey', 'partitions', 'fields', 'id', 'children', 'counters', 'sets'],
     `table ${table}`
   )
   const assertOfRow = (name: string, of: unknown): void => {
@@ -98,5 +124,14 @@ function checkTable (table: string, given: unknown): CheckedTable {
   if (fields.length + children.length + counters.length + sets.length === 0) {
     throw new ConfigError(`table ${table} has no fields, children, counters or sets`)
   }
-  return { key, nullableKey, ...id !== undefined && { id }, fields, children, counters, sets }
+  return {
+    key,
+    nullableKey,
+    partitions: checkNames(`partitions of ${table}`, partitions),
+    ...id !== undefined && { id },
+    fields,
+    children,
+    counters,
+    sets
+  }
 }

@@ -1,8 +1,10 @@
 /** Opens a file to append lines to it. A kill may have cut its last line. */
 import { createReadStream } from 'node:fs'
 import { open, type FileHandle } from 'node:fs/promises'
+import { buffer } from 'node:stream/consumers'
 
 const [NEWLINE, QUOTE] = [0x0a, 0x22]
+const CUT_CHARACTER = /(?:[\xc0-\xff]|[\xe0-\xff][\x80-\xbf]|[\xf0-\xff][\x80-\xbf]{2})$/
 
 export interface AppendedFile {
   readonly file: FileHandle
@@ -22,22 +24,29 @@ export async function openToAppend (
   try {
     const stats = await file.stat()
     const isRegular = stats.isFile()
-    const hasLines = isRegular && stats.size > 0
-    return {
-      file,
-      isRegular,
-      opening: hasLines ? await endOf(path, stats.size, header) : header ?? ''
-    }
+    const size = isRegular && stats.size > 0 ? await wholeBytesOf(path, stats.size) : 0
+    const opening = size > 0 ? await endOf(path, size, header) : header ?? ''
+    if (isRegular && size < stats.size) await file.truncate(size)
+    return { file, isRegular, opening }
   } catch (error) {
     await file.close()
     throw error
   }
 }
 
+/** The size without a character that was cut: no reader of UTF-8 would get past that. */
+async function wholeBytesOf (path: string, size: number): Promise<number> {
+  const end = await buffer(createReadStream(path, { start: Math.max(0, size - 3) }))
+  return size - (CUT_CHARACTER.exec(end.toString('latin1'))?.[0].length ?? 0)
+}
+
 /** Only all quotes of a CSV tell whether it ends within a cell, so that is read whole. */
 async function endOf (path: string, size: number, header: string | undefined): Promise<string> {
   const expected = Buffer.from(header ?? '')
-  const chunks = createReadStream(path, { start: header === undefined ? size - 1 : 0 })
+  const chunks = createReadStream(path, {
+    start: header === undefined ? size - 1 : 0,
+    end: size - 1
+  })
   let [read, isQuoted, last] = [0, false, NEWLINE]
   for await (const chunk of chunks as AsyncIterable<Buffer>) {
     const part = expected.subarray(read, read + chunk.length)

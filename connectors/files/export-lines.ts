@@ -73,17 +73,18 @@ export async function* readExport (
   file: string,
   onBytes?: (bytes: number) => void
 ): AsyncGenerator<Exported, void, undefined> {
-  const text = new TextDecoder('utf-8', { fatal: true })
   const input = readBytes(file, process.stdin, onBytes)
-  for await (const lines of readLines(input, limits.maxExportLineBytes)) {
-    for (const { line, bytes } of lines) {
+  const notText = (line: number): string =>
+    `${inputName(file)} is damaged: it is not UTF-8, in line ${line} or later`
+  for await (const lines of readLines(input, 'utf-8', limits.maxExportLineBytes, notText)) {
+    for (const { line, text } of lines) {
       let item: unknown
       try {
-        if (bytes === undefined) {
+        if (text === undefined) {
           throw new RangeError(`it has over ${limits.maxExportLineBytes} bytes`)
         }
         item = unescaped(
-          JSON.parse(verified(text.decode(bytes))),
+          JSON.parse(verified(text)),
           limits.maxValueDepth + DEPTH_AROUND_VALUES
         )
       } catch (error) {

@@ -7,7 +7,7 @@
 import { Writable } from 'node:stream'
 import { stringify } from 'csv-stringify/sync'
 import { asError, messageOf } from '../../engine/base/thrown.js'
-import type { Fields } from '../../engine/base/values.js'
+import type { Fields, Value } from '../../engine/base/values.js'
 import { Semaphore } from '../../engine/calls/semaphore.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { ConfigError } from '../../engine/errors.js'
@@ -19,19 +19,31 @@ import { Mark } from '../common/mark.js'
 import { knownOptions } from '../common/options.js'
 import { callBackAfter, type StreamCallback } from '../common/stage.js'
 import { openToAppend, type AppendedFile } from './appending.js'
-import { formatOf } from './file-source.js'
 import { jsonFields } from './json-fields.js'
+import { textOfNumber } from './numbers.js'
 import { OutputError } from './output-error.js'
-import type { RowFormat } from './rows.js'
+import type { ColumnType, RowFormat } from './row-types.js'
+import { assertTypes, formatOf } from './rows.js'
 
 export interface FileSinkOptions {
   /** Default: by the name of the file. */
   readonly format?: RowFormat
   /**
-   * Of a CSV, which needs them. A column is that of the item, or else of its `fields`. Lists and
+   * Of a CSV, which needs them. A column is that of the item's `fields`, or else of the item, as
+   * `key` is. `$version` is only that of the item, and `fields.version` only the field. Lists and
    * objects are written as JSON. An empty file gets a header, and any other must have this one.
    */
   readonly columns?: readonly string[]
+  /**
+   * As those of the FileSource that is to read the CSV. A value of another type is refused. A
+   * column of the type 'json' takes any value, and keeps null and the text "1" apart from 1.
+   */
+  readonly types?: Readonly<Record<string, ColumnType>>
+  /**
+   * Puts `'` before a text that a spreadsheet would run as a formula: one that starts with `=`,
+   * `+`, `-`, `@`, a tab or a carriage return. Default true. Set false if programs read it.
+   */
+  readonly escapeFormulas?: boolean
 }
 
 /** Takes plain objects, such as the records of a Source. It fails with OUTPUT_UNWRITABLE. */
@@ -39,6 +51,8 @@ export class FileSink extends Writable {
   readonly counts = { written: 0, waiting: 0 }
   readonly #path: string
   readonly #columns: readonly string[] | undefined
+  readonly #types: ReadonlyMap<string, ColumnType>
+  readonly #escapeFormulas: boolean
   readonly #writes = new Semaphore(1)
   #open: AppendedFile | undefined
   #failure: OutputError | undefined
@@ -48,14 +62,24 @@ export class FileSink extends Writable {
   /** @throws TypeError, ConfigError */
   constructor (path: string, options: FileSinkOptions = {}) {
     super({ objectMode: true })
-    const { format, columns } = knownOptions(options, ['format', 'columns'], 'FileSink')
+    const { format, columns, types, escapeFormulas = true } = knownOptions(
+      options,
+      ['format', 'columns', 'types', 'escapeFormulas'],
+      'FileSink'
+    )
+    assertTypes(types)
+    if (typeof escapeFormulas !== 'boolean') {
+      throw new TypeError(`escapeFormulas must be true or false, got ${describe(escapeFormulas)}`)
+    }
+    this.#types = new Map(Object.entries(types ?? {}))
+    this.#escapeFormulas = escapeFormulas
     const areNames = Array.isArray(columns) && columns.length > 0 &&
       columns.every(name => typeof name === 'string')
     this.#path = path
     this.#columns = areNames ? [...columns] : undefined
     const mistake = formatOf(path, format) === 'csv'
       ? areNames ? undefined : `a CSV needs a list of columns, got ${describe(columns)}`
-      : columns && 'only a CSV has columns'
+      : (columns ?? types) && 'only a CSV has columns and types'
     if (mistake !== undefined) throw new ConfigError(mistake)
     if (/\.gz$/i.test(path)) throw new ConfigError(`a FileSink writes no gzip: rename ${path}`)
   }
@@ -87,11 +111,32 @@ export class FileSink extends Writable {
 
   #lineOf (item: unknown): string {
     if (!isPlainObject(item)) throw new TypeError(`a FileSink takes objects, got ${describe(item)}`)
-    const json = JSON.stringify(item, withBytes)
+    const json = JSON.stringify(item, readableValue)
     if (this.#columns === undefined) return `${json}\n`
     const row = JSON.parse(json) as Fields
-    const all = { ...isPlainObject(row['fields']) && row['fields'], ...row }
-    return csvLine(this.#columns.map(name => Object.hasOwn(all, name) ? all[name] : null))
+    return this.#csvLine(this.#columns.map(name => this.#cellOf(name, valueIn(row, name))))
+  }
+
+  #cellOf (column: string, value: Value | undefined): unknown {
+    const type = this.#types.get(column)
+    if (value === undefined || typeof value === 'number' && type === 'json') return value
+    if (type === 'json') return JSON.stringify(value, readableValue)
+    if (type === undefined || value === null || typeof value === type) return value
+    throw new TypeError(`column ${column} has the type ${type}, but got ${describe(value)}`)
+  }
+
+  #csvLine (cells: readonly unknown[]): string {
+    const line = stringify([[...cells]], {
+      cast: {
+        boolean: String,
+        number: textOfNumber,
+        object: it => JSON.stringify(it, readableValue)
+      },
+      escape_formulas: this.#escapeFormulas,
+      // Readers trim cells that have no quotes, and may split at semicolons and tabs.
+      quoted_match: /^$|^\s|\s$|[\r;\t]/
+    })
+    return line === '\n' ? '""\n' : line // an empty line is no row
   }
 
   /** The lines that it has taken are written, also where another stream has failed. */
@@ -119,7 +164,7 @@ export class FileSink extends Writable {
 
   async #append (isDurable: boolean): Promise<void> {
     if (this.#open === undefined) {
-      this.#open = await openToAppend(this.#path, this.#columns && csvLine(this.#columns))
+      this.#open = await openToAppend(this.#path, this.#columns && this.#csvLine(this.#columns))
       this.#text = this.#open.opening + this.#text
     }
     const [{ file, isRegular }, text, lines] = [this.#open, this.#text, this.counts.waiting]
@@ -131,17 +176,22 @@ export class FileSink extends Writable {
   }
 }
 
-/** A Buffer has made its own JSON by the time that a replacer sees it. */
-function withBytes (
+function valueIn (item: Fields, column: string): Value | undefined {
+  const fields = isPlainObject(item['fields']) ? item['fields'] : {}
+  const places = [[fields, column], [item, column], [item, column.replace(/^\$/, '')], [fields,
+    column.replace(/^fields\./, '')]] as const
+  const [place, name = ''] = places.find(([object, key]) => Object.hasOwn(object, key)) ?? []
+  return place?.[name]
+}
+
+/** A replacer for JSON that FileSource reads back the same. */
+function readableValue (
   this: Readonly<Record<string, unknown>>,
   name: string,
   value: unknown
 ): unknown {
-  const bytes = this[name]
-  return bytes instanceof Uint8Array ? jsonFields({ bytes })['bytes'] : value
-}
-
-function csvLine (cells: readonly unknown[]): string {
-  const line = stringify([[...cells]], { cast: { boolean: String }, quoted_match: /^$|\r/ })
-  return line === '\n' ? '""\n' : line // an empty line is no row
+  const bytes = this[name] // a Buffer has made its own JSON by now
+  if (bytes instanceof Uint8Array) return jsonFields({ bytes })['bytes']
+  const isLarge = Number.isInteger(value) && !Number.isSafeInteger(value)
+  return isLarge ? JSON.rawJSON(textOfNumber(value as number)) : value
 }

@@ -1,46 +1,48 @@
 /** A Readable of the rows of a CSV or NDJSON file, as `millpond ingest` reads them. */
 import { Readable } from 'node:stream'
 import { asError } from '../../engine/base/thrown.js'
-import type { Fields } from '../../engine/base/values.js'
-import { describe } from '../../engine/checks/plain.js'
-import { assertFunctions, assertOneOf, knownOptions } from '../common/options.js'
+import { assertFunctions, knownOptions } from '../common/options.js'
 import { callBackAfter, type StreamCallback } from '../common/stage.js'
+import { warn } from '../common/warnings.js'
 import { InputError, inputName } from './input.js'
-import { assertColumns, toEvent, type EventColumns } from './row-events.js'
-import { inferFormat, readRows, type BadRow, type FileRow, type RowFormat } from './rows.js'
+import { eventReader } from './row-events.js'
+import type { BadRow, FileRow, ReadOptions } from './row-types.js'
+import { CSV_OPTIONS, readRows } from './rows.js'
 
-/** With `key` it gives the events of a Sink, and else the rows. Those of a CSV have only texts. */
-export interface FileSourceOptions extends Partial<EventColumns> {
-  /** Default: by the name of the file. */
-  readonly format?: RowFormat
-  /** Is told of a row that cannot be used. Where it throws or is not given, the stream fails. */
+/** With `key` it gives the events of a Sink, and else the rows. */
+export interface FileSourceOptions extends ReadOptions {
+  /** Gets a row that cannot be used. If it throws or is not given, the stream fails. */
   readonly onBadRow?: (row: BadRow) => unknown
 }
 
-/** It fails with ConfigError where the file cannot be opened, else with INPUT_UNREADABLE. */
+const NEED_KEY = ['at', 'atFormat', 'atZone', 'fields'] as const
+
+/**
+ * It fails with ConfigError if the file cannot be opened or its header cannot be used, and else
+ * with INPUT_UNREADABLE. It emits 'warning' with a message about how a column is read.
+ */
 export class FileSource extends Readable {
   readonly counts = { read: 0, failed: 0 }
   readonly #rows: AsyncIterator<FileRow>
-  readonly #columns: EventColumns | undefined
+  readonly #eventOf: ReturnType<typeof eventReader> | undefined
   readonly #onBadRow: (row: BadRow) => unknown
 
   /** @param file a path, or '-' for standard input. @throws TypeError, ConfigError */
   constructor (file: string, options: FileSourceOptions = {}) {
     super({ objectMode: true })
-    const { format, onBadRow, ...columns } = knownOptions(
+    const { onBadRow, ...given } = knownOptions(
       options,
-      ['format', 'onBadRow', 'key', 'at', 'fields'],
+      ['key', 'format', 'encoding', 'types', 'onBadRow', ...NEED_KEY, ...CSV_OPTIONS],
       'FileSource'
     )
-    const { key } = columns
-    if (key === undefined && Object.keys(columns).length > 0) {
-      throw new TypeError('at and fields of a FileSource need a key')
+    const { key } = given
+    if (key === undefined && NEED_KEY.some(name => name in given)) {
+      throw new TypeError(`${NEED_KEY.join(', ')} of a FileSource need a key`)
     }
     assertFunctions({ onBadRow })
-    const named = this.#columns = key === undefined ? undefined : { ...columns, key }
-    const onHeader = (header: readonly string[]): void => named && assertColumns(header, named)
-    const rows = readRows({ file, format: formatOf(file, format), onHeader })
-    this.#rows = rows[Symbol.asyncIterator]()
+    this.#eventOf = key === undefined ? undefined : eventReader({ ...given, key })
+    const onWarning = (message: string): void => warn(this, `${inputName(file)}: ${message}`)
+    this.#rows = readRows({ ...given, file, onWarning })[Symbol.asyncIterator]()
     this.#onBadRow = onBadRow ?? (({ line, problem }) => {
       throw new InputError(`line ${line} of ${inputName(file)}: ${problem}`)
     })
@@ -63,30 +65,19 @@ export class FileSource extends Readable {
 
   async #next (): Promise<object | null> {
     for (let next = await this.#rows.next(); next.done !== true; next = await this.#rows.next()) {
-      const item = this.#itemOf(next.value)
+      const row = next.value
+      const item = this.#eventOf === undefined ? row : this.#eventOf(row)
+      if (item === undefined) continue
       if ('problem' in item) {
         this.counts.failed++
-        await this.#onBadRow({ line: next.value.line, problem: item.problem })
-      } else {
-        this.counts.read++
-        return item.value
+        await this.#onBadRow({ line: row.line, problem: item.problem })
+        continue
       }
+      this.counts.read++
+      if ('line' in item) return item.value
+      const { isOfDump: _, ...event } = item
+      return event
     }
     return null
   }
-
-  #itemOf (row: FileRow): Pick<BadRow, 'problem'> | { readonly value: Fields } {
-    if (this.#columns === undefined) return row
-    const event = toEvent(row, this.#columns)
-    if ('problem' in event) return event
-    const { isOfDump: _, ...value } = event
-    return { value }
-  }
-}
-
-/** @throws TypeError, ConfigError */
-export function formatOf (file: string, format: RowFormat | undefined): RowFormat {
-  if (typeof file !== 'string') throw new TypeError(`a path must be a text, got ${describe(file)}`)
-  if (format !== undefined) assertOneOf('format', format, ['csv', 'ndjson'])
-  return format ?? inferFormat(file)
 }

@@ -39,89 +39,56 @@ export async function* readBytes (
   onBytes?: (bytes: number) => void
 ): AsyncGenerator<Buffer> {
   const source = file === '-' ? stdin : createReadStream(file, { highWaterMark: CHUNK_BYTES })
-  const plain = source[Symbol.asyncIterator]() as AsyncIterator<Uint8Array | string>
-  const chunks = onBytes === undefined ? plain : counted(plain, onBytes)
+  const chunks = chunksOf(source, file, onBytes)
   try {
-    const head = await readHead(chunks, file)
-    if (head.subarray(0, GZIP_MAGIC.length).equals(GZIP_MAGIC)) {
-      yield* gunzipped(rest(head, chunks, file), file)
-    } else if (/\.gz$/i.test(file)) {
+    const { value: head = Buffer.alloc(0) } = await chunks.next()
+    if (head.subarray(0, GZIP_MAGIC.length).equals(GZIP_MAGIC)) yield* gunzipped(head, chunks, file)
+    else if (/\.gz$/i.test(file)) {
       throw new InputError(`${file} is named .gz but does not hold gzip data`)
     } else {
-      yield* rest(head, chunks, file)
+      yield head
+      yield* chunks
     }
   } finally {
     // A gunzip reads ahead, and the return would wait behind that read while a pipe is quiet.
     if (source instanceof Readable) source.destroy()
-    await plain.return?.()
+    await chunks.return(undefined)
   }
 }
 
-function counted (
-  chunks: AsyncIterator<Uint8Array | string>,
-  onBytes: (bytes: number) => void
-): AsyncIterator<Uint8Array | string> {
+/** The first chunk is long enough to recognise gzip by: a pipe may deliver single bytes. */
+async function* chunksOf (
+  source: AsyncIterable<Uint8Array | string>,
+  file: string,
+  onBytes?: (bytes: number) => void
+): AsyncGenerator<Buffer, undefined> {
+  const held: Buffer[] = []
   let bytes = 0
-  return {
-    async next () {
-      const next = await chunks.next()
-      if (next.done !== true) onBytes(bytes += Buffer.byteLength(next.value))
-      return next
-    }
-  }
-}
-
-/** Enough bytes to recognise gzip by: a pipe may deliver them one at a time. */
-async function readHead (
-  chunks: AsyncIterator<Uint8Array | string>,
-  file: string
-): Promise<Buffer> {
-  let head: Buffer = Buffer.alloc(0)
-  while (head.length < GZIP_MAGIC.length) {
-    const chunk = await pull(chunks, file)
-    if (chunk === undefined) break
-    head = head.length === 0 ? chunk : Buffer.concat([head, chunk])
-  }
-  return head
-}
-
-async function* rest (
-  head: Buffer,
-  chunks: AsyncIterator<Uint8Array | string>,
-  file: string
-): AsyncGenerator<Buffer> {
-  for (
-    let chunk: Buffer | undefined = head;
-    chunk !== undefined;
-    chunk = await pull(chunks, file)
-  ) yield chunk
-}
-
-async function pull (
-  chunks: AsyncIterator<Uint8Array | string>,
-  file: string
-): Promise<Buffer | undefined> {
   try {
-    const next = await chunks.next()
-    if (next.done === true) return undefined
-    const chunk = next.value
-    return typeof chunk === 'string'
-      ? Buffer.from(chunk)
-      : Buffer.from(chunk.buffer, chunk.byteOffset, chunk.byteLength)
+    for await (const chunk of source) {
+      held.push(Buffer.from(chunk))
+      bytes += Buffer.byteLength(chunk)
+      onBytes?.(bytes)
+      if (bytes >= GZIP_MAGIC.length) yield Buffer.concat(held.splice(0))
+    }
+    yield* held
   } catch (error) {
-    if (error instanceof InputError) throw error
-    const reason = messageOf(error)
     // Only opening has these: the mistake is in the argument, and nothing was read yet.
     if (/^E(NOENT|ACCES|PERM|ISDIR|NOTDIR|LOOP|NAMETOOLONG)$/.test(errorCodeOf(error))) {
-      throw new ConfigError(`cannot read ${inputName(file)}: ${reason}`, error)
+      throw new ConfigError(`cannot read ${inputName(file)}: ${messageOf(error)}`, error)
     }
-    throw new InputError(`reading ${inputName(file)} failed: ${reason}`, error)
+    throw new InputError(`reading ${inputName(file)} failed: ${messageOf(error)}`, error)
   }
 }
 
-async function* gunzipped (chunks: AsyncIterator<Buffer>, file: string): AsyncGenerator<Buffer> {
+async function* gunzipped (
+  head: Buffer,
+  chunks: AsyncGenerator<Buffer, undefined>,
+  file: string
+): AsyncGenerator<Buffer> {
+  const data = `the gzip data of ${inputName(file)}`
   const gunzip = createGunzip({ chunkSize: CHUNK_BYTES })
-  const fed = feed(gunzip, chunks)
+  const fed = feed(gunzip, head, chunks)
   fed.catch((error: unknown) => gunzip.destroy(asError(error))) // the loop below throws it
   let bytes = 0
   try {
@@ -129,32 +96,20 @@ async function* gunzipped (chunks: AsyncIterator<Buffer>, file: string): AsyncGe
       bytes += chunk.length
       yield chunk
     }
-    const unread = await fed
-    for await (const chunk of rest(unread, chunks, file)) {
-      if (chunk.every(byte => byte === 0)) continue
+    for (let rest: Buffer | undefined = await fed; rest; rest = (await chunks.next()).value) {
+      if (rest.every(byte => byte === 0)) continue
       throw new InputError(
-        `the gzip data of ${inputName(file)} ends after ${gunzip.bytesWritten} bytes, and more ` +
-          'follows that was not read; is the file damaged, or made of several?'
+        `${data} ends after ${gunzip.bytesWritten} bytes, and more follows that was not read; is ` +
+          'the file damaged, or made of several?'
       )
     }
   } catch (error) {
-    if (errorCodeOf(error) === 'Z_BUF_ERROR') {
-      throw new InputError(
-        `the gzip data of ${
-          inputName(file)
-        } is cut off after ${bytes} uncompressed bytes; is the file complete?`,
-        error
-      )
-    }
-    if (errorCodeOf(error).startsWith('Z_')) {
-      throw new InputError(
-        `the gzip data of ${inputName(file)} is damaged after ${bytes} uncompressed bytes: ${
-          (error as Error).message
-        }`,
-        error
-      )
-    }
-    throw error
+    if (!errorCodeOf(error).startsWith('Z_')) throw error
+    const where = `after ${bytes} uncompressed bytes`
+    const fault = errorCodeOf(error) === 'Z_BUF_ERROR'
+      ? `is cut off ${where}; is the file complete?`
+      : `is damaged ${where}: ${messageOf(error)}`
+    throw new InputError(`${data} ${fault}`, error)
   } finally {
     gunzip.destroy()
   }
@@ -164,11 +119,15 @@ async function* gunzipped (chunks: AsyncIterator<Buffer>, file: string): AsyncGe
  * Node ends a gunzip at a zero behind a member, and says nothing of what follows.
  * @returns the bytes that it has left of the last chunk
  */
-async function feed (gunzip: Gunzip, chunks: AsyncIterator<Buffer>): Promise<Buffer> {
+async function feed (
+  gunzip: Gunzip,
+  head: Buffer,
+  chunks: AsyncIterator<Buffer, undefined>
+): Promise<Buffer> {
   let goOn = (): void => {}
   gunzip.once('close', () => goOn()) // it need not call back once it has ended
-  for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) {
-    const [chunk, before] = [next.value, gunzip.bytesWritten]
+  for (let chunk: Buffer | undefined = head; chunk; chunk = (await chunks.next()).value) {
+    const before = gunzip.bytesWritten
     await new Promise<void>(resolve => gunzip.write(chunk, goOn = () => resolve()))
     const taken = gunzip.bytesWritten - before
     if (taken < chunk.length || gunzip.destroyed) return chunk.subarray(taken)

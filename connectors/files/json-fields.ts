@@ -29,7 +29,7 @@ export function fieldsOfJson (fields: Fields, depth: number): Fields {
 }
 
 /** @param depth values that lie deeper stay as they are, to be refused by the cache */
-function valueOfJson (value: Value, depth: number): Value {
+export function valueOfJson (value: Value, depth: number): Value {
   if (typeof value !== 'object' || value === null || depth < 0) return value
   if (Array.isArray(value)) return (value as Value[]).map(item => valueOfJson(item, depth - 1))
   const { base64, ...others } = value as Fields

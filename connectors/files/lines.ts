@@ -1,63 +1,46 @@
 /**
- * Cuts bytes into physical lines, numbered from 1, without ever holding more of one line than a
- * bound.
- *
- * A line keeps its line end (`\n` or `\r\n`), because inside a quoted CSV field it is data; the
- * last one may have none. A lone `\r` does not end a line. Lines come in arrays, one per chunk that
- * completed any: awaiting each by itself would cost more than the cutting.
+ * Decodes bytes and cuts the text into lines, numbered from 1. A line keeps its end (`\n`, `\r\n`
+ * or `\r`), which is data inside a quoted CSV cell. Lines come in one array for each chunk, because
+ * awaiting each would cost more than the cutting.
  */
-const NEWLINE = 0x0a
-const BOM = Buffer.from([0xef, 0xbb, 0xbf])
+import { errorCodeOf } from '../../engine/base/thrown.js'
+import { InputError } from './input.js'
+
+/** A `\r` at the end of a chunk waits: a `\n` may follow. */
+const LINES = /[^\r\n]*(?:\r?\n|\r(?!$))/gy
 
 export interface Line {
   readonly line: number
-  /** undefined: the line is longer than the bound and was thrown away. */
-  readonly bytes: Buffer | undefined
+  /** Undefined if the line is longer than the limit. Such a line is never held whole. */
+  readonly text: string | undefined
 }
 
-/** A byte order mark in front of the first line is dropped. */
+/** @param notText the message for invalid bytes, given the first line that was not read */
 export async function* readLines (
-  chunks: AsyncIterable<Buffer>,
-  maxLineBytes: number
+  chunks: AsyncIterable<Uint8Array>,
+  encoding: string,
+  maxLength: number,
+  notText: (line: number) => string
 ): AsyncGenerator<Line[]> {
-  let line = 0
-  /**
-   * The pieces of a line that began in an earlier chunk; emptied, but still counted, once it is too
-   * long.
-   */
-  let pieces: Buffer[] = []
-  let piecesBytes = 0
-
-  const finish = (tail: Buffer): Line => {
-    const lineBytes = piecesBytes + tail.length
-    const bytes = lineBytes > maxLineBytes
-      ? undefined
-      : pieces.length === 0
-      ? tail
-      : Buffer.concat([...pieces, tail])
-    pieces = []
-    piecesBytes = 0
-    line++
-    return { line, bytes: line === 1 && bytes !== undefined ? withoutBom(bytes) : bytes }
+  const decoder = new TextDecoder(encoding, { fatal: true })
+  let [line, open, dropped] = [0, '', 0]
+  const lineOf = (text: string): Line => {
+    const length = dropped + text.length
+    dropped = 0
+    return { line: ++line, text: length > maxLength ? undefined : text }
   }
-
-  for await (const chunk of chunks) {
-    const lines: Line[] = []
-    let start = 0
-    for (let at = chunk.indexOf(NEWLINE); at !== -1; at = chunk.indexOf(NEWLINE, start)) {
-      lines.push(finish(chunk.subarray(start, at + 1)))
-      start = at + 1
+  try {
+    for await (const chunk of chunks) {
+      open += decoder.decode(chunk, { stream: true })
+      const texts: string[] = open.match(LINES) ?? []
+      open = open.slice(texts.reduce((sum, text) => sum + text.length, 0))
+      if (texts.length > 0) yield texts.map(lineOf)
+      if (open.length > maxLength) [dropped, open] = [maxLength, open.slice(-1)]
     }
-    if (start < chunk.length) {
-      piecesBytes += chunk.length - start
-      if (piecesBytes > maxLineBytes) pieces = []
-      else pieces.push(chunk.subarray(start))
-    }
-    if (lines.length > 0) yield lines
+    open += decoder.decode()
+  } catch (error) {
+    if (errorCodeOf(error) !== 'ERR_ENCODING_INVALID_ENCODED_DATA') throw error
+    throw new InputError(notText(line + 1), error)
   }
-  if (piecesBytes > 0) yield [finish(Buffer.alloc(0))]
-}
-
-function withoutBom (bytes: Buffer): Buffer {
-  return bytes.subarray(0, BOM.length).equals(BOM) ? bytes.subarray(BOM.length) : bytes
+  if (open !== '') yield [lineOf(open)]
 }

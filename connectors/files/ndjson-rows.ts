@@ -1,57 +1,84 @@
-/**
- * NDJSON: one JSON object per line. Blank lines are passed over; every other line that is not an
- * object is a problem of its own line and of no other, since a JSON text cannot contain a line end.
- */
-import { isUtf8 } from 'node:buffer'
-import type { Fields } from '../../engine/base/values.js'
-import { isPlainObject } from '../../engine/checks/plain.js'
+/** NDJSON: one JSON object on each line. Blank lines are skipped, and a bad one costs no other. */
+import { messageOf } from '../../engine/base/thrown.js'
+import type { Fields, Value } from '../../engine/base/values.js'
+import { describe, isPlainObject } from '../../engine/checks/plain.js'
 import { limits } from '../../engine/limits.js'
+import { ColumnTypes } from './column-types.js'
+import { fieldsOfJson } from './json-fields.js'
 import type { Line } from './lines.js'
-import { quoteRounded, readsBackInDump } from './numbers.js'
-import type { GoodRow, FileRow } from './row-types.js'
+import { parseJson, parseWithTexts, readsBackInDump } from './numbers.js'
+import { TOO_LONG, type FileRow, type ReadOptions } from './row-types.js'
+
+const ADVICE = 'NDJSON has one whole object on each line'
 
 export async function* ndjsonRows (
-  lines: AsyncIterable<readonly Line[]>,
-  maxRowBytes: number = limits.maxRowBytes
+  batches: AsyncIterable<readonly Line[]>,
+  options: ReadOptions,
+  warn: (message: string) => void
 ): AsyncGenerator<FileRow> {
-  for await (const some of lines) {
-    for (const line of some) {
-      const row = parseLine(line, maxRowBytes)
-      if (row !== undefined) yield row
+  const declared = Object.entries(options.types ?? {}).filter(([, type]) => type !== 'json')
+  const types = new ColumnTypes(new Map(), options, false, warn)
+  /** By field, whether it held a text or a number first; null once the user was warned. */
+  const seen = new Map<string, string | null>()
+  const noteType = (name: string, type: string): void => {
+    const first = seen.get(name)
+    if (first === undefined && seen.size < limits.maxCsvColumns) seen.set(name, type)
+    if (!first || first === type || name === options.key || options.types?.[name]) return
+    if (options.fields?.includes(name) === false) return
+    seen.set(name, null)
+    warn(`column '${name}' holds numbers and texts; give --types ${name}=number or ${name}=string`)
+  }
+
+  const rowOf = (line: number, text: string): FileRow => {
+    const parsed = parseJson(text)
+    if (!isPlainObject(parsed)) {
+      return { line, problem: `the line holds ${describe(parsed)}; ${ADVICE}` }
+    }
+    const withBytes = (fields: Fields): Record<string, Value> =>
+      text.includes('"base64"') ? fieldsOfJson(fields, limits.maxValueDepth) : fields
+    const value = withBytes(parsed as Fields)
+    let written: Fields | undefined
+    for (const [column, type] of declared) {
+      const given = Object.hasOwn(value, column) ? value[column] ?? null : null
+      if (given === null || typeof given === type) continue
+      written ??= parseWithTexts(text, () => false) as Fields // 1.10 is not 1.1
+      const cell = written[column] ?? null
+      const read = typeof cell === 'object' ? undefined : types.valueOf(column, String(cell).trim())
+      if (read === undefined) {
+        return {
+          line,
+          problem: `column '${column}' has the type ${type}, but holds ${describe(given)}`
+        }
+      }
+      value[column] = read
+    }
+    for (const name in value) {
+      const type = typeof value[name]
+      if (type === 'string' || type === 'number') noteType(name, type)
+    }
+    if (!isOfDump(value)) return { line, value }
+    const { fields } = parseJson(text, readsBackInDump) as { fields: Fields }
+    return { line, value, dumped: withBytes(fields) }
+  }
+
+  for await (const lines of batches) {
+    for (const { line, text } of lines) {
+      if (text?.trim() === '') continue
+      let row: FileRow
+      try {
+        row = text === undefined ? { line, problem: TOO_LONG } : rowOf(line, text.trim())
+      } catch (error) {
+        const problem = error instanceof RangeError
+          ? `the line is nested more than ${limits.maxValueDepth} deep`
+          : `the line is not valid JSON: ${messageOf(error)}; ${ADVICE}`
+        row = { line, problem }
+      }
+      yield row
     }
   }
 }
 
-function parseLine ({ line, bytes }: Line, maxRowBytes: number): FileRow | undefined {
-  if (bytes === undefined) {
-    return { line, problem: `the line is longer than the ${maxRowBytes} bytes a row may have` }
-  }
-  // Decoding would put replacement characters where the bytes are wrong, and the damage would pass
-  // for text.
-  if (!isUtf8(bytes)) return { line, problem: 'the line is not UTF-8' }
-  const text = bytes.toString('utf8').trim()
-  if (text === '') return undefined
-  let value: unknown
-  try {
-    value = JSON.parse(text)
-  } catch (error) {
-    return { line, problem: `the line is not valid JSON: ${(error as Error).message}` }
-  }
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-    return {
-      line,
-      problem: `the line holds ${
-        value === null ? 'null' : Array.isArray(value) ? 'an array' : `a ${typeof value}`
-      }, not an object`
-    }
-  }
-  const row = value as GoodRow['value']
-  const parsed = (json: string) => json === text ? row : JSON.parse(json) as GoodRow['value']
-  const dumped = isOfDump(row) && parsed(quoteRounded(text, readsBackInDump))['fields'] as Fields
-  return { line, value: parsed(quoteRounded(text)), ...dumped === false ? {} : { dumped } }
-}
-
-function isOfDump (row: GoodRow['value']): boolean {
+function isOfDump (row: Fields): boolean {
   return typeof row['key'] === 'string' && isPlainObject(row['fields']) &&
     Number.isSafeInteger(row['version']) && Object.keys(row).join() === 'key,fields,version'
 }

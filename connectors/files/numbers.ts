@@ -7,7 +7,6 @@
 const MOST_CHARS = 100
 /** Each number that may not read back has this, and most lines do not. */
 const MAY_BE_ROUNDED = /[\d.]{16}|\de[+-]?\d{3}/i
-const TEXT_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.e+-]*/gi
 
 /**
  * Whether a whole number is a safe integer, or another one is a double to all its digits.
@@ -35,11 +34,20 @@ export function readsBackInDump (text: string): boolean {
   return String(Number(text)) === text || readsBack(text)
 }
 
-/** @param json valid JSON. @returns it with quotes around each number that does not read back */
-export function quoteRounded (json: string, isExact = readsBack): string {
-  if (!MAY_BE_ROUNDED.test(json)) return json
-  return json.replace(
-    TEXT_OR_NUMBER,
-    token => token.startsWith('"') || isExact(token) ? token : `"${token}"`
+/** Numbers that are not exact become text. @throws SyntaxError; RangeError for deep nesting */
+export function parseJson (json: string, isExact = readsBack): unknown {
+  return MAY_BE_ROUNDED.test(json) ? parseWithTexts(json, isExact) : JSON.parse(json)
+}
+
+export function parseWithTexts (json: string, staysNumber: (text: string) => boolean): unknown {
+  return JSON.parse(
+    json,
+    (_, value: unknown, { source = '' }: { source?: string } = {}) =>
+      typeof value === 'number' && !staysNumber(source) ? source : value
   )
+}
+
+/** A large whole number gets an exponent. Its digits alone would be read back as an id. */
+export function textOfNumber (number: number): string {
+  return Math.abs(number) > Number.MAX_SAFE_INTEGER ? number.toExponential() : String(number)
 }

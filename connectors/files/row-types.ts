@@ -1,30 +1,56 @@
-/**
- * The rows that the readers of CSV and NDJSON hand out: one at a time, good or bad. A bad row is
- * reported and skipped, and never stops the rows behind it.
- */
-import type { Fields, Value } from '../../engine/base/values.js'
+/** The options of the CSV and NDJSON readers, and the rows that they give. */
+import type { Fields } from '../../engine/base/values.js'
+import { limits } from '../../engine/limits.js'
+import type { TimeOptions } from './time-formats.js'
+
+export const FORMATS = ['csv', 'ndjson'] as const
+export const COLUMN_TYPES = ['string', 'number', 'boolean', 'json'] as const
+export const EMPTY_CELLS = ['skip', 'null', 'text'] as const
+export const TOO_LONG = `the line is longer than the ${limits.maxRowBytes} bytes a row may have`
+
+export type RowFormat = typeof FORMATS[number]
+export type ColumnType = typeof COLUMN_TYPES[number]
+
+/** Each is also a flag of `millpond ingest`, which messages name: `--at-zone` is `atZone`. */
+export interface ReadOptions extends TimeOptions {
+  /** The column that holds the key. It is no field, unless `fields` names it. */
+  readonly key?: string
+  /** The column that holds the event time. */
+  readonly at?: string
+  /** The columns to take as fields. Default: all but the key. */
+  readonly fields?: readonly string[]
+  /** By column. Others of a CSV are inferred if there is a `key`, and are text if not. */
+  readonly types?: Readonly<Record<string, ColumnType>>
+  /** Default: by the name of the file. */
+  readonly format?: RowFormat
+  /** A label that TextDecoder knows, such as 'windows-1252'. Default 'utf-8'. */
+  readonly encoding?: string
+  /** Of a CSV, as the rest. Default: comma, semicolon or tab, whichever the header has most of. */
+  readonly delimiter?: string
+  /** The line of the header, from 1. Default: the first one that is not blank. */
+  readonly headerLine?: number
+  /** The decimal mark. With it, numbers may have thousands separators. */
+  readonly decimal?: '.' | ','
+  /** Texts that count as an empty cell, such as 'NA'. */
+  readonly missing?: readonly string[]
+  /** An empty cell leaves its field alone ('skip', the default), or sets it to null or ''. */
+  readonly emptyCells?: typeof EMPTY_CELLS[number]
+}
 
 export interface GoodRow {
-  /** The physical line the row starts on, from 1; a header and blank lines count. */
+  /** The line on which the row starts, from 1. A header and blank lines count. */
   readonly line: number
-  readonly value: { readonly [column: string]: Value }
-  /**
-   * The names in the header, for a format that has one. Every row then has all of them, and every
-   * value is the text that stood in the file. Without them (NDJSON) rows may differ, and values
-   * have the types they were written with.
-   */
-  readonly columns?: readonly string[]
-  /** Where it has the form of a line of `millpond dump`: its fields, whose numbers were doubles. */
+  readonly value: Fields
+  /** Of a CSV: the cell of the key as it was written, whatever the type of its column is. */
+  readonly key?: string
+  /** Of a line of `millpond dump`: its fields, whose numbers were doubles. */
   readonly dumped?: Fields
 }
 
 export interface BadRow {
   readonly line: number
-  /** Why the row cannot be used; a phrase that reads well behind 'line 7: '. */
+  /** Why the row cannot be used, as a phrase that follows 'line 7: '. */
   readonly problem: string
 }
 
 export type FileRow = GoodRow | BadRow
-
-/** Is told the columns of a CSV before its first row. An error of it ends the reading. */
-export type OnHeader = (columns: readonly string[]) => void

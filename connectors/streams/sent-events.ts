@@ -6,8 +6,8 @@
  * is sent. Once all answers are in, the failed events are sent again in order, together with the
  * later events of their keys.
  *
- * An increment that has succeeded is never sent again. Only a repeated delete could undo it, so it
- * is not sent while a delete of its key is here.
+ * An increment that has succeeded is never sent again. Only a repeated delete or copy could undo
+ * it, so it is not sent while one of its key is here.
  */
 import { ClosedError, OutcomeUnknownError } from '../../engine/errors.js'
 import type { Clock } from '../../engine/ports.js'

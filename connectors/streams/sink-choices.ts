@@ -8,14 +8,14 @@ import { limits } from '../../engine/limits.js'
 import type { Value } from '../../engine/base/values.js'
 import type { DeadLetters } from '../../pubsub/handling/handle-options.js'
 import { assertOneOf, knownOptions } from '../common/options.js'
-import { parseEventTime } from '../files/event-time.js'
+import { timeReader, type TimeOptions } from '../files/time-formats.js'
 import type { SinkEvent } from './sink-events.js'
 
 const NEVER_WRITTEN: ReadonlySet<string> = new Set(['VALUE_REFUSED', 'LIMIT_EXCEEDED', 'FIELD_KIND',
   'EVENT_TOO_OLD'])
 
 /** The names under which a plain row has its key, and its event time or its sequence number. */
-export interface SinkColumns {
+export interface SinkColumns extends TimeOptions {
   /** A text or a safe integer. It is no field. */
   readonly key: string
   /** A Date, or a time as `millpond ingest --at` reads it. A Date is no field. */
@@ -28,14 +28,15 @@ export type OnFailedEvent = (error: Error & { readonly code?: string }, event: S
 
 /** @returns makes the event of a row; that throws TypeError, ValueError. @throws TypeError */
 export function eventsByColumns (given: SinkColumns): (row: unknown) => SinkEvent {
-  const columns = knownOptions(given, ['key', 'at', 'sequence'], 'columns')
+  const columns = knownOptions(given, ['key', 'at', 'atFormat', 'atZone', 'sequence'], 'columns')
   for (const [name, column] of Object.entries({ key: undefined, ...columns as object })) {
     if (typeof column === 'string') continue
-    throw new TypeError(`columns.${name} must be the name of a column, got ${describe(column)}`)
+    throw new TypeError(`columns.${name} must be a text, got ${describe(column)}`)
   }
   if (columns.at !== undefined && columns.sequence !== undefined) {
     throw new TypeError('columns has both at and sequence; one of them orders the events')
   }
+  const timeOf = timeReader(columns)
   return row => {
     if (!isPlainObject(row)) throw new TypeError(`this Sink takes rows, got ${describe(row)}`)
     const { [columns.key]: id, ...fields } = row as Record<string, Value>
@@ -47,9 +48,9 @@ export function eventsByColumns (given: SinkColumns): (row: unknown) => SinkEven
     if (columns.at === undefined) return { key, fields }
     const { [columns.at]: time = null, ...others } = fields
     if (time instanceof Date) return { key, fields: others, at: time }
-    const at = parseEventTime(time)
-    if (at !== undefined) return { key, fields, at }
-    throw new ValueError(`column ${columns.at} is not an event time: ${describe(time)}`)
+    const at = timeOf(time)
+    if (typeof at === 'number') return { key, fields, at }
+    throw new ValueError(`column ${columns.at} is not an event time: ${at}`)
   }
 }
 

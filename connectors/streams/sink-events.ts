@@ -1,5 +1,6 @@
 /** The events that a sink takes, and their checks. */
 import { checkKey, type Fields, type Value } from '../../engine/base/values.js'
+import type { Change } from '../../engine/changes.js'
 import { isCount } from '../../engine/checks/decoded-values.js'
 import { assertKnown } from '../../engine/checks/known.js'
 import { describe, isPlainObject } from '../../engine/checks/plain.js'
@@ -11,6 +12,7 @@ import { checkedRow, fieldsIn, NO_ROW, type Row } from '../../engine/row/row.js'
 import type { Cache } from '../../node/cache/cache.js'
 import type { PutParts } from '../../node/cache/put-parts.js'
 import type { PutOptions } from '../../node/cache/write-options.js'
+import type { CopyTimes } from './copy-times.js'
 
 export interface PutEvent {
   readonly key: string
@@ -38,7 +40,12 @@ export type OtherEvent =
     | { readonly addTo: string, readonly elements: Element | readonly Element[] }
   )
 
-export type SinkEvent = PutEvent | SequencedEvent | OtherEvent
+/** A record of a Source, or a change of a consumer. It replaces or deletes its record. */
+export type CopiedEvent =
+  & Pick<Change, 'key' | 'fields' | 'deleted' | 'changed' | 'isPartial' | 'version'>
+  & { readonly at?: number | undefined }
+
+export type SinkEvent = PutEvent | SequencedEvent | OtherEvent | CopiedEvent
 
 /** It shares nothing with the object of its source. */
 export interface CheckedEvent {
@@ -48,7 +55,10 @@ export interface CheckedEvent {
   readonly version: number | undefined
   readonly atMs: number | undefined
   /** Of all but puts: the event, and what those share that overwrite each other. */
-  readonly other?: { readonly event: SequencedEvent | OtherEvent, readonly slot: unknown }
+  readonly other?: {
+    readonly event: SequencedEvent | OtherEvent | CopiedEvent,
+    readonly slot: unknown
+  }
 }
 
 const OF_PUT: ReadonlySet<string> = new Set(['key', 'fields', 'at'])
@@ -60,11 +70,12 @@ const OF_OTHERS = Object.entries({
 }).map(([kind, names]) => [kind, new Set(['key', kind, ...names])] as const)
 
 /** Before it may take another one's place. @throws as the call of the cache for its arguments */
-export function checkEvent (event: SinkEvent, parts: PutParts): CheckedEvent {
+export function checkEvent (event: SinkEvent, parts: PutParts, times: CopyTimes): CheckedEvent {
   if (typeof event !== 'object' || event === null || !('key' in event)) {
     throw new TypeError(`a Sink takes { key, fields, at? }, got ${describe(event)}`)
   }
   if ('at' in event && event.at !== undefined) assertNotFarAhead(event.at, parts)
+  if ('changed' in event && 'version' in event) return checkCopied(event, times)
   for (const [kind, known] of OF_OTHERS) {
     if ((event as Readonly<Record<string, unknown>>)[kind] === undefined) continue
     assertKnown(event, known, `an event of a Sink with ${kind}`)
@@ -83,6 +94,26 @@ function assertNotFarAhead (at: unknown, { ports }: PutParts): void {
   const atMs = at instanceof Date ? at.getTime() : at
   if (typeof atMs !== 'number' || !(atMs > ports.clock.wallMs() + intervals.farAheadMs)) return
   throw new ValueError(`the time of an event lies more than a day ahead: ${describe(at)}`)
+}
+
+function checkCopied (given: CopiedEvent, times: CopyTimes): CheckedEvent {
+  const { deleted, changed, isPartial, version } = given
+  if (typeof deleted !== 'boolean' || !Array.isArray(changed) || !isCount(version)) {
+    throw new TypeError('an event with changed and version must be a record of a Source')
+  }
+  const key = checkKey(given.key, limits)
+  const hasNoValues = deleted || (isPartial && Object.keys(given.fields).length === 0)
+  const row = hasNoValues ? NO_ROW : checkedRow(given.fields, limits)
+  const event = {
+    key,
+    deleted,
+    changed: [...changed as string[]],
+    version,
+    fields: fieldsIn(row) as Fields,
+    at: times.next(key, version, given.at),
+    ...isPartial && { isPartial }
+  }
+  return { key, row, version: undefined, atMs: undefined, other: { event, slot: event } }
 }
 
 function checkOther (given: SequencedEvent | OtherEvent): CheckedEvent {
@@ -112,9 +143,11 @@ function checkOther (given: SequencedEvent | OtherEvent): CheckedEvent {
 /** @param options of the sink's puts. @throws as the call of the cache */
 export function sendOther (
   cache: Cache,
-  event: SequencedEvent | OtherEvent,
-  { ifForgotten = 'refuse', ...options }: PutOptions
+  event: SequencedEvent | OtherEvent | CopiedEvent,
+  given: PutOptions
 ): Promise<void> {
+  if ('changed' in event) return sendCopied(cache, event, given)
+  const { ifForgotten = 'refuse', ...options } = given
   const { key } = event
   if ('increment' in event) {
     const { increment, by, id } = event
@@ -128,4 +161,18 @@ export function sendOther (
   const { fields, sequence } = event
   const patch = Object.entries(fields).map(([name, value]) => [name, { value, sequence }] as const)
   return cache.patch(key, Object.fromEntries(patch), options)
+}
+
+/** The source has the record now, so no forgotten delete of another key may keep it out. */
+function sendCopied (cache: Cache, event: CopiedEvent, given: PutOptions): Promise<void> {
+  const { key, fields, changed, at } = event
+  const options = { ifForgotten: 'take', ...given, ...at !== undefined && { at } } as const
+  const { ttlMs: _, ...withoutTtl } = options
+  if (event.deleted) return cache.delete(key, withoutTtl)
+  if (event.isPartial !== true) return cache.replace(key, fields, options)
+  const gone = changed.filter(name => !Object.hasOwn(fields, name))
+  return Promise.all([
+    Object.keys(fields).length > 0 ? cache.put(key, fields, options) : undefined,
+    gone.length > 0 ? cache.unset(key, gone, withoutTtl) : undefined
+  ]).then(() => {})
 }

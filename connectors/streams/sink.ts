@@ -30,6 +30,7 @@ import { Mark } from '../common/mark.js'
 import { partsOfCache } from '../common/options.js'
 import { Retries } from '../common/retries.js'
 import type { StreamCallback } from '../common/stage.js'
+import { CopyTimes } from './copy-times.js'
 import { SentEvents } from './sent-events.js'
 import { checkEvent, sendOther, type CheckedEvent, type SinkEvent } from './sink-events.js'
 import { checkSinkOptions, type SinkOptions } from './sink-options.js'
@@ -61,6 +62,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
   readonly #options: ReturnType<typeof checkSinkOptions>
   #waiting = new WaitingEvents()
   readonly #counts = { failed: 0, coalesced: 0, dropped: 0 }
+  readonly #copyTimes = new CopyTimes()
   readonly #retries: Retries
   readonly #sent: SentEvents
   /** The options of the last write. Nearly all writes share them. */
@@ -133,7 +135,7 @@ export class Sink<S extends Schema = Schema> extends Writable {
       return this.#lookAfter(0)
     }
     try {
-      this.#take(checkEvent(this.#options.eventOf?.(event) ?? event, this.#parts))
+      this.#take(checkEvent(this.#options.eventOf?.(event) ?? event, this.#parts, this.#copyTimes))
     } catch (error) {
       this.#failed(error, event)
     }

@@ -66,38 +66,30 @@ export function shuffle (rows: readonly string[], seed: number): string[] {
 }
 
 /**
- * Per key the fields of its latest row by InvoiceDate; of rows of the same minute the one on the
- * later line.
+ * Per key and field the latest value by InvoiceDate that is not empty; of rows of the same minute
+ * that on the later line.
  */
 export function latestRows (
   header: string,
   rows: readonly string[]
 ): Map<string, Record<string, string | number>> {
   const names = header.split(',')
-  const latest = new Map<string, { date: string, row: string[] }>()
-  for (const row of rows) {
-    const values = [...row.matchAll(/(?:^|,)(?:"((?:[^"]|"")*)"|([^,]*))/g)].map((
-      [, quoted, plain]
-    ) => quoted?.replaceAll('""', '"') ?? plain ?? '')
-    const key = values[names.indexOf('StockCode')] ?? ''
-    const date = values[names.indexOf('InvoiceDate')] ?? ''
-    if (date >= (latest.get(key)?.date ?? '')) latest.set(key, { date, row: values })
-  }
-  return new Map(
-    [...latest].map((
-      [key, { row }]
-    ) => [key, Object.fromEntries(
-      names.map((name, i): [string, string | number] => [name, typed(row[i] ?? '')]).filter((
-        [name]
-      ) => name !== 'StockCode')
-    )])
+  const table = rows.map(row =>
+    [...row.matchAll(/(?:^|,)(?:"((?:[^"]|"")*)"|([^,]*))/g)]
+      .map(([, quoted, plain]) => quoted?.replaceAll('""', '"') ?? plain?.trim() ?? '')
   )
-}
-
-/** A plain decimal number within the safe integers is a number; everything else stays text. */
-function typed (text: string): string | number {
-  return /^-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?$/.test(text) &&
-      Math.abs(Number(text)) <= Number.MAX_SAFE_INTEGER
-    ? Number(text) + 0
-    : text
+  const areNumbers = names.map((_, i) => table.every(cells => /^-?[\d.]*$/.test(cells[i] ?? '')))
+  const [keyAt, dateAt] = [names.indexOf('StockCode'), names.indexOf('InvoiceDate')]
+  const timeOf = (cells: readonly string[]): number => Date.parse(`${cells[dateAt]}Z`)
+  const latest = new Map<string, Record<string, string | number>>()
+  const dated = table.map(cells => ({ cells, ms: timeOf(cells) }))
+  for (const { cells } of dated.sort((a, b) => a.ms - b.ms)) {
+    const fields = latest.getOrInsert(cells[keyAt] ?? '', {})
+    for (const [i, cell] of cells.entries()) {
+      if (i !== keyAt && cell !== '') {
+        fields[names[i] ?? ''] = areNumbers[i] ? Number(cell) + 0 : cell
+      }
+    }
+  }
+  return latest
 }

@@ -148,7 +148,10 @@ async function streamThrough (t: ExecutionContext, rows: readonly string[]): Pro
       view.set(change.key, change)
     }
     read = end
-    return records.every(({ key, version }) => view.get(key)?.version === version)
+    // A late row can fill a field that was empty, under the same version.
+    return records.every(({ key, version, fields }) =>
+      view.get(key)?.version === version && isDeepStrictEqual(view.get(key)?.fields, fields)
+    )
   }
   await waitFor(isUpToDate, 'the consumer to know every record', DEADLINE_MS)
   t.is((await consumer.end()).status, 0)

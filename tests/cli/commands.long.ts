@@ -208,10 +208,9 @@ test.serial('a CSV file is ingested, gzip or not, and bad rows are told by line'
     ...where.cache])
   t.is(strict.status, 1)
   t.like(JSON.parse(strict.stdout), { read: 2, written: 1, rejected: 1 })
-  t.is(
+  t.regex(
     strict.stderr,
-    `millpond: line 3: column 'at' is not an event time: "yesterday"\n` +
-      'millpond: stopped at line 3, because of --strict\n'
+    /^millpond: line 3: .*"yesterday" .*--at-format.*\n.*at line 3, because of --strict\n$/
   )
 })
 
@@ -450,6 +449,25 @@ test.serial('a dump that is ingested is dumped the same (SPEC I3)', async t => {
   t.is(await output(t, ['dump', ...to.cache]), dump)
 })
 
+test.serial('the flags of ingest say how a file is read (SPEC I1, I2)', async t => {
+  const where = place()
+  await oneNode(t, where)
+  const file = join(temporary(t), 'prices.txt')
+  const rows = ['Preise', 'sku|time|price|zip|name|stock|size',
+    'S1|1.7.2024 9:00|1.002,5|10115|Café|3|1', 'S1|1.7.2024 12:00|NA|10117|||1A']
+  writeFileSync(file, rows.join('\r\n'), 'latin1')
+  const { status, stderr } = await millpond(t, ['ingest', file, '--format', 'csv', '--key', 'sku',
+    '--at', 'time', '--at-format', 'd.M.yyyy H:mm', '--at-zone', 'Europe/Berlin', '--encoding',
+    'windows-1252', '--delimiter', '|', '--header-line', '2', '--decimal', ',', '--missing', 'NA',
+    '--types', 'zip=string', '--types', 'stock=string', '--empty-cells', 'skip', ...where.cache])
+  t.is(status, 0, stderr)
+  t.regex(stderr, /^millpond: column 'size' is read as text[^\n]*\n$/)
+  t.like(parseLines(await output(t, ['dump', ...where.cache])), [{
+    fields: { price: 1002.5, zip: '10117', name: 'Café', stock: '3' },
+    version: Date.UTC(2024, 6, 1, 10) * 1000
+  }])
+})
+
 test.serial('a wrong --key is found in a CSV that has no good row (SPEC I4)', async t => {
   const where = place()
   await oneNode(t, where)
@@ -457,7 +475,8 @@ test.serial('a wrong --key is found in a CSV that has no good row (SPEC I4)', as
     const args = ['ingest', '-', '--format', 'csv', '--key', 'id', ...where.cache]
     t.like(await millpond(t, args, csv), {
       status: 2,
-      stderr: "millpond: there is no column 'id'; the columns are sku, price\n"
+      stderr: "millpond: the header in line 1 of standard input has no column 'id'; it has sku, " +
+        'price\n'
     })
   }
 })

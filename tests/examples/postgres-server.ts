@@ -13,9 +13,9 @@ import { freePort } from '../support/nats-server.js'
 const NOBODY = 65_534
 const run = promisify(execFile)
 
-/** @returns its URL */
-export async function startPostgres (scope: Scope): Promise<string> {
-  return (await startRestartablePostgres(scope)).url
+/** @param settings each as `name=value`. @returns its URL */
+export async function startPostgres (scope: Scope, ...settings: string[]): Promise<string> {
+  return (await startRestartablePostgres(scope, ...settings)).url
 }
 
 export interface PostgresServer {
@@ -25,7 +25,10 @@ export interface PostgresServer {
   start(): Promise<void>
 }
 
-export async function startRestartablePostgres (scope: Scope): Promise<PostgresServer> {
+export async function startRestartablePostgres (
+  scope: Scope,
+  ...settings: string[]
+): Promise<PostgresServer> {
   const { stdout } = await run(process.execPath, ['scripts/ensure-server.mjs', 'postgres'])
   const programs = dirname(realpathSync(stdout.trim().split('\n').at(-1) ?? ''))
   const cwd = mkdtempSync(join(tmpdir(), 'millpond-postgres-'))
@@ -39,7 +42,8 @@ export async function startRestartablePostgres (scope: Scope): Promise<PostgresS
   const start = async (): Promise<void> => {
     const server = spawn(
       join(programs, 'postgres'),
-      ['-D.', '-F', '-h127.0.0.1', `-p${port}`, '--unix_socket_directories='],
+      ['-D.', '-F', '-h127.0.0.1', `-p${port}`, '--unix_socket_directories=',
+        ...settings.map(setting => `--${setting}`)],
       { ...as, stdio: ['ignore', 'ignore', 'pipe'] }
     )
     const [ended, stop] = [once(server, 'close'), (): boolean => server.kill('SIGQUIT')]

@@ -1,20 +1,19 @@
 /** The commands that move many records between a cache and a file, and their flags. */
 import { limits } from '../../../engine/limits.js'
 import { keyArgument, wholeNumber, writeConcern } from '../../flags.js'
-import { atOption, fieldsOption, formatOption, ifForgottenOption, jsonAnywayOption, keyOption,
-  withCache, type Command } from '../../shared-options.js'
+import { ifForgottenOption, jsonAnywayOption, withCache,
+  type Command } from '../../shared-options.js'
 import { runDump, type DumpFlags } from './dump.js'
 import { runExport, type ExportFlags } from './export.js'
 import { runImport, type ImportFlags } from './import.js'
 import type { IngestFlags } from './ingest.js'
+import { withReadFlags } from './read-flags.js'
 
 export function withFileVerbs (program: Command, end: (status: number) => void): void {
-  withCache(
-    program.command('ingest').description('write the rows of a CSV or NDJSON file, plain or gzip')
-      .argument('<file>', 'the file; - is standard input')
-  )
-    .addOption(formatOption()).addOption(keyOption().makeOptionMandatory()).addOption(atOption())
-    .addOption(fieldsOption())
+  const ingest = program.command('ingest')
+    .description('write the rows of a CSV or NDJSON file, plain or gzip')
+    .argument('<file>', 'the file; - is standard input')
+  withReadFlags(withCache(ingest), true)
     .option(
       '--ack <concern>',
       'which replicas must store a row before it counts as written: in-sync, majority, all, a ' +

@@ -12,6 +12,7 @@
  *   cluster gone for longer than    the command ends and names the first such line: going on would
  *   a write may take                lose row after row
  */
+import type { ReadOptions } from '../../../connectors/files/row-types.js'
 import { asError, messageOf } from '../../../engine/base/thrown.js'
 import { ConfigError, MillpondError } from '../../../engine/errors.js'
 import { limits } from '../../../engine/limits.js'
@@ -23,14 +24,14 @@ import type { MillpondClient } from '../../../node/client.js'
 import { DEFAULT_CONCERN, textOf,
   type WriteConcern } from '../../../replication/deltas/write-concern.js'
 import { withClient, type CacheFlags } from '../../cluster.js'
-import { readEvents, type EventFlags, type LineEvent } from '../../event-source.js'
+import { readEvents, type LineEvent } from '../../event-source.js'
 import { CommandError, EXIT } from '../../failure.js'
 import { writeNdjson } from '../../output.js'
 import { startProgress, type Progress } from '../../terminal/progress.js'
 import { shareOfFile } from '../../terminal/shares.js'
 import { onInterrupt } from '../../signals.js'
 
-export interface IngestFlags extends CacheFlags, EventFlags {
+export interface IngestFlags extends CacheFlags, ReadOptions {
   readonly key: string
   readonly ack?: WriteConcern
   readonly strict?: boolean
@@ -43,14 +44,16 @@ const ROW_REFUSED = new Set(['LIMIT_EXCEEDED', 'VALUE_REFUSED', 'FIELD_KIND', 'V
 
 export async function runIngest (file: string, flags: IngestFlags): Promise<number> {
   const { share, onBytes } = shareOfFile(file)
-  const events = readEvents(file, flags, onBytes)
+  let progress: Progress | undefined
+  const onWarning = (message: string): void => progress?.say(`millpond: ${message}`)
+  const events = readEvents({ ...flags, file, onBytes, onWarning })
   const interrupt = onInterrupt()
   // A read that waits for the next line would not notice the interrupt otherwise.
   if (file === '-') interrupt.signal.addEventListener('abort', () => process.stdin.destroy())
   try {
     return await withClient(flags, async client => {
       const ack = flags.ack ?? DEFAULT_CONCERN
-      const progress = startProgress({ label: 'rows', share, stream: process.stderr })
+      progress = startProgress({ label: 'rows', share, stream: process.stderr })
       const ingest = new Ingest(client, ack, flags, progress)
       return await ingest.run(events, interrupt.signal)
     })

@@ -6,7 +6,7 @@
  * stays text, as in a file (SPEC I1).
  */
 import { fieldsOfJson } from '../../../connectors/files/json-fields.js'
-import { quoteRounded, readsBackInDump } from '../../../connectors/files/numbers.js'
+import { parseJson, readsBackInDump } from '../../../connectors/files/numbers.js'
 import { messageOf } from '../../../engine/base/thrown.js'
 import type { Fields, Value } from '../../../engine/base/values.js'
 import { describe } from '../../../engine/checks/plain.js'
@@ -100,6 +100,5 @@ function valueOfTerm (text: string): Value {
 
 /** The numbers that `get` prints stay numbers. @throws SyntaxError */
 function exactJson (text: string): Value {
-  JSON.parse(text) // only valid JSON can be given quotes
-  return JSON.parse(quoteRounded(text, readsBackInDump)) as Value
+  return parseJson(text, readsBackInDump) as Value
 }

@@ -96,6 +96,12 @@ for (
   })
 }
 
+test('a configuration in JSON may have comments and trailing commas (SPEC N1)', async t => {
+  const place = newPlace(t)
+  place.file('millpond.config.json', '\ufeff// the west side\r\n{ "weight": 3, /* large */ }')
+  t.like(settingsOf(await place.run(CHECK)), { weight: { value: 3 } })
+})
+
 const WRONG: ReadonlyArray<readonly [file: string | object, told: RegExp, ...variables: string[]]> =
   [
     [{ dataDri: 'x' }, /json: dataDri is not a setting; known are dataDir/],
@@ -106,7 +112,9 @@ const WRONG: ReadonlyArray<readonly [file: string | object, told: RegExp, ...var
     [{ logLevel: 'loud' }, /logLevel of millpond.config.json "loud": give one of/],
     [{ durability: 'sync' }, /durability of millpond.config.json "sync": without a directory/],
     [{ nats: { credsFile: 'none' } }, /none" does not exist \(from millpond.config.json\)/],
-    ['{ "nats": { "pass": hush } }', /json cannot be read: Unexpected token 'h'$/m],
+    ['{ "nats": { "pass": hush } }', /json cannot be read: .* line 1, column 21: invalid symbol$/m],
+    ['{\n  "dataDir": "C:\\data"\n}', /line 2, column 14: invalid escape character/],
+    [{ weight: '3' }, /weight must be a number/],
     ['[]', /must have an object of settings/],
     [{}, /MILLPOND_WEIGHT "x": give a number/, 'MILLPOND_WEIGHT=x'],
     [{}, /expectNodes must be .*\(from MILLPOND_EXPECT_NODES\)/, 'MILLPOND_EXPECT_NODES=0'],

@@ -19,8 +19,8 @@ const TABLES: ChangeCaptureOptions['tables'] = {
   sales: { key: 'sku', id: 'id', counters: { sold: 'value' }, sets: { sizes: 'value' } }
 }
 
-/** @returns its events: a snapshot, and a stream that begins before it */
-function runDatabase (db: Database.Database, random: SimRandom): unknown[] {
+/** @returns `early`: a snapshot, and a stream that begins before it; `late`: the rest of that */
+function runDatabase (db: Database.Database, random: SimRandom) {
   db.exec('CREATE TABLE log (lsn integer PRIMARY KEY, name text, op text, before text, after text)')
   const rowOf = (it: string) =>
     `json_object('id', ${it}.id, 'sku', ${it}.sku, 'value', ${it}.value)`
@@ -58,14 +58,15 @@ function runDatabase (db: Database.Database, random: SimRandom): unknown[] {
   )
   for (let i = 0; i < 400; i++) change()
   const log = db.prepare<[number], Record<string, string>>('SELECT * FROM log WHERE lsn > ?')
-  return [...snapshot, ...log.all(lsn - 30).map(({ op, name, before, after, lsn: at }) => ({
+  const stream = log.all(lsn - 30).map(({ op, name, before, after, lsn: at }) => ({
     payload: {
       op,
       before: JSON.parse(before ?? 'null'),
       after: JSON.parse(after ?? 'null'),
       source: { table: name, lsn: at }
     }
-  }))]
+  }))
+  return { early: [...snapshot, ...stream.slice(0, 30)], late: stream.slice(30) }
 }
 
 function recordOf (db: Database.Database, sku: number): Fields | undefined {
@@ -91,12 +92,14 @@ for (const overload of ['wait', 'coalesce'] as const) {
     const [seed, db] = [pickSeed(), new Database(':memory:')]
     t.log(describeSeed(seed))
     const random = new SimRandom(seed)
-    const events = runDatabase(db, random)
+    const { early, late } = runDatabase(db, random)
     const cluster = await startCluster(t, ['a', 'b'], { seed })
-    const shuffled = () =>
-      events.map(event => ({ event, at: random.int(0, 1e9) })).sort((a, b) => a.at - b.at).map(it =>
-        it.event
-      )
+    // Only the events up to the position of the snapshot keep their order among each other.
+    const shuffled = () => {
+      const times = early.map(() => random.int(0, 1e9)).sort((a, b) => a - b)
+      return [...early, ...late].map((event, i) => ({ event, at: times[i] ?? random.int(0, 1e9) }))
+        .sort((a, b) => a.at - b.at).map(it => it.event)
+    }
     await cluster.time.wait(Promise.all(['a', 'b'].map(node => {
       const sink = new Sink(cluster.cache(node), { overload, maxInFlight: 20, ack: 'all' })
       return pipeline(shuffled(), new ChangeCapture({ tables: TABLES }), sink)
@@ -112,22 +115,32 @@ test('other tables, heartbeats and values that an update left out are passed ove
   const capture = new ChangeCapture({
     tables: { 'shop.products': { key: 'id', fields: ['a', 'b'] } }
   })
+  const warnings: string[] = []
+  capture.on('warning', message => warnings.push(message))
   const source = { db: 'shop', table: 'products', file: 'binlog.000002', pos: 4 }
   const events = await through([
     { ts_ms: 1 },
     { payload: null },
+    { status: 'BEGIN', id: '1', event_count: null },
+    { source, ddl: 'ALTER TABLE products DROP c' },
+    { op: 'm', source: { ...source, table: '' } },
+    'null',
+    { op: 'c', after: {}, source: { ...source, table: 'other' } },
     { op: 'c', after: {}, source: { ...source, table: 'other' } },
     { op: 'u', after: { id: 1, a: null, b: '__debezium_unavailable_value' }, source }
   ], capture)
   t.deepEqual(events, [{ key: '1', fields: { a: null }, sequence: (2 * 2 ** 32 + 4) * 2 + 2 }])
-  t.like(capture.counts, { captured: 1, ignored: 3 })
+  t.like(capture.counts, { captured: 1, ignored: 8 })
+  t.deepEqual(warnings, [
+    'ChangeCapture: the table shop.other is ignored: name it in tables, partitions or ignore'
+  ])
 })
 
 test('events and mappings that cannot work are refused by name', async t => {
   const source = { table: 'sales', lsn: 1 }
   for (
     const [event, message] of [
-      [{ op: 't', source }, /cannot be applied/],
+      [{ op: 't', source }, /is a truncate.*new cache/],
       [{ op: 'd', before: { id: 1, sku: 1 }, source }, /use children/],
       [{ op: 'd', before: { id: 1 }, source: { ...source, table: 'reviews' } }, /sku/],
       [{ op: 'c', after: {}, source: { table: 'sales' } }, /position/]

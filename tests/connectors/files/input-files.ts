@@ -6,7 +6,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { ExecutionContext } from 'ava'
-import { readRows, type FileRow, type RowFormat } from '../../../connectors/files/rows.js'
+import { readEvents } from '../../../cli/event-source.js'
+import type { FileRow, ReadOptions, RowFormat } from '../../../connectors/files/row-types.js'
+import { readRows } from '../../../connectors/files/rows.js'
 
 export function writeInput (
   t: ExecutionContext,
@@ -45,6 +47,24 @@ export function rowsOf (
   chunkBytes?: number
 ): Promise<FileRow[]> {
   return collect(readRows({ file: '-', format, stdin: inChunks(content, chunkBytes) }))
+}
+
+/** What `ingest` would write, reject and warn of. The default is a CSV with the key `sku`. */
+export async function ingested (content: string | Uint8Array, options: ReadOptions = {}) {
+  const warnings: string[] = []
+  const lines = await collect(readEvents({
+    file: '-',
+    format: 'csv',
+    key: 'sku',
+    ...options,
+    stdin: inChunks(content, 65_536),
+    onWarning: message => warnings.push(message)
+  }))
+  const events = lines.flatMap(({ event }) => 'problem' in event ? [] : [event])
+  const problems = lines.flatMap(({ line, event }) =>
+    'problem' in event ? [`${line}: ${event.problem}`] : []
+  )
+  return { events, fields: events.map(({ fields }) => fields), problems, warnings }
 }
 
 /**

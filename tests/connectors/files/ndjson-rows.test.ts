@@ -1,12 +1,10 @@
 /**
  * NDJSON rows: one object per line, every other line a problem of its own.
  */
-import { Readable } from 'node:stream'
 import test from 'ava'
 import * as fc from 'fast-check'
-import { ndjsonRows } from '../../../connectors/files/ndjson-rows.js'
 import { limits } from '../../../engine/limits.js'
-import { rowsOf, summary } from './input-files.js'
+import { ingested, rowsOf, summary } from './input-files.js'
 
 test('each line is an object with the types it was written with', async t => {
   t.deepEqual(await rowsOf('ndjson', '\ufeff{"a":1,"b":"2"}\r\n\n  \n{"a":null,"b":[true]}'), [
@@ -16,19 +14,40 @@ test('each line is an object with the types it was written with', async t => {
 })
 
 test('a line that is no JSON object is a problem with a reason, and others are read', async t => {
-  const latin1 = Buffer.concat([Buffer.from('{"a":1}\n{"a":\n[1]\nnull\n"x"\n7\n'),
-    Buffer.from('{"a":"\xa3"}\n', 'latin1'), Buffer.from('{"a":2}\n')])
-  const rows = (await rowsOf('ndjson', latin1)).map(summary)
-  t.regex(rows[1]!, /^2: ! the line is not valid JSON: ./)
-  t.deepEqual(rows.toSpliced(1, 1), [
+  const rows = await rowsOf('ndjson', '{"a":1}\n{"a":\n[1]\nnull\n{"a":2}\r{"a":3}')
+  t.regex(summary(rows[1]!), /^2: ! the line is not valid JSON: ./)
+  t.deepEqual(rows.toSpliced(1, 1).map(summary), [
     '1: 1',
-    '3: ! the line holds an array, not an object',
-    '4: ! the line holds null, not an object',
-    '5: ! the line holds a string, not an object',
-    '6: ! the line holds a number, not an object',
-    '7: ! the line is not UTF-8',
-    '8: 2'
+    '3: ! the line holds an array; NDJSON has one whole object on each line',
+    '4: ! the line holds null; NDJSON has one whole object on each line',
+    '5: 2',
+    '6: 3'
   ])
+})
+
+test('a key that is nested 100,000 deep costs its own line', async t => {
+  const lines = ['1', '12345678901234567890'].map(inner =>
+    `{"sku":${'['.repeat(100_000)}${inner}${']'.repeat(100_000)},"a":1}\n`
+  )
+  const { fields, problems } = await ingested(`${lines.join('')}{"sku":"S","a":2}`, {
+    format: 'ndjson'
+  })
+  t.deepEqual(fields, [{ a: 2 }])
+  t.regex(problems.join(), /^1: column 'sku' holds an array.*2: the line is nested more than 16/)
+})
+
+test('a column of numbers and texts gets a warning, or its declared type', async t => {
+  const text =
+    '{"sku":1,"v":1.10,"n":"2.5"}\n{"sku":"b","v":"2.0.1","n":3}\n{"sku":3,"v":1,"n":"x"}'
+  const { warnings } = await ingested(text, { format: 'ndjson' })
+  t.deepEqual(warnings.map(it => /--types \w+/.exec(it)?.[0]), ['--types v', '--types n'])
+  const read = await ingested(text, { format: 'ndjson', types: { v: 'string', n: 'number' } })
+  t.deepEqual(
+    [read.fields, read.problems, read.warnings],
+    [[{ v: '1.10', n: 2.5 }, { v: '2.0.1', n: 3 }], [
+      `3: column 'n' has the type number, but holds "x"`
+    ], []]
+  )
 })
 
 test('a line longer than a row may be is a problem and the next one is read', async t => {
@@ -75,7 +94,6 @@ test('a number that would not read back as it was written is text (SPEC I1)', as
 
 test('a line like a dump keeps its doubles, and rounds nothing (SPEC I1, I3)', async t => {
   const fields = '{"double":9007199254740992,"large":1e+21,"id":9007199254740993}'
-  const bytes = Buffer.from(`{"key":"a","fields":${fields},"version":3}`)
-  const { value } = await ndjsonRows(Readable.from([[{ line: 1, bytes }]])).next()
+  const [value] = await rowsOf('ndjson', `{"key":"a","fields":${fields},"version":3}`)
   t.like(value, { dumped: { double: 2 ** 53, large: 1e21, id: '9007199254740993' } })
 })

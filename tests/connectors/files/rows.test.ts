@@ -9,10 +9,11 @@ import { PassThrough } from 'node:stream'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import test, { type ExecutionContext } from 'ava'
-import { toEvent } from '../../../connectors/files/row-events.js'
+import { eventReader } from '../../../connectors/files/row-events.js'
 import { InputError, readBytes } from '../../../connectors/files/input.js'
-import { inferFormat, readRows } from '../../../connectors/files/rows.js'
+import { formatOf, readRows } from '../../../connectors/files/rows.js'
 import { ConfigError } from '../../../engine/errors.js'
+import { waitFor } from '../../../testing/wait-for.js'
 import { collect, inChunks, rowsOf, summary, writeInput } from './input-files.js'
 import { checkout } from '../../support/checkout.js'
 
@@ -112,12 +113,13 @@ test('an input that fails while it is read is an error with its cause', async t 
 for (const isPacked of [false, true]) {
   const packing = isPacked ? 'gzip' : 'plain'
   test(`reading waits for the consumer and ends with it (${packing})`, async t => {
-    const content = isPacked ? gzipSync(LONG_CSV, { level: 0 }) : Buffer.from(LONG_CSV)
+    const text = LONG_CSV.repeat(4)
+    const content = isPacked ? gzipSync(text, { level: 0 }) : Buffer.from(text)
     let taken = 0
     let isClosed = false
     async function* counted (): AsyncGenerator<Uint8Array> {
       try {
-        for await (const chunk of inChunks(content, 1000)) {
+        for await (const chunk of inChunks(content, 4000)) {
           taken++
           yield chunk
         }
@@ -130,20 +132,21 @@ for (const isPacked of [false, true]) {
       await sleep(20)
       break
     }
-    t.true(isClosed)
-    // All of it is more than a thousand chunks; gunzipping buffers a few dozen kilobytes on each
-    // side.
-    t.true(taken < 300, `${taken} chunks taken`)
+    await waitFor(() => isClosed, 'the input to close')
+    // All of it is more than a thousand chunks; the sample for the types has about 260, and
+    // gunzipping buffers a few dozen kilobytes on each side.
+    t.true(taken < 350, `${taken} chunks taken`)
   })
 }
 
 test('the format is told from the name of the file', t => {
-  t.is(inferFormat('a/b.csv'), 'csv')
-  t.is(inferFormat('b.CSV.gz'), 'csv')
-  t.is(inferFormat('b.ndjson'), 'ndjson')
-  t.is(inferFormat('b.jsonl.gz'), 'ndjson')
+  t.is(formatOf('a/b.csv'), 'csv')
+  t.is(formatOf('b.CSV.gz'), 'csv')
+  t.is(formatOf('b.tsv'), 'csv')
+  t.is(formatOf('b.ndjson'), 'ndjson')
+  t.is(formatOf('b.jsonl.gz'), 'ndjson')
   for (const file of ['-', 'b.txt', 'b.gz', 'csv', 'b.json']) {
-    t.throws(() => inferFormat(file), { instanceOf: ConfigError, message: /--format/ })
+    t.throws(() => formatOf(file), { instanceOf: ConfigError, message: /--format/ })
   }
 })
 
@@ -155,11 +158,12 @@ test('the online retail data set is read without a problem', async t => {
     t.pass()
     return
   }
+  const toEvent = eventReader({ key: 'StockCode', at: 'InvoiceDate' })
   let events = 0
   const problems: string[] = []
   let atMs = { first: Infinity, last: -Infinity }
-  for await (const row of readRows({ file: RETAIL, format: inferFormat(RETAIL) })) {
-    const event = toEvent(row, { key: 'StockCode', at: 'InvoiceDate' })
+  for await (const row of readRows({ file: RETAIL, key: 'StockCode' })) {
+    const event = toEvent(row)!
     if ('problem' in event) {
       problems.push(`${row.line}: ${event.problem}`)
       continue

@@ -1,0 +1,57 @@
+/** The flags that say how a file is read. Each has the name of an option of FileSource. */
+import { COLUMN_TYPES, EMPTY_CELLS, FORMATS } from '../../../connectors/files/row-types.js'
+import { describe } from '../../../engine/checks/plain.js'
+import { ConfigError } from '../../../engine/errors.js'
+import { list, names, oneOf, wholeNumber } from '../../flags.js'
+import { Option, type Command } from '../../shared-options.js'
+
+export function withReadFlags (command: Command, needsKey: boolean): Command {
+  const key = new Option('--key <field>', 'the column that holds the key')
+  return command.addOption(key.makeOptionMandatory(needsKey))
+    .option(
+      '--at <field>',
+      'the column that holds the event time (ISO 8601, or since 1970 in s, ms, µs or ns); of two ' +
+        'writes the later event wins'
+    )
+    .option('--at-format <format>', "a pattern such as 'd/M/yyyy H:mm', or excel, unix or unix-ms")
+    .option('--at-zone <zone>', 'of times without one, such as Europe/Berlin (default: UTC)')
+    .option(
+      '--fields <a,b,c>',
+      'the columns to take as fields (default: all but the key)',
+      names
+    )
+    .option('--types <a=type,b=type>', `of columns: ${COLUMN_TYPES.join(', ')}`, types)
+    .option(
+      '--format <format>',
+      'csv or ndjson (default: from the name of the file)',
+      oneOf('--format', FORMATS)
+    )
+    .option('--encoding <name>', 'such as windows-1252 or utf-16le (default: utf-8)')
+    .option(
+      '--delimiter <text>',
+      'between the cells of a CSV (default: comma, semicolon or tab, by the header)',
+      text => text === 'tab' || text === '\\t' ? '\t' : text
+    )
+    .option('--header-line <n>', 'of a CSV with a title', wholeNumber('--header-line', 1))
+    .option(
+      '--decimal <mark>',
+      'in a CSV: . or , and numbers may then have thousands separators',
+      oneOf('--decimal', ['.', ','])
+    )
+    .option('--missing <a,b>', 'texts that count as an empty cell', list('--missing', 'NA,n/a'))
+    .option(
+      '--empty-cells <what>',
+      'skip leaves the field alone, null and text set it (default: skip)',
+      oneOf('--empty-cells', EMPTY_CELLS)
+    )
+}
+
+/** The flag may be repeated, because each message names it for one column. */
+function types (text: string, earlier: object = {}): object {
+  const entries = list('--types', 'zip=string,price=number')(text).map(item => {
+    const [, column, type = ''] = /^(.+)=(\w+)$/.exec(item) ?? []
+    if (column !== undefined) return [column, oneOf('--types', COLUMN_TYPES)(type)] as const
+    throw new ConfigError(`--types ${describe(item)}: give column=type, such as zip=string`)
+  })
+  return { ...earlier, ...Object.fromEntries(entries) }
+}
