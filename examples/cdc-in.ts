@@ -8,7 +8,7 @@ const items = node.cache('items')
 
 const at = (table: string, lsn: number) => ({ source: { table, lsn } })
 const events = [
-  { op: 'r', ...at('products', 100), after: { sku: 'A', name: 'lamp' } }, // of the snapshot
+  { op: 'r', ...at('products', 100), after: { sku: 'A', name: 'lamp' } }, // from the snapshot
   { op: 'c', ...at('prices', 101), after: { sku: 'A', price: 2.55 } },
   { op: 'c', ...at('reviews', 102), after: { id: 1, sku: 'A', stars: 5 } },
   { op: 'c', ...at('reviews', 103), after: { id: 2, sku: 'A', stars: 1 } },

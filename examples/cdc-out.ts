@@ -1,4 +1,4 @@
-// A table that follows a cache, effectively once: its cursors are in the transaction of its rows.
+// A table that follows a cache, with no loss or repeat: rows and cursors share a transaction.
 import { pipeline } from 'node:stream/promises'
 import Database from 'better-sqlite3'
 import { DatabaseSink, Source, sqliteDatabase, type SourceRecord } from '../connectors/index.js'

@@ -16,11 +16,11 @@ const nodes = await Promise.all(
 const client = await connect({ cluster: 'pricing' }, { network })
 const offers = client.cache('offers')
 
-// Resolves when two replicas hold the write; rejects with WriteConcernError, telling how many do,
-// when they do not in time.
+// Resolves when two replicas have stored the write. If they do not in time, it rejects with
+// WriteConcernError, which says how many did.
 await offers.put('85123A', { price: 2.6 }, { ack: 'majority', timeoutMs: 2000 })
 
-// The holder goes away; the other replica has the record.
+// One replica goes away; the other one has the record.
 const [first] = nodes
 await first?.close()
 console.log(await offers.get('85123A')) // { price: 2.6 }

@@ -40,7 +40,7 @@ await offers.put('85123A', { badge: 'hot' }, { ttlMs: 60_000 })
 await offers.unset('85123A', ['tags'])
 console.log(await offers.hasElement('85123A', 'tags', 'white')) // false
 
-// Read, decide, write: on what is seen here, and without a lock. To count, increment.
+// Reads, decides and writes without a lock. To count, use increment instead.
 await offers.update('85123A', offer => Number(offer?.price) > 2 ? { price: 2 } : undefined)
 // 85123A 2
 for await (const { key, fields } of offers.query({ price: { lte: 2 } }, { limit: 10 })) {

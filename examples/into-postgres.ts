@@ -34,7 +34,7 @@ async function store (
     'UPDATE prices SET shard = s FROM unnest($1::text[], $2::int[]) AS m (k, s) WHERE key = k',
     [moved, moved.map(numbering.shardOf)]
   )
-  // A shard that is read anew tells no deletes: keys that do not come again are gone.
+  // A shard that is reset delivers no deletes: keys that do not come again are gone.
   await db.query('UPDATE prices SET is_stale = true WHERE shard = ANY($1)', [resets])
   for (const { key, shard, deleted, fields: { price = null } } of changes) {
     await db.query('DELETE FROM prices WHERE key = $1', [key])
@@ -54,6 +54,6 @@ const client = await connect({ cluster: 'pricing', nats: { servers } })
 const options = { group: 'into-postgres', from, batchSize: 100, tellsCaughtUp: true }
 for await (const batch of client.cache('offers').consume(options)) {
   await store(batch)
-  // Only tells the nodes which deletes they may forget. A later commit makes up for a failed one.
+  // Tells the nodes which tombstones they may purge. A later commit makes up for a failed one.
   await batch.commit().catch(console.error)
 }

@@ -30,7 +30,7 @@ const store = db.transaction((batch: Batch) => {
   ) {
     run('UPDATE prices SET shard = ? WHERE key = ?', batch.numbering.shardOf(key), key)
   }
-  // A shard that is read anew tells no deletes: keys that do not come again are gone.
+  // A shard that is reset delivers no deletes: keys that do not come again are gone.
   for (const shard of batch.resets) run('UPDATE prices SET is_stale = 1 WHERE shard = ?', shard)
   for (const { key, shard, deleted, fields: { price = null } } of batch.changes) {
     if (deleted) run('DELETE FROM prices WHERE key = ?', key)
@@ -45,6 +45,6 @@ const client = await connect({ cluster: 'pricing', nats: { servers } })
 const options = { group: 'into-sqlite', from, batchSize: 100, tellsCaughtUp: true }
 for await (const batch of client.cache('offers').consume(options)) {
   store.immediate(batch)
-  // Only tells the nodes which deletes they may forget. A later commit makes up for a failed one.
+  // Tells the nodes which tombstones they may purge. A later commit makes up for a failed one.
   await batch.commit().catch(console.error)
 }

@@ -1,6 +1,6 @@
 // Orders, executions and cancels arrive in any order, and each execution ends up with its order.
 // A lookup alone would miss an order that comes late. So the events of an order merge into its
-// record by event time, and each change of that record enriches its executions anew.
+// record by event time, and each change of that record enriches its executions again.
 import { pipeline } from 'node:stream/promises'
 import { AsyncMap, childrenOf, Sink, Source, type SourceRecord } from '../connectors/index.js'
 import { openNode } from '../index.js'
@@ -13,7 +13,7 @@ const EVENTS = [
   { key: 'o1', at: at + 3, fields: { status: 'cancelled' } }
 ]
 
-/** @param arrival places in EVENTS. The pipeline has worked off each before the next comes */
+/** @param arrival indexes into EVENTS. The pipeline finishes each event before the next one */
 async function enrich (arrival: readonly number[]): Promise<string> {
   const caches = { orders: { shards: 4 }, accounts: { shards: 4 }, enriched: { shards: 4 } }
   const node = await openNode({ cluster: 'trading', caches })

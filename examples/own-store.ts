@@ -1,4 +1,4 @@
-// A Store of one's own: each cache in one JSON file, replaced as a whole by every commit.
+// A custom Store: each cache in one JSON file, replaced as a whole by every commit.
 //
 // Good for caches of a few megabytes that are written seldom: a commit costs as much as the cache.
 // It passes the contract of millpond/testing (tests/examples/own-store.test.ts). Use it with

@@ -12,7 +12,7 @@ const responder = new Responder(caches, {}, ({ units }) => ({ total: Number(unit
 const requester = new Requester(caches, { name: 'checkout' })
 
 console.log(await requester.request({ units: 6 }, { id: 'order-1' })) // { total: 15 }
-// The same id again is given the same answer, and the function is not called for it.
+// The same id again gets the same answer, and the function is not called for it.
 console.log(await requester.request({ units: 6 }, { id: 'order-1' })) // { total: 15 }
 console.log(responder.counts.answered) // 1
 

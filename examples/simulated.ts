@@ -1,4 +1,4 @@
-// A consumer of one's own under simulated faults: it copies orders into a database, and has all of
+// Your own consumer under simulated faults: it copies orders into a database, and has all of
 // them in the end, whatever was killed or cut off meanwhile.
 // In a program of your own, import from 'millpond/sim': the path below is that of the repository.
 import { simulate } from '../sim/index.js'

@@ -1,4 +1,4 @@
-// A Source whose state and cursor are saved together. Its second run goes on where the first ended.
+// A Source whose state and cursor are saved together. Its second run continues from there.
 import { Mark, Source } from '../connectors/index.js' // millpond/connectors
 import { openNode } from '../index.js'
 

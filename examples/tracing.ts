@@ -1,4 +1,4 @@
-// One trace from a put to its effect in a consumer (docs/tracing.md). It needs the SDK:
+// One trace from a put to its effect in a consumer (docs/monitoring.md). It needs the SDK:
 // npm install @opentelemetry/api@1.9 @opentelemetry/sdk-trace-node@2
 import { trace } from '@opentelemetry/api'
 import { InMemorySpanExporter, NodeTracerProvider,
@@ -23,7 +23,7 @@ for (const price of [2.55, 2.65, 2.75]) {
   })
 }
 
-// Three writes are one change. Its span links to all three, and goes on in the trace of the last.
+// Three writes are one change. Its span links to all three, and continues the trace of the last.
 await offers.handle({ group: 'repricer', stopWhenIdleMs: 100 }, ({ fields, traceparents }) => {
   tracer.startSpan('reprice').end()
   console.log('price', fields.price, 'stands for', traceparents?.length, 'writes')

@@ -1,13 +1,13 @@
 /**
- * `npm run docs [-- <folder>]`: renders the documents of the package as a site, with Eleventy
- * (ADR 75). The site has the folders of the package, and every address in it is relative, so it
- * opens from disk. It has no script, and loads nothing from elsewhere (SPEC U8).
+ * `npm run docs [-- <folder>]`: renders the documents of the package as a site, with Eleventy.
+ * The site has the folders of the package, and every address in it is relative, so it opens from
+ * disk. It has no script, and loads nothing from elsewhere (SPEC U8).
  */
 import { readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { ensureInstalled, root } from '../scripts/install.mjs'
-import { addressOf, framed, navigationOf, pageOf } from './frame.mjs'
+import { addressOf, framed, HOME, navigationOf, pageOf } from './frame.mjs'
 
 const USUAL_FOLDER = join(root, '.compiled-docs')
 const folder = resolve(process.argv[2] ?? USUAL_FOLDER)
@@ -24,22 +24,20 @@ const filesIn = directory =>
 
 const docs = filesIn('docs')
 const examples = filesIn('examples')
-const documents = [...readdirSync('.'), ...docs].filter(path => path.endsWith('.md'))
-const navigation = navigationOf(read('docs/index.md'))
+const documents = [HOME, 'CHANGELOG.md', ...docs].filter(path => path.endsWith('.md'))
+const navigation = navigationOf(read(HOME))
 
 /** By the path of its source, the Markdown of each page. Code and folders get a page, too. */
 const pages = new Map([
   ...documents.map(path => [path, read(path)]),
   ...examples.map(path => [path, `# ${path}\n\n~~~~ts\n${read(path)}~~~~\n`]),
   ['Dockerfile', `# Dockerfile\n\n~~~~docker\n${read('Dockerfile')}~~~~\n`],
-  ...['docs/adr', 'examples/pipeline'].map(path => [path, listOf(path)])
+  ['examples/pipeline', listOf('examples/pipeline')]
 ])
 
 function listOf (directory) {
-  const lines = filesIn(directory).map(path => {
-    const title = path.endsWith('.md') ? titleOf(read(path)) : path
-    return `- [${title}](${path.slice(directory.lastIndexOf('/') + 1)})`
-  })
+  const lines = filesIn(directory)
+    .map(path => `- [${path}](${path.slice(directory.lastIndexOf('/') + 1)})`)
   return `# ${directory}\n\n${lines.join('\n')}\n`
 }
 
@@ -84,4 +82,4 @@ function configure (config) {
 if (folder === USUAL_FOLDER) rmSync(folder, { recursive: true, force: true })
 await new Eleventy('site', folder, { quietMode: true, configPath: false, config: configure })
   .write()
-console.log(`Open ${pathToFileURL(join(folder, 'docs/index.html'))}`)
+console.log(`Open ${pathToFileURL(join(folder, pageOf(HOME)))}`)

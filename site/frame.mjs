@@ -1,10 +1,10 @@
 /**
  * The part of a page that Markdown does not have: its address, its head, and the navigation. The
- * navigation is made of the tables of docs/index.md, so readers of plain files have the same one.
+ * navigation is the README's table of pages, so readers of plain files have the same one.
  */
 import { posix } from 'node:path'
 
-const INDEX = 'docs/index.md'
+export const HOME = 'README.md'
 /** The browser refuses whatever a document may ask of another host. */
 const POLICY = "default-src 'none'; img-src 'self' file: data:; style-src 'self' file:"
 
@@ -22,12 +22,13 @@ export function addressOf (link, from, hasPage) {
   return pageOf(target) + (anchor === undefined ? '' : `#${anchor}`)
 }
 
-/** The sections of the index, each with the links in the first column of its table. */
-export function navigationOf (index) {
-  return index.split(/^## /m).slice(1).map(section => ({
-    heading: section.slice(0, section.indexOf('\n')),
-    links: [...section.matchAll(/^\| \[([^\]]+)\]\(([^)]+)\)/gm)]
-      .map(([, label, link]) => ({ label, path: posix.join(posix.dirname(INDEX), link) }))
+/** One section for each row of the table under "Manual". Its links are paths from the root. */
+export function navigationOf (readme) {
+  const table = readme.slice(readme.indexOf('\n## Manual\n'))
+  return [...table.matchAll(/^\| (\w+) \| (\[.*) \|$/gm)].map(([, heading, cell]) => ({
+    heading,
+    links: [...cell.matchAll(/\[([^\]]+)\]\(([^)]+)\)/g)]
+      .map(([, label, path]) => ({ label, path }))
   }))
 }
 
@@ -55,7 +56,7 @@ export function framed ({ path, title, body, navigation }) {
 <title>${escaped(title)} · Millpond</title>
 <link rel="icon" href="data:,">
 <link rel="stylesheet" href="${toRoot}site.css">
-<header>${linkTo({ label: 'Millpond', path: INDEX })}<a href="#all-pages">All pages</a></header>
+<header>${linkTo({ label: 'Millpond', path: HOME })}<a href="#all-pages">All pages</a></header>
 <main>
 ${content}</main>
 <nav id="all-pages" aria-label="All pages">

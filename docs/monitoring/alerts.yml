@@ -1,4 +1,4 @@
-# Prometheus alert rules for Millpond. docs/operations.md says for each alert what to do.
+# Prometheus alert rules for Millpond. docs/monitoring.md says for each alert what to do.
 # They expect a scrape job named millpond, at least every 30 s. Thresholds are a start: copy this
 # file, and set them to what your consumers need.
 groups:
@@ -39,7 +39,7 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.instance }} misses a node whose store of {{ $labels.cache }} is not replaced
+            {{ $labels.instance }} is waiting for a node that has data of {{ $labels.cache }}
       - alert: MillpondTooFewNodes
         expr: |
           millpond_replicas > on (job, instance) group_left millpond_members
@@ -57,7 +57,7 @@ groups:
           severity: critical
         annotations:
           summary: >-
-            {{ $labels.cache }} goes on without a store that had data
+            {{ $labels.cache }} continues without a store that had data
       - alert: MillpondStoreDamaged
         expr: |
           increase(millpond_damaged_blobs_total[1h]) > 0
@@ -74,7 +74,7 @@ groups:
           severity: critical
         annotations:
           summary: >-
-            {{ $labels.instance }} finds other contents in replicas of {{ $labels.cache }}
+            {{ $labels.instance }} found that replicas of {{ $labels.cache }} differ
       - alert: MillpondSilentDamage
         expr: |
           increase(millpond_scrub_repairs_total[1h]) > 0
@@ -82,7 +82,7 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.instance }} had wrong contents in {{ $labels.cache }}, and has mended them
+            {{ $labels.instance }} had corrupt records in {{ $labels.cache }}, and has repaired them
       - alert: MillpondStoreFailing
         expr: |
           rate(millpond_store_failures_total[2m]) > 0
@@ -158,7 +158,7 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.instance }} met a conflict: {{ $labels.kind }}
+            {{ $labels.instance }} found a conflict: {{ $labels.kind }}
       - alert: MillpondClockDiffers
         expr: |
           increase(millpond_clock_differs_total[1h]) > 0
@@ -194,7 +194,7 @@ groups:
           severity: critical
         annotations:
           summary: >-
-            {{ $labels.consumer_group }} on {{ $labels.instance }} has no ready node for some of {{ $labels.cache }}
+            {{ $labels.consumer_group }} on {{ $labels.instance }} has no ready node for a part of {{ $labels.cache }}
       - alert: MillpondConsumerStuck
         expr: |
           millpond_consumer_uncommitted_records > 0 and millpond_consumer_silent_seconds > 900
@@ -203,7 +203,7 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.consumer_group }} on {{ $labels.instance }} does not commit what it has of {{ $labels.cache }}
+            {{ $labels.consumer_group }} on {{ $labels.instance }} does not commit the changes that it got from {{ $labels.cache }}
       - alert: MillpondGroupBehind
         expr: |
           millpond_group_lag_seconds > 900

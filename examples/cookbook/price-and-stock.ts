@@ -25,7 +25,7 @@ await Promise.all([
 for await (const batch of articles.consume({ group: 'shop-window', tellsCaughtUp: true })) {
   for (const { key, fields } of batch.changes) console.log(key, fields['price'], fields['stock'])
   await batch.commit()
-  if (batch.isCaughtUp) break // a service goes on
+  if (batch.isCaughtUp) break // a service leaves this line out
 }
 
 await node.close()

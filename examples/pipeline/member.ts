@@ -40,7 +40,7 @@ const sink = new DatabaseSink(db.cursors, {
     for (const { id } of resets.length > 0 ? await db.query(MOVED, [numbering.least], tx) : []) {
       await db.query(REFILE, [numbering.shardOf(id as string), id], tx)
     }
-    // A killed node may have shown writes that nobody had stored. Then their shard is read anew.
+    // A killed node may have shown writes that nobody had stored. Then their shard is reset.
     for (const shard of resets) await db.query(FORGET, [shard], tx)
     for (const row of rows) await db.query(UPSERT, row, tx) // in the transaction of the cursors
   }

@@ -1,4 +1,4 @@
-// The table that the members fill: makes it anew, and compares it with what the feeds were given.
+// The table that the members fill: recreates it, and compares it with what the feeds were given.
 import { isDeepStrictEqual } from 'node:util'
 import type { Connection } from './database.js'
 import type { Suppliers } from './suppliers.js'
@@ -25,8 +25,8 @@ export async function differences (db: Connection, { latest }: Suppliers): Promi
     const row = rows.get(id)
     const [stock, discount] = [latest.stock.get(id)?.['stock'],
       latest.offers.get(String(offer))?.['discount']]
-    // A record that changes may be given twice in one state (SPEC C4). One at rest comes once,
-    // unless its shard is read anew. Then the member has emptied that shard first.
+    // A record that is changing may be delivered twice in one state. Any other comes once,
+    // unless its shard is reset. Then the member has emptied that shard first.
     const writes = id.startsWith('lasting') ? 1 : row?.['writes']
     const expected = { id, cents, stock, discount, writes }
     rows.delete(id)

@@ -1,28 +1,36 @@
 /**
- * The pages against the things that they speak of: the index against the pages, recipes against
- * their examples, and command lines against the program.
+ * Checks the pages against what they describe: the README's table against the pages, links against
+ * the files, recipes against their examples, and command lines against the program.
  */
-import { posix } from 'node:path'
+import { globSync } from 'node:fs'
 import test from 'ava'
 import { commandsOf } from '../../cli/commands/setup/command-tree.js'
 import { createProgram } from '../../cli/program.js'
+import { brokenLinks } from '../package/links.js'
+import { checkout } from '../support/checkout.js'
 import type { Tree } from '../tooling/tree.js'
 import { blocksOf, readPages, readSource } from './pages.js'
 
-const INDEX = 'docs/index.md'
 const pages = readPages()
 
-/** The navigation of the site is the first column of the tables of the index. */
+/** The README's table of pages is also the navigation of the site. */
 function unlisted (all: Tree): string[] {
-  const listed = [...(all.get(INDEX) ?? '').matchAll(/^\| \[[^\]]+\]\(([^)#]+)/gm)]
-    .map(([, link = '']) => posix.join('docs', link))
-  return [...all.keys()].filter(path => path !== INDEX && !listed.includes(path))
+  const table = all.get('README.md')?.split('\n## Manual\n')[1] ?? ''
+  return [...all.keys()].filter(path => path !== 'README.md' && !table.includes(`](${path})`))
 }
 
-test('the navigation has each page, and the README leads to it (SPEC U8)', t => {
-  t.deepEqual(unlisted(pages), [], `give each a row in a table of ${INDEX}`)
-  t.true(pages.get('README.md')?.includes(`](${INDEX})`))
+test('the table in the README lists each page (SPEC U8)', t => {
+  t.deepEqual(unlisted(pages), [])
   t.deepEqual(unlisted(new Map([...pages, ['docs/new.md', '']])), ['docs/new.md'])
+})
+
+test('each link in a document of the repository leads to a file, folder or heading', t => {
+  const files = globSync('**', {
+    cwd: checkout,
+    exclude: path => /(?:^|\/)(?:node_modules|dist)$/.test(path)
+  })
+  t.true(files.includes('CONTRIBUTING.md'))
+  t.deepEqual(brokenLinks(files, readSource), [])
 })
 
 test('each recipe is its example, with the imports of a user (SPEC U9)', t => {
@@ -39,10 +47,10 @@ test('each recipe is its example, with the imports of a user (SPEC U9)', t => {
 
 const commands = new Map(commandsOf(createProgram(() => {})).map(facts => [facts.path, facts]))
 
-/** Of each call of `millpond` in a block for a shell, or behind npx in the text. */
+/** Checks each call of `millpond` in a shell block, or in a code span of the text. */
 function unknownWords (all: Tree): string[] {
   const inText = [...all].flatMap(([page, text]) =>
-    [...text.matchAll(/`(npx millpond [^`]+)`/g)].map(([, code = '']) => ({ page, code }))
+    [...text.matchAll(/`((?:npx )?millpond [^`]+)`/g)].map(([, code = '']) => ({ page, code }))
   )
   const calls = /(?:^|npx |\| |\(|\.bin\/)millpond ([^\n|#)]+)/gm
   return [...blocksOf(all, 'sh'), ...inText].flatMap(({ page, code }) =>

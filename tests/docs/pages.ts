@@ -1,4 +1,4 @@
-/** The pages that a user reads, and the blocks of code in them. The ADRs are left out. */
+/** The pages that a user reads, and the blocks of code in them. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { checkout } from '../support/checkout.js'
@@ -8,8 +8,8 @@ export const readSource = (path: string): string => readFileSync(join(checkout, 
 
 export function readPages (): Tree {
   const docs = readdirSync(join(checkout, 'docs'), { recursive: true, encoding: 'utf8' })
-    .filter(name => name.endsWith('.md') && !name.startsWith('adr/')).map(name => `docs/${name}`)
-  return new Map(['README.md', ...docs].map(path => [path, readSource(path)]))
+    .filter(name => name.endsWith('.md')).map(name => `docs/${name}`)
+  return new Map(['README.md', 'CHANGELOG.md', ...docs].map(path => [path, readSource(path)]))
 }
 
 export interface Block {
@@ -17,7 +17,7 @@ export interface Block {
   /** That of its opening fence. */
   readonly line: number
   readonly code: string
-  /** The block of text right behind it, which makes it a program that is run. */
+  /** The block of text right after it, which makes it a program that is run. */
   readonly output: string | undefined
 }
 

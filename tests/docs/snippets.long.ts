@@ -1,5 +1,5 @@
 /**
- * All TypeScript of the pages compiles. A block with its output behind it is a whole program: it
+ * All TypeScript of the pages compiles. A block with its output after it is a whole program: it
  * is run as it stands, in a project whose `millpond` is this tree.
  */
 import { execFile } from 'node:child_process'
@@ -19,6 +19,8 @@ const QUICK_START = 'docs/quick-start.md'
 const SERVER = '127.0.0.1:4222'
 const ENTRIES = {
   '.': 'index',
+  './adapters': 'adapters',
+  './testing': 'testing/index',
   './connectors': 'connectors/index',
   './dashboard': 'dashboard/index'
 }
@@ -33,8 +35,7 @@ const GIVEN = `
 `
 
 const pages = readPages()
-// The README's blocks are its example (tests/examples), and sketches around code of the reader.
-const blocks = blocksOf(pages, 'ts').filter(({ page }) => page !== 'README.md')
+const blocks = blocksOf(pages, 'ts')
 const programs = blocks.filter(({ output }) => output !== undefined)
 const project = mkdtempSync(join(tmpdir(), 'millpond-snippets-'))
 const nameOf = ({ page, line }: Block): string => `${basename(page, '.md')}-${line}`
@@ -91,8 +92,8 @@ test.serial('each block of TypeScript compiles, and a planted one does not (SPEC
 })
 
 test.serial('the guides have whole programs only (SPEC U9)', t => {
-  for (const guide of ['quick-start', 'cookbook', 'from-kafka', 'from-flink', 'faq']) {
-    const own = blocks.filter(({ page }) => page === `docs/${guide}.md`)
+  for (const guide of ['README', 'quick-start', 'cookbook', 'comparison']) {
+    const own = blocks.filter(({ page }) => basename(page, '.md') === guide)
     t.true(own.length > 0 && own.every(block => programs.includes(block)), guide)
   }
 })
@@ -100,21 +101,11 @@ test.serial('the guides have whole programs only (SPEC U9)', t => {
 /** @param all in the order in which they are run, one after the other */
 async function assertOutputs (t: ExecutionContext, all: readonly Block[]): Promise<void> {
   for (const block of all) write(`run/${nameOf(block)}.mts`, block.code)
-  tsc(
-    '--ignoreConfig',
-    '--noCheck',
-    '--noResolve',
-    '--module',
-    'nodenext',
-    '--target',
-    'es2025',
-    ...all.map(block => `run/${nameOf(block)}.mts`)
-  )
   const loader = import.meta.filename.endsWith('.ts')
     ? ['--import', import.meta.resolve('tsx')]
     : []
   for (const block of all) {
-    const args = [...loader, `run/${nameOf(block)}.mjs`]
+    const args = [...loader, `run/${nameOf(block)}.mts`]
     const { stdout } = await promisify(execFile)(process.execPath, args, {
       cwd: project,
       timeout: 100_000

@@ -1,22 +1,11 @@
-// Examples are documentation that runs. The one in the README is examples/quickstart.ts to the
-// letter.
+// Examples are documentation that runs.
 import { execFile } from 'node:child_process'
-import { readFile } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import test from 'ava'
 
 const run = async (example: string) =>
   (await promisify(execFile)(process.execPath, ['--import=tsx', `examples/${example}.ts`])).stdout
     .trim().split('\n')
-
-test('the quickstart prints what its comments say', async t => {
-  t.deepEqual((await run('quickstart')).sort(), [
-    '2.55',
-    '71053 { stock: 1 }',
-    '85123A deleted',
-    "{ price: 2.55, currency: 'GBP', stock: 6 }"
-  ])
-})
 
 test('the cluster example survives the loss of a holder', async t => {
   t.deepEqual(await run('cluster'), ['{ price: 2.6 }'])
@@ -56,16 +45,4 @@ for (
 
 test('the simulated example holds its promise under faults', async t => {
   t.deepEqual(await run('simulated'), ['every order arrived'])
-})
-
-test('the README shows the quickstart as it is', async t => {
-  const example = (await readFile('examples/quickstart.ts', 'utf8')).replace(
-    "'../index.js'",
-    "'millpond'"
-  )
-  const readme = await readFile('README.md', 'utf8')
-  t.true(
-    readme.includes('```ts\n' + example + '```'),
-    'copy examples/quickstart.ts into the README, importing from millpond'
-  )
 })

@@ -10,10 +10,11 @@ import { runProgram } from './programs.js'
 const read = (path: string): string => readFileSync(join(checkout, path), 'utf8')
 const manifest = JSON.parse(read('package.json')) as Record<string, Record<string, string>>
 
-test('docs/dependencies.md has a reason for each dependency, and for no other (SPEC U5)', t => {
-  const listed = read('docs/dependencies.md').split(/^## /m).flatMap(section =>
-    [...section.matchAll(/^\| `([^`]+)` \| \S.{9,} \|$/gm)]
-      .map(([, name]) => `${/\((\w+)\)/.exec(section)?.[1]}: ${name}`)
+test('DESIGN.md has a reason for each dependency, and for no other (SPEC U5)', t => {
+  const listed = (read('DESIGN.md').split('\n## Dependencies\n')[1] ?? '').split(/^### /m).flatMap(
+    section =>
+      [...section.matchAll(/^\| `([^`]+)` \| \S.{9,} \|$/gm)]
+        .map(([, name]) => `${/\((\w+)\)/.exec(section)?.[1]}: ${name}`)
   )
   const declared = Object.entries(manifest).filter(([kind]) => /dependencies$/i.test(kind))
     .flatMap(([kind, packages]) => Object.keys(packages).map(name => `${kind}: ${name}`))

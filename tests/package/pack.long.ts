@@ -17,8 +17,7 @@ const manifest = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8')
 }
 
 /** Documents that the package has beside docs/. */
-const DOCUMENTS = new Set(['README.md', 'LICENSE', 'CHANGELOG.md', 'SPEC.md', 'ARCHITECTURE.md',
-  'UPGRADING.md', 'CONTRIBUTING.md', 'Dockerfile'])
+const DOCUMENTS = new Set(['README.md', 'LICENSE', 'CHANGELOG.md', 'Dockerfile'])
 
 const test = anyTest as TestFn<undefined>
 let directory = ''
@@ -70,7 +69,7 @@ test.serial('each link of each document leads to a file, folder or heading in it
     readFileSync(join(directory, 'node_modules/millpond', path), 'utf8')
   t.deepEqual(brokenLinks(files, read), [])
   const fewer = files.filter(path => path !== 'examples/own-store.ts')
-  t.true(brokenLinks(fewer, read).includes('README.md: examples/own-store.ts'))
+  t.true(brokenLinks(fewer, read).includes('docs/testing.md: ../examples/own-store.ts'))
 })
 
 test.serial('the command is executable and knows its version', t => {

@@ -28,8 +28,7 @@ export async function followQuickStart (t: ExecutionContext, project: string): P
   t.is(programs.length, 3)
   for (const { line, code, output } of programs) {
     writeFileSync(join(project, `${line}.mts`), code)
-    const args = ['--import', import.meta.resolve('tsx'), `${line}.mts`]
-    t.is(outputOfProgram([process.execPath, ...args], project), output ?? '')
+    t.is(outputOfProgram([process.execPath, `${line}.mts`], project), output ?? '')
   }
 
   writeFileSync(join(project, 'stock.csv'), 'sku,stock\nlamp,6\nmug,40\n')

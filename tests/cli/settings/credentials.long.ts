@@ -1,5 +1,5 @@
-/** Each row of the table in docs/security.md, and rotation, on real servers. */
-import { copyFileSync, readFileSync, rmSync } from 'node:fs'
+/** Each kind of credential in docs/security.md, and rotation, on real servers. */
+import { copyFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { Certificates } from '../../../chaos/network/certificates.js'
@@ -151,15 +151,32 @@ function argsOf ({ tls, authenticator, ...rest }: Access, url: string, place: Pl
   return ['--nats', tls === undefined ? url : url.replace('nats:', 'tls:'), ...flags]
 }
 
-const ROWS =
-  (readFileSync('docs/security.md', 'utf8').split('\n\n').find(it => it.startsWith('|')) ??
-    '').split('\n').slice(2).map(row => row.split('|').map(cell => cell.trim()))
+/** For each trial, the words that name the cause when the credential is wrong. */
+const CAUSES: Record<string, string[]> = {
+  none: ['refused the login', 'it asks for one'],
+  'user and password': ['refused the login', 'check'],
+  'password in a file': ['does not exist'],
+  token: ['refused the login', 'check'],
+  'token in a file': ['cannot be read (EISDIR)'],
+  nkey: ['has no seed of a user'],
+  creds: ['refused the login', 'expired at'],
+  'own authenticator': ['authenticator has thrown'],
+  TLS: ['does not offer TLS'],
+  'own authority': ['of an unknown authority'],
+  "the server's certificate": ['certificate has expired'],
+  "the server's address": ['of another host name'],
+  'client certificate': ['demands a client certificate'],
+  'its date': ['expired at'],
+  'its authority': ['does not trust the authority'],
+  'its key': ['is not the unencrypted key of'],
+  permissions: ['NATS refused subscribing to _INBOX_mp.']
+}
 
-test('the table of credentials has a row for each trial, and no other', t => {
-  t.deepEqual(ROWS.map(([, name]) => name), Object.keys(TRIALS))
+test('each trial has a cause', t => {
+  t.deepEqual(Object.keys(CAUSES), Object.keys(TRIALS))
 })
 
-for (const [, credential = '', , , , prints = ''] of ROWS) {
+for (const [credential, cause] of Object.entries(CAUSES)) {
   test.serial(`${credential}: a right one works, a wrong one is named (SPEC N3)`, async t => {
     t.timeout(PATIENCE_MS)
     const place = newPlace(t)
@@ -182,7 +199,7 @@ for (const [, credential = '', , , , prints = ''] of ROWS) {
     t.is(refused.status, 2)
     t.regex(refused.stderr, /^millpond: .+\n$/)
     for (const said of [error.message, refused.stderr]) {
-      for (const words of prints.slice(1, -1).split('`, `')) t.true(said.includes(words), said)
+      for (const words of cause) t.true(said.includes(words), said)
       t.notRegex(said, /hush|SU[A-Z2-7]{56}/)
     }
   })

@@ -8,7 +8,7 @@ import { temporaryFolder } from '../../storage/stores/temporary-folder.js'
 import { checkout } from '../../support/checkout.js'
 import { alerts, board, boardQueries, samplesOf } from './samples.js'
 
-const page = readFileSync(join(checkout, 'docs/operations.md'), 'utf8')
+const page = readFileSync(join(checkout, 'docs/monitoring.md'), 'utf8')
 /** Prometheus makes `up` itself. */
 const NO_METRICS = new Set(['and', 'or', 'unless', 'offset', 'group_left', 'up'])
 
